@@ -4,7 +4,8 @@
 use std::env;
 use std::error::Error;
 use std::fs;
-use std::thread;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use crate::command::CommandLine;
@@ -22,16 +23,19 @@ enum Work {
     Own(fn() -> Outcome, &'static str),
     /// All of them run, also after one has failed.
     Commands(Vec<CommandLine>),
-    /// Commands that report on stdout how many tests have passed.
+    /// Commands that report on stdout how many tests have passed, and which have failed.
     Tests(Vec<CommandLine>),
     Skip(&'static str),
     Done(Tested),
+    /// A command that runs in the background, while the steps before it wait for their nodes.
+    Started(JoinHandle<Tested>),
 }
 
-/// A run of `cargo test` that is over. `.ci/run` starts it as a user would, and passes on what came
+/// A command that is over. `.ci/run` starts `cargo test` as a user would, and passes on what came
 /// of it, for the table and the count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Tested {
+    line: String,
     verdict: Verdict,
     time: Duration,
     output: String,
@@ -46,7 +50,7 @@ impl Tested {
         let (code, time) = (number(code)?, Duration::from_secs(number(seconds)?));
         let output = fs::read(file).map_err(|error| format!("{file}: {error}"))?;
         let output = String::from_utf8_lossy(&output).into_owned();
-        Ok(Self { verdict: Verdict::passed_if(code == 0), time, output })
+        Ok(Self { line: TEST.to_owned(), verdict: Verdict::passed_if(code == 0), time, output })
     }
 }
 
@@ -62,6 +66,8 @@ struct Report {
     time: Duration,
     /// How to repeat the step, if it has failed.
     repeat: Option<String>,
+    /// The lines of its output that name what has failed.
+    failures: Vec<String>,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -110,6 +116,13 @@ const QUICK: &[&str] = &["fmt", "arrows", "tidy", "python", "shell", "javascript
 const UNIT: &str = "unit";
 /// The step that `--tested` stands for.
 const TESTED: &str = "test";
+/// From this step on, the cores are often idle, because real nodes wait for elections and disks.
+const WAITING: &str = "processes";
+/// These steps use the idle time. They measure no time, and have a build of their own.
+const IN_THE_BACKGROUND: [&str; 2] = ["sim-tests", "sim"];
+/// How many lines about failures a step adds below the table, and how long each may be.
+const FAILURES_MAX: usize = 8;
+const FAILURE_CHARS_MAX: usize = 400;
 /// The tests beside the code. Tests of whole nodes are left out, because they wait for elections
 /// and disks.
 const UNIT_TEST: &str = "cargo test --quiet --lib --no-fail-fast";
@@ -180,7 +193,9 @@ fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
         ("package", command(PACKAGE)),
         (TESTED, tests(&[TEST])?),
         ("xtask", tests(&["cargo test --quiet -p xtask"])?),
-        ("processes", tests(&[FAILPOINTS, PROCESSES])?),
+        // It compares processor times, so it runs before the work in the background begins.
+        ("limits", Work::Tests(after_build(LIMITS))),
+        (WAITING, tests(&[FAILPOINTS, PROCESSES])?),
         ("stored", wants("zstd --version", "no zstd: apt install zstd", released("check_stored"))),
         (
             "surface",
@@ -188,7 +203,6 @@ fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
         ),
         ("browser", with_binary("tests/browser/run")),
         ("etcd", with_binary(ETCD_CLIENTS)),
-        ("limits", with_binary(LIMITS)),
         ("month", with_binary(MONTH)),
         ("deb", command("packaging/deb/test")),
         ("container", command("packaging/container/test")),
@@ -215,8 +229,28 @@ fn released(script: &str) -> Work {
 
 /// A command that runs the binary. In a whole run nothing is left to build for it.
 fn with_binary(line: &str) -> Work {
-    let build = CommandLine::new(&format!("{PROCESSES} --quiet --no-run"));
-    Work::Commands(vec![build, CommandLine::new(line)])
+    Work::Commands(after_build(line))
+}
+
+fn after_build(line: &str) -> Vec<CommandLine> {
+    vec![CommandLine::new(&format!("{PROCESSES} --quiet --no-run")), CommandLine::new(line)]
+}
+
+/// Starts those of `steps` that run in the background, one at a time.
+fn start_in_background(steps: &mut [Step]) {
+    let turn = Arc::new(Mutex::new(()));
+    for step in steps.iter_mut().filter(|step| IN_THE_BACKGROUND.contains(&step.name)) {
+        let (Work::Commands(lines) | Work::Tests(lines)) = &step.work else { continue };
+        let ([line], turn) = (&lines[..], Arc::clone(&turn)) else { continue };
+        let line = line.clone();
+        step.work = Work::Started(thread::spawn(move || {
+            let _turn = turn.lock().unwrap_or_else(PoisonError::into_inner);
+            let start = Instant::now();
+            let (verdict, output) =
+                line.run_idly().unwrap_or_else(|error| (Verdict::Failed, error.to_string()));
+            Tested { line: line.to_string(), verdict, time: start.elapsed(), output }
+        }));
+    }
 }
 
 fn tests(lines: &[&str]) -> Result<Work, Box<dyn Error>> {
@@ -244,7 +278,7 @@ pub(crate) fn run(options: &Options) -> Outcome {
     if options.quick {
         steps.push(Step { name: UNIT, work: Work::Tests(vec![CommandLine::new(UNIT_TEST)]) });
     }
-    let steps = match &options.only[..] {
+    let mut steps = match &options.only[..] {
         [] if options.quick => select(steps, QUICK)?,
         [] => {
             println!("{DURATION}");
@@ -254,8 +288,12 @@ pub(crate) fn run(options: &Options) -> Outcome {
     };
     let mut tally = Tally::default();
     let mut reports = Vec::new();
-    for step in &steps {
-        let report = run_step(step, &mut tally);
+    while !steps.is_empty() {
+        // What runs in the background could not be stopped at the first failure.
+        if steps[0].name == WAITING && !options.fail_fast {
+            start_in_background(&mut steps);
+        }
+        let report = run_step(steps.remove(0), &mut tally);
         let stop = options.fail_fast && report.repeat.is_some();
         reports.push(report);
         if stop {
@@ -279,10 +317,16 @@ fn select(mut steps: Vec<Step>, only: &[impl AsRef<str>]) -> Result<Vec<Step>, S
     Ok(steps)
 }
 
-fn run_step(step: &Step, tally: &mut Tally) -> Report {
+fn run_step(step: Step, tally: &mut Tally) -> Report {
     println!("\n=== {}", step.name);
     let start = Instant::now();
-    let mut tests = Tally::default();
+    let (mut tests, mut failures, mut time) = (Tally::default(), Vec::new(), None);
+    let mut see = |line: &str| {
+        tests.count(line);
+        if line.contains("FAILED") && failures.len() < FAILURES_MAX {
+            failures.push(line.trim().chars().take(FAILURE_CHARS_MAX).collect());
+        }
+    };
     let (mut verdict, mut failed) = (Verdict::Passed, Vec::new());
     let mut note = |outcome: Outcome, repeat: String| {
         let part = outcome.unwrap_or_else(|error| {
@@ -292,17 +336,27 @@ fn run_step(step: &Step, tally: &mut Tally) -> Report {
         verdict = verdict.and(part);
         failed.extend((part == Verdict::Failed).then_some(repeat));
     };
-    match &step.work {
+    match step.work {
         Work::Skip(reason) => {
             println!("skipped: {reason}");
             note(Ok(Verdict::Skipped), String::new());
         }
         Work::Done(tested) => {
             println!("`{TEST}` has run before the other steps");
-            tested.output.lines().for_each(|line| tests.count(line));
-            note(Ok(tested.verdict), TEST.to_owned());
+            tested.output.lines().for_each(&mut see);
+            time = Some(tested.time);
+            note(Ok(tested.verdict), tested.line);
         }
-        Work::Own(check, repeat) => note(check(), (*repeat).to_owned()),
+        Work::Started(thread) => match thread.join() {
+            Ok(tested) => {
+                println!("$ {}\n{}", tested.line, tested.output);
+                println!("it took {} s, in the background", tested.time.as_secs());
+                tested.output.lines().for_each(&mut see);
+                note(Ok(tested.verdict), tested.line);
+            }
+            Err(_) => note(Err("its thread has panicked".into()), String::new()),
+        },
+        Work::Own(check, repeat) => note(check(), repeat.to_owned()),
         Work::Commands(lines) => {
             for line in lines {
                 println!("$ {line}");
@@ -312,7 +366,7 @@ fn run_step(step: &Step, tally: &mut Tally) -> Report {
         Work::Tests(lines) => {
             for line in lines {
                 println!("$ {line}");
-                note(line.run_watched(|output| tests.count(output)), line.to_string());
+                note(line.run_watched(&mut see), line.to_string());
             }
         }
     }
@@ -324,8 +378,7 @@ fn run_step(step: &Step, tally: &mut Tally) -> Report {
         Verdict::Skipped => ("skipped", None),
         Verdict::Failed => ("FAILED", Some(failed.join("; "))),
     };
-    let time = if let Work::Done(tested) = &step.work { tested.time } else { start.elapsed() };
-    Report { step: step.name, result, time, repeat }
+    Report { step: step.name, result, time: time.unwrap_or(start.elapsed()), repeat, failures }
 }
 
 impl Tally {
@@ -370,6 +423,7 @@ fn table(reports: &[Report]) -> String {
     for report in reports {
         if let Some(repeat) = &report.repeat {
             text.push_str(&format!("\n{} failed; repeat it with: {repeat}\n", report.step));
+            report.failures.iter().for_each(|line| text.push_str(&format!("  {line}\n")));
         }
     }
     text.push('\n');
@@ -392,9 +446,9 @@ mod tests {
     #[test]
     fn script_that_skips_its_work_has_not_passed() {
         let mut tally = Tally::default();
-        assert_eq!(run_step(&step("deb", exits(&[0, 77])), &mut tally).result, "skipped");
+        assert_eq!(run_step(step("deb", exits(&[0, 77])), &mut tally).result, "skipped");
         assert_eq!(tally, Tally::default());
-        assert_eq!(run_step(&step("deb", exits(&[1, 77])), &mut tally).result, "FAILED");
+        assert_eq!(run_step(step("deb", exits(&[1, 77])), &mut tally).result, "FAILED");
     }
 
     #[test]
@@ -404,7 +458,7 @@ mod tests {
         for (code, result, failed) in [("0", "passed", 0), ("101", "FAILED", 1)] {
             let options = Options::parse(&["--tested", code, "9", path.to_str().unwrap()]).unwrap();
             let mut tally = Tally::default();
-            let report = run_step(&step(TESTED, Work::Done(options.tested.unwrap())), &mut tally);
+            let report = run_step(step(TESTED, Work::Done(options.tested.unwrap())), &mut tally);
             assert_eq!((report.result, report.time), (result, Duration::from_secs(9)));
             assert_eq!(tally, Tally { passed: 7, failed });
         }
@@ -475,9 +529,24 @@ mod tests {
     #[test]
     fn failed_step_says_how_to_repeat_it() {
         let mut tally = Tally::default();
-        let report = run_step(&step("fmt", exits(&[1, 0])), &mut tally);
+        let report = run_step(step("fmt", exits(&[1, 0])), &mut tally);
         assert_eq!(tally, Tally { passed: 0, failed: 1 });
         assert!(table(&[report]).contains("fmt failed; repeat it with: sh -c exit 1\n"));
+    }
+
+    #[test]
+    fn step_in_the_background_is_counted_and_its_failures_stand_below_the_table() {
+        let script = "echo 'test a ... FAILED'; echo 'test result: no. 2 passed; 1 failed'; false";
+        let work = Work::Tests(vec![CommandLine::of(&["sh", "-c", script])]);
+        let mut steps = vec![step("deb", exits(&[0])), step(IN_THE_BACKGROUND[0], work)];
+        start_in_background(&mut steps);
+        let [Work::Commands(_), Work::Started(_)] = [&steps[0].work, &steps[1].work] else {
+            panic!("the wrong steps have started");
+        };
+        let mut tally = Tally::default();
+        let report = run_step(steps.remove(1), &mut tally);
+        assert_eq!(tally, Tally { passed: 2, failed: 1 });
+        assert!(table(&[report]).contains("; false\n  test a ... FAILED\n"));
     }
 
     #[test]
@@ -485,7 +554,7 @@ mod tests {
         let mut tally = Tally::default();
         let broken =
             step("deny", Work::Own(|| Err("cargo-deny is not installed".into()), "repeat"));
-        assert!(run_step(&broken, &mut tally).repeat.is_some());
+        assert!(run_step(broken, &mut tally).repeat.is_some());
         assert_eq!(tally.failed, 1);
     }
 }

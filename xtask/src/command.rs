@@ -3,8 +3,8 @@
 use std::env;
 use std::error::Error;
 use std::fmt;
-use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use std::io::{self, BufRead, BufReader, Read};
+use std::process::{Command, ExitStatus, Stdio};
 
 use crate::outcome::{Outcome, Verdict};
 
@@ -34,11 +34,7 @@ impl CommandLine {
     }
 
     pub(crate) fn run(&self) -> Outcome {
-        let status = self.command()?.status().map_err(|error| format!("{self}: {error}"))?;
-        Ok(match status.code() {
-            Some(SKIPPED_CODE) => Verdict::Skipped,
-            _ => Verdict::passed_if(status.success()),
-        })
+        Ok(verdict(self.command()?.status().map_err(|error| format!("{self}: {error}"))?))
     }
 
     /// Runs the command. Each line of its output is printed, and also given to `see`.
@@ -55,7 +51,7 @@ impl CommandLine {
                 see(&line);
             }
         }
-        Ok(Verdict::passed_if(child.wait()?.success()))
+        Ok(verdict(child.wait()?))
     }
 
     pub(crate) fn output(&self) -> Result<Vec<u8>, Box<dyn Error>> {
@@ -69,6 +65,19 @@ impl CommandLine {
         }
     }
 
+    /// Runs the command with the lowest priority, and returns all that it has printed.
+    pub(crate) fn run_idly(&self) -> Result<(Verdict, String), Box<dyn Error>> {
+        let (mut reader, writer) = io::pipe()?;
+        let mut command = self.command_after(&["nice", "-n", "19"])?;
+        let spawned = command.stdout(writer.try_clone()?).stderr(writer).spawn();
+        // It holds the pipe open.
+        drop(command);
+        let mut child = spawned.map_err(|error| format!("{self}: {error}"))?;
+        let mut output = Vec::new();
+        reader.read_to_end(&mut output)?;
+        Ok((verdict(child.wait()?), String::from_utf8_lossy(&output).into_owned()))
+    }
+
     /// Whether the program exists and succeeds. Its output is not shown.
     pub(crate) fn succeeds_quietly(&self) -> bool {
         let Ok(mut command) = self.command() else { return false };
@@ -77,13 +86,21 @@ impl CommandLine {
     }
 
     fn command(&self) -> Result<Command, String> {
+        self.command_after(&[])
+    }
+
+    /// `starter` is a program that starts ours, with its arguments.
+    fn command_after(&self, starter: &[&str]) -> Result<Command, String> {
         let (program, arguments) = self.words.split_first().ok_or("an empty command line")?;
         // Cargo tells us the path of its own binary, so that the same toolchain does the rest.
         let program = match (program.as_str(), env::var_os("CARGO")) {
             ("cargo", Some(cargo)) => cargo,
             _ => program.into(),
         };
-        let mut command = Command::new(program);
+        let mut command = Command::new(starter.first().map_or(program.clone(), Into::into));
+        if let [_, options @ ..] = starter {
+            command.args(options).arg(program);
+        }
         // `cargo run` has set these for xtask. The build script of ring watches them, so a cargo
         // started here and one started in a shell would each build everything above ring again.
         for (name, _) in env::vars_os() {
@@ -94,6 +111,13 @@ impl CommandLine {
         }
         command.args(arguments).envs(self.variables.iter().map(|(name, value)| (name, value)));
         Ok(command)
+    }
+}
+
+fn verdict(status: ExitStatus) -> Verdict {
+    match status.code() {
+        Some(SKIPPED_CODE) => Verdict::Skipped,
+        _ => Verdict::passed_if(status.success()),
     }
 }
 
@@ -133,6 +157,13 @@ mod tests {
     fn absent_program_is_an_error_that_names_it() {
         let error = CommandLine::new("no-such-program-here").run().unwrap_err();
         assert!(error.to_string().contains("no-such-program-here"));
+    }
+
+    #[test]
+    fn idle_run_has_the_lowest_priority_and_keeps_both_outputs() {
+        let line = CommandLine::of(&["sh", "-c", "nice; echo $WORD >&2; false"]);
+        let (verdict, output) = line.variable("WORD", "late").run_idly().unwrap();
+        assert_eq!((verdict, output.as_str()), (Verdict::Failed, "19\nlate\n"));
     }
 
     #[test]

@@ -62,7 +62,7 @@ cargo xtask <command>
   deny                                 licences, advisories, sources and bans of the dependencies
 
 steps of ci: fmt, arrows, tidy, python, shell, javascript, clippy, fuzz, deny, doc, package, test, xtask,
-             processes, stored, surface, browser, etcd, limits, month, deb, container, helm, sim-tests, sim,
+             limits, processes, stored, surface, browser, etcd, month, deb, container, helm, sim-tests, sim,
              instructions";
 
 fn main() -> ExitCode {
