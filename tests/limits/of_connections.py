@@ -11,7 +11,7 @@ from .limit import GRPC, HTTP, KIB, MIB, RESP, Missing
 from .trial import Trial, names, pieces, until
 from .wire import Command, Resp, checked, fields, framed, message, readable
 
-OVERLOADED = "OVERLOADED|503.*overloaded|^8 "
+OVERLOADED = "OVERLOADED|503.*overloaded|^14 "
 # So long that a node does not give up on the others while they are stopped.
 LONG_TICKS = "--tick-ms=1000"
 
@@ -44,28 +44,32 @@ def begin_read(t: Trial) -> Callable[[], int]:
         link.send("GET", "k")
         link.file.peek(1)
         return lambda: len(checked(link.read()))
-    if t.protocol == HTTP:
-        response = t.http(is_slow=True).begin("GET", "/v1/kv/k")
-        return lambda: len(response.read())
-    grpc = t.grpc(is_slow=True)
-    call = grpc.open("KV/Range")
-    grpc.send(call, framed(message((1, b"k"))), is_last=True)
-    while not call.headers:
-        grpc.take()
-    return lambda: len(fields(fields(grpc.receive(call), 2)[0], 5)[0])
+    response = t.http(is_slow=True).begin("GET", "/v1/kv/k")
+    return lambda: len(response.read())
 
 
 def leave_unread(t: Trial, size: int) -> tuple[int, list[Callable[[], int]]]:
     parts = pieces(size, stated.VALUE.size)
-    t.prepare([["VKV.PUT" if t.protocol == GRPC else "SET", "k", b"v" * parts[-1]]])
+    t.prepare([["SET", "k", b"v" * parts[-1]]])
     return parts[-1], [begin_read(t) for _ in parts]
 
 
 # The kernel takes up to 4 MiB of each reply.
-@stated.UNREAD.case(OVERLOADED, slack=64 * KIB, step=64 * MIB)
+@stated.UNREAD.case(OVERLOADED, [RESP, HTTP], slack=64 * KIB, step=64 * MIB)
 def large_replies_that_nobody_reads(t: Trial, size: int) -> None:
     length, reads = leave_unread(t, size)
     assert [read() for read in reads] == [length] * len(reads)
+
+
+@stated.UNREAD.case(None, [GRPC], slack=64 * KIB, step=64 * MIB, far=3)
+def large_responses_wait_their_turn(t: Trial, size: int) -> None:
+    parts, link = pieces(size, stated.VALUE.size), t.grpc(is_slow=True)
+    t.prepare([["VKV.PUT", "k", b"v" * parts[-1]]])
+    calls = [link.open("KV/Range") for _ in parts]
+    for call in calls:
+        link.send(call, framed(message((1, b"k"))), is_last=True)
+    assert fields(t.grpc().ask("KV/Put", message((1, b"small"), (2, b"v"))), 1), "small calls pass"
+    assert all(len(fields(fields(link.receive(call), 2)[0], 5)[0]) == parts[-1] for call in calls)
 
 
 @stated.UNREAD_FREE.case(None, single=True)

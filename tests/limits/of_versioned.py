@@ -13,6 +13,8 @@ TOO_LARGE = "too large|larger than|exceeds|more than|at most|is the most"
 LEASES = itertools.count(1)
 # What a key of a lease counts besides its name and its value.
 LEASE_KEY_BYTES = 512
+# The same for a role, and for each of its permissions.
+ROLE_ITEM_BYTES = 64
 
 
 @stated.KEY.case("key", short=True)
@@ -128,6 +130,19 @@ def a_lease_with_many_keys(t: Trial, size: int) -> None:
     revoke(t, size, LEASE_KEY_BYTES + 64)
 
 
+@stated.ROLES.case("all roles together")
+def roles_with_long_ranges(t: Trial, size: int) -> None:
+    link, name = t.grpc(), b"role"
+    link.ask("Auth/RoleAdd", message((1, name)))
+    t.callback(link.ask, "Auth/RoleDelete", message((1, name)))
+    parts = pieces(size - ROLE_ITEM_BYTES - len(name), 64 * KIB)
+    # A grant writes its whole role. So only the last one is measured, which has the size in question.
+    for key, part in zip(names(len(parts)), parts, strict=True):
+        t.start()
+        link.ask("Auth/RoleGrantPermission", message((1, name), (2, message((2, key.ljust(part - ROLE_ITEM_BYTES, b"k"))))))
+    assert len(fields(link.ask("Auth/RoleGet", message((1, name))), 2)) == len(parts)
+
+
 def await_no_watchers(t: Trial) -> None:
     until("the watchers of the last trial have ended", lambda: t.watchers() == 0)
     t.start()
@@ -179,7 +194,7 @@ def many_calls_of_a_connection(t: Trial, size: int) -> None:
         pass
 
 
-@stated.CALLS.case("^8 .*calls at a time")
+@stated.CALLS.case("^14 .*calls at a time")
 def many_calls_of_a_node(t: Trial, size: int) -> None:
     await_no_watchers(t)
     for count in pieces(size, stated.CONNECTION_CALLS.size):

@@ -60,6 +60,7 @@ LIBRARIES = limit("libraries", "16 MiB", COMMANDS, "LIBRARIES_BYTES_MAX", row("a
 FUNCTION_NAME = limit("function-name", "1,024", COMMANDS, "FUNCTION_NAME_BYTES_MAX", command("All libraries together"))
 USERS = limit("users", "10,000", ONLY_RESP, "USERS_MAX", row("users"))
 USER_NAME = limit("user-name", "255", COMMANDS, "USER_NAME_BYTES_MAX", row("users"))
+ROLES = limit("roles", "4 MiB", ONLY_GRPC, "ROLES_BYTES_MAX", row("all roles of etcd's API", "64"))
 USER_RULES = limit("user-rules", "16 KiB", COMMANDS, "USER_BYTES_MAX", row("users"))
 
 # Versioned keys

@@ -1,9 +1,12 @@
 //! etcd's API on real nodes, through our own gRPC client and through the JSON gateway.
 
 mod calls;
+mod etcdctl;
 mod gateway;
 mod limits;
 mod locks;
+mod operators;
+mod roles;
 mod users;
 mod watches;
 

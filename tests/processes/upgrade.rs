@@ -20,32 +20,32 @@ fn a_rolling_upgrade_raises_the_format_when_the_last_member_knows_it_and_not_bef
     let load = Load::start(&cluster, 3);
     load.go_on(30);
     for node in [0, 1] {
-        knows(&mut cluster, node, "1-4");
+        knows(&mut cluster, node, "1-5");
         assert_eq!(cluster.terminate(node).code(), Some(0));
         cluster.restart(node);
         cluster.wait_until_ready();
         load.go_on(30);
         assert_eq!(
             (0..3).map(|node| format(&cluster, node)).max(),
-            Some(3),
+            Some(4),
             "one member knows only the old one"
         );
     }
     // So far there is a way back.
-    knows(&mut cluster, 1, "1-3");
+    knows(&mut cluster, 1, "1-4");
     cluster.terminate(1);
     cluster.restart(1);
     cluster.wait_until_ready();
     load.go_on(30);
     for node in [1, 2] {
-        knows(&mut cluster, node, "1-4");
+        knows(&mut cluster, node, "1-5");
         cluster.terminate(node);
         cluster.restart(node);
         cluster.wait_until_ready();
     }
     until("all write the new format", LONG, || {
         let found: Vec<_> = (0..3).map(|node| format(&cluster, node)).collect();
-        if found == [4, 4, 4] { Ok(()) } else { Err(format!("{found:?}")) }
+        if found == [5, 5, 5] { Ok(()) } else { Err(format!("{found:?}")) }
     });
     load.go_on(30);
     let ledger = load.stop();
@@ -54,26 +54,26 @@ fn a_rolling_upgrade_raises_the_format_when_the_last_member_knows_it_and_not_bef
 
     // From here on there is none: not for a member, and not for a node that comes in.
     cluster.terminate(2);
-    knows(&mut cluster, 2, "1-3");
+    knows(&mut cluster, 2, "1-4");
     cluster.restart(2);
     assert_eq!(cluster.wait_for_end(2, LONG).code(), Some(1));
     let text = cluster.log_text(2);
     assert!(
-        text.contains("the cluster writes format 4") && text.contains("run a newer version"),
+        text.contains("the cluster writes format 5") && text.contains("run a newer version"),
         "{text}"
     );
     let old = cluster.add(JoinMode::Join);
-    cluster.wait_for_log(old, "knows formats up to 3: run a newer version");
+    cluster.wait_for_log(old, "knows formats up to 4: run a newer version");
     assert_eq!(cluster.status(old).unwrap().text("/role"), "waiting");
     cluster.kill(&[old]);
     // One that is too new is told to wait for a version in between.
     let first = cluster.addr(0).to_owned();
     let new = cluster.plan(&["--join", &first]);
-    knows(&mut cluster, new, "5-6");
+    knows(&mut cluster, new, "6-7");
     cluster.restart(new);
-    cluster.wait_for_log(new, "needs 5 at least");
+    cluster.wait_for_log(new, "needs 6 at least");
     cluster.kill(&[new]);
-    knows(&mut cluster, 2, "1-4");
+    knows(&mut cluster, 2, "1-5");
     cluster.restart(2);
     cluster.wait_for_voters(3);
 }

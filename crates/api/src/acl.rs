@@ -7,6 +7,7 @@
 mod allowed;
 mod denied;
 mod proof;
+mod roles;
 mod selector;
 mod user;
 mod users;
@@ -15,11 +16,12 @@ mod versioned;
 pub(crate) use denied::full_name;
 pub use denied::{Denied, IN_SCRIPT};
 pub use proof::{Caller, Proof};
+pub use roles::{Permission, ROOT, Role, Roles};
 pub use selector::Wrong;
 pub use user::{Rules, User, digest, merge, sought};
 pub use users::{AclVersion, Known, Roster, Users};
 
-/// True for a possible name of a user.
+/// True for a possible name of a user or of a role.
 pub fn is_name(name: &[u8]) -> bool {
     !selector::has_spaces(name)
 }

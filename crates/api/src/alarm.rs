@@ -29,11 +29,13 @@ pub enum AlarmKind {
     BackupOnDataVolume = 10,
     /// See [`crate::Status::not_catching_up`].
     NotCatchingUp = 11,
+    /// An operator has raised etcd's alarm NOSPACE.
+    RaisedByHand = 12,
 }
 
 impl AlarmKind {
     /// Every kind.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::NoLeader,
         Self::NotServing,
         Self::MemoryFull,
@@ -46,6 +48,7 @@ impl AlarmKind {
         Self::BackupOverdue,
         Self::BackupOnDataVolume,
         Self::NotCatchingUp,
+        Self::RaisedByHand,
     ];
 
     /// The word for INFO, JSON, metrics and the log.
@@ -63,6 +66,7 @@ impl AlarmKind {
             Self::BackupOverdue => "backup-overdue",
             Self::BackupOnDataVolume => "backup-on-data-volume",
             Self::NotCatchingUp => "not-catching-up",
+            Self::RaisedByHand => "raised-by-hand",
         }
     }
 

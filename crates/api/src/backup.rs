@@ -17,8 +17,8 @@ use crate::{Consistency, Error};
 pub struct Backup {
     /// The log index of its state.
     pub index: u64,
-    /// The bytes of the file. Only its own end shows that it is complete, never the end of the
-    /// channel.
+    /// The bytes of the file. If it is not complete, the last item is an error, unless the node's
+    /// thread has ended.
     pub pieces: mpsc::Receiver<Result<Bytes, Error>>,
 }
 

@@ -38,7 +38,7 @@ pub use spec::{Family, Flags, Keys, Spec, arity_fits};
 struct Format(u64);
 
 /// No command has a higher format.
-pub const FORMAT_NEWEST: u64 = 3;
+pub const FORMAT_NEWEST: u64 = 4;
 
 /// The families in the order of the documentation.
 const FAMILIES: [&[Spec]; 17] = [

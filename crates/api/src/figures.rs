@@ -61,17 +61,31 @@ pub struct Figure {
 
 /// The list. Samples are added to the figure that was begun last.
 #[derive(Clone, Debug, Default)]
-pub struct Figures(Vec<Figure>);
+pub struct Figures {
+    own: Vec<Figure>,
+    aliases: Vec<Figure>,
+}
 
 impl Figures {
+    /// Adds figures under the names that another program has for them. They get no prefix, and are
+    /// only in `/metrics`.
+    pub fn add_aliases(&mut self, aliases: Self) {
+        self.aliases.extend(aliases.own);
+    }
+
+    /// See [`Figures::add_aliases`].
+    pub fn aliases(&self) -> &[Figure] {
+        &self.aliases
+    }
+
     /// In the order in which they were begun.
     pub fn all(&self) -> &[Figure] {
-        &self.0
+        &self.own
     }
 
     /// The samples of the figure `name`; none if there is no such figure.
     fn samples(&self, name: &str) -> &[(Labels, Value)] {
-        self.0.iter().find(|figure| figure.name == name).map_or(&[], |figure| &figure.samples)
+        self.own.iter().find(|figure| figure.name == name).map_or(&[], |figure| &figure.samples)
     }
 
     /// The numbers of that figure, each with the value of its first label.
@@ -103,7 +117,7 @@ impl Figures {
 
     /// Begins a figure.
     pub fn begin(&mut self, name: &'static str, kind: Kind, help: &'static str) {
-        self.0.push(Figure { name, help, kind, samples: Vec::new() });
+        self.own.push(Figure { name, help, kind, samples: Vec::new() });
     }
 
     /// Adds a number.
@@ -146,7 +160,7 @@ impl Figures {
 
     fn add(&mut self, labels: &[(&'static str, &str)], value: Value) {
         let labels = labels.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
-        self.0.last_mut().expect("a figure was begun").samples.push((labels, value));
+        self.own.last_mut().expect("a figure was begun").samples.push((labels, value));
     }
 }
 

@@ -102,10 +102,12 @@ pub const SUBSCRIBER_BYTES_MAX: usize = 32 * 1024 * 1024;
 pub const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Users with records (ACL SETUSER).
 pub const USERS_MAX: usize = 10_000;
-/// A user's name.
+/// The name of a user or of a role.
 pub const USER_NAME_BYTES_MAX: usize = 255;
 /// A user's rules, passwords included.
 pub const USER_BYTES_MAX: usize = 16 * 1024;
+/// All roles together: their names and keys, and 64 bytes for each role and each permission.
+pub const ROLES_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// All libraries of functions together: their code, and what they register. FUNCTION RESTORE must
 /// be able to take them as one value.
 pub const LIBRARIES_BYTES_MAX: usize = VALUE_BYTES_MAX / 2;

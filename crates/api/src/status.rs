@@ -146,6 +146,8 @@ pub struct Status {
     pub is_refused: bool,
     /// The lasting troubles of this node, and of the members that it hears.
     pub alarms: Vec<Alarm>,
+    /// The members for which an operator has raised etcd's alarm NOSPACE; 0 stands for all.
+    pub raised_alarms: Vec<u64>,
     /// Why this node's own disk takes no writes: it is full, or too slow.
     pub read_only: Option<String>,
     /// The problem that keeps a member from serving, and what to do. For example, the others refuse
@@ -245,6 +247,8 @@ pub struct Status {
     /// For each logical database with keys: its number, the number of keys, and the number of keys
     /// with an expiry.
     pub databases: Vec<(u8, u64, u64)>,
+    /// Keys of flushed databases, or elements of deleted collections, are still stored.
+    pub has_garbage: bool,
     /// Write commands applied since start.
     pub writes: u64,
     /// Read commands served since start.
@@ -273,6 +277,8 @@ pub struct Status {
     pub uptime_ms: u64,
     /// Elections this node has won since start.
     pub elections_won: u64,
+    /// Leaders that this node has followed or been since start.
+    pub leader_changes: u64,
     /// The scheduled backups; `None` if this node has no schedule.
     pub backup: Option<crate::backup::BackupStatus>,
 }

@@ -12,6 +12,7 @@ mod footprint;
 mod key_range;
 pub mod lock;
 pub mod parse;
+mod ranges;
 mod refusal;
 mod request;
 mod response;
@@ -23,7 +24,8 @@ pub mod watch;
 pub use client::{Client, Failure, Notices, first};
 pub use footprint::{Footprint, UsedRange};
 pub use key_range::KeyRange;
-pub use refusal::Refusal;
+pub use ranges::Ranges;
+pub use refusal::{ALARM_RAISED, Refusal};
 pub use request::{
     Changes, Compact, Compare, CompareOp, CompareTarget, DeleteRange, Import, ImportStep,
     ImportedLease, LeaseGrant, LeaseKeepAlive, LeaseList, LeaseRevoke, LeaseTimeToLive, Op, Put,

@@ -75,8 +75,10 @@ impl Settings {
             return Err(Failure::usage(advice));
         }
         let cluster_secret = layers.parse("cluster-secret-file", secret::cluster_secret)?;
+        let tls = tls::of_node(layers)?;
         let guards = Guards {
-            password: server.password.is_some(),
+            password: server.password.is_some()
+                || tls.as_ref().is_some_and(Tls::demands_certificates),
             cluster_secret: cluster_secret.is_some(),
             insecure: layers.is_on("insecure")?,
         };
@@ -111,7 +113,6 @@ impl Settings {
                 .parse("log-format", |text| choice(text, Format::NAMES))?
                 .unwrap_or_default(),
         };
-        let tls = tls::of_node(layers)?;
         let members = tls::of_members(layers)?;
         let audit = audit::of_node(layers)?;
         let backups = backup::plan::of_node(layers)?;
@@ -154,6 +155,10 @@ fn for_clients(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure
     if let Some(threads) = layers.parse("io-threads", |text| number(text, IO_THREADS))? {
         server.node.io_threads = usize::try_from(threads).unwrap_or(usize::MAX);
     }
+    server.node.metrics_addr =
+        layers.parse("metrics-listen", Address::parse)?.map(|address| address.to_string());
+    server.node.watch_progress_interval =
+        layers.require("watch-progress-interval", duration, "say how often")?;
     server.node.cluster_mode = layers.is_on("cluster-mode")?;
     if let Some(name) = layers.parse("master-name", id)? {
         server.node.master_name = name;
@@ -267,13 +272,14 @@ fn filter(text: &str) -> Result<EnvFilter, String> {
 const LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
 
 /// The crates that `--log-level` can name.
-const CRATES: [&str; 12] = [
+const CRATES: [&str; 13] = [
     "quorate",
     "quorate_api",
     "quorate_backup",
     "quorate_consensus",
     "quorate_engine",
     "quorate_env",
+    "quorate_etcd",
     "quorate_http",
     "quorate_keyspace",
     "quorate_node",
@@ -432,6 +438,8 @@ mod tests {
         assert_eq!(settings.server.node.snapshot_log_bytes, library.node.snapshot_log_bytes);
         assert_eq!(settings.server.node.history_time, library.node.history_time);
         assert_eq!(settings.server.node.history_bytes, library.node.history_bytes);
+        let intervals = [&settings.server, &library].map(|it| it.node.watch_progress_interval);
+        assert_eq!(intervals[0], intervals[1]);
         assert_eq!(settings.server.connections_max, library.connections_max);
         assert_eq!(settings.server.node.entrance, JoinMode::Wait);
     }

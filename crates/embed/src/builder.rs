@@ -436,7 +436,8 @@ impl Builder {
         let exposures = exposures(&config)?;
         check_reachable(&config, &exposures, network.is_some())?;
         let guards = Guards {
-            password: config.password.is_some(),
+            password: config.password.is_some()
+                || tls.as_ref().is_some_and(Tls::demands_certificates),
             cluster_secret: !config.node.secret.is_empty(),
             insecure: is_open,
         };

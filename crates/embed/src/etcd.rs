@@ -68,7 +68,7 @@ pub(crate) fn serve_gateway(env: &Env, mut all: mpsc::Receiver<Mounted>, fronts:
 fn refusal(error: BodyError, bytes_max: usize) -> Status {
     match error {
         BodyError::TooLarge => Status::too_large(bytes_max),
-        BodyError::Overloaded => Status::TOO_MANY_REQUESTS,
+        BodyError::Overloaded => Status::NODE_IS_BUSY,
         BodyError::Broken => Status::new(Code::InvalidArgument, "the request is cut off"),
     }
 }

@@ -39,7 +39,7 @@ impl Words {
 /// The protection that a node has.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Guards {
-    /// Clients need a password.
+    /// Clients need a password or a certificate.
     pub password: bool,
     /// Peers need the cluster's secret.
     pub cluster_secret: bool,
@@ -116,9 +116,10 @@ impl Exposure {
                  {cluster_secret}"
             ),
         };
+        let or_else = if lacks_password { "; or require certificates of clients" } else { "" };
         Err(refused(format!(
-            "{missing}; or listen on 127.0.0.1; or say {insecure} if whoever reaches the port may \
-             have the data"
+            "{missing}{or_else}; or listen on 127.0.0.1; or say {insecure} if whoever reaches the \
+             port may have the data"
         )))
     }
 }

@@ -65,6 +65,8 @@ pub(crate) struct Fronts {
     pub(crate) pacer: Rc<Pacer>,
     pub(crate) io_threads: Rc<IoThreads>,
     pub(crate) audit: Audit,
+    /// True on the port that has only health checks and metrics.
+    pub(crate) is_for_probes: bool,
 }
 
 /// The pause after a connection could not be accepted (too many open files), so that the loop does
@@ -133,6 +135,10 @@ async fn serve(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Fronts
 async fn serve_client(env: Env, client: Detected, fronts: Fronts) {
     let Detected { protocol, is_http2, stream } = client;
     node_within(&env, &fronts.member, START_TIME).await;
+    if fronts.is_for_probes {
+        Box::pin(within(&env, GOODBYE_TIME, serve_probe(fronts, stream))).await;
+        return;
+    }
     if protocol == Protocol::Resp {
         return quorate_resp::serve(fronts.resp, fronts.io_threads.take(stream)).await;
     }
@@ -149,6 +155,10 @@ async fn serve_client(env: Env, client: Detected, fronts: Fronts) {
         quorate_http::serve(fronts.http, stream).await;
     }
     open.set(open.get() - 1);
+}
+
+async fn serve_probe(fronts: Fronts, stream: Box<dyn Stream>) {
+    quorate_http::serve_probe(fronts.http, stream, fronts.member.is_loading()).await;
 }
 
 /// Serves the Redis connections over which HTTP requests run their commands.
@@ -222,8 +232,13 @@ async fn turn_away(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Fr
         }
         return;
     }
-    let told: Pin<Box<dyn Future<Output = ()>>> = if is_http2 {
-        Box::pin(quorate_etcd::turn_away(fronts.etcd, stream))
+    // gRPC's clients send calls to every node that has answered their handshake, and repeat no
+    // write. Without an answer they use the other nodes.
+    if is_http2 {
+        return;
+    }
+    let told: Pin<Box<dyn Future<Output = ()>>> = if fronts.is_for_probes {
+        Box::pin(serve_probe(fronts.clone(), stream))
     } else if protocol == Protocol::Http {
         Box::pin(quorate_http::turn_away(fronts.http, stream, Refusal::Full))
     } else {

@@ -17,7 +17,7 @@ use quorate_env::io_threads::IoThreads;
 use quorate_env::mux::Protocol;
 use quorate_env::tasks::Task;
 use quorate_env::{Env, Listener};
-use quorate_http::Certificates;
+use quorate_http::{Certificates, Mounted, Pipe};
 use quorate_node::{Config, Node, Secret, StartError};
 use quorate_resp::Setting;
 use quorate_tls::Members;
@@ -158,13 +158,20 @@ enum World {
 /// An open port and its protocols.
 type Bound = (Listen, Box<dyn Listener>);
 
-/// Opens all ports.
-fn bind(env: &Env, listeners: Vec<Listen>) -> Result<Vec<Bound>, ServeError> {
-    let bound = listeners.into_iter().map(|listen| match env.net.listen(&listen.addr) {
+/// Opens all ports: those of `listeners`, and the one for health checks and metrics.
+fn bind(
+    env: &Env,
+    listeners: Vec<Listen>,
+    node: &Config,
+) -> Result<(Vec<Bound>, Option<Bound>), ServeError> {
+    let bound = |opened, listen: Listen| match opened {
         Ok(listener) => Ok((listen, listener)),
         Err(source) => Err(ServeError::Listen { addr: listen.addr, source }),
-    });
-    bound.collect()
+    };
+    let all = listeners.into_iter().map(|listen| bound(env.net.listen(&listen.addr), listen));
+    let all = all.collect::<Result<_, _>>()?;
+    let plain = |addr| bound(env.net.listen_plain(addr), Listen::only(addr, [Protocol::Http]));
+    Ok((all, node.metrics_addr.as_deref().map(plain).transpose()?))
 }
 
 /// Listeners at `::1` for those of `bound` that are at 127.0.0.1. Both mean this machine, and some
@@ -265,7 +272,7 @@ impl Server {
     ) -> Result<(Config, impl FnOnce(Node) -> Self), ServeError> {
         let ServerConfig { mut node, listeners, password, connections_max, mut http_hosts } =
             config;
-        let bound = bind(env, listeners)?;
+        let (bound, for_probes) = bind(env, listeners, &node)?;
         find_addrs(&mut node, &bound);
         node.secret = encrypting(env, node.secret)?;
         http_hosts.extend([node.client_addr.clone(), node.peer_addr.clone()]);
@@ -288,7 +295,7 @@ impl Server {
         let (http_users, users) = watch::channel(Arc::default());
         let (pipes, opened) = mpsc::channel(PIPES_MAX);
         let options = quorate_http::Options {
-            password,
+            password: password.clone(),
             users: Some(users),
             hosts: http_hosts,
             shutdown: Some(shutdown),
@@ -297,6 +304,7 @@ impl Server {
             ..http_options(env, &node, &audit)
         };
         let mut tasks = warnings::of(&options, &handle, env);
+        let io_threads = IoThreads::start(&env.tasks, node.io_threads).map_err(StartError::Io)?;
         let fronts = Fronts {
             member: member.clone(),
             resp: Rc::clone(&resp),
@@ -306,24 +314,24 @@ impl Server {
             keep_alive,
             capacity,
             pacer: Pacer::new(Arc::clone(&env.tasks)),
-            io_threads: IoThreads::start(&env.tasks, node.io_threads)
-                .map_err(StartError::Io)?
-                .into(),
+            io_threads: io_threads.into(),
             audit: audit.clone(),
+            is_for_probes: false,
         };
         member.count_in(&fronts);
-        if world == World::Real && bound.iter().any(|(listen, _)| listen.takes(Protocol::Http)) {
-            tasks.push(Box::pin(fronts.http.keep_history()));
-            tasks.push(listen::accept_pipes(env, opened, &fronts));
-            tasks.push(etcd::serve_gateway(env, mounted, &fronts));
+        let ports = || bound.iter().chain(&for_probes);
+        if world == World::Real && ports().any(|(listen, _)| listen.takes(Protocol::Http)) {
+            tasks.extend(tasks_for_http(env, &fronts, opened, mounted));
         }
-        let addrs = bound.iter().map(|(_, listener)| listener.local_addr()).collect();
-        let listening = accept_all(env, bound, &fronts);
-        let (env, start, http_open) = (env.clone(), start_record(&node), fronts.http_open);
+        let addrs = ports().map(|(_, listener)| listener.local_addr()).collect();
+        let listening = accept_all(env, bound, for_probes, &fronts);
+        let (env, start) = (env.clone(), start_record(&node));
+        let Fronts { http_open, etcd, .. } = fronts;
         let server = move |node: Node| {
-            show_users(&node, http_users);
+            show_users(&node, password, http_users);
             member.starts(node.clone());
-            tasks.push(Box::pin(follow_topology(node.topology_changes(), Rc::clone(&resp))));
+            let changes = node.topology_changes();
+            tasks.push(Box::pin(follow_topology(changes, Rc::clone(&resp), etcd)));
             tasks.extend(begin_audit(&env, &node, audit, start));
             let _serving = watch::Sender::new(());
             for task in tasks {
@@ -335,6 +343,7 @@ impl Server {
     }
 
     /// The addresses at which it listens, with the real ports, in the order of the configuration.
+    /// The one for metrics comes last.
     pub fn addrs(&self) -> &[String] {
         &self.addrs
     }
@@ -398,12 +407,29 @@ fn handle_for(env: &Env, api: &Rc<dyn Api>) -> Handle {
     handle
 }
 
+fn tasks_for_http(
+    env: &Env,
+    fronts: &Fronts,
+    pipes: mpsc::Receiver<Pipe>,
+    mounted: mpsc::Receiver<Mounted>,
+) -> [Task; 3] {
+    let history = Box::pin(fronts.http.keep_history());
+    [history, listen::accept_pipes(env, pipes, fronts), etcd::serve_gateway(env, mounted, fronts)]
+}
+
 /// Accepts connections at all ports, until the result is dropped.
-fn accept_all(env: &Env, bound: Vec<Bound>, fronts: &Fronts) -> watch::Sender<()> {
+fn accept_all(
+    env: &Env,
+    bound: Vec<Bound>,
+    for_probes: Option<Bound>,
+    fronts: &Fronts,
+) -> watch::Sender<()> {
     let listening = watch::Sender::new(());
     let beside = beside(env, &bound);
-    for (listen, listener) in bound.into_iter().chain(beside) {
-        let accepting = listen::accept(env.clone(), listen, listener, fronts.clone());
+    let for_clients = bound.into_iter().chain(beside).map(|port| (port, false));
+    for ((listen, listener), is_for_probes) in for_clients.chain(for_probes.map(|it| (it, true))) {
+        let fronts = Fronts { is_for_probes, ..fronts.clone() };
+        let accepting = listen::accept(env.clone(), listen, listener, fronts);
         env.tasks.spawn(Box::pin(while_held(listening.subscribe(), accepting)));
     }
     listening
@@ -422,9 +448,10 @@ fn start_record(config: &Config) -> Record {
     Record::new(Subject::Start, action).with(format!("version {}", config.version))
 }
 
-/// Has HTTP requests find the users as they are on this node.
-fn show_users(node: &Node, shown: watch::Sender<Arc<Users>>) {
+/// Has all front-ends find the users as they are on this node.
+fn show_users(node: &Node, password: Option<String>, shown: watch::Sender<Arc<Users>>) {
     let roster = node.roster();
+    password.into_iter().for_each(|password| roster.set_password(password.as_bytes()));
     shown.send_replace(roster.users());
     let here = Rc::downgrade(&roster);
     roster.listen(move || {
@@ -459,11 +486,18 @@ fn http_options(env: &Env, node: &Config, audit: &Audit) -> quorate_http::Option
     }
 }
 
-/// Passes changes of the topology on to the Redis front-end.
-async fn follow_topology(mut changes: watch::Receiver<()>, resp: Rc<quorate_resp::Server>) {
-    resp.topology_changed();
-    while changes.changed().await.is_ok() {
+/// Passes changes of the topology on to the front-ends that send clients to other nodes.
+async fn follow_topology(
+    mut changes: watch::Receiver<()>,
+    resp: Rc<quorate_resp::Server>,
+    etcd: Rc<quorate_etcd::Server>,
+) {
+    loop {
         resp.topology_changed();
+        etcd.topology_changed();
+        if changes.changed().await.is_err() {
+            return;
+        }
     }
 }
 

@@ -119,6 +119,13 @@ pub trait Net: Send + Sync {
     /// # Errors
     /// The address is in use, does not belong to this machine, or is not an address.
     fn listen(&self, addr: &str) -> io::Result<Box<dyn Listener>>;
+    /// As [`Net::listen`], without TLS even if other listeners demand it.
+    ///
+    /// # Errors
+    /// The same.
+    fn listen_plain(&self, addr: &str) -> io::Result<Box<dyn Listener>> {
+        self.listen(addr)
+    }
     /// Connects to `addr` (`host:port`; names are resolved at each call).
     fn connect(&self, addr: &str) -> Connecting;
     /// The present addresses of `addr` (`host:port`). A name may have several; an address is

@@ -1,23 +1,26 @@
 //! One call, however it has arrived: its user, its messages, and its commands for the node.
 
-use std::future::poll_fn;
+use std::future::{pending, poll_fn};
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_api::acl::{AclVersion, Caller};
+use http::{HeaderMap, HeaderValue, header};
+use quorate_api::acl::{AclVersion, Caller, Known, Proof};
 use quorate_api::audit::{OpenRecord, Outcome, Record, Subject};
 use quorate_api::limits::{
     COMMAND_BYTES_MAX, ETCD_CALLS_MAX, ETCD_CONNECTION_CALLS_MAX, ETCD_SMALL_REQUEST_BYTES_MAX,
     ETCD_STRANGER_BYTES_MAX, ETCD_STRANGER_CALLS_MAX,
 };
+use quorate_api::versioned::first;
 use quorate_api::{Answer, Consistency, Error, OwnedCall, Reply};
 
 use crate::messages::{Message, TxnRequest};
 use crate::method::Method;
-use crate::peer::Peer;
+use crate::peer::{Peer, Size};
 use crate::server::Server;
 use crate::status::{Code, Status};
 use crate::wire::{Format, Wire};
@@ -37,10 +40,26 @@ pub(crate) struct Call {
     pub(crate) peer: Rc<Peer>,
     pub(crate) method: Method,
     pub(crate) format: Format,
-    /// The client wants a stream to end while this node has no leader.
+    /// The client wants to be sent away while this node has no leader.
     pub(crate) needs_leader: bool,
     /// `None` only for a method that is open to strangers.
     caller: Option<Caller>,
+}
+
+/// What a client says beside its messages.
+#[derive(Clone, Copy)]
+pub(crate) struct Metadata<'a> {
+    token: Option<&'a [u8]>,
+    needs_leader: bool,
+}
+
+impl<'a> Metadata<'a> {
+    /// `names` are those of the headers for the token and for the wish for a leader.
+    pub(crate) fn of(headers: &'a HeaderMap, [token, leader]: [&str; 2]) -> Self {
+        let token = headers.get(token).or_else(|| headers.get(header::AUTHORIZATION));
+        let needs_leader = headers.get(leader).is_some_and(|value| value == "true");
+        Self { token: token.map(HeaderValue::as_bytes), needs_leader }
+    }
 }
 
 /// A copy counts as a call, too: it may go on after its client has left.
@@ -64,9 +83,11 @@ impl Call {
         server: &Rc<Server>,
         peer: &Rc<Peer>,
         (method, format): (Method, Format),
-        token: Option<&[u8]>,
+        Metadata { token, needs_leader }: Metadata<'_>,
     ) -> Result<Self, Status> {
-        server.stats.count_call(method);
+        if needs_leader && server.is_cut_off() {
+            return Err(cut_off());
+        }
         // Patroni asks for the members before it logs in.
         let is_open =
             matches!(method, Method::Authenticate | Method::MemberList | Method::HealthCheck);
@@ -83,16 +104,15 @@ impl Call {
             true => ETCD_CONNECTION_CALLS_MAX,
             false => ETCD_STRANGER_CALLS_MAX,
         };
-        let refused = |why: String| Err(Status::TOO_MANY_REQUESTS.because(why));
         if peer.calls.get() >= calls_max {
-            return refused(format!("this connection may have {calls_max} calls at a time"));
+            let why = format!("this connection may have {calls_max} calls at a time");
+            return Err(Status::TOO_MANY_REQUESTS.because(why));
         } else if server.calls.get() >= ETCD_CALLS_MAX {
-            return refused(format!("a node serves {ETCD_CALLS_MAX} calls at a time"));
-        } else if !peer.has_space(0) {
-            return Err(unread());
+            let why = format!("a node serves {ETCD_CALLS_MAX} calls at a time");
+            return Err(Status::NODE_IS_BUSY.because(why));
         }
         let (server, peer) = (Rc::clone(server), Rc::clone(peer));
-        Ok(Self { server, peer, method, format, needs_leader: false, caller }.counted())
+        Ok(Self { server, peer, method, format, needs_leader, caller }.counted())
     }
 
     fn counted(self) -> Self {
@@ -130,7 +150,7 @@ impl Call {
         request.await?.ok_or_else(|| Status::invalid("the call has ended without a request"))
     }
 
-    /// Waits for a request, but not for ever. Most are there at once, and need no timer.
+    /// Waits for the client, but not for ever. Most requests are there at once, and need no timer.
     pub(crate) async fn in_time<T>(
         &self,
         request: impl Future<Output = Result<T, Status>>,
@@ -141,7 +161,8 @@ impl Call {
                 return Poll::Ready(request);
             }
             let overdue = overdue.get_or_insert_with(|| self.server.env.clock.sleep(REQUEST_TIME));
-            let late = || Status::new(Code::DeadlineExceeded, "the request did not arrive in time");
+            let late =
+                || Status::new(Code::DeadlineExceeded, "the client has stalled for too long");
             overdue.as_mut().poll(cx).map(|()| Err(late()))
         })
         .await
@@ -149,7 +170,7 @@ impl Call {
 
     /// Queues a small response.
     pub(crate) fn send(&self, wire: &dyn Wire, message: &impl Message) -> Result<(), Status> {
-        wire.send(self.peer.hold(self.format.encode(message)))
+        wire.send(self.peer.hold(Size::Small, self.format.encode(message)))
     }
 
     /// Limits a command on all keys of a lease to the caller's keys.
@@ -159,14 +180,14 @@ impl Call {
         }
     }
 
-    /// Checks that the caller may run `command`. Returns the rights that it has now.
-    pub(crate) fn check(&self, command: Option<&OwnedCall>) -> Result<AclVersion, Status> {
+    /// The rights that the caller has now, and its user unless that has all of them.
+    pub(crate) fn user(&self) -> Result<(AclVersion, Option<Arc<Known>>), Status> {
         let users = self.server.api.roster().users();
         // The client logs in again, and repeats its call.
         let changed = || Status::INVALID_TOKEN.because("this login has ended");
         let (known, proof) = match self.caller.as_ref().ok_or(Status::NO_USER)? {
             Caller::Free(rights) => {
-                return users.uphold(*rights).then_some(*rights).ok_or_else(changed);
+                return users.uphold(*rights).then_some((*rights, None)).ok_or_else(changed);
             }
             Caller::Known(known, proof) => (known, proof),
         };
@@ -176,19 +197,64 @@ impl Call {
             self.note(Record::of_revoked_login);
             return Err(changed());
         }
-        let Some(OwnedCall { spec, args, .. }) = command else { return Ok(now.acl_version) };
+        Ok((now.acl_version, Some(Arc::clone(now))))
+    }
+
+    /// Checks that the caller may run `command`. Returns the rights that it has now.
+    pub(crate) fn check(&self, command: Option<&OwnedCall>) -> Result<AclVersion, Status> {
+        let (rights, known) = self.user()?;
+        let Some((known, OwnedCall { spec, args, .. })) = known.zip(command) else {
+            return Ok(rights);
+        };
         let args = args.as_args();
-        now.user.check(spec, args).map(|()| now.acl_version).map_err(|denied| {
+        known.user.check(spec, args).map(|()| rights).map_err(|denied| {
             self.note(|| Record::of_denial(denied, spec, args));
-            Status::PERMISSION_DENIED.because(denied.brief(&now.name, spec, args))
+            Status::PERMISSION_DENIED.because(denied.brief(&known.name, spec, args))
         })
+    }
+
+    /// As [`Call::check`], for what etcd allows only to the role `root`.
+    pub(crate) fn check_admin(&self) -> Result<AclVersion, Status> {
+        self.check_admin_or(|_| false)
+    }
+
+    /// The same for what some other users may do, too.
+    pub(crate) fn check_admin_or(
+        &self,
+        is_allowed: impl FnOnce(&Known) -> bool,
+    ) -> Result<AclVersion, Status> {
+        let (rights, known) = self.user()?;
+        if known.is_none_or(|it| it.user.is_root() || it.user.is_unrestricted() || is_allowed(&it))
+        {
+            return Ok(rights);
+        }
+        self.note(|| Record::new(Subject::Denial, self.method.path()).with("the role root"));
+        Err(Status::PERMISSION_DENIED.because("this needs the role root, or all rights"))
+    }
+
+    /// Does an administrator's `work` on the present state, and records it.
+    pub(crate) async fn administer(
+        &self,
+        record: Record,
+        work: impl Future<Output = Result<(), Status>>,
+    ) -> Result<(), Status> {
+        self.catch_up().await?;
+        self.check_admin()?;
+        let record = self.server.audit.begin(|| self.signed(record))?;
+        let result = work.await;
+        record.end(match &result {
+            Ok(()) => Outcome::Ok,
+            Err(status) if status.is(&Status::TIMED_OUT) => Outcome::Unknown,
+            Err(_) => Outcome::Failed,
+        });
+        result
     }
 
     fn note(&self, record: impl FnOnce() -> Record) {
         self.server.audit.note(Outcome::Failed, || self.signed(record()));
     }
 
-    fn signed(&self, record: Record) -> Record {
+    pub(crate) fn signed(&self, record: Record) -> Record {
         record.by(self.peer.actor(self.caller.as_ref().map(Caller::name)))
     }
 
@@ -204,23 +270,42 @@ impl Call {
         Ok(())
     }
 
-    /// Executes a command as the caller. An election delays it, and does not make it fail.
-    pub(crate) async fn execute(&self, command: &OwnedCall) -> Result<Reply, Status> {
-        let (clock, mut record) = (&self.server.env.clock, None);
-        let began = clock.now();
-        let outcome = loop {
-            match self.attempt(command, &mut record).await {
+    /// Waits until this node has applied all that was answered before.
+    pub(crate) async fn catch_up(&self) -> Result<(), Status> {
+        Ok(self.through_elections(async || Ok(self.server.api.catch_up().await)).await??)
+    }
+
+    /// Repeats an `attempt` that was not applied, so that an election only delays it. The outer
+    /// error is a denial.
+    pub(crate) async fn through_elections<T>(
+        &self,
+        mut attempt: impl AsyncFnMut() -> Result<Result<T, Error>, Status>,
+    ) -> Result<Result<T, Error>, Status> {
+        let clock = &self.server.env.clock;
+        let end = clock.now() + HOLD_TIME;
+        let is_patient = || clock.now() < end && !(self.needs_leader && self.server.is_cut_off());
+        loop {
+            match attempt().await {
                 Ok(Err(error @ Error::NotApplied { .. }))
-                    if !error.is_disk_full()
-                        && !error.is_suspect()
-                        && clock.now() < began + HOLD_TIME =>
+                    if !error.is_disk_full() && !error.is_suspect() && is_patient() =>
                 {
                     clock.sleep(HOLD_PAUSE).await;
                 }
-                outcome => break outcome,
+                outcome => return outcome,
             }
-        };
-        self.server.stats.durations.add(clock.now().since(began), 1);
+        }
+    }
+
+    /// Executes a command as the caller.
+    pub(crate) async fn execute(&self, command: &OwnedCall) -> Result<Reply, Status> {
+        let (clock, stats, mut record) = (&self.server.env.clock, &self.server.stats, None);
+        let began = clock.now();
+        let outcome =
+            self.through_elections(async || self.attempt(command, &mut record).await).await;
+        stats.durations.add(clock.now().since(began), 1);
+        if command.spec.is_write() && matches!(outcome, Ok(Err(_))) {
+            stats.failed_writes.update(|failed| failed + 1);
+        }
         record.unwrap_or_default().end(outcome.as_ref().map_or(Outcome::Failed, Outcome::of));
         Ok(outcome??)
     }
@@ -251,36 +336,50 @@ impl Call {
         Ok(self.server.execute(rights, command).await)
     }
 
-    /// Runs work that may last for ever, unless the node shuts down. The client then turns to
-    /// another node.
-    pub(crate) async fn until_shutdown(
+    /// Runs work that may last for ever, unless the client must turn to another node: this one
+    /// shuts down, or has long had no leader for a stream that needs one.
+    pub(crate) async fn while_available(
         &self,
         work: impl Future<Output = Result<(), Status>>,
     ) -> Result<(), Status> {
-        let (mut work, mut shut_down) = (pin!(work), pin!(self.server.shut_down()));
-        poll_fn(|cx| match work.as_mut().poll(cx) {
-            Poll::Pending => shut_down.as_mut().poll(cx).map(|()| Err(Status::STOPPED)),
-            done @ Poll::Ready(_) => done,
-        })
-        .await
+        let stopped = async {
+            self.server.shut_down().await;
+            Err(Status::STOPPED)
+        };
+        let without_leader = async {
+            // A lock must not be given up for that: its key may be there, and could not be removed.
+            if !self.needs_leader || !self.method.is_streaming() {
+                pending::<()>().await;
+            }
+            self.server.long_cut_off().await;
+            Err(cut_off())
+        };
+        first(work, first(stopped, without_leader)).await
     }
 }
 
-/// Why a client gets no more responses for now.
-pub(crate) fn unread() -> Status {
-    Status::TOO_MANY_REQUESTS.because("too many responses wait for clients that read slowly")
+fn cut_off() -> Status {
+    Status::NO_LEADER.because("this node is cut off from the majority: ask another node")
 }
 
 fn identify(server: &Server, peer: &Peer, token: Option<&[u8]>) -> Result<Caller, Status> {
-    let (users, logins) = (server.api.roster().users(), &server.logins);
-    if let Some(token) = token.filter(|token| !token.is_empty() && !logins.are_off(&users)) {
-        let caller = server.tokens().user_of(&users, token, server.env.clock.wall_ms());
-        return caller.ok_or(Status::INVALID_TOKEN);
+    let users = server.api.roster().users();
+    let anybody = server.logins.anybody(&users);
+    // As in etcd, roles count only while clients must log in.
+    let counts = |known: &Known| anybody.is_none() || !known.user.has_only_roles();
+    if let Some(token) = token.filter(|token| !token.is_empty()) {
+        match server.tokens().user_of(&users, token, server.env.clock.wall_ms()) {
+            Some(Caller::Known(known, _)) if !counts(&known) => {}
+            Some(caller) => return Ok(caller),
+            None if anybody.is_some() && !users.iter().any(|known| counts(known)) => {}
+            None => return Err(Status::INVALID_TOKEN),
+        }
     }
-    if let Ok(known) = users.certified(&peer.origin.certified_names) {
-        return Ok(Caller::of(known, quorate_api::acl::Proof::Certificate));
+    if let Some(known) = users.certified(&peer.origin.certified_names).ok().filter(|it| counts(it))
+    {
+        return Ok(Caller::of(known, Proof::Certificate));
     }
-    logins.anybody(&users).ok_or_else(|| {
+    anybody.ok_or_else(|| {
         Status::NO_USER.because("this node asks for a user: log in, or show a user's certificate")
     })
 }

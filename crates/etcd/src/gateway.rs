@@ -16,10 +16,12 @@ use http::{HeaderValue, StatusCode, header};
 use serde_json::json;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::call::Call;
+use crate::call::{Call, Metadata};
 use crate::method::Method;
 use crate::peer::{Held, Origin, Peer};
 use crate::server::Server;
+use crate::services::Needs;
+use crate::stats::Tally;
 use crate::status::{Code, Status};
 use crate::wire::{Format, Received, Wire};
 use crate::{ETCD_CLUSTER_VERSION, ETCD_VERSION, services};
@@ -30,6 +32,8 @@ pub type Response = http::Response<(Bytes, Option<mpsc::Receiver<Bytes>>)>;
 /// What follows `/v3/`. Other paths there may be those of a node with the name `v3`.
 const SERVICES: [&str; 8] =
     ["kv", "watch", "lease", "cluster", "maintenance", "auth", "lock", "election"];
+
+const METADATA: [&str; 2] = ["grpc-metadata-token", "grpc-metadata-hasleader"];
 
 /// True for the paths of the gateway.
 pub fn takes(path: &str) -> bool {
@@ -67,22 +71,20 @@ pub async fn serve(
         space: RefCell::new(None),
     };
     let Some(path) = within(head.uri.path()) else { return exchange.report(&head).await };
-    let method = match Method::at_json(path) {
-        Ok(method) if head.method == http::Method::POST => method,
-        Ok(_) => {
-            let status = Status::new(Code::Unimplemented, "Method Not Allowed: use POST");
+    let method = match Method::at_json(path).and_then(|method| only_post(&head, method)) {
+        Ok(method) => method,
+        Err(status) => {
+            server.stats.count_failure(&status);
             return exchange.fail(Format::Json, &status).await;
         }
-        Err(status) => return exchange.fail(Format::Json, &status).await,
     };
+    let tally = Tally::begin(&server, method);
     let format = if method.is_streaming() { Format::JsonLines } else { Format::Json };
     let mut serving = Box::pin(async {
-        let token = head.headers.get(header::AUTHORIZATION).map(HeaderValue::as_bytes);
-        let mut call = Call::begin(&server, &peer, (method, format), token)?;
-        call.needs_leader =
-            head.headers.get("grpc-metadata-hasleader").is_some_and(|it| it == "true");
+        let metadata = Metadata::of(&head.headers, METADATA);
+        let call = Call::begin(&server, &peer, (method, format), metadata)?;
         let body = call.in_time(read_body(call.request_bytes_max())).await?;
-        exchange.requests.replace(Requests { body: Some(body), is_stream: method.is_streaming() });
+        exchange.requests.replace(Requests { body: Some(body), method: Some(method) });
         services::serve(&call, &exchange).await
     });
     let mut unwanted = pin!(exchange.unwanted());
@@ -90,11 +92,23 @@ pub async fn serve(
         Poll::Pending => unwanted.as_mut().poll(cx).map(Ok),
         done @ Poll::Ready(_) => done,
     });
-    match result.await {
+    let result = result.await;
+    tally.end(&result);
+    match result {
         Err(status) => exchange.fail(format, &status).await,
         // A stream may end without any response.
         Ok(()) => exchange.begin(StatusCode::OK, Bytes::new(), Format::Json),
     }
+}
+
+fn only_post(head: &Parts, method: Method) -> Result<Method, Status> {
+    let text = if head.headers.contains_key(header::UPGRADE) {
+        "Quorate has no WebSocket: use POST, whose response is a stream of lines, or gRPC"
+    } else {
+        "Method Not Allowed: use POST"
+    };
+    let is_post = head.method == http::Method::POST;
+    is_post.then_some(method).ok_or_else(|| Status::new(Code::Unimplemented, text))
 }
 
 /// One request and its response.
@@ -115,8 +129,7 @@ type Space = Pin<Box<dyn Future<Output = bool>>>;
 struct Requests {
     /// What is left of the body.
     body: Option<Bytes>,
-    /// The body has any number of requests.
-    is_stream: bool,
+    method: Option<Method>,
 }
 
 impl Exchange<'_> {
@@ -148,7 +161,6 @@ impl Exchange<'_> {
 
     /// Sends an error with the fields of old and new versions of etcd: clients read either.
     async fn fail(&self, format: Format, status: &Status) {
-        self.server.stats.count_failure(status);
         let http = StatusCode::from_u16(status.code.http_status());
         let http = http.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let (code, message) = (status.code as u8, &status.message);
@@ -181,8 +193,10 @@ impl Exchange<'_> {
                 json!({ "etcdserver": ETCD_VERSION, "etcdcluster": cluster, "storage": cluster });
             (StatusCode::OK, all)
         } else {
-            let mut query = head.uri.query().unwrap_or_default().split('&');
-            match services::health(self.server, query.all(|it| it != "serializable=true")).await {
+            let lacks = |part| head.uri.query().unwrap_or_default().split('&').all(|it| it != part);
+            let needs =
+                Needs { leader: lacks("serializable=true"), space: lacks("exclude=NOSPACE") };
+            match services::health(self.server, needs).await {
                 Ok(()) => (StatusCode::OK, json!({ "health": "true", "reason": "" })),
                 Err(why) => {
                     (StatusCode::SERVICE_UNAVAILABLE, json!({ "health": "false", "reason": why }))
@@ -195,8 +209,9 @@ impl Exchange<'_> {
 
 impl Wire for Exchange<'_> {
     fn poll_receive(&self, _: &mut Context<'_>, _: usize) -> Poll<Received> {
-        let Requests { body, is_stream } = &mut *self.requests.borrow_mut();
-        let Some(rest) = body.as_mut().filter(|_| *is_stream) else {
+        let Requests { body, method } = &mut *self.requests.borrow_mut();
+        let Some(rest) = body.as_mut().filter(|_| method.is_some_and(Method::has_many_requests))
+        else {
             return Poll::Ready(Ok(body.take()));
         };
         let mut values =
@@ -225,8 +240,8 @@ impl Wire for Exchange<'_> {
         if self.respond.borrow().is_none() {
             return self.chunks.try_send(bytes).map_err(|_| Status::CANCELLED);
         }
-        let format =
-            if self.requests.borrow().is_stream { Format::JsonLines } else { Format::Json };
+        let is_stream = self.requests.borrow().method.is_some_and(Method::is_streaming);
+        let format = if is_stream { Format::JsonLines } else { Format::Json };
         self.begin(StatusCode::OK, bytes, format);
         Ok(())
     }

@@ -24,7 +24,6 @@ use quorate_env::Stream;
 use self::cork::Cork;
 use crate::peer::{Held, Origin, Peer};
 use crate::server::Server;
-use crate::status::Status;
 
 pub(crate) const CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/grpc");
 
@@ -47,6 +46,9 @@ const LOADING_TIME: Duration = Duration::from_secs(10);
 const LOADING_PAUSE: Duration = Duration::from_millis(50);
 /// How long a client has for the first frames of HTTP/2.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
+/// While others wait for the memory, a client must read one part in so many of what waits for it
+/// within each [`UNREAD_STALL_MS_MAX`].
+const READ_SHARE_MIN: usize = 8;
 
 type Connection = h2::server::Connection<Cork, Held>;
 
@@ -83,24 +85,6 @@ impl<'a> Open<'a> {
 impl Drop for Open<'_> {
     fn drop(&mut self) {
         self.0.update(|open| open - 1);
-    }
-}
-
-/// Tells the client on `stream` that the node has too many connections. The caller must limit the
-/// time.
-pub async fn turn_away(server: Rc<Server>, stream: Box<dyn Stream>) {
-    let cork = Cork::new(stream);
-    let why = "this node has as many connections as it can take; close some, or ask another node";
-    let refusing = async {
-        let mut connection = handshake(&server, &cork).await?;
-        while let Some(Ok((_, mut respond))) = connection.accept().await {
-            stream::end_at_once(&mut respond, &Err(Status::TOO_MANY_REQUESTS.because(why)));
-            connection.graceful_shutdown();
-        }
-        Ok(())
-    };
-    if let Err(error) = cork.sending(pin!(refusing)).await {
-        tracing::debug!(%error, "a gRPC client was not told that it is refused");
     }
 }
 
@@ -171,7 +155,8 @@ async fn overdue(server: &Server, peer: &Peer, is_unwelcome: &Cell<bool>) {
         let (missed, taken) = (peer.missed_bytes(), peer.taken_bytes());
         server.env.clock.sleep(Duration::from_millis(UNREAD_STALL_MS_MAX)).await;
         // Reading a little is not enough: a client may renew its leases while its watches stall.
-        let is_stalled = peer.missed_bytes() > 0 && peer.taken_bytes().wrapping_sub(taken) < missed;
+        let is_slow = peer.taken_bytes().wrapping_sub(taken) < missed / READ_SHARE_MIN;
+        let is_stalled = peer.missed_bytes() > 0 && is_slow;
         let is_stranger = !peer.has_logged_in.get()
             && server.logins.anybody(&server.api.roster().users()).is_none()
             && server.api.roster().users().certified(&peer.origin.certified_names).is_err();

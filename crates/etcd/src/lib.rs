@@ -21,7 +21,7 @@ mod status;
 mod wire;
 
 pub use client::{Client, Receiver, Sender};
-pub use grpc::{serve, turn_away};
+pub use grpc::serve;
 pub use method::Method;
 pub use peer::Origin;
 pub use server::{Options, Server};

@@ -63,14 +63,10 @@ impl Logins {
         }
     }
 
-    /// True if nobody has a password or a record, so that logins mean nothing.
-    pub(crate) fn are_off(&self, users: &Users) -> bool {
-        users.is_empty() && self.password.is_none()
-    }
-
     /// The user of a client that proves nothing, if there is one.
     pub(crate) fn anybody(&self, users: &Users) -> Option<Caller> {
         match users.get(DEFAULT_USER) {
+            Some(known) if known.user.is_guest() => None,
             Some(known) => {
                 Proof::Nothing.holds_for(&known.user).then(|| Caller::of(known, Proof::Nothing))
             }
@@ -118,7 +114,7 @@ impl Logins {
         };
         let is_unlocked = self.is_unlocked && name == DEFAULT_USER && self.password.is_some();
         let mut ways = Vec::from_iter(is_unlocked.then(|| file(AclVersion::TRUSTED)));
-        if Proof::Nothing.holds_for(&known.user) {
+        if Proof::Nothing.holds_for(&known.user) && !known.user.is_guest() {
             ways.push(Way { digest: None, caller: Caller::of(known, Proof::Nothing) });
         } else if known.user.is_on() {
             ways.extend(known.user.digests().iter().map(|digest| Way {

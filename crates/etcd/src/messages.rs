@@ -3,6 +3,7 @@
 //! A field is its number, its name and its type. Fields of which only one may be set are all
 //! optional here: that is the same on the wire.
 
+mod auth;
 mod cluster;
 mod concurrency;
 mod field;
@@ -10,6 +11,7 @@ mod kv;
 mod lease;
 mod watch;
 
+pub use auth::*;
 pub use cluster::*;
 pub use concurrency::*;
 pub use field::Message;

@@ -48,8 +48,27 @@ methods! {
     Status "/etcdserverpb.Maintenance/Status" "maintenance/status";
     Alarm "/etcdserverpb.Maintenance/Alarm" "maintenance/alarm";
     Defragment "/etcdserverpb.Maintenance/Defragment" "maintenance/defragment";
+    Hash "/etcdserverpb.Maintenance/Hash" "maintenance/hash";
+    HashKv "/etcdserverpb.Maintenance/HashKV" "maintenance/hashkv";
+    Snapshot "/etcdserverpb.Maintenance/Snapshot" "maintenance/snapshot";
+    MoveLeader "/etcdserverpb.Maintenance/MoveLeader" "maintenance/transfer-leadership";
     Authenticate "/etcdserverpb.Auth/Authenticate" "auth/authenticate";
     AuthStatus "/etcdserverpb.Auth/AuthStatus" "auth/status";
+    AuthEnable "/etcdserverpb.Auth/AuthEnable" "auth/enable";
+    AuthDisable "/etcdserverpb.Auth/AuthDisable" "auth/disable";
+    UserAdd "/etcdserverpb.Auth/UserAdd" "auth/user/add";
+    UserGet "/etcdserverpb.Auth/UserGet" "auth/user/get";
+    UserList "/etcdserverpb.Auth/UserList" "auth/user/list";
+    UserDelete "/etcdserverpb.Auth/UserDelete" "auth/user/delete";
+    UserChangePassword "/etcdserverpb.Auth/UserChangePassword" "auth/user/changepw";
+    UserGrantRole "/etcdserverpb.Auth/UserGrantRole" "auth/user/grant";
+    UserRevokeRole "/etcdserverpb.Auth/UserRevokeRole" "auth/user/revoke";
+    RoleAdd "/etcdserverpb.Auth/RoleAdd" "auth/role/add";
+    RoleGet "/etcdserverpb.Auth/RoleGet" "auth/role/get";
+    RoleList "/etcdserverpb.Auth/RoleList" "auth/role/list";
+    RoleDelete "/etcdserverpb.Auth/RoleDelete" "auth/role/delete";
+    RoleGrantPermission "/etcdserverpb.Auth/RoleGrantPermission" "auth/role/grant";
+    RoleRevokePermission "/etcdserverpb.Auth/RoleRevokePermission" "auth/role/revoke";
     Lock "/v3lockpb.Lock/Lock" "lock/lock";
     Unlock "/v3lockpb.Lock/Unlock" "lock/unlock";
     Campaign "/v3electionpb.Election/Campaign" "election/campaign";
@@ -62,7 +81,7 @@ methods! {
 
 /// What etcd does and we do in another way: how its paths begin in gRPC and in the gateway, and
 /// our way.
-const ELSEWHERE: [(&str, &str, &str); 9] = [
+const ELSEWHERE: [(&str, &str, &str); 3] = [
     (
         "/etcdserverpb.Cluster/MemberUpdate",
         "cluster/member/update",
@@ -70,31 +89,11 @@ const ELSEWHERE: [(&str, &str, &str); 9] = [
     ),
     ("/etcdserverpb.Cluster/", "cluster/", "change the members with `quorate member`"),
     (
-        "/etcdserverpb.Maintenance/MoveLeader",
-        "maintenance/transfer-leadership",
-        "use `quorate member transfer`",
-    ),
-    ("/etcdserverpb.Maintenance/Snapshot", "maintenance/snapshot", "use `quorate backup create`"),
-    (
-        "/etcdserverpb.Maintenance/Hash",
-        "maintenance/hash",
-        "members compare their data by themselves; `quorate doctor` reports a difference",
-    ),
-    (
         "/etcdserverpb.Maintenance/Downgrade",
         "maintenance/downgrade",
         "to go back, use `quorate backup restore` with a backup from before the upgrade",
     ),
-    ("/etcdserverpb.Auth/Auth", "auth/enable", LOGINS),
-    ("/etcdserverpb.Auth/Auth", "auth/disable", LOGINS),
-    (
-        "/etcdserverpb.Auth/",
-        "auth/",
-        "manage users and their rights with the commands ACL SETUSER and ACL LIST",
-    ),
 ];
-
-const LOGINS: &str = "clients must log in when the user `default` has a password: use ACL SETUSER";
 
 impl Method {
     /// The method with this path in gRPC.
@@ -115,7 +114,12 @@ impl Method {
 
     /// True if it may answer with any number of messages.
     pub(crate) fn is_streaming(self) -> bool {
-        matches!(self, Self::Watch | Self::LeaseKeepAlive | Self::Observe)
+        matches!(self, Self::Watch | Self::LeaseKeepAlive | Self::Observe | Self::Snapshot)
+    }
+
+    /// True if it also takes any number of messages.
+    pub(crate) fn has_many_requests(self) -> bool {
+        matches!(self, Self::Watch | Self::LeaseKeepAlive)
     }
 }
 

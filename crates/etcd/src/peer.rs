@@ -3,17 +3,35 @@
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use quorate_api::acl::Proof;
 use quorate_api::audit::Actor;
 use quorate_api::limits::{OUTPUT_BYTES_PAUSE, UNREAD_BYTES_FREE, UNREAD_BYTES_MAX};
 use quorate_env::Stream;
+use tokio::sync::Mutex;
 
 use crate::server::Server;
 
 /// With more unread events, the watchers of a connection wait.
 const CONNECTION_EVENT_BYTES_MAX: usize = UNREAD_BYTES_MAX / 8;
+
+/// The first and the longest pause of a response that waits for space.
+const SPACE_PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
+
+/// Small responses are counted apart, so that they pass the large ones of their connection.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Size {
+    Small,
+    Large,
+}
+
+impl Size {
+    pub(crate) fn of(bytes: usize) -> Self {
+        if bytes > OUTPUT_BYTES_PAUSE { Self::Large } else { Self::Small }
+    }
+}
 
 /// What is known about a client before its first call.
 #[derive(Clone, Debug, Default)]
@@ -45,9 +63,17 @@ pub(crate) struct Peer {
     pub(crate) confirmed: RefCell<Option<(Bytes, Proof)>>,
     /// Its calls under way.
     pub(crate) calls: Cell<usize>,
-    responses: Arc<Unread>,
+    small: Responses,
+    large: Responses,
     /// They are counted apart, so that slow watchers can't get anybody's calls refused.
     events: Arc<Unread>,
+}
+
+/// A connection's responses of one [`Size`].
+struct Responses {
+    unread: Arc<Unread>,
+    /// Held by the one that is next when there is space.
+    turn: Mutex<()>,
 }
 
 /// The gateway's responses are dropped by the HTTP server, which may use any thread.
@@ -60,12 +86,14 @@ struct Unread {
 
 impl Peer {
     pub(crate) fn new(server: &Server, origin: Origin) -> Self {
+        let responses = || Responses { unread: Unread::new(&server.unread_bytes), turn: ().into() };
         Self {
             origin,
             has_logged_in: Cell::new(false),
             confirmed: RefCell::default(),
             calls: Cell::new(0),
-            responses: Unread::new(&server.unread_bytes),
+            small: responses(),
+            large: responses(),
             events: Unread::new(&server.unread_event_bytes),
         }
     }
@@ -75,12 +103,33 @@ impl Peer {
         Actor { protocol: "etcd", addr: self.origin.addr.clone(), user }
     }
 
-    /// True if a response of this size may be queued.
-    pub(crate) fn has_space(&self, bytes: usize) -> bool {
-        self.responses.has_space(bytes)
+    fn responses(&self, size: Size) -> &Responses {
+        if size == Size::Small { &self.small } else { &self.large }
     }
 
-    /// The same for events. A client that does not read them has to wait long before the others.
+    /// True if a response of this size may be queued now.
+    pub(crate) fn has_space(&self, server: &Server, bytes: usize) -> bool {
+        let size = Size::of(bytes);
+        let is_next = || size == Size::Small || server.large_reads.try_lock().is_ok();
+        self.responses(size).unread.has_space(bytes) && is_next()
+    }
+
+    /// Waits until it may, and keeps that space. Connections take turns with their large responses.
+    pub(crate) async fn await_space(&self, server: &Server, bytes: usize) -> Held {
+        let size = Size::of(bytes);
+        let Responses { unread, turn } = self.responses(size);
+        let _own_turn = turn.lock().await;
+        let _turn = if size == Size::Large { Some(server.large_reads.lock().await) } else { None };
+        let mut pause = SPACE_PAUSES.0;
+        while !unread.has_space(bytes) {
+            server.env.clock.sleep(pause).await;
+            pause = SPACE_PAUSES.1.min(2 * pause);
+        }
+        self.reserve(size, bytes)
+    }
+
+    /// True if so many bytes of events may be queued. A client that does not read them has to wait
+    /// long before the others.
     pub(crate) fn has_space_for_events(&self, bytes: usize) -> bool {
         self.events.bytes.load(Relaxed) <= CONNECTION_EVENT_BYTES_MAX
             && self.events.has_space(bytes)
@@ -88,18 +137,22 @@ impl Peer {
 
     /// Its unread bytes, as far as other clients lack that memory.
     pub(crate) fn missed_bytes(&self) -> usize {
-        let full = [&self.responses, &self.events].into_iter().filter(|it| !it.has_space(0));
-        full.map(|it| it.bytes.load(Relaxed)).sum()
+        let full = self.all().into_iter().filter(|it| it.of_all.load(Relaxed) > UNREAD_BYTES_MAX);
+        full.map(|it| it.bytes.load(Relaxed)).filter(|bytes| *bytes > UNREAD_BYTES_FREE).sum()
+    }
+
+    fn all(&self) -> [&Unread; 3] {
+        [&self.small.unread, &self.large.unread, &self.events]
     }
 
     /// How many bytes the client has read.
     pub(crate) fn taken_bytes(&self) -> usize {
-        self.responses.taken.load(Relaxed).wrapping_add(self.events.taken.load(Relaxed))
+        self.all().into_iter().map(|it| it.taken.load(Relaxed)).fold(0, usize::wrapping_add)
     }
 
     /// Counts `bytes` as unread until they are dropped.
-    pub(crate) fn hold(&self, bytes: Bytes) -> Held {
-        self.responses.hold(bytes.len(), bytes)
+    pub(crate) fn hold(&self, size: Size, bytes: Bytes) -> Held {
+        self.responses(size).unread.hold(bytes.len(), bytes)
     }
 
     /// The same for events.
@@ -108,8 +161,8 @@ impl Peer {
     }
 
     /// Counts a response while it waits to be encoded.
-    pub(crate) fn reserve(&self, bytes: usize) -> Held {
-        self.responses.hold(bytes, Bytes::new())
+    pub(crate) fn reserve(&self, size: Size, bytes: usize) -> Held {
+        self.responses(size).unread.hold(bytes, Bytes::new())
     }
 
     /// Counts events while they are being encoded.
@@ -142,6 +195,13 @@ pub(crate) struct Held {
     bytes: Bytes,
     counted: usize,
     unread: Arc<Unread>,
+}
+
+impl Held {
+    /// The bytes that it counts as.
+    pub(crate) fn counted(&self) -> usize {
+        self.counted
+    }
 }
 
 impl Drop for Held {

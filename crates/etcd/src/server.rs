@@ -13,7 +13,7 @@ use quorate_api::audit::Audit;
 use quorate_api::{Answer, Api, Consistency, OwnedCall, Session};
 use quorate_env::worker::Worker;
 use quorate_env::{Env, Mono};
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 
 use crate::login::Logins;
 use crate::messages::ResponseHeader;
@@ -23,6 +23,10 @@ use crate::stats::Stats;
 const IDLE_SESSIONS_MAX: usize = 1024;
 /// How old the term in a header may be. Asking for the status costs more than a whole call.
 const HEADER_AGE_MAX: Duration = Duration::from_millis(50);
+
+/// A stream that needs a leader ends when the node has been cut off for so long. Some clients give
+/// a lease up at that, so an election must not count. Others need time to renew it elsewhere.
+const CUT_OFF_TIME: Duration = Duration::from_millis(1500);
 
 /// Settings and components of a [`Server`].
 #[derive(Clone, Default)]
@@ -69,7 +73,12 @@ pub struct Server {
     pub(crate) unread_bytes: Arc<AtomicUsize>,
     /// The same for events.
     pub(crate) unread_event_bytes: Arc<AtomicUsize>,
+    /// Held by the large read that is next when there is space.
+    pub(crate) large_reads: Mutex<()>,
+    /// Held by the change of users or roles that is under way.
+    pub(crate) changes_of_users: Mutex<()>,
     pub(crate) stats: Stats,
+    cut_off: watch::Sender<bool>,
     shutdown: Option<watch::Receiver<bool>>,
     idle_sessions: RefCell<Vec<Box<dyn Session>>>,
     header: RefCell<Option<(Mono, ResponseHeader)>>,
@@ -99,12 +108,38 @@ impl Server {
             request_bytes: Cell::new(0),
             unread_bytes: Arc::default(),
             unread_event_bytes: Arc::default(),
-            stats: Stats::default(),
+            large_reads: Mutex::default(),
+            changes_of_users: Mutex::default(),
+            stats: Stats::new(),
+            cut_off: watch::Sender::new(false),
             shutdown: options.shutdown,
             idle_sessions: RefCell::default(),
             header: RefCell::default(),
             worker: Worker::default(),
         })
+    }
+
+    /// Must be called whenever the node may have been cut off, or have got a leader again.
+    pub fn topology_changed(&self) {
+        let is_cut_off = self.api.status().is_cut_off;
+        self.cut_off.send_if_modified(|was| std::mem::replace(was, is_cut_off) != is_cut_off);
+    }
+
+    /// See [`quorate_api::Status::is_cut_off`].
+    pub(crate) fn is_cut_off(&self) -> bool {
+        *self.cut_off.borrow()
+    }
+
+    /// Resolves when that has lasted for [`CUT_OFF_TIME`].
+    pub(crate) async fn long_cut_off(&self) {
+        let mut changes = self.cut_off.subscribe();
+        // The sender lives as long as `self`.
+        while changes.wait_for(|is_cut_off| *is_cut_off).await.is_ok() {
+            self.env.clock.sleep(CUT_OFF_TIME).await;
+            if matches!(changes.has_changed(), Ok(false)) {
+                return;
+            }
+        }
     }
 
     /// Executes one command. Each call in flight has a session of its own, because a session

@@ -1,53 +1,82 @@
 //! What each method does. The services only translate: the node checks and executes.
 
+mod alarms;
 mod auth;
 mod cluster;
 mod concurrency;
+mod hash;
 mod kv;
 mod lease;
+mod snapshot;
 mod watch;
 
 use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::versioned::Request;
-use quorate_api::{Consistency, Error, OwnedCall};
+use quorate_api::{CommandId, Consistency, Error, ErrorCode, OwnedArgs, OwnedCall, Reply, command};
 
-pub(crate) use self::cluster::health;
-use crate::call::{Call, LARGE_BYTES, unread};
-use crate::messages::{Message, ResponseHeader};
+use self::auth::{roles, users};
+pub(crate) use self::cluster::{Needs, database_bytes, health};
+use crate::call::{Call, LARGE_BYTES};
+use crate::messages::{Done, Message, ResponseHeader};
 use crate::method::Method;
+use crate::peer::{Held, Size};
 use crate::status::{Code, Status};
 use crate::wire::Wire;
 
 /// Serves a call to its end. Long and rare calls have an allocation of their own, so that the
 /// frequent ones need no memory for them.
 pub(crate) async fn serve(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+    // A client that leaves its responses unread must wait before it causes more.
+    if !call.peer.has_space(&call.server, 0) {
+        drop(Box::pin(call.peer.await_space(&call.server, 0)).await);
+    }
     match call.method {
         Method::Range => kv::range(call, wire).await,
         Method::Put => kv::put(call, wire).await,
         Method::Txn => kv::txn(call, wire).await,
         Method::DeleteRange => kv::delete_range(call, wire).await,
         Method::Compact => kv::compact(call, wire).await,
-        Method::Watch => Box::pin(call.until_shutdown(watch::serve(call, wire))).await,
+        Method::Watch => Box::pin(call.while_available(watch::serve(call, wire))).await,
         Method::LeaseGrant => lease::grant(call, wire).await,
         Method::LeaseRevoke => lease::revoke(call, wire).await,
         Method::LeaseKeepAlive => {
-            Box::pin(call.until_shutdown(lease::keep_alive(call, wire))).await
+            Box::pin(call.while_available(lease::keep_alive(call, wire))).await
         }
         Method::LeaseTimeToLive => lease::time_to_live(call, wire).await,
         Method::LeaseLeases => lease::list(call, wire).await,
         Method::MemberList => cluster::members(call, wire).await,
         Method::Status => cluster::status(call, wire).await,
-        Method::Alarm => cluster::alarm(call, wire).await,
+        Method::Alarm => Box::pin(alarms::serve(call, wire)).await,
         Method::Defragment => cluster::defragment(call, wire).await,
+        Method::Hash | Method::HashKv => {
+            Box::pin(call.while_available(hash::serve(call, wire))).await
+        }
+        Method::Snapshot => Box::pin(call.while_available(snapshot::serve(call, wire))).await,
+        Method::MoveLeader => Box::pin(cluster::move_leader(call, wire)).await,
         Method::HealthCheck => cluster::health_check(call, wire).await,
         Method::Authenticate => auth::authenticate(call, wire).await,
         Method::AuthStatus => auth::status(call, wire).await,
-        Method::Lock => Box::pin(call.until_shutdown(concurrency::lock(call, wire))).await,
+        Method::AuthEnable => Box::pin(auth::enable(call, wire)).await,
+        Method::AuthDisable => Box::pin(auth::disable(call, wire)).await,
+        Method::UserAdd => Box::pin(users::add(call, wire)).await,
+        Method::UserGet => Box::pin(users::get(call, wire)).await,
+        Method::UserList => Box::pin(users::list(call, wire)).await,
+        Method::UserDelete => Box::pin(users::delete(call, wire)).await,
+        Method::UserChangePassword => Box::pin(users::change_password(call, wire)).await,
+        Method::UserGrantRole => Box::pin(users::grant_role(call, wire)).await,
+        Method::UserRevokeRole => Box::pin(users::revoke_role(call, wire)).await,
+        Method::RoleAdd => Box::pin(roles::add(call, wire)).await,
+        Method::RoleGet => Box::pin(roles::get(call, wire)).await,
+        Method::RoleList => Box::pin(roles::list(call, wire)).await,
+        Method::RoleDelete => Box::pin(roles::delete(call, wire)).await,
+        Method::RoleGrantPermission => Box::pin(roles::grant(call, wire)).await,
+        Method::RoleRevokePermission => Box::pin(roles::revoke(call, wire)).await,
+        Method::Lock => Box::pin(call.while_available(concurrency::lock(call, wire))).await,
         Method::Unlock => concurrency::unlock(call, wire).await,
-        Method::Campaign => Box::pin(call.until_shutdown(concurrency::campaign(call, wire))).await,
+        Method::Campaign => Box::pin(call.while_available(concurrency::campaign(call, wire))).await,
         Method::Proclaim => Box::pin(concurrency::proclaim(call, wire)).await,
         Method::Leader => Box::pin(concurrency::leader(call, wire)).await,
-        Method::Observe => Box::pin(call.until_shutdown(concurrency::observe(call, wire))).await,
+        Method::Observe => Box::pin(call.while_available(concurrency::observe(call, wire))).await,
         Method::Resign => Box::pin(concurrency::resign(call, wire)).await,
     }
 }
@@ -63,10 +92,56 @@ async fn answer<R: Request + 'static, M: Message>(
     let mut command = OwnedCall { consistency, ..request.call() };
     drop(request);
     call.confine(&mut command);
-    let reply = call.execute(&command).await?;
+    let reply = execute_with_space(call, &command).await?;
     let (header, weight) = (call.server.header(0), reply.weight());
     let response = move || Ok(respond(R::parse(reply)?, header));
     send(call, wire, Response { weight, is_of_write: command.spec.is_write() }, response).await
+}
+
+/// Executes `command`, and returns when its response may be queued. Only the reply tells how large
+/// that is. So a read without space drops its reply, waits for its turn, and is executed again.
+async fn execute_with_space(call: &Call, command: &OwnedCall) -> Result<Reply, Status> {
+    let (peer, mut kept) = (&call.peer, None);
+    loop {
+        let reply = call.execute(command).await?;
+        let weight = reply.weight();
+        let fits_kept = kept.take().is_some_and(|kept: Held| weight <= 2 * kept.counted());
+        match reply {
+            reply if command.spec.is_write() => return Ok(reply),
+            // etcd's text for that error is about a full store.
+            Reply::Error(error) if error.code == ErrorCode::Oom => {
+                return Err(Status::new(Code::ResourceExhausted, error.message));
+            }
+            reply if fits_kept || peer.has_space(&call.server, weight) => return Ok(reply),
+            reply => call.server.api.free(Box::new(reply)),
+        }
+        kept = Some(Box::pin(peer.await_space(&call.server, weight.min(OUTPUT_BYTES_MAX))).await);
+    }
+}
+
+/// Sends a response that `make` builds of shared data, when there is space for about `weight`
+/// bytes. It gets the header.
+async fn send_report<M: Message>(
+    call: &Call,
+    wire: &dyn Wire,
+    weight: usize,
+    make: impl FnOnce(Option<ResponseHeader>) -> M + Send + 'static,
+) -> Result<(), Status> {
+    drop(call.peer.await_space(&call.server, weight).await);
+    let header = Some(call.server.header(call.server.revision()));
+    send(call, wire, Response { weight, is_of_write: false }, move || Ok(make(header))).await
+}
+
+/// Sends a response that has only a header.
+fn done(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+    call.send(wire, &Done { header: Some(call.server.header(call.server.revision())) })
+}
+
+/// A call of a command that no client can send itself.
+fn internal(id: CommandId, arguments: &[&[u8]]) -> OwnedCall {
+    let spec = command::spec(id);
+    let args = OwnedArgs::new([spec.name.as_bytes()].iter().chain(arguments));
+    OwnedCall { spec, db: 0, args, consistency: Consistency::Linearizable, idempotency: None }
 }
 
 /// What is known about a response before it is made.
@@ -78,18 +153,18 @@ struct Response {
     is_of_write: bool,
 }
 
-/// Sends a response that may be large. It is measured before it is encoded, both on a lane.
+/// Sends a response for which there is space. A large one is measured before it is encoded, both on
+/// a lane.
 async fn send<M: Message>(
     call: &Call,
     wire: &dyn Wire,
     Response { weight, is_of_write }: Response,
     make: impl FnOnce() -> Result<M, Status> + Send + 'static,
 ) -> Result<(), Status> {
-    let admit =
-        |bytes| (is_of_write || call.peer.has_space(bytes)).then_some(()).ok_or_else(unread);
-    admit(weight)?;
+    // The response of a write can't wait. Instead, the connection's next calls wait for it.
+    let size = if is_of_write { Size::Small } else { Size::of(weight) };
     let (format, is_large) = (call.format, weight > LARGE_BYTES);
-    let reserved = is_large.then(|| call.peer.reserve(weight.min(OUTPUT_BYTES_MAX)));
+    let reserved = is_large.then(|| call.peer.reserve(size, weight.min(OUTPUT_BYTES_MAX)));
     let encode = move || {
         let message = make()?;
         if is_large && format.bytes_at_most(&message) > OUTPUT_BYTES_MAX {
@@ -99,8 +174,7 @@ async fn send<M: Message>(
     };
     let bytes = call.server.work(is_large, encode).await?;
     drop(reserved);
-    admit(bytes.len())?;
-    wire.send(call.peer.hold(bytes))
+    wire.send(call.peer.hold(size, bytes))
 }
 
 fn too_large(is_of_write: bool) -> Status {

@@ -1,47 +1,115 @@
 //! The figures of this front-end, for the metrics.
 
-use std::cell::Cell;
+mod aliases;
+
+use std::cell::{Cell, OnceCell};
 
 use quorate_api::figures::Kind;
 use quorate_api::{Figures, Histogram};
+use quorate_env::Mono;
 
 use crate::method::Method;
 use crate::server::Server;
 use crate::status::{Code, Status};
 
+/// A count for each of gRPC's codes, by its number. 0 is success.
+type ByCode = [Cell<u64>; Code::Unauthenticated as usize + 1];
+
 /// See the top of this file.
-#[derive(Default)]
 pub(crate) struct Stats {
     /// Open gRPC connections.
     pub(crate) connections: Cell<usize>,
     /// How long commands have waited for the cluster.
     pub(crate) durations: Histogram,
+    /// Writes that got no reply from the cluster.
+    pub(crate) failed_writes: Cell<u64>,
+    /// Bytes of gRPC's messages.
+    pub(crate) received_bytes: Cell<usize>,
+    pub(crate) sent_bytes: Cell<usize>,
     /// By the places in [`Method::ALL`].
-    calls: [Cell<u64>; Method::ALL.len()],
-    /// By the numbers of the codes.
-    failures: [Cell<u64>; Code::Unauthenticated as usize + 1],
+    methods: Vec<OfMethod>,
+    /// Also of calls for unknown methods.
+    failures: ByCode,
+}
+
+#[derive(Default)]
+struct OfMethod {
+    begun: Cell<u64>,
+    ended: ByCode,
+    /// Of calls with one response.
+    durations: OnceCell<Histogram>,
+}
+
+fn count(counts: &ByCode, number: usize) {
+    counts.get(number).inspect(|count| count.update(|count| count + 1));
 }
 
 impl Stats {
-    pub(crate) fn count_call(&self, method: Method) {
-        self.calls.get(method as usize).inspect(|calls| calls.update(|calls| calls + 1));
+    pub(crate) fn new() -> Self {
+        Self {
+            connections: Cell::default(),
+            durations: Histogram::default(),
+            failed_writes: Cell::default(),
+            received_bytes: Cell::default(),
+            sent_bytes: Cell::default(),
+            methods: Method::ALL.iter().map(|_| OfMethod::default()).collect(),
+            failures: ByCode::default(),
+        }
     }
 
+    /// Counts a request that is no call of a known method.
     pub(crate) fn count_failure(&self, status: &Status) {
-        self.failures.get(status.code as usize).inspect(|count| count.update(|count| count + 1));
+        count(&self.failures, status.code as usize);
+    }
+
+    /// The methods that were called.
+    fn used(&self) -> impl Iterator<Item = (Method, &OfMethod)> {
+        Method::ALL.iter().copied().zip(&self.methods).filter(|(_, it)| it.begun.get() > 0)
+    }
+}
+
+/// Counts one call. If it is dropped before [`Tally::end`], the client has gone.
+pub(crate) struct Tally<'a> {
+    server: &'a Server,
+    method: Method,
+    began: Mono,
+    code: Option<Code>,
+}
+
+impl<'a> Tally<'a> {
+    pub(crate) fn begin(server: &'a Server, method: Method) -> Self {
+        server.stats.methods.get(method as usize).inspect(|it| it.begun.update(|all| all + 1));
+        Self { server, method, began: server.env.clock.now(), code: Some(Code::Cancelled) }
+    }
+
+    pub(crate) fn end(mut self, result: &Result<(), Status>) {
+        self.code = result.as_ref().err().map(|status| status.code);
+    }
+}
+
+impl Drop for Tally<'_> {
+    fn drop(&mut self) {
+        let stats = &self.server.stats;
+        self.code.into_iter().for_each(|code| count(&stats.failures, code as usize));
+        let Some(of_method) = stats.methods.get(self.method as usize) else { return };
+        count(&of_method.ended, self.code.map_or(0, |code| code as usize));
+        if !self.method.is_streaming() {
+            let duration = self.server.env.clock.now().since(self.began);
+            of_method.durations.get_or_init(Histogram::default).add(duration, 1);
+        }
     }
 }
 
 impl Server {
-    /// Adds its figures. Methods and codes appear when they first occur.
+    /// Adds its figures, after those of the node. Methods and codes appear when they first occur.
     pub fn describe(&self, figures: &mut Figures) {
         let stats = &self.stats;
         figures.gauge("etcd_connections", "Open gRPC connections.", stats.connections.get());
         let help = "Calls of etcd's API under way; a stream of watchers is one.";
         figures.gauge("etcd_open_calls", help, self.calls.get());
         figures.begin("etcd_calls_total", Kind::Counter, "Calls of etcd's API by method.");
-        for (method, count) in Method::ALL.iter().zip(&stats.calls).filter(|it| it.1.get() > 0) {
-            figures.labelled(&[("method", &format!("{method:?}"))], count.get());
+        for (method, it) in stats.used() {
+            figures.labelled(&[("method", &format!("{method:?}"))], it.begun.get());
         }
         let help = "Calls of etcd's API that have failed or were cancelled, by gRPC's code.";
         figures.begin("etcd_failures_total", Kind::Counter, help);
@@ -53,5 +121,6 @@ impl Server {
         }
         let help = "Time for which calls of etcd's API on keys and leases waited for the cluster.";
         figures.histogram("etcd_key_duration_seconds", help, &stats.durations);
+        figures.add_aliases(aliases::of(&self.api.status(), figures, stats));
     }
 }

@@ -96,6 +96,8 @@ known! {
     STOPPED: Unavailable, "etcdserver: server stopped";
     NO_SPACE: ResourceExhausted, "etcdserver: mvcc: database space exceeded";
     TOO_MANY_REQUESTS: ResourceExhausted, "etcdserver: too many requests";
+    NODE_IS_BUSY: Unavailable, "etcdserver: too many requests";
+    BAD_TRANSFEREE: FailedPrecondition, "etcdserver: bad leader transferee";
     NOT_CAPABLE: FailedPrecondition, "etcdserver: not capable";
     TOO_LARGE: InvalidArgument, "etcdserver: request is too large";
     EMPTY_KEY: InvalidArgument, "etcdserver: key is not provided";
@@ -116,6 +118,17 @@ known! {
     INVALID_TOKEN: Unauthenticated, "etcdserver: invalid auth token";
     PERMISSION_DENIED: PermissionDenied, "etcdserver: permission denied";
     RIGHTS_CHANGED: InvalidArgument, "etcdserver: revision of auth store is old";
+    NO_ROOT_USER: FailedPrecondition, "etcdserver: root user does not exist";
+    NO_ROOT_ROLE: FailedPrecondition, "etcdserver: root user does not have root role";
+    USER_EXISTS: FailedPrecondition, "etcdserver: user name already exists";
+    USER_NOT_FOUND: FailedPrecondition, "etcdserver: user name not found";
+    NO_ROLE: InvalidArgument, "etcdserver: role name is empty";
+    ROLE_EXISTS: FailedPrecondition, "etcdserver: role name already exists";
+    ROLE_NOT_FOUND: FailedPrecondition, "etcdserver: role name not found";
+    ROLE_NOT_GRANTED: FailedPrecondition, "etcdserver: role is not granted to the user";
+    NO_PERMISSION_GIVEN: InvalidArgument, "etcdserver: permission not given";
+    PERMISSION_NOT_GRANTED: FailedPrecondition, "etcdserver: permission is not granted to the role";
+    INVALID_CHANGE: InvalidArgument, "etcdserver: invalid auth management";
     SESSION_EXPIRED: Unknown, "mutex: session is expired";
     NOT_ELECTED: Unknown, "election: not leader";
     NOBODY_ELECTED: Unknown, "election: no leader";

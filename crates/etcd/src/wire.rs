@@ -72,7 +72,7 @@ impl Format {
         if self == Self::Protobuf {
             return M::decode(bytes).map_err(undecodable);
         }
-        if bytes.trim_ascii().is_empty() {
+        if matches!(bytes.trim_ascii(), b"" | b"null") {
             return Ok(M::default());
         }
         // Base64 has none of these.

@@ -36,13 +36,25 @@ const LINGER_TIME: Duration = Duration::from_secs(5);
 /// Any executor can run the future. Dropping it closes the connection. The client then gets no
 /// answer to its current request, but the request may still take effect.
 pub async fn serve(server: Arc<Server>, stream: Box<dyn Stream>) {
-    serve_unless(server, stream, None).await;
+    serve_as(Service::All, server, stream).await;
 }
 
 /// Answers one request on `stream` and closes it: `/livez` and `/readyz` as usual, others with 503
 /// and the reason.
 pub async fn turn_away(server: Arc<Server>, stream: Box<dyn Stream>, why: Refusal) {
-    serve_unless(server, stream, Some(why)).await;
+    serve_as(Service::Refusal(why), server, stream).await;
+}
+
+/// Answers one health check or request for `/metrics` on `stream`, for anybody, and closes it.
+pub async fn serve_probe(server: Arc<Server>, stream: Box<dyn Stream>, is_loading: bool) {
+    serve_as(Service::Probe { is_loading }, server, stream).await;
+}
+
+#[derive(Clone, Copy)]
+enum Service {
+    All,
+    Refusal(Refusal),
+    Probe { is_loading: bool },
 }
 
 /// Why a connection is not served.
@@ -54,7 +66,7 @@ pub enum Refusal {
     Loading,
 }
 
-async fn serve_unless(server: Arc<Server>, stream: Box<dyn Stream>, refusal: Option<Refusal>) {
+async fn serve_as(offer: Service, server: Arc<Server>, stream: Box<dyn Stream>) {
     let peer = &Arc::new(Peer::of(&stream));
     let progress = Arc::new(Progress::of(Arc::clone(peer)));
     let _open = Open::new(Arc::clone(&server.client.stats));
@@ -67,9 +79,12 @@ async fn serve_unless(server: Arc<Server>, stream: Box<dyn Stream>, refusal: Opt
         async move {
             let request =
                 request.map(|body| Body::new(WatchedBody::new(body, Arc::clone(&progress))));
-            let response = match refusal {
-                None => server.answer(peer, request).await,
-                Some(why) => server.turn_away(peer, request, why).await,
+            let response = match offer {
+                Service::All => server.answer(peer, request).await,
+                Service::Refusal(why) => server.turn_away(peer, request, why).await,
+                Service::Probe { is_loading } => {
+                    Box::pin(server.answer_probe(peer, request, is_loading)).await
+                }
             };
             progress.request_ends();
             Ok::<_, Infallible>(response)

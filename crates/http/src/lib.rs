@@ -49,7 +49,7 @@ mod versioned;
 #[cfg(test)]
 mod tests;
 
-pub use connection::{Refusal, serve, turn_away};
+pub use connection::{Refusal, serve, serve_probe, turn_away};
 pub use mount::{BodyError, Mount, Mounted, MountedAnswer, UnreadBody};
 pub use options::{Certificates, Options};
 pub use page::{Denial, Page};

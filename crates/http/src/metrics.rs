@@ -82,17 +82,19 @@ pub(crate) fn page(figures: &Figures) -> String {
     let mut line = |line: std::fmt::Arguments<'_>| {
         writeln!(page, "{line}").expect("writing to a string can't fail");
     };
-    for Figure { name, help, kind, samples } in figures.all() {
+    let own = figures.all().iter().map(|figure| ("quorate_", figure));
+    let aliases = figures.aliases().iter().map(|figure| ("", figure));
+    for (prefix, Figure { name, help, kind, samples }) in own.chain(aliases) {
         let kind = match kind {
             Kind::Gauge => "gauge",
             Kind::Counter => "counter",
             Kind::Histogram => "histogram",
         };
-        line(format_args!("# HELP quorate_{name} {help}"));
-        line(format_args!("# TYPE quorate_{name} {kind}"));
+        line(format_args!("# HELP {prefix}{name} {help}"));
+        line(format_args!("# TYPE {prefix}{name} {kind}"));
         for (labels, value) in samples {
             let mut sample = |suffix, bound: Option<&str>, value: &dyn Display| {
-                line(format_args!("quorate_{name}{suffix}{} {value}", braced(labels, bound)));
+                line(format_args!("{prefix}{name}{suffix}{} {value}", braced(labels, bound)));
             };
             match value {
                 Value::Number(number) => sample("", None, number),

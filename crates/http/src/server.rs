@@ -9,6 +9,7 @@ use axum::body::Body;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use quorate_api::acl::{AclVersion, Caller};
 use quorate_api::{Error, Figures, Handle};
 use quorate_env::browsers;
 use tower::ServiceExt;
@@ -102,6 +103,38 @@ impl Server {
             };
             self.dressed(problem.into_response())
         };
+        response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        response
+    }
+
+    /// Answers a request on the port for health checks and metrics. Supervisors and Prometheus call
+    /// it by names of their own, and nothing here is secret, so no guard applies.
+    pub(crate) async fn answer_probe(
+        &self,
+        peer: &Arc<Peer>,
+        request: Request<Body>,
+        is_loading: bool,
+    ) -> Response {
+        let (mut head, _) = request.into_parts();
+        let answer = match (head.uri.path(), &self.mount) {
+            ("/health", _) if is_loading => Err(Error::loading().into()),
+            ("/health", Some(mount)) => {
+                mount.answer(&self.client, peer, (head, Body::empty())).await
+            }
+            ("/metrics" | "/livez" | "/readyz", _) => {
+                let anybody = Caller::Free(AclVersion::TRUSTED);
+                head.extensions.insert(Client::opened_for(&self.client, peer, anybody, false));
+                head.extensions.insert(health::Probe);
+                let routing = self.router.clone().oneshot(Request::from_parts(head, Body::empty()));
+                Ok(routing.await.unwrap_or_else(|never| match never {}))
+            }
+            _ => Err(Problem::new(
+                ProblemKind::NoSuchPath,
+                "This port has only /metrics, /health, /livez and /readyz.",
+            )),
+        };
+        let mut response = self.dressed(answer.unwrap_or_else(IntoResponse::into_response));
+        // Otherwise anybody could keep all connections of the node for ever.
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         response
     }

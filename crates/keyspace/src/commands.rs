@@ -58,6 +58,8 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
         Id::BackupRecord => backups::record(on, args),
         Id::AclPut => users::put(on, args),
         Id::AclDelete => users::delete(on, args),
+        Id::AclRoles => users::roles::change(on, args),
+        Id::AlarmSet => versioned::alarms::set(on, args),
         Id::KeyEvents => events::choose(on, args),
         Id::StageBegin => staging::begin(on),
         Id::StagePut => staging::put(on, args),

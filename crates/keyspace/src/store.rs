@@ -105,6 +105,8 @@ pub(crate) struct Store {
     pub(crate) eviction: Eviction,
     /// The record of scheduled backups, as it is stored.
     pub(crate) backups: Bytes,
+    /// The alarms that operators have raised, as they are stored.
+    pub(crate) alarms: Bytes,
     /// The counters of the versioned keys, as they are stored: see [`Store::set_versioned`].
     pub(crate) versioned: versioned::State,
     /// The logical databases.
@@ -193,6 +195,7 @@ impl Store {
             memory_limit: crate::tables::load(&*engine)?,
             eviction: Eviction::load(&*engine)?,
             backups: crate::backups::load(&*engine)?,
+            alarms: versioned::alarms::load(&*engine)?,
             versioned: versioned::State::load(&*engine)?,
             databases: cached(&*engine, &databases, fresh, Databases::decode)?,
             housekeeping: cached(&*engine, &housekeeping, fresh, Housekeeping::decode)?,
@@ -228,6 +231,7 @@ impl Store {
             memory_limit: self.memory_limit,
             eviction: self.eviction.clone(),
             backups: self.backups.clone(),
+            alarms: self.alarms.clone(),
             versioned: self.versioned,
             databases: self.databases.read_only_copy(),
             housekeeping: self.housekeeping.read_only_copy(),

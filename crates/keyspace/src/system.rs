@@ -16,10 +16,13 @@
 //! [01][21]...                     scripts, see `scripts`
 //! [01][22][name]                  -> a user, see `users`
 //! [01][23]...                     libraries of functions, see `functions`
+//! [01][24]                        revisions of the roles, see `roles`
+//! [01][25][name]                  -> a role
 //! [01][28]                        which notifications are published, see `events`
 //! [01][30]                        the import that is under way: step u64, position; see `import`
 //! [01][31]                        scheduled backups: version u64, content; see `backups`
 //! [01][32]                        the counters of the versioned keys; see `versioned`
+//! [01][33]                        the alarms that operators have raised; see `versioned`
 //! ```
 
 use quorate_engine::{EngineError, Reader};
@@ -42,12 +45,15 @@ const NODE: u8 = 0x20;
 const SCRIPTS: u8 = 0x21;
 const USERS: u8 = 0x22;
 const FUNCTIONS: u8 = 0x23;
+const ROLE_REVISIONS: u8 = 0x24;
+const ROLES: u8 = 0x25;
 const KEY_EVENTS: u8 = 0x28;
 const MEMORY_LIMIT: u8 = 0x29;
 const EVICTION: u8 = 0x2e;
 const IMPORT: u8 = 0x30;
 const BACKUPS: u8 = 0x31;
 const VERSIONED: u8 = 0x32;
+const ALARMS: u8 = 0x33;
 
 /// The layout that this version reads and writes.
 const FORMAT: u8 = 1;
@@ -247,6 +253,23 @@ pub(crate) fn user_key(name: &[u8]) -> KeyBuf {
     let mut key = kind(USERS);
     key.push(name);
     key
+}
+
+/// Key of the revisions of the roles.
+pub(crate) fn role_revisions_key() -> KeyBuf {
+    kind(ROLE_REVISIONS)
+}
+
+/// Key of a role. With an empty name, the prefix of all roles.
+pub(crate) fn role_key(name: &[u8]) -> KeyBuf {
+    let mut key = kind(ROLES);
+    key.push(name);
+    key
+}
+
+/// Key of the alarms that operators have raised.
+pub(crate) fn alarms_key() -> KeyBuf {
+    kind(ALARMS)
 }
 
 /// What every entry changes: written once per entry.

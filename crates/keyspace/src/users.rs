@@ -5,6 +5,8 @@
 //! [01][22][name] -> born u64, ACL version u64, changed u64, rules
 //! ```
 
+pub(crate) mod roles;
+
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -25,6 +27,7 @@ use crate::system;
 pub(crate) fn load(engine: &dyn Engine) -> Result<Arc<Users>, EngineError> {
     let prefix = system::users_prefix();
     let (mut users, mut wrong) = (Users::default(), false);
+    users.set_roles(roles::load(engine)?);
     engine.visit(prefix.as_slice(), &prefix.end(), &mut |key, value| {
         let name = key.get(prefix.as_slice().len()..).unwrap_or_default();
         match decode(name, &value.to_bytes()) {
@@ -52,7 +55,7 @@ fn decode(name: &[u8], record: &[u8]) -> Option<Known> {
 pub(crate) fn put(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let (name, rules) = (args.at(1), args.at(4));
     let Some(seen) = number::parse_u64(args.at(2)) else { return Ok(Reply::not_an_integer()) };
-    let before = on.store.users.get(name);
+    let before = on.store.users.record(name);
     if before.map_or(0, |known| known.changed) != seen {
         return Ok(Reply::Nil);
     }
@@ -82,7 +85,7 @@ pub(crate) fn put(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 pub(crate) fn delete(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let mut deleted = 0;
     for name in args.iter_from(1) {
-        if on.store.users.get(name).is_some() {
+        if on.store.users.record(name).is_some() {
             on.store.delete(system::user_key(name).as_slice())?;
             Arc::make_mut(&mut on.store.users).remove(name);
             deleted += 1;

@@ -3,6 +3,7 @@
 //! [`layout`] draws the records. A [`View`] reads them at a revision, and a [`Writer`] makes the
 //! next revision. No Redis command touches them, and neither do expiry and eviction.
 
+pub(crate) mod alarms;
 mod counts;
 mod history;
 mod import;
@@ -16,9 +17,9 @@ mod view;
 mod waiting;
 mod writer;
 
-use quorate_api::versioned::parse::{self, Lease};
-use quorate_api::versioned::{Refusal, Response as _};
-use quorate_api::{Args, CommandId as Id};
+use quorate_api::versioned::parse::{self, Lease, RANGES_FORMAT};
+use quorate_api::versioned::{ALARM_RAISED, Refusal, Response as _};
+use quorate_api::{Args, CommandId as Id, Reply, command};
 
 pub(crate) use self::counts::Counts;
 pub(crate) use self::history::clean;
@@ -46,11 +47,16 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
         Id::VkvDel => |writer, args| txn::delete(writer, &parse::delete(args)?),
         Id::VkvTxn | Id::VkvTxnDel => |writer, args| txn::write(writer, &parse::txn(args)?),
         Id::VkvCompact => |writer, args| history::compact(writer, parse::compact(args)?),
-        Id::VkvLease | Id::VkvLeaseKeep => |writer, args| match parse::lease(args)? {
-            Lease::Grant(grant) => lease::grant(writer, grant),
-            Lease::Revoke(revoke, within) => lease::revoke(writer, revoke, within.as_deref()),
-            Lease::KeepAlive(keep_alive) => lease::keep_alive(writer, keep_alive),
-            read => writer.look(|view| lease::read(view, &read)),
+        Id::VkvLease | Id::VkvLeaseKeep => |writer, args| {
+            let is_new = writer.store.format() >= RANGES_FORMAT;
+            match parse::lease_in_format(args, is_new)? {
+                Lease::Grant(grant) => lease::grant(writer, grant),
+                Lease::Revoke(revoke, within) => lease::revoke(writer, revoke, within.as_ref()),
+                Lease::KeepAlive(lease, within) => {
+                    lease::keep_alive(writer, lease, within.as_ref())
+                }
+                read => writer.look(|view| lease::read(view, &read, is_new)),
+            }
         },
         Id::VkvForget => |writer, args| history::forget(writer, parse::compact(args)?),
         Id::VkvTick => lease::tick,
@@ -62,6 +68,9 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
     if on.store.versioned.is_importing && !matches!(id, Id::VkvImport | Id::VkvImportEnd) {
         return Some(Err(Refusal::Importing.into()));
     }
+    if !on.store.alarms.is_empty() && command::spec(id).needs_free_space_for(args) {
+        return Some(Ok(Reply::err(ALARM_RAISED)));
+    }
     let mut writer = Writer::new(on);
     let outcome = command(&mut writer, args);
     Some(match outcome {
@@ -72,12 +81,15 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
 
 /// Carries out a read; `None` for a command that is none.
 pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
-    let command: fn(&View<'_>, Args<'_>) -> Outcome = match id {
-        Id::VkvRange => |view, args| Ok(range::read(view, &parse::range(args)?)?.into_reply()),
-        Id::VkvTxn | Id::VkvTxnRo => |view, args| txn::read(view, &parse::txn(args)?),
-        Id::VkvLease | Id::VkvLeaseRo => |view, args| lease::read(view, &parse::lease(args)?),
-        Id::VkvChanges => |view, args| history::changes(view, &parse::changes(args)?),
-        Id::VkvHistory => history::oldest,
+    let command: &dyn Fn(&View<'_>) -> Outcome = match id {
+        Id::VkvRange => &|view| Ok(range::read(view, &parse::range(args)?)?.into_reply()),
+        Id::VkvTxn | Id::VkvTxnRo => &|view| txn::read(view, &parse::txn(args)?),
+        Id::VkvLease | Id::VkvLeaseRo => &|view| {
+            let is_new = on.may_answer_as_in(RANGES_FORMAT)?;
+            lease::read(view, &parse::lease_in_format(args, is_new)?, is_new)
+        },
+        Id::VkvChanges => &|view| history::changes(view, &parse::changes(args)?),
+        Id::VkvHistory => &|view| history::oldest(view, args),
         _ => return None,
     };
     Some(State::load(on.reader).map_err(Stop::from).and_then(|state| {
@@ -85,6 +97,6 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> 
             return Err(Refusal::Importing.into());
         }
         let keep = |bytes| Ok(on.budgeted.keep(bytes)?);
-        command(&View { reader: on.reader, state, counts: on.counts, keep: &keep }, args)
+        command(&View { reader: on.reader, state, counts: on.counts, keep: &keep })
     }))
 }

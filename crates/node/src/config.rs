@@ -106,6 +106,10 @@ pub struct Config {
     /// Likewise when the history is larger. `None`: a quarter of the cluster's memory limit, or
     /// 1 GiB if there is none.
     pub history_bytes: Option<u64>,
+    /// How often a quiet watcher hears of progress, if it has asked for that.
+    pub watch_progress_interval: std::time::Duration,
+    /// `host:port` at which a server answers health checks and `/metrics`, without TLS or a login.
+    pub metrics_addr: Option<String>,
     /// The schedule of backups that its status reports on. The node itself makes none by it: that
     /// is done by `quorate serve`.
     pub backups: Option<Schedule>,
@@ -198,6 +202,9 @@ impl Config {
             busy_reply_threshold: std::time::Duration::from_secs(5),
             history_time: std::time::Duration::from_secs(60 * 60),
             history_bytes: None,
+            // With the ten minutes of etcd, a watcher might resume at a compacted revision.
+            watch_progress_interval: std::time::Duration::from_secs(5),
+            metrics_addr: None,
             backups: None,
             backups_on_data_volume: Arc::default(),
             io_threads: 0,

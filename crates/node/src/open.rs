@@ -456,7 +456,7 @@ fn assemble(
     health.gossip.update_replica(&mut replica);
     let epoch = env.rng.next_u64() & !0xffff_ffff;
     replica.number_from(epoch);
-    let watchers = Watchers::new(config.history_time);
+    let watchers = Watchers::new(config.history_time, config.watch_progress_interval);
     let local = LocalNode {
         env: env.clone(),
         config,

@@ -30,6 +30,7 @@ pub(crate) fn status(
         uptime_ms: millis(replica.now().since(local.started_at)),
         format_highest: local.config.formats.highest,
         last_leader: health.isolation.last_leader().map_or(0, |leader| leader.0),
+        leader_changes: health.isolation.leader_changes,
         is_cut_off: health.isolation.is_cut_off(),
         ..replica.status()
     };

@@ -56,8 +56,8 @@ pub(crate) struct Watchers {
 }
 
 impl Watchers {
-    pub(crate) fn new(history_time: Duration) -> Self {
-        Self { table: Table::new(history_time), ..Self::default() }
+    pub(crate) fn new(history_time: Duration, progress_interval: Duration) -> Self {
+        Self { table: Table::new(history_time, progress_interval), ..Self::default() }
     }
 
     fn observe(&mut self, replica: &Replica) {

@@ -72,6 +72,7 @@ impl Replica {
         kinds.add_if(AlarmKind::OpenFiles, log.is_short_of_files());
         kinds.add_if(AlarmKind::ScriptBusy, is_busy);
         kinds.add_if(AlarmKind::Importing, self.keyspace().versioned().is_importing);
+        kinds.add_if(AlarmKind::RaisedByHand, !self.keyspace().raised_alarms().is_empty());
         kinds
     }
 
@@ -157,6 +158,8 @@ impl Replica {
         status.eviction = keyspace.eviction_settings();
         status.holds_expiry = keyspace.holds_expiry();
         status.imports_versioned = keyspace.versioned().is_importing;
+        status.raised_alarms = keyspace.raised_alarms();
+        status.has_garbage = keyspace.has_garbage();
         status.lazily_freed = counters.freed;
         // If the record is not in memory, the figure is not worth waiting for the disk.
         status.scripts = keyspace.code().script_count().unwrap_or_default();

@@ -9,7 +9,7 @@ use quorate_consensus::codec::{DecodeError, Reader, put_varint};
 use quorate_consensus::peers::Formats;
 
 /// The formats that this version works with.
-pub const FORMATS: Formats = Formats { lowest: 1, highest: 3 };
+pub const FORMATS: Formats = Formats { lowest: 1, highest: 4 };
 
 /// The record's name in the system space; without it the format is 1.
 pub(crate) const RECORD: &[u8] = quorate_keyspace::CLUSTER_FORMAT;

@@ -200,6 +200,8 @@ impl Session {
                 Some(known) if known.born == before.born => {
                     self.speak_for(Who::Known(Arc::clone(known)));
                 }
+                // `default` was a user only while etcd's authentication was enabled.
+                None if before.name == DEFAULT_USER => self.speak_for(Who::Implied),
                 _ => return false,
             },
         }

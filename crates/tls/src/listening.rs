@@ -45,6 +45,11 @@ impl Tls {
         Self { files, plain: Plain::Refused, renewal: Renewal::default() }
     }
 
+    /// True if no client gets in without a certificate.
+    pub fn demands_certificates(&self) -> bool {
+        self.plain == Plain::Refused && self.files.clients.as_ref().is_some_and(|it| !it.optional)
+    }
+
     /// Returns `env` with listeners that accept TLS. A task in it renews their certificates.
     ///
     /// # Errors
@@ -84,6 +89,10 @@ impl Net for Listening {
         let listener = self.net.listen(addr)?;
         let (acceptor, plain) = (self.acceptor.clone(), self.plain);
         Ok(Box::new(Secure { listener, acceptor, plain }))
+    }
+
+    fn listen_plain(&self, addr: &str) -> io::Result<Box<dyn Listener>> {
+        self.net.listen_plain(addr)
     }
 
     fn connect(&self, addr: &str) -> Connecting {

@@ -104,8 +104,7 @@ fn members_and_status_name_the_cluster_and_other_calls_name_our_commands() {
         assert!(header.cluster_id != 0 && status.errors.is_empty());
         for (path, text) in [
             ("/etcdserverpb.Cluster/MemberAdd", "`quorate member`"),
-            ("/etcdserverpb.Maintenance/Snapshot", "`quorate backup create`"),
-            ("/etcdserverpb.Auth/UserAdd", "ACL SETUSER"),
+            ("/etcdserverpb.Maintenance/Downgrade", "`quorate backup restore`"),
             ("/etcdserverpb.KV/RangeStream", "unknown method"),
         ] {
             let (_sender, mut receiver) = client.open_path(path).await.unwrap();

@@ -96,7 +96,7 @@ fn the_gateway_refuses_bad_requests_strangers_and_other_sites() {
         ("POST /v3/kv/range", "", r#"{"sort_order":"UP"}"#, 400, "one of NONE, ASCEND, DESCEND"),
         ("POST /v3/kv/txn", "", &deep, 400, "recursion limit"),
         ("POST /v3/watch", "", "nonsense", 400, "\"grpc_code\":3"),
-        ("POST /v3/auth/user/add", "", "{}", 501, "ACL SETUSER"),
+        ("POST /v3/cluster/member/add", "", "{}", 501, "quorate member"),
         ("GET /v3/kv/range", "", "", 501, "use POST"),
         ("POST /v3/kv/put", "host: elsewhere.invalid\r\n", "{}", 421, "http-host"),
         ("POST /v3/kv/put", "origin: http://elsewhere.invalid\r\n", "{}", 403, "origin"),

@@ -1,8 +1,12 @@
 //! Requests beyond the limits get a clear refusal, and their connection goes on.
 
 use bytes::Bytes;
-use quorate_api::limits::{ETCD_CONNECTION_CALLS_MAX, TXN_DEPTH_MAX, VALUE_BYTES_MAX};
-use quorate_etcd::messages::{Done, RequestOp, TxnRequest, TxnResponse};
+use quorate_api::limits::{
+    ETCD_CONNECTION_CALLS_MAX, TXN_DEPTH_MAX, UNREAD_BYTES_MAX, VALUE_BYTES_MAX,
+};
+use quorate_etcd::messages::{
+    Done, RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse,
+};
 use quorate_etcd::{Client, Code, Method, Status};
 
 use super::{Watch, assert_refused, connect, get, put, put_op, run, watcher};
@@ -96,7 +100,7 @@ fn a_flood_of_streams_is_refused_at_once_and_costs_other_connections_nothing() {
 }
 
 #[test]
-fn a_node_with_too_many_connections_says_so_in_grpc() {
+fn a_node_with_too_many_connections_answers_no_handshake_so_that_clients_use_the_others() {
     let mut cluster = Cluster::empty(&[]);
     cluster.add_as(JoinMode::Bootstrap, |recipe| {
         recipe.wrapper =
@@ -112,9 +116,31 @@ fn a_node_with_too_many_connections_says_so_in_grpc() {
                 Err(status) => break status,
             }
         };
-        assert!(refused.is(&Status::TOO_MANY_REQUESTS), "{refused}");
-        assert!(refused.reason.unwrap().contains("as many connections as it can take"));
+        assert_eq!(refused.code, Code::Unavailable, "{refused}");
+        cluster.wait_for_log(0, "connections are refused");
         put(&served[0], "k", "v").await.unwrap();
+    });
+}
+
+#[test]
+fn large_reads_beyond_the_memory_for_responses_wait_their_turn_and_small_calls_pass_them() {
+    let cluster = Cluster::of(1);
+    run(async {
+        let client = connect(cluster.addr(0)).await;
+        put(&client, "large", vec![7; VALUE_BYTES_MAX / 2]).await.unwrap();
+        let (request, mut unread) =
+            (RangeRequest { key: "large".into(), ..Default::default() }, vec![]);
+        for _ in 0..3 * UNREAD_BYTES_MAX / VALUE_BYTES_MAX {
+            let (mut sender, receiver) = client.open(Method::Range).await.unwrap();
+            sender.send(&request).and_then(|()| sender.finish()).unwrap();
+            unread.push(receiver);
+            put(&client, "k", "v").await.unwrap();
+            assert_eq!(get(&client, "k").await, Ok(Some("v".into())));
+        }
+        for mut receiver in unread {
+            let found: RangeResponse = receiver.next().await.unwrap().unwrap();
+            assert_eq!(found.kvs[0].value.len(), VALUE_BYTES_MAX / 2);
+        }
     });
 }
 

@@ -1,8 +1,10 @@
 //! A set of commands and subcommands, and how rules change it.
 
+use std::sync::LazyLock;
+
 use crate::Spec;
 use crate::command::subcommand::{self, SUBCOMMANDS, Subcommand};
-use crate::command::{self, Categories, Flags, NUMBERS, missing};
+use crate::command::{self, Categories, Family, Flags, NUMBERS, missing};
 
 /// What a rule names.
 #[derive(Clone, Copy, Debug)]
@@ -77,6 +79,20 @@ impl Allowed {
 
     pub(super) fn are_all(&self) -> bool {
         self.bits.iter().all(|word| *word == u64::MAX)
+    }
+
+    pub(super) fn are_only_versioned(&self) -> bool {
+        static VERSIONED: LazyLock<Allowed> = LazyLock::new(|| {
+            let mut allowed = Allowed::all_or_none(false);
+            let specs = command::all().filter(|spec| spec.family == Family::Versioned);
+            specs.for_each(|spec| allowed.change(Named::Command(spec), true));
+            allowed
+        });
+        VERSIONED.cover(self)
+    }
+
+    pub(super) fn are_none(&self) -> bool {
+        self.bits.iter().all(|word| *word == 0) && self.first_args.is_empty()
     }
 
     fn has(&self, place: usize) -> bool {

@@ -1,7 +1,7 @@
 //! One set of rules of a user: commands, and the keys and channels for which they are allowed.
 
 use crate::command::subcommand::{self, Subcommand};
-use crate::command::{Categories, Family, Flags};
+use crate::command::{Categories, Flags};
 use crate::{Args, CommandId, Spec, glob};
 
 use super::allowed::{Allowed, Named, named, place};
@@ -82,7 +82,7 @@ pub(super) struct Selector {
     keys: Vec<KeyPattern>,
     all_channels: bool,
     channels: Vec<Vec<u8>>,
-    allowed: Allowed,
+    pub(super) allowed: Allowed,
     /// The commands on versioned keys that its rules name, or whose category they name. `+@all`
     /// was given before these keys existed, so it is not enough.
     versioned: Allowed,
@@ -316,16 +316,13 @@ impl Selector {
         self.reads_all_keys() && (names(b"sync") || names(b"psync"))
     }
 
-    /// Why `args` are not allowed, where that is so.
+    /// Why `args` are not allowed, where that is so. They are no command on versioned keys.
     pub(super) fn denial(
         &self,
         spec: &'static Spec,
         row: Option<&'static Subcommand>,
         args: Args<'_>,
     ) -> Option<Denied> {
-        if spec.family == Family::Versioned {
-            return self.versioned_denial(spec, args);
-        }
         // Commands such as AUTH need no right. Otherwise a client could not log in as another user.
         // Nor does SENTINEL, which only reads: rules that were written for Redis never name it.
         let is_free = spec.flags.has(Flags::NO_AUTH) || spec.id == CommandId::Sentinel;

@@ -1,5 +1,7 @@
 //! What users may do, and how they are written, as in Redis.
 
+use std::sync::Arc;
+
 use super::*;
 use crate::{ErrorCode, OwnedArgs, Reply, Spec, command};
 
@@ -375,7 +377,7 @@ fn no_rule_from_before_the_versioned_keys_allows_them_unless_it_allows_everythin
 }
 
 #[test]
-fn a_range_of_versioned_keys_must_lie_within_one_prefix_of_the_user() {
+fn a_range_of_versioned_keys_must_lie_within_the_prefixes_of_the_user() {
     let allowed = [
         "VKV.RANGE a/ PREFIX",
         "VKV.DEL a/1 TO a0",
@@ -394,9 +396,94 @@ fn a_range_of_versioned_keys_must_lie_within_one_prefix_of_the_user() {
         ("VKV.IMPORT ABORT", Denied::Key(1)),
         ("VKV.COMPACT 5", Denied::Key(1)),
     ];
-    let of_a_reader = ["VKV.LEASE GRANT 9", "VKV.LEASE KEEPALIVE 1", "VKV.LEASE REVOKE 1 WITHIN"];
-    expect("+@versioned %R~*", &["VKV.LEASE TTL 1"], &of_a_reader.map(|it| (it, Denied::Key(2))));
     expect("+@versioned ~a/* %R~r/* %W~w/* ~x?y*", &allowed, &denied);
+    let denied = [("VKV.RANGE a TO d1", Denied::Key(1)), ("VKV.DEL a TO c", Denied::Key(1))];
+    expect("+@versioned ~a* %R~b* ~d*", &["VKV.RANGE a TO c"], &denied);
+}
+
+#[test]
+fn a_user_that_only_reads_has_leases_without_keys() {
+    let allowed =
+        ["VKV.LEASE GRANT 9", "VKV.LEASE KEEPALIVE 1 WITHIN", "VKV.LEASE REVOKE 1 WITHIN"];
+    let denied = ["VKV.LEASE KEEPALIVE 1", "VKV.LEASE REVOKE 1", "VKV.LEASE REVOKE 1 RANGE a b"];
+    expect("+@versioned %R~*", &allowed, &denied.map(|it| (it, Denied::Key(2))));
+}
+
+/// Users whose roles are `f`, which reads and writes from f to h, and `h`, which reads from h on.
+fn with_roles(rules: &[(&'static str, &str)], change: impl FnOnce(&mut Roles)) -> Users {
+    let (mut users, mut roles) = (Users::default(), Roles::default());
+    for ((name, rules), revision) in rules.iter().zip(10..) {
+        let (name, acl_version) = (name.as_bytes().into(), AclVersion(revision));
+        users.put(Known {
+            name,
+            user: user(rules),
+            born: revision,
+            acl_version,
+            changed: revision,
+        });
+    }
+    for (key, end, writes) in [("f", "h", true), ("h", "\0", false)] {
+        let range = crate::versioned::KeyRange { key: key.into(), range_end: end.into() };
+        roles.set(key.as_bytes(), Some(Role::new(vec![Permission { range, reads: true, writes }])));
+    }
+    change(&mut roles);
+    users.set_roles(roles);
+    users
+}
+
+fn may(users: &Users, name: &str, line: &str) -> bool {
+    let (spec, args) = spec(line);
+    users.get(name.as_bytes()).unwrap().user.check(spec, args.as_args()).is_ok()
+}
+
+#[test]
+fn roles_give_their_ranges_of_versioned_keys_and_nothing_else() {
+    use crate::versioned::{LeaseKeepAlive, Request as _};
+    let users = with_roles(&[("ann", "role:h role:f role:gone"), ("root", "role:root")], |_| ());
+    for line in ["VKV.PUT g v PREVKV", "VKV.RANGE g TO \0", "VKV.LEASE REVOKE 1 RANGE f g"] {
+        assert!(may(&users, "ann", line), "{line}");
+    }
+    for line in ["VKV.PUT h v", "VKV.RANGE e TO g", "VKV.COMPACT 1", "VKV.LEASE KEEPALIVE 1"] {
+        assert!(!may(&users, "ann", line) && may(&users, "root", line), "{line}");
+    }
+    for line in ["GET g", "INFO", "SYNC", "ACL SETUSER root +@all"] {
+        assert!(!may(&users, "ann", line) && !may(&users, "root", line), "{line}");
+    }
+    let (ann, mut call) = (&users.get(b"ann").unwrap().user, LeaseKeepAlive { id: 1 }.call());
+    ann.confine(&mut call);
+    assert_eq!(call.args, spec("VKV.LEASE KEEPALIVE 1 RANGE f h WITHIN").1);
+    assert_eq!(User::decode(&ann.encode()), user("role:f role:gone role:h"));
+    assert!(!user("role:f").covers(ann) && !ann.clone().also("reset").holds(b"f"));
+}
+
+#[test]
+fn a_role_that_loses_a_right_ends_the_acl_version_of_every_holder_and_of_nobody_else() {
+    let rules = [("ann", "role:f"), ("bob", "role:f"), ("eve", "+@all")];
+    let [first, second] = [20, 21].map(|at| with_roles(&rules, |roles| roles.narrowed = at));
+    let upheld = first.iter().map(|known| second.uphold(known.acl_version));
+    assert_eq!(Vec::from_iter(upheld), [false, false, true]);
+    assert!(second.iter().all(|it| second.of_acl_version(it.acl_version) == Some(it)));
+}
+
+#[test]
+fn with_authentication_enabled_default_needs_a_password_for_any_way_to_the_versioned_keys() {
+    let ways = ["VKV.RANGE k", "ACL SETUSER a", "CONFIG SET a b", "SYNC", "MONITOR", "SLOWLOG GET"];
+    let enabled = |rules| Arc::new(with_roles(rules, |roles| roles.enabled = 20));
+    for users in [enabled(&[]), enabled(&[("default", "on nopass ~* &* +@all +sync")])] {
+        assert!(ways.iter().all(|line| !may(&users, "default", line)));
+        assert!(
+            ["SET k v", "INFO", "SENTINEL MASTERS"].iter().all(|it| may(&users, "default", it))
+        );
+        assert!(!users.get(DEFAULT_USER).unwrap().user.may_back_up());
+        assert!(!users.uphold(AclVersion::IMPLIED) && !users.uphold(AclVersion(10)));
+    }
+    let roster = Roster::default();
+    roster.follow(&enabled(&[]));
+    roster.set_password(b"file");
+    let own = roster.users();
+    let default = own.get(DEFAULT_USER).unwrap();
+    assert!(default.user.is_unrestricted() && default.user.accepts(b"file"));
+    assert!(!default.user.accepts(b"other") && enabled(&[]).uphold(default.acl_version));
 }
 
 #[test]

@@ -1,15 +1,20 @@
 //! A user: passwords, and one or several sets of rules, of which one must allow a command.
 
 use std::hint::black_box;
+use std::sync::Arc;
 
+use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
-use crate::command::{Flags, subcommand};
-use crate::{Args, CommandId, Spec};
+use crate::command::{self, Family, Flags, subcommand};
+use crate::{Args, CommandId, OwnedArgs, Spec};
 
 use super::denied::Denied;
+use super::roles::{ROOT, Role, Roles};
 use super::selector::{Selector, Wrong};
 
+/// How the rule for a role begins.
+const ROLE: &[u8] = b"role:";
 /// The digits of a SHA-256.
 const DIGEST_DIGITS: usize = 64;
 
@@ -19,17 +24,25 @@ pub fn digest(password: &[u8]) -> String {
     digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
 }
 
-/// What may be done by whom. One without any rules is off, and may do nothing.
+/// What may be done by whom. One without any rules is off, and may do nothing. A copy is
+/// cheap, because each change of a role copies all users that hold one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct User {
     is_on: bool,
     /// Any password will do.
     has_no_password: bool,
     /// Known from Redis, and of no effect: what RESTORE takes is always checked.
     skips_checks: bool,
-    digests: Vec<String>,
-    root: Selector,
-    others: Vec<Selector>,
+    digests: Arc<Vec<String>>,
+    root: Arc<Selector>,
+    others: Arc<Vec<Selector>>,
+    /// The names of its roles, in order.
+    roles: Arc<Vec<Bytes>>,
+    /// What these names mean. This and the next field are no rules: [`super::Users`] sets them.
+    pub(super) all_roles: Option<Arc<Roles>>,
+    /// See [`User::is_guest`].
+    pub(super) is_guest: bool,
 }
 
 /// One set of rules, as ACL GETUSER shows it.
@@ -79,9 +92,9 @@ impl User {
     /// if there is one.
     pub fn implied(password: Option<&[u8]>) -> Self {
         let mut user = Self { is_on: true, has_no_password: password.is_none(), ..Self::default() };
-        user.digests.extend(password.map(digest));
+        user.digests = Arc::new(Vec::from_iter(password.map(digest)));
         for rule in [b"~*".as_slice(), b"&*", b"+@all"] {
-            if user.root.set(rule).is_err() {
+            if user.set(rule).is_err() {
                 unreachable!("rules that are always right");
             }
         }
@@ -100,9 +113,10 @@ impl User {
             (b"off", _) => self.is_on = false,
             (b"skip-sanitize-payload", _) => self.skips_checks = true,
             (b"sanitize-payload", _) => self.skips_checks = false,
-            (b"nopass", _) => (self.has_no_password, self.digests) = (true, Vec::new()),
-            (b"resetpass", _) => (self.has_no_password, self.digests) = (false, Vec::new()),
-            (b"clearselectors", _) => self.others.clear(),
+            (b"nopass", _) => (self.has_no_password, self.digests) = (true, Arc::default()),
+            (b"resetpass", _) => (self.has_no_password, self.digests) = (false, Arc::default()),
+            (b"clearselectors", _) => self.others = Arc::default(),
+            (b"resetroles", _) => self.roles = Arc::default(),
             (b"reset", _) => *self = Self::default(),
             (_, [b'>', password @ ..]) => self.add_password(digest(password)),
             (_, [b'#', digits @ ..]) => self.add_password(checked(digits)?),
@@ -113,23 +127,45 @@ impl User {
                 for rule in rules.split(u8::is_ascii_whitespace).filter(|rule| !rule.is_empty()) {
                     selector.set(rule)?;
                 }
-                self.others.push(selector);
+                Arc::make_mut(&mut self.others).push(selector);
             }
-            _ => self.root.set(rule)?,
+            _ if word.starts_with(ROLE) => {
+                let name = rule.get(ROLE.len()..).filter(|it| !it.is_empty() && super::is_name(it));
+                self.set_role(name.ok_or(Wrong::Syntax)?, true);
+            }
+            _ => Arc::make_mut(&mut self.root).set(rule)?,
         }
         Ok(())
+    }
+
+    /// Gives it a role, or takes that away.
+    pub fn set_role(&mut self, name: &[u8], is_held: bool) {
+        let roles = Arc::make_mut(&mut self.roles);
+        match (roles.binary_search_by(|role| (**role).cmp(name)), is_held) {
+            (Err(at), true) => roles.insert(at, Bytes::copy_from_slice(name)),
+            (Ok(at), false) => drop(roles.remove(at)),
+            _ => {}
+        }
+    }
+
+    /// The words of the command that gives the user `name` these rules in place of `before`, unless
+    /// it was changed after the revision `changed`.
+    pub fn in_place_of(&self, before: &Self, name: &[u8], changed: u64) -> OwnedArgs {
+        let command = command::spec(CommandId::AclPut).name.as_bytes();
+        let keeps: &[u8] = if self.covers(before) { b"1" } else { b"0" };
+        OwnedArgs::new([command, name, changed.to_string().as_bytes(), keeps, &self.encode()])
     }
 
     fn add_password(&mut self, digest: String) {
         self.has_no_password = false;
         if !self.digests.contains(&digest) {
-            self.digests.push(digest);
+            Arc::make_mut(&mut self.digests).push(digest);
         }
     }
 
     fn remove_password(&mut self, digest: &str) -> Result<(), Wrong> {
         let at = self.digests.iter().position(|known| known == digest);
-        self.digests.remove(at.ok_or(Wrong::NoSuchPassword)?);
+        Arc::make_mut(&mut self.digests).remove(at.ok_or(Wrong::NoSuchPassword)?);
         Ok(())
     }
 }
@@ -156,6 +192,11 @@ impl User {
         &self.digests
     }
 
+    /// The names of its roles, in order. A role may have been deleted meanwhile.
+    pub fn roles(&self) -> &[Bytes] {
+        &self.roles
+    }
+
     /// Its sets of rules: first the one that stands without parentheses.
     pub fn rules(&self) -> impl Iterator<Item = Rules> {
         self.selectors().map(Rules::from)
@@ -177,12 +218,15 @@ impl User {
             text.extend_from_slice(flag.as_bytes());
             text.push(b' ');
         }
-        for digest in &self.digests {
+        for digest in self.digests() {
             text.extend_from_slice(&[b"#", digest.as_bytes(), b" "].concat());
         }
         text.extend_from_slice(&self.root.text());
-        for selector in &self.others {
+        for selector in self.others.iter() {
             text.extend_from_slice(&[open, &selector.text(), close].concat());
+        }
+        for role in self.roles() {
+            text.extend_from_slice(&[b" ", ROLE, role].concat());
         }
         text
     }
@@ -195,7 +239,7 @@ impl User {
         for rule in text.split(|byte| *byte == b' ') {
             match (rule, &mut open) {
                 (b"(", _) => open = Some(Selector::default()),
-                (b")", _) => user.others.extend(open.take()),
+                (b")", _) => Arc::make_mut(&mut user.others).extend(open.take()),
                 (rule, Some(selector)) => {
                     let _unknown = selector.set(rule);
                 }
@@ -211,7 +255,37 @@ impl User {
 /// Checks.
 impl User {
     pub(super) fn selectors(&self) -> impl Iterator<Item = &Selector> {
-        std::iter::once(&self.root).chain(&self.others)
+        std::iter::once(&*self.root).chain(self.others.iter())
+    }
+
+    pub(super) fn held_roles(&self) -> impl Iterator<Item = &Role> {
+        self.roles.iter().filter_map(|name| self.all_roles.as_ref()?.get(name).map(Arc::as_ref))
+    }
+
+    /// True when its rules name this role.
+    pub fn holds(&self, role: &[u8]) -> bool {
+        self.roles.binary_search_by(|name| (**name).cmp(role)).is_ok()
+    }
+
+    /// True when it has all versioned keys, and may manage their users.
+    pub fn is_root(&self) -> bool {
+        self.holds(ROOT)
+    }
+
+    /// True for `default` without a password while etcd's authentication is enabled. It has no
+    /// versioned keys then, nor the commands for administrators, with which it could get them.
+    pub fn is_guest(&self) -> bool {
+        self.is_guest
+    }
+
+    /// True when its rules allow no command, as for a user that was made through etcd's API.
+    pub fn has_only_roles(&self) -> bool {
+        self.selectors().all(|selector| selector.allowed.are_none())
+    }
+
+    /// True when it may use nothing but versioned keys.
+    pub fn has_only_versioned_keys(&self) -> bool {
+        self.selectors().all(|selector| selector.allowed.are_only_versioned())
     }
 
     /// True when clients may log in.
@@ -238,7 +312,7 @@ impl User {
 
     /// True when nothing need be checked.
     pub fn is_unrestricted(&self) -> bool {
-        self.selectors().any(Selector::is_unrestricted)
+        !self.is_guest && self.selectors().any(Selector::is_unrestricted)
     }
 
     /// True when a pattern lets it read any key.
@@ -248,7 +322,7 @@ impl User {
 
     /// True when it may have a backup, which has all keys and all users.
     pub fn may_back_up(&self) -> bool {
-        self.is_unrestricted() || self.selectors().any(Selector::allows_backups)
+        self.is_unrestricted() || !self.is_guest && self.selectors().any(Selector::allows_backups)
     }
 
     /// Looks whether the command `args` is allowed; their number is possible.
@@ -257,6 +331,16 @@ impl User {
     /// What the user lacks.
     pub fn check(&self, spec: &'static Spec, args: Args<'_>) -> Result<(), Denied> {
         let row = args.get(1).and_then(|name| subcommand::find(spec.id, name));
+        let is_versioned = spec.family == Family::Versioned;
+        let is_for_admins = || {
+            let flags = row.map_or(spec.flags, |row| row.flags);
+            flags.has(Flags::ADMIN) && spec.id != CommandId::Sentinel
+        };
+        if self.is_guest && (is_versioned || is_for_admins()) {
+            return Err(Denied::Command);
+        } else if is_versioned {
+            return self.check_versioned(spec, args);
+        }
         let mut worst = Denied::Command;
         let sought = spec.flags.has(Flags::SEEKS).then(|| sought(spec, args)).flatten();
         for selector in self.selectors() {
@@ -291,6 +375,7 @@ impl User {
     /// patterns tells.
     pub fn covers(&self, other: &Self) -> bool {
         other.selectors().all(|theirs| self.selectors().any(|ours| ours.covers(theirs)))
+            && other.roles.iter().all(|role| self.holds(role))
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{DEFAULT_USER, User};
+use super::{DEFAULT_USER, Roles, User};
 
 /// Under which rights a command was checked, as the log names it (`docs/decisions/0025`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,6 +18,18 @@ impl AclVersion {
     pub const IMPLIED: Self = Self(0);
     /// Nobody's: a program that embeds the member, say. There is nothing to take away.
     pub const TRUSTED: Self = Self(1);
+
+    /// The version of a user whose rights were also changed at `revision`, together with those of
+    /// others. It is different for each user and each revision, and above all revisions.
+    fn and(self, revision: u64) -> Self {
+        let mixed = |mut bits: u64| {
+            for factor in [0xff51_afd7_ed55_8ccd_u64, 0xc4ce_b9fe_1a85_ec53] {
+                bits = (bits ^ bits >> 33).wrapping_mul(factor);
+            }
+            bits ^ bits >> 33
+        };
+        Self(mixed(mixed(self.0) ^ revision) | 1 << 63)
+    }
 }
 
 /// A user with a record.
@@ -35,17 +47,30 @@ pub struct Known {
     pub changed: u64,
 }
 
-/// The users with records.
+/// The users with records, with the rights that the roles give and take.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Users {
     by_name: BTreeMap<Bytes, Arc<Known>>,
     by_acl_version: BTreeMap<AclVersion, Arc<Known>>,
+    /// The records of the users that depend on the roles: their holders, and `default`.
+    records: BTreeMap<Bytes, Arc<Known>>,
+    roles: Arc<Roles>,
 }
 
 impl Users {
     /// The user of this name.
     pub fn get(&self, name: &[u8]) -> Option<&Arc<Known>> {
         self.by_name.get(name)
+    }
+
+    /// The same user as it is stored. `default` may have no record, although it is among the users.
+    pub fn record(&self, name: &[u8]) -> Option<&Arc<Known>> {
+        self.records.get(name).or_else(|| self.get(name).filter(|_| name != DEFAULT_USER))
+    }
+
+    /// The roles.
+    pub fn roles(&self) -> &Arc<Roles> {
+        &self.roles
     }
 
     /// `name`, if a user has it. `default` always exists.
@@ -109,7 +134,58 @@ impl Users {
 
     /// Enters a user, in place of one of the same name.
     pub fn put(&mut self, known: Known) {
-        self.remove(&known.name);
+        self.records.remove(&known.name);
+        if known.name == DEFAULT_USER || !known.user.roles().is_empty() {
+            self.records.insert(known.name.clone(), Arc::new(known.clone()));
+        }
+        self.enter(self.with_roles(known));
+    }
+
+    /// Replaces the roles.
+    pub fn set_roles(&mut self, roles: Roles) {
+        self.roles = Arc::new(roles);
+        let mut records = Vec::from_iter(self.records.values().map(|known| Known::clone(known)));
+        if self.record(DEFAULT_USER).is_none() {
+            self.leave(DEFAULT_USER);
+            records.extend((self.roles.enabled > 0).then(|| Known {
+                name: Bytes::from_static(DEFAULT_USER),
+                user: User::implied(None),
+                born: 0,
+                acl_version: AclVersion::IMPLIED,
+                changed: 0,
+            }));
+        }
+        records.into_iter().for_each(|known| self.enter(self.with_roles(known)));
+    }
+
+    /// All members must find the same ACL version here: it decides whether an entry takes effect.
+    fn with_roles(&self, mut known: Known) -> Known {
+        let Roles { narrowed, enabled, .. } = *self.roles;
+        if !known.user.roles().is_empty() {
+            known.user.all_roles = Some(Arc::clone(&self.roles));
+            if narrowed > 0 {
+                known.acl_version = known.acl_version.and(narrowed);
+            }
+        }
+        if enabled > 0 && known.name == DEFAULT_USER && known.user.has_no_password() {
+            // It counts as another user. Otherwise its connections would get all rights when
+            // `default` gets a password.
+            (known.user.is_guest, known.born) = (true, u64::MAX);
+            known.acl_version = known.acl_version.and(enabled);
+        }
+        known
+    }
+
+    /// These users on a node with a password for `default`, if that makes a difference.
+    fn with_implied(&self, implied: &User) -> Option<Self> {
+        let guest = self.get(DEFAULT_USER).filter(|_| self.record(DEFAULT_USER).is_none())?;
+        let mut users = self.clone();
+        users.enter(Known { user: implied.clone(), born: 0, ..Known::clone(guest) });
+        Some(users)
+    }
+
+    fn enter(&mut self, known: Known) {
+        self.leave(&known.name);
         let known = Arc::new(known);
         self.by_acl_version.insert(known.acl_version, Arc::clone(&known));
         self.by_name.insert(known.name.clone(), known);
@@ -117,6 +193,11 @@ impl Users {
 
     /// Removes a user; false where there is none.
     pub fn remove(&mut self, name: &[u8]) -> bool {
+        self.records.remove(name);
+        self.leave(name)
+    }
+
+    fn leave(&mut self, name: &[u8]) -> bool {
         let known = self.by_name.remove(name);
         let acl_version = known.as_ref().map(|known| known.acl_version);
         drop(acl_version.and_then(|acl_version| self.by_acl_version.remove(&acl_version)));
@@ -127,7 +208,11 @@ impl Users {
 /// The users as a member has applied them, for the front-ends on its thread.
 #[derive(Default)]
 pub struct Roster {
+    applied: RefCell<Arc<Users>>,
+    /// The same, with this node's password.
     users: RefCell<Arc<Users>>,
+    /// `default` without a record, if this node has a password for it.
+    implied: RefCell<Option<User>>,
     listeners: RefCell<Vec<Rc<dyn Fn()>>>,
 }
 
@@ -150,10 +235,24 @@ impl Roster {
 
     /// The member has applied a change, if there is one.
     pub fn follow(&self, users: &Arc<Users>) {
-        if Arc::ptr_eq(&self.users.borrow(), users) {
+        if Arc::ptr_eq(&self.applied.borrow(), users) {
             return;
         }
-        self.users.replace(Arc::clone(users));
+        self.applied.replace(Arc::clone(users));
+        self.publish();
+    }
+
+    /// Sets the password of `default` on this node, for as long as that user has no record. No
+    /// client may be served before: enabling etcd's authentication would make `default` a guest.
+    pub fn set_password(&self, password: &[u8]) {
+        self.implied.replace(Some(User::implied(Some(password))));
+        self.publish();
+    }
+
+    fn publish(&self) {
+        let applied = Arc::clone(&self.applied.borrow());
+        let own = self.implied.borrow().as_ref().and_then(|it| applied.with_implied(it));
+        self.users.replace(own.map_or(applied, Arc::new));
         // One may ask for the users, or listen, too.
         let listeners = self.listeners.borrow().clone();
         listeners.iter().for_each(|listener| listener());
@@ -203,7 +302,8 @@ mod tests {
         let (roster, heard) = (Roster::default(), Rc::new(Cell::new(0)));
         let count = Rc::clone(&heard);
         roster.listen(move || count.set(count.get() + 1));
-        roster.follow(&roster.users());
+        let applied = Arc::clone(&roster.applied.borrow());
+        roster.follow(&applied);
         assert_eq!(heard.get(), 0);
         let mut users = Users::default();
         users.put(known("ann", 100));

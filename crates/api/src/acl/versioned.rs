@@ -1,13 +1,18 @@
 //! Rights on versioned keys (`docs/decisions/0045`).
 
+use std::cell::OnceCell;
+
 use crate::command::{self, Family};
-use crate::versioned::parse::{self, Lease, Within};
-use crate::versioned::{Footprint, KeyRange, UsedRange};
+use crate::versioned::parse::{self, Lease, OwnKeys, Within};
+use crate::versioned::{Footprint, KeyRange, Ranges, UsedRange};
 use crate::{Args, CommandId as Id, OwnedArgs, OwnedCall, Spec, glob};
 
-use super::User;
 use super::denied::Denied;
 use super::selector::{Access, Selector};
+use super::{Role, User};
+
+const READ: Access = Access { reads: true, writes: false };
+const WRITE: Access = Access { reads: false, writes: true };
 
 /// The command that rules name, where the arguments have chosen another row of it.
 fn named_in_rules(spec: &'static Spec) -> &'static Spec {
@@ -19,41 +24,35 @@ fn named_in_rules(spec: &'static Spec) -> &'static Spec {
     })
 }
 
-/// What a command on a lease does with its keys, and the patterns to which it is confined.
-fn keys_of_lease(args: Args<'_>) -> Option<(Access, Within)> {
-    match parse::lease(args).ok()? {
-        Lease::Revoke(_, within) => Some((Access { reads: false, writes: true }, within)),
-        Lease::TimeToLive(request, within) if request.keys => {
-            Some((Access { reads: true, writes: false }, within))
-        }
+/// What a command on a lease does with its keys, and the keys to which it is confined.
+fn keys_of_lease(lease: Lease) -> Option<(Access, Within)> {
+    match lease {
+        Lease::Revoke(_, within) | Lease::KeepAlive(_, within) => Some((WRITE, within)),
+        Lease::TimeToLive(request, within) if request.keys => Some((READ, within)),
         _ => None,
     }
 }
 
-fn changes_lease(args: Args<'_>) -> bool {
-    matches!(parse::lease(args), Ok(Lease::Grant(_) | Lease::KeepAlive(_) | Lease::Revoke(..)))
+/// The keys of a user for one command: those of its roles, and of a selector that allows the
+/// command.
+struct Reach<'a> {
+    user: &'a User,
+    selector: Option<&'a Selector>,
+    /// What can be read, and what can be written. Few commands need more than one pattern or role.
+    merged: [OnceCell<Ranges>; 2],
 }
 
-impl Selector {
-    /// As [`Selector::denial`].
-    pub(super) fn versioned_denial(&self, spec: &'static Spec, args: Args<'_>) -> Option<Denied> {
-        let spec = named_in_rules(spec);
-        if !self.allows_versioned(spec, args.get(1)) {
-            return Some(Denied::Command);
-        }
-        let has_all = |access| self.patterns(access).any(|pattern| pattern == b"*");
-        let writes_nothing =
-            || self.patterns(Access { reads: false, writes: true }).next().is_none();
-        let is_allowed = match spec.id {
-            Id::VkvLease if changes_lease(args) && writes_nothing() => false,
+impl Reach<'_> {
+    fn denial(&self, id: Id, args: Args<'_>) -> Option<Denied> {
+        let is_allowed = match id {
             // A compaction takes the history of all keys.
-            Id::VkvImport | Id::VkvCompact => has_all(Access { reads: false, writes: true }),
-            Id::VkvLease => keys_of_lease(args).is_none_or(|(access, within)| {
-                let is_own = |given: &bytes::Bytes| self.patterns(access).any(|own| own == given);
-                has_all(access) || within.is_some_and(|within| within.iter().all(is_own))
-            }),
+            Id::VkvImport | Id::VkvCompact => self.covers(&KeyRange::all(), WRITE),
+            Id::VkvLease => parse::lease(args).ok().is_none_or(|lease| self.allows(lease)),
             id => {
-                let denied = Footprint::of(id, args).ranges.into_iter().find(|it| !self.has(it))?;
+                let has = |UsedRange { range, reads, writes }: &UsedRange| {
+                    (!reads || self.covers(range, READ)) && (!writes || self.covers(range, WRITE))
+                };
+                let denied = Footprint::of(id, args).ranges.into_iter().find(|it| !has(it))?;
                 let at = args.iter_from(0).position(|arg| arg == denied.range.key);
                 return Some(Denied::Key(at.unwrap_or(1)));
             }
@@ -61,36 +60,93 @@ impl Selector {
         (!is_allowed).then_some(Denied::Key(args.len().min(3) - 1))
     }
 
-    /// A range must lie within one pattern of the form `prefix*`.
-    fn has(&self, UsedRange { range, reads, writes }: &UsedRange) -> bool {
-        self.patterns(Access { reads: *reads, writes: *writes })
-            .any(|pattern| covers(pattern, range))
+    fn allows(&self, lease: Lease) -> bool {
+        // Rules that let a user write any key let it renew every lease.
+        if matches!(lease, Lease::KeepAlive(..)) && self.patterns(WRITE).next().is_some() {
+            return true;
+        }
+        let Some((access, within)) = keys_of_lease(lease) else { return true };
+        let is_own = |OwnKeys { ranges, patterns }: OwnKeys| {
+            ranges.iter().all(|range| self.covers(range, access))
+                && patterns.iter().all(|given| self.patterns(access).any(|own| own == given))
+        };
+        within.is_some_and(is_own) || self.covers(&KeyRange::all(), access)
+    }
+
+    fn patterns(&self, access: Access) -> impl Iterator<Item = &[u8]> {
+        self.selector.into_iter().flat_map(move |selector| selector.patterns(access))
+    }
+
+    fn of_roles(&self, access: Access) -> impl Iterator<Item = &Ranges> {
+        let ranges: fn(&Role) -> &Ranges =
+            if access.writes { |role| &role.writable } else { |role| &role.readable };
+        self.user.held_roles().map(ranges)
+    }
+
+    /// `access` is [`READ`] or [`WRITE`].
+    fn covers(&self, range: &KeyRange, access: Access) -> bool {
+        let fits = |pattern| match prefix_of(pattern) {
+            Some(prefix) => range.is_within(prefix),
+            None => range.is_single() && glob::matches(pattern, &range.key),
+        };
+        if self.patterns(access).any(fits) || self.of_roles(access).any(|it| it.covers(range)) {
+            return true;
+        }
+        let [readable, writable] = &self.merged;
+        let merge = || {
+            let prefixes = self.patterns(access).filter_map(prefix_of);
+            let prefixes = prefixes.map(|prefix| KeyRange::prefix(prefix.to_vec()));
+            prefixes.chain(self.of_roles(access).flat_map(Ranges::iter)).collect()
+        };
+        !range.is_single()
+            && if access.writes { writable } else { readable }.get_or_init(merge).covers(range)
     }
 }
 
-fn covers(pattern: &[u8], range: &KeyRange) -> bool {
-    if range.is_single() {
-        return glob::matches(pattern, &range.key);
-    }
-    let is_plain = |prefix: &&[u8]| !prefix.iter().any(|byte| b"*?[\\".contains(byte));
-    pattern.strip_suffix(b"*").filter(is_plain).is_some_and(|prefix| range.is_within(prefix))
+/// Only a pattern of the form `prefix*` stands for a range.
+fn prefix_of(pattern: &[u8]) -> Option<&[u8]> {
+    pattern.strip_suffix(b"*").filter(|prefix| !prefix.iter().any(|byte| b"*?[\\".contains(byte)))
 }
 
 impl User {
-    /// Confines a call that revokes a lease, or lists its keys, to the keys that this user has.
-    /// Only the state knows the keys of a lease, so without this the user needs all keys. Other
-    /// calls stay as they are.
+    fn reaches(&self, spec: &'static Spec, args: Args<'_>) -> impl Iterator<Item = Reach<'_>> {
+        let selectors = self.selectors().filter(|it| it.allows_versioned(spec, args.get(1)));
+        let of_roles = (!self.roles().is_empty()).then_some(None);
+        let all = Vec::from_iter(selectors.map(Some).chain(of_roles));
+        all.into_iter().map(|selector| Reach { user: self, selector, merged: Default::default() })
+    }
+
+    /// As [`User::check`], for a command on versioned keys.
+    pub(super) fn check_versioned(
+        &self,
+        spec: &'static Spec,
+        args: Args<'_>,
+    ) -> Result<(), Denied> {
+        if self.is_root() || self.is_unrestricted() {
+            return Ok(());
+        }
+        let (spec, mut worst) = (named_in_rules(spec), Denied::Command);
+        for reach in self.reaches(spec, args) {
+            let Some(denial) = reach.denial(spec.id, args) else { return Ok(()) };
+            worst = worst.max(denial);
+        }
+        Err(worst)
+    }
+
+    /// Confines a call that revokes or renews a lease, or lists its keys, to the keys that this
+    /// user has. Only the state knows the keys of a lease, so without this the user needs all keys.
+    /// Other calls stay as they are.
     pub fn confine(&self, call: &mut OwnedCall) {
-        let (spec, args) = (call.spec, call.args.as_args());
-        if spec.family != Family::Versioned || named_in_rules(spec).id != Id::VkvLease {
+        let (spec, args) = (named_in_rules(call.spec), call.args.as_args());
+        if spec.family != Family::Versioned || spec.id != Id::VkvLease {
             return;
         }
-        let Some((access, None)) = keys_of_lease(args) else { return };
-        let lease = named_in_rules(spec);
-        let selector = self.selectors().find(|it| it.allows_versioned(lease, args.get(1)));
-        if let Some(selector) = selector.filter(|_| self.check(spec, args).is_err()) {
-            let words = args.iter_from(0).chain([b"WITHIN".as_slice()]);
-            call.args = OwnedArgs::new(words.chain(selector.patterns(access)));
-        }
+        let Some((access, None)) = parse::lease(args).ok().and_then(keys_of_lease) else { return };
+        let reach = self.reaches(spec, args).next().filter(|_| self.check(spec, args).is_err());
+        let Some(reach) = reach else { return };
+        let ranges = Vec::from_iter(reach.of_roles(access).flat_map(Ranges::iter));
+        let ranges = ranges.iter().flat_map(|it| [b"RANGE".as_slice(), &it.key, &it.range_end]);
+        let words = args.iter_from(0).chain(ranges).chain([b"WITHIN".as_slice()]);
+        call.args = OwnedArgs::new(words.chain(reach.patterns(access)));
     }
 }

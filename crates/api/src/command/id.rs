@@ -616,6 +616,10 @@ pub enum CommandId {
     VkvImportEnd = 674,
     /// VKV.FORGET.
     VkvForget = 675,
+    /// ACL.ROLES.
+    AclRoles = 680,
+    /// ALARM.SET.
+    AlarmSet = 681,
 }
 
 /// Above the highest number. Each family has a range: hashes from 256, sorted sets from 288, sets

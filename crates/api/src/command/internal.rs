@@ -134,6 +134,19 @@ pub(super) const COMMANDS: &[Spec] = &[
         .write()
         .flags(Flags::INTERNAL)
         .doc("0.2.0", "O(N)", "Deletes users.", "name [name ...]"),
+    Spec::data(Id::AclRoles, "ACL.ROLES", -3, Family::Internal, Format(4), Cost::ByArguments)
+        .write()
+        .flags(Flags::INTERNAL)
+        .doc(
+            "0.4.0",
+            "O(N) where N is the number of roles, and of users that hold one.",
+            "Changes a role or etcd's authentication, unless any of them was changed since.",
+            "changed <PUT name permissions | DELETE name | ENABLE | DISABLE>",
+        ),
+    Spec::data(Id::AlarmSet, "ALARM.SET", 3, Family::Internal, Format(4), Cost::ByArguments)
+        .write()
+        .flags(Flags::INTERNAL)
+        .doc("0.4.0", "O(1)", "Raises or disarms etcd's alarm NOSPACE.", "member raised"),
     Spec::data(Id::ImportStatus, "IMPORT.STATUS", 1, Family::Internal, Format(3), Cost::ByValues)
         .read()
         .flags(Flags::INTERNAL)

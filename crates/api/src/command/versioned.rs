@@ -50,7 +50,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         "O(N) where N is the number of keys or leases that it deletes or returns.",
         "Grants, renews, revokes or shows leases.",
         "<GRANT seconds [ID id] | KEEPALIVE id | REVOKE id | TTL id [KEYS] | LIST> \
-         [WITHIN [pattern [pattern ...]]]",
+         [RANGE key end [RANGE key end ...]] [WITHIN [pattern [pattern ...]]]",
     ),
     row(Id::VkvChanges, "VKV.CHANGES", -2).read().blocking().doc(
         "0.3.0",
@@ -91,7 +91,7 @@ pub(super) fn asked_for(id: Id, args: Args<'_>) -> Id {
     }
     match parse::lease(args) {
         Ok(Lease::Grant(_)) => Id::VkvLease,
-        Ok(Lease::KeepAlive(_) | Lease::Revoke(..)) => Id::VkvLeaseKeep,
+        Ok(Lease::KeepAlive(..) | Lease::Revoke(..)) => Id::VkvLeaseKeep,
         Ok(Lease::TimeToLive(..) | Lease::List) | Err(_) => Id::VkvLeaseRo,
     }
 }

@@ -17,8 +17,20 @@ use crate::{Args, CommandId, ErrorCode, ReplyError};
 /// A request, or why the words are none.
 pub type Parsed<T> = Result<T, Refusal>;
 
-/// The patterns after WITHIN. The command is refused if its lease has a key that matches none.
-pub type Within = Option<Vec<Bytes>>;
+/// The command is refused if its lease has a key that is not among these.
+pub type Within = Option<OwnKeys>;
+
+/// The keys of a user.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OwnKeys {
+    /// One after each RANGE.
+    pub ranges: Vec<KeyRange>,
+    /// Those after WITHIN.
+    pub patterns: Vec<Bytes>,
+}
+
+/// From this cluster format on, VKV.LEASE takes RANGE, and KEEPALIVE can be confined.
+pub const RANGES_FORMAT: u64 = 4;
 
 /// What VKV.LEASE is asked to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,7 +40,7 @@ pub enum Lease {
     /// REVOKE.
     Revoke(LeaseRevoke, Within),
     /// KEEPALIVE.
-    KeepAlive(LeaseKeepAlive),
+    KeepAlive(LeaseKeepAlive, Within),
     /// TTL.
     TimeToLive(LeaseTimeToLive, Within),
     /// LIST.
@@ -101,6 +113,15 @@ pub fn compact(args: Args<'_>) -> Parsed<Compact> {
 /// # Errors
 /// See [`range`].
 pub fn lease(args: Args<'_>) -> Parsed<Lease> {
+    lease_in_format(args, true)
+}
+
+/// VKV.LEASE in an entry. Before [`RANGES_FORMAT`], all members must give the same error for what
+/// some of them don't know.
+///
+/// # Errors
+/// See [`range`].
+pub fn lease_in_format(args: Args<'_>, has_ranges: bool) -> Parsed<Lease> {
     Words::new(args).whole(|words| {
         Ok(if words.takes("GRANT") {
             let ttl = words.number()?;
@@ -109,12 +130,13 @@ pub fn lease(args: Args<'_>) -> Parsed<Lease> {
                 id: if words.takes("ID") { words.number()? } else { 0 },
             })
         } else if words.takes("REVOKE") {
-            Lease::Revoke(LeaseRevoke { id: words.number()? }, words.within())
+            Lease::Revoke(LeaseRevoke { id: words.number()? }, words.within(has_ranges)?)
         } else if words.takes("KEEPALIVE") {
-            Lease::KeepAlive(LeaseKeepAlive { id: words.number()? })
+            let request = LeaseKeepAlive { id: words.number()? };
+            Lease::KeepAlive(request, if has_ranges { words.within(true)? } else { None })
         } else if words.takes("TTL") {
             let request = LeaseTimeToLive { id: words.number()?, keys: words.takes("KEYS") };
-            Lease::TimeToLive(request, words.within())
+            Lease::TimeToLive(request, words.within(has_ranges)?)
         } else if words.takes("LIST") {
             Lease::List
         } else {
@@ -342,11 +364,18 @@ impl<'a> Words<'a> {
         Err(Refusal::TooManyOps)
     }
 
-    fn within(&mut self) -> Within {
-        self.takes("WITHIN").then(|| {
+    fn within(&mut self, has_ranges: bool) -> Parsed<Within> {
+        let mut ranges = Vec::new();
+        while has_ranges && self.takes("RANGE") {
+            let mut key = || self.next("a key", |word| Some(Bytes::copy_from_slice(word)));
+            ranges.push(KeyRange { key: key()?, range_end: key()? });
+        }
+        let patterns = self.takes("WITHIN").then(|| {
             let from = std::mem::replace(&mut self.at, self.args.len());
             self.args.iter_from(from).map(Bytes::copy_from_slice).collect()
-        })
+        });
+        let is_confined = patterns.is_some() || !ranges.is_empty();
+        Ok(is_confined.then(|| OwnKeys { ranges, patterns: patterns.unwrap_or_default() }))
     }
 
     fn piece(&mut self) -> Parsed<ImportStep> {

@@ -53,6 +53,11 @@ pub enum Refusal {
     UnexpectedReply,
 }
 
+/// The error for a write that adds data while an operator has raised etcd's alarm NOSPACE. It is no
+/// OOM error, because a leader would take that for a lack of memory.
+pub const ALARM_RAISED: &str =
+    "an operator has raised the alarm NOSPACE; `etcdctl alarm disarm` ends it";
+
 const COMPACTED: &str = "required revision has been compacted; the oldest revision is ";
 
 impl Refusal {
@@ -124,6 +129,7 @@ impl From<ReplyError> for Refusal {
         let compacted = error.message.strip_prefix(COMPACTED).and_then(|it| it.parse().ok());
         match (error.code, compacted) {
             (ErrorCode::Oom, _) => Self::NoSpace(error.message.into_owned()),
+            _ if error.message == ALARM_RAISED => Self::NoSpace(error.message.into_owned()),
             (ErrorCode::NoPerm, _) => Self::PermissionDenied(error.message.into_owned()),
             (ErrorCode::Err, Some(revision)) => Self::Compacted { revision },
             _ => {

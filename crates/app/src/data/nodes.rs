@@ -41,9 +41,13 @@ impl Nodes {
         Ok(Self { way_in, addrs, db: db.unwrap_or_default(), connection: None })
     }
 
+    /// The node that is in use.
+    pub(crate) fn endpoint(&self) -> Endpoint {
+        self.way_in.at(self.addrs.front().map_or("", String::as_str))
+    }
+
     fn connect(&self) -> Outcome<Connection> {
-        let mut connection =
-            self.way_in.at(self.addrs.front().map_or("", String::as_str)).connect()?;
+        let mut connection = self.endpoint().connect()?;
         if self.db > 0 {
             connection.demand(&["SELECT", &self.db.to_string()])?;
         }

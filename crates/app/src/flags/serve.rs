@@ -104,6 +104,12 @@ const ADDRESSES: Family = Family {
         Flag::value("http-listen", "HOST:PORT", "A separate address for HTTP clients."),
         Flag::value("peer-listen", "HOST:PORT", "A separate address for other members."),
         Flag::value(
+            "metrics-listen",
+            "HOST:PORT",
+            "An additional address with only /metrics, /health, /livez and /readyz. It needs no \
+             TLS and no login, also if the other addresses do.",
+        ),
+        Flag::value(
             "advertise",
             "HOST[:PORT]",
             "The address under which others reach this node, if it is not the one that it listens \
@@ -131,7 +137,8 @@ const ACCESS: Family = Family {
         Flag::file(
             "password-file",
             "Clients must prove the password in this file: Redis clients with AUTH or HELLO, HTTP \
-             clients with Basic. Needed to listen for clients elsewhere than on loopback.",
+             clients with Basic. Needed to listen for clients elsewhere than on loopback, unless \
+             they must show a certificate.",
         ),
         Flag::file(
             "cluster-secret-file",
@@ -381,6 +388,13 @@ const BEHAVIOUR: Family = Family {
              Other clients work as before, unless they choose their mode by what the node says. \
              Give it to every member.",
         ),
+        Flag::value(
+            "watch-progress-interval",
+            "TIME",
+            "How often a quiet watcher of versioned keys is told the revision, if it has asked for \
+             that: a number and s, m, h or d. At most a quarter of --history-time counts.",
+        )
+        .default("5s"),
         Flag::value(
             "max-connections",
             "NUMBER",

@@ -24,6 +24,8 @@ const PADDED: u8 = 0x8;
 const PRIORITY: u8 = 0x20;
 /// The position of `:authority` in the fixed part of the table.
 const AUTHORITY: usize = 1;
+/// Its name as a string, plain and in Huffman's code. gRPC's C core sends that.
+const AUTHORITY_NAMES: [&[u8]; 2] = [b"\x0a:authority", b"\x88\xb8\x3b\x53\x39\xec\x32\x7d\x7f"];
 /// A string of one byte.
 const REPLACEMENT: &[u8] = b"\x01x";
 
@@ -110,11 +112,12 @@ fn authority(frame: &[u8], flags: u8) -> Option<Range<usize>> {
         if !has_value {
             continue;
         }
+        let is_spelled = name == 0 && AUTHORITY_NAMES.iter().any(|it| rest.starts_with(it));
         if name == 0 {
             skip_string(&mut rest)?;
         }
         let start = end - rest.len();
-        if skip_string(&mut rest)? > 0 && name == AUTHORITY {
+        if skip_string(&mut rest)? > 0 && (name == AUTHORITY || is_spelled) {
             return Some(start..end - rest.len());
         }
     }
@@ -160,6 +163,8 @@ mod tests {
         [
             vec![7; PREFACE_BYTES],
             frame(HEADERS, 4, &[&headers(b"\x41")[..], b"\xbe"].concat()),
+            frame(HEADERS, 4, &headers(b"\x40\x0a:authority")),
+            frame(HEADERS, 4, &headers(b"\0\x88\xb8\x3b\x53\x39\xec\x32\x7d\x7f")),
             frame(0, 0, others),
             frame(
                 HEADERS,

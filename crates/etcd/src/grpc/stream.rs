@@ -14,14 +14,17 @@ use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
 use quorate_api::limits::PENDING_BYTES_MAX;
 
 use super::CONTENT_TYPE;
-use crate::call::Call;
+use crate::call::{Call, Metadata};
 use crate::frame::Deframer;
 use crate::method::Method;
-use crate::peer::{Held, Peer};
+use crate::peer::{Held, Peer, Size};
 use crate::server::Server;
 use crate::services;
+use crate::stats::Tally;
 use crate::status::Status;
 use crate::wire::{Format, Received, Wire};
+
+const METADATA: [&str; 2] = ["token", "hasleader"];
 
 /// Serves a call to its end.
 pub(super) async fn serve(
@@ -35,12 +38,9 @@ pub(super) async fn serve(
         return refuse_other(peer, &mut respond);
     }
     let timeout = head.headers.get("grpc-timeout").and_then(timeout);
-    let call = match begin(server, peer, head) {
-        Ok(call) => call,
-        Err(status) => {
-            server.stats.count_failure(&status);
-            return end_at_once(&mut respond, &Err(status));
-        }
+    let (call, tally) = match begin(server, peer, head) {
+        Ok(begun) => begun,
+        Err(status) => return end_at_once(&mut respond, &Err(status)),
     };
     let stream = Stream {
         server,
@@ -61,8 +61,8 @@ pub(super) async fn serve(
         }
     })
     .await;
+    tally.end(&result);
     if let Err(status) = &result {
-        server.stats.count_failure(status);
         let (peer, method) = (&peer.origin.addr, call.method);
         tracing::debug!(peer, ?method, %status, "a call has failed");
     }
@@ -75,13 +75,21 @@ fn is_grpc(head: &Parts) -> bool {
         && matches!(kind, Some(b"application/grpc" | b"application/grpc+proto"))
 }
 
-fn begin(server: &Rc<Server>, peer: &Rc<Peer>, head: Parts) -> Result<Call, Status> {
+fn begin<'a>(
+    server: &'a Rc<Server>,
+    peer: &Rc<Peer>,
+    head: Parts,
+) -> Result<(Call, Tally<'a>), Status> {
     let Parts { uri, headers, .. } = head;
-    let token = headers.get("token").or_else(|| headers.get(header::AUTHORIZATION));
-    let method = (Method::at(uri.path())?, Format::Protobuf);
-    let mut call = Call::begin(server, peer, method, token.map(HeaderValue::as_bytes))?;
-    call.needs_leader = headers.get("hasleader").is_some_and(|value| value == "true");
-    Ok(call)
+    let method = Method::at(uri.path()).inspect_err(|status| server.stats.count_failure(status))?;
+    let (tally, metadata) = (Tally::begin(server, method), Metadata::of(&headers, METADATA));
+    match Call::begin(server, peer, (method, Format::Protobuf), metadata) {
+        Ok(call) => Ok((call, tally)),
+        Err(status) => {
+            tally.end(&Err(status.clone()));
+            Err(status)
+        }
+    }
 }
 
 /// Up to eight digits, and a unit.
@@ -106,7 +114,7 @@ fn head() -> Response<()> {
 }
 
 /// Ends a call that has sent nothing yet. Sending fails only if the client has gone.
-pub(super) fn end_at_once(respond: &mut SendResponse<Held>, result: &Result<(), Status>) {
+fn end_at_once(respond: &mut SendResponse<Held>, result: &Result<(), Status>) {
     let mut head = head();
     Status::write(result, head.headers_mut());
     drop(respond.send_response(head, true));
@@ -123,7 +131,7 @@ fn refuse_other(peer: &Peer, respond: &mut SendResponse<Held>) {
         head.headers_mut().insert(name, HeaderValue::from_static(value));
     }
     let body = respond.send_response(head, false);
-    drop(body.and_then(|mut body| body.send_data(peer.hold(text.into()), true)));
+    drop(body.and_then(|mut body| body.send_data(peer.hold(Size::Small, text.into()), true)));
 }
 
 struct Stream<'a> {
@@ -178,13 +186,14 @@ impl Wire for Stream<'_> {
         let (body, deframer) = &mut *self.requests.borrow_mut();
         loop {
             if let Some(request) = deframer.next(bytes_max)? {
+                self.server.stats.received_bytes.update(|all| all + request.len());
                 self.holds(request.len() + deframer.held_bytes());
                 return Poll::Ready(Ok(Some(request)));
             }
             let begun = deframer.held_bytes();
             if self.holds(begun) > PENDING_BYTES_MAX && begun > 0 {
                 let why = "too many bytes of unfinished requests wait on this node";
-                return Poll::Ready(Err(Status::TOO_MANY_REQUESTS.because(why)));
+                return Poll::Ready(Err(Status::NODE_IS_BUSY.because(why)));
             }
             match ready!(body.poll_data(cx)).transpose().map_err(cancelled)? {
                 Some(piece) => {
@@ -209,6 +218,7 @@ impl Wire for Stream<'_> {
     }
 
     fn send(&self, response: Held) -> Result<(), Status> {
+        self.server.stats.sent_bytes.update(|all| all + response.counted());
         let responses = &mut *self.responses.borrow_mut();
         match responses {
             Responses::Begun(body) => body.send_data(response, false).map_err(cancelled),

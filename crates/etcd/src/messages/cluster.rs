@@ -1,4 +1,6 @@
-//! The messages of the services Cluster, Maintenance and Auth, and of gRPC's health check.
+//! The messages of the services Cluster and Maintenance, and of gRPC's health check.
+
+use bytes::Bytes;
 
 use super::{ResponseHeader, enumerations, messages};
 
@@ -74,23 +76,30 @@ messages! {
         13 downgrade_info as "downgradeInfo": Option<DowngradeInfo>,
     }
 
-    /// Logs in.
-    AuthenticateRequest {
-        1 name: String,
-        2 password: String,
+    /// Asks for a checksum of the keys at a revision; 0: the present one.
+    HashRequest {
+        1 revision: i64,
     }
 
-    /// The token for later calls.
-    AuthenticateResponse {
+    /// That checksum.
+    HashResponse {
         1 header: Option<ResponseHeader>,
-        2 token: String,
+        2 hash: u32,
+        3 compact_revision: i64,
+        4 hash_revision: i64,
     }
 
-    /// Whether clients must log in.
-    AuthStatusResponse {
+    /// A part of a backup.
+    SnapshotResponse {
         1 header: Option<ResponseHeader>,
-        2 enabled: bool,
-        3 auth_revision as "authRevision": u64,
+        2 remaining_bytes: u64,
+        3 blob: Bytes,
+        4 version: String,
+    }
+
+    /// Transfers leadership.
+    MoveLeaderRequest {
+        1 target_id as "targetID": u64,
     }
 
     /// The answer to gRPC's own health check.

@@ -3,6 +3,7 @@
 //! JSON is that of etcd's gateway: bytes in base64, 64-bit numbers as strings, and no fields that
 //! are zero. Numbers and enumerations are read in both of their forms.
 
+use std::borrow::Cow;
 use std::str::FromStr;
 
 use base64::prelude::{
@@ -238,7 +239,13 @@ impl Value for Bytes {
     }
 
     fn read_json(json: &Json) -> Result<Self, String> {
-        let text = json.as_str().ok_or("expected a string in base64")?.trim_end_matches('=');
+        const BREAKS: [char; 2] = ['\r', '\n'];
+        let mut text = Cow::Borrowed(json.as_str().ok_or("expected a string in base64")?);
+        // The program `base64` breaks its lines.
+        if text.as_bytes().contains(&b'\n') {
+            text = text.replace(BREAKS, "").into();
+        }
+        let text = text.trim_end_matches('=');
         let decoded = BASE64_STANDARD_NO_PAD.decode(text);
         let decoded = decoded.or_else(|_| BASE64_URL_SAFE_NO_PAD.decode(text));
         decoded.map(Self::from).map_err(|_| "expected a string in base64".to_owned())
@@ -290,6 +297,18 @@ impl Value for u64 {
 
     fn write_json(&self, out: &mut Vec<u8>) {
         write_text(&self.to_string(), out);
+    }
+
+    fn read_json(json: &Json) -> Result<Self, String> {
+        read_integer(json)
+    }
+}
+
+impl Value for u32 {
+    encoded_as!(uint32);
+
+    fn write_json(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(self.to_string().as_bytes());
     }
 
     fn read_json(json: &Json) -> Result<Self, String> {

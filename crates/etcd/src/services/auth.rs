@@ -1,18 +1,31 @@
-//! The service Auth, as far as it logs clients in. Users are changed with Redis' ACL commands.
+//! The service Auth: logins, and what the changes of users and roles share
+//! (`docs/decisions/0059`).
 
+pub(super) mod roles;
+pub(super) mod users;
+
+use quorate_api::acl::{self, DEFAULT_USER, ROOT, Users};
 use quorate_api::audit::{Outcome, Record, Subject};
+use quorate_api::limits::USER_NAME_BYTES_MAX;
+use quorate_api::versioned::Refusal;
+use quorate_api::{CommandId, Error, OwnedCall, Reply};
 
+use super::{done, internal};
 use crate::call::Call;
 use crate::messages::{AuthStatusResponse, AuthenticateRequest, AuthenticateResponse, Empty};
-use crate::status::Status;
+use crate::status::{Code, Status};
 use crate::wire::Wire;
+
+/// How often a change is tried while clients of other nodes change the same.
+const TRIES_MAX: usize = 64;
 
 /// Needs no leader. The token is confirmed when it is first used for something that does.
 pub(super) async fn authenticate(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     let AuthenticateRequest { name, password } = call.request(wire).await?;
     let server = &call.server;
     let users = server.api.roster().users();
-    if users.get(name.as_bytes()).is_none() && server.logins.anybody(&users).is_some() {
+    let has_own_rules = users.get(name.as_bytes()).is_some_and(|it| !it.user.has_only_roles());
+    if !has_own_rules && server.logins.anybody(&users).is_some() {
         return Err(Status::NO_LOGIN_NEEDED);
     }
     let Some(token) = server.tokens().token(&users, (&name, &password)) else {
@@ -31,10 +44,100 @@ pub(super) async fn status(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     let Empty {} = call.request(wire).await?;
     let server = &call.server;
     let users = server.api.roster().users();
+    let changes = users.iter().map(|known| known.changed);
     let response = AuthStatusResponse {
         header: Some(server.header(server.revision())),
         enabled: server.logins.anybody(&users).is_none(),
-        auth_revision: users.iter().map(|known| known.changed).max().unwrap_or(1),
+        auth_revision: changes.fold(users.roles().changed.max(1), u64::max),
     };
     call.send(wire, &response)
+}
+
+pub(super) async fn enable(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+    let Empty {} = call.request(wire).await?;
+    change(call, wire, Record::new(Subject::Users, "auth|enable"), |users| {
+        if users.roles().enabled > 0 {
+            return Ok(None);
+        } else if !users.get(ROOT).ok_or(Status::NO_ROOT_USER)?.user.is_root() {
+            return Err(Status::NO_ROOT_ROLE);
+        }
+        Ok(Some(change_of_roles(users, &[b"ENABLE"])))
+    })
+    .await
+}
+
+pub(super) async fn disable(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+    let Empty {} = call.request(wire).await?;
+    change(call, wire, Record::new(Subject::Users, "auth|disable"), |users| {
+        let is_guest = users.get(DEFAULT_USER).is_some_and(|known| known.user.is_guest());
+        if !is_guest && call.server.logins.anybody(users).is_none() {
+            let text = "clients must go on logging in, because Quorate's user `default` has a \
+                        password or is off; only ACL SETUSER or the node's settings change that";
+            return Err(Status::new(Code::FailedPrecondition, text));
+        }
+        Ok((users.roles().enabled > 0).then(|| change_of_roles(users, &[b"DISABLE"])))
+    })
+    .await
+}
+
+/// The command for a change; `None` if everything is as it should be.
+type Plan = Result<Option<OwnedCall>, Status>;
+
+/// Serves an administrator's change that takes one command.
+async fn change(
+    call: &Call,
+    wire: &dyn Wire,
+    record: Record,
+    plan: impl Fn(&Users) -> Plan,
+) -> Result<(), Status> {
+    call.administer(record, apply(call, plan)).await?;
+    done(call, wire)
+}
+
+/// Executes what `plan` makes of the users, and plans again if they have changed meanwhile.
+async fn apply(call: &Call, plan: impl Fn(&Users) -> Plan) -> Result<(), Status> {
+    let server = &call.server;
+    // Otherwise the changes of this node's clients would keep making each other fail.
+    let _turn = server.changes_of_users.lock().await;
+    let attempt = async || {
+        let rights = call.check_admin()?;
+        Ok(match plan(&server.api.roster().users())? {
+            Some(command) => server.execute(rights, &command).await,
+            None => Ok(Reply::Ok),
+        })
+    };
+    for _ in 0..TRIES_MAX {
+        match call.through_elections(&attempt).await?? {
+            Reply::Nil => {}
+            Reply::Error(error) => return Err(Refusal::from(error).into()),
+            _ => return Ok(()),
+        }
+    }
+    Err(Error::Overloaded { reason: "other clients keep changing users or roles".into() }.into())
+}
+
+fn change_of_roles(users: &Users, words: &[&[u8]]) -> OwnedCall {
+    let changed = users.roles().changed.to_string();
+    internal(CommandId::AclRoles, &[&[changed.as_bytes()], words].concat())
+}
+
+fn root_is_needed() -> Status {
+    Status::INVALID_CHANGE.because("`root` and its role stay while authentication is enabled")
+}
+
+/// Checks the name of a new user or role. Rules are stored as text with spaces between them.
+fn check_name(name: &str, if_empty: Status) -> Result<(), Status> {
+    if name.is_empty() {
+        return Err(if_empty);
+    } else if !acl::is_name(name.as_bytes()) || name.len() > USER_NAME_BYTES_MAX {
+        return Err(Status::invalid(format!(
+            "a name has at most {USER_NAME_BYTES_MAX} bytes, and no spaces or null characters"
+        )));
+    }
+    Ok(())
+}
+
+/// Names in a response. ACL SETUSER takes some that are no UTF-8.
+fn texts(names: impl IntoIterator<Item: AsRef<[u8]>>) -> Vec<String> {
+    names.into_iter().map(|name| String::from_utf8_lossy(name.as_ref()).into_owned()).collect()
 }

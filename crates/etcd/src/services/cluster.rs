@@ -1,16 +1,17 @@
-//! The services Cluster and Maintenance, as far as they report, and the health checks.
+//! The members and their status, and the health checks.
 
+use quorate_api::audit::{Record, Subject};
 use quorate_api::status::{MemberStatus, Role};
+use quorate_api::{AdminReply, AdminRequest};
 
-use super::at;
+use super::{alarms, at, done};
 use crate::call::Call;
 use crate::messages::{
-    AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType, Done, DowngradeInfo, Empty,
-    HealthCheckResponse, Member, MemberListRequest, MemberListResponse, ServingStatus,
-    StatusResponse,
+    DowngradeInfo, Empty, HealthCheckResponse, Member, MemberListRequest, MemberListResponse,
+    MoveLeaderRequest, ServingStatus, StatusResponse,
 };
 use crate::server::{Server, header_of};
-use crate::status::{Code, Status};
+use crate::status::Status;
 use crate::wire::Wire;
 use crate::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
 
@@ -57,10 +58,10 @@ pub(super) async fn status(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     let status = call.server.api.status();
     let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     let is_in_memory = status.engine == "memory";
-    let size = if is_in_memory { status.engine_memory_bytes } else { status.engine_disk_bytes };
+    let size = database_bytes(&status);
     let no_leader = (status.leader == 0).then(|| Status::NO_LEADER.to_string());
-    let no_space =
-        is_out_of_space(&status).then(|| format!("memberID:{} alarm:NOSPACE ", status.node));
+    let alarms = alarms::members(&status).into_iter();
+    let alarms = alarms.map(|member| format!("memberID:{member} alarm:NOSPACE "));
     let response = StatusResponse {
         header: at(header_of(&status), call.server.revision()),
         version: ETCD_VERSION.to_owned(),
@@ -73,62 +74,67 @@ pub(super) async fn status(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
         raft_term: status.term,
         raft_applied_index: status.applied,
         is_learner: status.role == Role::Learner,
-        errors: [no_leader, no_space, status.trouble].into_iter().flatten().collect(),
+        errors: no_leader.into_iter().chain(alarms).chain(status.trouble).collect(),
         storage_version: ETCD_CLUSTER_VERSION.to_owned(),
         downgrade_info: Some(DowngradeInfo::default()),
     };
     call.send(wire, &response)
 }
 
-fn is_out_of_space(status: &quorate_api::Status) -> bool {
-    status.is_over_memory() || status.read_only.is_some()
+/// What stands for the size of etcd's file.
+pub(crate) fn database_bytes(status: &quorate_api::Status) -> u64 {
+    if status.engine == "memory" { status.engine_memory_bytes } else { status.engine_disk_bytes }
 }
 
-/// An alarm is no state here: it lasts as long as its cause.
-pub(super) async fn alarm(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
-    let request: AlarmRequest = call.request(wire).await?;
-    let status = call.server.api.status();
-    let no_space = AlarmMember { member_id: status.node, alarm: AlarmType::NOSPACE };
-    let alarms = Vec::from_iter(is_out_of_space(&status).then_some(no_space));
-    match request.action {
-        AlarmAction::GET => {}
-        AlarmAction::DEACTIVATE if alarms.is_empty() => {}
-        AlarmAction::DEACTIVATE => {
-            let text = "the alarm ends by itself when there is space: delete keys and compact, or \
-                        raise the memory limit";
-            return Err(Status::new(Code::FailedPrecondition, text));
+/// Any member takes this request; in etcd only the leader does.
+pub(super) async fn move_leader(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+    let MoveLeaderRequest { target_id } = call.request(wire).await?;
+    let members = call.server.api.status().members;
+    let target = members.into_iter().find(|member| member.node == target_id && member.voter);
+    let to = target.ok_or_else(|| Status::BAD_TRANSFEREE.because("no voter has this id"))?.id;
+    let record = Record::new(Subject::Members, "transfer").on([&to]);
+    let transfer = async {
+        match call.server.api.administer(AdminRequest::Transfer { to: Some(to) }).await? {
+            AdminReply::Refused(why) => Err(Status::BAD_TRANSFEREE.because(why)),
+            _ => Ok(()),
         }
-        _ => return Err(Status::new(Code::Unimplemented, "Quorate raises alarms only by itself")),
-    }
-    call.send(
-        wire,
-        &AlarmResponse { header: at(header_of(&status), call.server.revision()), alarms },
-    )
+    };
+    call.administer(record, transfer).await?;
+    done(call, wire)
 }
 
 /// Both engines give space back by themselves.
 pub(super) async fn defragment(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     let Empty {} = call.request(wire).await?;
-    call.send(wire, &Done { header: Some(call.server.header(call.server.revision())) })
+    done(call, wire)
 }
 
 pub(super) async fn health_check(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     let Empty {} = call.request(wire).await?;
-    let status = match health(&call.server, true).await {
+    let status = match health(&call.server, Needs { leader: true, space: false }).await {
         Ok(()) => ServingStatus::SERVING,
         Err(_) => ServingStatus::NOT_SERVING,
     };
     call.send(wire, &HealthCheckResponse { status })
 }
 
+/// What a health check demands besides a node that runs.
+#[derive(Clone, Copy)]
+pub(crate) struct Needs {
+    pub(crate) leader: bool,
+    pub(crate) space: bool,
+}
+
 /// Whether this node serves, with etcd's word for the reason if not. Strangers may ask.
-pub(crate) async fn health(server: &Server, needs_leader: bool) -> Result<(), &'static str> {
+pub(crate) async fn health(server: &Server, needs: Needs) -> Result<(), &'static str> {
     let status = server.api.status();
     if status.loading || status.stopped.is_some() {
         Err("NOT RUNNING")
-    } else if !needs_leader {
+    } else if needs.space && !alarms::members(&status).is_empty() {
+        Err("ALARM NOSPACE")
+    } else if !needs.leader {
         Ok(())
-    } else if status.leader == 0 {
+    } else if status.leader == 0 || status.is_cut_off {
         Err("RAFT NO LEADER")
     } else {
         server.api.catch_up().await.map_err(|_| "RANGE ERROR")

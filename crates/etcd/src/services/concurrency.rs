@@ -14,7 +14,7 @@ use quorate_api::versioned::{
 };
 use quorate_api::{Answer, Consistency, Error, OwnedCall};
 
-use super::{Response, answer, at, send};
+use super::{Response, answer, at, execute_with_space, send};
 use crate::call::Call;
 use crate::messages::{
     CampaignRequest, CampaignResponse, Done, LeaderKey, LeaderRequest, LeaderResponse, LockRequest,
@@ -92,7 +92,7 @@ async fn as_leader(call: &Call, txn: Txn) -> Result<(bool, Done), Status> {
 
 pub(super) async fn leader(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     let LeaderRequest { name } = call.request(wire).await?;
-    let reply = call.execute(&lock::holder(&name).call()).await?;
+    let reply = execute_with_space(call, &lock::holder(&name).call()).await?;
     let mut found = RangeRequest::parse(reply)?;
     send_leader(call, wire, found.revision, found.kvs.pop().ok_or(Status::NOBODY_ELECTED)?).await
 }
@@ -116,6 +116,7 @@ pub(super) async fn observe(call: &Call, wire: &dyn Wire) -> Result<(), Status> 
         let seen = observer.next().await?;
         if let Some(leader) = seen.leader {
             poll_fn(|cx| wire.poll_ready(cx)).await?;
+            drop(call.peer.await_space(&call.server, leader.value.len()).await);
             call.check(None)?;
             send_leader(call, wire, seen.revision, leader).await?;
         }

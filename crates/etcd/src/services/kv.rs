@@ -15,13 +15,19 @@ use crate::wire::Wire;
 
 pub(super) async fn range(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     let request: RangeRequest = call.request(wire).await?;
-    // A node that is behind must not say that a revision lies in the future.
-    let consistency = if request.serializable && request.revision <= call.server.revision() {
-        Consistency::Stale { max_staleness: None }
-    } else {
-        call.server.linearizable
-    };
+    let consistency = consistency_of(call, &[Some(&request)]);
     answer((call, wire), range_of(request)?, consistency, range_response).await
+}
+
+/// That of a request with these operations; `None` stands for one that is no range. Conditions
+/// alone are linearizable, because their client has not asked for less.
+fn consistency_of(call: &Call, ranges: &[Option<&RangeRequest>]) -> Consistency {
+    // A node that is behind must not say that a revision lies in the future.
+    let is_local = |it: &RangeRequest| it.serializable && it.revision <= call.server.revision();
+    if !ranges.is_empty() && ranges.iter().all(|range| range.is_some_and(is_local)) {
+        return Consistency::Stale { max_staleness: None };
+    }
+    call.server.linearizable
 }
 
 pub(super) async fn put(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
@@ -35,8 +41,11 @@ pub(super) async fn delete_range(call: &Call, wire: &dyn Wire) -> Result<(), Sta
 }
 
 pub(super) async fn txn(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
-    let request = txn_of(call.txn_request(wire).await?)?;
-    answer((call, wire), request, call.server.linearizable, txn_response).await
+    let request = call.txn_request(wire).await?;
+    let ops = request.success.iter().chain(&request.failure);
+    let consistency =
+        consistency_of(call, &Vec::from_iter(ops.map(|op| op.request_range.as_ref())));
+    answer((call, wire), txn_of(request)?, consistency, txn_response).await
 }
 
 /// Nobody can see whether old records are already removed, so `physical` changes nothing.

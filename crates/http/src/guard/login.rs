@@ -134,13 +134,16 @@ impl Login {
             },
             Given::Bearer(password) => {
                 let digest = digest(password);
-                let mut known = users.iter().filter(|known| known.user.is_on());
-                let known = known.find(|known| known.user.digests().contains(&digest));
-                let implied = || {
-                    (default.is_none() && is_file(password))
-                        .then_some(Caller::Free(AclVersion::IMPLIED))
-                };
-                known.map(|known| Caller::of(known, Proof::Password(digest))).or_else(implied)
+                let known = users.iter().filter(|known| known.user.is_on());
+                // etcd's `root` often has the same password as `default`, and must not hide it.
+                let known = known
+                    .filter(|known| known.user.digests().contains(&digest))
+                    .min_by_key(|known| known.user.has_only_roles());
+                let is_implied = default.is_none() && is_file(password);
+                match known.filter(|known| !is_implied || !known.user.has_only_roles()) {
+                    Some(known) => Some(Caller::of(known, Proof::Password(digest))),
+                    None => is_implied.then_some(Caller::Free(AclVersion::IMPLIED)),
+                }
             }
         }
     }

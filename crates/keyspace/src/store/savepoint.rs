@@ -26,6 +26,7 @@ pub(super) struct Savepoint {
     users: Arc<Users>,
     eviction: Eviction,
     backups: Bytes,
+    alarms: Bytes,
     key_events: KeyEvents,
     garbage: bool,
     /// `memory_limit`, `flushed`, `freed`, `expired` and `puts`.
@@ -54,6 +55,7 @@ impl Store {
             memory_limit,
             eviction,
             backups,
+            alarms,
             flushed,
             freed,
             expired,
@@ -78,6 +80,7 @@ impl Store {
             users: Arc::clone(users),
             eviction: eviction.clone(),
             backups: backups.clone(),
+            alarms: alarms.clone(),
             key_events: *key_events,
             garbage: *garbage,
             numbers: [*memory_limit, *flushed, *freed, *expired, *puts],
@@ -117,7 +120,7 @@ impl Store {
         self.engine.meter.lift_limit();
         self.engine.engine.roll_back();
         self.digest = saved.digest;
-        (self.eviction, self.backups) = (saved.eviction, saved.backups);
+        (self.eviction, self.backups, self.alarms) = (saved.eviction, saved.backups, saved.alarms);
         self.set_key_events(saved.key_events);
         (self.databases, self.housekeeping) = (saved.databases, saved.housekeeping);
         (self.once, self.users, self.garbage) = (saved.once, saved.users, saved.garbage);

@@ -52,6 +52,52 @@ fn users_outlive_flushes_and_restarts_until_they_are_deleted() {
     audit(&play.keyspace);
 }
 
+fn change_roles(play: &mut Play, words: &[&[u8]]) -> Reply {
+    let changed = play.keyspace.users().roles().changed.to_string();
+    let words = [&[b"ACL.ROLES", changed.as_bytes()], words].concat();
+    play.apply(&Vec::from_iter(words.into_iter().map(<[u8]>::to_vec)))
+}
+
+#[test]
+fn roles_and_authentication_are_the_same_after_a_restart_and_only_a_loss_ends_an_acl_version() {
+    let (mut play, read_k) = (Play::in_format(4), b"\x01\0\0\0\x01k\0\0\0\0".as_slice());
+    assert_eq!(change_roles(&mut play, &[b"ENABLE"]), Reply::Nil, "there is no root");
+    assert_eq!(put(&mut play, "root", 0, "0", "on role:root role:r"), Reply::Ok);
+    for (words, keeps) in [
+        (&[b"PUT".as_slice(), b"r", b""][..], true),
+        (&[b"PUT", b"r", read_k], true),
+        (&[b"ENABLE"], true),
+        (&[b"PUT", b"r", b""], false),
+        (&[b"PUT", b"r", read_k], true),
+        (&[b"DELETE", b"r"], false),
+        (&[b"DISABLE"], true),
+    ] {
+        let before = known(&play, "root").acl_version;
+        assert_eq!(change_roles(&mut play, words), Reply::Ok);
+        assert_eq!(play.keyspace.users().uphold(before), keeps, "{words:?}");
+        assert_eq!(*play.keyspace.users(), load(play.keyspace.engine()).unwrap());
+    }
+    assert_eq!(play.run("ACL.ROLES 1 ENABLE"), Reply::Nil);
+    assert!(change_roles(&mut play, &[b"PUT", b"r", b"\x01"]).is_error());
+    assert!(play.keyspace.users().uphold(AclVersion::IMPLIED));
+    audit(&play.keyspace);
+}
+
+#[test]
+fn before_format_4_a_lease_confined_to_ranges_is_refused_as_older_members_refuse_it() {
+    for (format, is_known) in [(3, false), (4, true)] {
+        let mut play = Play::in_format(format);
+        play.run("VKV.LEASE GRANT 9 ID 1");
+        play.run("VKV.PUT k v LEASE 1");
+        assert!(play.run("VKV.LEASE KEEPALIVE 1 RANGE a k").is_error());
+        for line in ["VKV.LEASE KEEPALIVE 1 WITHIN k", "VKV.LEASE REVOKE 1 RANGE a l"] {
+            let old = Reply::err("syntax error: argument 3 must be a known option");
+            assert_eq!(play.run(line) == old, !is_known, "{line}");
+        }
+        assert_eq!(play.keyspace.versioned().leases, u64::from(!is_known));
+    }
+}
+
 #[test]
 fn what_a_trial_does_to_users_is_gone_with_it() {
     let mut play = Play::default();

@@ -8,10 +8,10 @@ use quorate_api::glob::Pattern;
 use quorate_api::limits::{
     LEASE_END_BYTES_MAX, LEASE_SECONDS_MAX, LEASE_SECONDS_MIN, LEASE_STEP_MS_MAX,
 };
-use quorate_api::versioned::parse::Lease as Request;
+use quorate_api::versioned::parse::{Lease as Request, OwnKeys};
 use quorate_api::versioned::{
     Header, LeaseGrant, LeaseKeepAlive, LeaseListResponse, LeaseResponse, LeaseRevoke,
-    LeaseTimeToLive, LeaseTimeToLiveResponse, Refusal, Response as _,
+    LeaseTimeToLive, LeaseTimeToLiveResponse, Ranges, Refusal, Response as _,
 };
 use quorate_api::{Args, Reply};
 use quorate_engine::{EngineError, Reader};
@@ -33,6 +33,8 @@ const ENDED_BYTES_MAX: usize = LEASE_END_BYTES_MAX / 4;
 const KEY_BYTES: usize = 512;
 /// The most work for matching the keys of a lease with the patterns of WITHIN.
 const MATCH_STEPS_MAX: usize = 1 << 23;
+/// A renewal looks at so many keys of its lease. It must stay cheap however many there are.
+const RENEWED_KEYS_CHECKED: usize = 128;
 /// The TTL of a lease that has ended, but has more keys than one step deletes. Nobody can renew it.
 const ENDING: i64 = 0;
 /// Ids that the cluster chooses stay below this, so that JavaScript and Lua hold them exactly.
@@ -127,7 +129,15 @@ pub(super) fn grant(writer: &mut Writer<'_>, grant: LeaseGrant) -> Outcome {
 pub(super) fn keep_alive(
     writer: &mut Writer<'_>,
     LeaseKeepAlive { id }: LeaseKeepAlive,
+    within: Option<&OwnKeys>,
 ) -> Outcome {
+    if within.is_some() {
+        let mut checked = 0;
+        visit_keys(writer.store.metered(), id, within, |_| {
+            checked += 1;
+            Ok(continue_if(checked < RENEWED_KEYS_CHECKED))
+        })?;
+    }
     let found = find(writer.store.metered(), id)?;
     if let Some(lease) = found {
         start(writer.store, &mut writer.state, (id, lease.ttl), found)?;
@@ -140,7 +150,7 @@ pub(super) fn keep_alive(
 pub(super) fn revoke(
     writer: &mut Writer<'_>,
     LeaseRevoke { id }: LeaseRevoke,
-    within: Option<&[Bytes]>,
+    within: Option<&OwnKeys>,
 ) -> Outcome {
     let lease = find(writer.store.metered(), id)?.ok_or(Refusal::LeaseNotFound)?;
     let (keys, bytes) = first_keys(writer, id, within)?;
@@ -152,18 +162,23 @@ pub(super) fn revoke(
     Ok(Header { revision: writer.state.revision }.into_reply())
 }
 
-/// Visits the keys of a lease. With `within`, each must match one of these patterns.
+/// Visits the keys of a lease. With `within`, each must be among these.
 fn visit_keys(
     reader: &dyn Reader,
     id: i64,
-    within: Option<&[Bytes]>,
+    within: Option<&OwnKeys>,
     mut visitor: impl FnMut(&[u8]) -> Result<ControlFlow<()>, Stop>,
 ) -> Result<(), Stop> {
-    let patterns = within.map(|all| Vec::from_iter(all.iter().map(|it| Pattern::new(it))));
+    let own = within.map(|OwnKeys { ranges, patterns }| {
+        let patterns = Vec::from_iter(patterns.iter().map(|it| Pattern::new(it)));
+        (Ranges::from_iter(ranges.iter().cloned()), patterns)
+    });
     let mut steps = 0;
     let denied = |text: &str| Stop::from(Refusal::PermissionDenied(text.to_owned()));
     visit_prefix(reader, &layout::lease_key(id, b""), &mut |key, _| {
-        let Some(patterns) = &patterns else { return visitor(key) };
+        let Some((_, patterns)) = own.as_ref().filter(|(ranges, _)| !ranges.contains(key)) else {
+            return visitor(key);
+        };
         for pattern in patterns {
             steps = pattern.cost(key).max(1).saturating_add(steps);
             if steps > MATCH_STEPS_MAX {
@@ -184,7 +199,7 @@ fn visit_keys(
 fn first_keys(
     writer: &Writer<'_>,
     id: i64,
-    within: Option<&[Bytes]>,
+    within: Option<&OwnKeys>,
 ) -> Result<(Vec<Doomed>, usize), Stop> {
     let (mut names, mut bytes) = (Vec::new(), 0);
     visit_keys(writer.store.metered(), id, within, |key| {
@@ -268,16 +283,16 @@ pub(super) fn tick(writer: &mut Writer<'_>, args: Args<'_>) -> Outcome {
     Ok(Reply::Int(leases - writer.state.leases))
 }
 
-/// VKV.LEASE TTL and LIST.
-pub(super) fn read(view: &View<'_>, request: &Request) -> Outcome {
+/// VKV.LEASE TTL and LIST. Older cluster formats list the leases by their ids.
+pub(super) fn read(view: &View<'_>, request: &Request, lists_by_end: bool) -> Outcome {
     match request {
-        Request::TimeToLive(request, within) => time_to_live(view, *request, within.as_deref()),
-        Request::List => list(view),
+        Request::TimeToLive(request, within) => time_to_live(view, *request, within.as_ref()),
+        Request::List => list(view, lists_by_end),
         _ => Ok(Reply::err("a read can't write")),
     }
 }
 
-fn time_to_live(view: &View<'_>, request: LeaseTimeToLive, within: Option<&[Bytes]>) -> Outcome {
+fn time_to_live(view: &View<'_>, request: LeaseTimeToLive, within: Option<&OwnKeys>) -> Outcome {
     let (revision, id) = (view.state.revision, request.id);
     let mut response = LeaseTimeToLiveResponse { revision, id, ttl: -1, ..Default::default() };
     let Some(lease) = find(view.reader, id)? else { return Ok(response.into_reply()) };
@@ -293,13 +308,18 @@ fn time_to_live(view: &View<'_>, request: LeaseTimeToLive, within: Option<&[Byte
     Ok(response.into_reply())
 }
 
-fn list(view: &View<'_>) -> Outcome {
+fn list(view: &View<'_>, by_end: bool) -> Outcome {
     let mut leases = Vec::new();
     visit_prefix(view.reader, &KeyBuf::new(LEASES), &mut |id, record| {
-        if Lease::decode(record)?.ttl != ENDING {
-            leases.extend(layout::numbers::<1>(id)?);
+        let (lease, [id]) = (Lease::decode(record)?, layout::numbers(id)?);
+        if lease.ttl != ENDING {
+            leases.push((lease.deadline_ms, id));
         }
         (view.keep)(ELEMENT_BYTES).map(ControlFlow::Continue)
     })?;
+    if by_end {
+        leases.sort_by_key(|(deadline_ms, _)| *deadline_ms);
+    }
+    let leases = leases.into_iter().map(|(_, id)| id).collect();
     Ok(LeaseListResponse { revision: view.state.revision, leases }.into_reply())
 }

@@ -25,7 +25,7 @@ pub(crate) fn needs(id: Id, args: Args<'_>, need: &mut dyn FnMut(KeyBuf)) {
     match id {
         Id::VkvLease | Id::VkvLeaseKeep => match parse::lease(args) {
             Ok(Lease::Grant(grant)) if grant.id != 0 => need(layout::lease(grant.id)),
-            Ok(Lease::KeepAlive(keep_alive)) => need(layout::lease(keep_alive.id)),
+            Ok(Lease::KeepAlive(keep_alive, _)) => need(layout::lease(keep_alive.id)),
             _ => {}
         },
         _ => {
@@ -47,7 +47,7 @@ impl Keyspace {
             Id::VkvTick => lease::clock_after(state.clock_ms, args) >= state.first_deadline_ms,
             Id::VkvLease | Id::VkvLeaseKeep => match parse::lease(args) {
                 Ok(Lease::Grant(grant)) => grant.id == 0,
-                Ok(Lease::KeepAlive(_)) | Err(_) => false,
+                Ok(Lease::KeepAlive(_, None)) | Err(_) => false,
                 Ok(_) => true,
             },
             Id::VkvImport | Id::VkvImportEnd => {

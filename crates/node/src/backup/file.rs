@@ -14,6 +14,9 @@
 //! Kind 1 is a whole state. Kind 2 is reserved for incremental backups: the entries between a base
 //! index and the index. A file is written without seeking, so it can go to a pipe or, in parts, to
 //! an object store.
+//!
+//! In a file that etcd's clients have saved, zeros follow up to a multiple of 512 bytes, and then
+//! the SHA-256 of all that. They accept no other end.
 
 use std::io::{self, Read};
 
@@ -33,6 +36,9 @@ pub(super) const BLOCK_BYTES: usize = 1024 * 1024;
 const PACKED_BYTES_MAX: u32 = 2 * 1024 * 1024;
 const HEADER_BYTES_MAX: usize = 64 * 1024;
 const TRAILER_BYTES: usize = 24;
+/// See the top of this file.
+const ETCD_SECTOR_BYTES: u64 = 512;
+const ETCD_DIGEST_BYTES: u64 = 32;
 /// The default level of zstd.
 const LEVEL: i32 = 3;
 
@@ -313,9 +319,15 @@ impl<'a> Unpacker<'a> {
         if trailer != expected {
             return Err(damage("its end does not match its content"));
         }
-        if self.input.read(&mut [0])? != 0 {
+        let padding = self.file_bytes.next_multiple_of(ETCD_SECTOR_BYTES) - self.file_bytes;
+        let mut rest = Vec::new();
+        let found = self.input.take(padding + ETCD_DIGEST_BYTES + 1).read_to_end(&mut rest)? as u64;
+        // Our own checksums have covered all data, so the digest could tell nothing more.
+        let zeros = rest.iter().take_while(|byte| **byte == 0).count() as u64;
+        if found > 0 && (found != padding + ETCD_DIGEST_BYTES || zeros < padding) {
             return Err(damage("there are bytes behind its end"));
         }
+        self.file_bytes += found;
         Ok(())
     }
 }
@@ -386,6 +398,18 @@ mod tests {
             assert!(unpacked(&file[..len]).is_err(), "cut to {len}");
         }
         assert!(unpacked(&[file.as_slice(), b"x"].concat()).is_err());
+    }
+
+    #[test]
+    fn the_end_that_etcds_clients_demand_is_accepted_only_in_its_exact_length() {
+        let mut file = packed(&[b"stream"]);
+        let own = file.len();
+        file.resize(512, 0);
+        file.extend([7; 33]);
+        let accepted = (0..=file.len()).filter(|length| unpacked(&file[..*length]).is_ok());
+        assert_eq!(Vec::from_iter(accepted), [own, 512 + 32]);
+        file[511] = 1;
+        assert!(unpacked(&file[..512 + 32]).is_err());
     }
 
     #[test]

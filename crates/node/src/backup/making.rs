@@ -189,7 +189,9 @@ async fn pump<P: Pieces>(
             }),
         );
         // The lane ends with the node.
-        let Ok((back, next)) = worked.await else { return };
+        let Ok((back, next)) = worked.await else {
+            return drop(taker.send(Err(Error::not_applied("the node has stopped"))).await);
+        };
         making = back;
         match next {
             Ok(Some(bytes)) => piece = Some(bytes),

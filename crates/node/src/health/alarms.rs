@@ -114,7 +114,7 @@ fn look(local: &LocalNode, replica: &Replica, isolation: &Isolation) -> AlarmKin
 /// not count: it may be behind.
 fn is_known_here(kind: AlarmKind, local: &LocalNode) -> bool {
     match kind {
-        AlarmKind::Importing | AlarmKind::NotCatchingUp => true,
+        AlarmKind::Importing | AlarmKind::RaisedByHand | AlarmKind::NotCatchingUp => true,
         AlarmKind::BackupFailed | AlarmKind::BackupOverdue => local.config.backups.is_some(),
         _ => false,
     }
@@ -129,7 +129,7 @@ fn scope(kind: AlarmKind, raisers: &[NodeId], replica: &Replica) -> AlarmScope {
     let lacks_majority =
         kind != AlarmKind::MemoryFull && voters.iter().filter(is_fit).count() <= voters.len() / 2;
     if !kind.refuses_writes()
-        || kind == AlarmKind::Importing
+        || matches!(kind, AlarmKind::Importing | AlarmKind::RaisedByHand)
         || lacks_majority
         || replica.leader().is_some_and(|leader| raisers.contains(&leader))
     {

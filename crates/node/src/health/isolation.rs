@@ -21,6 +21,8 @@ pub(crate) struct Isolation {
     ticks: u32,
     is_cut_off: bool,
     last_leader: Option<NodeId>,
+    /// How many leaders it has had.
+    pub(crate) leader_changes: u64,
     pub(crate) catching_up: CatchingUp,
     changes: watch::Sender<()>,
 }
@@ -64,6 +66,7 @@ impl Isolation {
             tracing::info!("this node has a leader again, and keeps its Redis clients");
         }
         if was_cut_off || self.last_leader != replica.leader() {
+            self.leader_changes += 1;
             self.last_leader = replica.leader();
             self.changes.send_replace(());
         }

@@ -35,10 +35,7 @@ use super::index::Index;
 use super::interval::Interval;
 use super::pages::Pages;
 
-/// How often a quiet watcher hears of progress, if it has asked for that. With etcd's ten minutes
-/// it would often resume below the compaction.
-const PROGRESS_EVERY: Duration = Duration::from_secs(5);
-/// Other quiet watchers hear of progress so often in the time for which history is kept. Their
+/// All quiet watchers hear of progress so often in the time for which history is kept. Their
 /// clients resume at the last revision that they have heard of, which must not be compacted yet.
 const UNASKED_PROGRESS_TIMES: u32 = 4;
 /// The work of one turn of the loop, or of one poll, counted in events that are looked at.
@@ -137,6 +134,8 @@ pub(super) struct Table {
     unswept: Option<u64>,
     timers: BTreeSet<(Mono, Key)>,
     history_time: Duration,
+    /// How often a quiet watcher hears of progress, if it has asked for that.
+    progress_interval: Duration,
     /// The barrier of the watchers that were created since the last one was taken.
     gathering: Option<Barrier>,
     pub(super) pages: Pages,
@@ -152,12 +151,14 @@ pub(super) struct Table {
 }
 
 impl Table {
-    pub(super) fn new(history_time: Duration) -> Self {
-        Self { history_time, ..Self::default() }
+    pub(super) fn new(history_time: Duration, progress_interval: Duration) -> Self {
+        Self { history_time, progress_interval, ..Self::default() }
     }
 
     fn progress_every(&self, progress_notify: bool) -> Duration {
-        if progress_notify { PROGRESS_EVERY } else { self.history_time / UNASKED_PROGRESS_TIMES }
+        let unasked = self.history_time / UNASKED_PROGRESS_TIMES;
+        // A watcher that has asked must be able to resume, too.
+        if progress_notify { self.progress_interval.min(unasked) } else { unasked }
     }
 
     pub(super) fn streams(&self) -> usize {

@@ -543,10 +543,12 @@ fn waits(parts: &Parts<'_>, part: &Part, reply: &Reply) -> bool {
     }
 }
 
-/// True for a command that changes users.
+/// True for a command that changes users, or anything else that members report without a read
+/// barrier.
 fn changes_users(part: &Part) -> bool {
     let Part::Command(command) = part else { return false };
-    matches!(command.spec.id, CommandId::AclPut | CommandId::AclDelete)
+    use CommandId::{AclDelete, AclPut, AclRoles, AlarmSet};
+    matches!(command.spec.id, AclPut | AclDelete | AclRoles | AlarmSet)
 }
 
 /// True for the reply of a command that waits, if it has found nothing.

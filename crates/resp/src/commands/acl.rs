@@ -170,10 +170,13 @@ impl Session {
                 Reply::err(format!("Error in ACL SETUSER modifier '{}': {wrong}", shown(rule)))
             })?;
         }
-        let changed = self.server.users().get(name).map_or(0, |known| known.changed).to_string();
-        let keeps: &[u8] = if after.covers(&before) { b"1" } else { b"0" };
-        let spec = command::spec(CommandId::AclPut);
-        Ok(OwnedArgs::new([spec.name.as_bytes(), name, changed.as_bytes(), keeps, &after.encode()]))
+        let users = self.server.users();
+        let is_unknown = |role: &&Bytes| !before.holds(role) && !users.roles().has(role);
+        if let Some(role) = after.roles().iter().find(is_unknown) {
+            let role = shown(role);
+            return Err(Reply::err(format!("There is no role '{role}': see `etcdctl role add`")));
+        }
+        Ok(after.in_place_of(&before, name, users.get(name).map_or(0, |known| known.changed)))
     }
 
     /// The answer to a change. Nil: somebody else has changed the same user meanwhile.
@@ -285,5 +288,9 @@ fn describe(user: &User) -> Reply {
     map.extend(rules.next().into_iter().flat_map(fields));
     let others = rules.map(|rules| Reply::Map(fields(rules).into()));
     map.push((bulk("selectors"), Reply::Array(others.collect())));
+    if !user.roles().is_empty() {
+        let roles = user.roles().iter().cloned().map(Reply::Bulk);
+        map.push((bulk("roles"), Reply::Array(roles.collect())));
+    }
     Reply::Map(map)
 }

@@ -22,7 +22,10 @@ pub(super) fn alarm(
     let members = match kind {
         AlarmKind::MemoryFull => names(replica, &gossip.with_smallest_memory(replica)),
         AlarmKind::BackupFailed => Vec::from_iter(failure.as_ref().map(|it| it.by.clone())),
-        AlarmKind::Importing | AlarmKind::BackupOverdue | AlarmKind::NotCatchingUp => Vec::new(),
+        AlarmKind::Importing
+        | AlarmKind::RaisedByHand
+        | AlarmKind::BackupOverdue
+        | AlarmKind::NotCatchingUp => Vec::new(),
         _ => names(replica, raisers),
     };
     let (cause, advice) = match failure {
@@ -41,6 +44,7 @@ pub(super) fn alarm(
             format!("writes{through} are refused if they add data: ")
         }
         AlarmKind::Importing => "versioned keys are refused: ".to_owned(),
+        AlarmKind::RaisedByHand => "versioned keys are refused if they add data: ".to_owned(),
         AlarmKind::NotCatchingUp => String::new(),
         _ if kind.refuses_writes() => format!("writes{through} are refused: "),
         _ => "backups are not safe: ".to_owned(),
@@ -95,6 +99,9 @@ fn cause_and_advice(kind: AlarmKind, who: &str, replica: &Replica) -> (String, S
             "an import from etcd has not ended",
             "wait for `quorate import`; if it was killed, run it again, or send VKV.IMPORT ABORT",
         ),
+        AlarmKind::RaisedByHand => {
+            plain("an operator has raised etcd's alarm NOSPACE", "run `etcdctl alarm disarm`")
+        }
         AlarmKind::NotCatchingUp => plain(
             &replica.not_catching_up().unwrap_or_default(),
             "do as it says; the leader goes on trying",

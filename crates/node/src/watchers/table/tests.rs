@@ -35,7 +35,10 @@ struct Bench {
 
 impl Bench {
     fn new() -> Self {
-        let (table, revisions) = (Table::new(HISTORY_TIME), Revisions { current: 1, compacted: 0 });
+        let (table, revisions) = (
+            Table::new(HISTORY_TIME, Duration::from_secs(5)),
+            Revisions { current: 1, compacted: 0 },
+        );
         let mut bench = Self { table, revisions, ..Self::default() };
         bench.table.observe(bench.revisions);
         bench

@@ -1,0 +1,152 @@
+//! etcd's roles: named rights on ranges of versioned keys, which users hold
+//! (`docs/decisions/0059`).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::versioned::{KeyRange, Ranges};
+
+/// The role with all versioned keys. It needs no record. Also the user that must hold it before
+/// authentication is enabled.
+pub const ROOT: &[u8] = b"root";
+
+/// What a role, and each of its permissions, counts as besides its name or its keys.
+const ITEM_BYTES: usize = 64;
+
+/// A right on one range.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Permission {
+    /// The keys.
+    pub range: KeyRange,
+    /// They may be read.
+    pub reads: bool,
+    /// They may be written.
+    pub writes: bool,
+}
+
+/// Some permissions.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Role {
+    permissions: Vec<Permission>,
+    pub(super) readable: Ranges,
+    pub(super) writable: Ranges,
+}
+
+impl Role {
+    /// The role with these permissions.
+    pub fn new(mut permissions: Vec<Permission>) -> Self {
+        permissions.sort();
+        let ranges = |is_given: fn(&&Permission) -> bool| {
+            permissions.iter().filter(is_given).map(|it| it.range.clone()).collect()
+        };
+        Self { readable: ranges(|it| it.reads), writable: ranges(|it| it.writes), permissions }
+    }
+
+    /// Its permissions, in the order of their keys.
+    pub fn permissions(&self) -> &[Permission] {
+        &self.permissions
+    }
+
+    /// True when it allows all that `other` does.
+    pub fn covers(&self, other: &Self) -> bool {
+        other.readable.iter().all(|range| self.readable.covers(&range))
+            && other.writable.iter().all(|range| self.writable.covers(&range))
+    }
+
+    /// What it counts towards [`crate::limits::ROLES_BYTES_MAX`] under this name.
+    pub fn bytes(&self, name: &[u8]) -> usize {
+        let of_one = |it: &Permission| ITEM_BYTES + it.range.key.len() + it.range.range_end.len();
+        ITEM_BYTES + name.len() + self.permissions.iter().map(of_one).sum::<usize>()
+    }
+
+    /// Its record (`docs/FORMAT.md`).
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        for Permission { range, reads, writes } in &self.permissions {
+            out.push(u8::from(*reads) | u8::from(*writes) << 1);
+            for key in [&range.key, &range.range_end] {
+                out.extend_from_slice(&u32::try_from(key.len()).unwrap_or(u32::MAX).to_be_bytes());
+                out.extend_from_slice(key);
+            }
+        }
+        out
+    }
+
+    /// `None` if [`Role::encode`] has not made this.
+    pub fn decode(mut record: &[u8]) -> Option<Self> {
+        let mut permissions = Vec::new();
+        while let Some(access) = record.split_off_first() {
+            let mut key = || {
+                let length = u32::from_be_bytes(*record.split_off(..4)?.first_chunk()?);
+                record.split_off(..length as usize).map(Bytes::copy_from_slice)
+            };
+            let range = KeyRange { key: key()?, range_end: key()? };
+            permissions.push(Permission { range, reads: access & 1 != 0, writes: access & 2 != 0 });
+        }
+        Some(Self::new(permissions))
+    }
+}
+
+/// All roles of a cluster, and whether etcd's authentication is enabled. Each number is a revision,
+/// or 0.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Roles {
+    by_name: BTreeMap<Bytes, Arc<Role>>,
+    bytes: usize,
+    /// The last change of any of this.
+    pub changed: u64,
+    /// The last change that took a right from a role.
+    pub narrowed: u64,
+    /// Since when a client without a password has no versioned keys.
+    pub enabled: u64,
+}
+
+impl Roles {
+    /// The role of this name.
+    pub fn get(&self, name: &[u8]) -> Option<&Arc<Role>> {
+        self.by_name.get(name)
+    }
+
+    /// True if a user can be given this role.
+    pub fn has(&self, name: &[u8]) -> bool {
+        name == ROOT || self.by_name.contains_key(name)
+    }
+
+    /// The names of those with a record, in order.
+    pub fn names(&self) -> impl Iterator<Item = &Bytes> {
+        self.by_name.keys()
+    }
+
+    /// What they count towards [`crate::limits::ROLES_BYTES_MAX`].
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Enters a role in place of one of the same name, or with `None` only removes that.
+    pub fn set(&mut self, name: &[u8], role: Option<Role>) {
+        self.bytes -= self.by_name.remove(name).map_or(0, |old| old.bytes(name));
+        if let Some(role) = role {
+            self.bytes += role.bytes(name);
+            self.by_name.insert(Bytes::copy_from_slice(name), Arc::new(role));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_role_has_the_documented_bytes_and_none_is_read_from_a_part_of_them() {
+        let role = Role::new(vec![
+            Permission { range: KeyRange::key("k"), reads: false, writes: true },
+            Permission { range: KeyRange::prefix("a"), reads: true, writes: true },
+        ]);
+        let record = b"\x03\0\0\0\x01a\0\0\0\x01b\x02\0\0\0\x01k\0\0\0\0";
+        assert_eq!(role.encode(), record);
+        assert_eq!(Role::decode(record), Some(role));
+        assert!((1..11).all(|length| Role::decode(&record[..length]).is_none()));
+    }
+}

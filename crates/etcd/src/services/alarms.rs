@@ -1,0 +1,93 @@
+//! etcd's alarm NOSPACE. It stands for our alarms about space, which end with their causes, and for
+//! those that an operator has raised.
+
+use std::collections::BTreeSet;
+
+use quorate_api::alarm::{Alarm, AlarmKind, AlarmScope};
+use quorate_api::audit::{Record, Subject};
+use quorate_api::versioned::Refusal;
+use quorate_api::{CommandId, Reply};
+
+use super::internal;
+use crate::call::Call;
+use crate::messages::{AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType};
+use crate::status::{Code, Status};
+use crate::wire::Wire;
+
+/// The members that lack space, if writes through this node are refused for that.
+fn without_space(status: &quorate_api::Status) -> BTreeSet<u64> {
+    let is_of_space = |alarm: &&Alarm| {
+        matches!(alarm.kind, AlarmKind::MemoryFull | AlarmKind::DiskFull)
+            && alarm.scope != AlarmScope::OtherNodes
+    };
+    let names = Vec::from_iter(status.alarms.iter().filter(is_of_space).flat_map(|it| &it.members));
+    let members = status.members.iter().filter(|member| names.contains(&&member.id));
+    let mut members = BTreeSet::from_iter(members.map(|member| member.node));
+    // An alarm follows its cause by a moment.
+    if members.is_empty() && (status.is_over_memory() || status.read_only.is_some()) {
+        members.insert(status.node);
+    }
+    members
+}
+
+/// The members with an alarm; 0 stands for all.
+pub(super) fn members(status: &quorate_api::Status) -> BTreeSet<u64> {
+    without_space(status).into_iter().chain(status.raised_alarms.iter().copied()).collect()
+}
+
+pub(super) async fn serve(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+    let AlarmRequest { action, member_id, alarm } = call.request(wire).await?;
+    let status = call.server.api.status();
+    let members = match (action, alarm) {
+        (AlarmAction::GET, AlarmType::NONE | AlarmType::NOSPACE) => members(&status),
+        (AlarmAction::ACTIVATE, AlarmType::NOSPACE) => {
+            set(call, member_id, true).await?;
+            [member_id].into()
+        }
+        (AlarmAction::ACTIVATE, AlarmType::CORRUPT) => {
+            let text = "only NOSPACE can be raised: a member whose data is damaged ends by itself";
+            return Err(Status::invalid(text));
+        }
+        (AlarmAction::DEACTIVATE, AlarmType::NOSPACE) => disarm(call, &status, member_id).await?,
+        (AlarmAction::GET | AlarmAction::ACTIVATE | AlarmAction::DEACTIVATE, _) => BTreeSet::new(),
+        _ => return Err(Status::invalid("an alarm has an unknown action")),
+    };
+    let no_space = |member_id| AlarmMember { member_id, alarm: AlarmType::NOSPACE };
+    let header = Some(call.server.header(call.server.revision()));
+    call.send(wire, &AlarmResponse { header, alarms: members.into_iter().map(no_space).collect() })
+}
+
+async fn disarm(
+    call: &Call,
+    status: &quorate_api::Status,
+    member: u64,
+) -> Result<BTreeSet<u64>, Status> {
+    if status.raised_alarms.contains(&member) {
+        return set(call, member, false).await.map(|()| [member].into());
+    }
+    // As a rule, the operator has just deleted keys, and our alarm stays for some seconds.
+    let is_still_full = |alarm: &Alarm| alarm.kind == AlarmKind::DiskFull;
+    let lasts = status.is_over_memory() || status.alarms.iter().any(is_still_full);
+    match without_space(status).contains(&member) {
+        true if lasts => {
+            let text = "the alarm ends by itself when there is space: delete keys and compact, or \
+                        raise the memory limit";
+            Err(Status::new(Code::FailedPrecondition, text))
+        }
+        was_raised => Ok(BTreeSet::from_iter(was_raised.then_some(member))),
+    }
+}
+
+async fn set(call: &Call, member: u64, is_raised: bool) -> Result<(), Status> {
+    let (action, word) = if is_raised { ("alarm|raise", b"1") } else { ("alarm|disarm", b"0") };
+    let member = member.to_string();
+    let command = internal(CommandId::AlarmSet, &[member.as_bytes(), word]);
+    let attempt = async || Ok(call.server.execute(call.check_admin()?, &command).await);
+    let setting = async {
+        match call.through_elections(attempt).await?? {
+            Reply::Error(error) => Err(Refusal::from(error).into()),
+            _ => Ok(()),
+        }
+    };
+    call.administer(Record::new(Subject::Settings, action).on([&member]), setting).await
+}

@@ -1,0 +1,92 @@
+//! Maintenance's Snapshot: our backup, with the end that etcd's clients demand
+//! (`docs/decisions/0060`).
+
+use std::future::poll_fn;
+
+use bytes::Bytes;
+use quorate_api::acl::{AclVersion, Known};
+use quorate_api::audit::{Outcome, Record, Subject};
+use quorate_api::{Backup, CommandId, Consistency, OwnedCall, Reply};
+use sha2::{Digest as _, Sha256};
+
+use super::internal;
+use crate::ETCD_CLUSTER_VERSION;
+use crate::call::Call;
+use crate::messages::{Empty, SnapshotResponse};
+use crate::status::Status;
+use crate::wire::Wire;
+
+/// etcdctl takes a file for complete if its length is a multiple of this, plus a SHA-256.
+const SECTOR_BYTES: usize = 512;
+/// Many clients refuse messages above 4 MiB.
+const BLOB_BYTES_MAX: usize = 256 * 1024;
+
+pub(super) async fn serve(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+    let Empty {} = call.request(wire).await?;
+    let Backup { mut pieces, .. } = begin(call).await?;
+    let (mut digest, mut sent) = (Sha256::new(), 0);
+    while let Some(piece) = pieces.recv().await {
+        let piece = piece?;
+        let hashed = piece.clone();
+        digest = call.server.work(true, move || digest.chain_update(hashed)).await;
+        sent += piece.len();
+        for blob in piece.chunks(BLOB_BYTES_MAX) {
+            send(call, wire, piece.slice_ref(blob), false).await?;
+        }
+    }
+    let zeros = vec![0; sent.next_multiple_of(SECTOR_BYTES) - sent];
+    let digest = digest.chain_update(&zeros).finalize();
+    send(call, wire, [&zeros, &*digest].concat().into(), true).await
+}
+
+async fn send(call: &Call, wire: &dyn Wire, blob: Bytes, is_last: bool) -> Result<(), Status> {
+    // A client that reads nothing would keep the old state in memory.
+    call.in_time(poll_fn(|cx| wire.poll_ready(cx))).await?;
+    // The size is not known before the end. Some clients stop reading at 0.
+    let remaining_bytes = if is_last { 0 } else { Sha256::output_size() as u64 };
+    let version = ETCD_CLUSTER_VERSION.to_owned();
+    call.send(wire, &SnapshotResponse { header: None, remaining_bytes, blob, version })
+}
+
+async fn begin(call: &Call) -> Result<Backup, Status> {
+    let server = &call.server;
+    // As in etcd, a member without a majority gives what it has: it may be the last one.
+    let is_led = !server.is_cut_off() && call.catch_up().await.is_ok();
+    let consistency = Consistency::Stale { max_staleness: None };
+    call.check_admin_or(|known| known.user.may_back_up())?;
+    let record = server.audit.begin(|| call.signed(Record::new(Subject::Backup, "backup")))?;
+    let beginning = async {
+        let asked = if is_led { Consistency::Linearizable } else { consistency };
+        let backup = server.api.back_up(asked).await?;
+        let may_have_all = |known: &Known| known.user.may_back_up();
+        if call.user()?.1.is_some_and(|known| !may_have_all(&known)) {
+            check_only_versioned(call, consistency).await?;
+        }
+        Ok::<_, Status>(backup)
+    };
+    let backup = beginning.await;
+    record.end(if backup.is_ok() { Outcome::Ok } else { Outcome::Failed });
+    backup
+}
+
+/// The role `root` has only the versioned keys and their users, and a backup has everything.
+async fn check_only_versioned(call: &Call, consistency: Consistency) -> Result<(), Status> {
+    let server = &call.server;
+    // Order matters: nothing was applied since the backup's state was frozen.
+    let (status, users) = (server.api.status(), server.api.roster().users());
+    let mut records = users.iter().filter_map(|known| users.record(&known.name));
+    let has_more = !status.databases.is_empty()
+        || status.has_garbage
+        || status.scripts > 0
+        || records.any(|known| !known.user.has_only_versioned_keys());
+    let counts = OwnedCall { consistency, ..internal(CommandId::FunctionStats, &[]) };
+    match server.execute(AclVersion::TRUSTED, &counts).await? {
+        Reply::Map(counts) if !has_more && counts.iter().all(|it| it.1 == Reply::Int(0)) => Ok(()),
+        // etcdctl shows only the text.
+        _ => Err(Status::new(
+            Status::PERMISSION_DENIED.code,
+            "this cluster has Redis' keys, scripts or users, too, and a backup has them all. To \
+             allow that: ACL SETUSER name +sync %R~*",
+        )),
+    }
+}

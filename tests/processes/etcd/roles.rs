@@ -1,0 +1,154 @@
+//! Users and roles as etcd's installers make them, and what they mean for the other protocols.
+
+use std::io::Write as _;
+
+use quorate_etcd::messages::{Done, LeaseGrantRequest, LeaseId, LeaseResponse, PutRequest};
+use quorate_etcd::{Code, Method, Status};
+
+use super::etcdctl::Etcdctl;
+use super::{Watch, assert_refused, connect, get, put, put_request, run, watcher};
+use crate::client::{self, command};
+use crate::cluster::Cluster;
+use crate::http;
+
+const INSTALLER: [&str; 7] = [
+    "user add root:rootpw",
+    "role add app",
+    "role grant-permission app --prefix readwrite app/",
+    "role grant-permission app read m p",
+    "user add ann:pw",
+    "user grant-role ann app",
+    "auth enable",
+];
+
+/// The error code of the last command; `None` if all succeed.
+fn refusal(addr: &str, lines: &[&str]) -> Option<String> {
+    let mut connection = client::connect(addr).unwrap();
+    let mut send = |line: &&str| command(&Vec::from_iter(line.split(' '))).exec(&mut connection);
+    let error = lines.iter().try_for_each(&mut send).err()?;
+    Some(error.code().unwrap_or("none").to_owned())
+}
+
+#[test]
+fn an_installer_confines_its_users_in_every_protocol_and_the_redis_keys_stay_as_they_were() {
+    let mut cluster = Cluster::of(3);
+    let Some(etcdctl) = Etcdctl::at(&cluster.addrs().join(",")) else { return };
+    let mut redis = client::connect(cluster.addr(1)).unwrap();
+    command(&["SET", "k", "v"]).exec(&mut redis).unwrap();
+    etcdctl.refused("auth enable", "root user does not exist");
+    INSTALLER.iter().for_each(|line| drop(etcdctl.done(line)));
+    command(&["GET", "k"]).exec(&mut redis).unwrap();
+    for _ in 0..2 {
+        etcdctl.refused("get app/k", "user name is empty");
+        etcdctl.refused("--user nobody:any get app/k", "authentication failed");
+        etcdctl.done("--user ann:pw put app/k v");
+        etcdctl.done("--user ann:pw get n o");
+        for line in ["put n v", "get l n", "user list", "user add eve:pw", "compaction 1"] {
+            etcdctl.refused(&format!("--user ann:pw {line}"), "permission denied");
+        }
+        assert!(etcdctl.done("--user ann:pw role get app").contains("[m, p)"));
+        assert_eq!(etcdctl.done("--user root:rootpw user list").trim(), "ann\nroot");
+        for addr in cluster.addrs() {
+            assert_eq!(refusal(&addr, &["GET k", "AUTH ann pw", "VKV.RANGE app/k"]), None);
+            for line in ["VKV.RANGE app/k", "ACL SETUSER eve on nopass +@all", "SYNC"] {
+                assert_eq!(refusal(&addr, &[line]).as_deref(), Some("NOPERM"), "{line}");
+            }
+            assert_eq!(refusal(&addr, &["AUTH root rootpw", "GET k"]).as_deref(), Some("NOPERM"));
+            let paths = ["/v1/versioned/keys", "/v1/backup", "/metrics", "/readyz"];
+            assert_eq!(
+                paths.map(|path| http::get(&addr, path).unwrap().status),
+                [403, 403, 200, 200]
+            );
+        }
+        cluster.kill(&[0, 1, 2]);
+        (0..3).for_each(|node| cluster.restart(node));
+        cluster.wait_until_ready();
+    }
+    let mut redis = client::connect(cluster.addr(1)).unwrap();
+    command(&["GET", "k"]).exec(&mut redis).unwrap();
+    etcdctl.refused("--user root:rootpw user delete root", "invalid auth management");
+    etcdctl.done("--user root:rootpw auth disable");
+    etcdctl.done("--user ann:pw put n v");
+    command(&["VKV.RANGE", "n"]).exec(&mut redis).unwrap();
+}
+
+#[test]
+fn root_gets_nothing_beyond_the_versioned_keys_and_can_not_remove_the_password() {
+    let mut file = tempfile::NamedTempFile::new().unwrap();
+    file.write_all(b"our own password").unwrap();
+    let mut cluster = Cluster::of(1);
+    let Some(etcdctl) = Etcdctl::at(cluster.addr(0)) else { return };
+    let backup = format!("snapshot save {}", cluster.dir().join("backup").display());
+    let as_root = |line: &str| format!("--user root:rootpw {line}");
+    INSTALLER.iter().for_each(|line| drop(etcdctl.done(line)));
+    etcdctl.done(&as_root(&backup));
+    etcdctl.refused(&format!("--user ann:pw {backup}"), "permission denied");
+
+    // A password that comes after `auth enable` counts, too.
+    cluster.recipe_mut(0).set(&["--password-file", file.path().to_str().unwrap()]);
+    cluster.restart_after_kill(0);
+    crate::patience::until("it is ready", crate::patience::LONG, || {
+        let status = http::get(cluster.addr(0), "/readyz").map_err(|it| it.to_string())?.status;
+        (status == 200).then_some(()).ok_or(status.to_string())
+    });
+    assert_eq!(refusal(cluster.addr(0), &["GET k"]).as_deref(), Some("NOAUTH"));
+    let mut admin = client::connect(cluster.addr(0)).unwrap();
+    let mut tell = |words: &[&str]| command(words).exec(&mut admin).unwrap();
+    tell(&["AUTH", "our own password"]);
+    tell(&["ACL", "SETUSER", "shop", "on", ">pw", "~*", "+@read"]);
+    for line in ["user delete shop", "user delete default", "user grant-role default root"] {
+        etcdctl.refused(&as_root(line), "etcdserver: ");
+    }
+    run(async {
+        let mut root = connect(cluster.addr(0)).await;
+        root.log_in("root", "rootpw").await.unwrap();
+        let (name, password) = ("shop".to_owned(), "mine".to_owned());
+        let request = quorate_etcd::messages::UserChangePasswordRequest {
+            name,
+            password,
+            ..Default::default()
+        };
+        let changed = root.call::<Done>(Method::UserChangePassword, &request).await;
+        assert_refused(changed, &Status::PERMISSION_DENIED);
+    });
+    etcdctl.refused(&as_root(&backup), "+sync");
+    tell(&["ACL", "SETUSER", "root", "+sync", "%R~*"]);
+    etcdctl.done(&as_root(&backup));
+    etcdctl.refused(&as_root("auth disable"), "has a password");
+    etcdctl.refused("get k", "user name is empty");
+}
+
+#[test]
+fn a_right_that_a_role_loses_ends_on_every_node_and_a_new_role_of_its_name_has_no_holders() {
+    let cluster = Cluster::of(3);
+    let Some(etcdctl) = Etcdctl::at(cluster.addr(0)) else { return };
+    INSTALLER.iter().for_each(|line| drop(etcdctl.done(line)));
+    let as_root = |line: &str| etcdctl.done(&format!("--user root:rootpw {line}"));
+    run(async {
+        let (mut root, mut ann) = (connect(cluster.addr(1)).await, connect(cluster.addr(2)).await);
+        root.log_in("root", "rootpw").await.unwrap();
+        ann.log_in("ann", "pw").await.unwrap();
+        for (id, key) in [(1, "app/leased"), (2, "n")] {
+            let grant = LeaseGrantRequest { ttl: 600, id };
+            ann.call::<Done>(Method::LeaseGrant, &grant).await.unwrap();
+            let leased = PutRequest { lease: id, ..put_request(key, "v") };
+            root.call::<Done>(Method::Put, &leased).await.unwrap();
+        }
+        for method in [Method::LeaseKeepAlive, Method::LeaseRevoke] {
+            ann.call::<LeaseResponse>(method, &LeaseId { id: 1 }).await.unwrap();
+            let foreign = ann.call::<Done>(method, &LeaseId { id: 2 }).await;
+            assert_refused(foreign, &Status::PERMISSION_DENIED);
+        }
+
+        let mut watch = Watch::of(&ann, watcher("app")).await;
+        as_root("role revoke-permission app --prefix app/");
+        put(&root, "app/1", "hush").await.unwrap();
+        assert_eq!(watch.next().await.unwrap_err().code, Code::Unavailable);
+        assert_refused(get(&ann, "app/1").await, &Status::PERMISSION_DENIED);
+        get(&ann, "n").await.unwrap();
+        for line in ["role delete app", "role add app", "role grant-permission app read n"] {
+            as_root(line);
+            assert_refused(get(&ann, "n").await, &Status::PERMISSION_DENIED);
+        }
+    });
+}
