@@ -132,7 +132,7 @@ fn an_import_that_does_not_fit_leaves_nothing() {
 }
 
 #[test]
-fn etcd_may_need_tls_and_a_user() {
+fn etcd_may_need_tls_and_a_user_and_its_users_arrive_with_their_roles() {
     let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/tls/tests/data");
     let file = |name| data.join(name).display().to_string();
     let (certificate, key, ca) = (file("server.pem"), file("server.key"), file("authority.pem"));
@@ -140,10 +140,21 @@ fn etcd_may_need_tls_and_a_user() {
     let Some(etcd) = Etcd::start("https", &flags, &["--cacert", &ca]) else { return };
     etcd.ask(&["put", "a", "1"], "");
     etcd.ask(&["user", "add", "root:secret"], "");
-    etcd.ask(&["auth", "enable"], "");
+    for line in [
+        "role add app",
+        "role grant-permission app --prefix readwrite app/",
+        "user add ann:pw",
+        "user grant-role ann app",
+        "user add taken:pw",
+        "user grant-role taken root",
+        "auth enable",
+    ] {
+        etcd.ask(&Vec::from_iter(line.split(' ')), "");
+    }
     let password = etcd.dir.path().join("password");
     fs::write(&password, "secret").unwrap();
     let cluster = Cluster::of(1);
+    cluster.tell(0, &["ACL", "SETUSER", "taken", "on", ">other"]);
     let import = |source: &str, flags: &[&str]| {
         let source = format!("{source}{}", etcd.addr);
         quorate::run(&[&["import", &source, "--addr", cluster.addr(0)], flags].concat())
@@ -161,4 +172,13 @@ fn etcd_may_need_tls_and_a_user() {
     let ended = import("etcds://root@", &[trust, login].concat());
     assert_eq!(ended.code, Some(0), "{ended:?}");
     assert_eq!(done(cluster.addr(0), "GET keys", "")["keys"][0]["value"], "1");
+    for note in ["the user taken is not copied", "etcdctl user passwd"] {
+        assert!(ended.err.contains(note), "{ended:?}");
+    }
+    let users: Vec<String> = cluster.ask(0, &["ACL", "LIST"]);
+    let roles = users.iter().map(|line| line.split_once(" role:").map(|(_, role)| role));
+    assert_eq!(Vec::from_iter(roles), [Some("app"), None, Some("root"), None], "{users:?}");
+    let may =
+        |key| cluster.ask::<String>(0, &["ACL", "DRYRUN", "ann", "VKV.PUT", key, "v"]) == "OK";
+    assert!(may("app/k") && !may("a"));
 }

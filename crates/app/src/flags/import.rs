@@ -92,7 +92,8 @@ pub(super) const TABLE: CommandTable = CommandTable {
         where it was. The cut-over pauses the source's writes, copies the rest and compares; then \
         point the application at the cluster. Exit code 0 when everything has arrived, 1 when not. \
         From etcd it copies one revision into the versioned keys, with all revisions of keys and \
-        with leases; after a break it begins again.",
+        with leases, and then roles and users without their passwords; after a break it begins \
+        again.",
     env_prefix: "QUORATE_",
     families: &[
         Family { heading: "Options", flags: OPTIONS },

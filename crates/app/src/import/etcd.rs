@@ -4,6 +4,7 @@
 //! of them. Every step may be sent again, and an import that fails is discarded.
 
 mod source;
+mod users;
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -90,6 +91,8 @@ pub(super) fn run(
              not in the cluster"
         ));
     }
+    let copied = users::copy(&mut transfer.source, transfer.cluster.as_ref().map(Nodes::endpoint));
+    copied.notes.iter().for_each(|note| progress::say(&format!("warning: {note}")));
     let facts = [
         ("imported", (!options.checks).into()),
         ("revision", revision.to_string().into()),
@@ -97,6 +100,8 @@ pub(super) fn run(
         ("keys", transfer.keys.into()),
         ("leases", transfer.leases.len().into()),
         ("bytes", transfer.bytes.into()),
+        ("users", copied.users.into()),
+        ("roles", copied.roles.into()),
     ];
     output::show(&facts, options.output == Output::Json, out)
 }

@@ -1,4 +1,4 @@
-//! The etcd that is imported: blocking calls over gRPC, which connect again after a failure.
+//! Blocking calls of etcd's API, which connect again after a failure.
 
 use std::future::pending;
 use std::time::Duration;
@@ -79,6 +79,15 @@ impl<'a> Source<'a> {
     }
 
     fn call<R: Message>(&mut self, method: Method, request: &impl Message) -> Result<R, Failure> {
+        self.ask(method, request).map_err(|status| self.failure(&status))
+    }
+
+    /// A call that may be repeated.
+    pub(super) fn ask<R: Message>(
+        &mut self,
+        method: Method,
+        request: &impl Message,
+    ) -> Result<R, Status> {
         let mut attempt = 1;
         loop {
             let calling = call(self.endpoint, &mut self.connection, method, request);
@@ -93,7 +102,7 @@ impl<'a> Source<'a> {
             // A token may have expired.
             let may_pass = [Code::Unavailable, Code::Unauthenticated].contains(&status.code);
             if !may_pass || attempt == ATTEMPTS {
-                return Err(self.failure(&status));
+                return Err(status);
             }
             attempt += 1;
             std::thread::sleep(PAUSE);
