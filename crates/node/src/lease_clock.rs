@@ -59,8 +59,11 @@ impl LeaseClock {
         self.look(replica);
         let Some((clock_ms, seen_at)) = self.seen.filter(|_| self.step.is_idle()) else { return };
         let passed = replica.now().since(seen_at);
+        // Without a shorter step, a lease would last until the next whole one.
+        let left_ms = replica.keyspace().versioned().first_deadline_ms.saturating_sub(clock_ms);
+        let ends_a_lease = left_ms > 0 && sure(passed) >= Duration::from_millis(left_ms);
         // A step counts only so much, so one that waited for the next tick would lose time.
-        if sure(passed + tick) > STEP {
+        if ends_a_lease || sure(passed + tick) > STEP {
             self.step.begin(replica, &step(clock_ms, passed), ());
         } else if self.may_have_more {
             self.step.begin(replica, &step(clock_ms, Duration::ZERO), ());

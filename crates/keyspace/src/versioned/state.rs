@@ -102,6 +102,8 @@ pub struct VersionedFigures {
     pub leases: u64,
     /// The lease clock.
     pub lease_clock_ms: u64,
+    /// No lease ends before the lease clock shows this.
+    pub first_deadline_ms: u64,
     /// About how much memory the stored history takes, or would take.
     pub history_bytes: u64,
     /// Compacted history waits for housekeeping.
@@ -121,6 +123,7 @@ impl Keyspace {
             keys: state.keys.cast_unsigned(),
             leases: state.leases.cast_unsigned(),
             lease_clock_ms: state.clock_ms.cast_unsigned(),
+            first_deadline_ms: state.first_deadline_ms.cast_unsigned(),
             history_bytes: state.history_bytes.cast_unsigned(),
             is_cleaning: state.is_cleaning(),
             is_importing: state.is_importing,

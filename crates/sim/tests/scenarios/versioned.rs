@@ -393,6 +393,20 @@ fn a_lease_is_no_later_with_long_ticks() {
 }
 
 #[test]
+fn a_lease_does_not_wait_for_a_whole_step_of_the_clock() {
+    let mut sim = cluster(1, EngineKind::Memory, |_| ());
+    let mut consumer = Consumer::of_all(&mut sim, 1);
+    for ttl in 2..6 {
+        let sent = sim.world.now();
+        let lease = sim.run(1, &LeaseGrant { ttl, id: 0 }).id;
+        sim.run(1, &Put { lease, ..Put::new("k", "v") });
+        consumer.events(&mut sim, 2);
+        let late = sim.world.now() - sent - SECOND * u32::try_from(ttl).unwrap() * 11 / 10;
+        assert!(late < SECOND * 3 / 4, "{ttl}: {late:?}");
+    }
+}
+
+#[test]
 fn one_deletion_makes_space_in_a_full_store() {
     let mut sim = cluster(1, EngineKind::Memory, without_snapshots);
     let value = "v".repeat(16 << 10);
