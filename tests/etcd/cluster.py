@@ -4,6 +4,7 @@ import base64
 import http.client
 import json
 import os
+import secrets
 import shutil
 import ssl
 import subprocess
@@ -19,6 +20,9 @@ DEADLINE_SECONDS = 180
 POLL_SECONDS = 0.1
 # Every run has a network of its own, so these are free.
 QUORATE_PORTS, ETCD_PORTS = [7400, 7401, 7402], [2379, 2479, 2579]
+# An address that a node can't tell from one that other machines reach.
+PUBLIC = "10.77.0.1"
+METRICS_OFFSET = 1000
 TRANSIENT = (OSError, http.client.HTTPException)
 
 
@@ -76,11 +80,11 @@ def lines(response: http.client.HTTPResponse) -> Iterator[Any]:
 
 
 def certify(work: Path, name: str) -> None:
-    """Makes NAME.pem and NAME.key for loopback. The first call makes the CA that signs them."""
+    """Makes NAME.pem and NAME.key for loopback and PUBLIC. The first call makes the CA that signs them."""
     new = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2"]
     if not (work / "ca.pem").exists():
         subprocess.run([*new, "-subj", "/CN=CA", "-keyout", "ca.key", "-out", "ca.pem"], cwd=work, check=True, capture_output=True)
-    extensions = ["-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE"]
+    extensions = ["-addext", f"subjectAltName=IP:127.0.0.1,IP:{PUBLIC}", "-addext", "basicConstraints=CA:FALSE"]
     signed = ["-CA", "ca.pem", "-CAkey", "ca.key", "-subj", f"/CN={name}", "-keyout", f"{name}.key", "-out", f"{name}.pem"]
     subprocess.run([*new, *extensions, *signed], cwd=work, check=True, capture_output=True)
 
@@ -109,13 +113,15 @@ class Process:
 
 
 class Cluster:
-    """Quorate if there is a `binary`, or else etcd. With `has_tls`, clients need a certificate."""
+    """Quorate if there is a `binary`, or else etcd. With `has_tls`, it is set up as kubeadm does: certificates are its only guard."""
 
     def __init__(self, work: Path, binary: str | None, engine: str = "memory", has_tls: bool = False, count: int = 3) -> None:
         self.work, self.tls = work, None
         self.ports = (QUORATE_PORTS if binary else ETCD_PORTS)[:count]
-        self.urls = [f"{'https' if has_tls else 'http'}://127.0.0.1:{port}" for port in self.ports]
+        self.urls = [f"https://{PUBLIC}:{port}" if has_tls else f"http://127.0.0.1:{port}" for port in self.ports]
         if has_tls:
+            subprocess.run(["ip", "address", "replace", f"{PUBLIC}/32", "dev", "lo"], check=True)
+            (work / "secret").write_text(secrets.token_hex())
             for name in ("node", "client"):
                 certify(work, name)
             self.tls = ssl.create_default_context(cafile=work / "ca.pem")
@@ -124,18 +130,21 @@ class Cluster:
         self.leader()
 
     def quorate(self, binary: str, engine: str, port: int) -> list[str]:
-        work, peers = self.work, ",".join(f"127.0.0.1:{it}" for it in self.ports)
-        tls = [f"--tls-cert={work}/node.pem", f"--tls-key={work}/node.key", f"--tls-client-ca={work}/ca.pem"]
+        work, peers = self.work, ",".join(url.split("/")[-1] for url in self.urls)
+        # The recipe of docs/ETCD.md.
+        tls = [f"--listen=0.0.0.0:{port}", f"--advertise={PUBLIC}", f"--cluster-secret-file={work}/secret", f"--tls-cert={work}/node.pem",
+               f"--tls-key={work}/node.key", f"--tls-client-ca={work}/ca.pem", f"--metrics-listen=127.0.0.1:{port + METRICS_OFFSET}"]
         # With so small a cache and log, reads do go to the disk, and restarts load a snapshot.
         small = ["--cache-size=1mb"] if engine == "disk" else []
-        return [binary, "serve", f"--id=n{port}", f"--listen=127.0.0.1:{port}", f"--data-dir={work}/n{port}", f"--engine={engine}", *small,
-                "--snapshot-log-size=256kb", f"--bootstrap-expect={len(self.ports)}", f"--peers={peers}", *(tls if self.tls else [])]
+        return [binary, "serve", f"--id=n{port}", f"--data-dir={work}/n{port}", f"--engine={engine}", *small, "--snapshot-log-size=256kb",
+                f"--bootstrap-expect={len(self.ports)}", f"--peers={peers}", *(tls if self.tls else [f"--listen=127.0.0.1:{port}"])]
 
     def etcd(self, port: int) -> list[str]:
         work, url, peer = self.work, self.urls[self.ports.index(port)], f"http://127.0.0.1:{port + 1}"
-        tls = [f"--cert-file={work}/node.pem", f"--key-file={work}/node.key", f"--trusted-ca-file={work}/ca.pem", "--client-cert-auth"]
-        return [program("etcd", "Debian's etcd-server"), f"--name=n{port}", f"--data-dir={work}/n{port}", f"--listen-client-urls={url}",
-                f"--advertise-client-urls={url}", f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}",
+        tls = [f"--cert-file={work}/node.pem", f"--key-file={work}/node.key", f"--trusted-ca-file={work}/ca.pem", "--client-cert-auth",
+               f"--listen-metrics-urls=http://127.0.0.1:{port + METRICS_OFFSET}"]
+        return [program("etcd", "Debian's etcd-server"), f"--name=n{port}", f"--data-dir={work}/n{port}", f"--advertise-client-urls={url}",
+                f"--listen-client-urls={url.replace(PUBLIC, '0.0.0.0')}", f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}",
                 "--initial-cluster=" + ",".join(f"n{it}=http://127.0.0.1:{it + 1}" for it in self.ports), *(tls if self.tls else [])]
 
     def post(self, path: str, body: object, member: int = 0) -> Any:

@@ -106,4 +106,6 @@ def run(cluster: Cluster) -> str:
     holder, waiter = queue_up(cluster, etcdctl, "brief", ["lock", "--ttl=5", "brief"], ["lock", LOCK_TTL, "brief", "echo", "inside"])
     holder.kill()
     cluster.kill_leader(lambda: until("the command runs", lambda: "inside" in waiter.said()))
+    # It writes 10,000 keys, and reads the memory of the process from /metrics.
+    assert "PASS:" in etcdctl("check", "datascale", "--auto-compact", "--auto-defrag")
     return f"the watch saw {len(expected) // 3} writes once and in order; lock and election had one holder"

@@ -10,7 +10,7 @@ from http.client import HTTPResponse
 from pathlib import Path
 from typing import Any
 
-from cluster import Cluster, Process, Refused, certify, lines, program, send, until
+from cluster import METRICS_OFFSET, Cluster, Process, Refused, certify, lines, program, send, until
 
 HAS_TLS = True
 PORT = 6443
@@ -105,6 +105,9 @@ def check_expiry(kube: Kubernetes) -> None:
 def run(cluster: Cluster) -> str:
     kube = Kubernetes(cluster)
     define(kube)
+    for port in cluster.ports:
+        assert json.load(send(port + METRICS_OFFSET, "GET", "/health?exclude=NOSPACE&serializable=true"))["health"] == "true"
+        assert b"\netcd_server_has_leader 1\n" in send(port + METRICS_OFFSET, "GET", "/metrics").read()
     version = until("widgets are served", lambda: kube("GET", WIDGETS))["metadata"]["resourceVersion"]
     # One request for the whole run. The API server would end it if its own watch of the store had a gap.
     watch, added = kube.open("GET", f"{WIDGETS}?watch=1&resourceVersion={version}&timeoutSeconds=3600"), list[str]()

@@ -53,6 +53,7 @@ cargo xtask <command>
   release [--old ...] [--new ...]      `upgrade`, and a build of every published crate: before a release
   packages [--minutes M] [--only A,B]  job queues such as Celery and BullMQ, while leaders are killed; needs Node.js
   etcd [--only A,B] [--engine E]       etcdctl, Kubernetes, Patroni, Traefik and Python's clients, while nodes are killed
+  etcd-suites FOLDER                   the test suites of etcd3 (npm) and aetcd, from FOLDER, on Quorate and on etcd
   limits [--only A,B] [--engine E]     every stated limit, on three nodes, through each protocol; see `limits --help`
   life [--minutes M]                   what applications do all day, on a small volume, on both engines
   month [--jumps N] [--seed S]         clients that log in once, while the clocks jump through a month; needs rq, etcdctl
@@ -97,6 +98,7 @@ fn run(arguments: &[&str]) -> Outcome {
         ["torture", options @ ..] => soak::TORTURE.run(options),
         ["packages", options @ ..] => packages::run(options),
         ["etcd", options @ ..] => packages::etcd(options),
+        ["etcd-suites", options @ ..] => packages::etcd_suites(options),
         ["limits", options @ ..] => packages::limits(options),
         ["month", options @ ..] => packages::month(options),
         ["life", options @ ..] => soak::LIFE.run(options),

@@ -16,6 +16,12 @@ pub(crate) fn etcd(options: &[&str]) -> Outcome {
     build_and_run(&line.variable("QUORATE_TEST_BINARY", BUILT))
 }
 
+/// The test suites of two of etcd's clients.
+pub(crate) fn etcd_suites(options: &[&str]) -> Outcome {
+    let line = CommandLine::of(&[&["python3", "-B", "tests/etcd/suites.py"], options].concat());
+    build_and_run(&line.variable("QUORATE_TEST_BINARY", BUILT))
+}
+
 /// Requests at every stated limit.
 pub(crate) fn limits(options: &[&str]) -> Outcome {
     let line = CommandLine::of(&[&["tests/limits/run"], options].concat());
