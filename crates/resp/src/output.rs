@@ -8,6 +8,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use quorate_api::limits::UNREAD_BYTES_FREE;
 use quorate_env::Stream;
 use tokio::io::AsyncWrite;
 
@@ -253,7 +254,10 @@ impl Output {
             Some(Piece::Own(piece)) => piece,
             None => &mut self.last,
         };
-        if self.sent <= BUFFER_KEPT_BYTES_MAX || self.sent < piece.len() - self.sent {
+        let unsent = piece.len() - self.sent;
+        // So little does not count against the limit, so it must not keep a large buffer.
+        let is_little = unsent <= UNREAD_BYTES_FREE && piece.capacity() > UNREAD_BYTES_FREE;
+        if !is_little && (self.sent <= BUFFER_KEPT_BYTES_MAX || self.sent < unsent) {
             return;
         }
         let (bytes, capacity) = (piece.len(), piece.capacity());

@@ -411,7 +411,11 @@ impl Replies {
     /// Updates this connection's part of the server's unread bytes.
     #[inline]
     fn weigh(&mut self) {
-        self.share.set(self.output.capacity() + self.slot_bytes);
+        // A connection that counts must be one that is paused, and closed when it stalls.
+        let bytes = self.output.capacity() + self.slot_bytes;
+        let counts =
+            bytes > UNREAD_BYTES_FREE && self.unsent_bytes() + self.slot_bytes > UNREAD_BYTES_FREE;
+        self.share.set(if counts { bytes } else { 0 });
     }
 
     /// Sends the output; `Ready` when all of it is sent.

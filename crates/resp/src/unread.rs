@@ -115,10 +115,9 @@ impl Share {
         Self { server, bytes: 0 }
     }
 
-    /// Sets the size of the connection's buffers.
+    /// Sets the bytes that count.
     #[inline]
     pub(crate) fn set(&mut self, bytes: usize) {
-        let bytes = if bytes > UNREAD_BYTES_FREE { bytes } else { 0 };
         if bytes != self.bytes {
             let all = &self.server.unread.bytes;
             all.set(all.get() - self.bytes + bytes);

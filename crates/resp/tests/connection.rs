@@ -322,6 +322,20 @@ fn who_writes_for_ever_and_never_reads_is_cut() {
 }
 
 #[test]
+fn a_connection_with_too_little_unread_to_be_closed_does_not_count() {
+    let (mut world, other) = world();
+    world.fake.put(b"k", Bytes::from(vec![b'v'; 3_900]));
+    let link = world.connect();
+    world.push(link, &encode(&[b"GET", b"k"]).repeat((PIPE_BYTES + 100_000) / 3_900));
+    while unread(&mut world) > 60_000 {
+        world.receive_some(link, 10_000);
+    }
+    assert!(unread(&mut world) > 0);
+    let info = String::from_utf8(world.send(other, b"INFO memory\r\n")).unwrap();
+    assert!(info.contains("mem_clients_normal:0\r"), "{info}");
+}
+
+#[test]
 fn a_command_that_is_too_large_is_refused_and_the_connection_goes_on() {
     let (mut world, link) = world();
     let large = vec![b'x'; VALUE_BYTES_MAX + 1];
