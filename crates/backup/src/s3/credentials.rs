@@ -189,7 +189,7 @@ impl Credentials {
     pub(super) fn in_variables(
         variable: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Option<Self>, String> {
-        let mut section = Section::default();
+        let mut section = Section::exact();
         for name in ["ACCESS_KEY_ID", "SECRET_ACCESS_KEY", "SESSION_TOKEN", "SECURITY_TOKEN"] {
             variable(&format!("AWS_{name}")).iter().for_each(|value| section.put(name, value));
         }

@@ -20,7 +20,11 @@ const TEXT_LINES: [(&str, &[&str]); 3] = [
 
 /// The settings of a profile, or of another section. A nested one is `s3.addressing_style`.
 #[derive(Clone, Default)]
-pub(super) struct Section(BTreeMap<String, String>);
+pub(super) struct Section {
+    values: BTreeMap<String, String>,
+    /// The values are from variables or JSON, where no comment follows them.
+    is_exact: bool,
+}
 
 /// The sections of a file by their names, without the word `profile`.
 pub(super) type Sections = BTreeMap<String, Section>;
@@ -34,25 +38,37 @@ fn plain(name: &str) -> String {
 /// A value without its quotes, or without the comment after it.
 pub(super) fn unquoted(text: &str) -> &str {
     let text = text.trim();
-    let quoted = |quote| Some(text.strip_prefix(quote)?.split_once(quote)?.0);
+    let quoted = |quote| {
+        let (inner, rest) = text.strip_prefix(quote)?.split_once(quote)?;
+        (rest.is_empty() || rest.starts_with([' ', '\t', ';', '#'])).then_some(inner)
+    };
     let comments = [" #", "\t#", " ;", "\t;"].into_iter().filter_map(|mark| text.find(mark));
     let uncommented = comments.min().and_then(|end| text.get(..end)).unwrap_or(text);
-    quoted('"').or(quoted('\'')).unwrap_or(uncommented.trim_end_matches(['"', '\''])).trim()
+    quoted('"').or(quoted('\'')).unwrap_or(uncommented).trim()
 }
 
 impl Section {
+    /// One for values that have no comments. A password may have any character.
+    pub(super) fn exact() -> Self {
+        Self { is_exact: true, ..Self::default() }
+    }
+
     /// A later value replaces an earlier one: renewed credentials may have been appended.
     pub(super) fn put(&mut self, name: &str, value: &str) {
-        self.0.insert(plain(name), value.trim().to_owned());
+        self.values.insert(plain(name), value.trim().to_owned());
     }
 
     /// The value as it is written, unless it is empty.
     pub(super) fn raw(&self, name: &str) -> Option<&str> {
-        self.0.get(&plain(name)).map(String::as_str).filter(|value| !value.is_empty())
+        self.values.get(&plain(name)).map(String::as_str).filter(|value| !value.is_empty())
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&str> {
-        self.raw(name).map(unquoted).filter(|value| !value.is_empty())
+        let value = self.raw(name)?;
+        // Docker's --env-file leaves the quotes in a variable.
+        let within_quotes = || value.strip_prefix('"')?.strip_suffix('"');
+        let value = if self.is_exact { within_quotes().unwrap_or(value) } else { unquoted(value) };
+        Some(value).filter(|value| !value.is_empty())
     }
 }
 
@@ -82,7 +98,7 @@ fn decoded(bytes: &[u8]) -> String {
 fn of_json(text: &str) -> Result<Section, String> {
     let top: Value = serde_json::from_str(text).map_err(|it| format!("its JSON is wrong: {it}"))?;
     let inner = ["Credentials", "AccessKey", "roleCredentials"].iter().find_map(|it| top.get(it));
-    let mut section = Section::default();
+    let mut section = Section::exact();
     for (name, value) in inner.unwrap_or(&top).as_object().into_iter().flatten() {
         match value {
             Value::String(text) => section.put(name, text),
@@ -162,7 +178,9 @@ fn assignments(line: &str) -> Vec<(&str, &str)> {
     }
     let after = |setter: &str| {
         let (beginning, rest) = line.split_at_checked(setter.len())?;
-        let rest = rest.trim_start_matches([' ', '"']).trim_end_matches(';');
+        let rest = rest.trim_start().trim_end_matches(';');
+        // Windows has `set "NAME=value"`.
+        let rest = rest.strip_prefix('"').map_or(rest, |it| it.strip_suffix('"').unwrap_or(it));
         beginning.eq_ignore_ascii_case(setter).then_some(rest)
     };
     let pair = match SETTERS.into_iter().find_map(after) {

@@ -90,6 +90,22 @@ fn every_form_that_the_tools_write_gives_the_same_keys_however_it_is_saved() {
 }
 
 #[test]
+fn a_chosen_password_keeps_all_its_characters() {
+    let home = Home::with("", "");
+    for secret in ["Xy7$kq9'", "my pass #1", "\"ab\"cdefgh"] {
+        let keys = |options, variables: &[(&str, &str)]| {
+            home.settings(options, variables).unwrap().credentials.keys()
+                == Ok(Keys::new("K", secret))
+        };
+        let variables = [("AWS_ACCESS_KEY_ID", "K"), ("AWS_SECRET_ACCESS_KEY", secret)];
+        assert!(keys(Options::default(), &variables), "{secret}");
+        let json = format!(r#"{{"AccessKeyId": "K", "SecretAccessKey": {secret:?}}}"#);
+        assert!(keys(home.file(json), &[]), "{secret}");
+        assert!(secret.contains('#') || keys(home.file(KEYS.replace("s/+=", secret)), &[]));
+    }
+}
+
+#[test]
 fn settings_come_before_variables_and_those_before_profiles() {
     let with_key = |section: &str, key| format!("[{section}]\n{}", KEYS.replace('K', key));
     let home = Home::with(
