@@ -42,10 +42,22 @@ fn string_bytes(args: Args<'_>) -> Option<u64> {
         b"SETRANGE" => Some(number(args.at(2))?.saturating_add(args.at(3).len() as u64)),
         b"SETBIT" => Some(number(args.at(2))? / 8 + 1),
         b"BITFIELD" => {
-            let is_field =
-                |at: &usize| ["GET", "SET", "INCRBY"].iter().any(|it| is(args.at(*at), it));
+            let is_field = |at: &usize| ["SET", "INCRBY"].iter().any(|it| is(args.at(*at), it));
             (2..args.len()).filter(is_field).filter_map(end_of_field).max()
         }
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_api::OwnedArgs;
+
+    use super::*;
+
+    #[test]
+    fn a_field_that_is_only_read_makes_no_string_longer() {
+        let args = OwnedArgs::new("BITFIELD b SET u8 8 1 GET u8 400000000".split(' '));
+        assert_eq!(string_bytes(args.as_args()), Some(2));
     }
 }
