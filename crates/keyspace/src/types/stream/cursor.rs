@@ -75,7 +75,7 @@ impl Cursor {
         let Some(groups) = stream.groups() else { return Ok(None) };
         let count = Fill::ELEMENTS_MAX;
         Ok(match self.next {
-            Next::Entries(_) | Next::Counters | Next::Group => self.begin_group(),
+            Next::Entries(_) | Next::Counters | Next::Group => self.begin_group(stream),
             Next::Pending(first) => {
                 let found = groups.pending_in(self.group, Range::from(first), count, |_| true)?;
                 self.next = after(&found).map_or(Next::Consumers, Next::Pending);
@@ -91,7 +91,7 @@ impl Cursor {
                     (groups.consumers(self.group)?.into_iter(), Next::Consumer);
                 Some(GroupPart::Consumers(self.consumers.len() as u64))
             }
-            Next::Consumer => self.begin_consumer().or_else(|| self.begin_group()),
+            Next::Consumer => self.begin_consumer().or_else(|| self.begin_group(stream)),
             Next::Owned(of, first) => {
                 let found =
                     groups.pending_of(self.group, of, Range::from(first), count, |_| true)?;
@@ -101,9 +101,11 @@ impl Cursor {
         })
     }
 
-    fn begin_group(&mut self) -> Option<GroupPart> {
+    fn begin_group(&mut self, stream: &View<'_>) -> Option<GroupPart> {
         let (name, Group { number, last, read, pending, .. }) = self.groups.next()?;
         (self.group, self.next) = (number, Next::Pending(StreamId::MIN));
+        // XSETID and ENTRIESREAD can make it larger, and Redis then refuses the whole file.
+        let read = read.map(|read| read.min(stream.figures.added));
         let group = rdb::Group { name, last: id(last), read, consumers: Vec::new() };
         Some(GroupPart::Head(group, pending))
     }
