@@ -147,10 +147,10 @@ fn a_full_store_names_the_lowest_limit_and_a_cache_that_evicts_is_well() {
     cluster.add_with_flags(JoinMode::Join, &["--engine", "disk"]);
     cluster.wait_for_voters(3);
     cluster.tell(1, &["CONFIG", "SET", "maxmemory", "4mb"]);
-    let overfill = |name: &str| {
-        until("writes are refused", LONG, || must("all taken", fill(&cluster, name, 80) > 0, name));
+    let overfill = |cluster: &Cluster, name: &str| {
+        until("writes are refused", LONG, || must("all taken", fill(cluster, name, 80) > 0, name));
     };
-    overfill("a");
+    overfill(&cluster, "a");
     // A follower learns with the leader's next report that all writes are refused.
     until("all nodes know that it concerns the cluster", 2 * LONG, || {
         let scopes = shows(&cluster, "memory-full", "lowest max-memory, 4 MiB on n2", || ());
@@ -174,6 +174,14 @@ fn a_full_store_names_the_lowest_limit_and_a_cache_that_evicts_is_well() {
         // On a busy machine, reports may be so late that it ends once more.
         assert!(cluster.log_text(node).matches("alarm memory-full").count() <= 4);
     }
+
+    cluster.tell(0, &["CONFIG", "SET", "maxmemory-policy", "noeviction"]);
+    overfill(&cluster, "c");
+    cluster.kill(&[1]);
+    until("the advice can be followed without n2", 2 * LONG, || {
+        let advice = alarm(&cluster, 0, "memory-full")?["advice"].to_string();
+        must("advice", advice.contains("no answer from n2"), advice)
+    });
 }
 
 #[test]
@@ -225,6 +233,8 @@ fn backups_that_are_not_safe_show_also_on_a_member_without_a_schedule() {
     let away = elsewhere.path().join("away");
     fs::rename(&place, &away).unwrap();
     shows(&cluster, "backup-failed", "No such file", || ());
+    let info: String = command(&["INFO"]).query(&mut connect(cluster.addr(0)).unwrap()).unwrap();
+    assert!(info.contains("rdb_last_bgsave_status:err"), "{info}");
     shows(&cluster, "backup-overdue", "no good one for two intervals", || ());
     fs::rename(&away, &place).unwrap();
     has_ended(&cluster, "backup-failed");

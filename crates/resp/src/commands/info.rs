@@ -1,6 +1,6 @@
 //! INFO: the figures of the node and the front-end, in Redis' sections and one of our own.
 
-use quorate_api::alarm::Alarm;
+use quorate_api::alarm::{Alarm, AlarmKind};
 use quorate_api::backup::BackupStatus;
 use quorate_api::figures::{Figure, Value, seconds};
 use quorate_api::status::Role;
@@ -233,7 +233,8 @@ fn persistence(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("async_loading", 0);
     lines.put("rdb_changes_since_last_save", status.applied.saturating_sub(status.snapshot_index));
     lines.put("rdb_bgsave_in_progress", 0);
-    lines.put("rdb_last_bgsave_status", "ok");
+    let has_failed = status.alarms.iter().any(|alarm| alarm.kind == AlarmKind::BackupFailed);
+    lines.put("rdb_last_bgsave_status", if has_failed { "err" } else { "ok" });
     lines.put("rdb_saves", status.snapshots_made);
     lines.put("aof_enabled", 1);
     lines.put("aof_rewrite_in_progress", 0);

@@ -28,13 +28,24 @@ pub(super) fn alarm(
         | AlarmKind::NotCatchingUp => Vec::new(),
         _ => names(replica, raisers),
     };
-    let (cause, advice) = match failure {
+    let (cause, mut advice) = match failure {
         Some(failure) => (
             format!("the last attempt, by {}, reports: {}", failure.by, failure.reason),
             TRIED_AGAIN.to_owned(),
         ),
         None => cause_and_advice(kind, &members.join(", "), replica),
     };
+    if kind == AlarmKind::MemoryFull {
+        let mut silent = gossip.with_smallest_memory(replica);
+        silent.retain(|node| *node != replica.node() && !replica.is_reachable(*node));
+        if !silent.is_empty() {
+            let who = names(replica, &silent).join(", ");
+            advice += &format!(
+                ". There is no answer from {who}: start it with a higher max-memory, or run \
+                 `quorate member remove`"
+            );
+        }
+    }
     let through = match scope {
         AlarmScope::Cluster => String::new(),
         _ => format!(" through {}", names(replica, raisers).join(", ")),
