@@ -23,8 +23,8 @@ HERE = Path(__file__).resolve().parent
 SKIPPED = 77
 # Twice the size may cost so many times as much. Work that grows with the square costs four times as much.
 RATIO_MAX = 2.5
-# A snapshot or a merge may fall into one measurement. It does not fall into all of them.
-ROUNDS = 3
+# A snapshot, a merge or another program may fall into one measurement. It does not fall into all of them.
+ROUNDS = 5
 # The leader's engine comes first.
 ENGINES = {"memory": ["memory"] * 3, "disk": ["disk"] * 3, "mixed": ["memory", "disk", "memory"]}
 # A debug binary is about so many times slower, and so are its ticks.
@@ -67,6 +67,9 @@ def judge(nodes: Nodes, node: Any, protocol: str, limit: Limit, case: Case) -> s
     while not rounds or not is_in_proportion(*rounds[-1]):
         assert len(rounds) < ROUNDS, "seconds at the limit and at half of it: " + ", ".join(f"{full:.2f} and {half:.2f}" for full, half in rounds)
         half = cost(size // 2)
+        if rounds:
+            # The half has found the memory that the last request has left. Without this, only the whole would pay the kernel for new pages.
+            cost(size)
         rounds.append((cost(size), half))
     full, half = rounds[-1]
     for beyond in [limit.size + case.step, *([limit.size * case.far] if case.far else [])]:
