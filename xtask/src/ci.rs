@@ -290,7 +290,7 @@ pub(crate) fn run(options: &Options) -> Outcome {
     let mut reports = Vec::new();
     while !steps.is_empty() {
         // What runs in the background could not be stopped at the first failure.
-        if steps[0].name == WAITING && !options.fail_fast {
+        if steps.first().is_some_and(|step| step.name == WAITING) && !options.fail_fast {
             start_in_background(&mut steps);
         }
         let report = run_step(steps.remove(0), &mut tally);
