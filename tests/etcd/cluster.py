@@ -133,7 +133,8 @@ class Cluster:
         work, peers = self.work, ",".join(url.split("/")[-1] for url in self.urls)
         # The recipe of docs/ETCD.md.
         tls = [f"--listen=0.0.0.0:{port}", f"--advertise={PUBLIC}", f"--cluster-secret-file={work}/secret", f"--tls-cert={work}/node.pem",
-               f"--tls-key={work}/node.key", f"--tls-client-ca={work}/ca.pem", f"--metrics-listen=127.0.0.1:{port + METRICS_OFFSET}"]
+               f"--tls-key={work}/node.key", f"--tls-client-ca={work}/ca.pem", "--tls-client-user=cn",
+               f"--metrics-listen=127.0.0.1:{port + METRICS_OFFSET}"]
         # With so small a cache and log, reads do go to the disk, and restarts load a snapshot.
         small = ["--cache-size=1mb"] if engine == "disk" else []
         return [binary, "serve", f"--id=n{port}", f"--data-dir={work}/n{port}", f"--engine={engine}", *small, "--snapshot-log-size=256kb",

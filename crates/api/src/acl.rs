@@ -9,6 +9,7 @@ mod denied;
 mod proof;
 mod roles;
 mod selector;
+mod standing;
 mod user;
 mod users;
 mod versioned;
@@ -16,8 +17,9 @@ mod versioned;
 pub(crate) use denied::full_name;
 pub use denied::{Denied, IN_SCRIPT};
 pub use proof::{Caller, Proof};
-pub use roles::{Permission, ROOT, Role, Roles};
+pub use roles::{Permission, ROLES_FORMAT, ROOT, Role, Roles, gives_a_role};
 pub use selector::Wrong;
+pub use standing::Standing;
 pub use user::{Rules, User, digest, merge, sought};
 pub use users::{AclVersion, Known, Roster, Users};
 

@@ -16,7 +16,7 @@ use quorate_api::limits::{
     ETCD_STRANGER_BYTES_MAX, ETCD_STRANGER_CALLS_MAX,
 };
 use quorate_api::versioned::first;
-use quorate_api::{Answer, Consistency, Error, OwnedCall, Reply};
+use quorate_api::{Answer, CommandId, Consistency, Error, OwnedCall, Reply};
 
 use crate::messages::{Message, TxnRequest};
 use crate::method::Method;
@@ -173,11 +173,17 @@ impl Call {
         wire.send(self.peer.hold(Size::Small, self.format.encode(message)))
     }
 
-    /// Limits a command on all keys of a lease to the caller's keys.
-    pub(crate) fn confine(&self, command: &mut OwnedCall) {
-        if let Some(Caller::Known(known, _)) = &self.caller {
-            known.user.confine(command);
-        }
+    /// Limits a command on all keys of a lease to the keys that the caller has now. A stream of
+    /// renewals outlasts changes of its rights.
+    fn confined(&self, command: &OwnedCall) -> Option<OwnedCall> {
+        let is_of_lease = matches!(
+            command.spec.id,
+            CommandId::VkvLease | CommandId::VkvLeaseKeep | CommandId::VkvLeaseRo
+        );
+        let known = is_of_lease.then(|| self.user().ok()?.1)??;
+        let mut command = command.clone();
+        known.user.confine(&mut command);
+        Some(command)
     }
 
     /// The rights that the caller has now, and its user unless that has all of them.
@@ -328,6 +334,8 @@ impl Call {
         {
             return Ok(Err(error));
         }
+        let confined = self.confined(command);
+        let command = confined.as_ref().unwrap_or(command);
         let rights = self.check(Some(command))?;
         if command.spec.is_write() && record.is_none() {
             let write = || Record::of_write(command.spec, 0, command.args.as_args());
@@ -380,7 +388,10 @@ fn identify(server: &Server, peer: &Peer, token: Option<&[u8]>) -> Result<Caller
         return Ok(Caller::of(known, Proof::Certificate));
     }
     anybody.ok_or_else(|| {
-        Status::NO_USER.because("this node asks for a user: log in, or show a user's certificate")
+        // For etcdctl, only this refusal of a probe's certificate means that the node is healthy.
+        let is_named = !peer.origin.certified_names.is_empty();
+        let status = if is_named { Status::PERMISSION_DENIED } else { Status::NO_USER };
+        status.because("this node asks for a user: log in, or show a user's certificate")
     })
 }
 

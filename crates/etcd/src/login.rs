@@ -87,7 +87,9 @@ impl Logins {
     /// etcd's tools often say `root`.
     pub(crate) fn token(&self, users: &Users, login: (&str, &str)) -> Option<String> {
         let (name, given) = (login.0.as_bytes(), digest(login.1.as_bytes()));
-        let name = if users.get(name).is_some() { name } else { DEFAULT_USER };
+        let is_of_default = users.may_mean_default(name)
+            && self.ways(users, DEFAULT_USER).iter().any(|way| way.digest == Some(&given));
+        let name = if is_of_default || users.get(name).is_none() { DEFAULT_USER } else { name };
         let mut ways = self.ways(users, name).into_iter();
         let way = ways.find(|way| way.digest.is_none_or(|digest| digest == given))?;
         let mac = mac(self.keys().first()?, NEVER, &way).finalize().into_bytes();

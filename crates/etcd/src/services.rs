@@ -89,9 +89,8 @@ async fn answer<R: Request + 'static, M: Message>(
     consistency: Consistency,
     respond: fn(R::Response, ResponseHeader) -> M,
 ) -> Result<(), Status> {
-    let mut command = OwnedCall { consistency, ..request.call() };
+    let command = OwnedCall { consistency, ..request.call() };
     drop(request);
-    call.confine(&mut command);
     let reply = execute_with_space(call, &command).await?;
     let (header, weight) = (call.server.header(0), reply.weight());
     let response = move || Ok(respond(R::parse(reply)?, header));

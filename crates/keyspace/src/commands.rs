@@ -107,7 +107,7 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
         Id::ScriptExists => scripts::exist(on, args),
         Id::FunctionList => functions::list(on, args),
         Id::FunctionDump => functions::dump(on),
-        Id::FunctionStats => functions::stats(on),
+        Id::FunctionStats => functions::stats(on, args),
         Id::ImportStatus => import::status(on),
         Id::KvList => generic::listing::list(on, args),
         Id::KvDescribe => generic::listing::describe(on, args),

@@ -26,7 +26,7 @@ use quorate_engine::{EngineError, Found, Reader};
 use crate::applying::Applying;
 use crate::codec::{Decoder, put_slice};
 use crate::reading::Reading;
-use crate::scripts::SHA_DIGITS;
+use crate::scripts::{self, SHA_DIGITS};
 use crate::space::{KeyBuf, damaged};
 use crate::stop::{Outcome, Stop};
 use crate::store::Store;
@@ -360,12 +360,14 @@ pub(crate) fn dump(on: &Reading<'_>) -> Outcome {
 }
 
 /// The numbers of libraries and of functions, as FUNCTION STATS names them.
-pub(crate) fn stats(on: &Reading<'_>) -> Outcome {
+pub(crate) fn stats(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let Counts { libraries, functions, .. } = counts(on.reader)?;
-    Ok(Reply::Map(vec![
-        field("libraries_count", Reply::Int(libraries.cast_signed())),
-        field("functions_count", Reply::Int(functions.cast_signed())),
-    ]))
+    let mut counts = vec![("libraries_count", libraries), ("functions_count", functions)];
+    if args.at(1) == b"SCRIPTS" {
+        counts.push(("scripts_count", scripts::count(on.reader)?));
+    }
+    let shown = |(name, count): (_, u64)| field(name, Reply::Int(count.cast_signed()));
+    Ok(Reply::Map(counts.into_iter().map(shown).collect()))
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Routes the commands of a session: into a batch, to the read barrier, or into the queue of their
 //! session.
 
+use quorate_api::acl::{ROLES_FORMAT, gives_a_role};
 use quorate_api::command::{Cost, FORMAT_NEWEST, Flags};
 use quorate_api::limits::{
     ARGS_MAX, COMMAND_BYTES_MAX, DATABASES, KEY_BYTES_MAX, PIPELINE_COMMANDS_MAX,
@@ -257,6 +258,11 @@ impl Replica {
                     .name
                     .to_ascii_lowercase()
             ))));
+        }
+        if self.format() < ROLES_FORMAT && gives_a_role(spec, args) {
+            let text = "roles work once every member of the cluster runs a version that knows \
+                        them: upgrade the others, and start those that are stopped";
+            return Some(Ok(Reply::err(text)));
         }
         if spec.may_wait(args) {
             let keys = spec.key_positions(args).count();

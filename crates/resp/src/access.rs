@@ -197,7 +197,8 @@ impl Session {
                 {
                     return false;
                 }
-                Some(known) if known.born == before.born => {
+                // With its first record, `default` stays the same user.
+                Some(known) if known.born == before.born || before.born == 0 => {
                     self.speak_for(Who::Known(Arc::clone(known)));
                 }
                 // `default` was a user only while etcd's authentication was enabled.

@@ -8,7 +8,7 @@ use quorate_etcd::{Code, Method, Status};
 use super::etcdctl::Etcdctl;
 use super::{Watch, assert_refused, connect, get, put, put_request, run, watcher};
 use crate::client::{self, command};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, JoinMode};
 use crate::http;
 
 const INSTALLER: [&str; 7] = [
@@ -86,11 +86,7 @@ fn root_gets_nothing_beyond_the_versioned_keys_and_can_not_remove_the_password()
 
     // A password that comes after `auth enable` counts, too.
     cluster.recipe_mut(0).set(&["--password-file", file.path().to_str().unwrap()]);
-    cluster.restart_after_kill(0);
-    crate::patience::until("it is ready", crate::patience::LONG, || {
-        let status = http::get(cluster.addr(0), "/readyz").map_err(|it| it.to_string())?.status;
-        (status == 200).then_some(()).ok_or(status.to_string())
-    });
+    restart(&mut cluster);
     assert_eq!(refusal(cluster.addr(0), &["GET k"]).as_deref(), Some("NOAUTH"));
     let mut admin = client::connect(cluster.addr(0)).unwrap();
     let mut tell = |words: &[&str]| command(words).exec(&mut admin).unwrap();
@@ -141,6 +137,11 @@ fn a_right_that_a_role_loses_ends_on_every_node_and_a_new_role_of_its_name_has_n
         }
 
         let mut watch = Watch::of(&ann, watcher("app")).await;
+        for line in ["add other", "grant-permission other read o", "delete other"] {
+            as_root(&format!("role {line}"));
+        }
+        put(&root, "app/0", "heard").await.unwrap();
+        assert_eq!(watch.next().await.unwrap().events.len(), 1);
         as_root("role revoke-permission app --prefix app/");
         put(&root, "app/1", "hush").await.unwrap();
         assert_eq!(watch.next().await.unwrap_err().code, Code::Unavailable);
@@ -150,5 +151,65 @@ fn a_right_that_a_role_loses_ends_on_every_node_and_a_new_role_of_its_name_has_n
             as_root(line);
             assert_refused(get(&ann, "n").await, &Status::PERMISSION_DENIED);
         }
+    });
+}
+
+#[test]
+fn an_installer_that_logs_in_as_root_with_our_password_stays_in_and_so_do_redis_clients() {
+    let mut cluster = Cluster::of(1);
+    let Some(etcdctl) = Etcdctl::at(cluster.addr(0)) else { return };
+    let file = cluster.dir().join("password");
+    std::fs::write(&file, "rootpw").unwrap();
+    cluster.recipe_mut(0).set(&["--password-file", file.to_str().unwrap()]);
+    restart(&mut cluster);
+    INSTALLER.iter().for_each(|line| drop(etcdctl.done(&format!("--user root:rootpw {line}"))));
+    let basic = [("authorization", "Basic cm9vdDpyb290cHc=")];
+    assert_eq!(http::request(cluster.addr(0), "GET /metrics", &basic, b"").unwrap().status, 200);
+    let rotation = ["AUTH rootpw", "ACL SETUSER default >second", "GET k"];
+    assert_eq!(refusal(cluster.addr(0), &rotation), None);
+}
+
+#[test]
+fn root_gets_a_snapshot_with_a_script_only_while_anybody_may_read_that() {
+    let mut cluster = Cluster::with_flags(1, &["--engine", "disk"]);
+    let Some(etcdctl) = Etcdctl::at(cluster.addr(0)) else { return };
+    cluster.tell(0, &["SCRIPT", "LOAD", "return 1"]);
+    INSTALLER.iter().for_each(|line| drop(etcdctl.done(line)));
+    let (backup, file) = (cluster.dir().join("backup"), cluster.dir().join("password"));
+    let save = format!("--user root:rootpw snapshot save {}", backup.display());
+    etcdctl.done(&save);
+    std::fs::write(&file, "our own password").unwrap();
+    cluster.recipe_mut(0).set(&["--password-file", file.to_str().unwrap()]);
+    cluster.terminate(0);
+    cluster.restart(0);
+    restart(&mut cluster);
+    etcdctl.refused(&save, "+sync");
+}
+
+#[test]
+fn no_role_is_given_while_a_member_would_drop_it_and_no_login_is_demanded_that_root_lacks() {
+    let mut cluster = Cluster::empty(&[]);
+    cluster.add_as(JoinMode::Bootstrap, |recipe| {
+        recipe.variables = vec![("QUORATE_TEST_FORMATS".to_owned(), "1-3".to_owned())];
+    });
+    cluster.wait_until_ready();
+    let Some(etcdctl) = Etcdctl::at(cluster.addr(0)) else { return };
+    etcdctl.done("user add root --no-password");
+    etcdctl.refused("user grant-role root root", "upgrade the others");
+    cluster.recipe_mut(0).variables.clear();
+    restart(&mut cluster);
+    crate::patience::until("the format has risen", crate::patience::LONG, || {
+        (cluster.status(0)?.number("/format") > 3).then_some(()).ok_or("no".into())
+    });
+    etcdctl.done("user grant-role root root");
+    etcdctl.refused("auth enable", "could not log in");
+}
+
+/// Waits without a login, which the cluster's helpers don't have.
+fn restart(cluster: &mut Cluster) {
+    cluster.restart_after_kill(0);
+    crate::patience::until("it is ready", crate::patience::LONG, || {
+        let status = http::get(cluster.addr(0), "/readyz").map_err(|it| it.to_string())?.status;
+        (status == 200).then_some(()).ok_or(status.to_string())
     });
 }

@@ -133,7 +133,7 @@ fn a_certificate_logs_its_user_in_and_the_audit_log_has_what_it_did() {
         let list: MemberListResponse = client.call(Method::MemberList, &Empty {}).await.unwrap();
         assert_eq!(list.members[0].client_urls, [format!("https://{}", cluster.addr(0))]);
         let mut nobody = as_user("other").await;
-        assert_refused(get(&nobody, "app/1").await, &Status::NO_USER);
+        assert_refused(get(&nobody, "app/1").await, &Status::PERMISSION_DENIED);
         assert_refused(nobody.log_in("client", "hush").await, &Status::WRONG_LOGIN);
     });
     cluster.terminate(0);

@@ -6,11 +6,22 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::User;
 use crate::versioned::{KeyRange, Ranges};
+use crate::{Args, CommandId, Spec};
 
 /// The role with all versioned keys. It needs no record. Also the user that must hold it before
 /// authentication is enabled.
 pub const ROOT: &[u8] = b"root";
+
+/// From this cluster format on, users may hold roles.
+pub const ROLES_FORMAT: u64 = 4;
+
+/// True for a command that stores a user with a role. An older member would take that command, but
+/// drop the role.
+pub fn gives_a_role(spec: &Spec, args: Args<'_>) -> bool {
+    spec.id == CommandId::AclPut && !User::decode(args.at(4)).roles().is_empty()
+}
 
 /// What a role, and each of its permissions, counts as besides its name or its keys.
 const ITEM_BYTES: usize = 64;

@@ -437,6 +437,37 @@ fn may(users: &Users, name: &str, line: &str) -> bool {
 }
 
 #[test]
+fn a_watch_outlasts_changes_of_other_roles_but_not_the_loss_of_a_right_that_came_later() {
+    let mut users = with_roles(&[("ann", "role:f")], |_| ());
+    let (mut rights, first) = (Standing::of(&users, AclVersion(10)), users.roles().clone());
+    let set = |users: &mut Users, name: &[u8], role: Option<Role>, narrowed| {
+        let mut roles = Roles::clone(users.roles());
+        roles.set(name, role);
+        roles.narrowed = narrowed;
+        users.set_roles(roles);
+    };
+    set(&mut users, b"h", None, 20);
+    assert!(!users.uphold(AclVersion(10)) && rights.holds(&users));
+    let all = Permission { range: crate::versioned::KeyRange::all(), reads: true, writes: true };
+    set(&mut users, b"f", Some(Role::new(vec![all])), 20);
+    rights.widen(&users);
+    set(&mut users, b"f", first.get(b"f").map(|role| Role::clone(role)), 30);
+    assert!(!rights.holds(&users));
+}
+
+#[test]
+fn a_renewal_does_not_take_many_ranges_into_the_log() {
+    let one = |at| {
+        let range = crate::versioned::KeyRange::prefix(format!("/service/{at}/"));
+        Permission { range, reads: true, writes: true }
+    };
+    let role = || Some(Role::new((0..500).map(one).collect()));
+    let users = with_roles(&[("ann", "role:many")], |roles| roles.set(b"many", role()));
+    assert!(may(&users, "ann", "VKV.LEASE KEEPALIVE 1"));
+    assert!(!may(&users, "ann", "VKV.LEASE REVOKE 1"));
+}
+
+#[test]
 fn roles_give_their_ranges_of_versioned_keys_and_nothing_else() {
     use crate::versioned::{LeaseKeepAlive, Request as _};
     let users = with_roles(&[("ann", "role:h role:f role:gone"), ("root", "role:root")], |_| ());

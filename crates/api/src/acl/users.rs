@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{DEFAULT_USER, Roles, User};
+use super::{DEFAULT_USER, ROOT, Roles, User};
 
 /// Under which rights a command was checked, as the log names it (`docs/decisions/0025`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,6 +66,12 @@ impl Users {
     /// The same user as it is stored. `default` may have no record, although it is among the users.
     pub fn record(&self, name: &[u8]) -> Option<&Arc<Known>> {
         self.records.get(name).or_else(|| self.get(name).filter(|_| name != DEFAULT_USER))
+    }
+
+    /// True if a login under this name means `default` when it has that user's password. etcd's
+    /// tools say `root`, and must not be locked out when their installer makes a user of that name.
+    pub fn may_mean_default(&self, name: &[u8]) -> bool {
+        self.get(name).is_none_or(|known| name == ROOT && known.user.has_only_roles())
     }
 
     /// The roles.

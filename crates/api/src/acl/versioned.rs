@@ -13,6 +13,8 @@ use super::{Role, User};
 
 const READ: Access = Access { reads: true, writes: false };
 const WRITE: Access = Access { reads: false, writes: true };
+/// A renewal that is confined takes the user's ranges into the log, again and again.
+const RENEWAL_BYTES_MAX: usize = 2048;
 
 /// The command that rules name, where the arguments have chosen another row of it.
 fn named_in_rules(spec: &'static Spec) -> &'static Spec {
@@ -61,8 +63,7 @@ impl Reach<'_> {
     }
 
     fn allows(&self, lease: Lease) -> bool {
-        // Rules that let a user write any key let it renew every lease.
-        if matches!(lease, Lease::KeepAlive(..)) && self.patterns(WRITE).next().is_some() {
+        if matches!(lease, Lease::KeepAlive(..)) && self.renews_every_lease() {
             return true;
         }
         let Some((access, within)) = keys_of_lease(lease) else { return true };
@@ -71,6 +72,16 @@ impl Reach<'_> {
                 && patterns.iter().all(|given| self.patterns(access).any(|own| own == given))
         };
         within.is_some_and(is_own) || self.covers(&KeyRange::all(), access)
+    }
+
+    /// Patterns for writing have always allowed that.
+    fn renews_every_lease(&self) -> bool {
+        let mut ranges = self.of_roles(WRITE).flat_map(Ranges::iter);
+        let add = |bytes: usize, range: KeyRange| {
+            let bytes = bytes + "RANGE".len() + range.key.len() + range.range_end.len();
+            (bytes <= RENEWAL_BYTES_MAX).then_some(bytes)
+        };
+        self.patterns(WRITE).next().is_some() || ranges.try_fold(0, add).is_none()
     }
 
     fn patterns(&self, access: Access) -> impl Iterator<Item = &[u8]> {

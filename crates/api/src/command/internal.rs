@@ -279,14 +279,19 @@ pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(
         Id::FunctionStats,
         "FUNCTION.STATS",
-        1,
+        -1,
         Family::Internal,
         Format(3),
         Cost::ByArguments,
     )
     .read()
     .flags(Flags::INTERNAL)
-    .doc("0.3.0", "O(1)", "The numbers of libraries and functions.", ""),
+    .doc(
+        "0.3.0",
+        "O(1)",
+        "The numbers of libraries and functions, or also of scripts.",
+        "[SCRIPTS]",
+    ),
     Spec::data(Id::MemoryLimit, "MEMORY.LIMIT", 2, Family::Internal, Format(3), Cost::ByElements)
         .write()
         .flags(Flags::INTERNAL)

@@ -2,6 +2,7 @@
 //! those that an operator has raised.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use quorate_api::alarm::{Alarm, AlarmKind, AlarmScope};
 use quorate_api::audit::{Record, Subject};
@@ -13,6 +14,10 @@ use crate::call::Call;
 use crate::messages::{AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType};
 use crate::status::{Code, Status};
 use crate::wire::Wire;
+
+/// How long disarming waits for the end of our alarm. etcdctl gives up after 5 seconds.
+const DISARM_TIME: Duration = Duration::from_millis(3500);
+const DISARM_PAUSE: Duration = Duration::from_millis(100);
 
 /// The members that lack space, if writes through this node are refused for that.
 fn without_space(status: &quorate_api::Status) -> BTreeSet<u64> {
@@ -65,17 +70,23 @@ async fn disarm(
     if status.raised_alarms.contains(&member) {
         return set(call, member, false).await.map(|()| [member].into());
     }
-    // As a rule, the operator has just deleted keys, and our alarm stays for some seconds.
-    let is_still_full = |alarm: &Alarm| alarm.kind == AlarmKind::DiskFull;
-    let lasts = status.is_over_memory() || status.alarms.iter().any(is_still_full);
-    match without_space(status).contains(&member) {
-        true if lasts => {
-            let text = "the alarm ends by itself when there is space: delete keys and compact, or \
-                        raise the memory limit";
-            Err(Status::new(Code::FailedPrecondition, text))
-        }
-        was_raised => Ok(BTreeSet::from_iter(was_raised.then_some(member))),
+    if !without_space(status).contains(&member) {
+        return Ok(BTreeSet::new());
     }
+    // As a rule, the operator has just deleted keys, and our alarm stays for some seconds.
+    let clock = &call.server.env.clock;
+    let (end, mut status) = (clock.now() + DISARM_TIME, call.server.api.status());
+    while without_space(&status).contains(&member) && clock.now() < end {
+        clock.sleep(DISARM_PAUSE).await;
+        status = call.server.api.status();
+    }
+    let is_still_full = |alarm: &Alarm| alarm.kind == AlarmKind::DiskFull;
+    if status.is_over_memory() || status.alarms.iter().any(is_still_full) {
+        let text = "the alarm ends by itself when there is space: delete keys and compact, or \
+                    raise the memory limit";
+        return Err(Status::new(Code::FailedPrecondition, text));
+    }
+    Ok([member].into())
 }
 
 async fn set(call: &Call, member: u64, is_raised: bool) -> Result<(), Status> {

@@ -58,8 +58,18 @@ pub(super) async fn enable(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     change(call, wire, Record::new(Subject::Users, "auth|enable"), |users| {
         if users.roles().enabled > 0 {
             return Ok(None);
-        } else if !users.get(ROOT).ok_or(Status::NO_ROOT_USER)?.user.is_root() {
+        }
+        let root = &users.get(ROOT).ok_or(Status::NO_ROOT_USER)?.user;
+        let is_open = call.server.logins.anybody(users).is_some();
+        let has_way_in = !root.digests().is_empty()
+            || root.has_no_password()
+            || !call.peer.origin.certified_names.is_empty();
+        if !root.is_root() {
             return Err(Status::NO_ROOT_ROLE);
+        } else if is_open && !has_way_in {
+            let text = "`root` could not log in: give it a password, or let the nodes take users \
+                        from certificates (tls-client-user), and show one";
+            return Err(Status::new(Code::FailedPrecondition, text));
         }
         Ok(Some(change_of_roles(users, &[b"ENABLE"])))
     })

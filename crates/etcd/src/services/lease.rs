@@ -58,9 +58,7 @@ pub(super) async fn keep_alive(call: &Call, wire: &dyn Wire) -> Result<(), Statu
 }
 
 async fn renew(call: &Call, LeaseId { id }: LeaseId) -> Result<LeaseResponse, Status> {
-    let mut command = LeaseKeepAlive { id }.call();
-    call.confine(&mut command);
-    let reply = call.execute(&command).await?;
+    let reply = call.execute(&LeaseKeepAlive { id }.call()).await?;
     Ok(lease_response(LeaseKeepAlive::parse(reply)?, call.server.header(0)))
 }
 

@@ -4,7 +4,7 @@
 use std::future::poll_fn;
 
 use bytes::Bytes;
-use quorate_api::acl::{AclVersion, Known};
+use quorate_api::acl::{AclVersion, DEFAULT_USER, Known};
 use quorate_api::audit::{Outcome, Record, Subject};
 use quorate_api::{Backup, CommandId, Consistency, OwnedCall, Reply};
 use sha2::{Digest as _, Sha256};
@@ -75,18 +75,21 @@ async fn check_only_versioned(call: &Call, consistency: Consistency) -> Result<(
     // Order matters: nothing was applied since the backup's state was frozen.
     let (status, users) = (server.api.status(), server.api.roster().users());
     let mut records = users.iter().filter_map(|known| users.record(&known.name));
-    let has_more = !status.databases.is_empty()
-        || status.has_garbage
-        || status.scripts > 0
-        || records.any(|known| !known.user.has_only_versioned_keys());
-    let counts = OwnedCall { consistency, ..internal(CommandId::FunctionStats, &[]) };
+    let has_others = records.any(|known| !known.user.has_only_versioned_keys());
+    // Then anybody may read Redis' keys, and must not stop the backups by writing one.
+    if !has_others && users.get(DEFAULT_USER).is_some_and(|known| known.user.is_guest()) {
+        return Ok(());
+    }
+    let has_more = has_others || !status.databases.is_empty() || status.has_garbage;
+    let counts = OwnedCall { consistency, ..internal(CommandId::FunctionStats, &[b"SCRIPTS"]) };
     match server.execute(AclVersion::TRUSTED, &counts).await? {
         Reply::Map(counts) if !has_more && counts.iter().all(|it| it.1 == Reply::Int(0)) => Ok(()),
         // etcdctl shows only the text.
         _ => Err(Status::new(
             Status::PERMISSION_DENIED.code,
-            "this cluster has Redis' keys, scripts or users, too, and a backup has them all. To \
-             allow that: ACL SETUSER name +sync %R~*",
+            "this cluster has Redis' keys, scripts or users, too, and a backup has them all. Log in \
+             as a user of ACL SETUSER name on >password +sync %R~*; if nobody may send that \
+             command, run `auth disable` first",
         )),
     }
 }

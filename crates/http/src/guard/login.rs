@@ -110,6 +110,13 @@ impl Login {
     fn find(&self, users: &Users, given: &Given) -> Option<Caller> {
         let default = users.get(DEFAULT_USER);
         let is_file = |password: &[u8]| self.password.as_ref().is_some_and(|it| it.is(password));
+        let named = |user: &[u8], password: &[u8]| {
+            let is_of_default = || match default {
+                Some(known) => known.user.digests().contains(&digest(password)),
+                None => is_file(password),
+            };
+            users.get(user).filter(|_| !(users.may_mean_default(user) && is_of_default()))
+        };
         match given {
             Given::Nothing => match default {
                 Some(known) => {
@@ -120,7 +127,7 @@ impl Login {
             },
             // A name that no user has stands for `default`: before there were users, any name would
             // do, and monitoring and tools of that time send one of their own.
-            Given::Basic { user, password } => match users.get(user).or(default) {
+            Given::Basic { user, password } => match named(user, password).or(default) {
                 Some(known)
                     if self.is_unlocked && known.name == DEFAULT_USER && is_file(password) =>
                 {

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 
 use quorate_api::Error;
-use quorate_api::acl::AclVersion;
+use quorate_api::acl::{AclVersion, Standing};
 use quorate_api::limits::WATCHERS_MAX;
 use quorate_api::versioned::watch::{Notice, WatchId, WatchRefusal, WatchRequest, WatchStream};
 
@@ -16,7 +16,7 @@ use crate::driver::Driver;
 pub(crate) struct NodeStream {
     driver: Rc<RefCell<Driver>>,
     id: StreamId,
-    acl_version: AclVersion,
+    rights: Standing,
     /// The last outage that it has told of.
     outage: Option<u64>,
     end: Option<Error>,
@@ -38,19 +38,20 @@ impl NodeStream {
             return Err(Error::Overloaded { reason: WatchRefusal::TooMany.to_string().into() });
         }
         let id = watchers.table.open();
-        Ok(Self { driver: Rc::clone(driver), id, acl_version, outage: None, end: None })
+        let rights = Standing::of(replica.keyspace().users(), acl_version);
+        Ok(Self { driver: Rc::clone(driver), id, rights, outage: None, end: None })
     }
 
     /// Why it must end now. The check comes before each notice, and the events are from the same
     /// state as the users, so nobody gets a change that came after the loss of the right.
-    fn reason_to_end(&self) -> Option<Error> {
+    fn reason_to_end(&mut self) -> Option<Error> {
         let replica = &self.driver.borrow().replica;
         if replica.is_ending() {
             let reason = replica.stopped().unwrap_or("this node is shutting down").to_owned();
             return Some(Error::Stopped { reason: reason.into() });
         }
         let text = "the user's rights have changed; log in and watch again";
-        (!replica.keyspace().users().uphold(self.acl_version)).then(|| Error::not_applied(text))
+        (!self.rights.holds(replica.keyspace().users())).then(|| Error::not_applied(text))
     }
 }
 
@@ -61,6 +62,7 @@ impl WatchStream for NodeStream {
         request: WatchRequest,
     ) -> Result<WatchId, WatchRefusal> {
         let Driver { replica, watchers, .. } = &mut *self.driver.borrow_mut();
+        self.rights.widen(replica.keyspace().users());
         watchers.observe(replica);
         // The loop begins the read barrier.
         replica.wake();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_api::versioned::KeyRange;
 use quorate_etcd::messages::{
     Done, Empty, NameRequest, Permission, RoleGetResponse, RoleGrantPermissionRequest, RoleRequest,
     RolesResponse, UserAddOptions, UserAddRequest, UserGrantRoleRequest, UsersResponse,
@@ -62,6 +63,11 @@ fn permissions(etcd: &mut Source<'_>, role: &str) -> Result<Vec<Permission>, Sta
         // Older versions of etcd have taken that for the lowest key.
         permission.key = "\0".into();
     }
+    // They have also taken ranges without any key, which give nothing, and are refused here.
+    all.retain(|it| {
+        let range = KeyRange { key: it.key.clone(), range_end: it.range_end.clone() };
+        !range.key.is_empty() && !range.is_empty()
+    });
     all.sort_by(|one, other| (&one.key, &one.range_end).cmp(&(&other.key, &other.range_end)));
     Ok(all)
 }
