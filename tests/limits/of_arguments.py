@@ -14,7 +14,8 @@ LINES = [
     "XADD x * <# v>", "XDEL x <#>", "XACK x g <#>", "XCLAIM x g c 0 <#>", "XREAD STREAMS <#> <0>", "XREADGROUP GROUP g c STREAMS <x> <0>",
     "SCRIPT EXISTS <#>", "PUBSUB NUMSUB <#>", "ACL DELUSER <#>", "COMMAND GETKEYS DEL <#>",
 ]
-SEARCHES = ["CLIENT LIST ID <#>", "CONFIG GET <#*>", "INFO <#>", "COMMAND INFO <acl>", "COMMAND DOCS <get>", "LATENCY HISTOGRAM <#>"]
+SEARCHES = ["CLIENT LIST ID <#>", "CONFIG GET <#*>", "INFO <#>", "COMMAND INFO <acl>", "COMMAND DOCS <get>", "LATENCY HISTOGRAM <#>",
+            "COMMAND GETKEYSANDFLAGS DEL <#>"]
 KEYS = ["HSET h f v", "SADD s m", "ZADD z 1 m", "RPUSH l 1", "XGROUP CREATE x g 0 MKSTREAM", "SET b v"]
 
 

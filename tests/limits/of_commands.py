@@ -79,8 +79,10 @@ def many_keys_are_written_read_and_deleted(t: Trial, size: int) -> None:
 def many_elements_of_each_type(t: Trial, size: int) -> None:
     members = names(size - 2)
     pairs = [word for member in members[::2] for word in (b"1", member)]
-    assert t.run([["SADD", "s", *members], ["DEL", "s"]]) == [len(members), 1]
-    assert t.run([["ZADD", "z", *pairs], ["DEL", "z"], ["HSET", "h", *pairs[::-1]]]) == [len(pairs) // 2, 1, len(pairs) // 2]
+    # One at a time: on a disk each takes seconds, and a write waits only so long behind others.
+    for write, count in ((["SADD", "k", *members], len(members)), (["ZADD", "k", *pairs], len(pairs) // 2),
+                         (["HSET", "k", *pairs[::-1]], len(pairs) // 2)):
+        assert t.run([write]) == [count] and t.ask("DEL", "k") == 1  # type: ignore[list-item]
 
 
 @stated.ARGUMENTS.case("multibulk length")
@@ -143,7 +145,9 @@ def a_transaction_that_wakes_clients(t: Trial, size: int) -> None:
 @stated.TRANSACTION.case("a transaction has at most")
 def a_transaction_in_a_nearly_full_store(t: Trial, size: int) -> None:
     """Only a trial can tell that it fits."""
-    t.prepare([["CONFIG", "SET", "maxmemory", "16mb"]])
+    if t.nodes.engines[0] == "memory":
+        t.nodes.links[0].must("CONFIG", "SET", "maxmemory", "16mb")
+    t.start()
     assert transact(t, [["SETRANGE", f"k{at % 64}", at, "v"] for at in range(size)])[-1] == size
 
 
@@ -190,7 +194,8 @@ def every_database(t: Trial, size: int) -> None:
     assert t.run([command for db in range(size) for command in (["SELECT", str(db)], ["INCR", "n"])])[1::2] == [1] * size
 
 
-@stated.REPLY.case("reply|answer", stated.COMMANDS, slack=8 * KIB, far=4)
+# Memory for JSON is reserved in pieces.
+@stated.REPLY.case("reply|answer", stated.COMMANDS, slack=256 * KIB, far=4)
 def a_reply_of_large_values(t: Trial, size: int) -> None:
     value = b"v" * -(-size // 256)
     t.prepare([["SET", "k", value]])

@@ -85,6 +85,9 @@ def many_users(t: Trial, size: int) -> None:
     t.callback(lambda: t.nodes.links[0].run([["ACL", "DELUSER", *some] for some in chunks(users, 1000)]))
     links = [t.resp() for _ in range(100)]
     for some in chunks(users, len(links)):
+        # Each change copies the table of users. So only the last ones are measured, which find it in the size in question.
+        if some[0] == users[-10 * len(links):][0]:
+            t.start()
         for link, user in zip(links, some, strict=False):
             link.send("ACL", "SETUSER", user, "on", ">secret", "~*", "+@all")
         for link, _ in zip(links, some, strict=False):

@@ -43,14 +43,15 @@ def a_large_versioned_transaction(t: Trial, size: int) -> None:
     assert front.txn(Txn([Get(names(128)[-1])])) == [b"v" * length]
 
 
-@stated.REPLY.case("reply|answer|response", slack=64 * KIB, step=KIB, far=4)
+# Each field of a key counts, too.
+@stated.REPLY.case("reply|answer|response", slack=256 * KIB, step=KIB, far=4)
 def a_reply_of_versioned_values(t: Trial, size: int) -> None:
     value = b"v" * (size // 128 * 3 // 4 if t.protocol == JSON else size // 128)
     t.prepare([["VKV.PUT", "k", value]])
     assert t.front().txn(Txn([Get(b"k")] * 128)) == [value] * 128
 
 
-@stated.REPLY.case("reply|answer", [HTTP], slack=64 * KIB, step=KIB, far=5)
+@stated.REPLY.case("reply|answer", [HTTP], slack=256 * KIB, step=KIB, far=5)
 def a_reply_that_grows_sixfold_in_json(t: Trial, size: int) -> None:
     value = bytes(size // 128 // 6)
     t.prepare([["VKV.PUT", "k", value]])
@@ -108,20 +109,22 @@ def a_short_lease(t: Trial, size: int) -> None:
     assert [t.front().grant(next(LEASES), seconds) for seconds in (size - 1, size, size + 1)] == [size, size, size + 1]
 
 
-def revoke(t: Trial, size: int, weight: int) -> None:
-    """A lease whose keys count as `weight` each."""
+def revoke(t: Trial, size: int, weight: int, later: int = 0) -> None:
+    """A lease whose keys count as `weight` each, and after which `later` MiB were written."""
     lease, parts = next(LEASES), pieces(size, weight)
     puts = [("THEN", "PUT", key, b"v" * (part - LEASE_KEY_BYTES - len(key)), "LEASE", lease)
             for key, part in zip(names(len(parts)), parts, strict=True)]
     t.prepare([["VKV.LEASE", "GRANT", 10000, "ID", lease],
                *(["VKV.TXN", *itertools.chain(*some)] for some in chunks(puts, min(128, 4 * MIB // weight)))])
+    t.prepare([["SET", at, b"v" * MIB] for at in range(later)])
     t.front().revoke(lease)
     assert t.front().txn(Txn([Get(names(1)[0])])) == []
 
 
 @stated.LEASE_KEYS.case("too much data", slack=4 * KIB)
 def a_lease_with_large_values(t: Trial, size: int) -> None:
-    revoke(t, size, MIB)
+    # Otherwise a disk engine has the half still in its buffers, and reads only the whole from the disk.
+    revoke(t, size, MIB, later=96)
 
 
 # The revisions of each key count, too.

@@ -37,7 +37,8 @@ VALUE = limit("value", "32 MiB", [RESP, HTTP, GRPC], "VALUE_BYTES_MAX", row("a v
 VALUE_IN_BASE64 = limit("value-in-base64", "30 MiB", [JSON], "", row("a value, and any argument"))
 REQUEST = limit("request", "40 MiB", ALL, "COMMAND_BYTES_MAX", row("a command as it is sent"), http("a JSON body"))
 ARGUMENTS = limit("arguments", "1,048,576", ONLY_RESP, "ARGS_MAX", row("arguments of a command"))
-SEARCHES = limit("searches", "1,024", COMMANDS, "", row("arguments of `INFO`, `LATENCY`, `CONFIG GET`, `CLIENT LIST`, `COMMAND INFO` and `DOCS`"))
+SEARCHES = limit("searches", "1,024", COMMANDS, "",
+                 row("arguments of `INFO`, `LATENCY`, `CONFIG GET`, `CLIENT LIST`, `COMMAND INFO`, `DOCS` and `GETKEYSANDFLAGS`"))
 INLINE = limit("inline", "64 KiB", ONLY_RESP, "INLINE_BYTES_MAX")
 DISCARDED = limit("discarded", "512 MiB", ONLY_RESP, "REFUSED_BYTES_MAX")
 TRANSACTION_BYTES = limit("transaction-bytes", "40 MiB", ONLY_RESP, "", row("a transaction: all arguments and watched keys", "8"))

@@ -19,6 +19,8 @@ const ELEMENT_BYTES: u64 = 256;
 const REPLIES_BYTES_MAX: u64 = 2 * OUTPUT_BYTES_MAX as u64;
 /// The bound of a command of which nothing can be told.
 const UNKNOWN: u64 = u64::MAX;
+/// The loop looks at the keys, and has no pause within one command.
+const KEYS_MAX: usize = 8 * 1024;
 
 /// What is known of the state that a command will find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +29,14 @@ pub enum Sizes {
     GrownBy(u64),
     /// A command before it may give its keys other values.
     Unknown,
+}
+
+impl Sizes {
+    /// What can be known in time for this command.
+    fn of(self, spec: &Spec, args: Args<'_>) -> Self {
+        let has_many = args.len() > KEYS_MAX && spec.key_positions(args).nth(KEYS_MAX).is_some();
+        if has_many { Self::Unknown } else { self }
+    }
 }
 
 /// The most elements that a write takes, if its arguments tell.
@@ -75,6 +85,7 @@ impl Keyspace {
     /// For a read within an entry.
     #[must_use]
     pub fn memory_bound(&self, db: u8, spec: &'static Spec, args: Args<'_>, sizes: Sizes) -> u64 {
+        let sizes = sizes.of(spec, args);
         let is_known = sizes != Sizes::Unknown;
         match spec.cost() {
             Cost::ByArguments => 0,
@@ -126,8 +137,11 @@ impl Keyspace {
         } else {
             0
         };
+        if sizes.of(spec, args) == Sizes::Unknown {
+            let values = elements.max(1).saturating_mul(spec.key_positions(args).count() as u64);
+            return values.saturating_mul(VALUE_BYTES_MAX as u64);
+        }
         let values = |at| match self.record_in_memory(db, args.at(at)) {
-            _ if sizes == Sizes::Unknown => elements.max(1),
             Some(record) => elements.min(record.elements_in_records()),
             None if self.knows(db, args.at(at)) => 0,
             None => elements.max(1),
@@ -170,6 +184,17 @@ mod tests {
 
     use super::*;
     use crate::testing::Play;
+
+    #[test]
+    fn the_keys_of_a_very_long_command_are_not_looked_at() {
+        let play = Play::default();
+        for (keys, expected) in [(KEYS_MAX - 1, 0), (KEYS_MAX, UNKNOWN)] {
+            let args = OwnedArgs::new([vec!["SUNIONSTORE", "d"], vec!["s"; keys]].concat());
+            let spec = command::spec(Id::Sunionstore);
+            let bound = play.keyspace.memory_bound(0, spec, args.as_args(), Sizes::GrownBy(0));
+            assert_eq!(bound, expected);
+        }
+    }
 
     #[test]
     fn a_bound_follows_the_arguments_where_they_tell_and_the_keys_otherwise() {

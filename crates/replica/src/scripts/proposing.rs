@@ -18,6 +18,7 @@ use quorate_script::Interpreter;
 
 use crate::apply::error::ApplyError;
 use crate::apply::prefetch::fetch_named;
+use crate::entry;
 use crate::frames::Frame;
 use crate::jobs::Job;
 use crate::local::Local;
@@ -101,6 +102,11 @@ impl Scripts {
     fn try_here(&mut self, on: &mut Local, taken: Taken, input: Input) -> Option<Outcome> {
         let last = on.group().map(Group::last).unwrap_or_default();
         assert_eq!(last.0, on.applied(), "a trial runs on the state that its entry will find");
+        // Each argument brings a share of work, so no budget would end this trial in time.
+        if entry::is_long(&input.bytes) {
+            self.try_elsewhere(on, taken, input);
+            return None;
+        }
         let limits = limits(on.settings.max_memory_bytes);
         let node = ScriptNode::of(on, &self.shared);
         let (format, Local { env, machine, .. }) = (on.format(), &mut *on);

@@ -22,7 +22,10 @@ pub(crate) fn command(args: Args<'_>) -> Reply {
         b"LIST" => list(args).unwrap_or_else(|reply| reply),
         b"GETKEYS" => keys(args, |key, _| key).unwrap_or_else(|reply| reply),
         b"GETKEYSANDFLAGS" => {
-            let with_flags = |key, flags| Reply::Array(vec![key, flags]);
+            let with_flags = |key, uses: &'static str| {
+                // The arguments are known here, so the flags are not variable any more.
+                Reply::Array(vec![key, key_flags(uses.trim_end_matches(" variable_flags"))])
+            };
             keys(args, with_flags).unwrap_or_else(|reply| reply)
         }
         _ => help::help("COMMAND"),
@@ -323,7 +326,7 @@ fn list(args: Args<'_>) -> Result<Reply, Reply> {
 }
 
 /// The keys of the command that begins at argument 2.
-fn keys(args: Args<'_>, one: impl Fn(Reply, Reply) -> Reply) -> Result<Reply, Reply> {
+fn keys(args: Args<'_>, one: impl Fn(Reply, &'static str) -> Reply) -> Result<Reply, Reply> {
     let spec = public(args.at(2)).ok_or_else(|| Reply::err("Invalid command specified"))?;
     let words = OwnedArgs::new(args.iter_from(2));
     let words = words.as_args();
@@ -341,9 +344,7 @@ fn keys(args: Args<'_>, one: impl Fn(Reply, Reply) -> Reply) -> Result<Reply, Re
     let uses = spec.uses_in(uses, words);
     let keys = spec.key_positions(words).filter_map(|at| words.get(at)).enumerate();
     let reply = |(at, key)| {
-        let uses = uses.get(at).or(uses.last()).copied().unwrap_or_default();
-        // The arguments are known here, so the flags are not variable any more.
-        one(Reply::bulk(key), key_flags(uses.trim_end_matches(" variable_flags")))
+        one(Reply::bulk(key), uses.get(at).or(uses.last()).copied().unwrap_or_default())
     };
     Ok(Reply::Array(keys.map(reply).collect()))
 }

@@ -33,7 +33,7 @@ fn check_size(id: Id, subcommand: &str, args: Args<'_>) -> Result<(), Reply> {
         (Id::Info | Id::Latency, _)
         | (Id::Config, "GET")
         | (Id::Client, "LIST")
-        | (Id::Command, "INFO" | "DOCS")
+        | (Id::Command, "INFO" | "DOCS" | "GETKEYSANDFLAGS")
             if args.len() > SEARCHES_MAX =>
         {
             let text = format!("this command has at most {SEARCHES_MAX} arguments; send several");
