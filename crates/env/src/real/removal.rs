@@ -57,9 +57,15 @@ fn truncate_in_steps(file: &File) -> io::Result<()> {
         len -= STEP_BYTES;
         let step_began = Instant::now();
         file.set_len(len)?;
-        thread::sleep(step_began.elapsed() * REST_TIMES);
+        thread::sleep(rest_after(step_began.elapsed(), began.elapsed()));
     }
     Ok(())
+}
+
+/// A step can seem to take hours, if the disk stalls or the machine is suspended. The log gets no
+/// new segment while its thread rests here.
+fn rest_after(step: Duration, so_far: Duration) -> Duration {
+    (step * REST_TIMES).min(TIME_MAX.saturating_sub(so_far))
 }
 
 #[cfg(test)]
@@ -75,6 +81,13 @@ mod tests {
         let path = dir.path().join("file");
         File::create(&path).unwrap().set_len(BYTES).unwrap();
         (dir, path)
+    }
+
+    #[test]
+    fn a_step_that_has_taken_an_hour_is_not_followed_by_a_rest() {
+        let (short, hour) = (Duration::from_millis(1), Duration::from_secs(3600));
+        assert_eq!(rest_after(short, short), short * REST_TIMES);
+        assert_eq!(rest_after(hour, hour), Duration::ZERO);
     }
 
     #[test]
