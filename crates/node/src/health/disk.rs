@@ -73,7 +73,8 @@ fn disk_delay(replica: &Replica) -> Duration {
     if replica.lacks_space() || replica.is_short_of_space() {
         NO_SPACE
     } else {
-        replica.log_delay()
+        // A machine that was suspended in the middle of a write has no full disk.
+        replica.log_delay().min(HAD_NO_SPACE / 2)
     }
 }
 
