@@ -60,6 +60,8 @@ pub(crate) struct Opened {
     store: SnapshotStore,
     verdict: Option<Verdict>,
     since: Mono,
+    /// The memory of the process before anything was read.
+    resident_bytes: Option<u64>,
 }
 
 /// What has come of loading a snapshot.
@@ -117,7 +119,7 @@ pub(crate) fn look(
     let dir = config.data_dir.clone();
     let (mut identity, lock) =
         identity::open(&*env.disk, &*env.rng, &dir, &config.id, config.cellar.kind())?;
-    let since = env.clock.now();
+    let (since, resident_bytes) = (env.clock.now(), env.tasks.usage().map(|it| it.resident_bytes));
     if env.disk.is_in_memory(&dir) {
         tracing::warn!(
             dir = %dir.display(),
@@ -160,7 +162,7 @@ pub(crate) fn look(
     };
     let store = SnapshotStore::open(env.disk.clone(), &dir.join("snapshots"), GROUP)
         .map_err(|error| StartError::Snapshot(error.to_string()))?;
-    Ok(Opened { config, identity, lock, found, store, verdict, since })
+    Ok(Opened { config, identity, lock, found, store, verdict, since, resident_bytes })
 }
 
 /// Builds the member that was read back, not yet linked to any other.
@@ -169,9 +171,10 @@ pub(crate) fn build(
     opened: Opened,
     observer: Option<Rc<dyn Observer>>,
 ) -> Result<Driver, StartError> {
-    let Opened { config, identity, lock, found, store, verdict, since } = opened;
+    let Opened { config, identity, lock, found, store, verdict, since, resident_bytes } = opened;
     let mut driver = assemble(env, config, (identity, lock), found, store, verdict)?;
     driver.local.started_at = since;
+    driver.replica.set_resident_bytes_at_start(resident_bytes);
     if let Some(why) = format::mismatch(driver.replica.format(), driver.local.config.formats) {
         return Err(StartError::Format(why));
     }

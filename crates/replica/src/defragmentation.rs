@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate_env::Mono;
 
 use crate::local::Local;
+use crate::replica::Replica;
 
 /// The bytes that one tick copies.
 const STEP_BYTES: usize = 1024 * 1024;
@@ -16,7 +17,7 @@ const WASTE_BYTES_MIN: u64 = 8 * 1024 * 1024;
 /// The pause between two looks at the process. It doubles after each pass until the waste is gone,
 /// because that may have other causes, such as the program that embeds the node.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(10 * 60);
+const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// See the module.
 #[derive(Default)]
@@ -27,6 +28,13 @@ pub(crate) struct Defragmentation {
     pause: Duration,
     /// The least that the process has taken besides the engine.
     besides_bytes: Option<u64>,
+}
+
+impl Replica {
+    /// What the process took before the state was loaded. Any later figure may include waste.
+    pub fn set_resident_bytes_at_start(&mut self, bytes: Option<u64>) {
+        self.defragmentation.besides_bytes = bytes;
+    }
 }
 
 impl Defragmentation {
@@ -75,9 +83,16 @@ mod tests {
         assert_eq!(pause_after(300, 0), None, "what was there before the data is no waste");
         assert_eq!(pause_after(1000, 100), None, "there is memory to spare");
         assert_eq!(pause_after(1200, 800), None);
-        let pauses = [(); 12].map(|()| pause_after(1201, 800).unwrap());
-        assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 600, 600]);
+        let pauses = [(); 8].map(|()| pause_after(1201, 800).unwrap());
+        assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 60, 60]);
         assert_eq!(pause_after(1100, 800), None);
         assert_eq!(pause_after(1201, 100), Some(1));
+    }
+
+    #[test]
+    fn waste_that_the_first_look_finds_after_a_restart_counts() {
+        let mut part = Defragmentation { besides_bytes: Some(10 << 20), ..Default::default() };
+        part.judge(230 << 20, 128 << 20, 128 << 20);
+        assert!(part.next.is_some());
     }
 }

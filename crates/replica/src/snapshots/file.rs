@@ -52,9 +52,13 @@ pub(crate) fn write(
 
 /// Reads a snapshot file from end to end and checks its bytes, not what they mean.
 pub(super) fn check(store: &SnapshotStore, index: Index) -> Result<(), SnapshotError> {
-    let mut reader = store.reader(&store.path(index))?;
-    while reader.next_chunk()?.is_some() {}
-    Ok(())
+    let read = || {
+        let mut reader = store.reader(&store.path(index))?;
+        while reader.next_chunk()?.is_some() {}
+        Ok(())
+    };
+    // A newer one removes it, also while it is read.
+    read().or_else(|error| if store.newest()? > Some(index) { Ok(()) } else { Err(error) })
 }
 
 /// Reads a snapshot file into `engine`, a fresh one, checking everything.
