@@ -194,8 +194,8 @@ def every_database(t: Trial, size: int) -> None:
     assert t.run([command for db in range(size) for command in (["SELECT", str(db)], ["INCR", "n"])])[1::2] == [1] * size
 
 
-# Memory for JSON is reserved in pieces.
-@stated.REPLY.case("reply|answer", stated.COMMANDS, slack=256 * KIB, far=4)
+# Over HTTP, a value counts twice while it is written.
+@stated.REPLY.case("reply|answer", stated.COMMANDS, slack=2 * MIB, far=4)
 def a_reply_of_large_values(t: Trial, size: int) -> None:
     value = b"v" * -(-size // 256)
     t.prepare([["SET", "k", value]])

@@ -86,7 +86,7 @@ def many_users(t: Trial, size: int) -> None:
     links = [t.resp() for _ in range(100)]
     for some in chunks(users, len(links)):
         # Each change copies the table of users. So only the last ones are measured, which find it in the size in question.
-        if some[0] == users[-10 * len(links):][0]:
+        if users[-10 * len(links)] in some:
             t.start()
         for link, user in zip(links, some, strict=False):
             link.send("ACL", "SETUSER", user, "on", ">secret", "~*", "+@all")
