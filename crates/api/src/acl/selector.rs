@@ -67,11 +67,51 @@ impl Access {
     }
 }
 
-/// Keys for which commands are allowed.
+/// Keys or channels for which commands are allowed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct KeyPattern {
     access: Access,
     pattern: Vec<u8>,
+}
+
+/// Different patterns, in the order in which they were given.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Patterns {
+    all: Vec<KeyPattern>,
+    /// Their places in the order of their texts, so that each is not compared with all others.
+    sorted: Vec<usize>,
+}
+
+impl Patterns {
+    fn search(&self, pattern: &[u8]) -> Result<usize, usize> {
+        let text = |at: &usize| self.all.get(*at).map(|it| it.pattern.as_slice());
+        let nth = self.sorted.binary_search_by_key(&Some(pattern), text)?;
+        self.sorted.get(nth).copied().ok_or(nth)
+    }
+
+    fn add(&mut self, access: Access, pattern: &[u8]) {
+        match self.search(pattern).map(|at| self.all.get_mut(at)) {
+            Ok(known) => known.into_iter().for_each(|known| {
+                known.access.reads |= access.reads;
+                known.access.writes |= access.writes;
+            }),
+            Err(nth) => {
+                self.sorted.insert(nth, self.all.len());
+                self.all.push(KeyPattern { access, pattern: pattern.to_vec() });
+            }
+        }
+    }
+
+    fn iter(&self) -> impl Iterator<Item = &KeyPattern> {
+        self.all.iter()
+    }
+
+    fn cover(&self, other: &Self) -> bool {
+        other.iter().all(|wanted| {
+            let own = self.search(&wanted.pattern).ok().and_then(|at| self.all.get(at));
+            own.is_some_and(|own| own.access.covers(wanted.access))
+        })
+    }
 }
 
 /// One set of rules. Nothing is allowed by an empty one.
@@ -79,9 +119,9 @@ struct KeyPattern {
 pub(super) struct Selector {
     /// Patterns count no more.
     all_keys: bool,
-    keys: Vec<KeyPattern>,
+    keys: Patterns,
     all_channels: bool,
-    channels: Vec<Vec<u8>>,
+    channels: Patterns,
     pub(super) allowed: Allowed,
     /// The commands on versioned keys that its rules name, or whose category they name. `+@all`
     /// was given before these keys existed, so it is not enough.
@@ -96,9 +136,9 @@ impl Default for Selector {
     fn default() -> Self {
         Self {
             all_keys: false,
-            keys: Vec::new(),
+            keys: Patterns::default(),
             all_channels: false,
-            channels: Vec::new(),
+            channels: Patterns::default(),
             allowed: Allowed::all_or_none(false),
             versioned: Allowed::all_or_none(false),
             is_open: false,
@@ -121,15 +161,17 @@ impl Selector {
     /// Applies one rule.
     pub(super) fn set(&mut self, rule: &[u8]) -> Result<(), Wrong> {
         match rule {
-            _ if is(rule, ["allkeys", "~*"]) => (self.all_keys, self.keys) = (true, Vec::new()),
+            _ if is(rule, ["allkeys", "~*"]) => {
+                (self.all_keys, self.keys) = (true, Patterns::default())
+            }
             _ if is(rule, ["resetkeys", "resetkeys"]) => {
-                (self.all_keys, self.keys) = (false, Vec::new());
+                (self.all_keys, self.keys) = (false, Patterns::default());
             }
             _ if is(rule, ["allchannels", "&*"]) => {
-                (self.all_channels, self.channels) = (true, Vec::new());
+                (self.all_channels, self.channels) = (true, Patterns::default());
             }
             _ if is(rule, ["resetchannels", "resetchannels"]) => {
-                (self.all_channels, self.channels) = (false, Vec::new());
+                (self.all_channels, self.channels) = (false, Patterns::default());
             }
             _ if is(rule, ["allcommands", "+@all"]) => self.begin_with(true),
             _ if is(rule, ["nocommands", "-@all"]) => self.begin_with(false),
@@ -158,13 +200,7 @@ impl Selector {
         if has_spaces(pattern) {
             return Err(Wrong::Syntax);
         }
-        match self.keys.iter_mut().find(|known| known.pattern == pattern) {
-            Some(known) => {
-                known.access.reads |= access.reads;
-                known.access.writes |= access.writes;
-            }
-            None => self.keys.push(KeyPattern { access, pattern: pattern.to_vec() }),
-        }
+        self.keys.add(access, pattern);
         Ok(())
     }
 
@@ -175,9 +211,7 @@ impl Selector {
         if has_spaces(pattern) {
             return Err(Wrong::Syntax);
         }
-        if !self.channels.iter().any(|known| known == pattern) {
-            self.channels.push(pattern.to_vec());
-        }
+        self.channels.add(Access { reads: true, writes: true }, pattern);
         Ok(())
     }
 
@@ -283,7 +317,7 @@ impl Selector {
         if self.all_channels {
             return b"&*".to_vec();
         }
-        self.channels.iter().map(one).collect::<Vec<_>>().join(&b' ')
+        self.channels.iter().map(|it| one(&it.pattern)).collect::<Vec<_>>().join(&b' ')
     }
 
     /// All of them, as ACL LIST has them.
@@ -394,19 +428,15 @@ impl Selector {
         let fits = |known: &Vec<u8>| {
             if is_pattern { known == channel } else { glob::matches(known, channel) }
         };
-        self.all_channels || self.channels.iter().any(fits)
+        self.all_channels || self.channels.iter().any(|it| fits(&it.pattern))
     }
 
     /// True when all that `other` allows is allowed, as far as that can be seen from the patterns
     /// themselves.
     pub(super) fn covers(&self, other: &Self) -> bool {
-        let has_key = |key: &KeyPattern| {
-            self.keys.iter().any(|it| it.pattern == key.pattern && it.access.covers(key.access))
-        };
-        let keys = self.all_keys || (!other.all_keys && other.keys.iter().all(has_key));
-        let has_channel = |channel: &Vec<u8>| self.channels.contains(channel);
+        let keys = self.all_keys || (!other.all_keys && self.keys.cover(&other.keys));
         let channels =
-            self.all_channels || (!other.all_channels && other.channels.iter().all(has_channel));
+            self.all_channels || (!other.all_channels && self.channels.cover(&other.channels));
         let versioned = self.is_unrestricted() || self.versioned.cover(&other.versioned);
         keys && channels && versioned && self.allowed.cover(&other.allowed)
     }
