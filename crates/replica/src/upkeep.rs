@@ -21,7 +21,9 @@ impl Replica {
             let is_linked = |node| node == on.node || on.links.is_up(node, LinkKind::Control);
             on.availability.on_tick(group, is_linked, on.env.clock.now());
         }
-        let waiting = queue.unapplied().next_back().map(|entry| entry.index);
+        // After a start, most entries that wait are still in the log.
+        let replayed = on.group().map(|it| it.committed_at_start()).filter(|it| on.applied() < *it);
+        let waiting = queue.unapplied().next_back().map(|entry| entry.index).max(replayed);
         let progress = Progress { applied: on.applied(), waiting, is_busy: queue.is_busy() };
         on.lag.observe(on.env.clock.now(), progress, on.settings.patience);
         let ran = self.scripts.on_tick(on, writes);
