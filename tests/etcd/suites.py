@@ -36,7 +36,12 @@ def serve(work: Path, binary: str | None, tls: tuple[Path, Path] | None = None) 
         command += [f"--listen-client-urls={url}", f"--advertise-client-urls={url}"]
         command += [f"--cert-file={tls[0]}", f"--key-file={tls[1]}"] if tls else []
     server = Process(work, "server", command)
-    until("the server listens", lambda: server.check() or socket.create_connection(("127.0.0.1", PORT)))
+
+    def listens() -> bool:
+        server.check()
+        socket.create_connection(("127.0.0.1", PORT)).close()
+        return True
+    until("the server listens", listens)
     return server
 
 

@@ -7,9 +7,10 @@ use super::ratchet::is_test_file;
 use super::tree::Tree;
 
 /// The beginnings of the ids that it may name: commands that it sends itself, those that run or
-/// store Lua, and those without keys that it answers for a script.
+/// store Lua, those whose effect it spreads, and those without keys that it answers for a script.
 const OWN_COMMANDS: &[&str] = &[
     "Acl",
+    "Alarm",
     "Attempt",
     "Echo",
     "Eval",

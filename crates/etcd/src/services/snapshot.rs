@@ -87,9 +87,9 @@ async fn check_only_versioned(call: &Call, consistency: Consistency) -> Result<(
         // etcdctl shows only the text.
         _ => Err(Status::new(
             Status::PERMISSION_DENIED.code,
-            "this cluster has Redis' keys, scripts or users, too, and a backup has them all. Log in \
-             as a user of ACL SETUSER name on >password +sync %R~*; if nobody may send that \
-             command, run `auth disable` first",
+            "this cluster has Redis' keys, scripts or users, too, and a backup has them all. Log \
+             in as a user of ACL SETUSER name on >password +sync %R~*; if nobody may send \
+             that command, run `auth disable` first",
         )),
     }
 }

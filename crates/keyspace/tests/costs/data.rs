@@ -8,7 +8,7 @@ use quorate_keyspace::{Budget, CLUSTER_FORMAT, Keyspace, Moment};
 use crate::counting::{Cost, Counting};
 
 /// The newest cluster format: older ones must write as they always did.
-const FORMAT: u8 = 3;
+const FORMAT: u8 = 4;
 
 /// See the top of this file.
 pub(crate) struct Data {

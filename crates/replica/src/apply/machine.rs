@@ -547,8 +547,10 @@ fn waits(parts: &Parts<'_>, part: &Part, reply: &Reply) -> bool {
 /// barrier.
 fn changes_users(part: &Part) -> bool {
     let Part::Command(command) = part else { return false };
-    use CommandId::{AclDelete, AclPut, AclRoles, AlarmSet};
-    matches!(command.spec.id, AclPut | AclDelete | AclRoles | AlarmSet)
+    matches!(
+        command.spec.id,
+        CommandId::AclPut | CommandId::AclDelete | CommandId::AclRoles | CommandId::AlarmSet
+    )
 }
 
 /// True for the reply of a command that waits, if it has found nothing.
