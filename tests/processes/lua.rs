@@ -52,7 +52,9 @@ fn writes_wait_for_a_script_until_the_threshold_and_reads_go_on() {
     let both = cluster.ask::<Vec<String>>(0, &["CONFIG", "GET", "busy-*", "lua-*"]);
     assert_eq!(both, ["busy-reply-threshold", "10", "lua-time-limit", "10"]);
     cluster.tell(0, &["SCRIPT", "KILL"]);
-    cluster.tell(0, &["SET", "k", "v"]);
+    until("the function has ended", LONG, || {
+        command(&["SET", "k", "v"]).exec(&mut writer).map_err(|error| error.to_string())
+    });
 }
 
 #[test]

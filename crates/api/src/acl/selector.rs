@@ -162,7 +162,7 @@ impl Selector {
     pub(super) fn set(&mut self, rule: &[u8]) -> Result<(), Wrong> {
         match rule {
             _ if is(rule, ["allkeys", "~*"]) => {
-                (self.all_keys, self.keys) = (true, Patterns::default())
+                (self.all_keys, self.keys) = (true, Patterns::default());
             }
             _ if is(rule, ["resetkeys", "resetkeys"]) => {
                 (self.all_keys, self.keys) = (false, Patterns::default());
