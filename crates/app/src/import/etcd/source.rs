@@ -90,15 +90,10 @@ impl<'a> Source<'a> {
     ) -> Result<R, Status> {
         let mut attempt = 1;
         loop {
-            let calling = call(self.endpoint, &mut self.connection, method, request);
-            let status =
-                match self.executor.run(async { tokio::time::timeout(SILENCE_MAX, calling).await })
-                {
-                    Ok(Ok(response)) => return Ok(response),
-                    Ok(Err(status)) => status,
-                    Err(_) => unavailable(format!("no answer within {SILENCE_MAX:?}")),
-                };
-            self.connection = None;
+            let status = match self.ask_once(method, request) {
+                Ok(response) => return Ok(response),
+                Err(status) => status,
+            };
             // A token may have expired.
             let may_pass = [Code::Unavailable, Code::Unauthenticated].contains(&status.code);
             if !may_pass || attempt == ATTEMPTS {
@@ -107,6 +102,19 @@ impl<'a> Source<'a> {
             attempt += 1;
             std::thread::sleep(PAUSE);
         }
+    }
+
+    /// For a call whose repetition would be refused because the first one has taken effect.
+    pub(super) fn ask_once<R: Message>(
+        &mut self,
+        method: Method,
+        request: &impl Message,
+    ) -> Result<R, Status> {
+        let calling = call(self.endpoint, &mut self.connection, method, request);
+        let timed = self.executor.run(async { tokio::time::timeout(SILENCE_MAX, calling).await });
+        timed
+            .unwrap_or_else(|_| Err(unavailable(format!("no answer within {SILENCE_MAX:?}"))))
+            .inspect_err(|_| self.connection = None)
     }
 
     fn failure(&self, status: &Status) -> Failure {

@@ -99,7 +99,7 @@ impl Copied {
             let options = Some(UserAddOptions { no_password: true });
             let request = UserAddRequest { name: name.clone(), options, ..Default::default() };
             // A user that exists may be somebody else, so it gets no roles.
-            if !self.note(format!("the user {name}"), target.ask(Method::UserAdd, &request))? {
+            if !self.note(format!("the user {name}"), target.ask_once(Method::UserAdd, &request))? {
                 continue;
             }
             self.users += 1;
@@ -135,7 +135,7 @@ impl Copied {
 
 /// A role that exists counts as copied if it has the same permissions.
 fn add_role(target: &mut Source<'_>, name: &str, wanted: Vec<Permission>) -> Result<Done, Status> {
-    let added = target.ask(Method::RoleAdd, &NameRequest { name: name.to_owned() });
+    let added = target.ask_once(Method::RoleAdd, &NameRequest { name: name.to_owned() });
     let exists = added.as_ref().is_err_and(|status| status.is(&Status::ROLE_EXISTS));
     if exists && permissions(target, name)? == wanted {
         return Ok(Done::default());
