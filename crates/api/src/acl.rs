@@ -9,19 +9,19 @@ mod denied;
 mod proof;
 mod roles;
 mod selector;
-mod standing;
 mod user;
 mod users;
 mod versioned;
+mod watch_rights;
 
 pub(crate) use denied::full_name;
 pub use denied::{Denied, IN_SCRIPT};
 pub use proof::{Caller, Proof};
 pub use roles::{Permission, ROLES_FORMAT, ROOT, Role, Roles, gives_a_role};
 pub use selector::Wrong;
-pub use standing::Standing;
 pub use user::{Rules, User, digest, merge, sought};
 pub use users::{AclVersion, Known, Roster, Users};
+pub use watch_rights::WatchRights;
 
 /// True for a possible name of a user or of a role.
 pub fn is_name(name: &[u8]) -> bool {

@@ -439,7 +439,7 @@ fn may(users: &Users, name: &str, line: &str) -> bool {
 #[test]
 fn a_watch_outlasts_changes_of_other_roles_but_not_the_loss_of_a_right_that_came_later() {
     let mut users = with_roles(&[("ann", "role:f")], |_| ());
-    let (mut rights, first) = (Standing::of(&users, AclVersion(10)), users.roles().clone());
+    let (mut rights, first) = (WatchRights::of(&users, AclVersion(10)), users.roles().clone());
     let set = |users: &mut Users, name: &[u8], role: Option<Role>, narrowed| {
         let mut roles = Roles::clone(users.roles());
         roles.set(name, role);

@@ -74,7 +74,7 @@ impl Reach<'_> {
         within.is_some_and(is_own) || self.covers(&KeyRange::all(), access)
     }
 
-    /// Patterns for writing have always allowed that.
+    /// True with any pattern for writing, and with roles whose ranges would not fit in a renewal.
     fn renews_every_lease(&self) -> bool {
         let mut ranges = self.of_roles(WRITE).flat_map(Ranges::iter);
         let add = |bytes: usize, range: KeyRange| {

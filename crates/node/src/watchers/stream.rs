@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 
 use quorate_api::Error;
-use quorate_api::acl::{AclVersion, Standing};
+use quorate_api::acl::{AclVersion, WatchRights};
 use quorate_api::limits::WATCHERS_MAX;
 use quorate_api::versioned::watch::{Notice, WatchId, WatchRefusal, WatchRequest, WatchStream};
 
@@ -16,7 +16,7 @@ use crate::driver::Driver;
 pub(crate) struct NodeStream {
     driver: Rc<RefCell<Driver>>,
     id: StreamId,
-    rights: Standing,
+    rights: WatchRights,
     /// The last outage that it has told of.
     outage: Option<u64>,
     end: Option<Error>,
@@ -38,7 +38,7 @@ impl NodeStream {
             return Err(Error::Overloaded { reason: WatchRefusal::TooMany.to_string().into() });
         }
         let id = watchers.table.open();
-        let rights = Standing::of(replica.keyspace().users(), acl_version);
+        let rights = WatchRights::of(replica.keyspace().users(), acl_version);
         Ok(Self { driver: Rc::clone(driver), id, rights, outage: None, end: None })
     }
 

@@ -9,13 +9,13 @@ use super::{AclVersion, Known, Role, Users};
 /// When any role loses a right, all users with roles get another ACL version. That must not end the
 /// watches of those who have lost nothing.
 #[derive(Clone, Debug)]
-pub struct Standing {
+pub struct WatchRights {
     acl_version: AclVersion,
     /// A user with roles, and the ACL version in its record.
     holder: Option<(Arc<Known>, AclVersion)>,
 }
 
-impl Standing {
+impl WatchRights {
     /// The rights that `acl_version` has among `users`.
     pub fn of(users: &Users, acl_version: AclVersion) -> Self {
         let known = users.of_acl_version(acl_version).filter(|it| !it.user.roles().is_empty());
@@ -32,8 +32,11 @@ impl Standing {
         let is_same = users.record(&before.name).is_some_and(|it| it.acl_version == *stored);
         let now = users.get(&before.name).filter(|now| is_same && now.born == before.born);
         let Some(now) = now else { return false };
-        let is_kept =
-            |old: &Role| now.user.held_roles().any(|new| std::ptr::eq(new, old) || new.covers(old));
+        // Most roles have not changed, and their ranges need no comparing.
+        let is_kept = |old: &Role| {
+            now.user.held_roles().any(|new| std::ptr::eq(new, old))
+                || now.user.held_roles().any(|new| new.covers(old))
+        };
         let holds = now.user.is_root() || before.user.held_roles().all(is_kept);
         if holds {
             *self = Self::of(users, now.acl_version);
