@@ -19,6 +19,10 @@ use crate::wire::Wire;
 /// How often a change is tried while clients of other nodes change the same.
 const TRIES_MAX: usize = 64;
 
+fn record(action: &str, name: &str) -> Record {
+    Record::new(Subject::Users, action).on([name])
+}
+
 /// Needs no leader. The token is confirmed when it is first used for something that does.
 pub(super) async fn authenticate(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     let AuthenticateRequest { name, password } = call.request(wire).await?;

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use quorate_api::acl::{self, ROOT, Role, Users};
-use quorate_api::audit::{Record, Subject};
 use quorate_api::versioned::KeyRange;
 
-use super::{Plan, apply, change, change_of_roles, check_name, root_is_needed, texts, users};
+use super::{
+    Plan, apply, change, change_of_roles, check_name, record, root_is_needed, texts, users,
+};
 use crate::call::Call;
 use crate::messages::{
     Empty, NameRequest, Permission, PermissionType, RoleGetResponse, RoleGrantPermissionRequest,
@@ -15,10 +16,6 @@ use crate::messages::{
 use crate::services::{done, send_report};
 use crate::status::Status;
 use crate::wire::Wire;
-
-fn record(action: &str, name: &str) -> Record {
-    Record::new(Subject::Users, action).on([name])
-}
 
 fn find<'a>(users: &'a Users, name: &str) -> Result<&'a Arc<Role>, Status> {
     users.roles().get(name.as_bytes()).ok_or(Status::ROLE_NOT_FOUND)

@@ -2,10 +2,9 @@
 //! roles here: with its password, `root` would have its other rights, too.
 
 use quorate_api::acl::{DEFAULT_USER, Known, ROOT, User, Users};
-use quorate_api::audit::{Record, Subject};
 use quorate_api::{CommandId, OwnedCall};
 
-use super::{Plan, change, check_name, root_is_needed, texts};
+use super::{Plan, change, check_name, record, root_is_needed, texts};
 use crate::call::Call;
 use crate::messages::{
     Empty, NameRequest, RolesResponse, UserAddRequest, UserChangePasswordRequest,
@@ -14,10 +13,6 @@ use crate::messages::{
 use crate::services::{internal, send_report};
 use crate::status::Status;
 use crate::wire::Wire;
-
-fn record(action: &str, name: &str) -> Record {
-    Record::new(Subject::Users, action).on([name])
-}
 
 fn find<'a>(users: &'a Users, name: &str) -> Result<&'a Known, Status> {
     let known = users.get(name.as_bytes()).filter(|known| known.name != DEFAULT_USER);
