@@ -23,8 +23,8 @@ HERE = Path(__file__).resolve().parent
 SKIPPED = 77
 # Twice the size may cost so many times as much. Work that grows with the square costs four times as much.
 RATIO_MAX = 2.5
-# A snapshot, a merge or another program may fall into one measurement. It does not fall into all of them.
-ROUNDS = 5
+# A snapshot or a merge may fall into one measurement. It does not fall into all of them.
+ROUNDS = 3
 # The leader's engine comes first.
 ENGINES = {"memory": ["memory"] * 3, "disk": ["disk"] * 3, "mixed": ["memory", "disk", "memory"]}
 # A debug binary is about so many times slower, and so are its ticks.

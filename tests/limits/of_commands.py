@@ -79,10 +79,8 @@ def many_keys_are_written_read_and_deleted(t: Trial, size: int) -> None:
 def many_elements_of_each_type(t: Trial, size: int) -> None:
     members = names(size - 2)
     pairs = [word for member in members[::2] for word in (b"1", member)]
-    # One at a time: on a disk each takes seconds, and a write waits only so long behind others.
-    for write, count in ((["SADD", "k", *members], len(members)), (["ZADD", "k", *pairs], len(pairs) // 2),
-                         (["HSET", "k", *pairs[::-1]], len(pairs) // 2)):
-        assert t.run([write]) == [count] and t.ask("DEL", "k") == 1  # type: ignore[list-item]
+    assert t.run([["SADD", "s", *members], ["DEL", "s"]]) == [len(members), 1]
+    assert t.run([["ZADD", "z", *pairs], ["DEL", "z"], ["HSET", "h", *pairs[::-1]]]) == [len(pairs) // 2, 1, len(pairs) // 2]
 
 
 @stated.ARGUMENTS.case("multibulk length")
@@ -194,8 +192,9 @@ def every_database(t: Trial, size: int) -> None:
     assert t.run([command for db in range(size) for command in (["SELECT", str(db)], ["INCR", "n"])])[1::2] == [1] * size
 
 
+@stated.REPLY.case("reply|answer", [RESP], slack=8 * KIB, far=4)
 # Over HTTP, a value counts twice while it is written.
-@stated.REPLY.case("reply|answer", stated.COMMANDS, slack=2 * MIB, far=4)
+@stated.REPLY.case("reply|answer", [HTTP], slack=2 * MIB, far=4)
 def a_reply_of_large_values(t: Trial, size: int) -> None:
     value = b"v" * -(-size // 256)
     t.prepare([["SET", "k", value]])

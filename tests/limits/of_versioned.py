@@ -43,15 +43,16 @@ def a_large_versioned_transaction(t: Trial, size: int) -> None:
     assert front.txn(Txn([Get(names(128)[-1])])) == [b"v" * length]
 
 
-# Each field of a key counts, too.
-@stated.REPLY.case("reply|answer|response", slack=256 * KIB, step=KIB, far=4)
+@stated.REPLY.case("reply|answer|response", [RESP, GRPC, JSON], slack=64 * KIB, step=KIB, far=4)
+# Over HTTP, the names of each key's fields count, too.
+@stated.REPLY.case("reply|answer|response", [HTTP], slack=256 * KIB, step=KIB, far=4)
 def a_reply_of_versioned_values(t: Trial, size: int) -> None:
     value = b"v" * (size // 128 * 3 // 4 if t.protocol == JSON else size // 128)
     t.prepare([["VKV.PUT", "k", value]])
     assert t.front().txn(Txn([Get(b"k")] * 128)) == [value] * 128
 
 
-@stated.REPLY.case("reply|answer", [HTTP], slack=256 * KIB, step=KIB, far=5)
+@stated.REPLY.case("reply|answer", [HTTP], slack=64 * KIB, step=KIB, far=5)
 def a_reply_that_grows_sixfold_in_json(t: Trial, size: int) -> None:
     value = bytes(size // 128 // 6)
     t.prepare([["VKV.PUT", "k", value]])

@@ -121,9 +121,15 @@ fn promtool_accepts_metrics_and_queries_and_each_alert_fires_when_it_should() {
     let cluster = Cluster::of(3);
     cluster.tell(cluster.leader(), &["SET", "k", "v"]);
     // Some of etcd's gauges have the names of counters, which promtool objects to.
-    let is_of_etcd = |line: &&str| line.split(' ').take(3).any(|word| word.starts_with("etcd_"));
+    let misnamed = [
+        "etcd_debugging_mvcc_keys_total",
+        "etcd_debugging_mvcc_watcher_total",
+        "etcd_server_proposals_applied_total",
+        "etcd_server_proposals_committed_total",
+    ];
+    let is_misnamed = |line: &&str| misnamed.iter().any(|name| line.contains(name));
     let all = page(&cluster, cluster.leader());
-    let checked = String::from_iter(all.split_inclusive('\n').filter(|line| !is_of_etcd(line)));
+    let checked = String::from_iter(all.split_inclusive('\n').filter(|line| !is_misnamed(line)));
     tool::output_of(&["promtool", "check", "metrics"], &checked, LONG);
 
     let [rules, tests, board] = ["alerts.yml", "alerts_test.yml", "grafana.json"]
