@@ -16,6 +16,7 @@ mod outside;
 mod ratchet;
 mod titles;
 mod tree;
+mod upward;
 mod whitespace;
 mod words;
 
@@ -30,6 +31,7 @@ const RULES: &[Rule] = &[
     leftovers::check,
     names::check,
     layers::check,
+    upward::check,
     headers::check,
     links::check,
     locks::check,

@@ -1,16 +1,18 @@
 //! From a command's number to the function that carries it out.
 
-use quorate_api::command::{self, Family};
-use quorate_api::{Args, CommandId as Id, Reply};
+pub(crate) mod read_set;
 
-use crate::applying::Applying;
-use crate::reading::Reading;
-use crate::stop::Outcome;
+use quorate_api::command::{self, Family};
+use quorate_api::{Args, CommandId as Id, ErrorCode, Reply};
+
+use crate::context::applying::Applying;
+use crate::context::events;
+use crate::context::reading::Reading;
+use crate::context::stop::Outcome;
+use crate::generic::{self, kv};
+use crate::system::{backups, eviction, functions, import, scripts, staging, tables, users};
 use crate::types::{bitmap, hash, hyperloglog, list, set, sorted_set, stream, string};
-use crate::{
-    backups, blocking, events, eviction, functions, generic, import, kv, scripts, staging, tables,
-    users, versioned,
-};
+use crate::versioned;
 
 /// Carries out a write.
 pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
@@ -24,6 +26,7 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
         Id::Mset => string::set::mset(on, args),
         Id::Msetnx => string::set::msetnx(on, args),
         Id::Msetex => string::set::msetex(on, args),
+        Id::Delex if args.len() == 2 => generic::keys::delete(on, args),
         Id::Delex => string::compare::delex(on, args),
         Id::Delifeq => string::compare::delifeq(on, args),
         Id::Append => string::range::append(on, args),
@@ -52,7 +55,7 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
         Id::EvictionSet => eviction::set(on, args),
         Id::Evict => eviction::evict(on, args),
         Id::KvUsed => eviction::restore(on, args),
-        Id::AttemptRefused => Ok(blocking::refusal(args)),
+        Id::AttemptRefused => Ok(refused_attempt(args)),
         Id::ImportStep => import::step(on, args),
         Id::ImportEnd => import::end(on),
         Id::BackupRecord => backups::record(on, args),
@@ -135,4 +138,10 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
 /// the same on every replica.
 fn no_such(name: &str) -> Reply {
     Reply::err(format!("command '{}' does not work on keys", name.to_lowercase()))
+}
+
+/// ATTEMPT.REFUSED text: the leader has put it in the place of a command that waits, and that needs
+/// more memory than is free.
+fn refused_attempt(args: Args<'_>) -> Reply {
+    Reply::error(ErrorCode::Oom, String::from_utf8_lossy(args.at(1)).into_owned())
 }

@@ -4,6 +4,7 @@ pub(crate) mod content;
 pub(crate) mod databases;
 pub(crate) mod expire;
 pub(crate) mod keys;
+pub(crate) mod kv;
 pub(crate) mod listing;
 pub(crate) mod memory;
 pub(crate) mod object;

@@ -4,11 +4,18 @@
 //! `once_after`, `housekeep` and `system_put`, then [`Keyspace::finish`], which makes all of it one
 //! atomic batch. Reads come between entries.
 
+pub(crate) mod code;
+pub(crate) mod dry_run;
+mod eviction;
 mod fetching;
 mod figures;
+pub(crate) mod frozen;
+mod limits;
 mod listeners;
 mod memory;
 mod reads;
+mod system;
+mod versioned;
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -24,18 +31,21 @@ use quorate_engine::{Deferral, Engine, EngineError, Found, View};
 
 pub use self::figures::{Counters, DatabaseFigures};
 pub use self::reads::Read;
-use crate::applying::Applying;
-use crate::budget::Budget;
-use crate::copies::Copies;
-pub use crate::hint::EXPECTED_MAX;
-use crate::housekeep::{self, Housekept};
+pub use self::versioned::VersionedFigures;
+use crate::context::applying::Applying;
+use crate::context::budget::Budget;
+use crate::layout::copies::Copies;
+pub use crate::store::hint::EXPECTED_MAX;
+use crate::system::housekeep::{self, Housekept};
 
-use crate::revision::{Moment, revision, revision_after};
-use crate::stop::settle;
+use crate::commands;
+use crate::context::counts::Counts;
+use crate::context::stop::settle;
+use crate::layout::revision::{Moment, revision, revision_after};
+use crate::layout::system_space;
 use crate::store::Store;
-use crate::versioned::Counts;
-use crate::watch::{self, WatchRef};
-use crate::{chance, commands, once, system};
+use crate::store::{chance, once};
+use crate::system::watch::{self, WatchRef};
 
 /// The entry under way.
 #[derive(Clone, Copy, Debug)]
@@ -71,7 +81,7 @@ impl Keyspace {
     /// The engine failed, or its records are not those of a keyspace at its applied index.
     pub fn open(engine: Box<dyn Engine>) -> Result<Self, EngineError> {
         let mut store = Store::open(engine)?;
-        store.eviction.fit_usage();
+        store.system.eviction.fit_usage();
         Ok(Self::of(store))
     }
 
@@ -195,7 +205,7 @@ impl Keyspace {
         let returns_values = spec.flags.has(Flags::RETURNS_VALUES);
         let replies = self.store.metered_mut().begin_reply(returns_values);
         self.store.changes.revision = revision;
-        self.store.eviction.note(self.store.databases.get(), db, spec, args);
+        self.store.system.eviction.note(self.store.system.databases.get(), db, spec, args);
         let (store, copies, seed) = (&mut self.store, &self.copies, open.moment.seed);
         let mut applying = Applying { store, copies, db, revision, now_ms, name: spec.name, seed };
         let reply = settle(commands::write(&mut applying, spec.id, args));
@@ -318,7 +328,7 @@ impl Keyspace {
             return Ok(Reply::NilArray);
         }
         let replies = calls.into_iter().map(|(db, spec, args)| self.apply(db, spec, args));
-        crate::reply_size::transaction_reply(replies)
+        crate::layout::reply_size::transaction_reply(replies)
     }
 
     /// The stored answer when this request was answered before; a Conflict error when its name was
@@ -336,7 +346,7 @@ impl Keyspace {
         if client.len() > IDEMPOTENCY_KEY_BYTES_MAX {
             return Ok(Some(Reply::err("idempotency key exceeds maximum allowed size")));
         }
-        once::before(&self.store, &system::once_key(client, sequence), fingerprint)
+        once::before(&self.store, &system_space::once_key(client, sequence), fingerprint)
     }
 
     /// Remembers the reply of a request for which [`Keyspace::once_before`] gave `None`.
@@ -354,7 +364,7 @@ impl Keyspace {
         reply: &Reply,
     ) -> Result<(), EngineError> {
         let timestamp_ms = self.entry().moment.timestamp_ms;
-        let key = system::once_key(client, sequence);
+        let key = system_space::once_key(client, sequence);
         once::after(&mut self.store, &key, fingerprint, timestamp_ms, reply)
     }
 
@@ -400,7 +410,7 @@ impl Keyspace {
 
     /// All users, also as a command of the entry under way has left them.
     pub fn users(&self) -> &Arc<Users> {
-        &self.store.users
+        &self.store.system.users
     }
 
     /// A record of the node's own.
@@ -408,7 +418,7 @@ impl Keyspace {
     /// # Errors
     /// The engine failed.
     pub fn system_get(&self, name: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        let found = self.store.engine().get(system::node_key(name).as_slice())?;
+        let found = self.store.engine().get(system_space::node_key(name).as_slice())?;
         Ok(found.map(Found::into_bytes))
     }
 
@@ -488,7 +498,7 @@ pub(crate) fn refusal(db: u8, spec: &Spec, args: Args<'_>) -> Option<Reply> {
         return Some(Reply::err("DB index is out of range"));
     }
     if !spec.arity_fits(args.len()) {
-        return Some(crate::stop::wrong_arity(spec.name));
+        return Some(crate::context::stop::wrong_arity(spec.name));
     }
     let too_long = |at: usize| args.at(at).len() > KEY_BYTES_MAX;
     if spec.key_positions(args).any(too_long) {

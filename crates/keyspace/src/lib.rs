@@ -4,93 +4,68 @@
 //! come with each entry ([`Moment`]), so applying is a function of state and entry, the same on
 //! every replica; a rolling digest in the system space proves it.
 //!
-//! Entry file: [`keyspace`]. Every byte is drawn in `docs/FORMAT.md`, section "Records", and in
-//! `space`, `record` and `system`.
+//! Entry file: [`keyspace`]. Every byte is drawn in `docs/FORMAT.md`, section "Records".
+//!
+//! The modules are layers, lowest first. Each imports only from those before it, which `cargo xtask
+//! tidy` checks against the order below.
 
-mod applying;
-mod backups;
-mod blocking;
-mod budget;
-mod chance;
-mod changes;
-mod code;
-mod codec;
-mod commands;
-mod copies;
-mod database;
-mod digest;
-mod dry_run;
-mod events;
-mod eviction;
-mod expect;
-mod expiry;
-mod frozen;
-pub mod functions;
-mod generic;
-mod hint;
-mod housekeep;
-mod import;
-pub mod keyspace;
-mod kv;
-mod limits;
-mod long_double;
-mod long_hash;
-mod memory_bound;
-mod meter;
-mod number;
-mod once;
-mod patience;
-mod rdb_file;
-mod read_set;
-mod reading;
-mod record;
-mod repeated;
-pub mod reply_codec;
-pub mod reply_size;
-mod revision;
-pub mod scripts;
-mod slot;
-pub mod snapshot;
-mod space;
-mod staging;
-mod stop;
+mod layout;
+
 mod store;
+
+mod context;
+
+mod types;
+
+mod versioned;
+
+mod generic;
+
 mod system;
-mod tables;
+
+mod commands;
+
+pub mod keyspace;
+
+mod plan;
+
+mod rdb_file;
+
+pub mod snapshot;
+
 #[cfg(test)]
 mod testing;
-mod types;
-mod users;
-mod versioned;
-mod watch;
 
-pub use blocking::{
-    AwaitedKind, BlockedOn, Push, awaited_keys, blocked_on, is_sure_push, may_push, push_of,
-};
-pub use budget::{Budget, reply_too_large};
-pub use changes::{Change, DbKey, KeyChange};
-pub use code::StoredCode;
-pub use dry_run::{DryRun, Tried};
-pub use eviction::{Usage, Victims};
-pub use expect::Upcoming;
-pub use frozen::{FetchedRecords, Frozen};
-pub use generic::sort::stored;
-pub use housekeep::Housekept;
-pub use keyspace::{Counters, DatabaseFigures, Keyspace, Read};
-pub use memory_bound::Sizes;
-pub use meter::Spent;
-pub use once::{ONCE_BYTES_MAX, ONCE_RECORDS_MAX, ONCE_WINDOW_MS};
-pub use patience::Patience;
-pub use quorate_api::glob;
-pub use rdb_file::{RdbError, RdbFile};
-pub use read_set::{
+pub use commands::read_set::{
     Access, depends_only_on_its_keys, leaves_keys_known, reads_elements, reads_only_named_keys,
     remakes_value, written_keys,
 };
-pub use repeated::RepeatedRead;
-pub use revision::Moment;
-pub use slot::{SLOTS, slot};
-pub use staging::plan::{Plan, Planned};
-pub use system::CLUSTER_FORMAT;
-pub use versioned::{VERSIONED_KEYS, VersionedFigures};
-pub use watch::WatchRef;
+pub use context::awaited::{AwaitedKind, BlockedOn};
+pub use context::budget::{Budget, reply_too_large};
+pub use context::patience::Patience;
+pub use generic::sort::stored;
+pub use keyspace::VersionedFigures;
+pub use keyspace::code::StoredCode;
+pub use keyspace::dry_run::{DryRun, Tried};
+pub use keyspace::frozen::{FetchedRecords, Frozen};
+pub use keyspace::{Counters, DatabaseFigures, Keyspace, Read};
+pub use layout::revision::Moment;
+pub use layout::slot::{SLOTS, slot};
+pub use layout::system_space::CLUSTER_FORMAT;
+pub use layout::{reply_codec, reply_size};
+pub use plan::blocking::{Push, awaited_keys, blocked_on, is_sure_push, may_push, push_of};
+pub use plan::expect::Upcoming;
+pub use plan::memory_bound::Sizes;
+pub use plan::repeated::RepeatedRead;
+pub use plan::staging::{Plan, Planned};
+pub use plan::victims::Victims;
+pub use quorate_api::glob;
+pub use rdb_file::{RdbError, RdbFile};
+pub use store::changes::{Change, DbKey, KeyChange};
+pub use store::meter::Spent;
+pub use store::once::{ONCE_BYTES_MAX, ONCE_RECORDS_MAX, ONCE_WINDOW_MS};
+pub use store::usage::Usage;
+pub use system::housekeep::Housekept;
+pub use system::watch::WatchRef;
+pub use system::{functions, scripts};
+pub use versioned::VERSIONED_KEYS;

@@ -13,11 +13,11 @@ use quorate_engine::{EngineError, Found, View};
 use quorate_rdb::{Fill, Key, NoForm, Outline, Target, Writer};
 
 use self::cursor::Cursor;
-use crate::code::StoredCode;
-use crate::database::Databases;
 use crate::keyspace::Keyspace;
-use crate::record::Record;
-use crate::space;
+use crate::keyspace::code::StoredCode;
+use crate::layout::database::Databases;
+use crate::layout::record::Record;
+use crate::layout::space;
 
 /// The steps for one part, each about one piece. Measuring a value takes steps, but adds no bytes.
 const STEPS_MAX: usize = 1024;
@@ -83,9 +83,9 @@ impl Keyspace {
     pub fn rdb_file(&self, Export { target, is_functions_only }: Export) -> RdbFile {
         RdbFile {
             view: self.view(),
-            databases: self.store.databases.get().clone(),
+            databases: self.store.system.databases.get().clone(),
             timestamp_ms: self.timestamp_ms(),
-            expired_ms: self.store.databases.get().expiry_clock(self.timestamp_ms()),
+            expired_ms: self.store.system.databases.get().expiry_clock(self.timestamp_ms()),
             left_out: if is_functions_only { 0 } else { self.versioned().keys },
             stage: Stage::Head(target),
             db: if is_functions_only { DATABASES } else { 0 },

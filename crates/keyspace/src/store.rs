@@ -1,34 +1,43 @@
 //! Keys over an engine: every change of a record keeps the indexes, counts, tombstones and the
 //! digest right. Commands never write to the engine past this.
 
+pub(crate) mod chance;
+pub(crate) mod changes;
+pub(crate) mod digest;
+pub(crate) mod event;
+pub(crate) mod eviction;
+pub(crate) mod hint;
 mod long;
+pub(crate) mod long_hash;
+pub(crate) mod meter;
+pub(crate) mod once;
 mod savepoint;
+pub(crate) mod shares;
+mod system_records;
+pub(crate) mod tombstones;
+pub(crate) mod usage;
+pub(crate) mod users;
 
 use std::cell::Cell;
 use std::ops::ControlFlow;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_api::KeyEvents;
-use quorate_api::acl::Users;
 use quorate_api::key_events::Class;
 use quorate_engine::{Engine, EngineError, Grouping, Reader, Replaced};
 
-use crate::changes::{Change, Changes, KeyChange};
-use crate::copies::COPY_BYTES_MAX;
-use crate::database::Databases;
-use crate::digest::Digest;
-use crate::events::Event;
-use crate::eviction::Eviction;
-use crate::hint;
-use crate::housekeep::state::Housekeeping;
-use crate::long_hash::LongHashes;
-use crate::meter::{Meter, Metered};
-use crate::once::OnceTable;
-use crate::record::{Brief, Head, Record};
-use crate::space::{self, KeyBuf, damaged};
-use crate::system::{self, State};
-use crate::{slot, users, versioned, watch};
+use self::system_records::SystemRecords;
+use crate::layout::copies::COPY_BYTES_MAX;
+use crate::layout::record::{Brief, Head, Record};
+use crate::layout::slot;
+use crate::layout::space::{self, KeyBuf, damaged};
+use crate::layout::system_space::{self, State};
+use crate::layout::versioned_state;
+use crate::store::changes::{Change, Changes, KeyChange};
+use crate::store::digest::Digest;
+use crate::store::event::Event;
+use crate::store::long_hash::LongHashes;
+use crate::store::meter::{Meter, Metered};
 
 /// A key and where its record is.
 #[derive(Debug)]
@@ -53,72 +62,13 @@ pub(crate) enum Elements {
     Keep,
 }
 
-/// A system record that is kept decoded and written once per entry.
-#[derive(Debug, Default)]
-pub(crate) struct Cached<T> {
-    value: T,
-    /// Since it was written.
-    changes: u64,
-}
-
-impl<T> Cached<T> {
-    /// The same, as it is now.
-    fn read_only_copy(&self) -> Self
-    where
-        T: Clone,
-    {
-        Self { value: self.value.clone(), changes: self.changes }
-    }
-
-    fn new(value: T, dirty: bool) -> Self {
-        Self { value, changes: dirty.into() }
-    }
-
-    /// Reads it.
-    pub(crate) fn get(&self) -> &T {
-        &self.value
-    }
-
-    /// Changes it; it will be written when the entry ends.
-    pub(crate) fn change(&mut self) -> &mut T {
-        self.changes += 1;
-        &mut self.value
-    }
-
-    /// True once after a change.
-    fn take_dirty(&mut self) -> bool {
-        std::mem::take(&mut self.changes) > 0
-    }
-}
-
 /// The engine and the system records that are cached over it.
 pub(crate) struct Store {
     engine: Metered,
     savepoint: Option<savepoint::Savepoint>,
     digest: Digest,
     state: State,
-    /// The cluster format in force.
-    format: u64,
-    /// The limit from which the system's tables get their shares: see [`crate::tables`].
-    pub(crate) memory_limit: u64,
-    /// The settings of eviction, and how keys are used.
-    pub(crate) eviction: Eviction,
-    /// The record of scheduled backups, as it is stored.
-    pub(crate) backups: Bytes,
-    /// The alarms that operators have raised, as they are stored.
-    pub(crate) alarms: Bytes,
-    /// The counters of the versioned keys, as they are stored: see [`Store::set_versioned`].
-    pub(crate) versioned: versioned::State,
-    /// The logical databases.
-    pub(crate) databases: Cached<Databases>,
-    /// What housekeeping remembers.
-    pub(crate) housekeeping: Cached<Housekeeping>,
-    /// The idempotency table's own figures.
-    pub(crate) once: Cached<OnceTable>,
-    /// All users, as their records say.
-    pub(crate) users: Arc<Users>,
-    /// Something waits for clearing.
-    pub(crate) garbage: bool,
+    pub(crate) system: SystemRecords,
     /// Keys of databases that were flushed since the process started, and wait for clearing.
     pub(crate) flushed: u64,
     /// Such keys, and deleted collections, that were cleared.
@@ -152,30 +102,13 @@ impl std::fmt::Debug for Store {
     }
 }
 
-/// The cached record under `key`, or a fresh one that is to be written.
-fn cached<T: Default>(
-    engine: &dyn Engine,
-    key: &KeyBuf,
-    fresh: bool,
-    decode: impl FnOnce(&[u8]) -> Option<T>,
-) -> Result<Cached<T>, EngineError> {
-    match engine.get(key.as_slice())? {
-        Some(bytes) if !fresh => {
-            let value = decode(&bytes).ok_or_else(|| damaged("system record"))?;
-            Ok(Cached::new(value, false))
-        }
-        None if fresh => Ok(Cached::new(T::default(), true)),
-        _ => Err(EngineError::Damage("system records are incomplete".to_owned())),
-    }
-}
-
 impl Store {
     /// Loads the system records; an engine without any starts a fresh keyspace.
     pub(crate) fn open(mut engine: Box<dyn Engine>) -> Result<Self, EngineError> {
         if let Some(background) = engine.background_mut() {
             background.group_keys(Grouping { space: space::SUB })?;
         }
-        let stored = engine.get(system::state_key().as_slice())?;
+        let stored = engine.get(system_space::state_key().as_slice())?;
         let fresh = stored.is_none();
         let state = stored.map_or(Ok(State::default()), |bytes| State::decode(&bytes))?;
         if state.applied != engine.applied() {
@@ -183,25 +116,13 @@ impl Store {
             let text = format!("the state record is of entry {ours}, the engine's of {theirs}");
             return Err(EngineError::Damage(text));
         }
-        let (databases, housekeeping, once) =
-            (system::databases_key(), system::housekeeping_key(), system::once_table_key());
-        let key_events = engine.get(system::key_events_key().as_slice())?;
+        let key_events = engine.get(system_space::key_events_key().as_slice())?;
         let key_events = key_events.map_or(Some(KeyEvents::default()), |it| KeyEvents::parse(&it));
         let key_events = key_events.ok_or_else(|| damaged("notify-keyspace-events"))?;
         let mut store = Self {
             digest: Digest::new(state.digest),
             state,
-            format: system::cluster_format(&*engine)?,
-            memory_limit: crate::tables::load(&*engine)?,
-            eviction: Eviction::load(&*engine)?,
-            backups: crate::backups::load(&*engine)?,
-            alarms: versioned::alarms::load(&*engine)?,
-            versioned: versioned::State::load(&*engine)?,
-            databases: cached(&*engine, &databases, fresh, Databases::decode)?,
-            housekeeping: cached(&*engine, &housekeeping, fresh, Housekeeping::decode)?,
-            once: cached(&*engine, &once, fresh, OnceTable::decode)?,
-            users: users::load(&*engine)?,
-            garbage: false,
+            system: SystemRecords::load(&*engine, fresh)?,
             flushed: 0,
             freed: 0,
             expired: 0,
@@ -227,17 +148,7 @@ impl Store {
         Self {
             digest: self.digest,
             state: self.state,
-            format: self.format,
-            memory_limit: self.memory_limit,
-            eviction: self.eviction.clone(),
-            backups: self.backups.clone(),
-            alarms: self.alarms.clone(),
-            versioned: self.versioned,
-            databases: self.databases.read_only_copy(),
-            housekeeping: self.housekeeping.read_only_copy(),
-            once: self.once.read_only_copy(),
-            users: Arc::clone(&self.users),
-            garbage: self.garbage,
+            system: self.system.clone(),
             long_hashes: LongHashes::default(),
             changes: Changes::default(),
             // Nothing that is only tried is told.
@@ -263,23 +174,35 @@ impl Store {
 
     /// What every change of the state changes, until the entry ends.
     pub(crate) fn marks(&self) -> [u64; 4] {
-        let Self { digest, databases, housekeeping, once, .. } = self;
-        [digest.value(), databases.changes, housekeeping.changes, once.changes]
+        let SystemRecords { databases, housekeeping, once, .. } = &self.system;
+        [self.digest.value(), databases.changes, housekeeping.changes, once.changes]
     }
 
     /// The cluster format in force. A command may write or answer in a new way only from the format
     /// on that brought it: older members and older logs must come to the same digest.
     pub(crate) fn format(&self) -> u64 {
-        self.format
+        self.system.format
     }
 
     /// Puts a record of the node's own.
     pub(crate) fn put_of_node(&mut self, name: &[u8], value: Bytes) -> Result<(), EngineError> {
-        self.put(system::node_key(name).as_slice(), value)?;
-        if name == system::CLUSTER_FORMAT {
-            self.format = system::cluster_format(&self.engine)?;
+        self.put(system_space::node_key(name).as_slice(), value)?;
+        if name == system_space::CLUSTER_FORMAT {
+            self.system.format = system_space::cluster_format(&self.engine)?;
         }
         Ok(())
+    }
+
+    /// Stores the counters of the versioned keys, if they have changed. Reads find them in their
+    /// record, so this can't wait for the end of the entry.
+    pub(crate) fn set_versioned(
+        &mut self,
+        state: versioned_state::State,
+    ) -> Result<(), EngineError> {
+        if std::mem::replace(&mut self.system.versioned, state) == state {
+            return Ok(());
+        }
+        self.put_copy(system_space::versioned_key().as_slice(), state.encode().as_flattened())
     }
 
     /// The keyspace notifications that are published.
@@ -345,29 +268,29 @@ impl Store {
 
     /// Writes what is dirty and ends the entry's batch.
     pub(crate) fn finish(&mut self, applied: u64, timestamp_ms: u64) -> Result<(), EngineError> {
-        if self.databases.take_dirty() {
-            let bytes = self.databases.get().encode();
-            self.put(system::databases_key().as_slice(), bytes.into())?;
+        if self.system.databases.take_dirty() {
+            let bytes = self.system.databases.get().encode();
+            self.put(system_space::databases_key().as_slice(), bytes.into())?;
         }
-        if self.housekeeping.take_dirty() {
-            let bytes = self.housekeeping.get().encode();
-            self.put(system::housekeeping_key().as_slice(), bytes.into())?;
+        if self.system.housekeeping.take_dirty() {
+            let bytes = self.system.housekeeping.get().encode();
+            self.put(system_space::housekeeping_key().as_slice(), bytes.into())?;
         }
-        if self.once.take_dirty() {
-            let bytes = self.once.get().encode();
-            self.put(system::once_table_key().as_slice(), bytes.into())?;
+        if self.system.once.take_dirty() {
+            let bytes = self.system.once.get().encode();
+            self.put(system_space::once_table_key().as_slice(), bytes.into())?;
         }
         self.digest.entry(applied, timestamp_ms);
         self.state = State { applied, timestamp_ms, digest: self.digest.value() };
         // The one record that the digest leaves out, because it holds the digest.
-        self.engine.put(system::state_key().as_slice(), self.state.encode().into())?;
+        self.engine.put(system_space::state_key().as_slice(), self.state.encode().into())?;
         self.engine.write(applied)
     }
 
     /// Where the record of `key` is.
     #[inline]
     pub(crate) fn place<'k>(&self, db: u8, key: &'k [u8]) -> Place<'k> {
-        let physical = self.databases.get().row(db).physical;
+        let physical = self.system.databases.get().row(db).physical;
         Place { db, key, physical, meta: space::meta(physical, key) }
     }
 
@@ -467,10 +390,10 @@ impl Store {
         self.changes.key(place.db, place.key, KeyChange::Written);
         if old.is_none() {
             self.notify(place.db, place.key, Event::NEW);
-            self.eviction.note_new(place.physical, place.key);
+            self.system.eviction.note_new(place.physical, place.key);
             let index = space::slot(place.physical, slot::position(place.key), place.key);
             self.put_copy(index.as_slice(), b"")?;
-            self.databases.change().row_mut(place.db).keys += 1;
+            self.system.databases.change().row_mut(place.db).keys += 1;
             *self.index_changes.get_mut() += 1;
         }
         self.move_expiry(place, old.and_then(Brief::expire_ms), new.expire_ms())?;
@@ -505,15 +428,15 @@ impl Store {
     ) -> Result<(), EngineError> {
         let index = space::slot(place.physical, slot::position(place.key), place.key);
         self.delete(index.as_slice())?;
-        self.databases.change().row_mut(place.db).keys -= 1;
-        self.eviction.note_gone(place.physical, place.key);
+        self.system.databases.change().row_mut(place.db).keys -= 1;
+        self.system.eviction.note_gone(place.physical, place.key);
         *self.index_changes.get_mut() += 1;
         self.move_expiry(place, old.expire_ms(), None)?;
         self.move_fields_expiry(place, old.fields_expire_ms(), None)?;
         if let Some(object) = old.object().filter(|_| elements == Elements::Drop) {
             self.abandon(object)?;
         }
-        watch::bury(self, place.db, place.key, tombstone)?;
+        tombstones::bury(self, place.db, place.key, tombstone)?;
         self.delete(place.meta.as_slice())
     }
 
@@ -543,12 +466,12 @@ impl Store {
         }
         if let Some(expire_ms) = before {
             self.delete(space::expiry(expire_ms, place.physical, place.key).as_slice())?;
-            self.databases.change().row_mut(place.db).expiring -= 1;
+            self.system.databases.change().row_mut(place.db).expiring -= 1;
         }
         if let Some(expire_ms) = after {
             let index = space::expiry(expire_ms, place.physical, place.key);
             self.put_copy(index.as_slice(), b"")?;
-            self.databases.change().row_mut(place.db).expiring += 1;
+            self.system.databases.change().row_mut(place.db).expiring += 1;
         }
         Ok(())
     }
@@ -575,20 +498,20 @@ impl Store {
 
     /// Leaves a collection's elements to housekeeping.
     pub(crate) fn abandon(&mut self, object: u64) -> Result<(), EngineError> {
-        self.garbage = true;
-        self.put(system::orphan_key(object).as_slice(), Bytes::new())
+        self.system.garbage = true;
+        self.put(system_space::orphan_key(object).as_slice(), Bytes::new())
     }
 
     /// The same for those of its elements whose keys go on with `part`.
     pub(crate) fn abandon_part(&mut self, object: u64, part: &[u8]) -> Result<(), EngineError> {
-        self.garbage = true;
-        self.put(system::orphan_key(object).push(part).as_slice(), Bytes::new())
+        self.system.garbage = true;
+        self.put(system_space::orphan_key(object).push(part).as_slice(), Bytes::new())
     }
 
     /// Copies all elements of one collection to another one, which has none.
     pub(crate) fn copy_elements(&mut self, from: u64, to: u64) -> Result<(), EngineError> {
         // What waits for clearing in the one does so in the other.
-        let waiting = system::orphan_key(from);
+        let waiting = system_space::orphan_key(from);
         let found = first_keys(self, waiting.as_slice(), &waiting.end(), usize::MAX)?;
         for part in found.iter().filter_map(|key| key.strip_prefix(waiting.as_slice())) {
             self.abandon_part(to, part)?;
@@ -618,25 +541,27 @@ impl Store {
     /// Empties `db` in O(1); the records are left to housekeeping.
     pub(crate) fn flush(&mut self, db: u8, revision: u64) -> Result<(), EngineError> {
         self.changes.any_key(Change::Flush { revision, db });
-        let keys = self.databases.get().row(db).keys;
+        let keys = self.system.databases.get().row(db).keys;
         if keys == 0 {
             return Ok(());
         }
         let engine = &self.engine;
         let taken = |physical| {
-            Ok::<_, EngineError>(engine.get(system::garbage_key(physical).as_slice())?.is_some())
+            Ok::<_, EngineError>(
+                engine.get(system_space::garbage_key(physical).as_slice())?.is_some(),
+            )
         };
-        let old = self.databases.change().replace(db, revision, taken)?;
-        self.garbage = true;
+        let old = self.system.databases.change().replace(db, revision, taken)?;
+        self.system.garbage = true;
         self.flushed += keys;
-        self.put(system::garbage_key(old).as_slice(), Bytes::new())
+        self.put(system_space::garbage_key(old).as_slice(), Bytes::new())
     }
 
     /// A hint that these keys of `db` will be written or removed next, as many as are worth it.
     /// Order matters: the ways to the records are remembered, those to their indexes only warmed.
     #[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
     pub(crate) fn expect<'k>(&self, db: u8, keys: impl Iterator<Item = &'k [u8]> + Clone) {
-        let physical = self.databases.get().row(db).physical;
+        let physical = self.system.databases.get().row(db).physical;
         let indexes = keys.clone().map(|key| space::slot(physical, slot::position(key), key));
         hint::give(&*self.engine.engine, indexes);
         hint::give(&*self.engine.engine, keys.map(|key| space::meta(physical, key)));
@@ -713,8 +638,8 @@ impl Store {
 
     /// Finds out whether anything waits for clearing.
     pub(crate) fn look_for_garbage(&mut self) -> Result<(), EngineError> {
-        self.garbage = self.first_of(&system::garbage_prefix())?.is_some()
-            || self.first_of(&system::orphan_prefix())?.is_some();
+        self.system.garbage = self.first_of(&system_space::garbage_prefix())?.is_some()
+            || self.first_of(&system_space::orphan_prefix())?.is_some();
         Ok(())
     }
 }

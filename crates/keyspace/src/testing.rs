@@ -8,15 +8,16 @@ use bytes::Bytes;
 use quorate_api::{OwnedArgs, Reply, command, double};
 use quorate_engine::{Engine, Found, Reader};
 
-use crate::budget::Budget;
+use crate::context::budget::Budget;
 use crate::keyspace::{Keyspace, Read};
-use crate::record::Record;
-use crate::revision::Moment;
+use crate::layout::kind::Kind;
+use crate::layout::record::Record;
+use crate::layout::revision::Moment;
+use crate::layout::{slot, space, system_space};
 use crate::snapshot::{Restore, export};
 use crate::types::dictionary::Spread;
+use crate::types::packed;
 use crate::types::sorted_set::fences::FENCES_MAX;
-use crate::types::{Kind, packed};
-use crate::{slot, space, system};
 
 /// The time at which every play starts.
 pub(crate) const START_MS: u64 = 1_700_000_000_000;
@@ -45,7 +46,9 @@ impl Play {
     pub(crate) fn in_format(format: u8) -> Self {
         let mut play = Self::default();
         let record = Bytes::from(vec![format]);
-        play.entry(|keyspace| keyspace.system_put(system::CLUSTER_FORMAT, record).expect("put"));
+        play.entry(|keyspace| {
+            keyspace.system_put(system_space::CLUSTER_FORMAT, record).expect("put")
+        });
         play
     }
 
@@ -302,7 +305,7 @@ fn audit_elements(engine: &dyn Engine) {
         if spread.contains_key(&object) {
             *counts.entry(object).or_default() += u64::from(key[9] == 0);
         } else {
-            let orphan = engine.get(system::orphan_key(object).as_slice()).unwrap();
+            let orphan = engine.get(system_space::orphan_key(object).as_slice()).unwrap();
             assert!(orphan.is_some(), "elements of {object} that nobody will clear");
         }
     }
@@ -327,8 +330,8 @@ pub(crate) fn audit(keyspace: &Keyspace) {
     let engine = keyspace.engine();
     audit_elements(engine);
     audit_snapshot(keyspace);
-    let databases = engine.get(system::databases_key().as_slice()).unwrap().unwrap();
-    let databases = crate::database::Databases::decode(&databases).unwrap();
+    let databases = engine.get(system_space::databases_key().as_slice()).unwrap().unwrap();
+    let databases = crate::layout::database::Databases::decode(&databases).unwrap();
     let (mut slots, mut expiries) = (BTreeSet::new(), BTreeSet::new());
     let mut counts: BTreeMap<u32, (u64, u64)> = BTreeMap::new();
     for (meta, value) in records(engine, &[space::META]) {
@@ -358,7 +361,7 @@ pub(crate) fn audit(keyspace: &Keyspace) {
         assert_eq!((row.keys, row.expiring), (keys, expiring), "the counts of database {db}");
     }
     for physical in counts.into_keys() {
-        let garbage = engine.get(system::garbage_key(physical).as_slice()).unwrap();
+        let garbage = engine.get(system_space::garbage_key(physical).as_slice()).unwrap();
         assert!(garbage.is_some(), "records of {physical} that nobody will clear");
     }
 }

@@ -8,10 +8,9 @@ mod counts;
 mod history;
 mod import;
 mod layout;
-mod lease;
+pub(crate) mod lease;
 mod range;
-mod read_set;
-mod state;
+pub(crate) mod read_set;
 mod txn;
 mod view;
 mod waiting;
@@ -21,18 +20,16 @@ use quorate_api::versioned::parse::{self, Lease, RANGES_FORMAT};
 use quorate_api::versioned::{ALARM_RAISED, Refusal, Response as _};
 use quorate_api::{Args, CommandId as Id, Reply, command};
 
-pub(crate) use self::counts::Counts;
 pub(crate) use self::history::clean;
 pub(crate) use self::read_set::needs;
-pub(crate) use self::state::State;
-pub use self::state::VersionedFigures;
 use self::view::View;
 pub(crate) use self::waiting::AwaitedChanges;
 pub use self::waiting::VERSIONED_KEYS;
 use self::writer::Writer;
-use crate::applying::Applying;
-use crate::reading::Reading;
-use crate::stop::{Outcome, Stop};
+use crate::context::applying::Applying;
+use crate::context::reading::Reading;
+use crate::context::stop::{Outcome, Stop};
+use crate::layout::versioned_state::State;
 
 impl From<Refusal> for Stop {
     fn from(refusal: Refusal) -> Self {
@@ -65,10 +62,10 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
         }
         _ => return None,
     };
-    if on.store.versioned.is_importing && !matches!(id, Id::VkvImport | Id::VkvImportEnd) {
+    if on.store.system.versioned.is_importing && !matches!(id, Id::VkvImport | Id::VkvImportEnd) {
         return Some(Err(Refusal::Importing.into()));
     }
-    if !on.store.alarms.is_empty() && command::spec(id).needs_free_space_for(args) {
+    if !on.store.system.alarms.is_empty() && command::spec(id).needs_free_space_for(args) {
         return Some(Ok(Reply::err(ALARM_RAISED)));
     }
     let mut writer = Writer::new(on);

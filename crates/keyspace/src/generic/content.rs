@@ -4,11 +4,12 @@ use std::ops::ControlFlow;
 
 use quorate_api::{Args, Reply};
 
-use crate::reading::Reading;
-use crate::stop::Outcome;
+use crate::context::reading::Reading;
+use crate::context::stop::Outcome;
+use crate::layout::kind::Kind;
 use crate::types::dictionary::{self, Dictionary};
 use crate::types::hash::expiry::{self, Gone};
-use crate::types::{Kind, list, sorted_set, stream};
+use crate::types::{list, sorted_set, stream};
 
 /// KV.CONTENT key: nil, a string, or a collection's elements as a map, a set or a list. The list
 /// for a stream begins with the type. Fields that expire come with their time.

@@ -3,11 +3,11 @@
 use quorate_api::limits::DATABASES;
 use quorate_api::{Args, CommandId, Reply};
 
-use crate::applying::Applying;
-use crate::changes::Change;
-use crate::number;
-use crate::reading::Reading;
-use crate::stop::{Outcome, Stop};
+use crate::context::applying::Applying;
+use crate::context::number;
+use crate::context::reading::Reading;
+use crate::context::stop::{Outcome, Stop};
+use crate::store::changes::Change;
 
 /// DBSIZE: as in Redis, expired keys count until they are removed.
 pub(crate) fn dbsize(on: &Reading<'_>) -> Reply {
@@ -35,7 +35,7 @@ pub(crate) fn swap(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let second = integer(args.at(2)).ok_or_else(|| Reply::err("invalid second DB index"))?;
     let (first, second) = (in_range(first)?, in_range(second)?);
     if first != second {
-        on.store.databases.change().swap(first, second, on.revision);
+        on.store.system.databases.change().swap(first, second, on.revision);
         on.store.changes.any_key(Change::Swap { revision: on.revision, dbs: [first, second] });
     }
     Ok(Reply::Ok)

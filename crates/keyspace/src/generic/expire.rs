@@ -2,65 +2,11 @@
 
 use quorate_api::{Args, CommandId, Reply};
 
-use crate::applying::Applying;
-use crate::expiry::{Origin, Time, Unit, rounded_seconds};
-use crate::reading::Reading;
-use crate::stop::{Outcome, Stop};
-
-/// The conditions of EXPIRE, as a set of bits.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Conditions(u8);
-
-impl Conditions {
-    /// Only if the key has no expiry.
-    const NX: u8 = 1;
-    /// Only if it has one.
-    const XX: u8 = 2;
-    /// Only if the new time is later.
-    const GT: u8 = 4;
-    /// Only if the new time is earlier.
-    const LT: u8 = 8;
-
-    /// Parses the conditions.
-    #[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
-    pub(crate) fn parse<'a>(conditions: impl Iterator<Item = &'a [u8]>) -> Result<Self, Stop> {
-        let words = [("NX", Self::NX), ("XX", Self::XX), ("GT", Self::GT), ("LT", Self::LT)];
-        let mut found = Self::default();
-        for word in conditions {
-            let known = |(name, _): &&(&str, u8)| word.eq_ignore_ascii_case(name.as_bytes());
-            let Some((_, bit)) = words.iter().find(known) else {
-                let word = String::from_utf8_lossy(word);
-                return Err(Reply::err(format!("Unsupported option {word}")).into());
-            };
-            found.0 |= bit;
-        }
-        if found.has(Self::NX) && found.has(Self::XX | Self::GT | Self::LT) {
-            let text = "NX and XX, GT or LT options at the same time are not compatible";
-            return Err(Reply::err(text).into());
-        }
-        if found.has(Self::GT) && found.has(Self::LT) {
-            let text = "GT and LT options at the same time are not compatible";
-            return Err(Reply::err(text).into());
-        }
-        Ok(found)
-    }
-
-    fn has(self, bits: u8) -> bool {
-        self.0 & bits != 0
-    }
-
-    /// Whether the time `when` may replace `current`. A key without an expiry counts as one that
-    /// expires in infinite time.
-    pub(crate) fn hold(self, current: Option<u64>, when: i64) -> bool {
-        let current = current.map(|current| i64::try_from(current).unwrap_or(i64::MAX));
-        let later = current.is_some_and(|current| when > current);
-        let earlier = current.is_none_or(|current| when < current);
-        !(self.has(Self::NX) && current.is_some()
-            || self.has(Self::XX) && current.is_none()
-            || self.has(Self::GT) && !later
-            || self.has(Self::LT) && !earlier)
-    }
-}
+use crate::context::applying::Applying;
+use crate::context::expiry::Conditions;
+use crate::context::expiry::{Origin, Time, Unit, rounded_seconds};
+use crate::context::reading::Reading;
+use crate::context::stop::Outcome;
 
 /// EXPIRE, PEXPIRE, EXPIREAT, PEXPIREAT key time [NX | XX | GT | LT].
 pub(crate) fn expire(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> Outcome {

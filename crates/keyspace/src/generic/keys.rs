@@ -5,13 +5,13 @@ use std::ops::ControlFlow;
 use quorate_api::{Args, Reply};
 use quorate_engine::EngineError;
 
-use crate::applying::Applying;
+use crate::context::applying::Applying;
+use crate::context::reading::Reading;
+use crate::context::stop::Outcome;
 use crate::glob;
-use crate::hint;
-use crate::reading::Reading;
-use crate::record::Record;
-use crate::space;
-use crate::stop::Outcome;
+use crate::layout::record::Record;
+use crate::layout::space;
+use crate::store::hint;
 
 /// DEL key [key ...], UNLINK key [key ...].
 pub(crate) fn delete(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {

@@ -9,11 +9,13 @@ use quorate_api::glob::{self, Pattern};
 use quorate_api::{Args, CommandId as Id, OwnedArgs, Reply};
 use quorate_engine::{EngineError, Found};
 
-use crate::reading::Reading;
-use crate::record::{Head, Record};
-use crate::stop::Outcome;
-use crate::types::{Kind, hash, list, set, sorted_set, stream};
-use crate::{number, space};
+use crate::context::number;
+use crate::context::reading::Reading;
+use crate::context::stop::Outcome;
+use crate::layout::kind::Kind;
+use crate::layout::record::{Head, Record};
+use crate::layout::space;
+use crate::types::{hash, list, set, sorted_set, stream};
 
 /// A page looks at so many records at most. A worker thread does that in a few milliseconds.
 const RECORDS_MAX: usize = 16 * 1024;

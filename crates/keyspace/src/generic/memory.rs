@@ -5,12 +5,13 @@ use std::ops::ControlFlow;
 use quorate_api::{Args, Reply};
 use quorate_engine::EngineError;
 
-use crate::number;
-use crate::reading::Reading;
-use crate::record::Record;
-use crate::space::{self, KeyBuf};
-use crate::stop::{Outcome, Stop, wrong_arity};
-use crate::types::{Kind, hash, sorted_set, stream};
+use crate::context::number;
+use crate::context::reading::Reading;
+use crate::context::stop::{Outcome, Stop, wrong_arity};
+use crate::layout::kind::Kind;
+use crate::layout::record::Record;
+use crate::layout::space::{self, KeyBuf};
+use crate::types::{hash, sorted_set, stream};
 
 const HELP: [&str; 10] = [
     "MEMORY <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
@@ -127,7 +128,7 @@ mod tests {
     use quorate_api::Reply;
 
     use super::RECORD_BYTES;
-    use crate::space;
+    use crate::layout::space;
     use crate::testing::{Play, records, words};
 
     #[test]

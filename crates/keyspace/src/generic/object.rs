@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use quorate_api::{Args, EvictionOrder, Reply};
 
-use crate::eviction::{Eviction, KeyHash};
-use crate::number;
-use crate::reading::Reading;
-use crate::record::{Encoding, Record};
-use crate::stop::{Outcome, wrong_arity};
-use crate::types::Kind;
+use crate::context::number;
+use crate::context::reading::Reading;
+use crate::context::stop::{Outcome, wrong_arity};
+use crate::layout::kind::Kind;
+use crate::layout::record::{Encoding, Record};
+use crate::store::eviction::Eviction;
+use crate::store::usage::KeyHash;
 
 /// Up to this many bytes a string is "embstr" in Redis.
 const EMBSTR_BYTES_MAX: usize = 44;

@@ -15,11 +15,11 @@ use std::ops::ControlFlow;
 use quorate_api::Reply;
 use quorate_engine::EngineError;
 
-use crate::chance::Chance;
-use crate::reading::Reading;
-use crate::slot::{HASH_BITS, SLOTS};
-use crate::space;
-use crate::stop::Outcome;
+use crate::context::reading::Reading;
+use crate::context::stop::Outcome;
+use crate::layout::slot::{HASH_BITS, SLOTS};
+use crate::layout::space;
+use crate::store::chance::Chance;
 
 /// With no more keys than this, they are simply counted.
 const FEW_KEYS: u64 = 128;
@@ -238,7 +238,7 @@ mod tests {
     use quorate_api::{OwnedArgs, command};
 
     use super::*;
-    use crate::budget::Budget;
+    use crate::context::budget::Budget;
     use crate::keyspace::Read;
     use crate::testing::{Dice, Play};
 

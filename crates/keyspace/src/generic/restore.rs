@@ -5,16 +5,18 @@
 
 use quorate_api::{Args, CommandId as Id, Reply, Span, stream_fields};
 
-use crate::applying::Applying;
-use crate::events::Replaced;
-use crate::expiry::invalid;
-use crate::number;
-use crate::record::Brief;
-use crate::stop::{Outcome, Stop};
+use crate::context::applying::Applying;
+use crate::context::events::Replaced;
+use crate::context::expiry::invalid;
+use crate::context::number;
+use crate::context::stop::wrong_type;
+use crate::context::stop::{Outcome, Stop};
+use crate::layout::kind::Kind;
+use crate::layout::record::Brief;
 use crate::types::editing::Editing;
 use crate::types::hash::expiry;
 use crate::types::list::{self, End};
-use crate::types::{Kind, set, sorted_set, stream, wrong_type};
+use crate::types::{set, sorted_set, stream};
 
 /// In the place of REPLACE, this word says that the list is the result of SORT. Only the event
 /// differs.

@@ -1,10 +1,10 @@
 //! SCAN: goes through the slot index, without keeping any state in the node.
 //!
-//! A cursor is the position at which to continue (see [`crate::slot::position`]). It depends only
-//! on keys, so it is valid on any node, after any change and after a failover. A key that exists
-//! from the first call to the last is returned: keys do not move, and all keys between two cursors
-//! are returned together. A key that is created or deleted in the meantime may or may not be
-//! returned. No key is returned twice.
+//! A cursor is the position at which to continue (see [`crate::layout::slot::position`]). It
+//! depends only on keys, so it is valid on any node, after any change and after a failover. A key
+//! that exists from the first call to the last is returned: keys do not move, and all keys between
+//! two cursors are returned together. A key that is created or deleted in the meantime may or may
+//! not be returned. No key is returned twice.
 //!
 //! Some clients (node-redis 4) store numbers as doubles, so cursors are below 2^53: the high bits
 //! of a position, followed by [`SHORT_MARK`]. Version 0.1.0 uses whole positions. As long as a
@@ -14,17 +14,13 @@
 use std::ops::ControlFlow;
 
 use quorate_api::{Args, Reply};
-use quorate_engine::{EngineError, Found};
+use quorate_engine::EngineError;
 
-use crate::reading::Reading;
-use crate::slot::POSITION_BITS;
-use crate::stop::{Outcome, Stop};
-use crate::types::Kind;
-use crate::types::dictionary::Dictionary;
-use crate::{glob, number, space, system};
-
-/// How many index entries a call reads by default (as Redis).
-const COUNT_DEFAULT: usize = 10;
+use crate::context::reading::Reading;
+use crate::context::stop::Outcome;
+use crate::layout::slot::POSITION_BITS;
+use crate::layout::{space, system_space};
+use crate::types::scan::{Options, cursor};
 
 /// The lowest bits of a cursor, which are zero, so that a double can represent the others exactly.
 const FINE_BITS: u32 = POSITION_BITS - f64::MANTISSA_DIGITS;
@@ -34,104 +30,6 @@ const SHORT_MARK: u64 = 0xa5b;
 const MARK_BITS: u32 = 12;
 /// The lowest bits of a position, which a short cursor leaves out.
 const LEFT_OUT_BITS: u32 = FINE_BITS + MARK_BITS;
-
-/// From this cluster format on, NOVALUES and NOSCORES are known within an entry, too.
-const ONLY_NAMES_FORMAT: u64 = 3;
-
-/// The options of SCAN.
-struct Options<'a> {
-    count: usize,
-    pattern: Option<glob::Pattern<'a>>,
-    kind: Option<Wanted>,
-    /// NOVALUES or NOSCORES.
-    only_names: bool,
-}
-
-/// The argument of TYPE.
-#[derive(Clone, Copy)]
-enum Wanted {
-    Kind(Kind),
-    /// A type that doesn't exist: no key has it.
-    Unknown,
-}
-
-impl<'a> Options<'a> {
-    /// Parses the options after the cursor; `of` is the type whose elements are scanned, if any.
-    fn parse(
-        on: &Reading<'_>,
-        mut rest: impl Iterator<Item = &'a [u8]>,
-        of: Option<Kind>,
-    ) -> Result<Self, Stop> {
-        let mut options =
-            Self { count: COUNT_DEFAULT, pattern: None, kind: None, only_names: false };
-        while let Some(word) = rest.next() {
-            let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
-            let only_names = match of {
-                Some(Kind::Hash) => is("NOVALUES"),
-                Some(Kind::Zset) => is("NOSCORES"),
-                _ => false,
-            };
-            if only_names && on.may_answer_as_in(ONLY_NAMES_FORMAT)? {
-                options.only_names = true;
-                continue;
-            }
-            let value = rest.next().ok_or_else(Reply::syntax)?;
-            if is("COUNT") {
-                let count = number::parse_or_error(value)?;
-                if count < 1 {
-                    return Err(Reply::syntax().into());
-                }
-                options.count = usize::try_from(count).unwrap_or(usize::MAX);
-            } else if is("MATCH") {
-                options.pattern = (value != b"*").then(|| glob::Pattern::new(value));
-            } else if of.is_none() && is("TYPE") {
-                let kind = Kind::from_name(value);
-                options.kind = Some(kind.map_or(Wanted::Unknown, Wanted::Kind));
-            } else {
-                return Err(Reply::syntax().into());
-            }
-        }
-        Ok(options)
-    }
-
-    /// True when `name` matches the pattern, or there is none.
-    fn matches(&self, on: &Reading<'_>, name: &[u8]) -> Result<bool, EngineError> {
-        self.pattern.as_ref().map_or(Ok(true), |pattern| on.matches(pattern, name))
-    }
-
-    /// True when `key` matches the options.
-    fn admits(&self, on: &Reading<'_>, key: &[u8]) -> Result<bool, EngineError> {
-        if !self.matches(on, key)? {
-            return Ok(false);
-        }
-        // If there are no expiries and no TYPE option, the index has enough information.
-        if self.kind.is_none() && on.row().expiring == 0 {
-            return Ok(true);
-        }
-        let Some(record) = on.peek(key)? else { return Ok(false) };
-        Ok(match self.kind {
-            None => true,
-            Some(Wanted::Kind(kind)) => record.kind() == kind,
-            Some(Wanted::Unknown) => false,
-        })
-    }
-}
-
-/// Parses a cursor as Redis does (`strtoul`): an empty text is 0, there may be a sign, and negative
-/// numbers count back from the end of all positions.
-fn cursor(text: &[u8]) -> Option<u64> {
-    let (negative, digits) = match text {
-        [] => return Some(0),
-        [b'-', digits @ ..] => (true, digits),
-        [b'+', digits @ ..] => (false, digits),
-        digits => (false, digits),
-    };
-    if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
-        return None;
-    }
-    let number: u64 = str::from_utf8(digits).ok()?.parse().ok()?;
-    Some(if negative { number.wrapping_neg() } else { number })
-}
 
 /// The original cursor, if a client has converted `number` to a double. JavaScript writes only as
 /// many digits of a double as are needed to distinguish it from others, and then zeros: 2^61
@@ -147,7 +45,7 @@ fn undo_double(number: u64) -> u64 {
 pub(crate) fn scan(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let cursor = cursor(args.at(1)).ok_or_else(|| Reply::err("invalid cursor"))?;
     let options = Options::parse(on, args.iter_from(2), None)?;
-    let format = system::node_key(system::CLUSTER_FORMAT);
+    let format = system_space::node_key(system_space::CLUSTER_FORMAT);
     let (keys, next) = if on.reader.get(format.as_slice())?.is_some() {
         let is_short =
             cursor >> f64::MANTISSA_DIGITS == 0 && cursor % (1 << MARK_BITS) == SHORT_MARK;
@@ -170,28 +68,6 @@ pub(crate) fn scan(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     }
     let next = Reply::Bulk(next.to_string().into());
     Ok(Reply::Array(vec![next, Reply::Array(found)]))
-}
-
-/// Adds an element's name to a reply, and its value if that is wanted.
-type Telling<'a> = &'a mut dyn FnMut(&[u8], Option<&Found<'_>>, &mut Vec<Reply>);
-
-/// HSCAN, SSCAN, ZSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES | NOSCORES].
-pub(crate) fn elements(on: &Reading<'_>, args: Args<'_>, kind: Kind, take: Telling<'_>) -> Outcome {
-    let cursor = cursor(args.at(2)).ok_or_else(|| Reply::err("invalid cursor"))?;
-    let options = Options::parse(on, args.iter_from(3), Some(kind))?;
-    let (mut found, mut next) = (Vec::new(), 0);
-    if let Some(record) = on.find_kind(args.at(1), kind)? {
-        let all = Dictionary::of(on.reader, &record)?;
-        let mut matched = Ok(());
-        next =
-            all.page(cursor, options.count, &mut |name, value| match options.matches(on, name) {
-                Ok(true) => take(name, Some(value).filter(|_| !options.only_names), &mut found),
-                Ok(false) => {}
-                Err(error) => matched = Err(error),
-            })?;
-        matched?;
-    }
-    Ok(Reply::Array(vec![Reply::Bulk(next.to_string().into()), Reply::Array(found)]))
 }
 
 /// At least `count` keys from position `from` on, and the next cursor, whose lowest `fine_bits` are

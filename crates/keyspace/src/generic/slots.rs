@@ -5,10 +5,10 @@ use std::ops::ControlFlow;
 use quorate_api::{Args, Reply};
 
 use super::scan::page;
-use crate::number;
-use crate::reading::Reading;
-use crate::slot::{HASH_BITS, SLOTS, slot};
-use crate::stop::{Outcome, Stop};
+use crate::context::number;
+use crate::context::reading::Reading;
+use crate::context::stop::{Outcome, Stop};
+use crate::layout::slot::{HASH_BITS, SLOTS, slot};
 
 /// How many entries of the index are read at a time. Most slots have few keys.
 const PAGE_KEYS: usize = 32;

@@ -18,13 +18,15 @@ use quorate_api::{Args, CommandId as Id, Reply};
 use self::order::{Sorter, too_much};
 use self::pattern::Pattern;
 use self::request::Request;
-use crate::copies::COPY_BYTES_MAX;
+use crate::context::reading::Reading;
+use crate::context::stop::wrong_type;
+use crate::context::stop::{Outcome, Stop};
 use crate::generic::restore::FOR_SORT;
-use crate::reading::Reading;
-use crate::record::Record;
-use crate::stop::{Outcome, Stop};
+use crate::layout::copies::COPY_BYTES_MAX;
+use crate::layout::kind::Kind;
+use crate::layout::record::Record;
 use crate::types::dictionary::Dictionary;
-use crate::types::{Kind, list, sorted_set, wrong_type};
+use crate::types::{list, sorted_set};
 
 /// How many elements are looked up together.
 const CHUNK: usize = 256;

@@ -3,8 +3,8 @@
 use quorate_api::Reply;
 use quorate_api::limits::KEY_BYTES_MAX;
 
+use crate::layout::{space, system_space};
 use crate::testing::{Play, audit, play, show};
-use crate::{space, system};
 
 const WRONG_INT: &str = "(Err) value is not an integer or out of range";
 const INT_RANGE: &str =
@@ -401,7 +401,7 @@ fn deleting_or_overwriting_a_collection_leaves_its_elements_to_housekeeping() {
         assert!(!play.keyspace.has_garbage(), "{line}");
         let left = crate::testing::records(play.keyspace.engine(), &[space::SUB]);
         assert!(left.is_empty(), "{line}");
-        let orphans = system::orphan_prefix();
+        let orphans = system_space::orphan_prefix();
         assert!(crate::testing::records(play.keyspace.engine(), orphans.as_slice()).is_empty());
     }
 }

@@ -4,10 +4,10 @@ use quorate_api::{Args, CommandId, Reply};
 use quorate_engine::EngineError;
 
 use super::databases;
-use crate::applying::Applying;
-use crate::events::Event;
-use crate::record::{Brief, Head, Record};
-use crate::stop::{Outcome, Stop};
+use crate::context::applying::Applying;
+use crate::context::stop::{Outcome, Stop};
+use crate::layout::record::{Brief, Head, Record};
+use crate::store::event::Event;
 use crate::store::{Elements, Place};
 
 /// Puts `record` at `to`, with this command's revision, and removes it from `from`. The elements of

@@ -5,10 +5,10 @@ use quorate_api::limits::DATABASES;
 use quorate_engine::{EngineError, Fetch, Prefetch};
 
 use super::Keyspace;
-use crate::frozen::FetchedRecords;
-use crate::read_set::{self, Access};
-use crate::record::Record;
-use crate::space;
+use crate::commands::read_set::{self, Access};
+use crate::keyspace::frozen::FetchedRecords;
+use crate::layout::record::Record;
+use crate::layout::space;
 
 impl Keyspace {
     /// True if a record may be on the device only. The loop then has to fetch what an entry reads,
@@ -20,7 +20,7 @@ impl Keyspace {
     /// True when `key` can be looked up without waiting for a device.
     pub fn knows(&self, db: u8, key: &[u8]) -> bool {
         db >= DATABASES || {
-            let record = space::meta(self.store.databases.get().row(db).physical, key);
+            let record = space::meta(self.store.system.databases.get().row(db).physical, key);
             !matches!(
                 self.engine().resident().get(record.as_slice()),
                 Err(EngineError::Deferred(_))
@@ -40,7 +40,7 @@ impl Keyspace {
         if db >= DATABASES {
             return None;
         }
-        let meta = space::meta(self.store.databases.get().row(db).physical, key);
+        let meta = space::meta(self.store.system.databases.get().row(db).physical, key);
         Record::decode(self.engine().resident().get(meta.as_slice()).ok()??).ok()
     }
 
@@ -53,7 +53,7 @@ impl Keyspace {
     /// Adds the records behind `access`, as the databases lie now ([`Keyspace::placement`]).
     pub fn add_needs_of(&self, access: &Access<'_>, needs: &mut Vec<Prefetch>) {
         let before = needs.len();
-        read_set::needs_of(access, self.store.databases.get(), needs);
+        read_set::needs_of(access, self.store.system.databases.get(), needs);
         // For this event, even a blind write reads the type of the old value.
         if self.store.tells(Class::TypeChanged) {
             needs.iter_mut().skip(before).for_each(|need| need.only_replaced = false);
@@ -63,7 +63,7 @@ impl Keyspace {
     /// Where the databases lie: until it changes (SWAPDB, FLUSHDB), a key is the same record's.
     #[must_use]
     pub fn placement(&self) -> [u32; DATABASES as usize] {
-        let databases = self.store.databases.get();
+        let databases = self.store.system.databases.get();
         let mut db = 0;
         [(); DATABASES as usize].map(|()| {
             db += 1;

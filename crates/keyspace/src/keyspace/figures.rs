@@ -3,7 +3,7 @@
 use quorate_engine::{Deferral, EngineError};
 
 use super::Keyspace;
-use crate::housekeep;
+use crate::system::housekeep;
 
 /// Figures since the process started; no part of the state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,7 +38,7 @@ impl Keyspace {
         Counters {
             hits,
             misses,
-            evicted: self.store.eviction.evicted,
+            evicted: self.store.system.eviction.evicted,
             expired: self.store.expired,
             freed: self.store.freed,
         }
@@ -51,12 +51,13 @@ impl Keyspace {
         self.draws.set(other.draws.get());
         self.store.expired = self.store.expired.max(other.store.expired);
         self.store.freed = self.store.freed.max(other.store.freed);
-        self.store.eviction.evicted = self.store.eviction.evicted.max(other.store.eviction.evicted);
+        self.store.system.eviction.evicted =
+            self.store.system.eviction.evicted.max(other.store.system.eviction.evicted);
     }
 
     /// The logical databases that have keys.
     pub fn databases(&self) -> Vec<DatabaseFigures> {
-        let rows = self.store.databases.get().rows();
+        let rows = self.store.system.databases.get().rows();
         rows.filter(|(_, row)| row.keys > 0)
             .map(|(db, row)| DatabaseFigures { db, keys: row.keys, expiring: row.expiring })
             .collect()
@@ -72,7 +73,7 @@ impl Keyspace {
 
     /// True while records of flushed databases or deleted collections wait for clearing.
     pub fn has_garbage(&self) -> bool {
-        self.store.garbage
+        self.store.system.garbage
     }
 
     /// Keys of databases that were flushed since the process started, and wait for clearing.

@@ -1,9 +1,9 @@
-//! Which [changes](crate::changes) are recorded, and how they are handed out.
+//! Which [changes](crate::store::changes) are recorded, and how they are handed out.
 
 use quorate_api::KeyEvents;
 
 use super::Keyspace;
-use crate::changes::Change;
+use crate::store::changes::Change;
 
 impl Keyspace {
     /// Has the changes of `key` recorded, until [`Keyspace::unlisten`] is called as often.

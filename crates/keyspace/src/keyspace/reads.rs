@@ -6,12 +6,12 @@ use quorate_api::{Args, Reply, Spec};
 use quorate_engine::{EngineError, View};
 
 use super::{Keyspace, Open, refusal};
-use crate::budget::{Budget, Budgeted};
 use crate::commands;
-use crate::eviction::Usage;
-use crate::frozen::{Frozen, StateRead};
-use crate::reading::{Met, Reading};
-use crate::revision::{Moment, revision, revision_after};
+use crate::context::budget::{Budget, Budgeted};
+use crate::context::reading::{Met, Reading};
+use crate::keyspace::frozen::{Frozen, StateRead};
+use crate::layout::revision::{Moment, revision, revision_after};
+use crate::store::usage::Usage;
 
 /// The answer to a read.
 #[derive(Clone, Debug, PartialEq)]
@@ -96,9 +96,9 @@ impl Keyspace {
             budget,
             meter: self.store.meter(),
             copies: &self.copies,
-            databases: self.store.databases.get(),
+            databases: self.store.system.databases.get(),
             timestamp_ms: self.timestamp_ms(),
-            usage: self.store.eviction.usage.as_deref(),
+            usage: self.store.system.eviction.usage.as_deref(),
             counts: &self.counts,
             seen: revision_after(self.applied()),
             draw,
@@ -133,7 +133,14 @@ impl Keyspace {
         if let Some(refusal) = refusal(db, spec, args) {
             return Ok(refusal);
         }
-        self.read_within(budget, db, spec, args, [seen, draw], self.store.eviction.usage.as_deref())
+        self.read_within(
+            budget,
+            db,
+            spec,
+            args,
+            [seen, draw],
+            self.store.system.eviction.usage.as_deref(),
+        )
     }
 
     /// The revision of the state within the entry under way.
@@ -162,7 +169,7 @@ impl Keyspace {
             reader: &reader,
             budgeted: &reader,
             copies: &self.copies,
-            databases: self.store.databases.get(),
+            databases: self.store.system.databases.get(),
             db,
             timestamp_ms: now_ms,
             now_ms,
@@ -201,13 +208,19 @@ impl Keyspace {
     fn freeze_on(&self, view: Box<dyn View>, timestamp_and_revision: (u64, u64)) -> Frozen {
         let draw = self.draws.get().wrapping_add(1);
         self.draws.set(draw);
-        let databases = self.store.databases.get().clone();
-        let (eviction, counts) = (self.store.eviction.clone(), Arc::clone(&self.counts));
+        let databases = self.store.system.databases.get().clone();
+        let (eviction, counts) = (self.store.system.eviction.clone(), Arc::clone(&self.counts));
         Frozen::new(view, databases, eviction, counts, timestamp_and_revision, draw)
     }
 
     fn count(&self, met: &Met, db: u8, spec: &Spec, args: Args<'_>) {
-        self.store.eviction.note_read(met, self.store.databases.get(), db, spec, args);
+        self.store.system.eviction.note_read(
+            met.hits.get(),
+            self.store.system.databases.get(),
+            db,
+            spec,
+            args,
+        );
         self.hits.set(self.hits.get() + met.hits.get());
         self.misses.set(self.misses.get() + met.misses.get());
     }

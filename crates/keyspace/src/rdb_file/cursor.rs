@@ -5,11 +5,12 @@ use std::ops::ControlFlow;
 use quorate_engine::{EngineError, Found, Reader};
 use quorate_rdb::{self as rdb, Field, Fill, GroupPart, Outline, Piece};
 
-use crate::record::Record;
+use crate::layout::kind::Kind;
+use crate::layout::record::Record;
 use crate::types::dictionary::{self, Dictionary, Form};
 use crate::types::hash::expiry;
 use crate::types::sorted_set::score;
-use crate::types::{Kind, list, stream};
+use crate::types::{list, stream};
 
 /// Where the next piece begins.
 #[derive(Default)]

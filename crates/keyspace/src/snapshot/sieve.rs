@@ -4,14 +4,14 @@
 //! keys. So the first ones are collected in a small keyspace in memory, and the rest is passed on.
 //! Thus a stream of any length can be checked, or restored into another cluster, with a fixed
 //! amount of memory. (The largest part of it is the idempotency table, see
-//! [`crate::once::ONCE_BYTES_MAX`].)
+//! [`crate::store::once::ONCE_BYTES_MAX`].)
 
 use bytes::Bytes;
 use quorate_engine::{Engine as _, MemoryEngine};
 
 use super::{RestoreError, StreamReader};
 use crate::keyspace::Keyspace;
-use crate::space::SYSTEM;
+use crate::layout::space::SYSTEM;
 
 /// A part of the stream.
 #[derive(Debug)]

@@ -3,9 +3,9 @@
 use quorate_api::limits::ENTRY_BYTES_MAX;
 
 use super::{END, MAGIC, RECORD, RestoreError};
-use crate::codec::Decoder;
-use crate::once::REPLY_BYTES_MAX;
-use crate::space;
+use crate::layout::codec::Decoder;
+use crate::layout::space;
+use crate::store::once::REPLY_BYTES_MAX;
 
 /// The longest key or value of a record. A key may be as long as a value, because it can hold the
 /// name of an element. A lower limit would refuse snapshots of data that were acknowledged.

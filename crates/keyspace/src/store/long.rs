@@ -4,11 +4,11 @@
 use quorate_engine::{Engine, EngineError, Patch, Reader};
 
 use super::{Elements, Place, Store};
-use crate::long_hash::Changed;
-use crate::meter::records_in;
-use crate::record::{Brief, Head, Record};
-use crate::space::damaged;
-use crate::types::Kind;
+use crate::layout::kind::Kind;
+use crate::layout::record::{Brief, Head, Record};
+use crate::layout::space::damaged;
+use crate::store::long_hash::Changed;
+use crate::store::meter::records_in;
 
 /// A shorter string is as well written anew.
 const LONG_BYTES: usize = 16 * 1024;
@@ -26,13 +26,16 @@ impl Record<'_> {
 impl Store {
     /// `head`, as it must be for a new string of `bytes`.
     pub(crate) fn head_for(&self, head: Head, bytes: usize) -> Head {
-        Head { keeps_expiry_space: bytes >= LONG_BYTES && self.format >= PATCH_FORMAT, ..head }
+        Head {
+            keeps_expiry_space: bytes >= LONG_BYTES && self.system.format >= PATCH_FORMAT,
+            ..head
+        }
     }
 
     /// True when `old` can get `head` without being written anew.
     pub(crate) fn can_replace_head(&self, old: &Record<'_>, head: &Head) -> bool {
         let fits = old.head().has_space() || head.expire_ms.is_none();
-        old.is_long_string() && fits && self.format >= PATCH_FORMAT
+        old.is_long_string() && fits && self.system.format >= PATCH_FORMAT
     }
 
     /// Writes `head` and `patches` into the long string `old` at `place`. The expiry may be another
@@ -81,7 +84,7 @@ impl Store {
         Head { keeps_expiry_space: before.has_space(), ..head }.put(&mut front);
         let mut all = vec![Patch { offset: 0, bytes: &front }];
         all.extend(patches.iter().map(|it| Patch { offset: front.len() + it.offset, ..*it }));
-        if self.format >= PATCH_FORMAT {
+        if self.system.format >= PATCH_FORMAT {
             all.iter().for_each(|patch| self.digest.patch(key, patch));
             self.engine.patch(key, &all)?;
         } else {

@@ -9,10 +9,10 @@ mod tests;
 
 use quorate_api::{Args, CommandId as Id, Reply};
 
-use crate::applying::Applying;
-use crate::number;
-use crate::reading::Reading;
-use crate::stop::{Outcome, Stop};
+use crate::context::applying::Applying;
+use crate::context::number;
+use crate::context::reading::Reading;
+use crate::context::stop::{Outcome, Stop};
 
 /// Bits of the longest string that Redis takes. What lies behind them is no offset, in the same
 /// words; how long a string may be here is asked when it grows.

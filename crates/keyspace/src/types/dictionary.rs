@@ -19,10 +19,10 @@ use quorate_engine::{EngineError, Found, Reader};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::packed;
-use crate::codec::Decoder;
-use crate::copies::Copies;
-use crate::record::Record;
-use crate::space::{self, KeyBuf, damaged};
+use crate::layout::codec::Decoder;
+use crate::layout::copies::Copies;
+use crate::layout::record::Record;
+use crate::layout::space::{self, KeyBuf, damaged};
 
 /// The tag of records with elements by name, among all records of a collection.
 const BY_NAME: u8 = 0;

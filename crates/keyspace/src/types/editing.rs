@@ -6,13 +6,14 @@ use quorate_engine::{EngineError, Found};
 
 use super::dictionary::{self, Dictionary, Spread};
 use super::gathered::Gathered;
-use super::{Kind, packed};
-use crate::applying::Applying;
-use crate::events::Event;
-use crate::hint;
-use crate::record::{Brief, Encoding, Head};
-use crate::stop::Stop;
+use super::packed;
+use crate::context::applying::Applying;
+use crate::context::stop::Stop;
+use crate::layout::kind::Kind;
+use crate::layout::record::{Brief, Encoding, Head};
 use crate::store::Place;
+use crate::store::event::Event;
+use crate::store::hint;
 
 /// Redis stores a collection in its compact form while no element is longer than this ...
 const COMPACT_BYTES_MAX: usize = 64;

@@ -7,7 +7,9 @@ use quorate_api::{ErrorCode, Reply};
 
 use super::dictionary;
 use super::sorted_set::score;
-use crate::stop::Stop;
+use crate::context::applying::Applying;
+use crate::context::reading::Reading;
+use crate::context::stop::Stop;
 
 /// See the top of this file.
 pub(crate) struct Gathered {
@@ -39,6 +41,20 @@ pub(crate) fn too_large() -> Reply {
     let text = "the result needs more memory than is left below this node's limit; ask for \
                 it in smaller parts, or start the node with a higher limit";
     Reply::error(ErrorCode::Oom, text)
+}
+
+impl Applying<'_> {
+    /// Space for the members of a result.
+    pub(crate) fn gather(&self) -> Gathered {
+        Gathered::within(self.store.gathered_bytes_max)
+    }
+}
+
+impl Reading<'_> {
+    /// No members yet. The reply that is made of them takes the larger part of the memory.
+    pub(crate) fn gather(&self) -> Gathered {
+        Gathered::within(self.budgeted.reply_bytes() / 3)
+    }
 }
 
 impl Gathered {

@@ -8,9 +8,9 @@ pub(crate) mod times;
 
 use quorate_api::{Args, CommandId as Id};
 
-use crate::applying::Applying;
-use crate::reading::Reading;
-use crate::stop::Outcome;
+use crate::context::applying::Applying;
+use crate::context::reading::Reading;
+use crate::context::stop::Outcome;
 
 /// Executes a write of this family; `None` for a command of another one.
 pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {

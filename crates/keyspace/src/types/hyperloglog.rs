@@ -13,12 +13,12 @@ use std::collections::BTreeSet;
 
 use quorate_api::{Args, CommandId as Id, ErrorCode, Reply};
 
-use crate::applying::Applying;
-use crate::events::Event;
-use crate::reading::Reading;
-use crate::record::{Encoding, Record};
-use crate::stop::{Outcome, Stop};
+use crate::context::applying::Applying;
+use crate::context::reading::Reading;
+use crate::context::stop::{Outcome, Stop};
+use crate::layout::record::{Encoding, Record};
 use crate::store::Place;
+use crate::store::event::Event;
 use sketch::{Registers, Sketch};
 
 /// Going through the registers of a sketch takes as long as reading so many records.

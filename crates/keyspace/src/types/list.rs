@@ -16,10 +16,10 @@ mod view;
 
 use quorate_api::{Args, CommandId as Id, Reply};
 
-use crate::applying::Applying;
-use crate::number;
-use crate::reading::Reading;
-use crate::stop::{Outcome, Stop};
+use crate::context::applying::Applying;
+use crate::context::number;
+use crate::context::reading::Reading;
+use crate::context::stop::{Outcome, Stop};
 
 /// Executes a write of this family; `None` for a command of another one.
 pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {

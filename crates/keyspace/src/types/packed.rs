@@ -11,8 +11,8 @@ use std::ops::Range;
 
 use quorate_engine::EngineError;
 
-use crate::copies::COPY_BYTES_MAX;
-use crate::space::damaged;
+use crate::layout::copies::COPY_BYTES_MAX;
+use crate::layout::space::damaged;
 
 /// If a collection has more elements, they have records of their own.
 pub(crate) const ELEMENTS_MAX: usize = 128;

@@ -15,9 +15,10 @@ use quorate_engine::{EngineError, Reader};
 
 use super::dictionary::{Dictionary, Element, Form, Spread};
 use super::packed;
-use crate::chance::Chance;
-use crate::hint::EXPECTED_MAX;
-use crate::stop::Stop;
+use crate::context::reading::Reading;
+use crate::context::stop::Stop;
+use crate::store::chance::Chance;
+use crate::store::hint::EXPECTED_MAX;
 
 /// How many elements a window has on average. With smaller windows more places must be empty; with
 /// larger ones an engine passes more elements.
@@ -33,6 +34,22 @@ const TRIES_MAX: usize = 64;
 const DRAW_COST: u64 = 128;
 /// The most elements that may be requested if they may be repeated, because the reply has them all.
 pub(crate) const REPEATED_MAX: u64 = 1 << 20;
+
+impl Reading<'_> {
+    /// Counts the elements that a command is about to draw from `there`: up to `count` different
+    /// ones, or as many as a negative one says. Drawing need not read a record for each.
+    pub(crate) fn draw(&self, count: Option<i64>, there: u64) -> Result<(), EngineError> {
+        // An element, a copy of a short name, and two replies.
+        const DRAWN_BYTES: usize = 192;
+        let count = match count.unwrap_or(1) {
+            // More are an error.
+            repeated @ ..0 => repeated.unsigned_abs().min(REPEATED_MAX),
+            different => different.unsigned_abs().min(there),
+        };
+        self.budgeted.spend_bytes(count, 0)?;
+        self.budgeted.keep(usize::try_from(count).unwrap_or(usize::MAX).saturating_mul(DRAWN_BYTES))
+    }
+}
 
 /// One element; `None` when there are none.
 pub(crate) fn one(

@@ -23,12 +23,12 @@ pub(crate) use self::order::records_beside;
 pub(crate) use self::read::{content, members_in_order};
 use self::request::By;
 pub(crate) use self::score::parse_weight;
-use crate::applying::Applying;
-use crate::reading::Reading;
-use crate::record::Record;
-use crate::space::KeyBuf;
-use crate::stop::{Outcome, Stop};
-use crate::types::Kind;
+use crate::context::applying::Applying;
+use crate::context::reading::Reading;
+use crate::context::stop::{Outcome, Stop};
+use crate::layout::kind::Kind;
+use crate::layout::record::Record;
+use crate::layout::space::KeyBuf;
 use crate::types::dictionary::{Dictionary, Spread};
 
 /// Carries out a write of this family; `None` for a command of another one.

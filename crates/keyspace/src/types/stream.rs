@@ -44,9 +44,9 @@ pub(crate) use self::change::adds_one;
 pub(crate) use self::cursor::Cursor;
 pub(crate) use self::group::{has_had_groups, records_beside};
 pub(crate) use self::wait::{awaits, first_delivery_ms, supply};
-use crate::applying::Applying;
-use crate::reading::Reading;
-use crate::stop::Outcome;
+use crate::context::applying::Applying;
+use crate::context::reading::Reading;
+use crate::context::stop::Outcome;
 
 /// From this cluster format on, streams know the options that came with Redis 7.4 and 8: KEEPREF,
 /// DELREF, ACKED, CLAIM, and the ID `+`.

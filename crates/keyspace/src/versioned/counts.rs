@@ -3,72 +3,17 @@
 //! The engine counts the present, and the changes since then correct that for an old revision. A
 //! count at a revision never changes, so each node remembers its latest ones.
 
-use std::collections::VecDeque;
 use std::ops::ControlFlow;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::layout::{self, Action, Change, Span};
+use super::layout::{self, Action, Change};
 use super::view::{Order, View, continue_if, visit};
-use crate::stop::Stop;
+use crate::context::counts::Counts;
+use crate::context::counts::Span;
+use crate::context::counts::{COUNT_MIN, Count};
+use crate::context::stop::Stop;
 
-/// How many counts a node remembers.
-const REMEMBERED_MAX: usize = 256;
-/// Counting is as cheap as remembering for fewer keys.
-const COUNT_MIN: i64 = 256;
 /// Walking a key or a change costs about as much as counting this many keys in memory.
 const WALK_COST: i64 = 16;
-
-#[derive(Clone, Debug)]
-struct Count {
-    span: Span,
-    revision: i64,
-    keys: i64,
-}
-
-/// The latest counts, the newest first. The loop and the lanes share them. They are no part of the
-/// state.
-#[derive(Debug, Default)]
-pub(crate) struct Counts(Mutex<VecDeque<Count>>);
-
-impl Counts {
-    fn all(&self) -> MutexGuard<'_, VecDeque<Count>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Notes that `span` has so many `keys` at `revision`.
-    pub(super) fn remember(&self, span: Span, revision: i64, keys: i64) {
-        if keys >= COUNT_MIN {
-            let mut all = self.all();
-            all.retain(|known| known.revision != revision || known.span != span);
-            all.truncate(REMEMBERED_MAX - 1);
-            all.push_front(Count { span, revision, keys });
-        }
-    }
-
-    /// Of an earlier page of the same list: the nearest one.
-    fn earlier_page(&self, span: &Span, revision: i64) -> Option<Count> {
-        let fits = |known: &&Count| {
-            known.revision == revision && known.span.to == span.to && known.span.from <= span.from
-        };
-        self.all().iter().filter(fits).max_by_key(|known| &known.span.from).cloned()
-    }
-
-    /// Of the same range, at the nearest revision that is not before `oldest` or after `newest`.
-    fn other_revision(
-        &self,
-        span: &Span,
-        revision: i64,
-        [oldest, newest]: [i64; 2],
-    ) -> Option<Count> {
-        let fits =
-            |known: &&Count| known.span == *span && (oldest..=newest).contains(&known.revision);
-        self.all()
-            .iter()
-            .filter(fits)
-            .min_by_key(|known| known.revision.abs_diff(revision))
-            .cloned()
-    }
-}
 
 impl View<'_> {
     /// How many keys `span` has at `revision`.

@@ -9,9 +9,9 @@ use quorate_engine::{EngineError, Found};
 use super::layout::{self, Action, Change, Head};
 use super::view::{Order, View, continue_if, visit};
 use super::writer::Writer;
-use crate::number;
-use crate::space::damaged;
-use crate::stop::{Outcome, Stop};
+use crate::context::number;
+use crate::context::stop::{Outcome, Stop};
+use crate::layout::space::damaged;
 use crate::store::Store;
 
 /// VKV.CHANGES begins no further revision after looking at so many changes, or keeping so many
@@ -132,7 +132,7 @@ pub(super) fn oldest(view: &View<'_>, args: Args<'_>) -> Outcome {
 /// Removes up to `budget` records of the compacted history, and returns their number. The changes
 /// of the compacted revision itself stay, because a watch may start there.
 pub(crate) fn clean(store: &mut Store, budget: usize) -> Result<usize, EngineError> {
-    let (mut state, changes_max) = (store.versioned, budget.div_ceil(2));
+    let (mut state, changes_max) = (store.system.versioned, budget.div_ceil(2));
     if !state.is_cleaning() || changes_max == 0 {
         return Ok(0);
     }

@@ -11,8 +11,8 @@ use quorate_api::versioned::{
 use super::layout::{self, Head};
 use super::lease;
 use super::writer::Writer;
-use crate::space::{DEADLINES, KeyBuf, LEASE_KEYS, LEASES, PRESENT};
-use crate::stop::{Outcome, Stop};
+use crate::context::stop::{Outcome, Stop};
+use crate::layout::space::{DEADLINES, KeyBuf, LEASE_KEYS, LEASES, PRESENT};
 use crate::store::first_keys;
 
 /// Records that are in hand at a time while an import is discarded.

@@ -17,8 +17,12 @@ use bytes::Bytes;
 use quorate_api::versioned::{KeyRange, KeyValue};
 use quorate_engine::{EngineError, Found};
 
-use crate::codec::{Decoder, put_slice};
-use crate::space::{CHANGES, DEADLINES, KeyBuf, LEASE_KEYS, LEASES, PAST, PRESENT, damaged};
+use crate::context::counts::Span;
+use crate::layout::codec::numbers;
+use crate::layout::codec::{Decoder, put_slice};
+use crate::layout::space::{
+    CHANGES, DEADLINES, KeyBuf, LEASE_KEYS, LEASES, PAST, PRESENT, damaged,
+};
 
 /// The bytes of a `07` record before the value.
 const HEAD_BYTES: usize = 32;
@@ -95,22 +99,9 @@ pub(super) fn deadline(deadline_ms: i64, id: i64) -> KeyBuf {
     key_of(DEADLINES, &[&deadline_ms.to_be_bytes(), &id.to_be_bytes()])
 }
 
-/// The first `N` numbers of `bytes`.
-pub(super) fn numbers<const N: usize>(bytes: &[u8]) -> Result<[i64; N], EngineError> {
-    let words = bytes.as_chunks::<8>().0.first_chunk::<N>();
-    Ok(words.ok_or_else(|| damaged("record of versioned keys"))?.map(i64::from_be_bytes))
-}
-
 /// The first `N` numbers after the space in the key of a record.
 pub(super) fn numbers_of_key<const N: usize>(key: &[u8]) -> Result<[i64; N], EngineError> {
     numbers(key.get(1..).unwrap_or_default())
-}
-
-/// The keys with `from <= key < to`; without `to`, all from there on.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Span {
-    pub(super) from: Bytes,
-    pub(super) to: Option<Bytes>,
 }
 
 impl Span {

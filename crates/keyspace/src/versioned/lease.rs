@@ -16,13 +16,15 @@ use quorate_api::versioned::{
 use quorate_api::{Args, Reply};
 use quorate_engine::{EngineError, Reader};
 
+use super::layout;
 use super::view::{Order, View, continue_if, visit, visit_prefix};
 use super::writer::{Doomed, Writer};
-use super::{State, layout};
-use crate::copies::ELEMENT_BYTES;
-use crate::number;
-use crate::space::{DEADLINES, KeyBuf, LEASES, damaged};
-use crate::stop::{Outcome, Stop};
+use crate::context::number;
+use crate::context::stop::{Outcome, Stop};
+use crate::layout::codec::numbers;
+use crate::layout::copies::ELEMENT_BYTES;
+use crate::layout::space::{DEADLINES, KeyBuf, LEASES, damaged};
+use crate::layout::versioned_state::State;
 use crate::store::Store;
 
 /// The most leases that one step of the clock ends. The others end with the next steps.
@@ -59,7 +61,7 @@ fn record(reader: &dyn Reader, id: i64) -> Result<Option<Lease>, EngineError> {
 
 impl Lease {
     fn decode(record: &[u8]) -> Result<Self, EngineError> {
-        layout::numbers(record).map(|[ttl, deadline_ms]| Self { ttl, deadline_ms })
+        numbers(record).map(|[ttl, deadline_ms]| Self { ttl, deadline_ms })
     }
 
     fn save(self, store: &mut Store, id: i64) -> Result<(), EngineError> {
@@ -95,7 +97,7 @@ pub(super) fn start(
 }
 
 /// Gives every lease its whole TTL again.
-pub(super) fn renew_all(store: &mut Store, state: &mut State) -> Result<(), EngineError> {
+pub(crate) fn renew_all(store: &mut Store, state: &mut State) -> Result<(), EngineError> {
     let (mut records, space) = (Vec::new(), KeyBuf::new(LEASES));
     store.metered().visit(space.as_slice(), &space.end(), &mut |key, record| {
         records.push((key.to_vec(), Lease::decode(record)));
@@ -311,7 +313,7 @@ fn time_to_live(view: &View<'_>, request: LeaseTimeToLive, within: Option<&OwnKe
 fn list(view: &View<'_>, by_end: bool) -> Outcome {
     let mut leases = Vec::new();
     visit_prefix(view.reader, &KeyBuf::new(LEASES), &mut |id, record| {
-        let (lease, [id]) = (Lease::decode(record)?, layout::numbers(id)?);
+        let (lease, [id]) = (Lease::decode(record)?, numbers(id)?);
         if lease.ttl != ENDING {
             leases.push((lease.deadline_ms, id));
         }

@@ -3,9 +3,10 @@
 use bytes::Bytes;
 use quorate_api::versioned::{KeyValue, RangeRequest, RangeResponse, SortOrder, SortTarget};
 
-use super::layout::{self, Head, Span};
+use super::layout::{self, Head};
 use super::view::{Order, View, continue_if, size_of_key};
-use crate::stop::Stop;
+use crate::context::counts::Span;
+use crate::context::stop::Stop;
 
 /// Answers `request`.
 pub(super) fn read(view: &View<'_>, request: &RangeRequest) -> Result<RangeResponse, Stop> {

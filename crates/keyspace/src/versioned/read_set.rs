@@ -10,10 +10,11 @@ use quorate_api::versioned::{Footprint, ImportStep, KeyRange};
 use quorate_api::{Args, CommandId as Id};
 use quorate_engine::Found;
 
-use super::layout::{self, Span};
+use super::layout;
 use super::lease;
-use crate::keyspace::Keyspace;
-use crate::space::KeyBuf;
+use crate::context::counts::Span;
+use crate::layout::space::KeyBuf;
+use crate::store::Store;
 
 /// The memory for a key of a range that is returned or deleted, besides its bytes.
 const KEY_BYTES: usize = 512;
@@ -37,66 +38,63 @@ pub(crate) fn needs(id: Id, args: Args<'_>, need: &mut dyn FnMut(KeyBuf)) {
     }
 }
 
-impl Keyspace {
-    /// True for a command on versioned keys that reads records which its arguments don't name. Only
-    /// a dry run can bring those into memory.
-    #[must_use]
-    pub fn reads_unnamed_records(&self, id: Id, args: Args<'_>) -> bool {
-        let state = &self.store.versioned;
-        match id {
-            Id::VkvTick => lease::clock_after(state.clock_ms, args) >= state.first_deadline_ms,
-            Id::VkvLease | Id::VkvLeaseKeep => match parse::lease(args) {
-                Ok(Lease::Grant(grant)) => grant.id == 0,
-                Ok(Lease::KeepAlive(_, None)) | Err(_) => false,
-                Ok(_) => true,
-            },
-            Id::VkvImport | Id::VkvImportEnd => {
-                parse::import(args).is_ok_and(|import| import.step != ImportStep::End)
-            }
-            Id::VkvPut | Id::VkvCompact | Id::VkvForget => false,
-            Id::VkvDel | Id::VkvTxn | Id::VkvTxnDel => {
-                let footprint = Footprint::of(id, args);
-                footprint.has_history || footprint.ranges.iter().any(|it| !it.range.is_single())
-            }
-            // What is left of the family are reads within an entry.
-            _ => command::spec(id).family == Family::Versioned,
+/// True for a command on versioned keys that reads records which its arguments don't name. Only
+/// a dry run can bring those into memory.
+pub(crate) fn reads_unnamed_records(store: &Store, id: Id, args: Args<'_>) -> bool {
+    let state = &store.system.versioned;
+    match id {
+        Id::VkvTick => lease::clock_after(state.clock_ms, args) >= state.first_deadline_ms,
+        Id::VkvLease | Id::VkvLeaseKeep => match parse::lease(args) {
+            Ok(Lease::Grant(grant)) => grant.id == 0,
+            Ok(Lease::KeepAlive(_, None)) | Err(_) => false,
+            Ok(_) => true,
+        },
+        Id::VkvImport | Id::VkvImportEnd => {
+            parse::import(args).is_ok_and(|import| import.step != ImportStep::End)
         }
+        Id::VkvPut | Id::VkvCompact | Id::VkvForget => false,
+        Id::VkvDel | Id::VkvTxn | Id::VkvTxnDel => {
+            let footprint = Footprint::of(id, args);
+            footprint.has_history || footprint.ranges.iter().any(|it| !it.range.is_single())
+        }
+        // What is left of the family are reads within an entry.
+        _ => command::spec(id).family == Family::Versioned,
     }
+}
 
-    /// See [`Keyspace::memory_bound`]. Leases and imports name no ranges, so they end however full
-    /// the memory is.
-    pub(crate) fn versioned_bound(&self, id: Id, args: Args<'_>) -> u64 {
-        let footprint = Footprint::of(id, args);
-        let bound = |range: &KeyRange| self.bytes_in_memory(range).unwrap_or(u64::MAX);
-        let ranges = footprint.ranges.iter().filter(|it| !it.range.is_single());
-        let kept = footprint.kept_values.iter().map(|key| self.value_bytes(key));
-        let sum = ranges.map(|it| bound(&it.range)).chain(kept).fold(0, u64::saturating_add);
-        if footprint.has_history { u64::MAX } else { sum }
-    }
+/// The most memory that the command takes besides its arguments. Leases and imports name no
+/// ranges, so they end however full the memory is.
+pub(crate) fn memory_bound(store: &Store, id: Id, args: Args<'_>) -> u64 {
+    let footprint = Footprint::of(id, args);
+    let bound = |range: &KeyRange| bytes_in_memory(store, range).unwrap_or(u64::MAX);
+    let ranges = footprint.ranges.iter().filter(|it| !it.range.is_single());
+    let kept = footprint.kept_values.iter().map(|key| value_bytes(store, key));
+    let sum = ranges.map(|it| bound(&it.range)).chain(kept).fold(0, u64::saturating_add);
+    if footprint.has_history { u64::MAX } else { sum }
+}
 
-    /// See [`Keyspace::load_bound`].
-    pub(crate) fn versioned_load_bound(&self, id: Id, args: Args<'_>) -> u64 {
-        let footprint = Footprint::of(id, args);
-        let keys = footprint.ranges.iter().filter(|it| it.range.is_single());
-        keys.map(|it| self.value_bytes(&it.range.key)).sum()
-    }
+/// The most bytes that the command loads from a disk for the single keys that it names.
+pub(crate) fn load_bound(store: &Store, id: Id, args: Args<'_>) -> u64 {
+    let footprint = Footprint::of(id, args);
+    let keys = footprint.ranges.iter().filter(|it| it.range.is_single());
+    keys.map(|it| value_bytes(store, &it.range.key)).sum()
+}
 
-    /// The most that the value of `key` takes.
-    fn value_bytes(&self, key: &[u8]) -> u64 {
-        let found = self.engine().resident().get(layout::present(key).as_slice());
-        found.map_or(VALUE_BYTES_MAX, |found| found.as_ref().map_or(0, Found::len)) as u64
-    }
+/// The most that the value of `key` takes.
+fn value_bytes(store: &Store, key: &[u8]) -> u64 {
+    let found = store.engine().resident().get(layout::present(key).as_slice());
+    found.map_or(VALUE_BYTES_MAX, |found| found.as_ref().map_or(0, Found::len)) as u64
+}
 
-    /// The size of a small range; `None` for a large one, and if only a disk can tell.
-    fn bytes_in_memory(&self, range: &KeyRange) -> Option<u64> {
-        let [from, to] = Span::of(range).present();
-        let (mut keys, mut bytes) = (0, 0);
-        let visited =
-            self.engine().resident().visit(from.as_slice(), to.as_slice(), &mut |key, it| {
-                (keys, bytes) = (keys + 1, bytes + KEY_BYTES + 3 * key.len() + it.len());
-                if keys > KEYS_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-            });
-        let counted = self.store.meter().spend(keys as u64);
-        (visited.is_ok() && counted.is_ok() && keys <= KEYS_MAX).then_some(bytes as u64)
-    }
+/// The size of a small range; `None` for a large one, and if only a disk can tell.
+fn bytes_in_memory(store: &Store, range: &KeyRange) -> Option<u64> {
+    let [from, to] = Span::of(range).present();
+    let (mut keys, mut bytes) = (0, 0);
+    let visited =
+        store.engine().resident().visit(from.as_slice(), to.as_slice(), &mut |key, it| {
+            (keys, bytes) = (keys + 1, bytes + KEY_BYTES + 3 * key.len() + it.len());
+            if keys > KEYS_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        });
+    let counted = store.meter().spend(keys as u64);
+    (visited.is_ok() && counted.is_ok() && keys <= KEYS_MAX).then_some(bytes as u64)
 }

@@ -13,7 +13,7 @@ use super::layout::{self, Head};
 use super::view::{Order, View, continue_if};
 use super::writer::Writer;
 use super::{lease, range};
-use crate::stop::{Outcome, Stop};
+use crate::context::stop::{Outcome, Stop};
 
 /// The branch that a transaction takes, and those of the transactions in it.
 struct Path<'a> {

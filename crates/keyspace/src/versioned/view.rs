@@ -7,10 +7,12 @@ use bytes::Bytes;
 use quorate_api::versioned::{KeyRange, KeyValue, Refusal};
 use quorate_engine::{EngineError, Found, Reader};
 
-use super::layout::{self, Span};
-use super::{Counts, State};
-use crate::space::KeyBuf;
-use crate::stop::Stop;
+use super::layout;
+use crate::context::counts::Counts;
+use crate::context::counts::Span;
+use crate::context::stop::Stop;
+use crate::layout::space::KeyBuf;
+use crate::layout::versioned_state::State;
 
 /// The keys that the first and the largest step of a walk through an old revision take.
 const WINDOW_MIN: usize = 16;

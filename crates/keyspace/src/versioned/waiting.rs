@@ -4,7 +4,7 @@ use quorate_api::command::Family;
 use quorate_api::versioned::{Changes, ChangesResponse, Request as _, Response as _, parse};
 use quorate_api::{Args, OwnedArgs, Reply, Spec};
 
-use crate::patience::Patience;
+use crate::context::patience::Patience;
 
 /// In the stream of changes, this database and key stand for all versioned keys.
 pub const VERSIONED_KEYS: (u8, &[u8]) = (u8::MAX, b"");

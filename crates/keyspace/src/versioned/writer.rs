@@ -8,14 +8,15 @@ use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::versioned::{KeyRange, KeyValue, Put};
 use quorate_engine::{EngineError, Found, Reader as _};
 
+use super::VERSIONED_KEYS;
 use super::layout::{self, Action, Change, Head};
 use super::view::{Order, View};
-use super::{State, VERSIONED_KEYS};
-use crate::applying::Applying;
-use crate::budget::reply_too_large;
-use crate::changes::KeyChange;
-use crate::stop::Stop;
+use crate::context::applying::Applying;
+use crate::context::budget::reply_too_large;
+use crate::context::stop::Stop;
+use crate::layout::versioned_state::State;
 use crate::store::Store;
+use crate::store::changes::KeyChange;
 
 /// What a change adds to the size of the history besides its key, twice, and the replaced record.
 const CHANGE_BYTES: usize = 96;
@@ -64,7 +65,7 @@ impl<'a> Writer<'a> {
         // Most records that are read don't go into the reply. Those that do are counted in `look`.
         on.store.metered_mut().begin_reply(false);
         Self {
-            state: on.store.versioned,
+            state: on.store.system.versioned,
             random: on.random(),
             timestamp_ms: on.now_ms,
             store: on.store,
@@ -210,7 +211,7 @@ impl<'a> Writer<'a> {
     /// Ends the command.
     pub(super) fn finish(mut self) -> Result<(), EngineError> {
         self.end_revision()?;
-        if self.state.revision != self.store.versioned.revision {
+        if self.state.revision != self.store.system.versioned.revision {
             self.store.changes.key(VERSIONED_KEYS.0, VERSIONED_KEYS.1, KeyChange::Written);
         }
         self.store.set_versioned(self.state)

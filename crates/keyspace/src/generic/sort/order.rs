@@ -9,7 +9,7 @@ use quorate_api::limits::OUTPUT_BYTES_MAX;
 
 use super::CHUNK;
 use super::request::Request;
-use crate::stop::Stop;
+use crate::context::stop::Stop;
 use crate::types::sorted_set;
 
 /// The value by which an element is sorted.

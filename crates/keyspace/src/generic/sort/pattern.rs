@@ -4,12 +4,12 @@ use bytes::Bytes;
 use quorate_api::Reply;
 use quorate_api::limits::KEY_BYTES_MAX;
 
-use crate::hint;
-use crate::hint::EXPECTED_MAX;
-use crate::reading::Reading;
-use crate::space;
-use crate::stop::{Outcome, Stop};
-use crate::types::Kind;
+use crate::context::reading::Reading;
+use crate::context::stop::{Outcome, Stop};
+use crate::layout::kind::Kind;
+use crate::layout::space;
+use crate::store::hint;
+use crate::store::hint::EXPECTED_MAX;
 use crate::types::dictionary::{self, Dictionary};
 use crate::types::hash::expiry::Gone;
 

@@ -5,8 +5,8 @@ use std::ops::Range;
 use quorate_api::{Args, Reply};
 
 use super::pattern::Pattern;
-use crate::number;
-use crate::stop::Stop;
+use crate::context::number;
+use crate::context::stop::Stop;
 
 /// The arguments after the key.
 pub(super) struct Request<'a> {

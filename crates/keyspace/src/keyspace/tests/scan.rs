@@ -178,9 +178,9 @@ fn keys_between_two_cursors_are_never_torn_apart() {
     play.entry(|keyspace| {
         let store = keyspace.store_for_test();
         for (position, key) in [(5, "a"), (5, "b"), (511, "c"), (512, "d")] {
-            let index = crate::space::slot(0, position, key.as_bytes());
+            let index = crate::layout::space::slot(0, position, key.as_bytes());
             store.put(index.as_slice(), Bytes::new()).unwrap();
-            store.databases.change().row_mut(0).keys += 1;
+            store.system.databases.change().row_mut(0).keys += 1;
         }
     });
     let (cursor, keys) = page(&mut play, "SCAN 0 COUNT 1");

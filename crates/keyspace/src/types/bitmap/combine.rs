@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use quorate_api::{Args, Reply};
 
-use crate::applying::Applying;
-use crate::events::Event;
-use crate::record::{Encoding, Record};
-use crate::stop::{Outcome, Stop};
-use crate::types::Kind;
+use crate::context::applying::Applying;
+use crate::context::stop::{Outcome, Stop};
+use crate::layout::kind::Kind;
+use crate::layout::record::{Encoding, Record};
+use crate::store::event::Event;
 
 /// From this cluster format on, BITOP knows DIFF, DIFF1, ANDOR and ONE.
 const MORE_OPERATIONS_FORMAT: u64 = 3;

@@ -7,12 +7,12 @@ use quorate_api::{Args, Reply};
 use quorate_engine::Patch;
 
 use super::{byte_of, in_range};
-use crate::applying::Applying;
-use crate::events::Event;
-use crate::number;
-use crate::reading::Reading;
-use crate::record::Record;
-use crate::stop::{Outcome, Stop};
+use crate::context::applying::Applying;
+use crate::context::number;
+use crate::context::reading::Reading;
+use crate::context::stop::{Outcome, Stop};
+use crate::layout::record::Record;
+use crate::store::event::Event;
 use crate::types::string::range::put_parts;
 
 /// The bits of one number.

@@ -3,12 +3,12 @@
 use quorate_api::{Args, CommandId, Reply};
 
 use super::expiry;
-use crate::applying::Applying;
-use crate::events::Event;
-use crate::long_double::LongDouble;
-use crate::number::{self, Decimal};
-use crate::stop::{Outcome, Stop, wrong_arity};
-use crate::types::Kind;
+use crate::context::applying::Applying;
+use crate::context::long_double::LongDouble;
+use crate::context::number::{self, Decimal};
+use crate::context::stop::{Outcome, Stop, wrong_arity};
+use crate::layout::kind::Kind;
+use crate::store::event::Event;
 use crate::types::editing::Editing;
 
 fn open<'k>(on: &mut Applying<'_>, args: Args<'k>) -> Result<Editing<'k>, Stop> {

@@ -17,16 +17,16 @@ use std::ops::ControlFlow;
 
 use quorate_engine::{EngineError, Reader};
 
-use crate::applying::Applying;
-use crate::codec::Decoder;
-use crate::copies::Copies;
-use crate::reading::Reading;
-use crate::record::Record;
-use crate::space::{self, KeyBuf, damaged};
-use crate::stop::Stop;
+use crate::context::applying::Applying;
+use crate::context::reading::Reading;
+use crate::context::stop::Stop;
+use crate::layout::codec::Decoder;
+use crate::layout::copies::Copies;
+use crate::layout::kind::Kind;
+use crate::layout::record::Record;
+use crate::layout::space::{self, KeyBuf, damaged};
 use crate::store::Store;
 use crate::store::first_keys;
-use crate::types::Kind;
 use crate::types::dictionary::{Spread, hash};
 use crate::types::editing::Editing;
 
@@ -182,7 +182,7 @@ pub(crate) fn remove_due(
             break;
         }
         let (_, physical, key) = space::parts_of_expiry(&index)?;
-        let Some(db) = store.databases.get().logical(physical) else {
+        let Some(db) = store.system.databases.get().logical(physical) else {
             // The hash belongs to a flushed database; its other records are removed later.
             store.delete(&index)?;
             removed += 1;

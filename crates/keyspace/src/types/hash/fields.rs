@@ -8,13 +8,14 @@ use quorate_api::{Args, Reply};
 use quorate_engine::EngineError;
 
 use super::expiry;
-use crate::applying::Applying;
-use crate::events::Event;
-use crate::expiry::Time;
-use crate::number;
-use crate::stop::{Outcome, Stop};
+use crate::context::applying::Applying;
+use crate::context::expiry::Time;
+use crate::context::number;
+use crate::context::stop::{Outcome, Stop};
+use crate::layout::kind::Kind;
+use crate::store::event::Event;
+use crate::types::dictionary;
 use crate::types::editing::Editing;
-use crate::types::{Kind, dictionary};
 
 /// What happens to the expiry of the fields.
 #[derive(Clone, Copy, PartialEq)]

@@ -7,14 +7,15 @@ use quorate_api::{Args, Reply};
 use quorate_engine::Found;
 
 use super::expiry::Gone;
-use crate::chance::Chance;
-use crate::generic::scan;
-use crate::number;
-use crate::reading::Reading;
-use crate::record::Record;
-use crate::stop::{Outcome, Stop};
+use crate::context::number;
+use crate::context::reading::Reading;
+use crate::context::stop::{Outcome, Stop};
+use crate::layout::kind::Kind;
+use crate::layout::record::Record;
+use crate::store::chance::Chance;
 use crate::types::dictionary::{self, Dictionary, Element};
-use crate::types::{Kind, random};
+use crate::types::random;
+use crate::types::scan;
 
 /// From this cluster format on, HRANDFIELD does not read a whole hash because some fields have
 /// expired.

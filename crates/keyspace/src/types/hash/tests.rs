@@ -211,7 +211,7 @@ fn what_is_left_of_a_large_hash_is_cleared() {
     assert_eq!(play.say("HLEN h"), "0");
     while play.entry(|keyspace| keyspace.housekeep(100, 100).unwrap().more) {}
     audit(&play.keyspace);
-    let left = crate::testing::records(play.keyspace.engine(), &[crate::space::SUB]);
+    let left = crate::testing::records(play.keyspace.engine(), &[crate::layout::space::SUB]);
     assert!(left.is_empty(), "{} records", left.len());
 }
 
@@ -317,9 +317,9 @@ fn housekeeping_removes_fields_whose_time_has_come_and_the_key_with_the_last() {
     while play.entry(|keyspace| keyspace.housekeep(50, 50).unwrap().more) {}
     assert_eq!(play.say("EXISTS g copy"), "0");
     audit(&play.keyspace);
-    let left = crate::testing::records(play.keyspace.engine(), &[crate::space::SUB]);
+    let left = crate::testing::records(play.keyspace.engine(), &[crate::layout::space::SUB]);
     assert!(left.is_empty(), "{} records", left.len());
-    let index = crate::testing::records(play.keyspace.engine(), &[crate::space::FIELDS]);
+    let index = crate::testing::records(play.keyspace.engine(), &[crate::layout::space::FIELDS]);
     assert!(index.is_empty());
 }
 

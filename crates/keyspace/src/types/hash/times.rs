@@ -5,14 +5,14 @@ use std::ops::Range;
 use quorate_api::{Args, CommandId, Reply};
 
 use super::expiry::{self, Gone};
-use crate::applying::Applying;
-use crate::events::Event;
-use crate::expiry::{Origin, Time, Unit, rounded_seconds};
-use crate::generic::expire::Conditions;
-use crate::number;
-use crate::reading::Reading;
-use crate::stop::{Outcome, Stop};
-use crate::types::Kind;
+use crate::context::applying::Applying;
+use crate::context::expiry::Conditions;
+use crate::context::expiry::{Origin, Time, Unit, rounded_seconds};
+use crate::context::number;
+use crate::context::reading::Reading;
+use crate::context::stop::{Outcome, Stop};
+use crate::layout::kind::Kind;
+use crate::store::event::Event;
 use crate::types::dictionary::Dictionary;
 use crate::types::editing::Editing;
 

@@ -15,7 +15,7 @@
 
 use quorate_api::{Reply, ReplyError};
 
-use crate::stop::Stop;
+use crate::context::stop::Stop;
 
 /// How many registers there are.
 pub(super) const REGISTERS: usize = 1 << 14;

@@ -7,11 +7,11 @@ use std::ops::{ControlFlow, Range};
 use quorate_api::{Args, CommandId as Id, Reply};
 
 use super::{Editing, End, negatable, place_of, range_of};
-use crate::applying::Applying;
-use crate::events::Event;
-use crate::number;
-use crate::patience::Patience;
-use crate::stop::{Outcome, Stop};
+use crate::context::applying::Applying;
+use crate::context::number;
+use crate::context::patience::Patience;
+use crate::context::stop::{Outcome, Stop};
+use crate::store::event::Event;
 
 /// From this cluster format on, LREM closes gaps from both ends of a list, and refuses the lowest
 /// number as its count.
@@ -67,7 +67,7 @@ fn take(
 pub(super) fn pop(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
     let end = if id == Id::Lpop { End::Left } else { End::Right };
     if args.len() > 3 {
-        return Ok(crate::stop::wrong_arity(on.name));
+        return Ok(crate::context::stop::wrong_arity(on.name));
     }
     let count = args.get(2).map(positive).transpose()?;
     let mut list = Editing::open(on, args.at(1))?;

@@ -8,12 +8,13 @@ use quorate_engine::EngineError;
 
 use super::End;
 use super::view::{self, Spread, View};
-use crate::applying::Applying;
-use crate::events::Event;
-use crate::record::{Brief, Head};
-use crate::stop::Stop;
+use crate::context::applying::Applying;
+use crate::context::stop::Stop;
+use crate::layout::kind::Kind;
+use crate::layout::record::{Brief, Head};
 use crate::store::Place;
-use crate::types::{Kind, packed};
+use crate::store::event::Event;
+use crate::types::packed;
 
 /// The position of the first element of a large list, so that there is space on both sides.
 const MIDDLE: u64 = 1 << 63;

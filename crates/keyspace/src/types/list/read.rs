@@ -5,10 +5,10 @@ use std::ops::ControlFlow;
 use quorate_api::{Args, Reply};
 
 use super::{End, View, negatable, place_of, range_of};
-use crate::number;
-use crate::reading::Reading;
-use crate::stop::{Outcome, Stop};
-use crate::types::Kind;
+use crate::context::number;
+use crate::context::reading::Reading;
+use crate::context::stop::{Outcome, Stop};
+use crate::layout::kind::Kind;
 use crate::types::dictionary::reply;
 
 /// LLEN key.

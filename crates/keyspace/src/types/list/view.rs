@@ -5,9 +5,9 @@ use std::ops::ControlFlow;
 use quorate_engine::{EngineError, Found, Reader};
 
 use super::End;
-use crate::codec::Decoder;
-use crate::record::Record;
-use crate::space::{self, KeyBuf, damaged};
+use crate::layout::codec::Decoder;
+use crate::layout::record::Record;
+use crate::layout::space::{self, KeyBuf, damaged};
 use crate::types::packed;
 
 /// The tag of records with elements, among all records of a collection.

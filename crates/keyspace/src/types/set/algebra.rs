@@ -6,16 +6,17 @@ use quorate_api::{Args, CommandId as Id, Reply};
 use quorate_engine::{EngineError, Reader};
 
 use super::change;
-use crate::applying::Applying;
-use crate::number;
-use crate::reading::Reading;
-use crate::record::Record;
-use crate::stop::{Outcome, Stop};
+use crate::context::applying::Applying;
+use crate::context::number;
+use crate::context::reading::Reading;
+use crate::context::stop::wrong_type;
+use crate::context::stop::{Outcome, Stop};
+use crate::layout::kind::Kind;
+use crate::layout::record::Record;
 use crate::types::dictionary::Dictionary;
 use crate::types::editing::Editing;
 use crate::types::gathered::Gathered;
 use crate::types::subtracted::Subtracted;
-use crate::types::{Kind, wrong_type};
 
 /// How sets are combined.
 #[derive(Clone, Copy)]

@@ -3,14 +3,16 @@
 use quorate_api::{Args, Reply};
 use quorate_engine::EngineError;
 
-use crate::applying::Applying;
-use crate::chance::Chance;
-use crate::events::Event;
-use crate::number;
-use crate::stop::Outcome;
+use crate::context::applying::Applying;
+use crate::context::number;
+use crate::context::stop::Outcome;
+use crate::context::stop::wrong_type;
+use crate::layout::kind::Kind;
+use crate::store::chance::Chance;
+use crate::store::event::Event;
 use crate::types::editing::Editing;
 use crate::types::gathered::Gathered;
-use crate::types::{Kind, random, wrong_type};
+use crate::types::random;
 
 /// Adds a member; false when it already existed, which changes nothing.
 pub(crate) fn add(

@@ -4,13 +4,14 @@ use std::ops::ControlFlow;
 
 use quorate_api::{Args, Reply};
 
-use crate::chance::Chance;
-use crate::generic::scan;
-use crate::number;
-use crate::reading::Reading;
-use crate::stop::Outcome;
+use crate::context::number;
+use crate::context::reading::Reading;
+use crate::context::stop::Outcome;
+use crate::layout::kind::Kind;
+use crate::store::chance::Chance;
 use crate::types::dictionary::Dictionary;
-use crate::types::{Kind, random};
+use crate::types::random;
+use crate::types::scan;
 
 /// SMISMEMBER key member [member ...].
 pub(super) fn smismember(on: &Reading<'_>, args: Args<'_>) -> Outcome {

@@ -8,14 +8,15 @@ use super::order::Direction;
 use super::request::{By, Preset, Request, Wanted};
 use super::score;
 use super::slice::{Member, Slice};
-use crate::applying::Applying;
-use crate::number;
-use crate::patience::Patience;
-use crate::stop::{Outcome, Stop};
+use crate::context::applying::Applying;
+use crate::context::number;
+use crate::context::patience::Patience;
+use crate::context::stop::wrong_type;
+use crate::context::stop::{Outcome, Stop};
+use crate::layout::kind::Kind;
 use crate::types::dictionary::Dictionary;
 use crate::types::editing::Editing;
 use crate::types::gathered::Gathered;
-use crate::types::{Kind, wrong_type};
 
 /// The number of members as a reply.
 pub(super) fn length(count: usize) -> Reply {

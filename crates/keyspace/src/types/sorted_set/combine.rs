@@ -7,15 +7,16 @@ use quorate_api::{Args, CommandId as Id, Reply};
 use quorate_engine::{EngineError, Reader};
 
 use super::{change, score};
-use crate::applying::Applying;
-use crate::number;
-use crate::reading::Reading;
-use crate::record::Record;
-use crate::stop::{Outcome, Stop};
+use crate::context::applying::Applying;
+use crate::context::number;
+use crate::context::reading::Reading;
+use crate::context::stop::wrong_type;
+use crate::context::stop::{Outcome, Stop};
+use crate::layout::kind::Kind;
+use crate::layout::record::Record;
 use crate::types::dictionary::{Dictionary, Form};
 use crate::types::gathered::Gathered;
 use crate::types::subtracted::Subtracted;
-use crate::types::{Kind, wrong_type};
 
 /// From this cluster format on, AGGREGATE knows COUNT.
 const COUNT_FORMAT: u64 = 3;

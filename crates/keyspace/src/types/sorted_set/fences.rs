@@ -7,8 +7,8 @@ use quorate_engine::EngineError;
 use super::order::{
     Direction, END, Fence, Order, START, STRETCH_MAX, fence_key, member_key, place, place_in,
 };
-use crate::applying::Applying;
-use crate::space::damaged;
+use crate::context::applying::Applying;
+use crate::layout::space::damaged;
 use crate::types::dictionary::Spread;
 use crate::types::gathered::Gathered;
 
@@ -143,8 +143,8 @@ impl Stretches {
 /// Adds the members of a set without an order yet, sorted by score. The fences of level 0 are the
 /// same as if the members had been added one by one.
 ///
-/// It must read nothing that it has written: a [plan](crate::staging) can't, and would leave the
-/// command to one long entry.
+/// It must read nothing that it has written: a [plan](crate::system::staging) can't, and would
+/// leave the command to one long entry.
 pub(super) fn fill(
     on: &mut Applying<'_>,
     set: &mut Spread,

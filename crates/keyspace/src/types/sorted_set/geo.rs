@@ -10,10 +10,10 @@ use quorate_engine::EngineError;
 
 use self::point::Point;
 use super::{change, score};
-use crate::applying::Applying;
-use crate::reading::Reading;
-use crate::stop::Outcome;
-use crate::types::Kind;
+use crate::context::applying::Applying;
+use crate::context::reading::Reading;
+use crate::context::stop::Outcome;
+use crate::layout::kind::Kind;
 use crate::types::dictionary::Dictionary;
 
 /// Carries out a write; `None` for a command that is not about places.

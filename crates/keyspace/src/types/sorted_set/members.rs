@@ -5,13 +5,14 @@ use quorate_engine::EngineError;
 
 use super::slice::{Member, Slice};
 use super::{fences, score};
-use crate::applying::Applying;
-use crate::events::Event;
-use crate::stop::Stop;
+use crate::context::applying::Applying;
+use crate::context::stop::Stop;
+use crate::layout::kind::Kind;
+use crate::store::event::Event;
 use crate::types::dictionary::Dictionary;
 use crate::types::editing::{Editing, Form};
 use crate::types::gathered::Gathered;
-use crate::types::{Kind, packed};
+use crate::types::packed;
 
 /// See the top of this file.
 pub(super) struct Members<'k>(Editing<'k>);

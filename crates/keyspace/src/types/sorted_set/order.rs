@@ -20,8 +20,8 @@ use std::ops::ControlFlow;
 use quorate_engine::{EngineError, Found, Reader};
 
 use super::score;
-use crate::record::Record;
-use crate::space::{self, KeyBuf, damaged};
+use crate::layout::record::Record;
+use crate::layout::space::{self, KeyBuf, damaged};
 use crate::types::dictionary::Spread;
 
 /// The tag of the records in the order of scores, among all records of a sorted set.

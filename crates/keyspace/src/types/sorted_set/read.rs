@@ -8,14 +8,15 @@ use super::order::{self, Direction};
 use super::request::{By, Preset, Request, Wanted};
 use super::slice::{self, Slice};
 use super::{change, score};
-use crate::chance::Chance;
-use crate::generic::scan;
-use crate::number;
-use crate::reading::Reading;
-use crate::record::Record;
-use crate::stop::{Outcome, Stop, wrong_arity};
+use crate::context::number;
+use crate::context::reading::Reading;
+use crate::context::stop::{Outcome, Stop, wrong_arity};
+use crate::layout::kind::Kind;
+use crate::layout::record::Record;
+use crate::store::chance::Chance;
 use crate::types::dictionary::Dictionary;
-use crate::types::{Kind, random};
+use crate::types::random;
+use crate::types::scan;
 
 fn find<'a>(on: &Reading<'a>, args: Args<'_>) -> Result<Option<Record<'a>>, Stop> {
     on.find_kind(args.at(1), Kind::Zset)

@@ -6,8 +6,8 @@ use quorate_engine::EngineError;
 use super::order::{self, Direction, END, START};
 use super::score;
 use super::slice::Slice;
-use crate::number;
-use crate::stop::Stop;
+use crate::context::number;
+use crate::context::stop::Stop;
 use crate::types::dictionary::Dictionary;
 
 /// How members are selected.

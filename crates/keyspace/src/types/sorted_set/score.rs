@@ -3,9 +3,9 @@
 use quorate_api::Reply;
 use quorate_engine::EngineError;
 
-use crate::long_double::LongDouble;
-use crate::space::damaged;
-use crate::stop::Stop;
+use crate::context::long_double::LongDouble;
+use crate::context::stop::Stop;
+use crate::layout::space::damaged;
 
 /// The sign of a double.
 const SIGN: u64 = 1 << 63;

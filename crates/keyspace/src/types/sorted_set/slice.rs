@@ -6,7 +6,7 @@ use quorate_engine::EngineError;
 
 use super::order::{self, Direction, END, Order, START, STRETCH_MAX};
 use super::score;
-use crate::space::damaged;
+use crate::layout::space::damaged;
 use crate::types::dictionary::{Dictionary, Form};
 use crate::types::packed;
 

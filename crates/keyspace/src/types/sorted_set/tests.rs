@@ -463,7 +463,7 @@ fn a_large_sorted_set_is_copied_renamed_combined_and_cleared() {
     play.run("DEL moved sum");
     while play.entry(|keyspace| keyspace.housekeep(100, 1000).unwrap().more) {}
     audit(&play.keyspace);
-    let left = crate::testing::records(play.keyspace.engine(), &[crate::space::SUB]);
+    let left = crate::testing::records(play.keyspace.engine(), &[crate::layout::space::SUB]);
     assert!(left.is_empty(), "{} records", left.len());
 }
 

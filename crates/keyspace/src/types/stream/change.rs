@@ -5,10 +5,10 @@ use quorate_api::{Args, Reply, stream_fields};
 use super::editing::Editing;
 use super::id::{Missing, StreamId};
 use super::trim::Trim;
-use crate::applying::Applying;
-use crate::events::Event;
-use crate::number;
-use crate::stop::{Outcome, Stop, wrong_arity};
+use crate::context::applying::Applying;
+use crate::context::number;
+use crate::context::stop::{Outcome, Stop, wrong_arity};
+use crate::store::event::Event;
 
 /// Tells subscribers of the event `name` of the stream at `key`.
 #[inline]

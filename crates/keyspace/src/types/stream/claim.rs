@@ -9,9 +9,9 @@ use super::entry::Returned;
 use super::group::Pending;
 use super::id::{Missing, Range, StreamId};
 use super::sharing::Sharing;
-use crate::applying::Applying;
-use crate::number;
-use crate::stop::{Outcome, Stop};
+use crate::context::applying::Applying;
+use crate::context::number;
+use crate::context::stop::{Outcome, Stop};
 
 /// How many pending entries XAUTOCLAIM checks for each one that it may claim.
 const ATTEMPTS: usize = 10;

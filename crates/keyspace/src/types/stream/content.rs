@@ -19,10 +19,10 @@ use super::group::Pending;
 use super::id::{Range, StreamId};
 use super::sharing::{self, Sharing};
 use super::view::{Figures, Order, View};
-use crate::applying::Applying;
-use crate::codec::Decoder;
-use crate::copies::Copies;
-use crate::stop::Stop;
+use crate::context::applying::Applying;
+use crate::context::stop::Stop;
+use crate::layout::codec::Decoder;
+use crate::layout::copies::Copies;
 
 const UNKNOWN: u64 = u64::MAX;
 

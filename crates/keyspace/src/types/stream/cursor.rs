@@ -9,7 +9,7 @@ use quorate_rdb::{self as rdb, Fill, GroupPart, Piece};
 use super::group::{Consumer, Group};
 use super::id::{Range, StreamId};
 use super::view::{Figures, Order, View};
-use crate::space::damaged;
+use crate::layout::space::damaged;
 
 /// How far a stream is read. It holds the names of its groups, and of one group's consumers.
 #[derive(Default)]

@@ -13,8 +13,8 @@ use super::lag::Counting;
 use super::request::Request;
 use super::sharing::Sharing;
 use super::view::Order;
-use crate::applying::Applying;
-use crate::stop::{Outcome, Stop};
+use crate::context::applying::Applying;
+use crate::context::stop::{Outcome, Stop};
 
 /// Stands for new entries, in place of an ID.
 const NEW: &[u8] = b">";

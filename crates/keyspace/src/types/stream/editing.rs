@@ -8,13 +8,14 @@ use quorate_engine::EngineError;
 use super::group::Groups;
 use super::id::{Range, StreamId};
 use super::view::{self, FIGURES_BYTES, Figures, Order, View, decode};
-use crate::applying::Applying;
-use crate::codec::Decoder;
-use crate::record::{Brief, Head};
-use crate::space::damaged;
-use crate::stop::Stop;
+use crate::context::applying::Applying;
+use crate::context::stop::Stop;
+use crate::layout::codec::Decoder;
+use crate::layout::kind::Kind;
+use crate::layout::record::{Brief, Head};
+use crate::layout::space::damaged;
 use crate::store::Place;
-use crate::types::{Kind, packed};
+use crate::types::packed;
 
 /// See the top of this file.
 pub(crate) struct Editing<'k> {

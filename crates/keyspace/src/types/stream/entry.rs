@@ -6,10 +6,10 @@ use quorate_api::{Reply, stream_fields};
 use quorate_engine::EngineError;
 
 use super::id::StreamId;
-use crate::applying::Applying;
-use crate::copies::{Copies, ELEMENT_BYTES};
-use crate::reading::Reading;
-use crate::space::damaged;
+use crate::context::applying::Applying;
+use crate::context::reading::Reading;
+use crate::layout::copies::{Copies, ELEMENT_BYTES};
+use crate::layout::space::damaged;
 
 /// So many fields and values take as long as reading a record, and fewer take about as much memory
 /// as is counted for each record anyway.

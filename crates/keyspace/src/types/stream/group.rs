@@ -18,8 +18,8 @@ use std::ops::ControlFlow;
 use quorate_engine::{EngineError, Reader};
 
 use super::id::{Range, StreamId};
-use crate::codec::Decoder;
-use crate::space::{self, KeyBuf, damaged};
+use crate::layout::codec::Decoder;
+use crate::layout::space::{self, KeyBuf, damaged};
 
 const GROUPS: u8 = 1;
 const NEXT: u8 = 2;

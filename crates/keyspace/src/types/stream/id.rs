@@ -3,10 +3,10 @@
 
 use quorate_api::Reply;
 
-use crate::codec::Decoder;
-use crate::copies::Copies;
-use crate::number::{self, Decimal};
-use crate::stop::Stop;
+use crate::context::number::{self, Decimal};
+use crate::context::stop::Stop;
+use crate::layout::codec::Decoder;
+use crate::layout::copies::Copies;
 
 /// Redis reads no more bytes of an ID.
 const TEXT_BYTES_MAX: usize = 127;

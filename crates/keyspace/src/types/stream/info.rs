@@ -14,10 +14,10 @@ use super::id::{Range, StreamId};
 use super::lag::{COUNTING_FORMAT, Counting};
 use super::manage::{help, unknown};
 use super::view::{Order, View};
-use crate::number;
-use crate::reading::Reading;
-use crate::stop::{Outcome, Stop, wrong_arity};
-use crate::types::Kind;
+use crate::context::number;
+use crate::context::reading::Reading;
+use crate::context::stop::{Outcome, Stop, wrong_arity};
+use crate::layout::kind::Kind;
 
 const HELP: [&str; 8] = [
     "XINFO <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",

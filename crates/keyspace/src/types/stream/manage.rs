@@ -9,10 +9,10 @@ use super::editing::Editing;
 use super::id::{Missing, Range, StreamId};
 use super::lag::Counting;
 use super::sharing::{self, Sharing};
-use crate::applying::Applying;
-use crate::changes::KeyChange;
-use crate::number;
-use crate::stop::{Outcome, Stop, wrong_arity};
+use crate::context::applying::Applying;
+use crate::context::number;
+use crate::context::stop::{Outcome, Stop, wrong_arity};
+use crate::store::changes::KeyChange;
 
 const HELP: [&str; 16] = [
     "XGROUP <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",

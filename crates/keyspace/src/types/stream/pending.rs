@@ -10,10 +10,10 @@ use super::group::{Group, Groups};
 use super::id::Range;
 use super::release::NOBODY;
 use super::view::View;
-use crate::number;
-use crate::reading::Reading;
-use crate::stop::Outcome;
-use crate::types::Kind;
+use crate::context::number;
+use crate::context::reading::Reading;
+use crate::context::stop::Outcome;
+use crate::layout::kind::Kind;
 
 /// `[IDLE min-idle-time] start end count [consumer]`.
 struct Request<'a> {
@@ -24,7 +24,7 @@ struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    fn parse(args: Args<'a>) -> Result<Option<Self>, crate::stop::Stop> {
+    fn parse(args: Args<'a>) -> Result<Option<Self>, crate::context::stop::Stop> {
         if args.len() == 3 {
             return Ok(None);
         }

@@ -1,4 +1,4 @@
-//! How many entries a write reads at most, by its arguments: see [`crate::memory_bound`].
+//! How many entries a write reads at most, by its arguments: see [`crate::plan::memory_bound`].
 
 use std::ops::ControlFlow;
 
@@ -32,7 +32,8 @@ pub(crate) fn entries_asked(id: Id, args: Args<'_>) -> Option<u64> {
 fn claimed(args: Args<'_>) -> u64 {
     let mut words = args.iter_from(6);
     let count = words.find(|word| word.eq_ignore_ascii_case(b"COUNT")).and_then(|_| words.next());
-    let count = count.and_then(crate::number::parse).and_then(|count| u64::try_from(count).ok());
+    let count =
+        count.and_then(crate::context::number::parse).and_then(|count| u64::try_from(count).ok());
     count.unwrap_or(100).saturating_mul(ATTEMPTS)
 }
 

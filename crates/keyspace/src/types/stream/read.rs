@@ -8,10 +8,10 @@ use super::entry::replies;
 use super::id::{Missing, Range, StreamId};
 use super::request::Request;
 use super::view::{Order, View};
-use crate::number;
-use crate::reading::Reading;
-use crate::stop::Outcome;
-use crate::types::Kind;
+use crate::context::number;
+use crate::context::reading::Reading;
+use crate::context::stop::Outcome;
+use crate::layout::kind::Kind;
 
 /// XLEN key.
 pub(super) fn xlen(on: &Reading<'_>, args: Args<'_>) -> Outcome {

@@ -10,9 +10,9 @@ use super::editing::Editing;
 use super::group::{Group, Groups};
 use super::id::{Missing, StreamId};
 use super::sharing::Sharing;
-use crate::applying::Applying;
-use crate::number;
-use crate::stop::{Outcome, Stop};
+use crate::context::applying::Applying;
+use crate::context::number;
+use crate::context::stop::{Outcome, Stop};
 
 /// The reply for an ID without an entry, or one that was not pending.
 const NOT_FOUND: i64 = -1;

@@ -10,9 +10,9 @@ use super::deliver::{group_of, no_key_or_group};
 use super::editing::Editing;
 use super::group::Pending;
 use super::id::{Missing, StreamId};
-use crate::applying::Applying;
-use crate::number;
-use crate::stop::{Outcome, Stop};
+use crate::context::applying::Applying;
+use crate::context::number;
+use crate::context::stop::{Outcome, Stop};
 
 /// The consumer of entries that were given back.
 pub(super) const NOBODY: &[u8] = b"";

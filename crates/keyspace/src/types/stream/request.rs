@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use quorate_api::{Args, Reply};
 
-use crate::number;
-use crate::patience::Patience;
-use crate::stop::Stop;
+use crate::context::number;
+use crate::context::patience::Patience;
+use crate::context::stop::Stop;
 
 /// See the top of this file.
 #[derive(Clone, Copy, Debug)]

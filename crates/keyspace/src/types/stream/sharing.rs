@@ -10,12 +10,12 @@ use quorate_engine::EngineError;
 use super::editing::Editing;
 use super::group::{Consumer, Group, Groups, Pending};
 use super::id::StreamId;
-use crate::applying::Applying;
-use crate::changes::KeyChange;
-use crate::codec::Decoder;
-use crate::events::Event;
-use crate::space::damaged;
-use crate::stop::Stop;
+use crate::context::applying::Applying;
+use crate::context::stop::Stop;
+use crate::layout::codec::Decoder;
+use crate::layout::space::damaged;
+use crate::store::changes::KeyChange;
+use crate::store::event::Event;
 
 /// The number of the first group.
 const FIRST_NUMBER: u32 = 1;
@@ -280,7 +280,7 @@ fn next_number(on: &mut Applying<'_>, object: u64) -> Result<u32, Stop> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::copies::Copies;
+    use crate::layout::copies::Copies;
     use crate::testing::Play;
 
     /// The digest after a command that changes these consumers, in this order.

@@ -484,7 +484,7 @@ fn streams_move_are_copied_and_cleared_with_their_groups() {
             play.entry(|keyspace| keyspace.housekeep(100, 100)).unwrap();
         }
         audit(&play.keyspace);
-        crate::testing::records(play.keyspace.engine(), &[crate::space::SUB]).len()
+        crate::testing::records(play.keyspace.engine(), &[crate::layout::space::SUB]).len()
     };
     // The records are: one per entry; one per group; one for their numbers; two consumers and their
     // names; and two for each pending entry.

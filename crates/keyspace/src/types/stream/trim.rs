@@ -11,9 +11,9 @@ use super::id::{Missing, Range, StreamId};
 use super::reach::count;
 use super::references::{Readers, References};
 use super::view::{Order, View};
-use crate::applying::Applying;
-use crate::number;
-use crate::stop::Stop;
+use crate::context::applying::Applying;
+use crate::context::number;
+use crate::context::stop::Stop;
 
 /// With `~`, entries are removed in groups of this size, which is that of a node in Redis' tree.
 const WHOLE: u64 = 100;

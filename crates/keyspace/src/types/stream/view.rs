@@ -7,10 +7,10 @@ use quorate_engine::{EngineError, Found, Reader};
 use super::entry::Entry;
 use super::group::Groups;
 use super::id::{Range, StreamId};
-use crate::codec::Decoder;
-use crate::copies::Copies;
-use crate::record::Record;
-use crate::space::{self, KeyBuf, damaged};
+use crate::layout::codec::Decoder;
+use crate::layout::copies::Copies;
+use crate::layout::record::Record;
+use crate::layout::space::{self, KeyBuf, damaged};
 use crate::types::packed;
 
 /// The tag of records with entries, among all records of a stream.

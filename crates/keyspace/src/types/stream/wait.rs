@@ -9,9 +9,9 @@ use super::group::Pending;
 use super::id::Range;
 use super::request::Request;
 use super::view::{Order, View};
-use crate::blocking::{AwaitedKind, BlockedOn};
-use crate::reading::Reading;
-use crate::types::Kind;
+use crate::context::awaited::{AwaitedKind, BlockedOn};
+use crate::context::reading::Reading;
+use crate::layout::kind::Kind;
 
 /// What XREAD or XREADGROUP waits for; `None` if it does not wait.
 pub(crate) fn awaits(spec: &Spec, args: Args<'_>) -> Option<BlockedOn> {

@@ -3,10 +3,10 @@
 use quorate_api::{Args, Reply};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::applying::Applying;
-use crate::reading::Reading;
-use crate::stop::{Outcome, Stop, wrong_arity};
-use crate::types::Kind;
+use crate::context::applying::Applying;
+use crate::context::reading::Reading;
+use crate::context::stop::{Outcome, Stop, wrong_arity};
+use crate::layout::kind::Kind;
 
 /// From this cluster format on, SET knows other comparisons than IFEQ.
 const COMPARISONS_FORMAT: u64 = 3;
@@ -64,11 +64,8 @@ pub(crate) fn digest(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     Ok(Reply::bulk_or_nil(found.map(|record| digest_of(record.payload()).into())))
 }
 
-/// DELEX key [IFEQ value | IFNE value | IFDEQ digest | IFDNE digest].
+/// DELEX key <IFEQ value | IFNE value | IFDEQ digest | IFDNE digest>.
 pub(crate) fn delex(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
-    if args.len() == 2 {
-        return crate::generic::keys::delete(on, args);
-    }
     if args.len() != 4 {
         return Ok(wrong_arity(on.name));
     }

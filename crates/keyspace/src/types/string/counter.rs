@@ -2,12 +2,12 @@
 
 use quorate_api::{Args, CommandId, Reply};
 
-use crate::applying::Applying;
-use crate::events::Event;
-use crate::long_double::LongDouble;
-use crate::number::{self, Decimal};
-use crate::record::{Encoding, Record};
-use crate::stop::{Outcome, Stop};
+use crate::context::applying::Applying;
+use crate::context::long_double::LongDouble;
+use crate::context::number::{self, Decimal};
+use crate::context::stop::{Outcome, Stop};
+use crate::layout::record::{Encoding, Record};
+use crate::store::event::Event;
 
 /// INCR key, DECR key.
 pub(crate) fn step(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> Outcome {

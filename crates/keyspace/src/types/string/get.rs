@@ -3,11 +3,11 @@
 use quorate_api::{Args, Reply};
 
 use super::options::{Expiry, parse_getex};
-use crate::applying::Applying;
-use crate::events::Event;
-use crate::reading::Reading;
-use crate::stop::Outcome;
-use crate::types::Kind;
+use crate::context::applying::Applying;
+use crate::context::reading::Reading;
+use crate::context::stop::Outcome;
+use crate::layout::kind::Kind;
+use crate::store::event::Event;
 
 /// GET key.
 pub(crate) fn get(on: &Reading<'_>, args: Args<'_>) -> Outcome {

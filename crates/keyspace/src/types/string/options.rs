@@ -3,8 +3,8 @@
 use quorate_api::{Args, Reply};
 
 use super::compare::Comparison;
-use crate::expiry::Time;
-use crate::stop::Stop;
+use crate::context::expiry::Time;
+use crate::context::stop::Stop;
 
 /// The condition for setting a value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -3,13 +3,13 @@
 use quorate_api::{Args, Reply};
 use quorate_engine::Patch;
 
-use crate::applying::Applying;
-use crate::events::Event;
-use crate::number;
-use crate::reading::Reading;
-use crate::record::{Encoding, Record};
-use crate::stop::{Outcome, Stop};
+use crate::context::applying::Applying;
+use crate::context::number;
+use crate::context::reading::Reading;
+use crate::context::stop::{Outcome, Stop};
+use crate::layout::record::{Encoding, Record};
 use crate::store::Place;
+use crate::store::event::Event;
 
 /// The reply that tells a string's new length.
 fn length(bytes: usize) -> Reply {

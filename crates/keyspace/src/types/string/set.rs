@@ -4,11 +4,12 @@ use quorate_api::{Args, CommandId, Reply};
 use quorate_engine::EngineError;
 
 use super::options::{Condition, Expiry, SetOptions};
-use crate::applying::{Applying, Lifetime};
-use crate::expiry::{Origin, Time, Unit};
-use crate::record::Record;
-use crate::stop::{Outcome, Stop, wrong_arity};
-use crate::{hint, number};
+use crate::context::applying::{Applying, Lifetime};
+use crate::context::expiry::{Origin, Time, Unit};
+use crate::context::number;
+use crate::context::stop::{Outcome, Stop, wrong_arity};
+use crate::layout::record::Record;
+use crate::store::hint;
 
 /// True when SET with these arguments never reads the old value.
 pub(crate) fn is_blind(args: Args<'_>) -> bool {

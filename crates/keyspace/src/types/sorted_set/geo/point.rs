@@ -9,7 +9,7 @@
 use quorate_api::Reply;
 
 use super::super::score::parse_or_error;
-use crate::stop::Stop;
+use crate::context::stop::Stop;
 
 /// Steps of one coordinate in a score, as a power of two.
 pub(super) const STEPS: u32 = 26;

@@ -5,8 +5,8 @@ use quorate_api::{Args, CommandId as Id, Reply};
 use super::area::Shape;
 use super::point::Point;
 use super::{is, locate};
-use crate::number;
-use crate::stop::Stop;
+use crate::context::number;
+use crate::context::stop::Stop;
 use crate::types::dictionary::Dictionary;
 use crate::types::sorted_set::score;
 

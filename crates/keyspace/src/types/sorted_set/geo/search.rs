@@ -8,14 +8,15 @@ use super::area::Area;
 use super::point::Point;
 use super::request::{Order, Request};
 use super::{coordinates, distance};
-use crate::applying::Applying;
-use crate::reading::Reading;
-use crate::stop::{Outcome, Stop};
+use crate::context::applying::Applying;
+use crate::context::reading::Reading;
+use crate::context::stop::wrong_type;
+use crate::context::stop::{Outcome, Stop};
+use crate::layout::kind::Kind;
 use crate::types::dictionary::Dictionary;
 use crate::types::sorted_set::order::{self, Direction};
 use crate::types::sorted_set::slice::Slice;
 use crate::types::sorted_set::{change, score};
-use crate::types::{Kind, wrong_type};
 
 /// A member that was found.
 struct FoundMember {

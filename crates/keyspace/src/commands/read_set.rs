@@ -1,0 +1,198 @@
+//! The read set of an entry: its keys and their records. They are prefetched if reading may wait
+//! for a disk.
+
+use std::iter;
+
+use quorate_api::command::{Family, Flags, spec};
+use quorate_api::limits::{DATABASES, IDEMPOTENCY_KEY_BYTES_MAX};
+use quorate_api::{Args, CommandId as Id, Spec};
+use quorate_engine::Prefetch;
+
+use crate::generic::transfer;
+use crate::layout::database::Databases;
+use crate::layout::{space, system_space};
+use crate::store::tombstones;
+use crate::system::staging;
+use crate::types::string::set;
+use crate::versioned;
+
+/// Something that an entry will read.
+#[derive(Clone, Copy, Debug)]
+pub enum Access<'a> {
+    /// A key of a command.
+    Key {
+        /// The logical database of the command.
+        db: u8,
+        /// The command.
+        command: Id,
+        /// Its arguments.
+        args: Args<'a>,
+        /// The index of the argument with the key.
+        at: usize,
+    },
+    /// The records of an internal command, or of one on versioned keys.
+    Internal {
+        /// The command.
+        command: Id,
+        /// Its arguments.
+        args: Args<'a>,
+    },
+    /// A key that is only read.
+    Read {
+        /// The logical database.
+        db: u8,
+        /// The key.
+        key: &'a [u8],
+    },
+    /// A key that is watched.
+    Watch {
+        /// The logical database.
+        db: u8,
+        /// The key.
+        key: &'a [u8],
+    },
+    /// The name of a request for the idempotency table.
+    Once {
+        /// The client.
+        client: &'a [u8],
+        /// The number of its request.
+        sequence: u64,
+    },
+}
+
+/// True for commands that replace or remove the records of their keys without reading them. If this
+/// is wrongly true, the main loop may have to wait for the disk. If it is wrongly false, a record
+/// is read for nothing.
+fn only_replaces(command: Id, args: Args<'_>) -> bool {
+    match command {
+        Id::Setnx | Id::Setex | Id::Psetex | Id::Mset | Id::Msetnx | Id::Del | Id::Unlink => true,
+        Id::Msetex => true,
+        Id::Set => set::is_blind(args),
+        Id::KvPut => args.at(3).is_empty(),
+        Id::KvDelete => args.at(2).is_empty(),
+        _ => false,
+    }
+}
+
+/// True when the keys of a write are known without the disk afterwards, if everything that it reads
+/// was read ahead. If this is wrongly true, the main loop may have to wait. If it is wrongly false,
+/// a record is read for nothing.
+pub fn leaves_keys_known(command: Id, args: Args<'_>) -> bool {
+    match command {
+        Id::Setex | Id::Psetex | Id::Mset | Id::KvPut => true,
+        Id::Set if set::is_unconditional(args) => true,
+        // Its destination may be in another database.
+        Id::Copy | Id::StagePublish => false,
+        _ => !only_replaces(command, args),
+    }
+}
+
+/// True for a command that may read records which its arguments don't name: elements of its
+/// keys, or ranges of versioned keys.
+pub fn reads_elements(command: Id) -> bool {
+    use Family::{Geo, Hash, List, Set, SortedSet, Stream, Versioned};
+    matches!(spec(command).family, Geo | Hash | List | Set | SortedSet | Stream | Versioned)
+        && !matches!(command, Id::Lpush | Id::Rpush | Id::Lpushx | Id::Rpushx)
+}
+
+/// True for a write that makes a value anew from the old one and a few bytes.
+#[inline]
+pub fn remakes_value(command: Id) -> bool {
+    matches!(command, Id::Append | Id::Setrange | Id::Setbit | Id::Bitfield)
+}
+
+/// True for a read that needs no record besides those of the keys that it names.
+#[inline]
+pub fn reads_only_named_keys(spec: &Spec, args: Args<'_>) -> bool {
+    // The keys that a script or SORT reads are not known in advance. DBSIZE reads none.
+    !spec.flags.has(Flags::TRIED | Flags::SEEKS)
+        && (spec.id == Id::Dbsize || spec.key_positions(args).next().is_some())
+}
+
+/// True for a read whose answer stays the same while the keys that it names do.
+pub fn depends_only_on_its_keys(spec: &Spec, args: Args<'_>) -> bool {
+    // WATCH learns the revision of the whole state, and an old one could abort its transaction
+    // without need.
+    reads_only_named_keys(spec, args) && !matches!(spec.id, Id::Dbsize | Id::Revisions)
+}
+
+/// Visits the keys that a command may change. False for a write that names none, such as FLUSHDB or
+/// a change of users: it may change anything.
+pub fn written_keys(spec: &Spec, args: Args<'_>, mut visit: impl FnMut(&[u8])) -> bool {
+    let is_unseen = matches!(
+        spec.id,
+        Id::ScriptKeep | Id::ScriptUsed | Id::StageBegin | Id::StagePut | Id::StageDrop
+    );
+    // No read of versioned keys depends only on its keys, and no other read sees them.
+    if !spec.is_write() || is_unseen || spec.family == Family::Versioned {
+        return true;
+    }
+    let mut any = false;
+    for (nth, at) in spec.key_positions(args).enumerate() {
+        // Only sources beside a destination stay as they are: Redis calls XREADGROUP's key RO, too.
+        let used = spec.uses.get(nth).or(spec.uses.last()).filter(|_| spec.uses.len() > 1);
+        if !used.is_some_and(|used| used.starts_with("RO")) {
+            visit(args.at(at));
+            any = true;
+        }
+    }
+    any
+}
+
+/// The logical databases in which `command`, executed in `db`, uses its key at `at`. An invalid
+/// number of a database is refused before anything is read.
+fn databases_of(db: u8, command: Id, args: Args<'_>, at: usize) -> (u8, Option<u8>) {
+    match command {
+        Id::Move => (db, transfer::destination_of_move(args).ok()),
+        Id::Copy if at == transfer::COPY_DESTINATION => {
+            let chosen = transfer::CopyOptions::parse(args).ok().and_then(|options| options.db);
+            (chosen.unwrap_or(db), None)
+        }
+        Id::StagePublish if at == staging::DESTINATION => {
+            (staging::database_of(args).unwrap_or(db), None)
+        }
+        _ => (db, None),
+    }
+}
+
+/// Adds the records for `access` to `needs`.
+pub(crate) fn needs_of(access: &Access<'_>, databases: &Databases, needs: &mut Vec<Prefetch>) {
+    let mut read = |key: space::KeyBuf, only_replaced| {
+        needs.push(Prefetch { key: key.as_slice().to_vec(), only_replaced });
+    };
+    match *access {
+        Access::Key { db, command, args, at } => {
+            let key = args.at(at);
+            let only_replaced = only_replaces(command, args);
+            let (first, second) = databases_of(db, command, args, at);
+            for db in iter::once(first).chain(second).filter(|db| *db < DATABASES) {
+                if !spec(command).flags.has(Flags::KEEPS_KEYS) {
+                    read(tombstones::tombstone_key(db, key), false);
+                }
+                read(space::meta(databases.row(db).physical, key), only_replaced);
+            }
+        }
+        Access::Internal { command, args } => {
+            if let Some(object) = staging::object_of(command, args) {
+                read(system_space::staged_key(object), false);
+            } else if matches!(command, Id::ImportStep | Id::ImportEnd) {
+                read(system_space::import_key(), false);
+            } else if command == Id::BackupRecord {
+                read(system_space::backups_key(), false);
+            } else if spec(command).family == Family::Versioned {
+                versioned::needs(command, args, &mut |key| read(key, false));
+            }
+        }
+        Access::Read { db, key } if db < DATABASES => {
+            read(space::meta(databases.row(db).physical, key), false);
+        }
+        Access::Watch { db, key } if db < DATABASES => {
+            read(space::meta(databases.row(db).physical, key), false);
+            read(tombstones::tombstone_key(db, key), false);
+        }
+        Access::Once { client, sequence } if client.len() <= IDEMPOTENCY_KEY_BYTES_MAX => {
+            read(system_space::once_key(client, sequence), false);
+        }
+        Access::Read { .. } | Access::Watch { .. } | Access::Once { .. } => {}
+    }
+}

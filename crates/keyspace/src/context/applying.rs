@@ -1,0 +1,242 @@
+//! The context of a write command: the state, at the time of its entry.
+
+use quorate_api::Reply;
+use quorate_api::limits::VALUE_BYTES_MAX;
+use quorate_engine::EngineError;
+
+use crate::context::stop::Stop;
+use crate::layout::copies::Copies;
+use crate::layout::kind::Kind;
+use crate::layout::record::{Brief, Encoding, Head, Record};
+use crate::store::chance;
+use crate::store::event::Event;
+use crate::store::{Elements, Place, Store};
+
+/// The context of a write command.
+#[derive(Debug)]
+pub(crate) struct Applying<'a> {
+    /// The state.
+    pub(crate) store: &'a mut Store,
+    /// Where small parts of its reply go.
+    pub(crate) copies: &'a Copies,
+    /// The database the command runs in.
+    pub(crate) db: u8,
+    /// The command's revision, given to every record it writes.
+    pub(crate) revision: u64,
+    /// The entry's timestamp.
+    pub(crate) now_ms: u64,
+    /// The command's name, for error texts.
+    pub(crate) name: &'static str,
+    /// The random seed of the entry.
+    pub(crate) seed: u64,
+}
+
+/// How long a string lives that is set.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Lifetime {
+    Endless,
+    /// As long as the value that it replaces.
+    Kept,
+    /// Until this time, in Unix milliseconds.
+    Until(u64),
+}
+
+impl Applying<'_> {
+    /// A random number. For one command it is always the same, on every replica.
+    pub(crate) fn random(&self) -> u64 {
+        chance::seed_of_write(self.seed, self.revision)
+    }
+
+    /// What has a deadline up to this time has expired: [`Applying::now_ms`], unless an import
+    /// holds expiry back.
+    #[inline]
+    pub(crate) fn expiry_clock(&self) -> u64 {
+        self.store.system.databases.get().expiry_clock(self.now_ms)
+    }
+
+    /// The place of `key` in the command's own database.
+    pub(crate) fn place<'k>(&self, key: &'k [u8]) -> Place<'k> {
+        self.store.place(self.db, key)
+    }
+
+    /// The record at `place`. If it has expired, it is removed, and the result is `None`.
+    pub(crate) fn find(
+        &mut self,
+        place: &Place<'_>,
+    ) -> Result<Option<Record<'static>>, EngineError> {
+        match self.store.record(place)?.map(Record::into_owned) {
+            Some(record) if record.expired_at(self.expiry_clock()) => {
+                self.store.remove_expired(place, record.brief(), record.revision())?;
+                Ok(None)
+            }
+            found => Ok(found),
+        }
+    }
+
+    /// What `take` makes of the collection at `place`, which must be of this `kind`. Unlike
+    /// [`Applying::find`], it does not copy the record.
+    #[inline]
+    pub(crate) fn find_collection<T>(
+        &mut self,
+        place: &Place<'_>,
+        kind: Kind,
+        take: impl FnOnce(&Record<'_>) -> Result<T, EngineError>,
+    ) -> Result<Option<(Brief, Head, T)>, Stop> {
+        let Some(record) = self.store.record(place)? else { return Ok(None) };
+        let brief = *record.brief();
+        if brief.expired_at(self.expiry_clock()) {
+            let revision = record.revision();
+            self.store.remove_expired(place, &brief, revision)?;
+            return Ok(None);
+        }
+        if record.kind() != kind {
+            return Err(crate::context::stop::wrong_type());
+        }
+        Ok(Some((brief, *record.head(), take(&record)?)))
+    }
+
+    /// As [`Applying::find`], for a command that does not need the payload.
+    pub(crate) fn find_brief(&mut self, place: &Place<'_>) -> Result<Option<Brief>, EngineError> {
+        match self.store.brief(place)? {
+            Some(brief) if brief.expired_at(self.expiry_clock()) => {
+                self.find_revision(place).map(|found| found.map(|(brief, _)| brief))
+            }
+            found => Ok(found),
+        }
+    }
+
+    /// As [`Applying::find_brief`], with the record's revision.
+    pub(crate) fn find_revision(
+        &mut self,
+        place: &Place<'_>,
+    ) -> Result<Option<(Brief, u64)>, EngineError> {
+        let found = self.store.record(place)?.map(|record| (*record.brief(), record.revision()));
+        match found {
+            Some((brief, revision)) if brief.expired_at(self.expiry_clock()) => {
+                self.store.remove_expired(place, &brief, revision)?;
+                Ok(None)
+            }
+            found => Ok(found),
+        }
+    }
+
+    /// The record at `place` if it is a string; the WRONGTYPE error if it is something else.
+    pub(crate) fn find_string(
+        &mut self,
+        place: &Place<'_>,
+    ) -> Result<Option<Record<'static>>, Stop> {
+        match self.find(place)? {
+            Some(record) if record.kind() != Kind::String => {
+                Err(crate::context::stop::wrong_type())
+            }
+            found => Ok(found),
+        }
+    }
+
+    /// Puts `record` at `place`, and replaces `old`. If the record has already expired, `old` is
+    /// only removed.
+    pub(crate) fn write(
+        &mut self,
+        place: &Place<'_>,
+        old: Option<&Brief>,
+        record: Record<'_>,
+    ) -> Result<(), EngineError> {
+        if !record.expired_at(self.expiry_clock()) {
+            return self.store.write(place, old, record);
+        }
+        old.map_or(Ok(()), |old| self.remove(place, old))
+    }
+
+    /// Gives `old` at `place` another expiry, or none. If that time has passed, it is removed.
+    /// The event is `expire`, `persist` or `del`.
+    pub(crate) fn set_expiry(
+        &mut self,
+        place: &Place<'_>,
+        old: Record<'static>,
+        expire_ms: Option<u64>,
+    ) -> Result<(), EngineError> {
+        let head = Head { expire_ms, revision: self.revision, ..*old.head() };
+        if Brief::of_whole(head).expired_at(self.expiry_clock()) {
+            return self.remove(place, old.brief());
+        }
+        if self.store.can_replace_head(&old, &head) {
+            self.store.splice(place, old, head, &[])?;
+        } else {
+            self.store.write(place, Some(old.brief()), old.with_head(head))?;
+        }
+        self.notify(place, if expire_ms.is_some() { Event::EXPIRE } else { Event::PERSIST });
+        Ok(())
+    }
+
+    /// As [`Applying::write_string`], with the events of SET. A key that merely keeps its expiry
+    /// gets no `expire`.
+    #[inline]
+    pub(crate) fn set_string(
+        &mut self,
+        place: &Place<'_>,
+        old: Option<&Brief>,
+        expiry: Lifetime,
+        value: &[u8],
+    ) -> Result<(), EngineError> {
+        let expire_ms = match expiry {
+            Lifetime::Endless => None,
+            Lifetime::Kept => old.and_then(Brief::expire_ms),
+            Lifetime::Until(expire_ms) => Some(expire_ms),
+        };
+        if !self.store.tells_any() || expire_ms.is_some_and(|time| time <= self.expiry_clock()) {
+            return self.write_string(place, old, expire_ms, value);
+        }
+        let replaced = self.replaced(place, old, Kind::String)?;
+        self.write_string(place, old, expire_ms, value)?;
+        self.notify_replacing(place, replaced, Event::string("set"));
+        if let Lifetime::Until(_) = expiry {
+            self.notify(place, Event::EXPIRE);
+        }
+        Ok(())
+    }
+
+    /// Puts a string at `place`, and replaces `old`.
+    pub(crate) fn write_string(
+        &mut self,
+        place: &Place<'_>,
+        old: Option<&Brief>,
+        expire_ms: Option<u64>,
+        value: &[u8],
+    ) -> Result<(), EngineError> {
+        self.write_string_as(place, old, self.string_head(Encoding::Auto, expire_ms), value)
+    }
+
+    /// As [`Applying::write_string`], with another head.
+    pub(crate) fn write_string_as(
+        &mut self,
+        place: &Place<'_>,
+        old: Option<&Brief>,
+        head: Head,
+        value: &[u8],
+    ) -> Result<(), EngineError> {
+        if Brief::of_whole(head).expired_at(self.expiry_clock()) {
+            return old.map_or(Ok(()), |old| self.remove(place, old));
+        }
+        let head = self.store.head_for(head, value.len());
+        self.store.write_whole(place, old, head, value)
+    }
+
+    /// The head of a string that this command writes.
+    pub(crate) fn string_head(&self, encoding: Encoding, expire_ms: Option<u64>) -> Head {
+        Head { encoding, expire_ms, ..Head::new(Kind::String, self.revision) }
+    }
+
+    /// Removes `old` from `place`, with the event `del`.
+    pub(crate) fn remove(&mut self, place: &Place<'_>, old: &Brief) -> Result<(), EngineError> {
+        self.notify(place, Event::DEL);
+        self.store.remove(place, old, Elements::Drop, self.revision)
+    }
+
+    /// Refuses a string that would be longer than a value may be.
+    pub(crate) fn check_length(bytes: usize) -> Result<(), Stop> {
+        if bytes <= VALUE_BYTES_MAX {
+            return Ok(());
+        }
+        Err(Reply::err("string exceeds maximum allowed size (proto-max-bulk-len)").into())
+    }
+}

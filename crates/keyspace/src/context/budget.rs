@@ -1,0 +1,360 @@
+//! Limits the records that a read may visit, so that a read of a million elements does not delay
+//! other clients.
+//!
+//! What a read has to look at is known only when it is under way: it depends on the data, and not
+//! on the arguments. So whoever executes reads where others wait gives them a budget. One that
+//! exceeds it ends with [`Deferral::OverBudget`], and is executed again elsewhere: a read changes
+//! nothing.
+//!
+//! Where a read may look at any number of records, its reply has a limit of memory instead. A
+//! collection on disk can be larger than the memory, and the limit for replies that clients have
+//! not read is checked only when the reply is complete.
+
+use std::cell::Cell;
+use std::ops::ControlFlow;
+
+use quorate_api::limits::OUTPUT_BYTES_MAX;
+use quorate_api::{ErrorCode, Reply};
+use quorate_engine::engine::{Step, Visitor};
+use quorate_engine::{Deferral, EngineError, Found, Reader};
+
+use crate::layout::copies::{Copies, ELEMENT_BYTES};
+use crate::store::meter::{Meter, records_in};
+
+/// What every read may look at, however much those before it did.
+const FREE: usize = 64;
+/// Steps of matching a pattern that count as one record.
+const STEPS: usize = 128;
+/// A reply that takes more memory than this is also too long to be sent.
+const REPLY_BYTES_MAX: usize = 8 * OUTPUT_BYTES_MAX;
+/// The memory that a kept record takes in a reply, besides its own bytes: several nested replies.
+const KEPT_RECORD_BYTES: usize = 6 * ELEMENT_BYTES;
+
+/// From this cluster format on, the limit of memory holds for every read within an entry.
+const COUNTS_ALL_FORMAT: u64 = 3;
+
+/// The error for a read whose reply does not fit into the memory.
+#[must_use]
+pub fn reply_too_large() -> Reply {
+    let text = "the reply needs more memory than this node has for it; read it in smaller parts, \
+                by ranges or with a cursor";
+    Reply::error(ErrorCode::Oom, text)
+}
+
+/// A number of records for reads that are executed one after the other.
+#[derive(Debug)]
+pub struct Budget {
+    /// One of them may look at so many.
+    each: usize,
+    /// All may that are still to come.
+    left: Cell<usize>,
+    /// The memory for the reply of one.
+    reply_bytes: usize,
+    /// False where replies must be those of a cluster format that has left some out of the count.
+    counts_all: bool,
+}
+
+impl Budget {
+    fn new(each: usize, all: usize) -> Self {
+        Self { each, left: Cell::new(all), reply_bytes: REPLY_BYTES_MAX, counts_all: true }
+    }
+
+    /// For the reads of one turn of a thread that serves everybody: some two milliseconds.
+    #[must_use]
+    pub fn of_a_turn() -> Self {
+        Self::new(4 * 1024, 16 * 1024)
+    }
+
+    /// For reads on a thread on which only other reads wait: some ten milliseconds.
+    #[must_use]
+    pub fn of_a_lane() -> Self {
+        Self::new(32 * 1024, 64 * 1024)
+    }
+
+    /// For the reads of scripts on a thread that serves everybody. The work of each script limits
+    /// how many there are.
+    #[must_use]
+    pub fn of_a_script() -> Self {
+        Self::of_one(4 * 1024)
+    }
+
+    /// For any number of reads, each of which may look at so many records.
+    pub(crate) fn of_one(records: usize) -> Self {
+        Self::new(records, usize::MAX)
+    }
+
+    /// What a read may look at in any case.
+    #[must_use]
+    pub fn least() -> Self {
+        Self::new(FREE, 0)
+    }
+
+    /// For reads behind which nobody waits that has to be quick. Each reply may take `bytes`.
+    #[must_use]
+    pub fn of_memory(bytes: u64) -> Self {
+        let reply_bytes = usize::try_from(bytes).unwrap_or(usize::MAX).min(REPLY_BYTES_MAX);
+        Self { reply_bytes, ..Self::of_one(usize::MAX) }
+    }
+
+    /// The same within an entry or a script. The limit is fixed, because all members must give the
+    /// same reply.
+    #[must_use]
+    pub fn of_an_entry() -> Self {
+        Self::of_memory(OUTPUT_BYTES_MAX as u64)
+    }
+
+    /// The same, in a cluster of `format`.
+    pub(crate) fn in_format(format: u64) -> Self {
+        Self { counts_all: format >= COUNTS_ALL_FORMAT, ..Self::of_an_entry() }
+    }
+
+    /// The memory for the reply to one request.
+    #[must_use]
+    pub fn reply_bytes(&self) -> usize {
+        self.reply_bytes
+    }
+}
+
+/// The records, as far as one read may look at them.
+pub(crate) struct Budgeted<'a> {
+    reader: &'a dyn Reader,
+    budget: &'a Budget,
+    meter: &'a Meter,
+    /// It may look at so many more.
+    left: Cell<usize>,
+    /// Counts the elements of the reply, from `elements_before` on.
+    copies: &'a Copies,
+    elements_before: usize,
+    /// The reply keeps every record that is visited.
+    keeps_all: Cell<bool>,
+    is_too_large: Cell<bool>,
+}
+
+impl<'a> Budgeted<'a> {
+    /// For the next read, whose reply is made by `copies`.
+    pub(crate) fn new(
+        reader: &'a dyn Reader,
+        budget: &'a Budget,
+        meter: &'a Meter,
+        copies: &'a Copies,
+    ) -> Self {
+        let left = Cell::new(budget.left.get().max(FREE).min(budget.each));
+        let (elements_before, (keeps_all, is_too_large)) =
+            (copies.element_bytes(), Default::default());
+        Self { reader, budget, meter, left, copies, elements_before, keeps_all, is_too_large }
+    }
+
+    /// From now on, each visited record counts as a part of the reply.
+    pub(crate) fn keep_all(&self) {
+        self.keeps_all.set(true);
+    }
+
+    /// The memory for the reply.
+    pub(crate) fn reply_bytes(&self) -> usize {
+        self.budget.reply_bytes
+    }
+
+    /// The error, if the read was ended because its reply had become too large.
+    pub(crate) fn refusal(&self) -> Option<Reply> {
+        self.is_too_large.get().then(reply_too_large)
+    }
+
+    /// Counts a visited record of so many bytes.
+    fn spend_record(&self, bytes: usize) -> Result<(), EngineError> {
+        if self.keeps_all.get() {
+            self.copies.count_element(KEPT_RECORD_BYTES + bytes);
+        }
+        self.check_reply()?;
+        self.spend_bytes(1, bytes)
+    }
+
+    /// Counts `bytes` that are about to be put into the reply without [`Copies::reply`].
+    pub(crate) fn keep(&self, bytes: usize) -> Result<(), EngineError> {
+        if !self.budget.counts_all {
+            return Ok(());
+        }
+        self.copies.count_element(bytes);
+        self.check_reply()
+    }
+
+    /// Ends the read if its reply has become too large.
+    fn check_reply(&self) -> Result<(), EngineError> {
+        if self.copies.element_bytes().wrapping_sub(self.elements_before) > self.reply_bytes() {
+            self.is_too_large.set(true);
+            return Err(Deferral::OverMemory.into());
+        }
+        Ok(())
+    }
+
+    /// Counts `records` with so many `bytes` that are about to be copied.
+    pub(crate) fn spend_bytes(&self, records: u64, bytes: usize) -> Result<(), EngineError> {
+        self.spend(records.saturating_add(records_in(bytes)))
+    }
+
+    /// Counts the steps of matching a pattern, before they are done.
+    pub(crate) fn spend_steps(&self, steps: usize) -> Result<(), EngineError> {
+        self.spend((steps / STEPS) as u64)
+    }
+
+    #[inline]
+    fn spend(&self, records: u64) -> Result<(), EngineError> {
+        let (all, count) = (&self.budget.left, usize::try_from(records).unwrap_or(usize::MAX));
+        all.set(all.get().saturating_sub(count));
+        let left = self.left.get().checked_sub(count);
+        self.left.set(left.unwrap_or(0));
+        left.ok_or(Deferral::OverBudget)?;
+        self.meter.spend(records)
+    }
+
+    /// Visits with `visit` until too much was seen.
+    fn visit_with(
+        &self,
+        visitor: Visitor<'_>,
+        visit: impl FnOnce(Visitor<'_>) -> Result<(), EngineError>,
+    ) -> Result<(), EngineError> {
+        let mut spent = Ok(());
+        visit(&mut |key, value| {
+            spent = self.spend_record(key.len() + value.len());
+            if spent.is_ok() { visitor(key, value) } else { ControlFlow::Break(()) }
+        })?;
+        spent
+    }
+}
+
+impl Reader for Budgeted<'_> {
+    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+        let found = self.reader.get(key)?;
+        let weight = self.meter.weight(key, found.as_ref().map_or(0, Found::len));
+        if weight > 0 && self.budget.counts_all {
+            self.check_reply()?;
+        }
+        // A value that was read from a disk is not shared with the engine.
+        let read = if let Some(Found::Given(bytes)) = &found { records_in(bytes.len()) } else { 0 };
+        self.spend(1 + weight.max(read)).map(|()| found)
+    }
+
+    fn expect(&self, keys: &[&[u8]]) {
+        self.reader.expect(keys);
+    }
+
+    fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
+        self.visit_with(visitor, |visitor| self.reader.visit(from, to, visitor))
+    }
+
+    fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
+        self.visit_with(visitor, |visitor| self.reader.visit_back(from, to, visitor))
+    }
+
+    fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+        self.reader.count(from, to, &mut || self.spend(1).and_then(|()| step()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_api::{OwnedArgs, command};
+
+    use super::*;
+    use crate::keyspace::{Keyspace, Read};
+    use crate::testing::Play;
+
+    fn read(keyspace: &Keyspace, budget: &Budget, words: &[&str]) -> Result<Read, EngineError> {
+        let args = OwnedArgs::new(words);
+        let spec = command::lookup(args.as_args().at(0)).unwrap();
+        keyspace.read(budget, keyspace.timestamp_ms(), 0, spec, args.as_args())
+    }
+
+    #[test]
+    fn a_read_gives_up_where_it_has_looked_at_too_much_and_small_ones_never_do() {
+        let mut play = Play::default();
+        let names: Vec<String> = (0..300).map(|n| format!("k{n}")).collect();
+        for name in &names {
+            play.run(&format!("SET {name} v"));
+        }
+        let keyspace = &play.keyspace;
+        let budget = Budget::new;
+        let many: Vec<&str> =
+            std::iter::once("MGET").chain(names.iter().map(String::as_str)).collect();
+        for words in [&["KEYS", "*"][..], &["SCAN", "0", "COUNT", "300"], &many] {
+            assert!(read(keyspace, &budget(301, 1000), words).is_ok(), "{}", words[0]);
+            let refused = read(keyspace, &budget(299, 1000), words);
+            assert!(
+                matches!(refused, Err(EngineError::Deferred(Deferral::OverBudget))),
+                "{}",
+                words[0]
+            );
+        }
+        // Those before it have used up what there was.
+        let shared = budget(300, 700);
+        let is_answered = |words| read(keyspace, &shared, words).is_ok();
+        assert!(is_answered(&["KEYS", "*"]) && is_answered(&["KEYS", "*"]));
+        assert!(!is_answered(&["KEYS", "*"]), "100 are left");
+        for _ in 0..100 {
+            assert!(is_answered(&["GET", "k1"]) && is_answered(&["SCAN", "0", "COUNT", "60"]));
+        }
+    }
+
+    #[test]
+    fn matching_long_names_with_a_long_pattern_counts_as_many_records() {
+        let mut play = Play::default();
+        let (name, long) = ("a".repeat(20_000), format!("*{}b", "a".repeat(10_000)));
+        play.run(&format!("SET {name} v"));
+        play.run(&format!("SADD s {name}"));
+        for command in [&["KEYS"][..], &["SCAN", "0", "MATCH"], &["SSCAN", "s", "0", "MATCH"]] {
+            for (pattern, is_quick) in [("*b", true), (&long, false)] {
+                let words = [command, &[pattern]].concat();
+                let answer = read(&play.keyspace, &Budget::of_a_turn(), &words);
+                assert_eq!(answer.is_ok(), is_quick, "{command:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_read_of_a_whole_collection_ends_when_its_reply_has_no_memory_left() {
+        let mut play = Play::default();
+        for n in 0..300 {
+            let text = format!("{n:01000}");
+            for write in ["RPUSH l #", "SADD s #", "ZADD z 1 #", "XADD x * f #", "SET # v"] {
+                play.run(&write.replace('#', &text));
+            }
+            play.run(&format!("HSET h {n} {text}"));
+        }
+        let is_refused = |line: &str, bytes| {
+            let words: Vec<_> = line.split(' ').collect();
+            match read(&play.keyspace, &Budget::of_memory(bytes), &words) {
+                Ok(Read::Reply(Reply::Error(error))) => {
+                    assert_eq!(error.code, ErrorCode::Oom, "{line}");
+                    true
+                }
+                Ok(Read::Reply(_)) => false,
+                other => panic!("{line}: {other:?}"),
+            }
+        };
+        let wholes = "LRANGE l 0 -1,SMEMBERS s,SUNION s,SINTER s s,HGETALL h,HVALS h,ZRANGE z 0 -1,\
+            ZUNION 2 z s,XRANGE x - +,XREAD STREAMS x 0,KV.CONTENT l,KV.CONTENT s,KV.CONTENT h,\
+            KV.CONTENT z,KV.CONTENT x";
+        for line in wholes.split(',') {
+            assert!(is_refused(line, 100_000) && !is_refused(line, 2_000_000), "{line}");
+        }
+        // They keep little of what they visit.
+        for line in ["HKEYS h", "LPOS l none", "SINTERCARD 2 s s", "XRANGE x - + COUNT 50"] {
+            assert!(!is_refused(line, 100_000), "{line}");
+        }
+        for line in ["KEYS *", "SCAN 0 COUNT 1000", "SRANDMEMBER s -1000", "HRANDFIELD h -9000"] {
+            assert!(is_refused(line, 100_000) && !is_refused(line, 3_000_000), "{line}");
+        }
+    }
+
+    #[test]
+    fn large_values_count_as_many_records() {
+        let mut play = Play::default();
+        for name in ["a", "b", "c"] {
+            play.run(&format!("SET {name} {}", "v".repeat(10 * 2048)));
+        }
+        let keyspace = &play.keyspace;
+        for (records, answers) in [(40, true), (30, false)] {
+            let budget = Budget::new(records, 1000);
+            assert_eq!(read(keyspace, &budget, &["KEYS", "*"]).is_ok(), answers);
+        }
+    }
+}

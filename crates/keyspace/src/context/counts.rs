@@ -1,0 +1,71 @@
+//! The counts of ranges of versioned keys that a node remembers.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+
+/// The keys with `from <= key < to`; without `to`, all from there on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Span {
+    pub(crate) from: Bytes,
+    pub(crate) to: Option<Bytes>,
+}
+
+/// How many counts a node remembers.
+const REMEMBERED_MAX: usize = 256;
+/// Counting is as cheap as remembering for fewer keys.
+pub(crate) const COUNT_MIN: i64 = 256;
+
+/// How many keys a range has at a revision.
+#[derive(Clone, Debug)]
+pub(crate) struct Count {
+    pub(crate) span: Span,
+    pub(crate) revision: i64,
+    pub(crate) keys: i64,
+}
+
+/// The latest counts, the newest first. The loop and the lanes share them. They are no part of the
+/// state.
+#[derive(Debug, Default)]
+pub(crate) struct Counts(Mutex<VecDeque<Count>>);
+
+impl Counts {
+    fn all(&self) -> MutexGuard<'_, VecDeque<Count>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes that `span` has so many `keys` at `revision`.
+    pub(crate) fn remember(&self, span: Span, revision: i64, keys: i64) {
+        if keys >= COUNT_MIN {
+            let mut all = self.all();
+            all.retain(|known| known.revision != revision || known.span != span);
+            all.truncate(REMEMBERED_MAX - 1);
+            all.push_front(Count { span, revision, keys });
+        }
+    }
+
+    /// Of an earlier page of the same list: the nearest one.
+    pub(crate) fn earlier_page(&self, span: &Span, revision: i64) -> Option<Count> {
+        let fits = |known: &&Count| {
+            known.revision == revision && known.span.to == span.to && known.span.from <= span.from
+        };
+        self.all().iter().filter(fits).max_by_key(|known| &known.span.from).cloned()
+    }
+
+    /// Of the same range, at the nearest revision that is not before `oldest` or after `newest`.
+    pub(crate) fn other_revision(
+        &self,
+        span: &Span,
+        revision: i64,
+        [oldest, newest]: [i64; 2],
+    ) -> Option<Count> {
+        let fits =
+            |known: &&Count| known.span == *span && (oldest..=newest).contains(&known.revision);
+        self.all()
+            .iter()
+            .filter(fits)
+            .min_by_key(|known| known.revision.abs_diff(revision))
+            .cloned()
+    }
+}

@@ -1,0 +1,133 @@
+//! Keyspace events, with the names and in the order that Redis gives them.
+//!
+//! A handler names its event where it acts: with [`Applying::notify`], or by closing a collection
+//! with `close_as`. Three events need no handler: the store says `new` and `expired`, and
+//! [`Applying::remove`] says `del`.
+//!
+//! Each replica tells its own subscribers, so no event is in the log. Which classes are told is one
+//! setting of the whole cluster, a system record.
+
+use quorate_api::key_events::Class;
+use quorate_api::{Args, CommandId as Id, KeyEvents, Reply};
+use quorate_engine::EngineError;
+
+use crate::context::applying::Applying;
+use crate::context::stop::Outcome;
+use crate::layout::kind::Kind;
+use crate::layout::record::Brief;
+use crate::layout::system_space;
+use crate::store::Place;
+use crate::store::event::Event;
+
+#[cfg(test)]
+mod tests;
+
+impl Event {
+    /// The event of a command that stores a result under a key. It is the same whether the result
+    /// is written at once or staged.
+    fn of_result(id: Id) -> Option<Self> {
+        Some(match id {
+            Id::Copy => Self::generic("copy_to"),
+            Id::Sinterstore => Self::set("sinterstore"),
+            Id::Sunionstore => Self::set("sunionstore"),
+            Id::Sdiffstore => Self::set("sdiffstore"),
+            Id::Zinterstore => Self::sorted_set("zinterstore"),
+            Id::Zunionstore => Self::sorted_set("zunionstore"),
+            Id::Zdiffstore => Self::sorted_set("zdiffstore"),
+            Id::Zrangestore => Self::sorted_set("zrangestore"),
+            Id::Geosearchstore => Self::sorted_set("geosearchstore"),
+            Id::Georadius | Id::Georadiusbymember => Self::sorted_set("georadiusstore"),
+            Id::Sort => Self::list("sortstore"),
+            Id::Restore => Self::generic("restore"),
+            _ => return None,
+        })
+    }
+}
+
+/// What a new value takes the place of, as far as events need to know.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Replaced {
+    Nothing,
+    /// A value of the same type, or of any type while `type_changed` is not told.
+    Value,
+    OtherType,
+}
+
+impl Replaced {
+    fn events(self) -> &'static [Event] {
+        match self {
+            Self::Nothing => &[],
+            Self::Value => &[Event::OVERWRITTEN],
+            Self::OtherType => &[Event::OVERWRITTEN, Event::TYPE_CHANGED],
+        }
+    }
+}
+
+impl Applying<'_> {
+    /// Tells subscribers of `event`. Call it after the write, because `new` must come first.
+    #[inline]
+    pub(crate) fn notify(&mut self, place: &Place<'_>, event: Event) {
+        self.store.notify(place.db, place.key, event);
+    }
+
+    /// What a value of this `kind` would replace at `place`, where `old` is. Call it before the
+    /// write.
+    pub(crate) fn replaced(
+        &self,
+        place: &Place<'_>,
+        old: Option<&Brief>,
+        kind: Kind,
+    ) -> Result<Replaced, EngineError> {
+        if old.is_none() {
+            return Ok(Replaced::Nothing);
+        }
+        // A blind write does not know the old type, and a disk would have to be asked for it.
+        let is_other = self.store.tells(Class::TypeChanged)
+            && self.store.record(place)?.is_some_and(|old| old.kind() != kind);
+        Ok(if is_other { Replaced::OtherType } else { Replaced::Value })
+    }
+
+    /// Tells subscribers that `event` has put a whole value at `place`.
+    pub(crate) fn notify_replacing(&mut self, place: &Place<'_>, replaced: Replaced, event: Event) {
+        // For RENAME, COPY and RESTORE, Redis deletes the old key and adds a new one.
+        if event.0 == Class::Generic {
+            self.notify_recreated(place, replaced);
+            self.notify(place, event);
+            self.notify_overwritten(place, replaced);
+        } else {
+            self.notify_overwritten(place, replaced);
+            self.notify(place, event);
+        }
+    }
+
+    /// The same for the command `id`, which has stored its result there.
+    pub(crate) fn notify_result(&mut self, place: &Place<'_>, replaced: Replaced, id: Id) {
+        if let Some(event) = Event::of_result(id) {
+            self.notify_replacing(place, replaced, event);
+        }
+    }
+
+    /// Says `new` for a key that has replaced another. For other keys, the store has said it.
+    pub(crate) fn notify_recreated(&mut self, place: &Place<'_>, replaced: Replaced) {
+        if replaced != Replaced::Nothing {
+            self.notify(place, Event::NEW);
+        }
+    }
+
+    /// Says `overwritten` and `type_changed`, as far as they are true.
+    pub(crate) fn notify_overwritten(&mut self, place: &Place<'_>, replaced: Replaced) {
+        replaced.events().iter().for_each(|event| self.notify(place, *event));
+    }
+}
+
+/// KEY.EVENTS classes: chooses which events are told.
+pub(crate) fn choose(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+    // Older members refuse the newer classes, and all must come to the same state.
+    let events = KeyEvents::parse(args.at(1)).filter(|it| it.format() <= on.store.format().max(2));
+    let Some(events) = events else { return Ok(Reply::syntax()) };
+    if events != on.store.key_events() {
+        on.store.put(system_space::key_events_key().as_slice(), events.to_string().into())?;
+        on.store.set_key_events(events);
+    }
+    Ok(Reply::Ok)
+}

@@ -1,0 +1,196 @@
+//! Turns the time arguments of SET, GETEX and EXPIRE into Unix milliseconds.
+//!
+//! Relative times are added to the entry's timestamp, so that only absolute times are stored.
+
+use quorate_api::Reply;
+
+use crate::context::number;
+use crate::context::stop::Stop;
+
+/// The unit of a time argument.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Unit {
+    /// Seconds.
+    Seconds,
+    /// Milliseconds.
+    Milliseconds,
+}
+
+/// The time to which the argument is added.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// The entry's timestamp.
+    Timestamp,
+    /// 1 January 1970.
+    Epoch,
+}
+
+/// A time argument.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Time<'a> {
+    /// The text from the client.
+    pub(crate) text: &'a [u8],
+    /// Its unit.
+    pub(crate) unit: Unit,
+    /// Its origin.
+    pub(crate) origin: Origin,
+}
+
+impl<'a> Time<'a> {
+    /// The time `text` behind the option `word`, if that is EX, PX, EXAT or PXAT.
+    pub(crate) fn of_option(word: &[u8], text: &'a [u8]) -> Option<Self> {
+        let words = [
+            ("EX", Unit::Seconds, Origin::Timestamp),
+            ("PX", Unit::Milliseconds, Origin::Timestamp),
+            ("EXAT", Unit::Seconds, Origin::Epoch),
+            ("PXAT", Unit::Milliseconds, Origin::Epoch),
+        ];
+        let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
+        let (_, unit, origin) = words.into_iter().find(|(name, ..)| is(name))?;
+        Some(Self { text, unit, origin })
+    }
+
+    /// The time for SET and similar commands, which refuse 0 and negative times.
+    pub(crate) fn positive(&self, now_ms: u64, name: &str) -> Result<u64, Stop> {
+        let number = number::parse_or_error(self.text)?;
+        if number <= 0 {
+            return Err(invalid(name));
+        }
+        let moment = self.absolute(number, now_ms).ok_or_else(|| invalid(name))?;
+        u64::try_from(moment).map_err(|_| invalid(name))
+    }
+
+    /// The time for EXPIRE and similar commands, which may be in the past or before 1970.
+    pub(crate) fn any(&self, now_ms: u64, name: &str) -> Result<i64, Stop> {
+        let number = number::parse_or_error(self.text)?;
+        self.absolute(number, now_ms).ok_or_else(|| invalid(name))
+    }
+
+    fn absolute(&self, number: i64, now_ms: u64) -> Option<i64> {
+        let ms = match self.unit {
+            Unit::Seconds => number.checked_mul(1000)?,
+            Unit::Milliseconds => number,
+        };
+        match self.origin {
+            Origin::Timestamp => ms.checked_add_unsigned(now_ms),
+            Origin::Epoch => Some(ms),
+        }
+    }
+}
+
+/// Redis' error for an invalid time.
+pub(crate) fn invalid(name: &str) -> Stop {
+    Reply::err(format!("invalid expire time in '{}' command", name.to_lowercase())).into()
+}
+
+/// Milliseconds as seconds, rounded as in TTL.
+pub(crate) fn rounded_seconds(ms: i64) -> i64 {
+    ms / 1000 + i64::from(ms % 1000 >= 500)
+}
+
+/// The conditions of EXPIRE, as a set of bits.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Conditions(u8);
+
+impl Conditions {
+    /// Only if the key has no expiry.
+    const NX: u8 = 1;
+    /// Only if it has one.
+    const XX: u8 = 2;
+    /// Only if the new time is later.
+    const GT: u8 = 4;
+    /// Only if the new time is earlier.
+    const LT: u8 = 8;
+
+    /// Parses the conditions.
+    #[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
+    pub(crate) fn parse<'a>(conditions: impl Iterator<Item = &'a [u8]>) -> Result<Self, Stop> {
+        let words = [("NX", Self::NX), ("XX", Self::XX), ("GT", Self::GT), ("LT", Self::LT)];
+        let mut found = Self::default();
+        for word in conditions {
+            let known = |(name, _): &&(&str, u8)| word.eq_ignore_ascii_case(name.as_bytes());
+            let Some((_, bit)) = words.iter().find(known) else {
+                let word = String::from_utf8_lossy(word);
+                return Err(Reply::err(format!("Unsupported option {word}")).into());
+            };
+            found.0 |= bit;
+        }
+        if found.has(Self::NX) && found.has(Self::XX | Self::GT | Self::LT) {
+            let text = "NX and XX, GT or LT options at the same time are not compatible";
+            return Err(Reply::err(text).into());
+        }
+        if found.has(Self::GT) && found.has(Self::LT) {
+            let text = "GT and LT options at the same time are not compatible";
+            return Err(Reply::err(text).into());
+        }
+        Ok(found)
+    }
+
+    fn has(self, bits: u8) -> bool {
+        self.0 & bits != 0
+    }
+
+    /// Whether the time `when` may replace `current`. A key without an expiry counts as one that
+    /// expires in infinite time.
+    pub(crate) fn hold(self, current: Option<u64>, when: i64) -> bool {
+        let current = current.map(|current| i64::try_from(current).unwrap_or(i64::MAX));
+        let later = current.is_some_and(|current| when > current);
+        let earlier = current.is_none_or(|current| when < current);
+        !(self.has(Self::NX) && current.is_some()
+            || self.has(Self::XX) && current.is_none()
+            || self.has(Self::GT) && !later
+            || self.has(Self::LT) && !earlier)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: u64 = 1_700_000_000_000;
+
+    fn time(text: &str, unit: Unit, origin: Origin) -> Time<'_> {
+        Time { text: text.as_bytes(), unit, origin }
+    }
+
+    #[test]
+    fn relative_times_count_from_the_timestamp() {
+        let ten = time("10", Unit::Seconds, Origin::Timestamp);
+        assert_eq!(ten.positive(NOW, "SET").unwrap(), NOW + 10_000);
+        let ten = time("10", Unit::Milliseconds, Origin::Timestamp);
+        assert_eq!(ten.any(NOW, "SET").unwrap(), NOW.cast_signed() + 10);
+        let ten = time("10", Unit::Seconds, Origin::Epoch);
+        assert_eq!(ten.positive(NOW, "SET").unwrap(), 10_000);
+    }
+
+    #[test]
+    fn times_that_overflow_are_refused() {
+        for (text, unit) in [
+            ("9223372036854775807", Unit::Seconds),
+            ("9223372036854775", Unit::Seconds),
+            ("9223372036854775807", Unit::Milliseconds),
+        ] {
+            let time = time(text, unit, Origin::Timestamp);
+            assert!(time.positive(NOW, "SET").is_err(), "{text} {unit:?}");
+            assert!(time.any(NOW, "SET").is_err(), "{text} {unit:?}");
+        }
+    }
+
+    #[test]
+    fn zero_and_the_past_are_only_for_expire() {
+        for text in ["0", "-1", "-9223372036854775808"] {
+            let time = time(text, Unit::Milliseconds, Origin::Timestamp);
+            assert!(time.positive(NOW, "SET").is_err(), "{text}");
+            assert!(time.any(NOW, "EXPIRE").is_ok(), "{text}");
+        }
+    }
+
+    #[test]
+    fn seconds_are_rounded_to_the_nearest() {
+        for (ms, seconds) in
+            [(0, 0), (499, 0), (500, 1), (1499, 1), (1500, 2), (i64::MAX, i64::MAX / 1000 + 1)]
+        {
+            assert_eq!(rounded_seconds(ms), seconds, "{ms}");
+        }
+    }
+}

@@ -1,0 +1,43 @@
+//! How long a command waits that finds nothing (BLPOP).
+
+use std::time::Duration;
+
+use quorate_api::Reply;
+
+use crate::context::stop::Stop;
+
+/// How long a client waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Patience {
+    /// Until there is something.
+    Forever,
+    /// At most for so long.
+    For(Duration),
+}
+
+impl Patience {
+    /// When a wait ends that begins at `now`; `None`: never.
+    pub fn ends(self, now: Duration) -> Option<Duration> {
+        match self {
+            Self::Forever => None,
+            Self::For(time) => now.checked_add(time),
+        }
+    }
+
+    /// Reads a number of seconds, which may have fractions.
+    pub(crate) fn of_seconds(text: &[u8]) -> Result<Self, Stop> {
+        let seconds = std::str::from_utf8(text).ok().and_then(|text| text.parse::<f64>().ok());
+        let Some(seconds) = seconds.filter(|seconds| !seconds.is_nan()) else {
+            return Err(Reply::err("timeout is not a float or out of range").into());
+        };
+        if seconds < 0.0 {
+            return Err(Reply::err("timeout is negative").into());
+        }
+        let patience = Duration::try_from_secs_f64(seconds).ok();
+        match patience.filter(|patience| i64::try_from(patience.as_millis()).is_ok()) {
+            Some(Duration::ZERO) => Ok(Self::Forever),
+            Some(patience) => Ok(Self::For(patience)),
+            None => Err(Reply::err("timeout is out of range").into()),
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! The context of a read command: one state, at one time.
+
+use std::cell::Cell;
+
+use quorate_api::glob::Pattern;
+use quorate_api::{Args, Reply};
+use quorate_engine::{EngineError, Reader};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::context::budget::Budgeted;
+use crate::context::counts::Counts;
+use crate::context::stop::{Outcome, Stop, settle};
+use crate::layout::copies::Copies;
+use crate::layout::database::{Database, Databases};
+use crate::layout::kind::Kind;
+use crate::layout::record::Record;
+use crate::layout::{space, system_space};
+use crate::store::hint;
+use crate::store::usage::Usage;
+
+/// The context of a read command.
+pub(crate) struct Reading<'a> {
+    /// The records.
+    pub(crate) reader: &'a dyn Reader,
+    /// The same reader, with its budget.
+    pub(crate) budgeted: &'a Budgeted<'a>,
+    /// Copies of small values for the reply.
+    pub(crate) copies: &'a Copies,
+    /// The logical databases.
+    pub(crate) databases: &'a Databases,
+    /// The database the command runs in.
+    pub(crate) db: u8,
+    /// The last timestamp that was applied. Keys that had expired by then are gone for good.
+    pub(crate) timestamp_ms: u64,
+    /// The time of the read, not before `timestamp_ms`.
+    pub(crate) now_ms: u64,
+    /// The revision of the state that is read.
+    pub(crate) seen: u64,
+    /// The random seed, see [`Reading::random`].
+    pub(crate) chance: [u64; 2],
+    /// The command's name, for error texts.
+    pub(crate) name: &'static str,
+    /// The read is part of an entry: every replica must read the same, whatever its version.
+    pub(crate) is_replicated: bool,
+    /// How keys are used on this node, if that is known and may be told.
+    pub(crate) usage: Option<&'a Usage>,
+    /// The counts of ranges that this node remembers; `None` within an entry.
+    pub(crate) counts: Option<&'a Counts>,
+    /// What this read has found so far.
+    pub(crate) met: Met,
+}
+
+/// What a read has found.
+#[derive(Debug, Default)]
+pub(crate) struct Met {
+    /// How many keys existed.
+    pub(crate) hits: Cell<u64>,
+    /// How many keys did not exist.
+    pub(crate) misses: Cell<u64>,
+    /// The latest expiry between the applied timestamp and the time of the read; 0: none.
+    pub(crate) crossed_ms: Cell<u64>,
+}
+
+impl<'a> Reading<'a> {
+    /// A random number; always the same for one command.
+    pub(crate) fn random(&self) -> u64 {
+        let mut bytes = [0; 16];
+        for (target, word) in bytes.chunks_exact_mut(8).zip(self.chance) {
+            target.copy_from_slice(&word.to_le_bytes());
+        }
+        xxh3_64(&bytes)
+    }
+
+    /// True when `name` matches `pattern`. The work counts towards the read's budget.
+    pub(crate) fn matches(&self, pattern: &Pattern<'_>, name: &[u8]) -> Result<bool, EngineError> {
+        self.budgeted.spend_steps(pattern.cost(name))?;
+        Ok(pattern.matches(name))
+    }
+
+    /// The reply of the command, whichever way it ended.
+    pub(crate) fn settle(&self, outcome: Outcome) -> Result<Reply, EngineError> {
+        self.budgeted.refusal().map_or_else(|| settle(outcome), Ok)
+    }
+
+    /// True when the read may answer in a way that came with this cluster format. The reply to a
+    /// request with an idempotency key is stored in the state, so within an entry all versions must
+    /// answer alike.
+    pub(crate) fn may_answer_as_in(&self, format: u64) -> Result<bool, EngineError> {
+        Ok(!self.is_replicated || system_space::cluster_format(self.reader)? >= format)
+    }
+
+    /// The row of the database that is read.
+    pub(crate) fn row(&self) -> &Database {
+        self.databases.row(self.db)
+    }
+
+    /// After every few keys, gives a hint about the next ones of `args`. The command has reached
+    /// the `nth` one.
+    pub(crate) fn expect(&self, nth: usize, args: Args<'_>) {
+        if hint::is_worth_it(nth, args) {
+            let physical = self.row().physical;
+            let keys = args.iter_from(1 + nth);
+            hint::give(self.reader, keys.map(|key| space::meta(physical, key)));
+        }
+    }
+
+    /// The record of `key`, unless it has expired; counted as a hit or a miss.
+    pub(crate) fn find(&self, key: &[u8]) -> Result<Option<Record<'a>>, EngineError> {
+        let found = self.peek(key)?;
+        let count = if found.is_some() { &self.met.hits } else { &self.met.misses };
+        count.set(count.get() + 1);
+        Ok(found)
+    }
+
+    /// As [`Reading::find`], uncounted.
+    pub(crate) fn peek(&self, key: &[u8]) -> Result<Option<Record<'a>>, EngineError> {
+        let meta = space::meta(self.row().physical, key);
+        let record = self.reader.get(meta.as_slice())?.map(Record::decode).transpose()?;
+        Ok(record.filter(|record| self.visible(record)))
+    }
+
+    /// The record of `key` if it is a string; the WRONGTYPE error if it is something else.
+    pub(crate) fn find_string(&self, key: &[u8]) -> Result<Option<Record<'a>>, Stop> {
+        self.find_kind(key, Kind::String)
+    }
+
+    /// The record of `key` if it is of this type; the WRONGTYPE error if it is of another one.
+    pub(crate) fn find_kind(&self, key: &[u8], kind: Kind) -> Result<Option<Record<'a>>, Stop> {
+        match self.find(key)? {
+            Some(record) if record.kind() != kind => Err(crate::context::stop::wrong_type()),
+            found => Ok(found),
+        }
+    }
+
+    /// False when `record` has expired. If it has expired only since the last applied timestamp,
+    /// this is noted in [`Met::crossed_ms`], and the reply must not be used.
+    pub(crate) fn visible(&self, record: &Record<'_>) -> bool {
+        record.expire_ms().is_none_or(|expire_ms| !self.has_passed(expire_ms))
+    }
+
+    /// True when `expire_ms` is in the past; noted as in [`Reading::visible`].
+    pub(crate) fn has_passed(&self, expire_ms: u64) -> bool {
+        let has_passed = expire_ms <= self.expiry_clock();
+        if has_passed && expire_ms > self.timestamp_ms {
+            self.met.crossed_ms.set(self.met.crossed_ms.get().max(expire_ms));
+        }
+        has_passed
+    }
+
+    /// What has a deadline up to this time has expired: [`Reading::now_ms`], unless an import holds
+    /// expiry back.
+    #[inline]
+    pub(crate) fn expiry_clock(&self) -> u64 {
+        self.databases.expiry_clock(self.now_ms)
+    }
+}

@@ -1,0 +1,46 @@
+//! Why a command ends early: it already has its reply, or the engine has failed.
+
+use quorate_api::Reply;
+use quorate_engine::EngineError;
+
+/// Ends a command early, with `?`.
+#[derive(Debug)]
+pub(crate) enum Stop {
+    /// The reply is known; mostly it is an error for the client.
+    Answer(Reply),
+    /// The replica must stop.
+    Engine(EngineError),
+}
+
+/// The result of a command's implementation.
+pub(crate) type Outcome = Result<Reply, Stop>;
+
+impl From<Reply> for Stop {
+    fn from(reply: Reply) -> Self {
+        Self::Answer(reply)
+    }
+}
+
+impl From<EngineError> for Stop {
+    fn from(error: EngineError) -> Self {
+        Self::Engine(error)
+    }
+}
+
+/// A command's reply, whichever way it ended.
+pub(crate) fn settle(outcome: Outcome) -> Result<Reply, EngineError> {
+    match outcome {
+        Ok(reply) | Err(Stop::Answer(reply)) => Ok(reply),
+        Err(Stop::Engine(error)) => Err(error),
+    }
+}
+
+/// The error for a wrong number of arguments.
+pub(crate) fn wrong_arity(name: &str) -> Reply {
+    Reply::err(format!("wrong number of arguments for '{}' command", name.to_lowercase()))
+}
+
+/// The WRONGTYPE error.
+pub(crate) fn wrong_type() -> Stop {
+    Reply::wrong_type().into()
+}

@@ -1,0 +1,83 @@
+//! Looks up the stored scripts and functions, for the code that runs them.
+
+use bytes::Bytes;
+use quorate_engine::{EngineError, Reader};
+
+use crate::keyspace::Keyspace;
+use crate::system::functions::{self, Counts, Function};
+use crate::system::scripts;
+
+/// See the module. On the loop, each method may fail with [`EngineError::Deferred`].
+#[derive(Clone, Copy)]
+pub struct StoredCode<'a>(pub(crate) &'a dyn Reader);
+
+impl std::fmt::Debug for StoredCode<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("StoredCode").finish_non_exhaustive()
+    }
+}
+
+impl Keyspace {
+    /// Its scripts and functions, also as a command of the entry under way has left them.
+    pub fn code(&self) -> StoredCode<'_> {
+        StoredCode(self.engine().resident())
+    }
+}
+
+impl StoredCode<'_> {
+    /// The body of the script with this SHA1, in hexadecimal digits.
+    ///
+    /// # Errors
+    /// The engine failed.
+    pub fn script(self, sha: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        scripts::body(self.0, sha)
+    }
+
+    /// How many scripts are kept.
+    ///
+    /// # Errors
+    /// The engine failed.
+    pub fn script_count(self) -> Result<u64, EngineError> {
+        scripts::count(self.0)
+    }
+
+    /// The function of this name, in any case.
+    ///
+    /// # Errors
+    /// The engine failed.
+    pub fn function(self, name: &[u8]) -> Result<Option<Function>, EngineError> {
+        functions::function(self.0, name)
+    }
+
+    /// True if there is a library of this name.
+    ///
+    /// # Errors
+    /// The engine failed.
+    pub fn has_library(self, name: &[u8]) -> Result<bool, EngineError> {
+        functions::has_library(self.0, name)
+    }
+
+    /// The code of the library that has registered `function` in this state.
+    ///
+    /// # Errors
+    /// The engine failed.
+    pub fn library_of(self, function: &Function) -> Result<Bytes, EngineError> {
+        functions::code(self.0, &function.library)
+    }
+
+    /// The code of each library, in the order of their names.
+    ///
+    /// # Errors
+    /// The engine failed.
+    pub fn libraries(self) -> Result<Vec<Bytes>, EngineError> {
+        functions::libraries(self.0)
+    }
+
+    /// How many libraries and functions there are.
+    ///
+    /// # Errors
+    /// The engine failed.
+    pub fn function_counts(self) -> Result<Counts, EngineError> {
+        functions::counts(self.0)
+    }
+}

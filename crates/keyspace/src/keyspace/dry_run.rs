@@ -1,0 +1,131 @@
+//! A dry run: commands run on a scratch layer above the state, and the layer is thrown away.
+//!
+//! That shows what they read, write and answer. Scripts and memory checks want the writes, staging
+//! cuts them into pieces, and prefetching wants the records that were read from the disk.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use bytes::Bytes;
+use quorate_api::{Args, Reply, Spec};
+use quorate_engine::{Diversion, EngineError, Fetched, Lent, MemoryEngine, Scratch, View};
+
+use crate::context::budget::Budget;
+use crate::keyspace::Keyspace;
+use crate::keyspace::frozen::FetchedRecords;
+use crate::layout::revision::Moment;
+use crate::system::scripts;
+
+/// What a command of a trial came to.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Tried {
+    /// Its reply.
+    pub reply: Reply,
+    /// It has changed the state, and so belongs into the entry.
+    pub has_changed: bool,
+}
+
+/// A keyspace on a scratch layer.
+#[derive(Debug)]
+pub struct DryRun {
+    keyspace: Keyspace,
+    /// Filled when the layer is dropped.
+    fetched: Arc<Mutex<Fetched>>,
+}
+
+impl DryRun {
+    /// Runs `work`, and throws its writes away. The records that it has read from the device are
+    /// for [`Keyspace::admit`] or [`Keyspace::hold`].
+    pub fn run<T>(self, work: impl FnOnce(&mut Keyspace) -> T) -> (T, FetchedRecords) {
+        let Self { mut keyspace, fetched } = self;
+        let result = work(&mut keyspace);
+        drop(keyspace);
+        let fetched = std::mem::take(&mut *fetched.lock().unwrap_or_else(PoisonError::into_inner));
+        (result, fetched.into())
+    }
+
+    /// Runs housekeeping to learn which records it reads: it searches indexes, so they can't be
+    /// fetched by key. [`Keyspace::hold`] reports read errors.
+    #[must_use]
+    pub fn housekeep(
+        self,
+        timestamp_ms: u64,
+        expire_max: usize,
+        clear_max: usize,
+    ) -> FetchedRecords {
+        let (result, fetched) = self.run(|keyspace| {
+            keyspace.begin(Moment { index: keyspace.applied() + 1, timestamp_ms, seed: 0 });
+            keyspace.housekeep(expire_max, clear_max)
+        });
+        result.map_or_else(|error| Fetched::failed(error).into(), |_| fetched)
+    }
+}
+
+impl Keyspace {
+    /// A dry run on the present state, for a thread that may wait for a device.
+    ///
+    /// # Panics
+    /// Within an entry.
+    pub fn dry_run(&self) -> DryRun {
+        self.dry_run_on(self.view(), None)
+    }
+
+    /// A dry run on this thread. A record that only the device has is
+    /// [deferred](EngineError::Deferred).
+    ///
+    /// # Panics
+    /// Within an entry.
+    pub fn dry_run_here<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> T {
+        let (lent, home) = Lent::new(self.store.replace_engine(Box::new(MemoryEngine::new())));
+        let mut run = self.dry_run_on(Box::new(lent), None);
+        let result = work(&mut run.keyspace);
+        self.store.meter().add(run.keyspace.spent());
+        drop(run);
+        self.store.replace_engine(home.take().expect("a dry run gives the engine back"));
+        result
+    }
+
+    /// Puts a scratch layer on `base`, which has the records of this state.
+    pub(crate) fn dry_run_on(&self, base: Box<dyn View>, diversion: Option<Diversion>) -> DryRun {
+        let fetched = Arc::default();
+        let mut scratch = Scratch::new(base, &fetched);
+        diversion.into_iter().for_each(|diversion| scratch.divert(diversion));
+        DryRun { keyspace: Self::of(self.store.over(Box::new(scratch))), fetched }
+    }
+
+    /// Carries out a command of a script, within the entry that is tried out. Reads leave no trace;
+    /// `draw` gives each of them a chance of its own.
+    ///
+    /// # Errors
+    /// The engine failed, or is [`EngineError::Deferred`], also where `budget` is too small for a
+    /// read.
+    ///
+    /// # Panics
+    /// As [`Keyspace::apply`].
+    pub fn try_command(
+        &mut self,
+        budget: &Budget,
+        db: u8,
+        spec: &'static Spec,
+        args: Args<'_>,
+        draw: u64,
+    ) -> Result<Tried, EngineError> {
+        let (reply, has_changed) = if spec.is_write() {
+            self.apply_if_it_changes(db, spec, args)?
+        } else {
+            (self.look_again(budget, db, spec, args, draw)?, false)
+        };
+        Ok(Tried { reply, has_changed })
+    }
+
+    /// The script with this SHA1, in hexadecimal digits, and whether its use must be logged with
+    /// SCRIPT.USED so that it is not forgotten.
+    ///
+    /// # Errors
+    /// The engine failed, or is [`EngineError::Deferred`].
+    pub fn use_script(&self, sha: &[u8]) -> Result<Option<(Bytes, bool)>, EngineError> {
+        scripts::for_use(self.engine().resident(), sha, self.format())
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,60 @@
+//! What the node reads of the settings of eviction, and how it keeps the table of uses.
+
+use std::sync::Arc;
+
+use quorate_api::{EvictionPolicy, EvictionSettings};
+
+use super::Keyspace;
+use crate::store::eviction::CONFIGURED;
+use crate::store::usage::Usage;
+
+impl Keyspace {
+    /// The cluster's `maxmemory-policy`.
+    #[inline]
+    pub fn eviction_policy(&self) -> EvictionPolicy {
+        self.store.system.eviction.settings.policy
+    }
+
+    /// The policy with the settings that tune it.
+    pub fn eviction_settings(&self) -> EvictionSettings {
+        self.store.system.eviction.settings
+    }
+
+    /// The arguments of EVICTION.SET for a leader that was started with `policy`; `None` if the
+    /// last leader had the same.
+    pub fn eviction_to_store(&self, policy: EvictionPolicy) -> Option<[&'static str; 4]> {
+        let args = || [EvictionSettings::POLICY, policy.name(), CONFIGURED, policy.name()];
+        (policy != self.store.system.eviction.configured).then(args)
+    }
+
+    /// True when there are keys that the policy allows to evict.
+    #[inline]
+    pub fn can_evict(&self) -> bool {
+        let eviction = &self.store.system.eviction;
+        eviction.settings.policy.evicts()
+            && self.store.system.databases.get().rows().any(|(_, row)| eviction.candidates(row) > 0)
+    }
+
+    /// How keys are used, if the policy needs to know.
+    pub fn usage(&self) -> Option<&Arc<Usage>> {
+        self.store.system.eviction.usage.as_ref()
+    }
+
+    /// Goes on with what `old` knew of uses, which this state from a snapshot replaces.
+    pub fn take_usage(&mut self, old: &Self) {
+        let eviction = &mut self.store.system.eviction;
+        eviction.usage.clone_from(&old.store.system.eviction.usage);
+        eviction.evicted = old.store.system.eviction.evicted;
+        eviction.fit_usage();
+    }
+
+    /// Puts `new` in the place of `old`, unless the policy has replaced that.
+    pub fn replace_usage(&mut self, old: &Arc<Usage>, new: Usage) {
+        if let Some(usage) =
+            self.store.system.eviction.usage.as_mut().filter(|it| Arc::ptr_eq(it, old))
+        {
+            new.succeed(old);
+            *usage = Arc::new(new);
+        }
+    }
+}

@@ -1,0 +1,246 @@
+//! Reads on a frozen state, on a thread that may wait for a disk.
+
+use std::cell::Cell;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use quorate_api::{Args, Spec};
+use quorate_engine::{EngineError, Fetched, Reader, View};
+
+use crate::commands;
+use crate::context::budget::{Budget, Budgeted};
+use crate::context::counts::Counts;
+use crate::context::reading::{Met, Reading};
+use crate::keyspace::code::StoredCode;
+use crate::keyspace::{Read, refusal};
+use crate::layout::copies::Copies;
+use crate::layout::database::Databases;
+use crate::layout::space;
+use crate::store::eviction::Eviction;
+use crate::store::meter::Meter;
+use crate::store::usage::Usage;
+
+/// A state that is read between entries.
+pub(crate) struct StateRead<'a> {
+    pub(crate) reader: &'a dyn Reader,
+    pub(crate) budget: &'a Budget,
+    pub(crate) meter: &'a Meter,
+    pub(crate) copies: &'a Copies,
+    pub(crate) databases: &'a Databases,
+    pub(crate) usage: Option<&'a Usage>,
+    pub(crate) counts: &'a Counts,
+    pub(crate) timestamp_ms: u64,
+    /// The revision of the state.
+    pub(crate) seen: u64,
+    /// Makes several RANDOMKEY commands in the same millisecond return different keys.
+    pub(crate) draw: u64,
+}
+
+impl StateRead<'_> {
+    /// Answers a read command. `count` gets the numbers of found and missing keys if the answer is
+    /// used.
+    pub(crate) fn read(
+        &self,
+        now_ms: u64,
+        db: u8,
+        spec: &'static Spec,
+        args: Args<'_>,
+        count: impl FnOnce(&Met),
+    ) -> Result<Read, EngineError> {
+        if let Some(refusal) = refusal(db, spec, args) {
+            return Ok(Read::Reply(refusal));
+        }
+        self.look(now_ms, db, spec.name, |reading| {
+            let read = || reading.settle(commands::read(reading, spec.id, args));
+            let reply = self.meter.run(spec, args, read)?;
+            match reading.met.crossed_ms.get() {
+                0 => {
+                    count(&reading.met);
+                    Ok(Read::Reply(reply))
+                }
+                crossed_ms => Ok(Read::NeedsTimestamp(crossed_ms)),
+            }
+        })
+    }
+
+    /// Runs `look` on the state, for the command called `name`.
+    pub(crate) fn look<T>(
+        &self,
+        now_ms: u64,
+        db: u8,
+        name: &'static str,
+        look: impl FnOnce(&Reading<'_>) -> Result<T, EngineError>,
+    ) -> Result<T, EngineError> {
+        let reader = Budgeted::new(self.reader, self.budget, self.meter, self.copies);
+        look(&Reading {
+            reader: &reader,
+            budgeted: &reader,
+            copies: self.copies,
+            databases: self.databases,
+            db,
+            timestamp_ms: self.timestamp_ms,
+            now_ms: now_ms.max(self.timestamp_ms),
+            seen: self.seen,
+            chance: [now_ms, self.seen.rotate_left(32) ^ self.draw],
+            name,
+            is_replicated: false,
+            usage: self.usage,
+            counts: Some(self.counts),
+            met: Met::default(),
+        })
+    }
+}
+
+/// The state after one entry or within it, for reads on another thread.
+pub struct Frozen {
+    view: Box<dyn View>,
+    databases: Databases,
+    eviction: Eviction,
+    timestamp_ms: u64,
+    /// The revision of the state.
+    seen: u64,
+    draws: Cell<u64>,
+    copies: Copies,
+    counts: Arc<Counts>,
+    hits: Cell<u64>,
+    misses: Cell<u64>,
+}
+
+impl std::fmt::Debug for Frozen {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Frozen(at {})", self.view.applied())
+    }
+}
+
+/// What reads of a frozen state have fetched from the disk, and how many keys they have found and
+/// not found: for [`crate::Keyspace::admit`].
+#[derive(Debug, Default)]
+pub struct FetchedRecords {
+    pub(crate) records: Fetched,
+    pub(crate) hits: u64,
+    pub(crate) misses: u64,
+}
+
+impl From<Fetched> for FetchedRecords {
+    fn from(records: Fetched) -> Self {
+        Self { records, ..Self::default() }
+    }
+}
+
+impl Frozen {
+    pub(crate) fn new(
+        view: Box<dyn View>,
+        databases: Databases,
+        eviction: Eviction,
+        counts: Arc<Counts>,
+        (timestamp_ms, seen): (u64, u64),
+        draw: u64,
+    ) -> Self {
+        let zero = || Cell::new(0);
+        let (copies, draws) = (Copies::default(), Cell::new(draw << 16));
+        Self {
+            view,
+            databases,
+            eviction,
+            timestamp_ms,
+            seen,
+            draws,
+            copies,
+            counts,
+            hits: zero(),
+            misses: zero(),
+        }
+    }
+
+    /// Answers a read command, as [`crate::Keyspace::read`].
+    ///
+    /// # Errors
+    /// The engine failed. Or the result is [`EngineError::Deferred`], because the command needs
+    /// more than `budget`.
+    pub fn read(
+        &self,
+        budget: &Budget,
+        now_ms: u64,
+        db: u8,
+        spec: &'static Spec,
+        args: Args<'_>,
+    ) -> Result<Read, EngineError> {
+        self.state(budget, &Meter::default()).read(now_ms, db, spec, args, |met| {
+            self.eviction.note_read(met.hits.get(), &self.databases, db, spec, args);
+            self.hits.set(self.hits.get() + met.hits.get());
+            self.misses.set(self.misses.get() + met.misses.get());
+        })
+    }
+
+    /// The timestamp of its entry.
+    pub fn timestamp_ms(&self) -> u64 {
+        self.timestamp_ms
+    }
+
+    /// Its scripts and functions.
+    pub fn code(&self) -> StoredCode<'_> {
+        StoredCode(&*self.view)
+    }
+
+    /// Runs `look` on database `db`, without a budget.
+    pub(crate) fn look<T>(
+        &self,
+        db: u8,
+        look: impl FnOnce(&Reading<'_>) -> Result<T, EngineError>,
+    ) -> Result<T, EngineError> {
+        self.state(&Budget::of_memory(u64::MAX), &Meter::default()).look(
+            self.timestamp_ms,
+            db,
+            "",
+            look,
+        )
+    }
+
+    fn state<'a>(&'a self, budget: &'a Budget, meter: &'a Meter) -> StateRead<'a> {
+        let draw = self.draws.get().wrapping_add(1);
+        self.draws.set(draw);
+        StateRead {
+            reader: &*self.view,
+            budget,
+            meter,
+            copies: &self.copies,
+            databases: &self.databases,
+            usage: self.eviction.usage.as_deref(),
+            counts: &self.counts,
+            timestamp_ms: self.timestamp_ms,
+            seen: self.seen,
+            draw,
+        }
+    }
+
+    pub(crate) fn eviction(&self) -> &Eviction {
+        &self.eviction
+    }
+
+    /// The keys of up to `count` hashes, of all databases, with fields that have expired at
+    /// `now_ms`.
+    ///
+    /// # Errors
+    /// The engine failed.
+    pub fn hashes_with_expired_fields(
+        &self,
+        now_ms: u64,
+        count: usize,
+    ) -> Result<Vec<Vec<u8>>, EngineError> {
+        let [from, to] =
+            [0, now_ms.saturating_add(1)].map(|ms| space::expiry_from(space::FIELDS, ms));
+        let mut keys = Vec::new();
+        self.view.visit(from.as_slice(), to.as_slice(), &mut |index, _| {
+            keys.push(space::parts_of_expiry(index).map(|(.., key)| key.to_vec()));
+            if keys.len() < count { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        keys.into_iter().collect()
+    }
+
+    /// Ends the reads; returns what the keyspace should know.
+    #[must_use]
+    pub fn end(mut self) -> FetchedRecords {
+        let records = self.view.take_fetched();
+        FetchedRecords { records, hits: self.hits.get(), misses: self.misses.get() }
+    }
+}

@@ -1,0 +1,71 @@
+//! The limits of work and memory that a keyspace can be given, and what it has counted
+//! (`docs/decisions/0031`).
+
+use quorate_engine::{Deferral, EngineError};
+
+use crate::keyspace::Keyspace;
+use crate::store::meter::{Spent, records_in};
+
+impl Keyspace {
+    /// The work since the last [`Keyspace::take_spent`], that of trials included.
+    pub fn spent(&self) -> Spent {
+        self.store.meter().spent()
+    }
+
+    /// The same; counting begins again.
+    ///
+    /// # Panics
+    /// Within an entry.
+    pub fn take_spent(&mut self) -> Spent {
+        assert!(self.is_between_entries(), "the limit of an entry depends on the count");
+        self.store.meter().take()
+    }
+
+    /// Counts work that is done for this state without reading it, as so many records.
+    pub fn count_work(&self, records: u64) {
+        self.store.meter().add(Spent { records, excess: 0 });
+    }
+
+    /// For a trial: from now on, commands that take too long for the loop end with
+    /// [`EngineError::Deferred`]. Their trial can't go on.
+    pub fn limit_work(&mut self) {
+        self.store.meter().limit_work();
+    }
+
+    /// For a trial: the same for commands with which it would hold more than `bytes`.
+    pub fn limit_memory(&mut self, bytes: u64) {
+        // A result is gathered first, and then written.
+        self.store.gathered_bytes_max = usize::try_from(bytes / 2).unwrap_or(usize::MAX);
+        self.store.metered_mut().limit_memory(bytes);
+    }
+
+    /// For a trial: counts a reply of `bytes` that applying the entry will hold.
+    ///
+    /// # Errors
+    /// [`EngineError::Deferred`]: there is no memory for it.
+    pub fn keep_reply(&mut self, bytes: usize) -> Result<(), EngineError> {
+        let records = records_in(bytes);
+        self.store.meter().add(Spent { records, excess: records });
+        self.store.metered_mut().keep_reply(bytes)
+    }
+
+    /// About how many bytes a trial has added to the data since it first got a limit of memory.
+    /// What it has replaced or removed is not subtracted. A result below `exact_from` is only an
+    /// upper bound, which is quicker to tell.
+    pub fn growth(&self, exact_from: u64) -> u64 {
+        self.store.metered().growth(exact_from)
+    }
+
+    /// How many bytes a trial has added to the data beyond those that it has replaced or removed.
+    ///
+    /// # Errors
+    /// The engine failed, or is [`EngineError::Deferred`].
+    pub fn net_growth(&self) -> Result<u64, EngineError> {
+        self.store.metered().net_growth()
+    }
+
+    /// The limit at which a command was ended, if one was.
+    pub fn exceeded(&self) -> Option<Deferral> {
+        self.store.meter().exceeded()
+    }
+}

@@ -1,0 +1,30 @@
+//! What the node reads of the system's own records.
+
+use super::Keyspace;
+use crate::system::backups;
+use crate::versioned::alarms;
+
+/// From this limit on, the tables reach their fixed limits before their shares.
+const AMPLE_BYTES: u64 = 2 << 30;
+impl Keyspace {
+    /// The argument for MEMORY.LIMIT, if the tables are not sized for a cluster with this limit.
+    pub fn limit_to_store(&self, memory_limit: u64) -> Option<u64> {
+        let bytes = if memory_limit >= AMPLE_BYTES { u64::MAX } else { memory_limit };
+        (bytes != self.store.system.memory_limit).then_some(bytes)
+    }
+
+    /// The version and the content of the record of backups; 0 and nothing before the first write.
+    pub fn backups(&self) -> (u64, &[u8]) {
+        backups::parts(&self.store.system.backups)
+    }
+
+    /// The members for which an operator has raised an alarm; 0 stands for all.
+    pub fn raised_alarms(&self) -> Vec<u64> {
+        alarms::members(&self.store.system.alarms)
+    }
+
+    /// True while an import lets no key expire.
+    pub fn holds_expiry(&self) -> bool {
+        self.store.system.databases.get().holds_expiry
+    }
+}

@@ -1,0 +1,85 @@
+//! What the node reads of the counters of the versioned keys, and how a recovery moves them.
+
+use quorate_api::{Args, CommandId};
+use quorate_engine::EngineError;
+
+use super::Keyspace;
+use crate::layout::versioned_state::State;
+use crate::versioned::{lease, read_set};
+
+/// A recovered cluster skips this many revisions, and that many more for each second since the
+/// timestamp of its state. No cluster makes revisions faster, so a later restore of the same backup
+/// also begins above an earlier one.
+const SKIPPED_MIN: i64 = 1 << 30;
+const SKIPPED_PER_SECOND: i64 = 100_000;
+
+/// The counters of the versioned keys.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct VersionedFigures {
+    /// The present revision.
+    pub revision: i64,
+    /// The oldest revision that can be watched, or 0. After an import it is `revision + 1`.
+    pub compacted: i64,
+    /// Present keys.
+    pub keys: u64,
+    /// Leases.
+    pub leases: u64,
+    /// The lease clock.
+    pub lease_clock_ms: u64,
+    /// No lease ends before the lease clock shows this.
+    pub first_deadline_ms: u64,
+    /// About how much memory the stored history takes, or would take.
+    pub history_bytes: u64,
+    /// Compacted history waits for housekeeping.
+    pub is_cleaning: bool,
+    /// An import is under way, so all other requests are refused.
+    pub is_importing: bool,
+}
+
+impl Keyspace {
+    /// The counters of the versioned keys; reads nothing.
+    #[inline]
+    pub fn versioned(&self) -> VersionedFigures {
+        let state = &self.store.system.versioned;
+        VersionedFigures {
+            revision: state.revision,
+            compacted: state.compacted.max(0),
+            keys: state.keys.cast_unsigned(),
+            leases: state.leases.cast_unsigned(),
+            lease_clock_ms: state.clock_ms.cast_unsigned(),
+            first_deadline_ms: state.first_deadline_ms.cast_unsigned(),
+            history_bytes: state.history_bytes.cast_unsigned(),
+            is_cleaning: state.is_cleaning(),
+            is_importing: state.is_importing,
+        }
+    }
+
+    /// For the first entry of a cluster that is made of another one's state, at the time `now_ms`:
+    /// skips all revisions that the other one may have given, and compacts. Otherwise caches would
+    /// trust revisions that were lost. Unused versioned keys stay so, and can still be imported.
+    ///
+    /// Leases start again: their last renewals may be lost, and their holders must find this
+    /// cluster first.
+    ///
+    /// # Errors
+    /// The engine failed.
+    pub fn skip_lost_revisions(&mut self, now_ms: u64) -> Result<(), EngineError> {
+        let mut state = self.store.system.versioned;
+        if state == State::UNUSED {
+            return Ok(());
+        }
+        lease::renew_all(&mut self.store, &mut state)?;
+        let seconds = (now_ms.saturating_sub(self.timestamp_ms()) / 1000).cast_signed();
+        let revision = state.revision + SKIPPED_MIN + seconds * SKIPPED_PER_SECOND;
+        // An unfinished import sets the counter when it ends.
+        let revision = if state.is_importing { state.revision } else { revision };
+        self.store.set_versioned(State { revision, compacted: revision, ..state })
+    }
+
+    /// True for a command on versioned keys that reads records which its arguments don't name. Only
+    /// a dry run can bring those into memory.
+    #[must_use]
+    pub fn reads_unnamed_records(&self, id: CommandId, args: Args<'_>) -> bool {
+        read_set::reads_unnamed_records(&self.store, id, args)
+    }
+}

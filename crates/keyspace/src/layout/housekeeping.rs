@@ -1,0 +1,37 @@
+//! The system record in which housekeeping remembers how far it has come.
+
+use crate::layout::codec::Decoder;
+
+/// The state of housekeeping between entries.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Housekeeping {
+    /// Tombstones below this revision may be gone. So a watch of an absent key from before it
+    /// aborts.
+    pub(crate) floor: u64,
+    /// The next floor, and the timestamp at which it was taken.
+    pub(crate) checkpoint: u64,
+    pub(crate) checkpoint_ms: u64,
+    /// Where the removal of tombstones continues; `None` when all below the floor are gone.
+    pub(crate) sweep: Option<(u8, u16)>,
+}
+
+impl Housekeeping {
+    /// The bytes of the system record.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut bytes =
+            [self.floor, self.checkpoint, self.checkpoint_ms].map(u64::to_be_bytes).concat();
+        if let Some((db, bucket)) = self.sweep {
+            bytes.push(db);
+            bytes.extend_from_slice(&bucket.to_be_bytes());
+        }
+        bytes
+    }
+
+    /// The reverse of [`Housekeeping::encode`].
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+        let mut decoder = Decoder::new(bytes);
+        let (floor, checkpoint, checkpoint_ms) = (decoder.u64()?, decoder.u64()?, decoder.u64()?);
+        let sweep = if decoder.is_empty() { None } else { Some((decoder.u8()?, decoder.u16()?)) };
+        decoder.is_empty().then_some(Self { floor, checkpoint, checkpoint_ms, sweep })
+    }
+}

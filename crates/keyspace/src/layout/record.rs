@@ -1,0 +1,424 @@
+//! The value of a key's record: a head that is the same for all types, and the type's own data.
+//!
+//! ```text
+//! [type u8][flags u8][revision u64][expire ms u64, only if flagged][fields expire ms u64, only if flagged][payload]
+//! ```
+//!
+//! A long string without an expiry may have zeros in its place, see [`Head::keeps_expiry_space`].
+//!
+//! The payload of a string is its value. The payload of a small collection has all its elements.
+//! That of a large one, which has a flag, contains the object id (u64) of the elements, which have
+//! records of their own.
+
+use std::borrow::Cow;
+use std::ops::Range;
+
+use bytes::Bytes;
+use quorate_api::Reply;
+use quorate_engine::{EngineError, Found};
+
+use crate::layout::codec::Decoder;
+use crate::layout::copies::{COPY_BYTES_MAX, Copies};
+use crate::layout::kind::Kind;
+use crate::layout::space::damaged;
+
+/// Flag: an expiry follows the revision.
+const EXPIRES: u8 = 1;
+/// Flag: the elements are records of their own.
+const SPREAD: u8 = 1 << 3;
+/// Flag: the time at which the first field of a hash expires follows.
+const FIELDS_EXPIRE: u8 = 1 << 4;
+/// Flag: there is no expiry, and zeros are in its place.
+const EXPIRY_SPACE: u8 = 1 << 5;
+/// The position of the encoding among the flags.
+const ENCODING_SHIFT: u32 = 1;
+const ENCODING_MASK: u8 = 0b11;
+
+/// Bytes of a head without expiry.
+const HEAD_BYTES: usize = 10;
+/// Bytes of the expiry.
+const EXPIRE_BYTES: usize = 8;
+
+/// The answer of OBJECT ENCODING. Quorate stores values in its own forms; this only remembers what
+/// Redis would answer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[repr(u8)]
+pub(crate) enum Encoding {
+    /// Depends on the value: a number, a short string or a long one; a small collection.
+    #[default]
+    Auto = 0,
+    /// Never a number, like the result of INCRBYFLOAT.
+    Text = 1,
+    /// A string that was changed in place, by APPEND or SETRANGE; or a collection that was once
+    /// large.
+    Raw = 2,
+}
+
+/// What every record starts with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Head {
+    /// The type.
+    pub(crate) kind: Kind,
+    /// See [`Encoding`].
+    pub(crate) encoding: Encoding,
+    /// When the key was last written.
+    pub(crate) revision: u64,
+    /// When it expires, in Unix milliseconds.
+    pub(crate) expire_ms: Option<u64>,
+    /// Without an expiry, its place stays. So a long string need not move to get or lose one.
+    pub(crate) keeps_expiry_space: bool,
+    /// Whether its elements are records of their own.
+    pub(crate) is_spread: bool,
+    /// When the first field of a hash expires, if any field does.
+    pub(crate) fields_expire_ms: Option<u64>,
+}
+
+impl Head {
+    /// The head of a new collection.
+    pub(crate) fn new(kind: Kind, revision: u64) -> Self {
+        Self {
+            kind,
+            encoding: Encoding::Auto,
+            revision,
+            expire_ms: None,
+            keeps_expiry_space: false,
+            is_spread: false,
+            fields_expire_ms: None,
+        }
+    }
+
+    /// True when it has a place for an expiry, used or not.
+    pub(crate) fn has_space(&self) -> bool {
+        self.keeps_expiry_space || self.expire_ms.is_some()
+    }
+
+    /// The numbers that follow the revision.
+    fn times(&self) -> impl Iterator<Item = u64> {
+        self.expire_ms
+            .or(self.keeps_expiry_space.then_some(0))
+            .into_iter()
+            .chain(self.fields_expire_ms)
+    }
+
+    /// Starts a record whose payload will have `payload_bytes`. This is the only allocation of a
+    /// write.
+    fn start(&self, payload_bytes: usize) -> Vec<u8> {
+        let times = self.times().count();
+        let mut bytes = Vec::with_capacity(HEAD_BYTES + times * EXPIRE_BYTES + payload_bytes);
+        self.put(&mut bytes);
+        bytes
+    }
+
+    /// Appends the head.
+    pub(crate) fn put(&self, bytes: &mut Vec<u8>) {
+        let space = if self.keeps_expiry_space { EXPIRY_SPACE } else { 0 };
+        let expires = if self.expire_ms.is_some() { EXPIRES } else { space };
+        bytes.push(self.kind as u8);
+        let spread = if self.is_spread { SPREAD } else { 0 };
+        let fields = if self.fields_expire_ms.is_some() { FIELDS_EXPIRE } else { 0 };
+        bytes.push(expires | spread | fields | ((self.encoding as u8) << ENCODING_SHIFT));
+        bytes.extend_from_slice(&self.revision.to_be_bytes());
+        for expire_ms in self.times() {
+            bytes.extend_from_slice(&expire_ms.to_be_bytes());
+        }
+    }
+
+    #[inline]
+    fn decode(decoder: &mut Decoder<'_>) -> Option<Self> {
+        let kind = Kind::from_u8(decoder.u8()?)?;
+        let flags = decoder.u8()?;
+        let encoding = match (flags >> ENCODING_SHIFT) & ENCODING_MASK {
+            0 => Encoding::Auto,
+            1 => Encoding::Text,
+            2 => Encoding::Raw,
+            _ => return None,
+        };
+        let known =
+            EXPIRES | EXPIRY_SPACE | SPREAD | FIELDS_EXPIRE | (ENCODING_MASK << ENCODING_SHIFT);
+        let is_spread = flags & SPREAD != 0;
+        let fields_expire = flags & FIELDS_EXPIRE != 0;
+        (flags & !known == 0 && !(is_spread && kind == Kind::String)).then_some(())?;
+        (!fields_expire || (is_spread && kind == Kind::Hash)).then_some(())?;
+        let revision = decoder.u64()?;
+        let expire_ms = if flags & EXPIRES == 0 { None } else { Some(decoder.u64()?) };
+        let keeps_expiry_space = flags & EXPIRY_SPACE != 0;
+        if keeps_expiry_space {
+            (kind == Kind::String && expire_ms.is_none() && decoder.u64()? == 0).then_some(())?;
+        }
+        let fields_expire_ms = if fields_expire { Some(decoder.u64()?) } else { None };
+        Some(Self {
+            kind,
+            encoding,
+            revision,
+            expire_ms,
+            keeps_expiry_space,
+            is_spread,
+            fields_expire_ms,
+        })
+    }
+}
+
+/// Returns the head of a stored record, the facts for a write that replaces it, and the start of
+/// the payload.
+#[inline]
+fn split(record: &Found<'_>) -> Option<(Head, Brief, usize)> {
+    let bytes = record.front();
+    let mut decoder = Decoder::new(bytes);
+    let head = Head::decode(&mut decoder)?;
+    let payload = decoder.rest();
+    // If the payload is too short for an object id, the record is damaged.
+    let object = if head.is_spread { Some(Decoder::new(payload).u64()?) } else { None };
+    let brief = Brief::of(&head, object);
+    Some((head, brief, bytes.len() - payload.len()))
+}
+
+/// What a write must know about the record that it replaces or removes: the other records that
+/// belong to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Brief {
+    expire_ms: Option<u64>,
+    object: Option<u64>,
+    fields_expire_ms: Option<u64>,
+}
+
+impl Brief {
+    /// A record to which nothing else belongs: without an expiry and without records for elements.
+    pub(crate) const PLAIN: Self = Self { expire_ms: None, object: None, fields_expire_ms: None };
+
+    fn of(head: &Head, object: Option<u64>) -> Self {
+        Self { expire_ms: head.expire_ms, object, fields_expire_ms: head.fields_expire_ms }
+    }
+
+    /// A record with this head and without records for elements.
+    pub(crate) fn of_whole(head: Head) -> Self {
+        Self::of(&head, None)
+    }
+
+    /// That of a record with this head and payload.
+    #[inline]
+    pub(crate) fn of_parts(head: &Head, payload: &[u8]) -> Self {
+        Self::of(head, head.is_spread.then(|| Decoder::new(payload).u64()).flatten())
+    }
+
+    /// Reads it from a stored record.
+    #[inline]
+    pub(crate) fn decode(bytes: &Found<'_>) -> Result<Self, EngineError> {
+        split(bytes).map(|(_, brief, _)| brief).ok_or_else(|| damaged("record"))
+    }
+
+    /// When the record expires.
+    pub(crate) fn expire_ms(&self) -> Option<u64> {
+        self.expire_ms
+    }
+
+    /// When the first field of a hash expires, if any field does.
+    pub(crate) fn fields_expire_ms(&self) -> Option<u64> {
+        self.fields_expire_ms
+    }
+
+    /// True when it has expired at `now_ms`.
+    pub(crate) fn expired_at(&self, now_ms: u64) -> bool {
+        self.expire_ms.is_some_and(|expire_ms| expire_ms <= now_ms)
+    }
+
+    /// The object id of a collection whose elements have records of their own.
+    pub(crate) fn object(&self) -> Option<u64> {
+        self.object
+    }
+}
+
+/// A decoded record: one that the engine has in memory, or one that will be written.
+#[derive(Debug)]
+pub(crate) struct Record<'a> {
+    head: Head,
+    brief: Brief,
+    payload_at: usize,
+    bytes: Found<'a>,
+}
+
+impl Record<'static> {
+    /// A record with a payload of `payload_bytes`, which `fill` appends.
+    pub(crate) fn build(head: Head, payload_bytes: usize, fill: impl FnOnce(&mut Vec<u8>)) -> Self {
+        let mut bytes = head.start(payload_bytes);
+        let payload_at = bytes.len();
+        fill(&mut bytes);
+        debug_assert_eq!(bytes.len(), payload_at + payload_bytes, "the payload's announced length");
+        Self {
+            head,
+            brief: Brief::of_parts(&head, bytes.get(payload_at..).unwrap_or_default()),
+            payload_at,
+            bytes: Found::Given(bytes.into()),
+        }
+    }
+
+    /// A record with this payload.
+    pub(crate) fn new(head: Head, payload: &[u8]) -> Self {
+        Self::build(head, payload.len(), |bytes| bytes.extend_from_slice(payload))
+    }
+}
+
+impl<'a> Record<'a> {
+    /// Decodes a stored record.
+    pub(crate) fn decode(bytes: Found<'a>) -> Result<Self, EngineError> {
+        let (head, brief, payload_at) = split(&bytes).ok_or_else(|| damaged("record"))?;
+        Ok(Self { head, brief, payload_at, bytes })
+    }
+
+    /// The record in a form that stays valid when the engine changes. Copies a small one.
+    pub(crate) fn into_owned(self) -> Record<'static> {
+        let Self { head, brief, payload_at, bytes } = self;
+        Record { head, brief, payload_at, bytes: bytes.into_owned() }
+    }
+
+    /// What a write that replaces it must know.
+    pub(crate) fn brief(&self) -> &Brief {
+        &self.brief
+    }
+
+    /// Its head.
+    pub(crate) fn head(&self) -> &Head {
+        &self.head
+    }
+
+    /// Its type.
+    pub(crate) fn kind(&self) -> Kind {
+        self.head.kind
+    }
+
+    /// When it was last written.
+    pub(crate) fn revision(&self) -> u64 {
+        self.head.revision
+    }
+
+    /// When it expires.
+    pub(crate) fn expire_ms(&self) -> Option<u64> {
+        self.brief.expire_ms()
+    }
+
+    /// True when it has expired at `now_ms`.
+    pub(crate) fn expired_at(&self, now_ms: u64) -> bool {
+        self.brief.expired_at(now_ms)
+    }
+
+    /// The type's own data. This copies a long string that a trial has changed, which
+    /// [`Record::payload_len`] and [`Record::part`] don't.
+    pub(crate) fn payload(&self) -> &[u8] {
+        self.bytes.get(self.payload_at..).unwrap_or_default()
+    }
+
+    /// How many bytes the payload has.
+    pub(crate) fn payload_len(&self) -> usize {
+        self.bytes.len() - self.payload_at
+    }
+
+    /// The bytes of the payload in `range`, as far as it reaches.
+    pub(crate) fn part(&self, range: Range<usize>) -> Cow<'_, [u8]> {
+        let [start, end] = [range.start, range.end].map(|at| at.saturating_add(self.payload_at));
+        self.bytes.part(start..end)
+    }
+
+    /// The payload as a reply. A small one in the engine's memory is copied: that costs less than
+    /// changing a reference count that is in no processor cache.
+    pub(crate) fn reply(&self, copies: &Copies) -> Reply {
+        match &self.bytes {
+            Found::Small(_) | Found::Lent(_) if self.payload().len() <= COPY_BYTES_MAX => {
+                Reply::Bulk(copies.copy(self.payload()))
+            }
+            _ => Reply::Bulk(self.value()),
+        }
+    }
+
+    /// The payload in a form that stays valid. Copies a small one.
+    pub(crate) fn value(&self) -> Bytes {
+        match &self.bytes {
+            Found::Small(_) => Bytes::copy_from_slice(self.payload()),
+            Found::Lent(bytes) => bytes.slice(self.payload_at..),
+            Found::Given(bytes) => bytes.slice(self.payload_at..),
+            Found::Patched(_) => self.bytes.to_bytes().slice(self.payload_at..),
+        }
+    }
+
+    /// How many elements have records of their own. Every type stores this number after the object
+    /// id.
+    pub(crate) fn elements_in_records(&self) -> u64 {
+        let count = || Decoder::new(self.payload().get(size_of::<u64>()..)?).u64();
+        self.brief.object().and_then(|_| count()).unwrap_or_default()
+    }
+
+    /// The bytes to store.
+    pub(crate) fn into_bytes(self) -> Bytes {
+        self.bytes.into_bytes()
+    }
+
+    /// The same large collection with another head and another object id.
+    pub(crate) fn with_object(&self, head: Head, object: u64) -> Record<'static> {
+        let rest = self.payload().get(size_of::<u64>()..).unwrap_or_default();
+        Record::new(head, &[&object.to_be_bytes(), rest].concat())
+    }
+
+    /// The same payload with another head.
+    pub(crate) fn with_head(&self, head: Head) -> Record<'static> {
+        Record::new(head, self.payload())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn head(expire_ms: Option<u64>, encoding: Encoding) -> Head {
+        Head { encoding, expire_ms, ..Head::new(Kind::String, 0x0102) }
+    }
+
+    #[test]
+    fn a_string_record_has_its_documented_bytes() {
+        let plain = Record::new(head(None, Encoding::Auto), b"hi").into_bytes();
+        assert_eq!(plain.as_ref(), b"\x01\x00\0\0\0\0\0\0\x01\x02hi");
+        let expiring = Record::new(head(Some(0x0304), Encoding::Raw), b"hi").into_bytes();
+        assert_eq!(expiring.as_ref(), b"\x01\x05\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\x03\x04hi");
+        let spacious = Head { keeps_expiry_space: true, ..head(None, Encoding::Auto) };
+        let bytes = Record::new(spacious, b"hi").into_bytes();
+        assert_eq!(bytes.as_ref(), b"\x01\x20\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\0\0hi");
+        let record = Record::decode(Found::Lent(&bytes)).unwrap();
+        assert_eq!((*record.head(), record.payload()), (spacious, &b"hi"[..]));
+        let text = Record::new(head(None, Encoding::Text), b"").into_bytes();
+        assert_eq!(text.as_ref(), b"\x01\x02\0\0\0\0\0\0\x01\x02");
+    }
+
+    #[test]
+    fn a_record_comes_back_and_its_value_shares_the_bytes() {
+        for expire_ms in [None, Some(u64::MAX)] {
+            let bytes = Record::new(head(expire_ms, Encoding::Auto), b"value").into_bytes();
+            let record = Record::decode(Found::Lent(&bytes)).unwrap();
+            assert_eq!(*record.head(), head(expire_ms, Encoding::Auto));
+            assert_eq!(record.payload(), b"value");
+            let offset = bytes.len() - 5;
+            assert_eq!(record.value().as_ptr(), bytes[offset..].as_ptr());
+        }
+    }
+
+    #[test]
+    fn malformed_records_are_damage() {
+        let malformed: [&[u8]; 8] = [
+            b"",
+            b"\x01",
+            b"\x01\x00\0\0\0\0\0\0\x01",
+            b"\x01\x01\0\0\0\0\0\0\x01\x02\0\0",
+            b"\x63\x00\0\0\0\0\0\0\x01\x02",
+            b"\x01\x08\0\0\0\0\0\0\x01\x02",
+            b"\x05\x08\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\x01",
+            b"\x05\x10\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\0\x07",
+        ];
+        for bytes in malformed {
+            let decoded = Record::decode(Found::Given(Bytes::copy_from_slice(bytes)));
+            assert!(matches!(decoded, Err(EngineError::Damage(_))), "{bytes:?}");
+        }
+    }
+
+    #[test]
+    fn a_key_expires_at_its_very_millisecond() {
+        let record = Record::new(head(Some(100), Encoding::Auto), b"");
+        assert!(!record.expired_at(99));
+        assert!(record.expired_at(100));
+    }
+}

@@ -1,0 +1,8 @@
+//! What the node works out about commands before they are applied. Nothing here changes the state.
+
+pub(crate) mod blocking;
+pub(crate) mod expect;
+pub(crate) mod memory_bound;
+pub(crate) mod repeated;
+pub(crate) mod staging;
+pub(crate) mod victims;

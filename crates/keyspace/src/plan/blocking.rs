@@ -1,0 +1,259 @@
+//! What a blocking command such as BLPOP waits for. The keyspace itself never waits: it answers
+//! nil at once, as in MULTI and in scripts, and the replica keeps the client.
+
+use quorate_api::command::{Family, Flags};
+use quorate_api::{Args, CommandId as Id, ErrorCode, OwnedArgs, Reply, Spec, command};
+use quorate_engine::EngineError;
+
+use crate::context::awaited::{AwaitedKind, BlockedOn};
+use crate::context::budget::Budget;
+use crate::context::number;
+use crate::context::patience::Patience;
+use crate::context::reading::Reading;
+use crate::keyspace::frozen::StateRead;
+use crate::keyspace::{Keyspace, Read};
+use crate::types::{sorted_set, stream};
+
+/// What this command waits for after it has answered nil; `None` for one that does not wait.
+pub fn blocked_on(spec: &Spec, args: Args<'_>) -> Option<BlockedOn> {
+    if !spec.flags.has(Flags::BLOCKING) {
+        return None;
+    }
+    let kind = match spec.family {
+        Family::List => AwaitedKind::Elements,
+        Family::SortedSet => AwaitedKind::Members,
+        Family::Versioned => return None,
+        _ => return stream::awaits(spec, args),
+    };
+    let last = args.len() - 1;
+    let (at, most) = match spec.id {
+        Id::Blmpop | Id::Bzmpop if args.at(last - 1).eq_ignore_ascii_case(b"COUNT") => {
+            (1, number::parse(args.at(last)).and_then(|count| u64::try_from(count).ok()))
+        }
+        Id::Blmpop | Id::Bzmpop => (1, None),
+        _ => (last, None),
+    };
+    let patience = Patience::of_seconds(args.at(at)).ok()?;
+    Some(BlockedOn { patience, kind, most: most.unwrap_or(1) })
+}
+
+/// The positions of the keys for which a command waits.
+pub fn awaited_keys(spec: &Spec, args: Args<'_>) -> impl Iterator<Item = usize> + use<> {
+    // What is moved comes from the first one.
+    let most = if matches!(spec.id, Id::Blmove | Id::Brpoplpush) { 1 } else { usize::MAX };
+    spec.key_positions(args).take(most)
+}
+
+/// What a command adds to one of its keys, if it succeeds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Push {
+    /// The position of the key.
+    pub at: usize,
+    /// How many elements, at most.
+    pub count: u64,
+    family: Family,
+}
+
+impl Push {
+    /// True if these are the elements that a command waits for.
+    pub fn supplies(&self, kind: &AwaitedKind) -> bool {
+        self.family
+            == match kind {
+                AwaitedKind::Elements => Family::List,
+                AwaitedKind::Members => Family::SortedSet,
+                AwaitedKind::Entries(_) | AwaitedKind::EntriesOrIdle(..) => Family::Stream,
+            }
+    }
+}
+
+/// True for the commands that have a [`push_of`].
+#[inline]
+pub fn may_push(command: Id) -> bool {
+    let moves = matches!(command, Id::Lmove | Id::Blmove | Id::Rpoplpush | Id::Brpoplpush);
+    moves || matches!(command, Id::Lpush | Id::Rpush | Id::Zadd | Id::Zincrby | Id::Xadd)
+}
+
+/// The elements that a command brings for blocked clients, as far as its arguments tell. With
+/// others, such as RENAME, only applying them tells.
+pub fn push_of(spec: &Spec, args: Args<'_>) -> Option<Push> {
+    if !may_push(spec.id) || !spec.arity_fits(args.len()) {
+        return None;
+    }
+    let (at, count) = match spec.id {
+        Id::Lpush | Id::Rpush => (1, args.len() - 2),
+        Id::Zadd => {
+            let is_option = |arg: &&[u8]| {
+                ["NX", "XX", "GT", "LT", "CH", "INCR"]
+                    .iter()
+                    .any(|it| arg.eq_ignore_ascii_case(it.as_bytes()))
+            };
+            if args.iter_from(2).take_while(is_option).any(|it| it.eq_ignore_ascii_case(b"XX")) {
+                return None;
+            }
+            (1, args.iter_from(2).skip_while(is_option).count() / 2)
+        }
+        Id::Zincrby | Id::Xadd => (1, 1),
+        _ => (2, 1),
+    };
+    Some(Push { at, count: count as u64, family: spec.family })
+}
+
+/// True if a [push](push_of) leaves all its elements in a key that had none, unless that has
+/// another type. A move may find its source empty, and other commands may be refused for their
+/// arguments.
+pub fn is_sure_push(spec: &Spec, args: Args<'_>) -> bool {
+    match spec.id {
+        _ if !spec.arity_fits(args.len()) => false,
+        Id::Lpush | Id::Rpush => true,
+        Id::Zadd | Id::Zincrby => sorted_set::adds_one(spec.id, args),
+        Id::Xadd => stream::adds_one(args),
+        _ => false,
+    }
+}
+
+impl Keyspace {
+    /// False in a cluster format that has no blocking commands.
+    pub fn has_blocking_commands(&self) -> bool {
+        command::spec(Id::Blpop).format <= self.format()
+    }
+
+    /// True if a command that waits has got this `reply` only because one of its keys has another
+    /// type, while none has an element for it. Then it goes on waiting, as in Redis.
+    ///
+    /// # Errors
+    /// As [`Keyspace::look`].
+    ///
+    /// # Panics
+    /// Outside of an entry.
+    pub fn is_wrong_type_without_supply(
+        &self,
+        reply: &Reply,
+        (db, spec, args): (u8, &Spec, Args<'_>),
+    ) -> Result<bool, EngineError> {
+        if !matches!(reply, Reply::Error(error) if error.code == ErrorCode::WrongType) {
+            return Ok(false);
+        }
+        let counts = match spec.family {
+            Family::List => command::spec(Id::Llen),
+            Family::SortedSet => command::spec(Id::Zcard),
+            _ => return Ok(false),
+        };
+        for at in awaited_keys(spec, args) {
+            let asks = OwnedArgs::new([counts.name.as_bytes(), args.at(at)]);
+            if matches!(self.look(db, counts, asks.as_args())?, Reply::Int(1..)) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// When the pending entry of `group` that has been idle for longest was delivered.
+    ///
+    /// # Errors
+    /// [`EngineError::Deferred`] if there are too many to look at, or only a device can tell.
+    ///
+    /// # Panics
+    /// Within an entry.
+    pub fn first_delivery_ms(
+        &self,
+        db: u8,
+        key: &[u8],
+        group: &[u8],
+    ) -> Result<Option<u64>, EngineError> {
+        const RECORDS_MAX: usize = 1024;
+        let first = |on: &Reading<'_>| stream::first_delivery_ms(on, key, group);
+        self.look_quietly(&Budget::of_one(RECORDS_MAX), db, first)
+    }
+
+    /// How many elements of this `kind` there are at `key`, `most` at most, as far as can be told
+    /// without a device; 1 where only that can tell.
+    ///
+    /// # Panics
+    /// Within an entry.
+    pub fn supply(&self, db: u8, key: &[u8], kind: &AwaitedKind, most: u64) -> u64 {
+        supply(&self.state(&Budget::least()), (db, key), kind, most)
+    }
+
+    /// False if a command that waits for this `kind` at `key` would certainly find nothing there.
+    ///
+    /// # Panics
+    /// Outside of an entry.
+    pub fn has_supply_within(&self, db: u8, key: &[u8], kind: &AwaitedKind) -> bool {
+        supply(&self.state_within(&Budget::least()), (db, key), kind, 1) > 0
+    }
+}
+
+fn supply(state: &StateRead<'_>, (db, key): (u8, &[u8]), kind: &AwaitedKind, most: u64) -> u64 {
+    let counts = match kind {
+        AwaitedKind::Elements => command::spec(Id::Llen),
+        AwaitedKind::Members => command::spec(Id::Zcard),
+        AwaitedKind::Entries(group) | AwaitedKind::EntriesOrIdle(group, _) => {
+            let supply = |on: &Reading<'_>| stream::supply(on, key, group, most);
+            return state.look(state.timestamp_ms, db, "", supply).unwrap_or(1);
+        }
+    };
+    let args = OwnedArgs::new([counts.name.as_bytes(), key]);
+    match state.read(state.timestamp_ms, db, counts, args.as_args(), |_| ()) {
+        Ok(Read::Reply(Reply::Int(count))) => u64::try_from(count).unwrap_or_default().min(most),
+        // Of another type, or about to expire.
+        Ok(_) => 0,
+        Err(_) => 1,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::testing::Play;
+
+    #[test]
+    fn seconds_have_fractions_and_none_of_them_is_for_ever() {
+        let of = |text: &str| Patience::of_seconds(text.as_bytes()).ok();
+        assert_eq!(of("0"), Some(Patience::Forever));
+        assert_eq!(of("0.0"), Some(Patience::Forever));
+        assert_eq!(of("0.25"), Some(Patience::For(Duration::from_millis(250))));
+        assert_eq!(of("1e3"), Some(Patience::For(Duration::from_secs(1000))));
+        for wrong in ["", "x", "1 ", "nan", "-1", "-0.1", "inf", "1e30", "9999999999999999"] {
+            assert_eq!(of(wrong), None, "{wrong}");
+        }
+    }
+
+    #[test]
+    fn what_a_command_waits_for_is_read_from_its_arguments() {
+        let of = |line: &str| {
+            let call = quorate_api::OwnedCall::new(line.split(' ')).unwrap();
+            blocked_on(call.spec, call.args.as_args())
+        };
+        let second = Patience::For(Duration::from_secs(1));
+        let entries = |group: &str| AwaitedKind::Entries(group.as_bytes().into());
+        for (line, patience, kind, most) in [
+            ("BLPOP a b 0", Patience::Forever, AwaitedKind::Elements, 1),
+            ("BLMOVE a b LEFT LEFT 1", second, AwaitedKind::Elements, 1),
+            ("BLMPOP 1 1 a LEFT", second, AwaitedKind::Elements, 1),
+            ("BLMPOP 0 1 a LEFT COUNT 7", Patience::Forever, AwaitedKind::Elements, 7),
+            ("BZMPOP 0 1 a MIN COUNT 7", Patience::Forever, AwaitedKind::Members, 7),
+            ("XREAD BLOCK 0 STREAMS a $", Patience::Forever, entries(""), u64::MAX),
+            ("XREADGROUP GROUP g c COUNT 5 BLOCK 1000 STREAMS a >", second, entries("g"), 5),
+        ] {
+            assert_eq!(of(line), Some(BlockedOn { patience, kind, most }), "{line}");
+        }
+        for line in ["LPOP a", "BLPOP a x", "XREAD STREAMS a $", "XREAD BLOCK x STREAMS a $"] {
+            assert_eq!(of(line), None, "{line}");
+        }
+    }
+
+    #[test]
+    fn of_a_group_that_is_far_behind_many_are_served_at_a_time() {
+        let mut play = Play::default();
+        play.run("XGROUP CREATE s g $ MKSTREAM");
+        let supply = |play: &Play, most| {
+            play.keyspace.supply(0, b"s", &AwaitedKind::Entries((*b"g").into()), most)
+        };
+        assert_eq!(supply(&play, 1000), 0);
+        (1..=200).for_each(|n| drop(play.run(&format!("XADD s {n}-0 f v"))));
+        assert_eq!(supply(&play, 5), 5);
+        assert!((32..=200).contains(&supply(&play, 1000)));
+    }
+}

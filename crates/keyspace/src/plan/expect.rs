@@ -1,0 +1,148 @@
+//! Tells the engine which records the next commands will use, so that it can load them into the
+//! processor's cache side by side.
+//!
+//! A large collection takes up to three steps, because each record names the next: the key's record
+//! has the object id, and a member's record has the score that gives its place in the order.
+
+use quorate_api::command::Family;
+use quorate_api::limits::DATABASES;
+use quorate_api::{Args, CommandId as Id, Spec};
+
+use crate::keyspace::Keyspace;
+use crate::layout::{slot, space};
+use crate::store::chance::Chance;
+use crate::store::hint::{EXPECTED_MAX, Hint};
+use crate::types::dictionary::Spread;
+use crate::types::{random, sorted_set};
+
+/// A command with its database.
+pub type Upcoming<'a> = (u8, &'static Spec, Args<'a>);
+
+/// The records of a smaller collection that is in frequent use stay in the processor's cache.
+const ELEMENTS_MIN: u64 = 8192;
+
+impl Keyspace {
+    /// A hint that `commands` come next. Worth its cost for up to [`EXPECTED_MAX`] keys. It never
+    /// changes an answer.
+    #[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
+    pub fn expect<'a>(&self, commands: impl Iterator<Item = Upcoming<'a>>) {
+        let mut commands = commands.take(EXPECTED_MAX).filter(|(db, ..)| *db < DATABASES);
+        let Some(first) = commands.next() else { return };
+        let (mut all, mut count) = ([first; EXPECTED_MAX], 1);
+        commands.for_each(|command| {
+            all.get_mut(count).into_iter().for_each(|place| *place = command);
+            count += 1;
+        });
+        self.expect_all(all.get(..count).unwrap_or_default());
+    }
+
+    fn expect_all(&self, commands: &[Upcoming<'_>]) {
+        let (databases, mut hint) = (self.store.system.databases.get(), Hint::new(self.engine()));
+        let (mut last, mut first_with_element, mut first_popped) = (None, None, None);
+        for &(db, spec, args) in commands {
+            if matches!(spec.family, Family::Hash | Family::List | Family::Set | Family::SortedSet)
+                || spec.id == Id::Xadd
+            {
+                // Commands on one collection often follow each other.
+                if last.replace((db, args.at(1))) == last {
+                    continue;
+                }
+                if element(spec.id, args).is_some() {
+                    first_with_element = first_with_element.or(last);
+                } else if pops_one(spec.id, args) {
+                    first_popped = first_popped.or(last);
+                }
+            }
+            for at in spec.key_positions(args).take(EXPECTED_MAX) {
+                hint.next_key().set_meta(databases.row(db).physical, args.at(at));
+            }
+        }
+        hint.give();
+        // While keys come and go, most commands change the slot index, too.
+        if self.store.take_index_changes() >= EXPECTED_MAX / 4 {
+            for &(db, spec, args) in commands.iter().filter(|(_, spec, _)| !spec.is_read()) {
+                if let Some(key) = spec.key_positions(args).next().map(|at| args.at(at)) {
+                    *hint.next_key() =
+                        space::slot(databases.row(db).physical, slot::position(key), key);
+                }
+            }
+            hint.give();
+        }
+        // One sample decides, so that small collections do not pay for another lookup each.
+        if first_with_element.is_some_and(|(db, key)| self.large(db, key).is_some()) {
+            self.expect_elements(commands, &mut hint);
+        }
+        if first_popped.is_some_and(|(db, key)| self.large(db, key).is_some()) {
+            self.expect_pops(commands);
+        }
+    }
+
+    fn expect_pops(&self, commands: &[Upcoming<'_>]) {
+        let (mut last, mut set) = (None, None);
+        let pops =
+            commands.iter().zip(self.next_seeds()).filter_map(|(&(db, spec, args), seed)| {
+                pops_one(spec.id, args).then_some(())?;
+                if last.replace((db, args.at(1))) != last {
+                    set = self.large(db, args.at(1));
+                }
+                let before = set?;
+                set = Some(Spread { count: before.count.saturating_sub(1), ..before });
+                Some((before, Chance::new(seed)))
+            });
+        random::expect(self.engine(), pops);
+    }
+
+    fn expect_elements(&self, commands: &[Upcoming<'_>], hint: &mut Hint<'_>) {
+        let (mut last, mut collection) = (None, None);
+        let mut moving = [None; EXPECTED_MAX];
+        for (&(db, spec, args), moves) in commands.iter().zip(&mut moving) {
+            let Some(name) = element(spec.id, args) else { continue };
+            if last.replace((db, args.at(1))) != last {
+                collection = self.large(db, args.at(1));
+            }
+            let Some(collection) = collection else { continue };
+            *hint.next_key() = collection.key(name);
+            if matches!(spec.id, Id::Zadd | Id::Zincrby | Id::Zrem) {
+                *moves = Some((collection, name, spec.id, args));
+            }
+        }
+        hint.give();
+        for (set, member, id, args) in moving.iter().flatten() {
+            // The command itself will meet an error again, and report it.
+            let Ok(old) = self.engine().resident().get(set.key(member).as_slice()) else {
+                continue;
+            };
+            for place in sorted_set::places(set, *id, *args, old.as_deref()).into_iter().flatten() {
+                *hint.next_key() = place;
+            }
+        }
+        hint.give();
+    }
+
+    /// How many elements of `key` have records of their own; 0 if only the disk knows.
+    pub fn element_records(&self, db: u8, key: &[u8]) -> u64 {
+        self.record_in_memory(db, key).map_or(0, |record| record.elements_in_records())
+    }
+
+    /// The collection at `key`, if it has so many elements that hints about them pay.
+    fn large(&self, db: u8, key: &[u8]) -> Option<Spread> {
+        let record = self.record_in_memory(db, key)?;
+        (record.elements_in_records() >= ELEMENTS_MIN)
+            .then(|| Spread::decode(record.payload()).ok())?
+    }
+}
+
+fn pops_one(id: Id, args: Args<'_>) -> bool {
+    id == Id::Spop && args.len() == 2
+}
+
+/// The name of an element that a command looks up.
+#[inline]
+fn element(id: Id, args: Args<'_>) -> Option<&[u8]> {
+    match id {
+        Id::Hset | Id::Hsetnx | Id::Hget | Id::Hdel | Id::Hexists | Id::Hincrby => args.get(2),
+        Id::Sadd | Id::Srem | Id::Sismember | Id::Zscore => args.get(2),
+        Id::Zadd | Id::Zincrby | Id::Zrem => args.get(args.len().checked_sub(1)?),
+        _ => None,
+    }
+}

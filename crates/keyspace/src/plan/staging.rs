@@ -1,0 +1,276 @@
+//! Turns a command that stores a large collection into the commands that stage it.
+//!
+//! The command itself is executed in a dry run, and the records that it writes are cut into
+//! pieces. So nothing here knows how a type lays out its elements.
+
+mod pieces;
+
+use std::collections::VecDeque;
+use std::ops::ControlFlow;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use quorate_api::{Args, CommandId as Id, OwnedArgs, Reply, Spec, command};
+use quorate_engine::engine::Visitor;
+use quorate_engine::{Deferral, Diversion, EngineError, Fetch, Found, Prefetch, Reader, View};
+
+use crate::generic::transfer::{COPY_DESTINATION, CopyOptions};
+use crate::keyspace::Keyspace;
+use crate::layout::record::Record;
+use crate::layout::revision::{Moment, revision};
+use crate::layout::space;
+use crate::plan::staging::pieces::Cutter;
+use crate::system::staging;
+use crate::types::gathered::too_large;
+use crate::types::sorted_set;
+
+/// A command with more arguments is not staged: its sources are checked before each piece.
+const ARGS_MAX: usize = 1024;
+/// The memory that a long entry takes for a short element of its result, while it computes it and
+/// in the engine.
+const ELEMENT_BYTES: u64 = 160;
+
+/// What [`Keyspace::planner`] has found.
+#[derive(Debug)]
+pub enum Planned {
+    /// The command can be staged.
+    Plan(Box<Plan>),
+    /// It must be executed as it is, or the work was cancelled.
+    AsItIs,
+    /// It would fail or change nothing, so executing it as it is takes no memory.
+    StoresNothing,
+    /// It must not be executed; this is its reply.
+    Refused(Reply),
+}
+
+/// The commands that have the effect of one large command.
+#[derive(Debug)]
+pub struct Plan {
+    /// The arguments of each STAGE.PUT, in order.
+    pub pieces: VecDeque<OwnedArgs>,
+    /// The arguments of STAGE.PUBLISH.
+    pub publish: OwnedArgs,
+    /// The reply to the client, if STAGE.PUBLISH answers OK.
+    pub reply: Reply,
+}
+
+/// The keys that a command which can be staged only reads.
+fn sources<'a>(spec: &Spec, args: Args<'a>) -> impl Iterator<Item = &'a [u8]> {
+    let destination = destination_at(spec);
+    spec.key_positions(args).filter(move |at| *at != destination).map(move |at| args.at(at))
+}
+
+fn destination_at(spec: &Spec) -> usize {
+    if spec.id == Id::Copy { COPY_DESTINATION } else { 1 }
+}
+
+impl Keyspace {
+    /// About how many elements a command reads, if it can be staged. 0 for other commands, and for
+    /// sources that only the disk knows.
+    #[must_use]
+    pub fn staged_elements(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> u64 {
+        let sizes = || sources(spec, args).map(|key| self.elements_in_records(db, key));
+        match spec.id {
+            _ if args.len() > ARGS_MAX => 0,
+            Id::Copy | Id::Sunionstore | Id::Zunionstore => sizes().sum(),
+            Id::Sinterstore | Id::Zinterstore => sizes().min().unwrap_or_default(),
+            Id::Sdiffstore | Id::Zdiffstore => sizes().next().unwrap_or_default(),
+            Id::Zrangestore => self
+                .record_in_memory(db, args.at(2))
+                .map_or(0, |record| sorted_set::reach(self.engine().resident(), &record, args)),
+            _ => 0,
+        }
+    }
+
+    /// What must be read from the device to know [`Keyspace::staged_elements`]. Nothing for sources
+    /// of which memory knows that they are absent or small.
+    pub fn fetch_sources(&mut self, db: u8, spec: &Spec, args: Args<'_>) -> Option<Fetch> {
+        use Id::{Copy, Sdiffstore, Sinterstore, Sunionstore};
+        use Id::{Zdiffstore, Zinterstore, Zrangestore, Zunionstore};
+        let is_of_sets = matches!(spec.id, Sunionstore | Sinterstore | Sdiffstore);
+        let is_sorted = matches!(spec.id, Zunionstore | Zinterstore | Zdiffstore | Zrangestore);
+        if !(is_of_sets || is_sorted || spec.id == Copy) || args.len() > ARGS_MAX {
+            return None;
+        }
+        let physical = self.store.system.databases.get().row(db).physical;
+        let record = |key| space::meta(physical, key).as_slice().to_vec();
+        // A record that a write could replace without reading it has no records of elements.
+        let need = |key| Prefetch { key: record(key), only_replaced: true };
+        self.fetch(&sources(spec, args).map(need).collect::<Vec<_>>())
+    }
+
+    /// The error for a command that could be staged, if executing it as it is would probably take
+    /// more memory than `bytes_max`.
+    #[must_use]
+    pub fn refusal_unstaged(
+        &self,
+        db: u8,
+        spec: &'static Spec,
+        args: Args<'_>,
+        bytes_max: u64,
+    ) -> Option<Reply> {
+        (self.staged_elements(db, spec, args).saturating_mul(ELEMENT_BYTES) > bytes_max)
+            .then(too_large)
+    }
+
+    /// True if a source of the command is known to be written after `revision`. This only saves
+    /// work: STAGE.PUBLISH decides.
+    #[must_use]
+    pub fn has_newer_source(&self, db: u8, spec: &Spec, args: Args<'_>, revision: u64) -> bool {
+        let mut records = sources(spec, args).filter_map(|key| self.record_in_memory(db, key));
+        records.any(|record| record.revision() > revision)
+    }
+
+    /// Returns the work that makes a [`Plan`] of a command on the present state, for another
+    /// thread. `object` is from STAGE.BEGIN. The work takes at most `bytes_max` of memory, and
+    /// `cancelled` ends it early.
+    ///
+    /// # Panics
+    /// Within an entry.
+    pub fn planner(
+        &self,
+        object: u64,
+        (db, spec, args): (u8, &'static Spec, OwnedArgs),
+        bytes_max: u64,
+        cancelled: Arc<AtomicBool>,
+    ) -> impl FnOnce() -> Result<Planned, EngineError> + Send + use<> {
+        let bytes_max = usize::try_from(bytes_max).unwrap_or(usize::MAX);
+        // A member of a sorted set takes about twice as much in the pieces.
+        let gathered_bytes_max = if spec.id == Id::Copy { 0 } else { bytes_max / 3 };
+        let cutter = Arc::new(Mutex::new(Cutter::new(object, bytes_max - gathered_bytes_max)));
+        let pieces = into_pieces(tried_object(self), Arc::clone(&cutter));
+        let view = Cancellable { view: self.view(), cancelled };
+        let dry_run = self.dry_run_on(Box::new(view), Some(pieces));
+        move || {
+            let (planned, _) = dry_run.run(|keyspace| {
+                keyspace.store.gathered_bytes_max = gathered_bytes_max;
+                // STAGE.PUBLISH counts as the use of the keys.
+                keyspace.store.system.eviction.usage = None;
+                plan(keyspace, &cutter, object, (db, spec, args.as_args()))
+            });
+            match planned {
+                Err(EngineError::Deferred(Deferral::OverMemory)) => {
+                    Ok(Planned::Refused(too_large()))
+                }
+                Err(EngineError::Deferred(_)) => Ok(Planned::AsItIs),
+                planned => planned,
+            }
+        }
+    }
+}
+
+/// The object id that the first command of the next entry gives to a new collection.
+fn tried_object(keyspace: &Keyspace) -> u64 {
+    revision(keyspace.applied() + 1, 0)
+}
+
+/// Hands the elements of `object` to `cutter`, without the part of their keys that names it.
+fn into_pieces(object: u64, cutter: Arc<Mutex<Cutter>>) -> Diversion {
+    let all = space::sub(object, b"");
+    let head = all.as_slice().len();
+    let take = move |key: &[u8], value: &[u8]| {
+        let mut cutter = cutter.lock().unwrap_or_else(PoisonError::into_inner);
+        cutter.add(key.get(head..).unwrap_or_default(), value);
+        cutter.overflow().map_or(Ok(()), |cause| Err(cause.into()))
+    };
+    Diversion { range: all.as_slice().to_vec()..all.end(), take: Box::new(take) }
+}
+
+fn plan(
+    keyspace: &mut Keyspace,
+    cutter: &Mutex<Cutter>,
+    object: u64,
+    (db, spec, args): (u8, &'static Spec, Args<'_>),
+) -> Result<Planned, EngineError> {
+    let (to_db, replaces) = match (spec.id == Id::Copy).then(|| CopyOptions::parse(args)) {
+        None => (db, true),
+        Some(Ok(options)) => (options.db.unwrap_or(db), options.replace),
+        Some(Err(_)) => return Ok(Planned::StoresNothing),
+    };
+    let timestamp_ms = keyspace.timestamp_ms();
+    // Order matters: the destination may be one of the sources.
+    let versions = staging::versions(&keyspace.store, db, timestamp_ms, sources(spec, args))?;
+    let Some(versions) = versions else { return Ok(Planned::AsItIs) };
+    keyspace.begin(Moment { index: keyspace.applied() + 1, timestamp_ms, seed: 0 });
+    let reply = keyspace.apply(db, spec, args)?;
+    if reply == too_large() {
+        return Ok(Planned::Refused(reply));
+    }
+    if reply.is_error() || (spec.id == Id::Copy && reply == Reply::Int(0)) {
+        return Ok(Planned::StoresNothing);
+    }
+    let destination = args.at(destination_at(spec));
+    let record = keyspace.store.record(&keyspace.store.place(to_db, destination))?;
+    let tried = record.as_ref().and_then(|record| record.brief().object());
+    if tried.is_some_and(|object| object != tried_object(keyspace)) {
+        return Ok(Planned::AsItIs);
+    }
+    let object = object.to_string();
+    let pieces = cutter.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let record = record.map(Record::into_bytes).unwrap_or_default();
+    let keys = sources(spec, args).count();
+    let [count, to_db, keys] = [pieces.len(), to_db.into(), keys].map(|it| it.to_string());
+    let words: [&[u8]; staging::SOURCES] = [
+        command::spec(Id::StagePublish).name.as_bytes(),
+        object.as_bytes(),
+        count.as_bytes(),
+        spec.name.as_bytes(),
+        to_db.as_bytes(),
+        if replaces { b"REPLACE" } else { b"" },
+        &record,
+        &versions,
+        destination,
+        keys.as_bytes(),
+    ];
+    let publish = OwnedArgs::new(words.into_iter().chain(sources(spec, args)));
+    Ok(Planned::Plan(Box::new(Plan { pieces, publish, reply })))
+}
+
+/// A view that answers [`Deferral::Cancelled`] once nobody wants the result. It keeps no
+/// ranges for the engine's cache, because they are read only once.
+struct Cancellable {
+    view: Box<dyn View>,
+    cancelled: Arc<AtomicBool>,
+}
+
+impl Cancellable {
+    fn check(&self) -> Result<(), EngineError> {
+        if self.cancelled.load(Ordering::Relaxed) {
+            Err(Deferral::Cancelled.into())
+        } else {
+            Ok(())
+        }
+    }
+
+    fn visit_with(
+        &self,
+        visitor: Visitor<'_>,
+        visit: impl FnOnce(Visitor<'_>) -> Result<(), EngineError>,
+    ) -> Result<(), EngineError> {
+        visit(&mut |key, value| {
+            if self.check().is_ok() { visitor(key, value) } else { ControlFlow::Break(()) }
+        })?;
+        self.check()
+    }
+}
+
+impl Reader for Cancellable {
+    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+        self.check()?;
+        self.view.get(key)
+    }
+
+    fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
+        self.visit_with(visitor, |visitor| self.view.visit(from, to, visitor))
+    }
+
+    fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
+        self.visit_with(visitor, |visitor| self.view.visit_back(from, to, visitor))
+    }
+}
+
+impl View for Cancellable {
+    fn applied(&self) -> u64 {
+        self.view.applied()
+    }
+}

@@ -1,0 +1,150 @@
+//! Chooses the keys to evict: the coldest of a random sample, as in Redis.
+
+mod candidates;
+#[cfg(test)]
+mod fairness;
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use quorate_api::{EvictionOrder, EvictionPolicy};
+use quorate_engine::EngineError;
+
+use crate::context::reading::Reading;
+use crate::generic::memory;
+use crate::keyspace::frozen::Frozen;
+use crate::layout::record::Record;
+use crate::layout::space;
+use crate::plan::victims::candidates::{Candidates, Drawn, Share, next_to_expire};
+use crate::store::chance::Chance;
+use crate::store::eviction::Eviction;
+use crate::store::usage::KeyHash;
+
+/// The most keys of one choice, and the most bytes of their names: they make one short entry.
+const VICTIMS_MAX: u64 = 4096;
+const NAMES_BYTES_MAX: usize = 512 * 1024;
+/// A sample has `maxmemory-samples` keys for each one that is needed, and at least so many.
+const SAMPLES_MIN: u64 = 128;
+/// A sample ends when the records that were read for it have this size.
+const SAMPLE_BYTES_MAX: usize = 64 << 20;
+
+/// Keys to evict.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Victims {
+    /// The revision of the state in which they were chosen.
+    pub seen: u64,
+    /// Each with its database, in ascending order.
+    pub keys: BTreeSet<(u8, Vec<u8>)>,
+}
+
+impl Frozen {
+    /// Keys that take about `bytes` of the `all_bytes` of the data, or as many as one entry evicts.
+    ///
+    /// # Errors
+    /// The engine failed.
+    pub fn victims(&self, bytes: u64, all_bytes: u64, seed: u64) -> Result<Victims, EngineError> {
+        self.look(0, |on| {
+            let keys: u64 = on.databases.rows().map(|(_, row)| row.keys).sum();
+            let needed = (bytes / (all_bytes / keys.max(1)).max(1) + 1).min(VICTIMS_MAX);
+            let mut sample = Sample {
+                on,
+                eviction: self.eviction(),
+                chance: Chance::new(seed),
+                ranked: Vec::new(),
+                bytes: 0,
+            };
+            let most = sample.take(needed)?;
+            sample.coldest(most, bytes)
+        })
+    }
+}
+
+/// Keys that the policy allows to evict.
+struct Sample<'a, 'r> {
+    on: &'a Reading<'r>,
+    eviction: &'a Eviction,
+    chance: Chance,
+    /// Each behind its coldness and a random number for ties. A key may have been drawn twice.
+    ranked: Vec<(Reverse<u64>, u64, u8, Vec<u8>)>,
+    bytes: usize,
+}
+
+impl<'r> Sample<'_, 'r> {
+    /// Takes a sample for about `needed` victims. Returns how many of its keys may be evicted.
+    fn take(&mut self, needed: u64) -> Result<usize, EngineError> {
+        let policy = self.eviction.settings.policy;
+        let compares = policy.order().is_some_and(|order| order != EvictionOrder::Random);
+        let samples = self.eviction.settings.samples;
+        let count = (needed * if compares { samples.into() } else { 2 }).max(SAMPLES_MIN);
+        for (db, key) in self.draw(count)? {
+            if self.bytes > SAMPLE_BYTES_MAX && !self.ranked.is_empty() {
+                break;
+            }
+            self.add(db, key)?;
+        }
+        // The keys may be smaller than others, but the warmer part of the sample stays.
+        Ok(self.ranked.len().div_ceil(if compares { samples as usize } else { 1 }))
+    }
+
+    /// Keys among which about `count` may be evicted.
+    fn draw(&mut self, count: u64) -> Result<Drawn, EngineError> {
+        let policy = self.eviction.settings.policy;
+        if policy == EvictionPolicy::VolatileTtl {
+            return next_to_expire(self.on, count);
+        }
+        let rows = || self.on.databases.rows().map(|(_, row)| row);
+        let of = rows().map(|row| self.eviction.candidates(row)).sum::<u64>().max(1);
+        let share = Share { count: count.min(of), of };
+        let mut candidates = Candidates::new(self.on, self.chance.below(u64::MAX));
+        if policy.is_volatile() {
+            candidates.draw_volatile(share, rows().map(|row| row.keys).sum())?;
+        } else {
+            candidates.draw_any(share)?;
+        }
+        Ok(candidates.into_drawn())
+    }
+
+    fn record(&self, db: u8, key: &[u8]) -> Result<Option<Record<'r>>, EngineError> {
+        let meta = space::meta(self.on.databases.row(db).physical, key);
+        self.on.reader.get(meta.as_slice())?.map(Record::decode).transpose()
+    }
+
+    /// Adds `key`, if it may be evicted. Its record is read only if necessary: it may be on a disk.
+    fn add(&mut self, db: u8, key: Vec<u8>) -> Result<(), EngineError> {
+        let policy = self.eviction.settings.policy;
+        let hash = KeyHash::of(self.on.databases.row(db).physical, &key);
+        let mut coldness = self.eviction.usage.as_ref().map_or(0, |usage| usage.coldness(hash));
+        if policy.is_volatile() || policy.order() == Some(EvictionOrder::Lrm) {
+            let Some(record) = self.record(db, &key)? else { return Ok(()) };
+            self.bytes += record.payload_len();
+            match (policy.order(), record.expire_ms()) {
+                (_, None) if policy.is_volatile() => return Ok(()),
+                (Some(EvictionOrder::Lrm), _) => coldness = !record.revision(),
+                (None, Some(expire_ms)) => coldness = !expire_ms,
+                _ => {}
+            }
+        }
+        self.ranked.push((Reverse(coldness), self.chance.below(u64::MAX), db, key));
+        Ok(())
+    }
+
+    /// Its coldest keys: `most` of them, or enough to free `bytes`.
+    fn coldest(mut self, most: usize, bytes: u64) -> Result<Victims, EngineError> {
+        let mut ranked = std::mem::take(&mut self.ranked);
+        ranked.sort_unstable();
+        let mut victims = Victims { seen: self.on.seen, keys: BTreeSet::new() };
+        let (mut freed, mut names) = (0, 0);
+        for (_, _, db, key) in ranked.into_iter().take(most) {
+            let count = victims.keys.len() as u64;
+            if freed >= bytes || count == VICTIMS_MAX || names >= NAMES_BYTES_MAX {
+                break;
+            }
+            let Some(record) = self.record(db, &key)? else { continue };
+            let sizes = (memory::bytes_of(self.on, &key, &record, memory::SAMPLES)?, key.len());
+            if victims.keys.insert((db, key)) {
+                (freed, names) = (freed + sizes.0, names + sizes.1);
+            }
+        }
+        Ok(victims)
+    }
+}

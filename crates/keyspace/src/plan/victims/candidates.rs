@@ -1,0 +1,185 @@
+//! Draws the keys of a sample: each key that the policy allows to evict has the same chance.
+//!
+//! No engine finds the n-th record of an index quickly, and a random place in an index is not fair:
+//! deadlines come in clusters, and hash tags fill single slots. So there are two ways:
+//!
+//! - Pass a whole index, and take one record of every so many.
+//! - Take the same share of the hashes in every slot. That needs a search for each slot, and so
+//!   costs the same for any number of keys.
+
+use std::collections::BinaryHeap;
+use std::ops::ControlFlow;
+
+use quorate_engine::EngineError;
+
+use crate::context::reading::Reading;
+use crate::layout::slot::{HASH_BITS, SLOTS};
+use crate::layout::space::{self, KeyBuf};
+use crate::store::chance::Chance;
+
+/// A search costs about as much as passing so many records.
+const SEARCH_RECORDS: u64 = 16;
+/// The most neighbours that are taken from a slot in a row. Neighbours are sampled together, so the
+/// warmest of a long run would go when the same run is drawn several times.
+const RUN_KEYS_MAX: u64 = 16;
+/// Beyond this size of their names, fewer keys are drawn.
+const NAMES_BYTES_MAX: usize = 16 << 20;
+const HASHES: u64 = 1 << HASH_BITS;
+
+/// Keys with their databases.
+pub(super) type Drawn = Vec<(u8, Vec<u8>)>;
+
+/// So many of so many keys.
+#[derive(Clone, Copy)]
+pub(super) struct Share {
+    pub(super) count: u64,
+    pub(super) of: u64,
+}
+
+/// See the module.
+pub(super) struct Candidates<'a, 'r> {
+    on: &'a Reading<'r>,
+    chance: Chance,
+    /// Each behind a random number. Those with the highest go if there are too many.
+    keys: BinaryHeap<(u64, u8, Vec<u8>)>,
+    /// The lowest number that has gone.
+    bound: u64,
+    bytes: usize,
+}
+
+impl<'a, 'r> Candidates<'a, 'r> {
+    pub(super) fn new(on: &'a Reading<'r>, seed: u64) -> Self {
+        Self { on, chance: Chance::new(seed), keys: BinaryHeap::new(), bound: u64::MAX, bytes: 0 }
+    }
+
+    /// The keys in random order, so that any first part of them is as fair as all.
+    pub(super) fn into_drawn(self) -> Drawn {
+        self.keys.into_sorted_vec().into_iter().map(|(_, db, key)| (db, key)).collect()
+    }
+
+    /// Draws this share of all keys.
+    pub(super) fn draw_any(&mut self, share: Share) -> Result<(), EngineError> {
+        for (db, row) in self.on.databases.rows().filter(|(_, row)| row.keys > 0) {
+            let searches = u64::from(SLOTS).max(row.keys.saturating_mul(share.count) / share.of);
+            if row.keys > searches * SEARCH_RECORDS {
+                self.draw_by_slots(db, share)?;
+            } else {
+                let all = space::slot_prefix(row.physical);
+                self.pass(&all, share, |index| Ok(Some((db, space::parts_of_slot(index)?.1))))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Draws this share of the keys with a time to live. Where that is less work, it draws the same
+    /// share of all `keys`, and the caller must leave the others out.
+    pub(super) fn draw_volatile(&mut self, share: Share, keys: u64) -> Result<(), EngineError> {
+        let searches = u64::from(SLOTS) + keys.saturating_mul(share.count) / share.of;
+        if share.of > searches.saturating_mul(SEARCH_RECORDS) {
+            return self.draw_any(share);
+        }
+        let on = self.on;
+        self.pass(&KeyBuf::new(space::EXPIRY), share, |index| of_expiry(on, index))
+    }
+
+    /// Draws this share of the records of `index`: a random one of each stretch.
+    fn pass(
+        &mut self,
+        index: &KeyBuf,
+        Share { count, of }: Share,
+        key_of: impl Fn(&[u8]) -> Result<Option<(u8, &[u8])>, EngineError>,
+    ) -> Result<(), EngineError> {
+        // A record takes `count` places, and one of each `of` places is drawn.
+        let (mut passed, mut stretch_end, mut drawn) = (0, of, self.chance.below(of));
+        visit(self.on, index.as_slice(), &index.end(), |record| {
+            passed += count;
+            if drawn < passed {
+                key_of(record)?.into_iter().for_each(|(db, key)| self.add(db, key));
+            }
+            while drawn < passed {
+                drawn = stretch_end + self.chance.below(of);
+                stretch_end += of;
+            }
+            Ok(ControlFlow::Continue(()))
+        })
+    }
+
+    /// Draws the keys in this share of each slot's hashes, which are random whatever the names are.
+    pub(super) fn draw_by_slots(&mut self, db: u8, share: Share) -> Result<(), EngineError> {
+        let physical = self.on.databases.row(db).physical;
+        let width = u128::from(HASHES) * u128::from(share.count) / u128::from(share.of);
+        for first in (0..u64::from(SLOTS)).map(|slot| slot << HASH_BITS) {
+            let (mut left, mut from) =
+                (u64::try_from(width).unwrap_or(HASHES), self.chance.below(HASHES));
+            while left > 0 {
+                let (mut to, mut taken) = (HASHES.min(from + left), 0);
+                let [start, end] = [from, to].map(|hash| space::slot(physical, first + hash, b""));
+                visit(self.on, start.as_slice(), end.as_slice(), |index| {
+                    let (position, key) = space::parts_of_slot(index)?;
+                    self.add(db, key);
+                    taken += 1;
+                    if taken < RUN_KEYS_MAX {
+                        return Ok(ControlFlow::Continue(()));
+                    }
+                    to = position - first + 1;
+                    Ok(ControlFlow::Break(()))
+                })?;
+                left -= to - from;
+                // Without going round, the first hashes of a slot would have less of a chance.
+                from = if to == HASHES { 0 } else { self.chance.below(HASHES) };
+            }
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, db: u8, key: &[u8]) {
+        let number = self.chance.below(u64::MAX);
+        if number < self.bound {
+            self.keys.push((number, db, key.to_vec()));
+            self.bytes += key.len();
+        }
+        while self.bytes > NAMES_BYTES_MAX
+            && let Some((number, _, key)) = self.keys.pop()
+        {
+            self.bound = number;
+            self.bytes -= key.len();
+        }
+    }
+}
+
+/// The `count` keys that expire next.
+pub(super) fn next_to_expire(on: &Reading<'_>, count: u64) -> Result<Drawn, EngineError> {
+    let (index, mut keys, mut bytes) = (KeyBuf::new(space::EXPIRY), Drawn::new(), 0);
+    visit(on, index.as_slice(), &index.end(), |record| {
+        if let Some((db, key)) = of_expiry(on, record)? {
+            keys.push((db, key.to_vec()));
+            bytes += key.len();
+        }
+        let goes_on = (keys.len() as u64) < count && bytes <= NAMES_BYTES_MAX;
+        Ok(if goes_on { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+    })?;
+    Ok(keys)
+}
+
+/// The key of a record of the expiry index; `None` if its database was flushed.
+fn of_expiry<'k>(on: &Reading<'_>, index: &'k [u8]) -> Result<Option<(u8, &'k [u8])>, EngineError> {
+    let (_, physical, key) = space::parts_of_expiry(index)?;
+    Ok(on.databases.logical(physical).map(|db| (db, key)))
+}
+
+/// Visits the records of an index, until `visitor` fails.
+fn visit(
+    on: &Reading<'_>,
+    from: &[u8],
+    to: &[u8],
+    mut visitor: impl FnMut(&[u8]) -> Result<ControlFlow<()>, EngineError>,
+) -> Result<(), EngineError> {
+    let mut outcome = Ok(());
+    on.reader.visit(from, to, &mut |index, _| {
+        visitor(index).unwrap_or_else(|error| {
+            outcome = Err(error);
+            ControlFlow::Break(())
+        })
+    })?;
+    outcome
+}

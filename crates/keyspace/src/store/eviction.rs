@@ -1,0 +1,129 @@
+//! The cluster's settings of eviction, and this node's table of how keys are used.
+
+use std::sync::Arc;
+
+use quorate_api::{Args, CommandId as Id, EvictionOrder, EvictionPolicy, EvictionSettings, Spec};
+use quorate_engine::{EngineError, Reader};
+
+use crate::layout::database::{Database, Databases};
+use crate::layout::space::damaged;
+use crate::layout::system_space;
+use crate::store::usage::{KeyHash, Usage};
+
+/// In EVICTION.SET and in the record: the policy that the leader was started with.
+pub(crate) const CONFIGURED: &str = "configured";
+
+/// What a store keeps about eviction.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Eviction {
+    pub(crate) settings: EvictionSettings,
+    /// The policy that the last leader was started with. CONFIG SET lasts until a leader has
+    /// another one.
+    pub(crate) configured: EvictionPolicy,
+    /// `None` unless the policy needs it. Trials, read-only copies and frozen states share it.
+    pub(crate) usage: Option<Arc<Usage>>,
+    /// Keys that were evicted since the process started.
+    pub(crate) evicted: u64,
+}
+
+impl Eviction {
+    /// The settings of a state, without a table of uses.
+    pub(crate) fn load(reader: &dyn Reader) -> Result<Self, EngineError> {
+        let mut eviction = Self::default();
+        if let Some(stored) = reader.get(system_space::eviction_key().as_slice())? {
+            let words = stored.split(|byte| *byte == b' ');
+            eviction.set(words).ok_or_else(|| damaged("settings of eviction"))?;
+        }
+        Ok(eviction)
+    }
+
+    /// Takes names and their values; `None` if one of them is not possible.
+    #[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
+    pub(crate) fn set<'a>(&mut self, mut words: impl Iterator<Item = &'a [u8]>) -> Option<()> {
+        while let Some(name) = words.next() {
+            match (str::from_utf8(name).ok()?, words.next()?) {
+                (CONFIGURED, value) => self.configured = EvictionPolicy::parse(value)?,
+                (name, value) => self.settings.set(name, str::from_utf8(value).ok()?).ok()?,
+            }
+        }
+        Some(())
+    }
+
+    pub(crate) fn encode(&self) -> String {
+        let pairs = self.settings.pairs().map(|(name, value)| format!("{name} {value}"));
+        format!("{} {CONFIGURED} {}", pairs.join(" "), self.configured.name())
+    }
+
+    /// Keeps the table of uses if it suits the policy. Otherwise begins the one that does, if any.
+    pub(crate) fn fit_usage(&mut self) {
+        let counts = match self.settings.policy.order() {
+            Some(EvictionOrder::Lru) => Some(false),
+            Some(EvictionOrder::Lfu) => Some(true),
+            _ => None,
+        };
+        if self.usage.as_ref().map(|usage| usage.counts()) != counts {
+            self.usage = counts.map(|counts| Arc::new(Usage::new(counts)));
+        }
+        self.usage.iter().for_each(|usage| usage.tune(&self.settings));
+    }
+
+    /// How many keys of a database the policy allows to evict.
+    pub(crate) fn candidates(&self, row: &Database) -> u64 {
+        if self.settings.policy.is_volatile() { row.expiring } else { row.keys }
+    }
+
+    /// A command uses its keys. Order matters: call it before a write, which may remove them.
+    #[inline]
+    pub(crate) fn note(&self, databases: &Databases, db: u8, spec: &Spec, args: Args<'_>) {
+        if let Some(usage) = &self.usage {
+            note(usage, databases.row(db).physical, spec, args);
+        }
+    }
+
+    /// A read has found `hits` of its keys. One that has found none uses none.
+    #[inline]
+    pub(crate) fn note_read(
+        &self,
+        hits: u64,
+        databases: &Databases,
+        db: u8,
+        spec: &Spec,
+        args: Args<'_>,
+    ) {
+        if self.usage.is_some() && hits > 0 {
+            self.note(databases, db, spec, args);
+        }
+    }
+
+    /// A key was created in the `physical` database.
+    #[inline]
+    pub(crate) fn note_new(&self, physical: u32, key: &[u8]) {
+        if let Some(usage) = &self.usage {
+            usage.begin(KeyHash::of(physical, key));
+        }
+    }
+
+    /// A key was removed from it.
+    #[inline]
+    pub(crate) fn note_gone(&self, physical: u32, key: &[u8]) {
+        if let Some(usage) = &self.usage {
+            usage.forget(KeyHash::of(physical, key));
+        }
+    }
+}
+
+#[inline(never)]
+fn note(usage: &Usage, physical: u32, spec: &Spec, args: Args<'_>) {
+    use Id::{Exists, Expiretime, Memory, Object, Pexpiretime, Pttl, Revisions, Ttl, Type};
+    // As in Redis, asking about a key is no use of it.
+    let asks = matches!(
+        spec.id,
+        Exists | Type | Ttl | Pttl | Expiretime | Pexpiretime | Object | Memory | Revisions
+    );
+    if !asks && !matches!(spec.id, Id::Del | Id::Unlink | Id::KvDelete | Id::Evict) {
+        // Every member applies a write, but only this one knows of a read.
+        let is_news = spec.is_read();
+        let hashes = spec.key_positions(args).map(|at| KeyHash::of(physical, args.at(at)));
+        hashes.for_each(|hash| usage.note(hash, is_news));
+    }
+}

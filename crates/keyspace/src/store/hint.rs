@@ -1,0 +1,53 @@
+//! Hints about the next records, so that an engine can load them side by side.
+
+use quorate_api::Args;
+use quorate_engine::Reader;
+
+use crate::layout::space::KeyBuf;
+
+/// How many keys [`crate::Keyspace::expect`] looks at.
+pub const EXPECTED_MAX: usize = 16;
+
+/// True when a command that has reached its `nth` key should give a hint about the next ones. The
+/// caller has already done that for the first ones.
+pub(crate) fn is_worth_it(nth: usize, args: Args<'_>) -> bool {
+    nth.is_multiple_of(EXPECTED_MAX) && args.len() > EXPECTED_MAX + 1
+}
+
+/// Gives a hint about the next records, for as many as are useful.
+pub(crate) fn give(reader: &dyn Reader, records: impl Iterator<Item = KeyBuf>) {
+    let mut hint = Hint::new(reader);
+    records.take(EXPECTED_MAX).for_each(|record| *hint.next_key() = record);
+    hint.give();
+}
+
+/// Collects the keys of records for a hint.
+pub(crate) struct Hint<'a> {
+    reader: &'a dyn Reader,
+    records: [KeyBuf; EXPECTED_MAX],
+    len: usize,
+}
+
+impl<'a> Hint<'a> {
+    /// No keys yet.
+    pub(crate) fn new(reader: &'a dyn Reader) -> Self {
+        Self { reader, records: [KeyBuf::EMPTY; EXPECTED_MAX], len: 0 }
+    }
+
+    /// The place for one more key. If there is none left, the hint is given first.
+    #[inline]
+    #[expect(clippy::indexing_slicing, reason = "`give` makes space")]
+    pub(crate) fn next_key(&mut self) -> &mut KeyBuf {
+        if self.len == EXPECTED_MAX {
+            self.give();
+        }
+        self.len += 1;
+        &mut self.records[self.len - 1]
+    }
+
+    /// Gives the hint, and starts the next one.
+    pub(crate) fn give(&mut self) {
+        let keys = self.records.each_ref().map(KeyBuf::as_slice);
+        self.reader.expect(keys.get(..std::mem::take(&mut self.len)).unwrap_or_default());
+    }
+}

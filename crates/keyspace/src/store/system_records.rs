@@ -1,0 +1,119 @@
+//! The system records that a store keeps decoded. They are one value, so that no trial and no
+//! savepoint can miss one.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_api::acl::Users;
+use quorate_engine::{Engine, EngineError, Found};
+
+use super::eviction::Eviction;
+use super::once::OnceTable;
+use super::users;
+use crate::layout::codec::Decoder;
+use crate::layout::database::Databases;
+use crate::layout::housekeeping::Housekeeping;
+use crate::layout::space::{KeyBuf, damaged};
+use crate::layout::{system_space, versioned_state};
+
+#[derive(Clone)]
+pub(crate) struct SystemRecords {
+    /// The cluster format in force.
+    pub(super) format: u64,
+    /// The limit from which the system's tables get their shares: see [`super::shares`].
+    pub(crate) memory_limit: u64,
+    /// The settings of eviction, and how keys are used.
+    pub(crate) eviction: Eviction,
+    /// The record of scheduled backups, as it is stored.
+    pub(crate) backups: Bytes,
+    /// The alarms that operators have raised, as they are stored.
+    pub(crate) alarms: Bytes,
+    /// The counters of the versioned keys, as they are stored: see [`super::Store::set_versioned`].
+    pub(crate) versioned: versioned_state::State,
+    /// The logical databases.
+    pub(crate) databases: Cached<Databases>,
+    /// What housekeeping remembers.
+    pub(crate) housekeeping: Cached<Housekeeping>,
+    /// The idempotency table's own figures.
+    pub(crate) once: Cached<OnceTable>,
+    /// All users, as their records say.
+    pub(crate) users: Arc<Users>,
+    /// Something waits for clearing.
+    pub(crate) garbage: bool,
+}
+
+impl SystemRecords {
+    /// `fresh`: the engine has no records yet.
+    pub(super) fn load(engine: &dyn Engine, fresh: bool) -> Result<Self, EngineError> {
+        let bytes = |key: KeyBuf| -> Result<_, EngineError> {
+            Ok(engine.get(key.as_slice())?.map(Found::into_bytes))
+        };
+        let limit = bytes(system_space::memory_limit_key())?;
+        let limit = limit.map_or(Some(u64::MAX), |stored| Decoder::new(&stored).u64());
+        Ok(Self {
+            format: system_space::cluster_format(engine)?,
+            memory_limit: limit.ok_or_else(|| damaged("memory limit"))?,
+            eviction: Eviction::load(engine)?,
+            backups: bytes(system_space::backups_key())?.unwrap_or_default(),
+            alarms: bytes(system_space::alarms_key())?.unwrap_or_default(),
+            versioned: versioned_state::State::load(engine)?,
+            databases: cached(engine, &system_space::databases_key(), fresh, Databases::decode)?,
+            housekeeping: cached(
+                engine,
+                &system_space::housekeeping_key(),
+                fresh,
+                Housekeeping::decode,
+            )?,
+            once: cached(engine, &system_space::once_table_key(), fresh, OnceTable::decode)?,
+            users: users::load(engine)?,
+            garbage: false,
+        })
+    }
+}
+
+/// A system record that is kept decoded and written once per entry.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Cached<T> {
+    value: T,
+    /// Since it was written.
+    pub(super) changes: u64,
+}
+
+impl<T> Cached<T> {
+    fn new(value: T, dirty: bool) -> Self {
+        Self { value, changes: dirty.into() }
+    }
+
+    /// Reads it.
+    pub(crate) fn get(&self) -> &T {
+        &self.value
+    }
+
+    /// Changes it; it will be written when the entry ends.
+    pub(crate) fn change(&mut self) -> &mut T {
+        self.changes += 1;
+        &mut self.value
+    }
+
+    /// True once after a change.
+    pub(super) fn take_dirty(&mut self) -> bool {
+        std::mem::take(&mut self.changes) > 0
+    }
+}
+
+/// The cached record under `key`, or a fresh one that is to be written.
+fn cached<T: Default>(
+    engine: &dyn Engine,
+    key: &KeyBuf,
+    fresh: bool,
+    decode: impl FnOnce(&[u8]) -> Option<T>,
+) -> Result<Cached<T>, EngineError> {
+    match engine.get(key.as_slice())? {
+        Some(bytes) if !fresh => {
+            let value = decode(&bytes).ok_or_else(|| damaged("system record"))?;
+            Ok(Cached::new(value, false))
+        }
+        None if fresh => Ok(Cached::new(T::default(), true)),
+        _ => Err(EngineError::Damage("system records are incomplete".to_owned())),
+    }
+}

@@ -1,0 +1,86 @@
+//! Eviction: the cluster's settings, and the command that deletes what the leader has chosen
+//! (`docs/decisions/0038`).
+//!
+//! Only these two are replicated. How keys are used and which of them are chosen
+//! is each node's own knowledge, and no entry depends on it.
+
+use quorate_api::key_events::Class;
+use quorate_api::{Args, CommandId as Id, Reply, Spec, command};
+
+use crate::context::applying::Applying;
+use crate::context::number;
+use crate::context::stop::Outcome;
+use crate::generic;
+use crate::layout::system_space;
+use crate::store::Elements;
+use crate::store::event::Event;
+use crate::store::usage::KeyHash;
+use crate::types::string;
+
+/// Below this memory limit an evicted key leaves no tombstone (see [`crate::system::watch`]),
+/// because those of one database take megabytes, and would push the keys out.
+const TOMBSTONES_FROM_BYTES: u64 = 64 << 20;
+
+/// EVICTION.SET name value [name value ...].
+pub(crate) fn set(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+    let mut eviction = on.store.system.eviction.clone();
+    eviction.set(args.iter_from(1)).ok_or_else(Reply::syntax)?;
+    on.store.put_copy(system_space::eviction_key().as_slice(), eviction.encode().as_bytes())?;
+    eviction.fit_usage();
+    on.store.system.eviction = eviction;
+    Ok(Reply::Ok)
+}
+
+/// EVICT revision key [key ...]: deletes the keys that were chosen in the state of `revision`. It
+/// spares those that were written since, and those that the present policy does not allow to evict.
+pub(crate) fn evict(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+    let seen = number::parse_u64(args.at(1)).ok_or_else(Reply::not_an_integer)?;
+    let (policy, mut evicted) = (on.store.system.eviction.settings.policy, 0);
+    let buries = on.store.system.memory_limit >= TOMBSTONES_FROM_BYTES;
+    for key in args.iter_from(2).filter(|_| policy.evicts()) {
+        let place = on.place(key);
+        let Some((old, revision)) = on.find_revision(&place)? else { continue };
+        if revision > seen || (policy.is_volatile() && old.expire_ms().is_none()) {
+            continue;
+        }
+        on.store.remove(&place, &old, Elements::Drop, if buries { on.revision } else { 0 })?;
+        on.notify(&place, Event(Class::Evicted, "evicted"));
+        evicted += 1;
+    }
+    if evicted > 0 && !buries {
+        // Without tombstones, any absent key that is watched may have been there meanwhile.
+        on.store.system.housekeeping.change().floor = on.revision;
+    }
+    on.store.system.eviction.evicted += evicted;
+    Ok(Reply::Int(evicted.cast_signed()))
+}
+
+/// The write within KV.USED, if it is one of those that RESTORE becomes, and of the same key.
+pub(crate) fn restoring(args: Args<'_>) -> Option<(&'static Spec, Args<'_>)> {
+    let inner = args.inner(4);
+    let spec = [Id::Set, Id::KvRestore, Id::KvLoad]
+        .map(command::spec)
+        .into_iter()
+        .find(|spec| spec.name.as_bytes() == inner.at(0))?;
+    (spec.arity_fits(inner.len()) && inner.at(1) == args.at(1)).then_some((spec, inner))
+}
+
+/// KV.USED key seconds frequency command key arg [arg ...]: RESTORE with IDLETIME or FREQ, of which
+/// one is empty. They change no state, but every member must hear of them.
+pub(crate) fn restore(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+    let (spec, inner) = restoring(args).ok_or_else(Reply::syntax)?;
+    on.name = spec.name;
+    let reply = match spec.id {
+        Id::Set => string::set::set(on, inner)?,
+        id => generic::restore::restore(on, id, inner)?,
+    };
+    if let Some(usage) = on.store.system.eviction.usage.as_ref().filter(|_| reply == Reply::Ok) {
+        let hash = KeyHash::of(on.store.system.databases.get().row(on.db).physical, args.at(1));
+        let [seconds, frequency] = [2, 3].map(|at| number::parse_u64(args.at(at)));
+        usage.restore(hash, seconds, frequency.and_then(|it| u8::try_from(it).ok()));
+    }
+    Ok(reply)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,298 @@
+//! The text of scripts, by their SHA1. EVALSHA finds them on every member, after a change of leader
+//! and after a restart.
+//!
+//! Most come with EVAL, and some programs write values into the text of each script. So only a few
+//! of these are kept. SCRIPT LOAD promises more, and has a limit of its own. Clients react to
+//! NOSCRIPT by sending the text again.
+//!
+//! The oldest script is removed first, unless it was used since it got its number: then it gets a
+//! new one. So a script in use stays, and costs a write only once for each round through the table.
+//!
+//! ```text
+//! [01][21]                            for each origin: records u64, bytes u64, next number u64
+//! [01][21][01][sha1, 40 digits]       -> origin u8 (0x80 added: used), number u64, body
+//! [01][21][02][origin u8][number u64] -> bytes u64, sha1
+//! ```
+
+use bytes::Bytes;
+use quorate_api::{Args, Reply};
+use quorate_engine::{EngineError, Found, Reader};
+
+use crate::context::applying::Applying;
+use crate::context::reading::Reading;
+use crate::context::stop::Outcome;
+use crate::layout::codec::Decoder;
+use crate::layout::space::{KeyBuf, damaged};
+use crate::layout::system_space;
+use crate::store::Store;
+use crate::store::shares;
+
+/// Digits of a SHA1.
+pub const SHA_DIGITS: usize = 40;
+/// The largest script that is kept without SCRIPT LOAD.
+pub const SEEN_BYTES_MAX: usize = 1024 * 1024;
+/// In the byte of a script's origin: it was used since it got its number.
+const USED: u8 = 0x80;
+
+/// The command that a script came with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub enum Origin {
+    /// EVAL.
+    Eval = 1,
+    /// SCRIPT LOAD.
+    Load = 2,
+}
+
+impl Origin {
+    const ALL: [Self; 2] = [Self::Eval, Self::Load];
+
+    /// The word for it in the command that stores a script.
+    #[must_use]
+    pub fn word(self) -> &'static [u8] {
+        match self {
+            Self::Eval => b"eval",
+            Self::Load => b"load",
+        }
+    }
+
+    fn from_word(word: &[u8]) -> Option<Self> {
+        Self::ALL.into_iter().find(|origin| origin.word() == word)
+    }
+
+    /// The most scripts, and the most bytes of all of them.
+    fn bounds(self) -> (u64, u64) {
+        match self {
+            Self::Eval => (500, 16 * 1024 * 1024),
+            Self::Load => (16 * 1024, 64 * 1024 * 1024),
+        }
+    }
+}
+
+/// The scripts of one origin. They are numbered without gaps, and only the oldest is ever removed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Shelf {
+    records: u64,
+    bytes: u64,
+    next: u64,
+}
+
+impl Shelf {
+    /// True when it has no space for `more` scripts of so many `bytes`.
+    fn overflows(&self, origin: Origin, memory_limit: u64, (more, bytes): (u64, u64)) -> bool {
+        let (records, bytes) = (self.records + more, self.bytes + bytes);
+        let (records_max, bytes_max) = origin.bounds();
+        let memory = bytes + records * shares::OVERHEAD_BYTES;
+        self.records > 0
+            && (records > records_max
+                || bytes > bytes_max
+                || memory > shares::share_of_scripts(memory_limit))
+    }
+}
+
+fn shelves(reader: &dyn Reader) -> Result<[Shelf; 2], EngineError> {
+    let Some(stored) = reader.get(system_space::scripts_key().as_slice())? else {
+        return Ok(Default::default());
+    };
+    let mut decoder = Decoder::new(&stored);
+    let mut shelf =
+        || Some(Shelf { records: decoder.u64()?, bytes: decoder.u64()?, next: decoder.u64()? });
+    let found = shelf().zip(shelf()).map(|(eval, load)| [eval, load]);
+    found.filter(|_| decoder.is_empty()).ok_or_else(|| damaged("scripts"))
+}
+
+pub(crate) fn count(reader: &dyn Reader) -> Result<u64, EngineError> {
+    Ok(shelves(reader)?.iter().map(|shelf| shelf.records).sum())
+}
+
+fn put_shelves(store: &mut Store, shelves: [Shelf; 2]) -> Result<(), EngineError> {
+    let words = shelves.iter().flat_map(|shelf| [shelf.records, shelf.bytes, shelf.next]);
+    let bytes: Vec<u8> = words.flat_map(u64::to_be_bytes).collect();
+    store.put(system_space::scripts_key().as_slice(), bytes.into())
+}
+
+/// The place of a script, and its text.
+struct Kept {
+    origin: u8,
+    is_used: bool,
+    number: u64,
+    body: Bytes,
+}
+
+fn kept(reader: &dyn Reader, key: &KeyBuf) -> Result<Option<Kept>, EngineError> {
+    let Some(stored) = reader.get(key.as_slice())?.map(Found::into_bytes) else { return Ok(None) };
+    let mut decoder = Decoder::new(&stored);
+    let head = decoder.u8().zip(decoder.u64());
+    let (origin, number) = head.ok_or_else(|| damaged("script"))?;
+    let body = stored.slice_ref(decoder.rest());
+    Ok(Some(Kept { origin: origin & !USED, is_used: origin & USED != 0, number, body }))
+}
+
+/// The script `sha`, in upper or lower case.
+fn find(reader: &dyn Reader, sha: &[u8]) -> Result<Option<Kept>, EngineError> {
+    if sha.len() != SHA_DIGITS {
+        return Ok(None);
+    }
+    kept(reader, &system_space::script_key(&sha.to_ascii_lowercase()))
+}
+
+/// The text of the script `sha`.
+pub(crate) fn body(reader: &dyn Reader, sha: &[u8]) -> Result<Option<Bytes>, EngineError> {
+    Ok(find(reader, sha)?.map(|kept| kept.body))
+}
+
+/// The same, and whether a cluster in `format` has still to log its use.
+pub(crate) fn for_use(
+    reader: &dyn Reader,
+    sha: &[u8],
+    format: u64,
+) -> Result<Option<(Bytes, bool)>, EngineError> {
+    Ok(find(reader, sha)?.map(|kept| (kept.body, !kept.is_used && logs_use(format))))
+}
+
+fn logs_use(format: u64) -> bool {
+    format >= quorate_api::command::spec(quorate_api::CommandId::ScriptUsed).format
+}
+
+/// `sha`: notes that a script is in use.
+pub(crate) fn used(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+    let sha = args.at(1).to_ascii_lowercase();
+    if let Some(kept) = find(on.store.engine(), &sha)?.filter(|kept| !kept.is_used) {
+        put_script(on.store, &sha, (kept.origin | USED, kept.number), &kept.body)?;
+    }
+    Ok(Reply::Ok)
+}
+
+fn put_script(
+    store: &mut Store,
+    sha: &[u8],
+    (origin, number): (u8, u64),
+    body: &[u8],
+) -> Result<(), EngineError> {
+    let value = [&[origin], &number.to_be_bytes()[..], body].concat();
+    store.put(system_space::script_key(sha).as_slice(), value.into())
+}
+
+/// Gives a script the next number of `shelf`.
+fn append(
+    store: &mut Store,
+    (shelf, origin): (&mut Shelf, Origin),
+    sha: &[u8],
+    body: &[u8],
+) -> Result<(), EngineError> {
+    let (number, bytes) = (shelf.next, body.len() as u64);
+    *shelf = Shelf { records: shelf.records + 1, bytes: shelf.bytes + bytes, next: shelf.next + 1 };
+    put_script(store, sha, (origin as u8, number), body)?;
+    let order = [&bytes.to_be_bytes()[..], sha].concat();
+    store.put(system_space::script_order_key(origin as u8, number).as_slice(), order.into())
+}
+
+/// Removes scripts until `shelf` has space for `more`.
+fn make_space(
+    store: &mut Store,
+    (shelf, origin): (&mut Shelf, Origin),
+    more: (u64, u64),
+) -> Result<(), EngineError> {
+    while shelf.overflows(origin, store.system.memory_limit, more) {
+        if let Some((sha, kept)) = forget_oldest(store, shelf, origin)?.filter(|it| it.1.is_used) {
+            append(store, (shelf, origin), &sha, &kept.body)?;
+        }
+    }
+    Ok(())
+}
+
+/// Removes scripts until they are within their shares of the memory.
+pub(crate) fn fit(store: &mut Store) -> Result<(), EngineError> {
+    let mut shelves = shelves(store.engine())?;
+    for origin in Origin::ALL {
+        make_space(store, (shelf_of(&mut shelves, origin), origin), (0, 0))?;
+    }
+    put_shelves(store, shelves)
+}
+
+/// `sha body origin`: stores a script. If it is already stored, it stays as it is, unless it now
+/// comes with SCRIPT LOAD.
+pub(crate) fn keep(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+    let (sha, body) = (args.at(1), args.at(2));
+    let Some(origin) = Origin::from_word(args.at(3)).filter(|_| sha.len() == SHA_DIGITS) else {
+        return Ok(Reply::syntax());
+    };
+    let key = system_space::script_key(sha);
+    let before = kept(on.store.engine(), &key)?;
+    if before.is_some_and(|before| before.origin >= origin as u8) {
+        return Ok(Reply::bulk(sha));
+    }
+    let mut shelves = shelves(on.store.engine())?;
+    let shelf = shelf_of(&mut shelves, origin);
+    // Order matters: if all others are in use, the new one must not be the first to go. The digest
+    // of older formats covers the other order.
+    if logs_use(on.store.format()) {
+        make_space(on.store, (shelf, origin), (1, body.len() as u64))?;
+        append(on.store, (shelf, origin), sha, body)?;
+    } else {
+        append(on.store, (shelf, origin), sha, body)?;
+        make_space(on.store, (shelf, origin), (0, 0))?;
+    }
+    put_shelves(on.store, shelves)?;
+    Ok(Reply::bulk(sha))
+}
+
+fn shelf_of(shelves: &mut [Shelf; 2], origin: Origin) -> &mut Shelf {
+    let [eval, load] = shelves;
+    match origin {
+        Origin::Eval => eval,
+        Origin::Load => load,
+    }
+}
+
+/// Returns the script that it has removed, with its SHA1.
+fn forget_oldest(
+    store: &mut Store,
+    shelf: &mut Shelf,
+    origin: Origin,
+) -> Result<Option<(Vec<u8>, Kept)>, EngineError> {
+    let number = shelf.next - shelf.records;
+    let order = system_space::script_order_key(origin as u8, number);
+    let stored =
+        store.engine().get(order.as_slice())?.ok_or_else(|| damaged("order of scripts"))?;
+    let mut decoder = Decoder::new(&stored);
+    let bytes = decoder.u64().ok_or_else(|| damaged("order of scripts"))?;
+    let sha = decoder.rest().to_vec();
+    let key = system_space::script_key(&sha);
+    drop(stored);
+    shelf.records -= 1;
+    shelf.bytes = shelf.bytes.saturating_sub(bytes);
+    store.delete(order.as_slice())?;
+    // The script may belong to SCRIPT LOAD now.
+    let place = (origin as u8, number);
+    let kept = kept(store.engine(), &key)?.filter(|kept| (kept.origin, kept.number) == place);
+    if kept.is_some() {
+        store.delete(key.as_slice())?;
+    }
+    Ok(kept.map(|kept| (sha, kept)))
+}
+
+/// Removes all scripts.
+pub(crate) fn flush(on: &mut Applying<'_>) -> Outcome {
+    let mut shelves = shelves(on.store.engine())?;
+    if shelves.iter().all(|shelf| shelf.records == 0) {
+        return Ok(Reply::Ok);
+    }
+    for origin in Origin::ALL {
+        let shelf = shelf_of(&mut shelves, origin);
+        while shelf.records > 0 {
+            forget_oldest(on.store, shelf, origin)?;
+        }
+    }
+    put_shelves(on.store, shelves)?;
+    Ok(Reply::Ok)
+}
+
+/// `sha ...`: whether each of these scripts is stored.
+pub(crate) fn exist(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+    let is_there = |sha| Ok(Reply::Int(i64::from(body(on.reader, sha)?.is_some())));
+    Ok(Reply::Array(args.iter_from(1).map(is_there).collect::<Result<_, EngineError>>()?))
+}
+
+#[cfg(test)]
+mod tests;

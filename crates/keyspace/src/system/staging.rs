@@ -1,0 +1,203 @@
+//! Collections that are written in pieces, and get their key when they are complete
+//! (`docs/decisions/0028`).
+//!
+//! ```text
+//!   STAGE.BEGIN     gives out an object id that no key names
+//!   STAGE.PUT ...   adds records of elements under it
+//!   STAGE.PUBLISH   writes the key's record, if the sources are unchanged
+//! ```
+//!
+//! Until then no command can see the elements. STAGE.DROP leaves them to housekeeping, and so does
+//! a long silence of their writer. [`crate::plan::staging`] computes the arguments.
+
+#[cfg(test)]
+mod tests;
+
+use std::ops::ControlFlow;
+
+use quorate_api::{Args, CommandId as Id, Reply, command};
+use quorate_engine::{EngineError, Found};
+
+use crate::context::applying::Applying;
+use crate::context::number;
+use crate::context::stop::{Outcome, Stop};
+use crate::generic::databases;
+use crate::layout::codec::Decoder;
+use crate::layout::kind::Kind;
+use crate::layout::record::{Head, Record};
+use crate::layout::space::{self, damaged};
+use crate::layout::system_space;
+use crate::store::Store;
+use crate::types::stream;
+
+/// An object that gets no piece for this long has lost its writer. Computing the largest result
+/// that may be staged takes less.
+const SILENCE_MS_MAX: u64 = 2 * 60 * 1000;
+/// The most objects that one round of housekeeping gives up.
+const DROPPED_MAX: usize = 64;
+
+/// Arguments of STAGE.PUBLISH. STAGE.PUT has the first two, and STAGE.DROP the first.
+const OBJECT: usize = 1;
+const PIECES: usize = 2;
+const COMMAND: usize = 3;
+const DATABASE: usize = 4;
+const REPLACE: usize = 5;
+const RECORD: usize = 6;
+const VERSIONS: usize = 7;
+pub(crate) const DESTINATION: usize = 8;
+pub(crate) const SOURCES: usize = 10;
+
+/// The system record of an object that is being written.
+struct Progress {
+    pieces: u64,
+    timestamp_ms: u64,
+}
+
+impl Progress {
+    fn decode(bytes: &[u8]) -> Result<Self, EngineError> {
+        let mut decoder = Decoder::new(bytes);
+        let numbers = decoder.u64().zip(decoder.u64());
+        let (pieces, timestamp_ms) = numbers.ok_or_else(|| damaged("staged object"))?;
+        Ok(Self { pieces, timestamp_ms })
+    }
+
+    fn load(store: &Store, object: u64) -> Result<Option<Self>, EngineError> {
+        let found = store.engine().get(system_space::staged_key(object).as_slice())?;
+        found.map(|bytes| Self::decode(&bytes)).transpose()
+    }
+
+    fn save(&self, store: &mut Store, object: u64) -> Result<(), EngineError> {
+        let bytes = [self.pieces, self.timestamp_ms].map(u64::to_be_bytes).concat();
+        store.put_copy(system_space::staged_key(object).as_slice(), &bytes)
+    }
+}
+
+fn number_at(args: Args<'_>, at: usize) -> Result<u64, Stop> {
+    Ok(number::parse_u64(args.at(at)).ok_or_else(Reply::not_an_integer)?)
+}
+
+/// The object that a command works on, if it is one of this file.
+pub(crate) fn object_of(id: Id, args: Args<'_>) -> Option<u64> {
+    let names_one = matches!(id, Id::StagePut | Id::StagePublish | Id::StageDrop);
+    names_one.then(|| number::parse_u64(args.get(OBJECT)?))?
+}
+
+/// The database of STAGE.PUBLISH's destination.
+pub(crate) fn database_of(args: Args<'_>) -> Result<u8, Stop> {
+    databases::parse(args.at(DATABASE))
+}
+
+/// STAGE.BEGIN: the id of a new object.
+pub(crate) fn begin(on: &mut Applying<'_>) -> Outcome {
+    Progress { pieces: 0, timestamp_ms: on.now_ms }.save(on.store, on.revision)?;
+    Ok(Reply::Int(on.revision.cast_signed()))
+}
+
+/// STAGE.PUT object number records: OK, also for a piece that has come before. Nil if the object
+/// was given up, or an earlier piece is missing.
+pub(crate) fn put(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+    let (object, number) = (number_at(args, OBJECT)?, number_at(args, PIECES)?);
+    match Progress::load(on.store, object)? {
+        Some(progress) if progress.pieces == number => {}
+        Some(progress) if progress.pieces > number => return Ok(Reply::Ok),
+        _ => return Ok(Reply::Nil),
+    }
+    let mut records = Decoder::new(args.at(3));
+    while !records.is_empty() {
+        let (key, value) = records.slice().zip(records.slice()).ok_or_else(Reply::syntax)?;
+        on.store.put_copy(space::sub(object, key).as_slice(), value)?;
+    }
+    Progress { pieces: number + 1, timestamp_ms: on.now_ms }.save(on.store, object)?;
+    Ok(Reply::Ok)
+}
+
+/// STAGE.PUBLISH object pieces command db replace record versions destination numkeys source
+/// [source ...]: OK. Nil if the command would have another result by now: then no key has changed.
+/// An empty `record` removes the destination.
+pub(crate) fn publish(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+    let (object, pieces) = (number_at(args, OBJECT)?, number_at(args, PIECES)?);
+    let place = on.store.place(database_of(args)?, args.at(DESTINATION));
+    let record = Some(args.at(RECORD)).filter(|bytes| !bytes.is_empty());
+    let record = record.map(|bytes| Record::decode(Found::Small(bytes))).transpose();
+    let record = record.map_err(|_| Reply::syntax())?;
+    let is_complete = Progress::load(on.store, object)?.is_some_and(|it| it.pieces == pieces);
+    let found = versions(on.store, on.db, on.now_ms, args.iter_from(SOURCES))?;
+    if !is_complete || found.as_deref() != Some(args.at(VERSIONS)) {
+        return Ok(Reply::Nil);
+    }
+    let old = on.find_brief(&place)?;
+    if old.is_some() && args.at(REPLACE).is_empty() {
+        return Ok(Reply::Nil);
+    }
+    on.store.delete(system_space::staged_key(object).as_slice())?;
+    let Some(record) = record else {
+        old.map_or(Ok(()), |old| on.remove(&place, &old))?;
+        return Ok(Reply::Ok);
+    };
+    let head = Head { revision: on.revision, ..*record.head() };
+    let new =
+        if head.is_spread { record.with_object(head, object) } else { record.with_head(head) };
+    let replaced = on.replaced(&place, old.as_ref(), head.kind)?;
+    on.store.write(&place, old.as_ref(), new)?;
+    if let Some(sent) = command::lookup(args.at(COMMAND)) {
+        on.notify_result(&place, replaced, sent.id);
+    }
+    Ok(Reply::Ok)
+}
+
+/// STAGE.DROP object. An object that was published stays as it is.
+pub(crate) fn drop_object(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+    let object = number_at(args, OBJECT)?;
+    if Progress::load(on.store, object)?.is_some() {
+        give_up(on.store, object)?;
+    }
+    Ok(Reply::Ok)
+}
+
+fn give_up(store: &mut Store, object: u64) -> Result<(), EngineError> {
+    store.delete(system_space::staged_key(object).as_slice())?;
+    store.abandon(object)
+}
+
+/// The physical database, and the revision of each key, 0 if it does not exist. While these stay
+/// the same, so does the content of the keys. `None` if that is not true for one of them.
+pub(crate) fn versions(
+    store: &Store,
+    db: u8,
+    now_ms: u64,
+    keys: impl Iterator<Item: AsRef<[u8]>>,
+) -> Result<Option<Vec<u8>>, EngineError> {
+    let mut versions = store.system.databases.get().row(db).physical.to_be_bytes().to_vec();
+    for key in keys {
+        let record = store.record(&store.place(db, key.as_ref()))?;
+        let record = record
+            .filter(|record| !record.expired_at(store.system.databases.get().expiry_clock(now_ms)));
+        // The groups of a stream change without its revision.
+        if let Some(record) = record.as_ref().filter(|record| record.kind() == Kind::Stream)
+            && let Some(object) = record.brief().object()
+            && stream::has_had_groups(store.engine(), object)?
+        {
+            return Ok(None);
+        }
+        versions.extend(record.map_or(0, |record| record.revision()).to_be_bytes());
+    }
+    Ok(Some(versions))
+}
+
+/// Objects whose writers have been silent for too long at `now_ms`.
+pub(crate) fn forsaken(store: &Store, now_ms: u64) -> Result<Vec<u64>, EngineError> {
+    let (all, mut found) = (system_space::staged_prefix(), Vec::new());
+    store.engine().visit(all.as_slice(), &all.end(), &mut |key, value| {
+        match Progress::decode(value) {
+            Ok(progress) if now_ms.saturating_sub(progress.timestamp_ms) < SILENCE_MS_MAX => {}
+            decoded => found.push(decoded.and_then(|_| system_space::object_of_staged_key(key))),
+        }
+        if found.len() < DROPPED_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    found.into_iter().collect()
+}
+
+/// Leaves the elements of those objects to housekeeping.
+pub(crate) fn drop_forsaken(store: &mut Store, now_ms: u64) -> Result<(), EngineError> {
+    forsaken(store, now_ms)?.into_iter().try_for_each(|object| give_up(store, object))
+}

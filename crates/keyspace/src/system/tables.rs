@@ -1,0 +1,20 @@
+//! MEMORY.LIMIT: the limit of which the system's tables get their [shares](crate::store::shares).
+
+use quorate_api::{Args, Reply};
+
+use crate::context::applying::Applying;
+use crate::context::number;
+use crate::context::stop::Outcome;
+use crate::layout::system_space;
+use crate::store::once;
+use crate::system::scripts;
+
+/// MEMORY.LIMIT bytes: stores the limit, and forgets what exceeds its shares.
+pub(crate) fn limit(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+    let bytes = number::parse_u64(args.at(1)).ok_or_else(Reply::not_an_integer)?;
+    on.store.put_copy(system_space::memory_limit_key().as_slice(), &bytes.to_be_bytes())?;
+    on.store.system.memory_limit = bytes;
+    once::fit(on.store)?;
+    scripts::fit(on.store)?;
+    Ok(Reply::Ok)
+}

@@ -1,0 +1,56 @@
+//! WATCH: checks whether a key is still the same as when it was watched.
+//!
+//! If the key existed, it is recognised by its revision, which is never used again. If it was
+//! *absent*, there is nothing to compare. So each deletion leaves a tombstone: a revision for a
+//! bucket of keys. If the key was absent in a state before the bucket's tombstone, it may have been
+//! created and deleted since then, so the transaction aborts. In rare cases another key of the same
+//! bucket can cause this, too. But a change can never go unnoticed.
+
+use quorate_api::Watch;
+use quorate_engine::EngineError;
+
+use crate::store::Store;
+use crate::store::tombstones::tombstone;
+
+/// A watched key, borrowed.
+#[derive(Clone, Copy, Debug)]
+pub struct WatchRef<'a> {
+    /// The logical database.
+    pub db: u8,
+    /// The key.
+    pub key: &'a [u8],
+    /// Its revision when it was watched; 0 when it did not exist.
+    pub revision: u64,
+    /// The revision of the state in which that was read.
+    pub seen: u64,
+}
+
+impl<'a> From<&'a Watch> for WatchRef<'a> {
+    fn from(watch: &'a Watch) -> Self {
+        Self { db: watch.db, key: &watch.key, revision: watch.revision, seen: watch.seen }
+    }
+}
+
+/// True when the watched key has not changed since it was watched.
+pub(crate) fn holds(store: &Store, now_ms: u64, watch: WatchRef<'_>) -> Result<bool, EngineError> {
+    if watch.seen == Watch::OF_IMPORT && store.format() >= 3 {
+        return Ok(crate::system::import::last_step(store.engine())? == watch.revision);
+    }
+    if store.system.databases.get().row(watch.db).changed > watch.seen {
+        return Ok(false);
+    }
+    let place = store.place(watch.db, watch.key);
+    let now_ms = store.system.databases.get().expiry_clock(now_ms);
+    match store.record(&place)? {
+        Some(record) if !record.expired_at(now_ms) => Ok(record.revision() == watch.revision),
+        // The key has expired but was not yet removed. It has no tombstone, but its revision shows
+        // the same.
+        Some(record) if record.revision() > watch.seen => Ok(false),
+        _ if watch.revision != 0 => Ok(false),
+        _ if watch.seen < store.system.housekeeping.get().floor => Ok(false),
+        _ => Ok(tombstone(store, watch.db, watch.key)? <= watch.seen),
+    }
+}
+
+#[cfg(test)]
+mod tests;
