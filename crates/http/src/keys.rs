@@ -6,6 +6,7 @@ use axum::Router;
 use axum::http::Uri;
 use axum::response::Response;
 use axum::routing::get;
+use quorate_api::Kind;
 use quorate_api::Reply;
 use quorate_api::limits::DATABASES;
 use serde::Serialize;
@@ -23,7 +24,6 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
 
 const LIMIT_DEFAULT: usize = 100;
 const LIMIT_MAX: usize = 1000;
-const TYPES: [&str; 6] = ["string", "hash", "list", "set", "zset", "stream"];
 
 #[derive(Serialize)]
 struct Page {
@@ -58,8 +58,9 @@ async fn list(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
     let given = Parameters::of(&uri, &known)?;
     let limit = given.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT_DEFAULT).to_string();
     let kind = given.bytes("type");
-    if kind.is_some_and(|kind| !TYPES.iter().any(|it| it.as_bytes() == kind)) {
-        return Err(Problem::bad(format!("The type must be one of {}.", TYPES.join(", "))));
+    let types = Kind::ALL.map(Kind::name);
+    if kind.is_some_and(|kind| !types.iter().any(|it| it.as_bytes() == kind)) {
+        return Err(Problem::bad(format!("The type must be one of {}.", types.join(", "))));
     }
     let parts = [
         b"KV.LIST",

@@ -5,7 +5,7 @@
 
 use quorate_api::acl::Known;
 use quorate_api::audit::{Record, Subject};
-use quorate_api::{AdminRequest, Args, CommandId, OwnedArgs, command};
+use quorate_api::{AdminRequest, Args, CommandId, Kind, OwnedArgs, command};
 
 use crate::audit;
 use crate::error::{Problem, ProblemKind};
@@ -63,15 +63,12 @@ pub(crate) fn check_details(known: &Known, kind: &str, key: &[u8]) -> Verdict {
     if known.user.is_unrestricted() {
         return Ok(());
     }
-    let (content, size) = match kind {
-        "hash" => (Id::Hgetall, Id::Hlen),
-        "list" => (Id::Lrange, Id::Llen),
-        "set" => (Id::Smembers, Id::Scard),
-        "zset" => (Id::Zrange, Id::Zcard),
-        "stream" => (Id::Xrange, Id::Xlen),
-        _ => (Id::Get, Id::Strlen),
+    let Some(kind) = Kind::from_name(kind.as_bytes()) else {
+        let detail = "This key has a type that this node doesn't know. Ask a newer node.";
+        return demand(false, "describe", "all rights", detail);
     };
-    [content, size, Id::Type, Id::Pttl].into_iter().try_for_each(|id| check_as(known, id, &[key]))
+    let commands = [kind.content_command(), kind.length_command(), Id::Type, Id::Pttl];
+    commands.into_iter().try_for_each(|id| check_as(known, id, &[key]))
 }
 
 /// Checks a look at the member: `/v1/node`, `/v1/cluster`, `/metrics`.

@@ -116,7 +116,7 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
         Id::KvDescribe => generic::listing::describe(on, args),
         Id::KvGet => kv::get(on, args),
         Id::Revisions => kv::revisions(on, args),
-        Id::KvContent => generic::content::content(on, args),
+        Id::KvContent => generic::keys::content(on, args),
         Id::Sort | Id::SortRo => generic::sort::sort(on, id, args),
         _ => match command::spec(id).family {
             Family::Bitmap => bitmap::read(on, id, args),

@@ -1,6 +1,5 @@
 //! Commands on keys of any type, and on databases.
 
-pub(crate) mod content;
 pub(crate) mod databases;
 pub(crate) mod expire;
 pub(crate) mod keys;

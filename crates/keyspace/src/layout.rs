@@ -4,7 +4,6 @@ pub(crate) mod codec;
 pub(crate) mod copies;
 pub(crate) mod database;
 pub(crate) mod housekeeping;
-pub(crate) mod kind;
 pub(crate) mod record;
 pub mod reply_codec;
 pub mod reply_size;

@@ -1,6 +1,5 @@
 //! A frozen state as an RDB file, made part by part for a reader that may be slow.
 
-mod cursor;
 #[cfg(test)]
 mod tests;
 
@@ -12,12 +11,13 @@ use quorate_api::limits::DATABASES;
 use quorate_engine::{EngineError, Found, View};
 use quorate_rdb::{Fill, Key, NoForm, Outline, Target, Writer};
 
-use self::cursor::Cursor;
 use crate::keyspace::Keyspace;
 use crate::keyspace::code::StoredCode;
 use crate::layout::database::Databases;
 use crate::layout::record::Record;
 use crate::layout::space;
+use crate::types::data_type::DataType;
+use crate::types::pieces::{self, Cursor};
 
 /// The steps for one part, each about one piece. Measuring a value takes steps, but adds no bytes.
 const STEPS_MAX: usize = 1024;
@@ -163,9 +163,9 @@ impl RdbFile {
     /// Goes on by a batch of keys, or by a piece of a value; false at the end.
     fn step(&mut self, writer: &mut Writer) -> Result<bool, RdbError> {
         let Some((name, record)) = self.keys.front() else { return Ok(self.next_batch()?) };
-        let next = |cursor: &mut Cursor| cursor.next(&*self.view, record, self.expired_ms);
+        let next = |cursor: &mut Cursor| cursor.next(&*self.view, record);
         let outline = match &mut self.pass {
-            Pass::Begin => cursor::outline(&*self.view, record)?,
+            Pass::Begin => pieces::outline(&*self.view, record)?,
             Pass::Measure(outline, cursor) => {
                 if let Some(piece) = next(cursor)? {
                     outline.add(&piece);
@@ -188,17 +188,17 @@ impl RdbFile {
             }
         };
         self.pass = match outline {
-            None => Pass::Measure(Outline::default(), Cursor::default()),
+            None => Pass::Measure(Outline::default(), Cursor::new(self.expired_ms)),
             // It is written, or it is a hash whose fields have all expired.
             Some(outline) if outline.is_empty() => {
                 self.keys.pop_front();
                 Pass::Begin
             }
             Some(outline) => {
-                let (deadline_ms, kind) = (record.expire_ms(), cursor::kind(record));
+                let (deadline_ms, kind) = (record.expire_ms(), DataType::of(record.kind()).rdb);
                 let key = Key { db: self.db.into(), name: name.clone(), deadline_ms, kind };
                 writer.key(&key, outline).map_err(RdbError::NoForm)?;
-                Pass::Write(Cursor::default())
+                Pass::Write(Cursor::new(self.expired_ms))
             }
         };
         Ok(true)

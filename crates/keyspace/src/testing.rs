@@ -5,12 +5,11 @@ use std::fmt::Write as _;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use quorate_api::{OwnedArgs, Reply, command, double};
+use quorate_api::{Kind, OwnedArgs, Reply, command, double};
 use quorate_engine::{Engine, Found, Reader};
 
 use crate::context::budget::Budget;
 use crate::keyspace::{Keyspace, Read};
-use crate::layout::kind::Kind;
 use crate::layout::record::Record;
 use crate::layout::revision::Moment;
 use crate::layout::{slot, space, system_space};

@@ -1,6 +1,7 @@
 //! The data types: one folder or file per type, each with its commands.
 
 pub(crate) mod bitmap;
+pub(crate) mod data_type;
 pub(crate) mod dictionary;
 pub(crate) mod editing;
 pub(crate) mod gathered;
@@ -8,7 +9,9 @@ pub(crate) mod hash;
 pub(crate) mod hyperloglog;
 pub(crate) mod list;
 pub(crate) mod packed;
+pub(crate) mod pieces;
 pub(crate) mod random;
+pub(crate) mod restoring;
 pub(crate) mod scan;
 pub(crate) mod set;
 pub(crate) mod sorted_set;

@@ -46,7 +46,7 @@ pub enum Family {
 
 /// Properties of a command, as a set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Flags(u32);
+pub struct Flags(u64);
 
 impl Flags {
     /// Nothing special.

@@ -90,9 +90,14 @@ pub fn leaves_keys_known(command: Id, args: Args<'_>) -> bool {
 /// True for a command that may read records which its arguments don't name: elements of its
 /// keys, or ranges of versioned keys.
 pub fn reads_elements(command: Id) -> bool {
-    use Family::{Geo, Hash, List, Set, SortedSet, Stream, Versioned};
-    matches!(spec(command).family, Geo | Hash | List | Set | SortedSet | Stream | Versioned)
-        && !matches!(command, Id::Lpush | Id::Rpush | Id::Lpushx | Id::Rpushx)
+    use Family as F;
+    // No wildcard: the elements of a forgotten family would be read on the loop.
+    match spec(command).family {
+        F::List => !matches!(command, Id::Lpush | Id::Rpush | Id::Lpushx | Id::Rpushx),
+        F::Geo | F::Hash | F::Set | F::SortedSet | F::Stream | F::Versioned => true,
+        F::String | F::Bitmap | F::Hyperloglog | F::Generic | F::Scripting | F::Internal => false,
+        F::Transaction | F::PubSub | F::Connection | F::Server => false,
+    }
 }
 
 /// True for a write that makes a value anew from the old one and a few bytes.

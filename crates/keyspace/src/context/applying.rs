@@ -1,12 +1,11 @@
 //! The context of a write command: the state, at the time of its entry.
 
-use quorate_api::Reply;
 use quorate_api::limits::VALUE_BYTES_MAX;
+use quorate_api::{Kind, Reply};
 use quorate_engine::EngineError;
 
 use crate::context::stop::Stop;
 use crate::layout::copies::Copies;
-use crate::layout::kind::Kind;
 use crate::layout::record::{Brief, Encoding, Head, Record};
 use crate::store::chance;
 use crate::store::event::Event;

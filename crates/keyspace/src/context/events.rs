@@ -8,12 +8,11 @@
 //! setting of the whole cluster, a system record.
 
 use quorate_api::key_events::Class;
-use quorate_api::{Args, CommandId as Id, KeyEvents, Reply};
+use quorate_api::{Args, CommandId as Id, KeyEvents, Kind, Reply};
 use quorate_engine::EngineError;
 
 use crate::context::applying::Applying;
 use crate::context::stop::Outcome;
-use crate::layout::kind::Kind;
 use crate::layout::record::Brief;
 use crate::layout::system_space;
 use crate::store::Place;

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 
 use quorate_api::glob::Pattern;
-use quorate_api::{Args, Reply};
+use quorate_api::{Args, Kind, Reply};
 use quorate_engine::{EngineError, Reader};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -12,7 +12,6 @@ use crate::context::counts::Counts;
 use crate::context::stop::{Outcome, Stop, settle};
 use crate::layout::copies::Copies;
 use crate::layout::database::{Database, Databases};
-use crate::layout::kind::Kind;
 use crate::layout::record::Record;
 use crate::layout::{space, system_space};
 use crate::store::hint;

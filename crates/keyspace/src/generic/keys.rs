@@ -12,6 +12,7 @@ use crate::glob;
 use crate::layout::record::Record;
 use crate::layout::space;
 use crate::store::hint;
+use crate::types::data_type::DataType;
 
 /// DEL key [key ...], UNLINK key [key ...].
 pub(crate) fn delete(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
@@ -70,4 +71,11 @@ pub(crate) fn keys(on: &Reading<'_>, args: Args<'_>) -> Outcome {
         }
     })?;
     failed.map_or(Ok(Reply::Array(found)), |error| Err(error.into()))
+}
+
+/// KV.CONTENT key: the whole value, for DUMP. That is nil, a string, or a collection's elements as
+/// a map, a set or a list. The list for a stream begins with the type.
+pub(crate) fn content(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+    let Some(record) = on.find(args.at(1))? else { return Ok(Reply::Nil) };
+    (DataType::of(record.kind()).content)(on, &record)
 }

@@ -6,16 +6,15 @@
 use std::ops::ControlFlow;
 
 use quorate_api::glob::{self, Pattern};
-use quorate_api::{Args, CommandId as Id, OwnedArgs, Reply};
+use quorate_api::{Args, Reply};
 use quorate_engine::{EngineError, Found};
 
 use crate::context::number;
 use crate::context::reading::Reading;
 use crate::context::stop::Outcome;
-use crate::layout::kind::Kind;
 use crate::layout::record::{Head, Record};
 use crate::layout::space;
-use crate::types::{hash, list, set, sorted_set, stream};
+use crate::types::data_type;
 
 /// A page looks at so many records at most. A worker thread does that in a few milliseconds.
 const RECORDS_MAX: usize = 16 * 1024;
@@ -188,24 +187,9 @@ impl Key {
             Reply::Simple(self.head.kind.name().into()),
             int(self.head.revision),
             self.head.expire_ms.map_or(Reply::Nil, int),
-            self.size(on)?,
+            data_type::length(on, self.head.kind, &self.name)
+                .unwrap_or(Ok(int(self.payload_bytes as u64)))?,
         ]))
-    }
-
-    /// What STRLEN, HLEN and their like answer. It counts as no hit.
-    fn size(&self, on: &Reading<'_>) -> Outcome {
-        let args = OwnedArgs::new([&b""[..], &self.name]);
-        let (args, hits) = (args.as_args(), on.met.hits.get());
-        let size = match self.head.kind {
-            Kind::String => Some(Ok(int(self.payload_bytes as u64))),
-            Kind::List => list::read(on, Id::Llen, args),
-            Kind::Set => set::read(on, Id::Scard, args),
-            Kind::Zset => sorted_set::read(on, Id::Zcard, args),
-            Kind::Hash => hash::read(on, Id::Hlen, args),
-            Kind::Stream => stream::read(on, Id::Xlen, args),
-        };
-        on.met.hits.set(hits);
-        size.expect("each type answers its own command")
     }
 }
 

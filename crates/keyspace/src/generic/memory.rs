@@ -8,10 +8,9 @@ use quorate_engine::EngineError;
 use crate::context::number;
 use crate::context::reading::Reading;
 use crate::context::stop::{Outcome, Stop, wrong_arity};
-use crate::layout::kind::Kind;
 use crate::layout::record::Record;
 use crate::layout::space::{self, KeyBuf};
-use crate::types::{hash, sorted_set, stream};
+use crate::types::data_type::DataType;
 
 const HELP: [&str; 10] = [
     "MEMORY <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
@@ -99,12 +98,7 @@ fn records_by_tag(
 ) -> Result<Vec<(u8, u64)>, EngineError> {
     // The elements of every type have the first tag.
     let mut tags = vec![(0, record.elements_in_records())];
-    match record.kind() {
-        Kind::Zset => tags.extend(sorted_set::records_beside(record)?),
-        Kind::Hash => tags.extend(hash::expiry::records_beside(on.reader, record, object)?),
-        Kind::Stream => tags.extend(stream::records_beside(on.reader, object)?),
-        Kind::String | Kind::List | Kind::Set => {}
-    }
+    tags.extend((DataType::of(record.kind()).records_beside)(on.reader, record, object)?);
     Ok(tags)
 }
 

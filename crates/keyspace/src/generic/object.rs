@@ -4,16 +4,14 @@ use std::time::Duration;
 
 use quorate_api::{Args, EvictionOrder, Reply};
 
-use crate::context::number;
 use crate::context::reading::Reading;
 use crate::context::stop::{Outcome, wrong_arity};
-use crate::layout::kind::Kind;
-use crate::layout::record::{Encoding, Record};
+use crate::layout::record::Record;
 use crate::store::eviction::Eviction;
 use crate::store::usage::KeyHash;
+use crate::types::data_type::DataType;
+use crate::types::string;
 
-/// Up to this many bytes a string is "embstr" in Redis.
-const EMBSTR_BYTES_MAX: usize = 44;
 /// Redis shares the objects for numbers below this ...
 const SHARED_INTEGERS: i64 = 10_000;
 /// ... and reports this many references to them.
@@ -46,7 +44,9 @@ pub(crate) fn object(on: &Reading<'_>, args: Args<'_>) -> Outcome {
         let help = || Reply::Array(lines.collect());
         return Ok(if args.len() == 2 { help() } else { wrong_arity("object|help") });
     } else if is("ENCODING") {
-        ("object|encoding", |_, _, record| Ok(Reply::bulk(encoding(record).as_bytes())))
+        ("object|encoding", |_, _, record| {
+            Ok(Reply::bulk((DataType::of(record.kind()).encoding)(record).as_bytes()))
+        })
     } else if is("REFCOUNT") {
         ("object|refcount", |_, _, record| Ok(Reply::Int(references(record))))
     } else if is("IDLETIME") {
@@ -94,30 +94,7 @@ fn not_tracked(what: &str) -> Reply {
     ))
 }
 
-fn integer(record: &Record<'_>) -> Option<i64> {
-    let counts = record.kind() == Kind::String && record.head().encoding == Encoding::Auto;
-    if counts && !record.is_long_string() { number::parse(record.payload()) } else { None }
-}
-
-fn encoding(record: &Record<'_>) -> &'static str {
-    match record.kind() {
-        Kind::String if integer(record).is_some() => "int",
-        Kind::String if record.head().encoding == Encoding::Raw => "raw",
-        Kind::String if record.payload_len() <= EMBSTR_BYTES_MAX => "embstr",
-        Kind::String => "raw",
-        Kind::List if !record.head().is_spread => "listpack",
-        Kind::List => "quicklist",
-        Kind::Set if record.head().encoding == Encoding::Auto => "intset",
-        Kind::Set | Kind::Hash | Kind::Zset if record.head().encoding != Encoding::Raw => {
-            "listpack"
-        }
-        Kind::Set | Kind::Hash => "hashtable",
-        Kind::Zset => "skiplist",
-        Kind::Stream => "stream",
-    }
-}
-
 fn references(record: &Record<'_>) -> i64 {
     let shared = |number: i64| (0..SHARED_INTEGERS).contains(&number);
-    if integer(record).is_some_and(shared) { SHARED_REFERENCES } else { 1 }
+    if string::integer(record).is_some_and(shared) { SHARED_REFERENCES } else { 1 }
 }

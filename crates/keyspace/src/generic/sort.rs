@@ -13,7 +13,7 @@ use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
 use quorate_api::limits::{ARGS_MAX, OUTPUT_BYTES_MAX};
-use quorate_api::{Args, CommandId as Id, Reply};
+use quorate_api::{Args, CommandId as Id, Kind, Reply};
 
 use self::order::{Sorter, too_much};
 use self::pattern::Pattern;
@@ -23,7 +23,6 @@ use crate::context::stop::wrong_type;
 use crate::context::stop::{Outcome, Stop};
 use crate::generic::restore::FOR_SORT;
 use crate::layout::copies::COPY_BYTES_MAX;
-use crate::layout::kind::Kind;
 use crate::layout::record::Record;
 use crate::types::dictionary::Dictionary;
 use crate::types::{list, sorted_set};

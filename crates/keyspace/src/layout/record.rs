@@ -14,12 +14,11 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use bytes::Bytes;
-use quorate_api::Reply;
+use quorate_api::{Kind, Reply};
 use quorate_engine::{EngineError, Found};
 
 use crate::layout::codec::Decoder;
 use crate::layout::copies::{COPY_BYTES_MAX, Copies};
-use crate::layout::kind::Kind;
 use crate::layout::space::damaged;
 
 /// Flag: an expiry follows the revision.

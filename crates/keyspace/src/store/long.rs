@@ -1,10 +1,10 @@
 //! Long strings, which are changed and renamed where they are in memory. A command then costs as
 //! much as it changes, however long the string is.
 
+use quorate_api::Kind;
 use quorate_engine::{Engine, EngineError, Patch, Reader};
 
 use super::{Elements, Place, Store};
-use crate::layout::kind::Kind;
 use crate::layout::record::{Brief, Head, Record};
 use crate::layout::space::damaged;
 use crate::store::long_hash::Changed;

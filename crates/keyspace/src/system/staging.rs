@@ -15,7 +15,7 @@ mod tests;
 
 use std::ops::ControlFlow;
 
-use quorate_api::{Args, CommandId as Id, Reply, command};
+use quorate_api::{Args, CommandId as Id, Kind, Reply, command};
 use quorate_engine::{EngineError, Found};
 
 use crate::context::applying::Applying;
@@ -23,7 +23,6 @@ use crate::context::number;
 use crate::context::stop::{Outcome, Stop};
 use crate::generic::databases;
 use crate::layout::codec::Decoder;
-use crate::layout::kind::Kind;
 use crate::layout::record::{Head, Record};
 use crate::layout::space::{self, damaged};
 use crate::layout::system_space;

@@ -1,7 +1,7 @@
 //! A collection during a write command. It is opened by its key, its elements are changed, and
 //! closing it writes the key's record once.
 
-use quorate_api::CommandId;
+use quorate_api::{CommandId, Kind};
 use quorate_engine::{EngineError, Found};
 
 use super::dictionary::{self, Dictionary, Spread};
@@ -9,7 +9,6 @@ use super::gathered::Gathered;
 use super::packed;
 use crate::context::applying::Applying;
 use crate::context::stop::Stop;
-use crate::layout::kind::Kind;
 use crate::layout::record::{Brief, Encoding, Head};
 use crate::store::Place;
 use crate::store::event::Event;

@@ -1,6 +1,7 @@
 //! Hashes: fields and their values under one key.
 
 pub(crate) mod change;
+mod data_type;
 pub(crate) mod expiry;
 mod fields;
 pub(crate) mod read;
@@ -8,6 +9,7 @@ pub(crate) mod times;
 
 use quorate_api::{Args, CommandId as Id};
 
+pub(crate) use self::data_type::TYPE;
 use crate::context::applying::Applying;
 use crate::context::reading::Reading;
 use crate::context::stop::Outcome;

@@ -10,12 +10,14 @@
 //! ```
 
 mod change;
+mod data_type;
 mod editing;
 mod read;
 mod view;
 
 use quorate_api::{Args, CommandId as Id, Reply};
 
+pub(crate) use self::data_type::TYPE;
 use crate::context::applying::Applying;
 use crate::context::number;
 use crate::context::reading::Reading;

@@ -1,13 +1,12 @@
 //! HSCAN, SSCAN and ZSCAN, and the cursors and options that they share with SCAN.
 
-use quorate_api::{Args, Reply};
+use quorate_api::{Args, Kind, Reply};
 use quorate_engine::{EngineError, Found};
 
 use crate::context::number;
 use crate::context::reading::Reading;
 use crate::context::stop::{Outcome, Stop};
 use crate::glob;
-use crate::layout::kind::Kind;
 use crate::types::dictionary::Dictionary;
 
 /// How many index entries a call reads by default (as Redis).

@@ -2,11 +2,13 @@
 
 mod algebra;
 mod change;
+mod data_type;
 mod read;
 
 pub(crate) use change::add;
 use quorate_api::{Args, CommandId as Id};
 
+pub(crate) use self::data_type::TYPE;
 use crate::context::applying::Applying;
 use crate::context::reading::Reading;
 use crate::context::stop::Outcome;

@@ -5,6 +5,7 @@
 
 mod change;
 mod combine;
+mod data_type;
 pub(crate) mod fences;
 pub(crate) mod geo;
 mod members;
@@ -14,19 +15,18 @@ mod request;
 pub(crate) mod score;
 mod slice;
 
-use quorate_api::{Args, CommandId as Id};
+use quorate_api::{Args, CommandId as Id, Kind};
 use quorate_engine::Reader;
 
-pub(crate) use self::change::{adds_one, restore};
+pub(crate) use self::change::adds_one;
+pub(crate) use self::data_type::TYPE;
 use self::order::Direction;
-pub(crate) use self::order::records_beside;
-pub(crate) use self::read::{content, members_in_order};
+pub(crate) use self::read::members_in_order;
 use self::request::By;
 pub(crate) use self::score::parse_weight;
 use crate::context::applying::Applying;
 use crate::context::reading::Reading;
 use crate::context::stop::{Outcome, Stop};
-use crate::layout::kind::Kind;
 use crate::layout::record::Record;
 use crate::layout::space::KeyBuf;
 use crate::types::dictionary::{Dictionary, Spread};

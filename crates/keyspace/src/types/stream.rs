@@ -19,6 +19,7 @@ mod change;
 mod claim;
 mod content;
 mod cursor;
+mod data_type;
 mod deliver;
 mod editing;
 mod entry;
@@ -42,7 +43,8 @@ use quorate_api::{Args, CommandId as Id};
 
 pub(crate) use self::change::adds_one;
 pub(crate) use self::cursor::Cursor;
-pub(crate) use self::group::{has_had_groups, records_beside};
+pub(crate) use self::data_type::TYPE;
+pub(crate) use self::group::has_had_groups;
 pub(crate) use self::wait::{awaits, first_delivery_ms, supply};
 use crate::context::applying::Applying;
 use crate::context::reading::Reading;
@@ -83,7 +85,6 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> 
     })
 }
 
-pub(crate) use content::{are_valid, content, restore};
 pub(crate) use editing::Editing;
 pub(crate) use reach::entries_asked;
 pub(crate) use view::View;

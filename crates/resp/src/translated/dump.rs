@@ -1,6 +1,6 @@
 //! DUMP: a value as RESTORE takes it, here and in Redis.
 
-use quorate_api::{Args, CommandId, OwnedArgs, Reply, command};
+use quorate_api::{Args, CommandId, Kind, OwnedArgs, Reply, command};
 use quorate_rdb::{Field, Piece, words};
 
 use super::{Finish, Translation};
@@ -27,12 +27,10 @@ fn pieces(content: &Reply) -> Option<Vec<Piece>> {
     let all = |replies: &[Reply]| replies.iter().map(bytes).collect::<Option<_>>();
     let piece = match content {
         Reply::Bulk(value) => Piece::String(value.to_vec()),
-        Reply::Array(stream) if matches!(stream.first(), Some(Reply::Simple(_))) => {
-            // What is no string becomes an empty word, which is malformed.
-            let mut all = stream.iter().skip(1).map(|word| bulk(word).unwrap_or_default());
-            return words::stream(&mut all);
-        }
-        Reply::Array(elements) => Piece::List(all(elements)?),
+        Reply::Array(elements) => match elements.split_first() {
+            Some((Reply::Simple(kind), words)) => return named(kind.as_bytes(), words),
+            _ => Piece::List(all(elements)?),
+        },
         Reply::Set(members) => Piece::Set(all(members)?),
         Reply::Map(pairs) if matches!(pairs.first(), Some((_, Reply::Double(_)))) => {
             Piece::Zset(pairs.iter().map(member).collect::<Option<_>>()?)
@@ -41,6 +39,17 @@ fn pieces(content: &Reply) -> Option<Vec<Piece>> {
         _ => return None,
     };
     Some(vec![piece])
+}
+
+/// The pieces of a value whose content is its type and the words of its pieces.
+fn named(kind: &[u8], words: &[Reply]) -> Option<Vec<Piece>> {
+    // What is no string becomes an empty word, which is malformed.
+    let mut words = words.iter().map(|word| bulk(word).unwrap_or_default());
+    match Kind::from_name(kind)? {
+        Kind::Stream => words::stream(&mut words),
+        // Released members answer these in shapes of their own.
+        Kind::String | Kind::List | Kind::Set | Kind::Zset | Kind::Hash => None,
+    }
 }
 
 fn bulk(reply: &Reply) -> Option<&[u8]> {

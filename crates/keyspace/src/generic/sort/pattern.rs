@@ -1,12 +1,11 @@
 //! Patterns of BY and GET: they lead from an element to a key or to a field of a hash.
 
 use bytes::Bytes;
-use quorate_api::Reply;
 use quorate_api::limits::KEY_BYTES_MAX;
+use quorate_api::{Kind, Reply};
 
 use crate::context::reading::Reading;
 use crate::context::stop::{Outcome, Stop};
-use crate::layout::kind::Kind;
 use crate::layout::space;
 use crate::store::hint;
 use crate::store::hint::EXPECTED_MAX;

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use quorate_api::{Args, Reply};
+use quorate_api::{Args, Kind, Reply};
 
 use crate::context::applying::Applying;
 use crate::context::stop::{Outcome, Stop};
-use crate::layout::kind::Kind;
 use crate::layout::record::{Encoding, Record};
 use crate::store::event::Event;
 

@@ -1,13 +1,12 @@
 //! Writes of hashes: HSET, HMSET, HSETNX, HDEL, HINCRBY, HINCRBYFLOAT.
 
-use quorate_api::{Args, CommandId, Reply};
+use quorate_api::{Args, CommandId, Kind, Reply};
 
 use super::expiry;
 use crate::context::applying::Applying;
 use crate::context::long_double::LongDouble;
 use crate::context::number::{self, Decimal};
 use crate::context::stop::{Outcome, Stop, wrong_arity};
-use crate::layout::kind::Kind;
 use crate::store::event::Event;
 use crate::types::editing::Editing;
 

@@ -15,6 +15,7 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
+use quorate_api::Kind;
 use quorate_engine::{EngineError, Reader};
 
 use crate::context::applying::Applying;
@@ -22,7 +23,6 @@ use crate::context::reading::Reading;
 use crate::context::stop::Stop;
 use crate::layout::codec::Decoder;
 use crate::layout::copies::Copies;
-use crate::layout::kind::Kind;
 use crate::layout::record::Record;
 use crate::layout::space::{self, KeyBuf, damaged};
 use crate::store::Store;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use quorate_api::{Args, Reply};
+use quorate_api::{Args, Kind, Reply};
 use quorate_engine::EngineError;
 
 use super::expiry;
@@ -12,7 +12,6 @@ use crate::context::applying::Applying;
 use crate::context::expiry::Time;
 use crate::context::number;
 use crate::context::stop::{Outcome, Stop};
-use crate::layout::kind::Kind;
 use crate::store::event::Event;
 use crate::types::dictionary;
 use crate::types::editing::Editing;

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use quorate_api::{Args, CommandId, Reply};
+use quorate_api::{Args, CommandId, Kind, Reply};
 
 use super::expiry::{self, Gone};
 use crate::context::applying::Applying;
@@ -11,7 +11,6 @@ use crate::context::expiry::{Origin, Time, Unit, rounded_seconds};
 use crate::context::number;
 use crate::context::reading::Reading;
 use crate::context::stop::{Outcome, Stop};
-use crate::layout::kind::Kind;
 use crate::store::event::Event;
 use crate::types::dictionary::Dictionary;
 use crate::types::editing::Editing;

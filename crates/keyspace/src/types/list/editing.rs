@@ -4,13 +4,13 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use quorate_api::Kind;
 use quorate_engine::EngineError;
 
 use super::End;
 use super::view::{self, Spread, View};
 use crate::context::applying::Applying;
 use crate::context::stop::Stop;
-use crate::layout::kind::Kind;
 use crate::layout::record::{Brief, Head};
 use crate::store::Place;
 use crate::store::event::Event;

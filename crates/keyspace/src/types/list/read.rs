@@ -2,13 +2,12 @@
 
 use std::ops::ControlFlow;
 
-use quorate_api::{Args, Reply};
+use quorate_api::{Args, Kind, Reply};
 
 use super::{End, View, negatable, place_of, range_of};
 use crate::context::number;
 use crate::context::reading::Reading;
 use crate::context::stop::{Outcome, Stop};
-use crate::layout::kind::Kind;
 use crate::types::dictionary::reply;
 
 /// LLEN key.

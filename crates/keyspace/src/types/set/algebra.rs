@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use quorate_api::{Args, CommandId as Id, Reply};
+use quorate_api::{Args, CommandId as Id, Kind, Reply};
 use quorate_engine::{EngineError, Reader};
 
 use super::change;
@@ -11,7 +11,6 @@ use crate::context::number;
 use crate::context::reading::Reading;
 use crate::context::stop::wrong_type;
 use crate::context::stop::{Outcome, Stop};
-use crate::layout::kind::Kind;
 use crate::layout::record::Record;
 use crate::types::dictionary::Dictionary;
 use crate::types::editing::Editing;

@@ -1,13 +1,12 @@
 //! Writes of sets: SADD, SREM, SMOVE, SPOP.
 
-use quorate_api::{Args, Reply};
+use quorate_api::{Args, Kind, Reply};
 use quorate_engine::EngineError;
 
 use crate::context::applying::Applying;
 use crate::context::number;
 use crate::context::stop::Outcome;
 use crate::context::stop::wrong_type;
-use crate::layout::kind::Kind;
 use crate::store::chance::Chance;
 use crate::store::event::Event;
 use crate::types::editing::Editing;

@@ -2,12 +2,11 @@
 
 use std::ops::ControlFlow;
 
-use quorate_api::{Args, Reply};
+use quorate_api::{Args, Kind, Reply};
 
 use crate::context::number;
 use crate::context::reading::Reading;
 use crate::context::stop::Outcome;
-use crate::layout::kind::Kind;
 use crate::store::chance::Chance;
 use crate::types::dictionary::Dictionary;
 use crate::types::random;

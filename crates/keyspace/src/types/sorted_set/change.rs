@@ -1,7 +1,7 @@
 //! Writes of sorted sets: ZADD, ZINCRBY, ZREM, ZREMRANGEBYRANK, ZREMRANGEBYSCORE, ZREMRANGEBYLEX,
 //! ZPOPMIN, ZPOPMAX, ZMPOP, ZRANGESTORE.
 
-use quorate_api::{Args, CommandId as Id, Reply};
+use quorate_api::{Args, CommandId as Id, Kind, Reply};
 
 use super::members::Members;
 use super::order::Direction;
@@ -13,7 +13,6 @@ use crate::context::number;
 use crate::context::patience::Patience;
 use crate::context::stop::wrong_type;
 use crate::context::stop::{Outcome, Stop};
-use crate::layout::kind::Kind;
 use crate::types::dictionary::Dictionary;
 use crate::types::editing::Editing;
 use crate::types::gathered::Gathered;

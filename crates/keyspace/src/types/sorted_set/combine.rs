@@ -3,7 +3,7 @@
 
 use std::ops::ControlFlow;
 
-use quorate_api::{Args, CommandId as Id, Reply};
+use quorate_api::{Args, CommandId as Id, Kind, Reply};
 use quorate_engine::{EngineError, Reader};
 
 use super::{change, score};
@@ -12,7 +12,6 @@ use crate::context::number;
 use crate::context::reading::Reading;
 use crate::context::stop::wrong_type;
 use crate::context::stop::{Outcome, Stop};
-use crate::layout::kind::Kind;
 use crate::layout::record::Record;
 use crate::types::dictionary::{Dictionary, Form};
 use crate::types::gathered::Gathered;

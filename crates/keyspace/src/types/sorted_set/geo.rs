@@ -5,7 +5,7 @@ mod point;
 mod request;
 mod search;
 
-use quorate_api::{Args, CommandId as Id, OwnedArgs, Reply};
+use quorate_api::{Args, CommandId as Id, Kind, OwnedArgs, Reply};
 use quorate_engine::EngineError;
 
 use self::point::Point;
@@ -13,7 +13,6 @@ use super::{change, score};
 use crate::context::applying::Applying;
 use crate::context::reading::Reading;
 use crate::context::stop::Outcome;
-use crate::layout::kind::Kind;
 use crate::types::dictionary::Dictionary;
 
 /// Carries out a write; `None` for a command that is not about places.

@@ -1,13 +1,12 @@
 //! A sorted set during a write command.
 
-use quorate_api::CommandId;
+use quorate_api::{CommandId, Kind};
 use quorate_engine::EngineError;
 
 use super::slice::{Member, Slice};
 use super::{fences, score};
 use crate::context::applying::Applying;
 use crate::context::stop::Stop;
-use crate::layout::kind::Kind;
 use crate::store::event::Event;
 use crate::types::dictionary::Dictionary;
 use crate::types::editing::{Editing, Form};

@@ -1,7 +1,7 @@
 //! Reads of sorted sets: ZSCORE, ZMSCORE, ZCARD, ZRANK, ZREVRANK, ZCOUNT, ZLEXCOUNT, ZRANGE and
 //! similar commands, ZRANDMEMBER, ZSCAN.
 
-use quorate_api::{Args, CommandId as Id, Reply, double};
+use quorate_api::{Args, CommandId as Id, Kind, Reply, double};
 use quorate_engine::EngineError;
 
 use super::order::{self, Direction};
@@ -11,7 +11,6 @@ use super::{change, score};
 use crate::context::number;
 use crate::context::reading::Reading;
 use crate::context::stop::{Outcome, Stop, wrong_arity};
-use crate::layout::kind::Kind;
 use crate::layout::record::Record;
 use crate::store::chance::Chance;
 use crate::types::dictionary::Dictionary;

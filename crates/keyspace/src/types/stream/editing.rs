@@ -3,6 +3,7 @@
 
 use std::ops::ControlFlow;
 
+use quorate_api::Kind;
 use quorate_engine::EngineError;
 
 use super::group::Groups;
@@ -11,7 +12,6 @@ use super::view::{self, FIGURES_BYTES, Figures, Order, View, decode};
 use crate::context::applying::Applying;
 use crate::context::stop::Stop;
 use crate::layout::codec::Decoder;
-use crate::layout::kind::Kind;
 use crate::layout::record::{Brief, Head};
 use crate::layout::space::damaged;
 use crate::store::Place;

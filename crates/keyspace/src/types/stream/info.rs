@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_api::command::arity_fits;
-use quorate_api::{Args, Reply};
+use quorate_api::{Args, Kind, Reply};
 use quorate_engine::EngineError;
 
 use super::change::count;
@@ -17,7 +17,6 @@ use super::view::{Order, View};
 use crate::context::number;
 use crate::context::reading::Reading;
 use crate::context::stop::{Outcome, Stop, wrong_arity};
-use crate::layout::kind::Kind;
 
 const HELP: [&str; 8] = [
     "XINFO <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_api::{Args, Reply};
+use quorate_api::{Args, Kind, Reply};
 
 use super::change::count;
 use super::deliver::no_key_or_group;
@@ -13,7 +13,6 @@ use super::view::View;
 use crate::context::number;
 use crate::context::reading::Reading;
 use crate::context::stop::Outcome;
-use crate::layout::kind::Kind;
 
 /// `[IDLE min-idle-time] start end count [consumer]`.
 struct Request<'a> {

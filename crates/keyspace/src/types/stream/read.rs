@@ -1,6 +1,6 @@
 //! XLEN, XRANGE, XREVRANGE, XREAD.
 
-use quorate_api::{Args, CommandId, Reply};
+use quorate_api::{Args, CommandId, Kind, Reply};
 
 use super::OPTIONS_FORMAT;
 use super::change::count;
@@ -11,7 +11,6 @@ use super::view::{Order, View};
 use crate::context::number;
 use crate::context::reading::Reading;
 use crate::context::stop::Outcome;
-use crate::layout::kind::Kind;
 
 /// XLEN key.
 pub(super) fn xlen(on: &Reading<'_>, args: Args<'_>) -> Outcome {

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use quorate_api::{Args, CommandId as Id, Spec};
+use quorate_api::{Args, CommandId as Id, Kind, Spec};
 use quorate_engine::EngineError;
 
 use super::group::Pending;
@@ -11,7 +11,6 @@ use super::request::Request;
 use super::view::{Order, View};
 use crate::context::awaited::{AwaitedKind, BlockedOn};
 use crate::context::reading::Reading;
-use crate::layout::kind::Kind;
 
 /// What XREAD or XREADGROUP waits for; `None` if it does not wait.
 pub(crate) fn awaits(spec: &Spec, args: Args<'_>) -> Option<BlockedOn> {

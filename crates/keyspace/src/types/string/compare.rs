@@ -1,12 +1,11 @@
 //! Conditions on a string's value, and the commands that only they make up: DELEX, DELIFEQ, DIGEST.
 
-use quorate_api::{Args, Reply};
+use quorate_api::{Args, Kind, Reply};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::context::applying::Applying;
 use crate::context::reading::Reading;
 use crate::context::stop::{Outcome, Stop, wrong_arity};
-use crate::layout::kind::Kind;
 
 /// From this cluster format on, SET knows other comparisons than IFEQ.
 const COMPARISONS_FORMAT: u64 = 3;

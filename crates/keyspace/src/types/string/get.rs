@@ -1,12 +1,11 @@
 //! Commands that return a string: GET, MGET, STRLEN, GETDEL, GETEX.
 
-use quorate_api::{Args, Reply};
+use quorate_api::{Args, Kind, Reply};
 
 use super::options::{Expiry, parse_getex};
 use crate::context::applying::Applying;
 use crate::context::reading::Reading;
 use crate::context::stop::Outcome;
-use crate::layout::kind::Kind;
 use crate::store::event::Event;
 
 /// GET key.

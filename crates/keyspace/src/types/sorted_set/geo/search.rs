@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use quorate_api::{Args, CommandId as Id, Reply};
+use quorate_api::{Args, CommandId as Id, Kind, Reply};
 
 use super::area::Area;
 use super::point::Point;
@@ -12,7 +12,6 @@ use crate::context::applying::Applying;
 use crate::context::reading::Reading;
 use crate::context::stop::wrong_type;
 use crate::context::stop::{Outcome, Stop};
-use crate::layout::kind::Kind;
 use crate::types::dictionary::Dictionary;
 use crate::types::sorted_set::order::{self, Direction};
 use crate::types::sorted_set::slice::Slice;

@@ -1,0 +1,66 @@
+//! What the commands on keys of any type need to know of each type.
+
+use quorate_api::{Args, CommandId, Kind, OwnedArgs};
+use quorate_engine::{EngineError, Reader};
+use quorate_rdb::{self as rdb, GroupPart, Piece};
+
+use super::pieces::Cursor;
+use super::restoring::{Elements, Target};
+use super::{hash, list, set, sorted_set, stream, string};
+use crate::context::applying::Applying;
+use crate::context::reading::Reading;
+use crate::context::stop::{Outcome, Stop};
+use crate::layout::record::Record;
+
+/// A result that only the engine can fail.
+pub(crate) type Read<T> = Result<T, EngineError>;
+/// Tags of records under one object id, each with about how many records have it.
+pub(crate) type Tags = Vec<(u8, u64)>;
+
+/// One type. No field has a default, so a new type can't be forgotten by a generic command.
+pub(crate) struct DataType {
+    /// Runs the reads of the type's family, among them [`Kind::length_command`]. `None` if the
+    /// length is that of the payload.
+    pub(crate) read: Option<fn(&Reading<'_>, CommandId, Args<'_>) -> Option<Outcome>>,
+    /// What OBJECT ENCODING answers.
+    pub(crate) encoding: fn(&Record<'_>) -> &'static str,
+    /// The records that a large value with this object id has besides those of its elements.
+    pub(crate) records_beside: fn(&dyn Reader, &Record<'_>, u64) -> Read<Tags>,
+    /// The reply of KV.CONTENT, from which DUMP is made. A new type answers as a stream does.
+    pub(crate) content: fn(&Reading<'_>, &Record<'_>) -> Outcome,
+    pub(crate) rdb: rdb::Kind,
+    /// The number of elements in an RDB file; `None` if only its pieces can tell their outline.
+    pub(crate) rdb_elements: fn(&dyn Reader, &Record<'_>) -> Read<Option<u64>>,
+    /// The next piece, which may be empty; `None` after the last.
+    pub(crate) next_piece: fn(&mut Cursor, &dyn Reader, &Record<'_>) -> Read<Option<Piece>>,
+    /// After the last piece: the next part of a consumer group.
+    pub(crate) next_group_part:
+        fn(&mut Cursor, &dyn Reader, &Record<'_>) -> Read<Option<GroupPart>>,
+    /// True if a client may restore these elements. `restore` finds other faults before it writes.
+    pub(crate) are_valid: fn(Elements<'_>) -> bool,
+    /// Writes the elements and the deadline of a value.
+    pub(crate) restore: fn(&mut Applying<'_>, Target<'_>, Elements<'_>) -> Result<(), Stop>,
+}
+
+impl DataType {
+    pub(crate) fn of(kind: Kind) -> &'static Self {
+        match kind {
+            Kind::String => &string::TYPE,
+            Kind::List => &list::TYPE,
+            Kind::Set => &set::TYPE,
+            Kind::Zset => &sorted_set::TYPE,
+            Kind::Hash => &hash::TYPE,
+            Kind::Stream => &stream::TYPE,
+        }
+    }
+}
+
+/// What STRLEN, HLEN and their like answer for `key`, or `None` if that is the length of its
+/// payload. It counts as no hit.
+pub(crate) fn length(on: &Reading<'_>, kind: Kind, key: &[u8]) -> Option<Outcome> {
+    let read = DataType::of(kind).read?;
+    let (args, hits) = (OwnedArgs::new([&b""[..], key]), on.met.hits.get());
+    let length = read(on, kind.length_command(), args.as_args());
+    on.met.hits.set(hits);
+    Some(length.expect("each type answers its own command"))
+}

@@ -1,0 +1,104 @@
+//! Hashes, for the commands on keys of any type.
+
+use std::ops::ControlFlow;
+
+use quorate_api::Reply;
+use quorate_engine::Reader;
+use quorate_rdb::{self as rdb, Piece};
+
+use super::expiry::{self, Gone};
+use crate::context::applying::Applying;
+use crate::context::number;
+use crate::context::reading::Reading;
+use crate::context::stop::{Outcome, Stop};
+use crate::layout::record::{Encoding, Record};
+use crate::types::data_type::{DataType, Read};
+use crate::types::dictionary::{self, Dictionary};
+use crate::types::pieces::Cursor;
+use crate::types::restoring::{Elements, Old, Target, has_passed};
+
+pub(crate) const TYPE: DataType = DataType {
+    read: Some(super::read),
+    encoding: |record| {
+        if record.head().encoding == Encoding::Raw { "hashtable" } else { "listpack" }
+    },
+    records_beside: |reader, record, object| {
+        Ok(Vec::from_iter(expiry::records_beside(reader, record, object)?))
+    },
+    content,
+    rdb: rdb::Kind::Hash,
+    rdb_elements: |reader, record| match record.head().fields_expire_ms {
+        Some(_) => Ok(None),
+        None => Ok(Some(Dictionary::of(reader, record)?.len())),
+    },
+    next_piece,
+    next_group_part: |_, _, _| Ok(None),
+    are_valid,
+    restore,
+};
+
+/// Fields that expire come with their time.
+fn content(on: &Reading<'_>, record: &Record<'_>) -> Outcome {
+    let gone = Gone::of(on, record).all()?;
+    let (mut elements, mut failed) = (Vec::new(), None);
+    Dictionary::of(on.reader, record)?.visit(&mut |name, value| {
+        if gone.contains(name) {
+            return ControlFlow::Continue(());
+        }
+        let value = dictionary::reply(value, on.copies);
+        match expiry::time_at(on, record, name) {
+            Ok(None) => elements.push((on.copies.reply(name), value)),
+            Ok(Some(time)) => {
+                let time = Reply::Int(i64::try_from(time).unwrap_or(i64::MAX));
+                elements.push((on.copies.reply(name), Reply::Array(vec![value, time])));
+            }
+            Err(error) => {
+                failed = Some(error);
+                return ControlFlow::Break(());
+            }
+        }
+        ControlFlow::Continue(())
+    })?;
+    // A hash ends with its last field.
+    let content = if elements.is_empty() { Reply::Nil } else { Reply::Map(elements) };
+    failed.map_or(Ok(content), |error| Err(error.into()))
+}
+
+fn next_piece(
+    cursor: &mut Cursor,
+    reader: &dyn Reader,
+    record: &Record<'_>,
+) -> Read<Option<Piece>> {
+    let mut fields = cursor.by_name(reader, record)?;
+    if let Some(object) = record.head().fields_expire_ms.and(record.brief().object()) {
+        for field in &mut fields {
+            field.deadline_ms = expiry::time(reader, object, &field.name)?;
+        }
+        fields.retain(|field| field.deadline_ms.is_none_or(|ms| ms > cursor.now_ms));
+    }
+    Ok(Some(Piece::Hash(fields)))
+}
+
+fn are_valid(Elements { has_times, args, first, .. }: Elements<'_>) -> bool {
+    let is_time = |time| number::parse_u64(time).is_some_and(|ms| i64::try_from(ms).is_ok());
+    !has_times || args.iter_from(first + 2).step_by(3).all(is_time)
+}
+
+fn restore(on: &mut Applying<'_>, target: Target<'_>, elements: Elements<'_>) -> Result<(), Stop> {
+    let (old, mut hash) = (target.old, target.edit(on, elements)?);
+    let mut rest = elements.args.iter_from(elements.first);
+    while let (Some(name), Some(value)) = (rest.next(), rest.next()) {
+        let time = if elements.has_times { rest.next() } else { None };
+        let time = time.and_then(number::parse_u64).filter(|time| *time > 0);
+        if has_passed(on, time) {
+            continue;
+        }
+        hash.put(on, name, value)?;
+        match (time, old) {
+            (Some(time), _) => expiry::set(on, &mut hash, name, time)?,
+            (None, Old::Kept) => drop(expiry::forget(on, &mut hash, name)?),
+            (None, Old::Replaced(_)) => {}
+        }
+    }
+    Ok(hash.close(on)?)
+}

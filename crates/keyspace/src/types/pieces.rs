@@ -1,0 +1,93 @@
+//! The pieces of a value for an RDB file, one at a time.
+
+use std::ops::ControlFlow;
+
+use quorate_engine::{EngineError, Found, Reader};
+use quorate_rdb::{Field, Fill, GroupPart, Outline, Piece};
+
+use super::data_type::DataType;
+use super::dictionary::{self, Dictionary, Form};
+use super::stream;
+use crate::layout::record::Record;
+
+/// Where the next piece begins.
+pub(crate) struct Cursor {
+    /// A place in a list, or the hash of an element's name.
+    pub(super) at: u64,
+    pub(super) stream: stream::Cursor,
+    pub(super) is_over: bool,
+    /// Fields that have expired at this time are left out.
+    pub(super) now_ms: u64,
+}
+
+/// The outline of a value, if the record of its key tells it.
+pub(crate) fn outline(
+    reader: &dyn Reader,
+    record: &Record<'_>,
+) -> Result<Option<Outline>, EngineError> {
+    let of = DataType::of(record.kind());
+    Ok((of.rdb_elements)(reader, record)?.map(|elements| Outline::plain(of.rdb, elements)))
+}
+
+impl Cursor {
+    pub(crate) fn new(now_ms: u64) -> Self {
+        Self { at: 0, stream: stream::Cursor::default(), is_over: false, now_ms }
+    }
+
+    /// The next piece of the value with this `record`.
+    pub(crate) fn next(
+        &mut self,
+        reader: &dyn Reader,
+        record: &Record<'_>,
+    ) -> Result<Option<Piece>, EngineError> {
+        while !self.is_over {
+            match (DataType::of(record.kind()).next_piece)(self, reader, record)? {
+                // The counters of a stream are a piece without elements.
+                Some(piece) if piece.elements() == 0 && !matches!(piece, Piece::Counters(_)) => {}
+                piece => return Ok(piece),
+            }
+        }
+        Ok(None)
+    }
+
+    /// After the last piece: the next part of a consumer group.
+    pub(crate) fn next_group_part(
+        &mut self,
+        reader: &dyn Reader,
+        record: &Record<'_>,
+    ) -> Result<Option<GroupPart>, EngineError> {
+        (DataType::of(record.kind()).next_group_part)(self, reader, record)
+    }
+
+    /// The next names and values. Those whose names have the same hash stay together.
+    pub(super) fn by_name(
+        &mut self,
+        reader: &dyn Reader,
+        record: &Record<'_>,
+    ) -> Result<Vec<Field>, EngineError> {
+        let (mut all, mut fill, mut next) = (Vec::<Field>::new(), Fill::default(), None);
+        let dictionary = Dictionary::of(reader, record)?;
+        let is_spread = record.head().is_spread;
+        let mut take = |name: &[u8], value: &Found<'_>| {
+            if is_spread && fill.is_full() {
+                let last = all.last().map(|last| dictionary::hash(&last.name));
+                next = Some(dictionary::hash(name)).filter(|hash| Some(*hash) != last);
+            }
+            if next.is_some() {
+                return ControlFlow::Break(());
+            }
+            all.push(Field { name: name.to_vec(), value: value.to_vec(), deadline_ms: None });
+            fill.add(name.len() + value.len());
+            ControlFlow::Continue(())
+        };
+        match dictionary.form {
+            Form::Packed { .. } => dictionary.visit(&mut take)?,
+            Form::Spread(spread) => {
+                let first = u32::try_from(self.at).unwrap_or(u32::MAX);
+                spread.visit(reader, first, u32::MAX, &mut take)?;
+            }
+        }
+        (self.at, self.is_over) = (next.unwrap_or_default().into(), next.is_none());
+        Ok(all)
+    }
+}

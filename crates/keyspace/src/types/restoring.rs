@@ -1,0 +1,69 @@
+//! What RESTORE and an import hand to a type: the key, and the words of its elements.
+
+use quorate_api::{Args, Kind, Reply};
+
+use super::editing::Editing;
+use crate::context::applying::Applying;
+use crate::context::stop::Stop;
+use crate::layout::record::Brief;
+use crate::store::Place;
+
+/// The type of a hash whose fields come with deadlines.
+const HASH_TIMES: &[u8] = b"hash-times";
+
+/// What becomes of the key's old value.
+#[derive(Clone, Copy)]
+pub(crate) enum Old {
+    Replaced(Option<Brief>),
+    /// The elements are added to it.
+    Kept,
+}
+
+/// The key that is restored.
+pub(crate) struct Target<'k> {
+    pub(crate) place: Place<'k>,
+    pub(crate) old: Old,
+    pub(crate) expire_ms: Option<u64>,
+}
+
+/// A type, and the elements after it.
+#[derive(Clone, Copy)]
+pub(crate) struct Elements<'a> {
+    pub(crate) kind: Kind,
+    pub(super) has_times: bool,
+    pub(super) args: Args<'a>,
+    pub(super) first: usize,
+}
+
+impl<'a> Elements<'a> {
+    /// The type is at `at`. Strings are restored by SET.
+    pub(crate) fn of(args: Args<'a>, at: usize) -> Option<Self> {
+        let has_times = args.at(at) == HASH_TIMES;
+        let is_named = |kind: &Kind| *kind != Kind::String && kind.name().as_bytes() == args.at(at);
+        let kind = if has_times { Kind::Hash } else { Kind::ALL.into_iter().find(is_named)? };
+        Some(Self { kind, has_times, args, first: at + 1 })
+    }
+}
+
+impl<'k> Target<'k> {
+    /// Opens the key for `elements` that have names: those of a set, a sorted set or a hash.
+    pub(super) fn edit(
+        self,
+        on: &mut Applying<'_>,
+        Elements { kind, has_times, args, first }: Elements<'_>,
+    ) -> Result<Editing<'k>, Stop> {
+        if !args.len().saturating_sub(first).is_multiple_of(2 + usize::from(has_times)) {
+            return Err(Reply::syntax().into());
+        }
+        let mut collection = match self.old {
+            Old::Replaced(old) => Editing::new(on, self.place, old, kind),
+            Old::Kept => Editing::open(on, self.place.key, kind)?,
+        };
+        collection.expire_at(self.expire_ms);
+        Ok(collection)
+    }
+}
+
+pub(crate) fn has_passed(on: &Applying<'_>, deadline_ms: Option<u64>) -> bool {
+    deadline_ms.is_some_and(|deadline_ms| deadline_ms <= on.expiry_clock())
+}

@@ -1,0 +1,59 @@
+//! Sets, for the commands on keys of any type.
+
+use std::ops::ControlFlow;
+
+use quorate_api::Reply;
+use quorate_engine::Reader;
+use quorate_rdb::{self as rdb, Piece};
+
+use crate::context::applying::Applying;
+use crate::context::reading::Reading;
+use crate::context::stop::{Outcome, Stop};
+use crate::layout::record::{Encoding, Record};
+use crate::types::data_type::{DataType, Read};
+use crate::types::dictionary::Dictionary;
+use crate::types::pieces::Cursor;
+use crate::types::restoring::{Elements, Target};
+
+pub(crate) const TYPE: DataType = DataType {
+    read: Some(super::read),
+    encoding: |record| match record.head().encoding {
+        Encoding::Auto => "intset",
+        Encoding::Text => "listpack",
+        Encoding::Raw => "hashtable",
+    },
+    records_beside: |_, _, _| Ok(Vec::new()),
+    content,
+    rdb: rdb::Kind::Set,
+    rdb_elements: |reader, record| Ok(Some(Dictionary::of(reader, record)?.len())),
+    next_piece,
+    next_group_part: |_, _, _| Ok(None),
+    are_valid: |_| true,
+    restore,
+};
+
+fn content(on: &Reading<'_>, record: &Record<'_>) -> Outcome {
+    let mut members = Vec::new();
+    Dictionary::of(on.reader, record)?.visit(&mut |name, _| {
+        members.push(on.copies.reply(name));
+        ControlFlow::Continue(())
+    })?;
+    Ok(Reply::Set(members))
+}
+
+fn next_piece(
+    cursor: &mut Cursor,
+    reader: &dyn Reader,
+    record: &Record<'_>,
+) -> Read<Option<Piece>> {
+    let all = cursor.by_name(reader, record)?;
+    Ok(Some(Piece::Set(all.into_iter().map(|it| it.name).collect())))
+}
+
+fn restore(on: &mut Applying<'_>, target: Target<'_>, elements: Elements<'_>) -> Result<(), Stop> {
+    let mut set = target.edit(on, elements)?;
+    for name in elements.args.iter_from(elements.first).step_by(2) {
+        super::add(on, &mut set, name)?;
+    }
+    Ok(set.close(on)?)
+}

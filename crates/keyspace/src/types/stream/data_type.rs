@@ -1,0 +1,40 @@
+//! Streams, for the commands on keys of any type.
+
+use quorate_rdb::{self as rdb};
+
+use super::{Editing, View, content, group};
+use crate::context::applying::Applying;
+use crate::context::reading::Reading;
+use crate::context::stop::{Outcome, Stop};
+use crate::layout::record::Record;
+use crate::types::data_type::DataType;
+use crate::types::restoring::{Elements, Old, Target};
+
+pub(crate) const TYPE: DataType = DataType {
+    read: Some(super::read),
+    encoding: |_| "stream",
+    records_beside: |reader, _, object| Ok(Vec::from_iter(group::records_beside(reader, object)?)),
+    content,
+    rdb: rdb::Kind::Stream,
+    rdb_elements: |_, _| Ok(None),
+    next_piece: |cursor, reader, record| cursor.stream.next_piece(&View::of(reader, record)?),
+    next_group_part: |cursor, reader, record| {
+        cursor.stream.next_group_part(&View::of(reader, record)?)
+    },
+    are_valid: |elements| content::are_valid(elements.args, elements.first),
+    restore,
+};
+
+fn content(on: &Reading<'_>, record: &Record<'_>) -> Outcome {
+    on.budgeted.keep_all();
+    Ok(content::content(&View::of(on.reader, record)?, on.copies)?)
+}
+
+fn restore(on: &mut Applying<'_>, target: Target<'_>, elements: Elements<'_>) -> Result<(), Stop> {
+    let mut stream = match target.old {
+        Old::Replaced(old) => Editing::new(on, target.place, old),
+        Old::Kept => Editing::open(on, target.place.key)?,
+    };
+    stream.expire_at(target.expire_ms);
+    content::restore(on, stream, elements.args, elements.first)
+}
