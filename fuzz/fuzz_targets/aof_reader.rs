@@ -4,5 +4,5 @@
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|file: &[u8]| {
-    quorate_app::check_append_only(file);
+    quorate_import::check_append_only(file);
 });

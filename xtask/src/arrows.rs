@@ -44,13 +44,19 @@ const CRATES: &[Row] = &[
         "quorate-embed",
         &["env", "api", "node", "offline", "resp", "http", "etcd", "tls"],
     ),
+    row("client", "quorate-client", &["env", "api", "rdb", "resp", "http", "tls"]),
+    row(
+        "import",
+        "quorate-import",
+        &["env", "api", "script", "rdb", "resp", "etcd", "embed", "client"],
+    ),
     // The binary connects the command line to the library, so it imports it.
     row(
         "app",
         "quorate-app",
         &[
             "env", "api", "script", "rdb", "node", "offline", "resp", "http", "etcd", "backup",
-            "embed",
+            "embed", "client", "import",
         ],
     ),
     row("sim", "quorate-sim", &["env", "engine", "api", "keyspace", "consensus", "node", "embed"]),
@@ -87,7 +93,7 @@ const HOMES: &[Home] = &[
     Home { dependency: "tower", crates: &["http"] },
     Home { dependency: "h2", crates: &["etcd"] },
     Home { dependency: "prost", crates: &["etcd"] },
-    Home { dependency: "base64", crates: &["http", "etcd", "backup", "app"] },
+    Home { dependency: "base64", crates: &["http", "etcd", "backup", "client", "app"] },
     Home { dependency: "clap", crates: &["app"] },
     Home { dependency: "clap_complete", crates: &["app"] },
     Home { dependency: "clap_mangen", crates: &["app"] },

@@ -9,7 +9,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 
 use crate::flags::table::{CommandTable, Flag, Offer, REST_SEPARATOR, ValueKind};
 use crate::flags::{COMMANDS, GROUPS, foreign};
-use crate::layers::{Layer, Source, truth};
+use crate::settings::layers::{Layer, Source, truth};
 
 /// What the user wants.
 #[derive(Debug)]

@@ -24,15 +24,15 @@ use std::time::{Duration, Instant};
 use quorate_env::Env;
 use quorate_env::real::Executor;
 
+use crate::commands::status::View;
 use crate::failure::Failure;
 use crate::flags::DEMO;
-use crate::layers::{Layer, Layers};
-use crate::report::Report;
-use crate::status::View;
+use crate::settings::layers::{Layer, Layers};
 use crate::stop::{self, Stop};
 use drill::{Drill, SharedDrill};
 use nodes::Nodes;
 use plan::Plan;
+use quorate_client::report::Report;
 use watch::Watch;
 
 /// How long all nodes may need to become voters. The first start takes longer, because it allocates

@@ -2,6 +2,9 @@
 
 use std::fmt;
 
+use quorate_client::advice;
+use quorate_client::halt::Halt;
+
 /// Why a command failed. This also decides its exit code.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
@@ -29,6 +32,11 @@ impl Failure {
         Self::Usage(text.into())
     }
 
+    /// No node has answered, for these reasons.
+    pub(crate) fn unanswered(why: String) -> Self {
+        Self::Other(advice::on_asking(why))
+    }
+
     /// Anything else.
     pub(crate) fn other(text: impl Into<String>) -> Self {
         Self::Other(text.into())
@@ -52,5 +60,11 @@ impl From<std::io::Error> for Failure {
             std::io::ErrorKind::BrokenPipe => Self::OutputClosed,
             _ => Self::other(format!("can't write the output: {error}")),
         }
+    }
+}
+
+impl From<Halt> for Failure {
+    fn from(halt: Halt) -> Self {
+        Self::Other(halt.to_string())
     }
 }

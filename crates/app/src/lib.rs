@@ -2,65 +2,25 @@
 //! layers of raw settings, then checked settings, then a node. `status` and `demo` look at nodes
 //! from outside.
 
-mod advice;
-mod allocator;
-mod audit;
-mod backup;
 mod cli;
-mod credentials;
-mod data;
-mod defaults;
+mod commands;
 mod demo;
-mod destination;
-mod doctor;
-mod encoding;
-mod export;
-#[cfg(feature = "failpoints")]
-mod failpoints;
 mod failure;
-mod file;
 mod flags;
-mod health;
-mod http;
-mod import;
-mod inspect;
-mod joining;
-mod layers;
-mod listeners;
-mod logging;
-mod login;
-mod member;
-mod memory;
-mod moment;
-mod notify;
-mod open_files;
 mod output;
-mod path;
 mod private;
-mod progress;
-mod recover;
-mod redis;
-mod report;
-mod secret;
 mod serve;
 mod settings;
-mod shell;
-mod size;
-mod status;
 mod stop;
-mod table;
-mod tls;
-mod tool;
-mod variables;
-mod versioned;
-mod watch;
 
 use std::io::Write as _;
 use std::process::ExitCode;
 
+use commands::{
+    backup, data, doctor, export, health, import, inspect, member, recover, shell, status,
+    versioned,
+};
 use failure::Failure;
-#[doc(hidden)]
-pub use import::fuzzing::check_append_only;
 
 /// Exit code for wrong flags or settings, as clap has it.
 const USAGE_CODE: u8 = 2;

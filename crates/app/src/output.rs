@@ -1,13 +1,16 @@
 //! The output of commands.
 
+pub(crate) mod moment;
+pub(crate) mod table;
+
 use std::io::{self, Write};
 
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
 use crate::flags::table::CommandTable;
-use crate::layers::{Layer, Layers};
-use crate::{moment, settings};
+use crate::settings;
+use crate::settings::layers::{Layer, Layers};
 
 /// The reader of the output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::Mode;
 
-use crate::layers::{Layers, items};
-use crate::path;
+use crate::settings::layers::{Layers, items};
+use crate::settings::path;
 
 const OTHERS_READ: u32 = 0o004;
 const OTHERS_ENTER: u32 = 0o001;

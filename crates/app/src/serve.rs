@@ -1,21 +1,34 @@
 //! `quorate serve`: starts a node from the settings, and runs it until it is told to stop.
 
+pub(crate) mod advice;
+pub(crate) mod allocator;
+pub(crate) mod credentials;
+pub(crate) mod defaults;
+#[cfg(feature = "failpoints")]
+pub(crate) mod failpoints;
+pub(crate) mod joining;
+pub(crate) mod logging;
+pub(crate) mod memory;
+pub(crate) mod notify;
+pub(crate) mod open_files;
+pub(crate) mod variables;
+
 use std::io::Write;
 use std::path::Path;
 
 use quorate::tls::{MemberFiles, Renewal, Tls};
 use quorate::{AuditLog, End, Env, IdentityError, ServeError, Server, StartError};
 use quorate_backup::Plan;
+use quorate_client::progress;
 
+use crate::commands::inspect;
 use crate::failure::Failure;
 use crate::flags::SERVE;
-use crate::layers::{Layer, Layers};
 use crate::settings::Settings;
+use crate::settings::layers::{Layer, Layers};
+use crate::settings::{file, path};
 use crate::stop::Stop;
-use crate::{
-    advice, allocator, credentials, defaults, file, inspect, joining, logging, notify, open_files,
-    path, private, progress, stop, variables,
-};
+use crate::{private, stop};
 
 /// What the nodes of the demo have in addition. `serve` has none, whatever its settings say.
 pub(crate) trait Harness {
@@ -160,7 +173,7 @@ async fn serve(
     open_files::raise_file_limit(&env, config.connections_max);
     allocator::limit_huge_pages(&env, config.node.max_memory_bytes);
     #[cfg(feature = "failpoints")]
-    let env = crate::failpoints::armed(env, &config.node.data_dir)?;
+    let env = crate::serve::failpoints::armed(env, &config.node.data_dir)?;
     let audit = audit.map(|log| log.open(&env, &id)).transpose();
     let audit = audit.map_err(|error| told(&error.to_string()))?;
     let on_data_volume = config.node.backups_on_data_volume.clone();

@@ -2,6 +2,16 @@
 //!
 //! Every error names the setting in the form in which it was given, its value, and what to do.
 
+pub(crate) mod audit;
+pub(crate) mod file;
+pub(crate) mod layers;
+pub(crate) mod listeners;
+pub(crate) mod path;
+pub(crate) mod secret;
+pub(crate) mod size;
+pub(crate) mod tls;
+pub(crate) mod tool;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -13,11 +23,12 @@ use quorate_api::{Consistency, EvictionPolicy};
 use quorate_backup::Plan;
 use tracing_subscriber::EnvFilter;
 
+use crate::commands::backup;
 use crate::failure::Failure;
-use crate::layers::{Layers, items, truth};
-use crate::listeners::Addresses;
-use crate::logging::{Format, Logging};
-use crate::{audit, backup, memory, path, secret, size, tls};
+use crate::serve::logging::{Format, Logging};
+use crate::serve::memory;
+use crate::settings::layers::{Layers, items, truth};
+use crate::settings::listeners::Addresses;
 
 /// Everything that `quorate serve` needs.
 #[derive(Debug)]
@@ -395,7 +406,7 @@ mod tests {
     use super::*;
     use crate::flags::SERVE;
     use crate::flags::table::Offer;
-    use crate::layers::{Layer, Source};
+    use crate::settings::layers::{Layer, Source};
 
     fn layer(source: Source, values: &[(&'static str, &str)]) -> Layer {
         let mut layer = Layer::new(source);

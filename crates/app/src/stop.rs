@@ -10,7 +10,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
-use crate::logging;
+use crate::serve::logging;
 
 /// The exit code after a second signal, the same as shells use for SIGINT.
 const INTERRUPTED_CODE: i32 = 130;

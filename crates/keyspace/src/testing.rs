@@ -46,7 +46,7 @@ impl Play {
         let mut play = Self::default();
         let record = Bytes::from(vec![format]);
         play.entry(|keyspace| {
-            keyspace.system_put(system_space::CLUSTER_FORMAT, record).expect("put")
+            keyspace.system_put(system_space::CLUSTER_FORMAT, record).expect("put");
         });
         play
     }

@@ -9,7 +9,9 @@ fn is_below_the_binary(path: &str) -> bool {
     let is_code = path.starts_with("src/")
         || path.split_once("/src/").is_some_and(|(dir, _)| dir.starts_with("crates/"));
     // Both have their own command lines.
-    let is_binary = ["crates/app/", "crates/sim/"].iter().any(|dir| path.starts_with(dir));
+    let is_binary = ["crates/app/", "crates/client/", "crates/import/", "crates/sim/"]
+        .iter()
+        .any(|dir| path.starts_with(dir));
     is_code && !is_binary && !path.ends_with("/documentation.rs")
 }
 

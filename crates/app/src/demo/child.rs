@@ -20,10 +20,10 @@ use rustix::process::{Signal, getpid, kill_process, set_parent_process_death_sig
 use tokio::sync::watch;
 
 use super::pipe::{self, Member, Message, Orders, Sample, State};
-use crate::allocator;
 use crate::failure::Failure;
-use crate::layers::Layer;
+use crate::serve::allocator;
 use crate::serve::{self, Harness};
+use crate::settings::layers::Layer;
 use clock::{SlowClock, Speed};
 use net::FaultyNet;
 

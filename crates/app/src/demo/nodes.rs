@@ -6,16 +6,16 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
+use quorate_client::report::{self, Report};
 use quorate_env::Env;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::child;
 use super::pipe::{Orders, Pipes, Sample, State};
 use super::plan::Plan;
+use crate::commands::inspect;
 use crate::failure::Failure;
 use crate::flags::SERVE;
-use crate::inspect;
-use crate::report::{self, Report};
 
 /// If a node on this machine takes longer, it counts as not answering.
 const PATIENCE: Duration = Duration::from_millis(500);

@@ -6,9 +6,11 @@ use std::path::{Path, PathBuf};
 
 use quorate_env::{Env, Listener};
 
+use crate::commands::inspect;
 use crate::failure::Failure;
-use crate::layers::Layers;
-use crate::{inspect, memory, path, settings};
+use crate::serve::memory;
+use crate::settings::layers::Layers;
+use crate::settings::{self, path};
 
 /// The default for the first port.
 const PORT: u16 = 7400;
@@ -237,7 +239,7 @@ fn look(dir: &Path) -> Result<Before, Failure> {
 mod tests {
     use super::*;
     use crate::flags::DEMO;
-    use crate::layers::{Layer, Source};
+    use crate::settings::layers::{Layer, Source};
 
     fn layers(dir: &Path, flags: &[(&'static str, &str)]) -> Layers {
         let mut layer = Layer::new(Source::Flag);

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use quorate_client::report::Report;
 use quorate_env::Env;
 
 use super::drill::SharedDrill;
 use super::nodes;
-use crate::report::Report;
 
 /// The last known state of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -120,7 +120,7 @@ fn change(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::Member;
+    use quorate_client::report::Member;
 
     #[test]
     fn who_joins_and_leaves_is_told_once() {

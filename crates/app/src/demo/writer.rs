@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use quorate_client::redis::{Unanswered, call_once};
 use quorate_env::Env;
-use quorate_resp::{Client, Value};
-use tokio::time::{sleep, timeout};
+use quorate_resp::Value;
+use tokio::time::sleep;
 
 use super::drill::SharedDrill;
 use super::ledger::Outcome;
@@ -126,15 +127,10 @@ async fn call(
     command: &[&str],
     patience: Duration,
 ) -> Result<Value, Outcome> {
-    let mut failure = Outcome::Refused;
-    let exchange = async {
-        let mut client = Client::new(env.net.connect(addr).await.ok()?);
-        // After a SELECT that has failed, the command would change the user's database.
-        let Value::Simple(_) = client.call(["SELECT", DATABASE]).await.ok()? else { return None };
-        failure = Outcome::Unknown;
-        client.call(command).await.ok()
-    };
-    timeout(patience, exchange).await.ok().flatten().ok_or(failure)
+    call_once(env, (addr, DATABASE), command, patience).await.map_err(|why| match why {
+        Unanswered::NotSent => Outcome::Refused,
+        Unanswered::Unknown => Outcome::Unknown,
+    })
 }
 
 #[cfg(test)]

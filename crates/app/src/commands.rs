@@ -1,0 +1,16 @@
+//! The commands that ask a cluster, or look at the directory of a stopped node.
+
+pub(crate) mod backup;
+pub(crate) mod data;
+pub(crate) mod destination;
+pub(crate) mod doctor;
+pub(crate) mod export;
+pub(crate) mod health;
+pub(crate) mod import;
+pub(crate) mod inspect;
+pub(crate) mod member;
+pub(crate) mod recover;
+pub(crate) mod shell;
+pub(crate) mod status;
+pub(crate) mod versioned;
+pub(crate) mod watch;

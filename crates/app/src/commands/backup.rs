@@ -1,0 +1,261 @@
+//! `quorate backup`: saves the state of a cluster to a file, and makes a new cluster from such a
+//! file.
+
+mod download;
+mod input;
+mod place;
+pub(crate) mod plan;
+mod upload;
+
+use std::io::{self, Write};
+use std::path::Path;
+use std::sync::Arc;
+
+use quorate::NodeConfig;
+use quorate_backup::s3::Location;
+use quorate_backup::{File, Name};
+use quorate_client::http::Server;
+use quorate_client::progress::{self, Progress, Unit};
+use quorate_env::mux::Protocol;
+use quorate_env::real::Executor;
+use quorate_offline::backup::{self, Checked, RestoreError, Verified};
+use serde_json::{Value, json};
+
+use self::download::Source;
+use self::input::{Input, Newest};
+use self::place::{Place, failed};
+use self::upload::{Target, is_unread};
+use crate::commands::destination::{self, STANDARD};
+use crate::failure::Failure;
+use crate::flags::{BACKUP_CREATE, BACKUP_LIST, BACKUP_RESTORE, BACKUP_VERIFY};
+use crate::output::show;
+use crate::output::{moment, table};
+use crate::settings::layers::{Layer, Layers};
+use crate::settings::{self, path, tls, tool};
+use crate::stop::{self, Stop};
+
+/// The cache of the disk engine during a restore. It can be small, because nothing is read again.
+const CACHE_BYTES: u64 = 1024 * 1024;
+/// For a user whom the node does not tell its size. With this guess, a backup may have a terabyte.
+const GUESSED_BYTES: u64 = 256 << 30;
+
+/// Shows the warnings that a node would log: a transfer may wait for S3 for minutes.
+fn show_warnings() {
+    struct Said;
+    impl Write for Said {
+        fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+            progress::say(String::from_utf8_lossy(line).trim_end());
+            Ok(line.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+    let lines = tracing_subscriber::fmt().without_time().with_level(false).with_target(false);
+    // It fails only if they are shown already.
+    drop(lines.with_env_filter("quorate_backup=warn").with_writer(|| Said).try_init());
+}
+
+/// True for JSON.
+fn wants_json(layers: &Layers) -> Result<bool, Failure> {
+    let words = [("table", false), ("json", true)];
+    let output = layers.parse("output", |text| settings::choice(text, &words))?;
+    Ok(output.unwrap_or(false))
+}
+
+/// `quorate backup create`.
+///
+/// # Errors
+/// There is no backup.
+pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
+    show_warnings();
+    let layers = tool::layers(BACKUP_CREATE, flags, Protocol::Http)?;
+    let json = wants_json(&layers)?;
+    let missing = || Failure::usage("name a file, or - for standard output");
+    let target = Place::of(&layers, "file")?.ok_or_else(missing)?;
+    let addrs = tool::addrs(&layers)?;
+    let stale = layers
+        .parse("stale", |text| settings::choice(text, &[("true", true), ("false", false)]))?;
+    let (env, executor) = (tls::env(&layers)?, Executor::new()?);
+    let server = executor.run(Server::first_of(&env, &addrs, tool::login(&layers)?));
+    let server = server.map_err(Failure::unanswered)?;
+    let source =
+        Source { net: Arc::clone(&env.net), server: server.clone(), stale: stale.unwrap_or(false) };
+    let fetch = |sink: &mut dyn Write, stop: Option<&Stop>| {
+        source.fetch(sink, &|| stop.is_some_and(Stop::is_asked)).map_err(Failure::other)
+    };
+    // What is unfinished is removed before the command ends.
+    let on_signals = || stop::on_signals(false, None).map_err(failed);
+    let (checked, target) = match target {
+        Place::Local(path) => {
+            let stop = (path != STANDARD).then(on_signals).transpose()?;
+            let fill = |sink: &mut dyn Write| fetch(sink, stop.as_ref());
+            (destination::write(&path, "a backup", out, fill)?, path)
+        }
+        Place::S3(location) => {
+            let target = Target::of(&layers, &location)?;
+            // If the node has a problem, the request for the backup reports it.
+            let node = executor.run(server.ask(&env, "GET /v1/node", &Value::Null)).ok();
+            let bytes = node.and_then(|node| node.pointer("/engine/payload_bytes")?.as_u64());
+            let (bytes, stop) = (bytes.unwrap_or(GUESSED_BYTES), on_signals()?);
+            let checked = target.upload(bytes, stop.clone(), |sink| fetch(sink, Some(&stop)))?;
+            (Some(checked), location.to_string())
+        }
+    };
+    let Some(checked) = checked else { return Ok(()) };
+    let Checked { header, file_bytes, raw_bytes } = checked;
+    let facts = [
+        ("file", Value::from(target)),
+        ("cluster", header.cluster.to_string().into()),
+        ("index", header.index.0.into()),
+        ("term", header.term.0.into()),
+        ("taken_at_ms", header.taken_ms.into()),
+        ("last_write_ms", header.timestamp_ms.into()),
+        ("bytes", file_bytes.into()),
+        ("bytes_restored", raw_bytes.into()),
+    ];
+    show(&facts, json, out)
+}
+
+/// `quorate backup list`.
+///
+/// # Errors
+/// The place can't be listed.
+pub(crate) fn list(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
+    let layers = tool::layers(BACKUP_LIST, flags, Protocol::Http)?;
+    let json = wants_json(&layers)?;
+    let missing = || Failure::usage("name a directory, or s3://BUCKET/PREFIX");
+    let destination = Place::of(&layers, "place")?.ok_or_else(missing)?.destination(&layers)?;
+    let backups = place::backups_in(&*destination)?;
+    if json {
+        let object = |(Name { at_ms, index, cluster }, File { name, bytes })| {
+            json!({
+                "name": name, "cluster": cluster, "at_ms": at_ms, "index": index, "bytes": bytes,
+            })
+        };
+        let backups = Vec::from_iter(backups.into_iter().map(object));
+        return Ok(writeln!(out, "{:#}", json!({ "backups": backups }))?);
+    }
+    if backups.is_empty() {
+        return Ok(writeln!(out, "{destination} has no scheduled backups")?);
+    }
+    let now_ms = quorate::env::real::env().clock.wall_ms();
+    let row = |(name, file): (Name, File)| {
+        vec![file.name, file.bytes.to_string(), moment::show(name.at_ms, now_ms)]
+    };
+    let rows = Vec::from_iter(backups.into_iter().map(row));
+    let lines = table::lines(&["NAME", "BYTES", "TAKEN AT"], &rows);
+    Ok(lines.iter().try_for_each(|line| writeln!(out, "{line}"))?)
+}
+
+fn unusable(name: &str, error: &RestoreError) -> Failure {
+    Failure::other(format!("{name}: {error}"))
+}
+
+fn facts(backup: &Input, verified: &Verified) -> Vec<(&'static str, Value)> {
+    let header = verified.header;
+    vec![
+        ("file", backup.name.clone().into()),
+        ("cluster", header.cluster.to_string().into()),
+        ("index", header.index.0.into()),
+        ("term", header.term.0.into()),
+        ("taken_at_ms", header.taken_ms.into()),
+        ("last_write_ms", header.timestamp_ms.into()),
+        ("keys", verified.keys.into()),
+        ("records", verified.records.into()),
+        ("bytes", verified.file_bytes.into()),
+        ("bytes_restored", verified.raw_bytes.into()),
+    ]
+}
+
+/// Reads the whole backup, and checks that it is complete.
+fn checked(backup: &Input) -> Result<Verified, Failure> {
+    let read = || {
+        let (mut input, bytes) = backup.open()?;
+        let mut progress = Progress::new();
+        let mut tell = |done| progress.show("checked", Unit::Bytes, done, bytes);
+        Ok::<_, Failure>(backup::verify(&mut *input, &mut tell))
+    };
+    let is_remote = backup.name.starts_with(Location::SCHEME);
+    let verified = match read()? {
+        // A byte that has changed on its way here must not condemn a good backup.
+        Err(RestoreError::Backup(error)) if is_remote && !is_unread(&error) => read()?,
+        verified => verified,
+    };
+    verified.map_err(|error| unusable(&backup.name, &error))
+}
+
+/// `quorate backup verify`.
+///
+/// # Errors
+/// It is not complete.
+pub(crate) fn verify(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
+    show_warnings();
+    let layers = tool::layers(BACKUP_VERIFY, flags, Protocol::Http)?;
+    let json = wants_json(&layers)?;
+    let backup = Input::of(&layers, Newest::OfAll)?;
+    let verified = checked(&backup)?;
+    show(&facts(&backup, &verified), json, out)
+}
+
+/// `quorate backup restore`.
+///
+/// # Errors
+/// There is no new cluster.
+pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
+    show_warnings();
+    let layers = tool::layers(BACKUP_RESTORE, flags, Protocol::Http)?;
+    let json = wants_json(&layers)?;
+    let advice = "say where the new node keeps its data";
+    let dir = layers.require("data-dir", path::resolve, advice)?;
+    let id = layers.require("id", settings::id, "name the new node")?;
+    let mut config = NodeConfig::new(&id, &dir);
+    if layers.parse("engine", settings::on_disk)? == Some(true) {
+        config.keep_on_disk(CACHE_BYTES);
+    }
+    let env = quorate::env::real::env();
+    #[cfg(feature = "failpoints")]
+    let env = crate::serve::failpoints::armed(env, Path::new(&dir))?;
+    backup::check_place(&env, Path::new(&dir))
+        .map_err(|error| Failure::other(error.to_string()))?;
+    let backup = Input::of(&layers, Newest::OfOneCluster)?;
+    if backup.name != STANDARD {
+        // Checked first, so that nothing is changed if the backup is damaged.
+        checked(&backup)?;
+    }
+    let (mut input, bytes) = backup.open()?;
+    let mut progress = Progress::new();
+    let executor = Executor::new()?;
+    let mut tell = |done| progress.show("restored", Unit::Bytes, done, bytes);
+    let restoring = backup::restore(&env, &mut *input, &config, &mut tell);
+    let restored = executor.run(restoring);
+    drop(progress);
+    let restored = restored.map_err(|error| unusable(&backup.name, &error))?;
+    let steps = next_steps(&dir, &id, config.cellar.kind().name());
+    let mut all = vec![
+        ("data_dir", Value::from(dir)),
+        ("id", id.into()),
+        ("engine", config.cellar.kind().name().into()),
+        ("new_cluster", restored.cluster.to_string().into()),
+        ("new_index", restored.index.0.into()),
+    ];
+    all.extend(facts(&backup, &restored.verified));
+    show(&all, json, out)?;
+    if !json {
+        write!(out, "{steps}")?;
+    }
+    Ok(())
+}
+
+/// What to do after a restore. Users of etcd would restore on every machine.
+fn next_steps(dir: &str, id: &str, engine: &str) -> String {
+    format!(
+        "\nRestored: a new cluster of one member. Do not restore on other machines: each would be \
+         a cluster of its own.\n\
+         1. Start this node: quorate serve --data-dir {dir} --id {id} --engine {engine}, with its \
+         other settings.\n\
+         2. Start the other nodes with empty data directories, and with --join and this node's \
+         address, or with --bootstrap-expect and --peers as usual. They fetch the data from it.\n"
+    )
+}

@@ -1,0 +1,150 @@
+//! Fetches a backup from a node over HTTP. It is checked while it is written. However large it is,
+//! both sides need only a limited amount of memory.
+
+use std::io::{self, Read, Write};
+use std::sync::Arc;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::time::{Duration, Instant};
+
+use quorate_client::http::Server;
+use quorate_client::progress::{Progress, Unit};
+use quorate_env::real::Executor;
+use quorate_env::{Net, Stream};
+use quorate_offline::backup::{self, BackupError, Checked};
+use tokio::io::AsyncReadExt as _;
+
+/// A node that sends nothing for this long counts as gone.
+const PATIENCE: Duration = Duration::from_secs(60);
+const READ_BYTES: usize = 256 * 1024;
+/// How often a command that waits for the node looks for a signal.
+const TICK: Duration = Duration::from_millis(100);
+/// So much is fetched ahead of what is written, as fast as the node sends.
+const AHEAD_BYTES: usize = 8 << 20;
+/// Beyond that, fetching slows down but goes on: a node closes a connection on which nothing moves,
+/// and notices a reader only when megabytes have left the kernel's buffers.
+const SLOW_BYTES_PER_SECOND: u32 = 128 << 10;
+/// This lasts for longer than a request to S3 is repeated.
+const AHEAD_BYTES_MAX: usize = 128 << 20;
+
+/// The node that sends the backup.
+pub(super) struct Source {
+    pub(super) net: Arc<dyn Net>,
+    pub(super) server: Server,
+    pub(super) stale: bool,
+}
+
+/// For how long fetching waits for the writer after a piece of `bytes`; `None` for no limit.
+fn pause(ahead_bytes: usize, bytes: usize) -> Option<Duration> {
+    let slowly = Duration::from_secs(bytes as u64) / SLOW_BYTES_PER_SECOND;
+    let pause = if ahead_bytes > AHEAD_BYTES { slowly } else { Duration::ZERO };
+    (ahead_bytes < AHEAD_BYTES_MAX).then_some(pause)
+}
+
+/// The node's answer, which the check reads like a file. The writer gets a copy of each piece.
+struct Fetching<'a> {
+    executor: &'a Executor,
+    stream: Box<dyn Stream>,
+    /// What came with the answer's headers.
+    first: io::Cursor<Vec<u8>>,
+    pieces: Sender<Vec<u8>>,
+    /// The size of each piece that is written.
+    written: Receiver<usize>,
+    ahead_bytes: usize,
+}
+
+impl Fetching<'_> {
+    fn receive(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let bytes = Read::read(&mut self.first, into)?;
+        if bytes > 0 {
+            return Ok(bytes);
+        }
+        let reading = async { tokio::time::timeout(PATIENCE, self.stream.read(into)).await };
+        let read = self.executor.run(reading);
+        let read = read.map_err(|_| io::Error::other("the node has stopped sending"))?;
+        read.map_err(|error| io::Error::other(format!("the connection broke: {error}")))
+    }
+
+    fn wait_for_writer(&mut self, bytes: usize) -> io::Result<()> {
+        let began = Instant::now();
+        loop {
+            let pause = pause(self.ahead_bytes, bytes).map(|it| it.saturating_sub(began.elapsed()));
+            match self.written.recv_timeout(pause.unwrap_or(Duration::MAX)) {
+                Ok(written) => self.ahead_bytes -= written,
+                Err(RecvTimeoutError::Timeout) => return Ok(()),
+                Err(error) => return Err(io::Error::other(error)),
+            }
+        }
+    }
+}
+
+impl Read for Fetching<'_> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let (into, _) = into.split_at_mut(READ_BYTES.min(into.len()));
+        let bytes = self.receive(into)?;
+        self.pieces.send(into.split_at(bytes).0.to_vec()).map_err(io::Error::other)?;
+        self.ahead_bytes += bytes;
+        self.wait_for_writer(bytes).map(|()| bytes)
+    }
+}
+
+impl Source {
+    /// Fetches a backup into `sink`, and checks that it is complete. Another thread reads from the
+    /// node, so that a sink that stalls does not cost the connection.
+    ///
+    /// # Errors
+    /// It is not complete, or could not be fetched; the text gives the reason.
+    pub(super) fn fetch(
+        self,
+        sink: &mut dyn Write,
+        is_stopped: &dyn Fn() -> bool,
+    ) -> Result<Checked, String> {
+        let ((sender, pieces), (written, receiver)) = (mpsc::channel(), mpsc::channel());
+        // After a failure nobody waits for it. It ends with its next piece.
+        let fetching = std::thread::spawn(move || {
+            self.check(sender, receiver).map_err(|text| format!("{}: {text}", self.server.addr))
+        });
+        let unwritten = |error| format!("can't write the backup: {error}");
+        let (mut progress, mut bytes) = (Progress::new(), 0);
+        loop {
+            if is_stopped() {
+                return Err("stopped by a signal".to_owned());
+            }
+            let piece = match pieces.recv_timeout(TICK) {
+                Ok(piece) => piece,
+                Err(RecvTimeoutError::Timeout) => continue,
+                Err(RecvTimeoutError::Disconnected) => break,
+            };
+            sink.write_all(&piece).map_err(unwritten)?;
+            bytes += piece.len() as u64;
+            progress.show("fetched", Unit::Bytes, bytes, None);
+            // The other thread ends before the last pieces are written.
+            written.send(piece.len()).unwrap_or_default();
+        }
+        let checked = fetching.join().map_err(|_| "the check has panicked".to_owned())??;
+        sink.flush().map(|()| checked).map_err(unwritten)
+    }
+
+    fn check(&self, pieces: Sender<Vec<u8>>, written: Receiver<usize>) -> Result<Checked, String> {
+        let executor = &Executor::new().map_err(|error| error.to_string())?;
+        let path = if self.stale { "/v1/backup?consistency=stale" } else { "/v1/backup" };
+        let (stream, first) = executor.run(self.server.download(&*self.net, path))?;
+        let first = io::Cursor::new(first);
+        let mut fetching = Fetching { executor, stream, first, pieces, written, ahead_bytes: 0 };
+        backup::check(&mut fetching).map_err(|error| match error {
+            BackupError::Io(error) => error.to_string(),
+            error => error.to_string(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fetching_slows_down_ahead_of_the_writer_and_stands_still_only_at_its_limit() {
+        assert_eq!(pause(AHEAD_BYTES, READ_BYTES), Some(Duration::ZERO));
+        assert_eq!(pause(AHEAD_BYTES + 1, READ_BYTES), Some(Duration::from_secs(2)));
+        assert_eq!(pause(AHEAD_BYTES_MAX, READ_BYTES), None);
+    }
+}

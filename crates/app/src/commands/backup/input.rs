@@ -1,0 +1,88 @@
+//! The backup that a command reads: the one that is named, or the newest in a directory or prefix.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, BufReader, Read};
+use std::path::Path;
+
+use quorate_backup::{Destination, File};
+
+use super::place::{self, Place, failed};
+use crate::commands::destination::{STANDARD, within};
+use crate::failure::Failure;
+use crate::settings::layers::Layers;
+
+/// See the module.
+pub(super) struct Input {
+    /// Its path or URL.
+    pub(super) name: String,
+    /// `None` for a file of this machine that was named, which may be a pipe.
+    stored: Option<(Box<dyn Destination>, File)>,
+}
+
+/// Which backup is the newest, if there are some of several clusters.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Newest {
+    OfAll,
+    /// None. After a disaster, the newest may be that of a new, empty cluster.
+    OfOneCluster,
+}
+
+impl Input {
+    /// The backup that the argument FILE means.
+    pub(super) fn of(layers: &Layers, newest: Newest) -> Result<Self, Failure> {
+        let missing = || Failure::usage("name a backup, or - for standard input");
+        let place = Place::of(layers, "file")?.ok_or_else(missing)?;
+        if let Place::Local(path) = &place
+            && (path == STANDARD || !Path::new(path).is_dir())
+        {
+            return Ok(Self { name: path.clone(), stored: None });
+        }
+        let destination = place.destination(layers)?;
+        let mut backups = place::backups_in(&*destination)?;
+        // Order matters: whoever may list a prefix may have no right to look above it.
+        if let Place::S3(location) = &place
+            && backups.is_empty()
+        {
+            let (parent, name) = place::split(location);
+            let parent = place::bucket(layers, parent)?;
+            if let Some(file) = place::find(&parent, name)? {
+                return Ok(Self::stored(Box::new(parent), file));
+            }
+        }
+        let by_cluster: BTreeMap<_, _> =
+            backups.iter().map(|(name, file)| (&name.cluster, file.name.as_str())).collect();
+        if newest == Newest::OfOneCluster && by_cluster.len() > 1 {
+            let names = Vec::from_iter(by_cluster.into_values()).join(", ");
+            return Err(Failure::other(format!(
+                "{destination} has backups of several clusters: name a file. The newest of each: \
+                 {names}"
+            )));
+        }
+        match backups.pop() {
+            Some((_, file)) => Ok(Self::stored(destination, file)),
+            None => Err(Failure::other(format!(
+                "{destination} is not a backup, and has no scheduled backups"
+            ))),
+        }
+    }
+
+    fn stored(destination: Box<dyn Destination>, file: File) -> Self {
+        let name = format!("{}/{}", destination.to_string().trim_end_matches('/'), file.name);
+        Self { name, stored: Some((destination, file)) }
+    }
+
+    /// Opens it for reading. Also returns its length, if known.
+    pub(super) fn open(&self) -> Result<(Box<dyn Read>, Option<u64>), Failure> {
+        if let Some((destination, file)) = &self.stored {
+            return Ok((destination.open(file).map_err(failed)?, Some(file.bytes)));
+        }
+        if self.name == STANDARD {
+            return Ok((Box::new(io::stdin().lock()), None));
+        }
+        let path = Path::new(&self.name);
+        let file = fs::File::open(path).map_err(|error| within(path, &error))?;
+        let bytes = file.metadata().ok().filter(fs::Metadata::is_file).map(|file| file.len());
+        Ok((Box::new(BufReader::with_capacity(1 << 20, file)), bytes))
+    }
+}

@@ -1,0 +1,107 @@
+//! Where backups are kept, as settings and arguments name it: a directory, a file, or S3.
+
+use std::path::{Path, PathBuf};
+
+use quorate_backup::s3::{self, Bucket, Encryption, Location, Style};
+use quorate_backup::{Destination, Directory, File, Name, backups_among};
+
+use crate::failure::Failure;
+use crate::settings::layers::Layers;
+use crate::settings::{self, path};
+
+const STYLES: [(&str, Style); 2] = [("path", Style::Path), ("virtual-host", Style::VirtualHost)];
+
+const TWO_FORMS: &str = "give a path on this machine, such as /mnt/backups, or s3://BUCKET/PREFIX. \
+    Mount a directory of another machine first. If this is meant as a relative path, begin it \
+    with ./";
+
+/// A path on this machine, or in a bucket.
+#[derive(Debug)]
+pub(crate) enum Place {
+    Local(String),
+    S3(Location),
+}
+
+/// As [`Layers::parse`], but the error does not repeat the value: a URL may have a password.
+fn discreetly<T>(
+    layers: &Layers,
+    name: &str,
+    parse: impl FnOnce(&str) -> Result<T, String>,
+) -> Result<Option<T>, Failure> {
+    let Some(given) = layers.get(name) else { return Ok(None) };
+    let refused = |advice| Failure::usage(format!("{} is wrong: {advice}", given.place));
+    parse(given.text).map(Some).map_err(refused)
+}
+
+pub(super) fn style(layers: &Layers) -> Result<Option<Style>, Failure> {
+    layers.parse("s3-url-style", |text| settings::choice(text, &STYLES))
+}
+
+pub(super) fn encryption(layers: &Layers) -> Result<Encryption, Failure> {
+    let words = Vec::from_iter(Encryption::ALGORITHMS.iter().map(|name| (*name, *name)));
+    let algorithm = layers.parse("s3-sse", |text| settings::choice(text, &words))?;
+    let with_key = layers.parse("s3-sse-kms-key-id", |id| Encryption::new(algorithm, Some(id)))?;
+    with_key.map_or_else(|| Encryption::new(algorithm, None).map_err(Failure::usage), Ok)
+}
+
+/// The bucket at `location`, with the settings `s3-*` or the variables and files of AWS.
+pub(super) fn bucket(layers: &Layers, location: Location) -> Result<Bucket, Failure> {
+    let options = s3::Options {
+        endpoint: discreetly(layers, "s3-endpoint", s3::endpoint)?,
+        region: layers.parse("s3-region", s3::region)?,
+        style: style(layers)?,
+        ca: layers.parse("s3-ca", path::resolve)?.map(PathBuf::from),
+        credentials_file: layers.parse("s3-credentials-file", path::resolve)?.map(PathBuf::from),
+        profile: layers.get("s3-profile").map(|given| given.text.to_owned()),
+        encryption: encryption(layers)?,
+    };
+    let named = location.to_string();
+    let settings = options.complete(&|name| std::env::var(name).ok());
+    let bucket = settings.and_then(|settings| Bucket::new(location, settings));
+    bucket.map_err(|why| Failure::usage(format!("{named}: {why}")))
+}
+
+/// The directory and the last part of a path in a bucket.
+pub(super) fn split(location: &Location) -> (Location, &str) {
+    let (path, name) = location.path.rsplit_once('/').unwrap_or(("", &location.path));
+    (Location { bucket: location.bucket.clone(), path: path.to_owned() }, name)
+}
+
+pub(super) fn failed(error: impl std::fmt::Display) -> Failure {
+    Failure::other(error.to_string())
+}
+
+/// The file with exactly this name.
+pub(super) fn find(destination: &dyn Destination, name: &str) -> Result<Option<File>, Failure> {
+    if name.is_empty() {
+        return Ok(None);
+    }
+    Ok(destination.list(name).map_err(failed)?.into_iter().find(|file| file.name == name))
+}
+
+/// The scheduled backups in `destination`, the oldest first.
+pub(super) fn backups_in(destination: &dyn Destination) -> Result<Vec<(Name, File)>, Failure> {
+    Ok(backups_among(&destination.list(Name::PREFIX).map_err(failed)?))
+}
+
+impl Place {
+    /// The place in the setting `name`.
+    pub(crate) fn of(layers: &Layers, name: &str) -> Result<Option<Self>, Failure> {
+        let text = layers.get(name).map_or("", |given| given.text);
+        if text.starts_with(Location::SCHEME) {
+            return discreetly(layers, name, |text| Location::parse(text).map(Self::S3));
+        }
+        if text.contains("://") || path::looks_remote(text) {
+            return discreetly(layers, name, |_| Err(TWO_FORMS.to_owned()));
+        }
+        layers.parse(name, |text| path::resolve(text).map(Self::Local))
+    }
+
+    /// The place as one that holds files.
+    pub(super) fn destination(&self, layers: &Layers) -> Result<Box<dyn Destination>, Failure> {
+        Ok(match self {
+            Self::Local(path) => Box::new(Directory::new(path::in_full(Path::new(path)))),
+            Self::S3(location) => Box::new(bucket(layers, location.clone())?),
+        })
+    }
+}

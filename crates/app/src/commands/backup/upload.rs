@@ -1,0 +1,123 @@
+//! `backup create s3://`: the object is written, read back, and removed unless it is the backup.
+
+use std::io::{self, ErrorKind, Read, Write};
+
+use quorate_backup::s3::{Bucket, Location};
+use quorate_backup::{Destination as _, File};
+use quorate_client::progress::{self, Progress, Unit};
+use quorate_offline::backup::{self, BackupError, Checked};
+
+use super::place::{self, failed};
+use crate::failure::Failure;
+use crate::settings::layers::Layers;
+use crate::stop::Stop;
+
+/// The place of a new object.
+pub(super) struct Target {
+    bucket: Bucket,
+    name: String,
+    url: String,
+}
+
+impl Target {
+    /// # Errors
+    /// The bucket can't be used, or has the object already.
+    pub(super) fn of(layers: &Layers, location: &Location) -> Result<Self, Failure> {
+        let (parent, name) = place::split(location);
+        if name.is_empty() || layers.get("file").is_some_and(|given| given.text.ends_with('/')) {
+            let advice = format!("name the file, too, as in {location}/backup.qbk");
+            return Err(Failure::usage(advice));
+        }
+        let bucket = place::bucket(layers, parent)?;
+        if place::find(&bucket, name)?.is_some() {
+            return Err(failed(format!("{location} is there already; a backup replaces nothing")));
+        }
+        Ok(Self { bucket, name: name.to_owned(), url: location.to_string() })
+    }
+
+    /// Has `fetch` write the object, which appears only if that succeeds.
+    pub(super) fn upload(
+        mut self,
+        expected_bytes: u64,
+        stop: Stop,
+        fetch: impl FnOnce(&mut dyn Write) -> Result<Checked, Failure>,
+    ) -> Result<Checked, Failure> {
+        self.bucket.stop_when(move || stop.is_asked());
+        let written = self.write(expected_bytes, fetch);
+        // A command that was killed has left one, and so has a beginning whose answer was lost.
+        let aborted = self.bucket.abort_uploads(&self.name, &|name| name == self.name);
+        // Whoever may only write must not be warned each time.
+        if let Some(error) = aborted.err().filter(|it| it.kind() != ErrorKind::PermissionDenied) {
+            progress::say(&format!("unfinished uploads may be left: {error}"));
+        }
+        let checked = written?;
+        self.read_back(&checked).map(|()| checked)
+    }
+
+    fn write(
+        &self,
+        expected_bytes: u64,
+        fetch: impl FnOnce(&mut dyn Write) -> Result<Checked, Failure>,
+    ) -> Result<Checked, Failure> {
+        let mut upload = self.bucket.create(&self.name, expected_bytes).map_err(failed)?;
+        let checked = fetch(&mut upload)?;
+        upload.finish().map_err(|error| match error.kind() {
+            ErrorKind::PermissionDenied => failed(error),
+            _ => failed(format!("{error}. If the object is there all the same, {}", self.advice())),
+        })?;
+        Ok(checked)
+    }
+
+    fn advice(&self) -> String {
+        format!("`quorate backup verify {}` tells whether it is good", self.url)
+    }
+
+    /// Not every server compares the checksums that it is sent.
+    fn read_back(&self, sent: &Checked) -> Result<(), Failure> {
+        let (url, file) = (&self.url, File { name: self.name.clone(), bytes: sent.file_bytes });
+        let read = || {
+            let (object, progress) = (self.bucket.open(&file)?, Progress::new());
+            backup::check(&mut Shown { object, progress, done: 0, total: file.bytes })
+        };
+        // The way back may change a byte, too.
+        let outcome = read().or_else(|it| if is_unread(&it) { Err(it) } else { read() });
+        let why = match outcome {
+            Ok(found) if found == *sent => return Ok(()),
+            Ok(_) => return Err(failed(format!("{url} was replaced by another backup meanwhile"))),
+            Err(BackupError::Io(error)) if error.kind() == ErrorKind::PermissionDenied => {
+                progress::say(&format!("only the server has checked the upload: {error}"));
+                return Ok(());
+            }
+            Err(BackupError::Io(error)) => {
+                let advice = self.advice();
+                return Err(failed(format!("{url} is written, but {error}. {advice}")));
+            }
+            Err(why) => why,
+        };
+        let fate = match self.bucket.remove(&self.name) {
+            Ok(()) => "It was removed".to_owned(),
+            Err(error) => format!("Remove it yourself: {error}"),
+        };
+        Err(failed(format!("{url} differs from what was sent: {why}. {fate}")))
+    }
+}
+
+/// Shows how much of an object is read.
+struct Shown {
+    object: Box<dyn Read>,
+    progress: Progress,
+    done: u64,
+    total: u64,
+}
+
+impl Read for Shown {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        self.progress.show("read back", Unit::Bytes, self.done, Some(self.total));
+        self.object.read(into).inspect(|bytes| self.done += *bytes as u64)
+    }
+}
+
+/// True if the error says nothing about the backup's bytes.
+pub(super) fn is_unread(error: &BackupError) -> bool {
+    matches!(error, BackupError::Io(_))
+}

@@ -1,0 +1,257 @@
+//! `quorate shell`: commands from a terminal, or from the lines of standard input.
+
+use std::io::{self, IsTerminal as _, Write};
+use std::path::PathBuf;
+
+use quorate_api::{CommandId as Id, OwnedArgs, command};
+use quorate_client::halt::Outcome;
+use quorate_client::progress::say;
+use quorate_client::redis::Cluster;
+use quorate_client::redis::connection::{Connection, SILENCE_MAX, encoded};
+use quorate_client::shown;
+use quorate_env::mux::Protocol;
+use quorate_resp::Value;
+use rustyline::error::ReadlineError;
+use rustyline::history::FileHistory;
+use rustyline::{CompletionType, Config, Editor};
+
+use super::prompt::{self, Prompt};
+use crate::failure::Failure;
+use crate::flags::SHELL;
+use crate::settings::layers::Layer;
+use crate::settings::tool;
+
+const HISTORY_LINES_MAX: usize = 1000;
+
+/// What became of a line.
+#[derive(PartialEq, Eq)]
+enum Ran {
+    Well,
+    /// The error is shown.
+    Failed,
+    Quit,
+}
+
+struct Shell {
+    nodes: Cluster,
+    /// The connection has said HELLO.
+    is_greeted: bool,
+    transaction: Transaction,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Transaction {
+    None,
+    Open,
+    /// Its connection has broken. The rest of its commands must not run without the others.
+    Lost,
+}
+
+/// `quorate shell`.
+///
+/// # Errors
+/// No node answers; or, without a terminal, a line has failed.
+pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
+    let layers = tool::layers(SHELL, flags, Protocol::Resp)?;
+    let mut shell =
+        Shell { nodes: tool::redis(&layers)?, is_greeted: false, transaction: Transaction::None };
+    shell.connection()?;
+    if io::stdin().is_terminal() {
+        return shell.converse(out);
+    }
+    for (line, number) in io::BufRead::split(io::stdin().lock(), b'\n').zip(1..) {
+        let line =
+            line.map_err(|error| Failure::other(format!("can't read the input: {error}")))?;
+        match shell.run_line(line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&line), out)? {
+            Ran::Well => {}
+            Ran::Quit => break,
+            Ran::Failed => return Err(Failure::other(format!("stopped at line {number}"))),
+        }
+    }
+    if shell.transaction != Transaction::None {
+        return Err(Failure::other(
+            "the input ends without EXEC: the transaction was not executed",
+        ));
+    }
+    Ok(())
+}
+
+fn has_password(line: &str) -> bool {
+    // A line that can't be split may be a mistyped one of these.
+    let words = quorate_resp::words_of(line.as_bytes());
+    let words = words.unwrap_or_else(|| line.split_whitespace().map(Vec::from).collect());
+    let args = OwnedArgs::new(&words);
+    let spec = words.first().and_then(|name| command::lookup(name));
+    spec.is_some_and(|spec| quorate_resp::secrets_from(spec.id, args.as_args()) < words.len())
+}
+
+/// The next reply, however long it takes: the command may be one that waits.
+fn next_reply(connection: &mut Connection) -> Outcome<Value> {
+    loop {
+        if let Some(value) = connection.arrived()? {
+            return Ok(value);
+        }
+        connection.fill(SILENCE_MAX)?;
+    }
+}
+
+impl Shell {
+    fn converse(&mut self, out: &mut dyn Write) -> Result<(), Failure> {
+        let failed = |error: ReadlineError| Failure::other(format!("the terminal: {error}"));
+        let config = Config::builder().completion_type(CompletionType::List);
+        let config = config.max_history_size(HISTORY_LINES_MAX).map_err(failed)?.build();
+        let mut editor = Editor::<_, FileHistory>::with_config(config).map_err(failed)?;
+        editor.set_helper(Some(Prompt));
+        let mut history =
+            std::env::var_os("HOME").map(|it| PathBuf::from(it).join(".quorate_history"));
+        if let Some(path) = history.as_ref().filter(|path| path.exists())
+            && let Err(error) = editor.load_history(path)
+        {
+            say(&format!("{}: {error}", path.display()));
+        }
+        loop {
+            let lines = match editor.readline(&self.prompt()) {
+                Ok(lines) => lines,
+                Err(ReadlineError::Interrupted) => continue,
+                Err(ReadlineError::Eof) => return Ok(()),
+                Err(error) => return Err(failed(error)),
+            };
+            // Pasted lines come together. As one command, `DEL a` and `GET b` would delete b.
+            for line in lines.split(['\n', '\r']) {
+                // At once, because Ctrl-C ends the process while a command waits.
+                if !has_password(line)
+                    && editor.add_history_entry(line).map_err(failed)?
+                    && let Some(Err(error)) =
+                        history.as_ref().map(|path| editor.append_history(path))
+                {
+                    say(&format!("the history is not saved: {error}"));
+                    history = None;
+                }
+                match self.run_line(line.as_bytes(), out) {
+                    Ok(Ran::Quit) => return Ok(()),
+                    Ok(Ran::Well) => {}
+                    Ok(Ran::Failed) => break,
+                    Err(Failure::Other(why)) => {
+                        say(&why);
+                        break;
+                    }
+                    Err(failure) => return Err(failure),
+                }
+            }
+        }
+    }
+
+    fn prompt(&mut self) -> String {
+        let db = if self.nodes.db > 0 { format!("[{}]", self.nodes.db) } else { String::new() };
+        let transaction = if self.transaction == Transaction::None { "" } else { "(TX)" };
+        let connection = self.is_greeted.then(|| self.nodes.connection().ok()).flatten();
+        format!("{}{db}{transaction}> ", connection.map_or("not connected", |it| &it.addr))
+    }
+
+    fn connection(&mut self) -> Result<&mut Connection, Failure> {
+        if !self.is_greeted {
+            self.nodes.prefer_one_that_serves();
+            // In RESP3, maps and texts can be told from lists and strings.
+            self.nodes.read(&[b"HELLO", b"3"])?;
+            self.is_greeted = true;
+        }
+        Ok(self.nodes.connection()?)
+    }
+
+    fn run_line(&mut self, line: &[u8], out: &mut dyn Write) -> Result<Ran, Failure> {
+        if line.trim_ascii_start().starts_with(b"#") {
+            return Ok(Ran::Well);
+        }
+        let Some(words) = quorate_resp::words_of(line) else {
+            writeln!(out, "(error) a quote is not closed, or is closed within a word")?;
+            return Ok(Ran::Failed);
+        };
+        let texts = Vec::from_iter(words.iter().map(|word| str::from_utf8(word).unwrap_or("")));
+        match texts.split_first().map(|(name, rest)| (name.to_ascii_lowercase(), rest)) {
+            None => Ok(Ran::Well),
+            Some((name, _)) if name == "quit" || name == "exit" => Ok(Ran::Quit),
+            Some((name, rest)) if name == "help" => {
+                writeln!(out, "{}", prompt::help(rest))?;
+                Ok(Ran::Well)
+            }
+            Some((name, [what, ..])) if name == "client" && what.eq_ignore_ascii_case("reply") => {
+                Err(Failure::other("the shell waits for each reply, so it can't send CLIENT REPLY"))
+            }
+            Some((name, _)) if self.transaction == Transaction::Lost => {
+                if name == "exec" || name == "discard" {
+                    self.transaction = Transaction::None;
+                }
+                Err(Failure::other(
+                    "the transaction is lost: nothing is sent up to EXEC or DISCARD",
+                ))
+            }
+            Some(_) => self.execute(&words, out),
+        }
+    }
+
+    fn execute(&mut self, words: &[Vec<u8>], out: &mut dyn Write) -> Result<Ran, Failure> {
+        let id = words.first().and_then(|name| command::lookup(name)).map(|spec| spec.id);
+        let listens =
+            matches!(id, Some(Id::Subscribe | Id::Psubscribe | Id::Ssubscribe | Id::Monitor));
+        if matches!(id, Some(Id::Exec | Id::Discard)) {
+            self.transaction = Transaction::None;
+        }
+        let mut unsent = Some(encoded(words));
+        let reply = loop {
+            let connection = self.connection()?;
+            let sent = unsent.take().map_or(Ok(()), |bytes| connection.send(&bytes));
+            let reply =
+                sent.and_then(|()| next_reply(connection)).map_err(|halt| self.broken(&halt))?;
+            writeln!(out, "{}", shown::reply(&reply, 0))?;
+            out.flush()?;
+            let is_push = matches!(reply, Value::Push(_));
+            let is_answer = !is_push
+                || matches!(id, Some(Id::Unsubscribe | Id::Punsubscribe | Id::Sunsubscribe));
+            if matches!(reply, Value::Error(_)) || (is_answer && !listens) {
+                break reply;
+            }
+        };
+        let is_ok = reply == Value::Simple("OK".to_owned());
+        match (id, words.get(1)) {
+            (Some(Id::Multi), _) if is_ok => self.transaction = Transaction::Open,
+            (Some(Id::Reset), _) => {
+                // It has logged the connection out.
+                (self.nodes.db, self.transaction, self.is_greeted) = (0, Transaction::None, false);
+                self.nodes.leave();
+            }
+            (Some(Id::Select), Some(db)) if is_ok => {
+                self.nodes.db = String::from_utf8_lossy(db).parse().unwrap_or(self.nodes.db);
+            }
+            _ => {}
+        }
+        let replies = if let Value::Array(all) = &reply { all.as_slice() } else { &[] };
+        let has_failed = replies.iter().chain([&reply]).any(|it| matches!(it, Value::Error(_)));
+        let is_aborted = id == Some(Id::Exec) && reply == Value::Nil;
+        Ok(if has_failed || is_aborted { Ran::Failed } else { Ran::Well })
+    }
+
+    fn broken(&mut self, why: &impl std::fmt::Display) -> Failure {
+        self.nodes.leave();
+        self.is_greeted = false;
+        if self.transaction == Transaction::Open {
+            self.transaction = Transaction::Lost;
+        }
+        Failure::other(format!(
+            "{why}; the command may have taken effect. A new connection has no MULTI, WATCH or \
+             AUTH of this one"
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_with_passwords_are_known_even_if_they_are_mistyped() {
+        for line in ["auth pw", "AUTH \"pw", " acl setuser me >pw", "hello 3 AUTH me pw"] {
+            assert!(has_password(line), "{line}");
+        }
+        assert!(!["", "get auth", "hello 3", "acl list"].into_iter().any(has_password));
+    }
+}

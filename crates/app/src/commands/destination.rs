@@ -1,0 +1,97 @@
+//! The file that a backup or an export is written to. It gets its name when it is complete.
+
+use std::fs::{self, File};
+use std::io::{self, IsTerminal as _, Write};
+use std::path::{Path, PathBuf};
+
+use crate::failure::Failure;
+use crate::settings::layers::Layers;
+use crate::settings::path;
+
+/// Standard input or output.
+pub(crate) const STANDARD: &str = "-";
+
+const LOCAL_ONLY: &str = "give a path on this machine, or - and a pipe to the program that sends \
+    it on. If this is meant as a relative path, begin it with ./";
+
+/// The argument FILE.
+pub(crate) fn name(layers: &Layers) -> Result<String, Failure> {
+    layers.require(
+        "file",
+        |text| match text {
+            STANDARD => Ok(text.to_owned()),
+            _ if path::looks_remote(text) => Err(LOCAL_ONLY.to_owned()),
+            _ => path::resolve(text),
+        },
+        "name a file, or - for the standard one",
+    )
+}
+
+pub(crate) fn within(path: &Path, error: &io::Error) -> Failure {
+    Failure::other(format!("{}: {error}", path.display()))
+}
+
+/// Has `fill` write `what` to the file `name`. Returns `None` for standard output, where messages
+/// would mix with the file.
+pub(crate) fn write<T>(
+    name: &str,
+    what: &str,
+    standard: &mut dyn Write,
+    fill: impl FnOnce(&mut dyn Write) -> Result<T, Failure>,
+) -> Result<Option<T>, Failure> {
+    if name == STANDARD {
+        if io::stdout().is_terminal() {
+            let why = format!("{what} is no text: give a file, or redirect the output");
+            return Err(Failure::usage(why));
+        }
+        return fill(standard).map(|_| None);
+    }
+    let path = Path::new(name);
+    if fs::exists(path).map_err(|error| within(path, &error))? {
+        return Err(Failure::other(format!("{name} is there already; {what} replaces nothing")));
+    }
+    let made = Partial::create(path)?;
+    let filled = fill(&mut &made.file)?;
+    made.publish(path)?;
+    Ok(Some(filled))
+}
+
+/// A file with a temporary name until it is complete.
+struct Partial {
+    path: PathBuf,
+    file: File,
+    whole: bool,
+}
+
+impl Partial {
+    fn create(target: &Path) -> Result<Self, Failure> {
+        let mut name = target.file_name().unwrap_or_default().to_owned();
+        name.push(format!(".partial-{}", std::process::id()));
+        let path = target.with_file_name(name);
+        let file = File::create_new(&path).map_err(|error| within(target, &error))?;
+        Ok(Self { path, file, whole: false })
+    }
+
+    fn publish(mut self, target: &Path) -> Result<(), Failure> {
+        let publish = || {
+            self.file.sync_all()?;
+            // Unlike a rename, a link never replaces an existing file.
+            fs::hard_link(&self.path, target)?;
+            fs::remove_file(&self.path)?;
+            let dir = target.parent().filter(|dir| !dir.as_os_str().is_empty());
+            File::open(dir.unwrap_or(Path::new(".")))?.sync_all()
+        };
+        publish().map_err(|error| within(target, &error))?;
+        self.whole = true;
+        Ok(())
+    }
+}
+
+impl Drop for Partial {
+    fn drop(&mut self) {
+        if !self.whole {
+            // The file is useless. If it can't be removed, its name shows that.
+            drop(fs::remove_file(&self.path));
+        }
+    }
+}

@@ -1,0 +1,407 @@
+//! `quorate doctor`: looks for problems of a cluster and of this machine, and says what to do about
+//! them.
+//!
+//! It judges only what it can check itself, and says what it can't check. The rules are those of
+//! `/v1/doctor`.
+
+use std::io::Write;
+use std::path::Path;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use quorate_client::Login;
+use quorate_client::advice;
+use quorate_client::report::{self, Report};
+use quorate_env::Env;
+use quorate_env::mux::Protocol;
+use quorate_env::real::Executor;
+use quorate_http::doctor::rules::{self, judged_fsync, leader, voters};
+use quorate_http::doctor::{Finding, State};
+use serde_json::json;
+
+use crate::failure::Failure;
+use crate::flags::DOCTOR;
+use crate::output::table;
+use crate::output::{self, Output};
+use crate::settings::layers::Layer;
+use crate::settings::{path, tls, tool};
+
+/// A member that was asked: its report, and how its clock compares with ours.
+#[derive(Clone, Debug)]
+struct MemberReport {
+    /// Its number.
+    node: u64,
+    id: String,
+    addr: String,
+    report: Result<Report, String>,
+    /// By how many milliseconds its wall clock is ahead of ours, and how uncertain that is.
+    ahead_ms: Option<(i64, u64)>,
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// The flags are wrong, the node can't be asked, or there is a problem.
+pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
+    let layers = tool::layers(DOCTOR, flags, Protocol::Resp)?;
+    let addrs = tool::addrs(&layers)?;
+    let login = tool::login(&layers)?;
+    let output = output::chosen(&layers)?;
+    let dir = layers.parse("data-dir", path::resolve)?;
+    let executor = Executor::new()?;
+    let env = tls::env(&layers)?;
+    let met = executor.run(meet(&env, &addrs, login.as_ref()));
+    let mut findings = match &met {
+        Ok((from, met)) => cluster(from, met),
+        Err(text) => {
+            vec![Finding::new(
+                "cluster",
+                State::Wrong,
+                advice::on_tls(text.clone()),
+                "start the node, or ask another one (--addr)",
+            )]
+        }
+    };
+    findings.push(open_files());
+    if let Some(dir) = dir {
+        findings.extend(disk(Path::new(&dir)));
+    }
+    show(&findings, output, out)?;
+    let wrong = findings.iter().filter(|finding| finding.state == State::Wrong).count();
+    match wrong {
+        0 => Ok(()),
+        1 => Err(Failure::Other("1 thing is wrong".to_owned())),
+        more => Err(Failure::Other(format!("{more} things are wrong"))),
+    }
+}
+
+fn show(findings: &[Finding], output: Output, out: &mut dyn Write) -> Result<(), Failure> {
+    match output {
+        Output::Table => {
+            let row = |it: &Finding| {
+                vec![it.what.clone(), it.state.as_str().to_owned(), it.found.clone()]
+            };
+            let rows: Vec<_> = findings.iter().map(row).collect();
+            for line in table::lines(&["WHAT", "STATE", "FOUND"], &rows) {
+                writeln!(out, "{line}")?;
+            }
+            for (whats, advice) in advice_once(findings) {
+                writeln!(out, "\n{}: {advice}", whats.join(", "))?;
+            }
+        }
+        Output::Json => writeln!(out, "{:#}", json!({ "findings": findings }))?,
+    }
+    Ok(())
+}
+
+/// Each advice with the names of the findings that give it.
+fn advice_once(findings: &[Finding]) -> Vec<(Vec<&str>, &str)> {
+    let mut all: Vec<(Vec<&str>, &str)> = Vec::new();
+    for it in findings.iter().filter(|it| !it.advice.is_empty()) {
+        match all.iter_mut().find(|(_, advice)| *advice == it.advice) {
+            Some((whats, _)) if whats.contains(&it.what.as_str()) => {}
+            Some((whats, _)) => whats.push(&it.what),
+            None => all.push((vec![&it.what], &it.advice)),
+        }
+    }
+    all
+}
+
+fn wall_us() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since.as_micros()).unwrap_or(u64::MAX)
+}
+
+async fn ask(
+    env: &Env,
+    addr: &str,
+    login: Option<&Login>,
+) -> (Result<Report, String>, Option<(i64, u64)>) {
+    let before = wall_us();
+    let report = report::ask(env, addr, login, report::PATIENCE).await;
+    let after = wall_us();
+    let ahead = report.as_ref().ok().map(|report| {
+        let middle = i64::try_from(before / 2 + after / 2).unwrap_or(i64::MAX);
+        let theirs = i64::try_from(report.wall_us).unwrap_or(i64::MAX);
+        ((theirs - middle) / 1000, after.saturating_sub(before) / 2000)
+    });
+    (report, ahead)
+}
+
+async fn meet(
+    env: &Env,
+    addrs: &[String],
+    login: Option<&Login>,
+) -> Result<(Report, Vec<MemberReport>), String> {
+    // It is asked once more, because its clock is read against the time that one answer takes.
+    let (addr, _) = report::of_first(env, addrs, login).await?;
+    let (from, ahead_ms) = ask(env, &addr, login).await;
+    let from = from?;
+    let mut met = Vec::new();
+    for member in &from.members {
+        let (id, addr) = (member.id.clone(), member.addr.clone());
+        let (report, ahead_ms) = if member.node == from.node {
+            (Ok(from.clone()), ahead_ms)
+        } else {
+            ask(env, &member.addr, login).await
+        };
+        met.push(MemberReport { node: member.node, id, addr, report, ahead_ms });
+    }
+    Ok((from, met))
+}
+
+fn cluster(from: &Report, met: &[MemberReport]) -> Vec<Finding> {
+    // Outside of a cluster there are no voters, no format and no other members.
+    if from.node == 0 {
+        return vec![leader(from)];
+    }
+    let mut findings = vec![leader(from), voters(from)];
+    let (mut members, mut strangers) = (Vec::new(), Vec::new());
+    for one in met {
+        match another_node(from, one) {
+            // What it says is not about this cluster.
+            Some(finding) => strangers.push(finding),
+            None => members.push(one.clone()),
+        }
+    }
+    let met = members.as_slice();
+    findings.extend(met.iter().map(answers).chain(strangers));
+    let mut answered = Vec::from_iter(met.iter().filter_map(|met| met.report.as_ref().ok()));
+    // A new member does not know even itself as one until it has a snapshot.
+    if answered.iter().all(|report| report.node != from.node) {
+        answered.push(from);
+    }
+    let clocks = met.iter().filter_map(|met| Some((met.id.as_str(), met.ahead_ms?)));
+    findings.extend(rules::of_cluster(from, &answered, &Vec::from_iter(clocks)));
+    findings.extend(answered.into_iter().flat_map(rules::of_member));
+    findings
+}
+
+/// The finding if another node than the member answers at the member's address.
+fn another_node(from: &Report, met: &MemberReport) -> Option<Finding> {
+    let (report, id) = (met.report.as_ref().ok()?, &met.id);
+    let (found, advice) = if report.cluster.is_empty() {
+        let advice = format!("let it take the place of {id}: quorate member replace {id}");
+        ("is in no cluster".to_owned(), advice)
+    } else if report.cluster != from.cluster {
+        let advice = format!(
+            "if it is meant to be {id}: stop it, empty its data directory, start it without \
+             --bootstrap, and run: quorate member replace {id}"
+        );
+        (format!("is in another cluster, {}", report.cluster), advice)
+    } else if report.node != met.node && report.id != *id {
+        let advice = format!("if {id} is gone for good: quorate member remove {id}");
+        ("is another member".to_owned(), advice)
+    } else {
+        return None;
+    };
+    let found = format!("no: the node at {} is called {} and {found}", met.addr, report.id);
+    Some(Finding::new(&format!("{id} answers"), State::Wrong, found, advice))
+}
+
+fn answers(met: &MemberReport) -> Finding {
+    match &met.report {
+        Ok(report) => rules::answers(&met.id, &met.addr, report),
+        Err(text) => Finding::new(
+            &format!("{} answers", met.id),
+            State::Wrong,
+            advice::on_tls(text.clone()),
+            "is its process there, and does its --advertise name an address that is reached from \
+             here?",
+        ),
+    }
+}
+
+fn open_files() -> Finding {
+    let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).maximum;
+    rules::open_files("open files here", limit)
+}
+
+/// How many syncs are measured.
+const SYNCS: usize = 64;
+const SYNC_BYTES: usize = 4096;
+
+fn disk(dir: &Path) -> Vec<Finding> {
+    let what = format!("fsync in {}", dir.display());
+    let measured = match measure(dir) {
+        Ok(_) if quorate::env::real::env().disk.is_in_memory(dir) => Finding::new(
+            &what,
+            State::Advice,
+            "a file system in memory".to_owned(),
+            "what is written there is gone with the power: give a directory on a disk",
+        ),
+        Ok(mut took) => {
+            took.sort_unstable();
+            let at = |percent: usize| {
+                took.get((took.len() * percent / 100).min(took.len() - 1)).copied()
+            };
+            let (p50, p99) = (at(50).unwrap_or_default(), at(99).unwrap_or_default());
+            let us = u64::try_from(p99.as_micros()).unwrap_or(u64::MAX);
+            judged_fsync(&what, us, format!("p50 {p50:.1?}, p99 {p99:.1?} ({SYNCS} of 4 KiB)"))
+        }
+        Err(error) => Finding::new(
+            &what,
+            State::Wrong,
+            error.to_string(),
+            "give a directory that can be written",
+        ),
+    };
+    let mut findings = vec![measured];
+    if let Ok(stat) = rustix::fs::statvfs(dir) {
+        let free = stat.f_bavail.saturating_mul(stat.f_frsize);
+        // Programs may match the name of a finding, and this one is released.
+        findings.push(rules::free_space(&format!("room in {}", dir.display()), free));
+    }
+    findings
+}
+
+/// Measures some syncs of a file that grows within allocated space, as the log does.
+fn measure(dir: &Path) -> std::io::Result<Vec<Duration>> {
+    use std::os::unix::fs::FileExt as _;
+    let path = dir.join(format!("doctor-{}.tmp", std::process::id()));
+    let file = std::fs::File::create_new(&path)?;
+    let measured = (|| {
+        let block = [7; SYNC_BYTES];
+        file.set_len((SYNCS * SYNC_BYTES) as u64)?;
+        file.write_all_at(&vec![0; SYNCS * SYNC_BYTES], 0)?;
+        file.sync_all()?;
+        let mut took = Vec::with_capacity(SYNCS);
+        for at in 0..SYNCS {
+            let began = std::time::Instant::now();
+            file.write_all_at(&block, (at * SYNC_BYTES) as u64)?;
+            file.sync_data()?;
+            took.push(began.elapsed());
+        }
+        Ok(took)
+    })();
+    std::fs::remove_file(&path)?;
+    measured
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::status::reports::TEXT;
+
+    fn report() -> Report {
+        let text = TEXT.replace("voter=0", "voter=1").replace("alive=0", "alive=1");
+        Report {
+            version: "0.1.0".to_owned(),
+            format: 1,
+            format_highest: 1,
+            ..Report::parse(&text).unwrap()
+        }
+    }
+
+    fn met(report: &Report, ahead_ms: i64) -> MemberReport {
+        let (id, addr) = (report.id.clone(), "h:1".to_owned());
+        MemberReport {
+            node: report.node,
+            id,
+            addr,
+            report: Ok(report.clone()),
+            ahead_ms: Some((ahead_ms, 1)),
+        }
+    }
+
+    fn states(findings: &[Finding]) -> Vec<(&str, State)> {
+        findings
+            .iter()
+            .filter(|it| it.state != State::Well)
+            .map(|it| (it.what.as_str(), it.state))
+            .collect()
+    }
+
+    #[test]
+    fn without_a_majority_nobody_is_told_to_replace_a_voter() {
+        let text = TEXT.replace("lag=2,alive=1", "lag=2,alive=0").replace("voter=0", "voter=1");
+        let finding = voters(&Report::parse(&text).unwrap());
+        assert_eq!(finding.state, State::Wrong);
+        assert!(finding.advice.contains("quorate recover"), "{finding:?}");
+        assert!(!finding.advice.contains("replace"), "{finding:?}");
+    }
+
+    #[test]
+    fn of_a_node_that_waits_it_says_for_what_and_judges_no_cluster() {
+        let waits_for = "2 of 3 nodes are there: n1, n4".to_owned();
+        let report = Report { id: "n4".to_owned(), waits_for, ..Report::default() };
+        let findings = cluster(&report, &[]);
+        let [only] = findings.as_slice() else { panic!("{findings:?}") };
+        assert_eq!(only.state, State::Wrong);
+        assert_eq!(only.found, "n4 is in no cluster, and waits: 2 of 3 nodes are there: n1, n4");
+    }
+
+    #[test]
+    fn a_member_that_knows_no_members_yet_is_judged_by_its_own_report() {
+        let report = Report { members: Vec::new(), holds_expiry: true, ..report() };
+        let findings = cluster(&report, &[]);
+        assert_eq!(states(&findings), ["voters", "clocks", "import"].map(|it| (it, State::Advice)));
+    }
+
+    #[test]
+    fn a_healthy_cluster_is_well() {
+        let report = report();
+        assert_eq!(states(&cluster(&report, &[met(&report, 0), met(&report, 20)])), []);
+    }
+
+    #[test]
+    fn what_is_wrong_is_found_with_what_to_do() {
+        let mut report = report();
+        report.members[2].alive = false;
+        report.fsync_p99_us = 60_000;
+        report.memory = (95, 100);
+        let newer = Report {
+            id: "n2".to_owned(),
+            version: "0.2.0".to_owned(),
+            format_highest: 2,
+            ..report.clone()
+        };
+        let lost =
+            MemberReport { report: Err("refused".to_owned()), ahead_ms: None, ..met(&newer, 0) };
+        let findings = cluster(&report, &[met(&report, 0), met(&newer, 7_000), lost]);
+        for expected in [
+            ("voters", State::Wrong),
+            ("n2 answers", State::Wrong),
+            ("links", State::Wrong),
+            ("clocks", State::Wrong),
+            ("versions", State::Advice),
+            ("n1 disk", State::Advice),
+            ("n1 memory", State::Advice),
+        ] {
+            assert!(states(&findings).contains(&expected), "{expected:?} of {findings:#?}");
+        }
+        let voters = findings.iter().find(|it| it.what == "voters").unwrap();
+        assert!(voters.advice.contains("quorate member replace n3"), "{voters:?}");
+    }
+
+    #[test]
+    fn sizes_have_units_and_the_same_advice_is_given_once() {
+        let first = Report { memory: (67_000_123, 64 << 20), ..report() };
+        let second = Report { id: "n2".to_owned(), ..first.clone() };
+        let mut out = Vec::new();
+        show(&cluster(&first, &[met(&first, 0), met(&second, 0)]), Output::Table, &mut out)
+            .unwrap();
+        let out = String::from_utf8(out).unwrap();
+        assert_eq!(out.matches("63.8 MiB of 64 MiB used").count(), 2, "{out}");
+        assert_eq!(out.matches("raise max-memory").count(), 1, "{out}");
+        assert!(out.contains("n1 memory, n2 memory: at the limit"), "{out}");
+    }
+
+    #[test]
+    fn an_alarm_of_a_later_version_is_wrong_and_is_shown_once() {
+        let alarms = Report::parse(&format!("{TEXT}\nalarm_new_kind:it is so\nadvice_new_kind:do"));
+        let report = Report { alarms: alarms.unwrap().alarms, ..report() };
+        let findings = cluster(&report, &[met(&report, 0), met(&report, 0)]);
+        assert_eq!(states(&findings), [("writes", State::Wrong)]);
+        assert!(findings.contains(&Finding::new("writes", State::Wrong, "it is so", "do")));
+    }
+
+    #[test]
+    fn a_disk_is_measured_and_what_was_written_is_gone() {
+        let dir = tempfile::tempdir().unwrap();
+        let findings = disk(dir.path());
+        assert!(findings[0].found.contains("p99"), "{findings:?}");
+        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
+        let findings = disk(&dir.path().join("nowhere"));
+        assert_eq!(findings[0].state, State::Wrong);
+    }
+}

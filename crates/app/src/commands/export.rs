@@ -1,0 +1,187 @@
+//! `quorate export`: saves the state of a cluster as an RDB file, for Redis or Valkey.
+
+mod servers;
+
+use std::io::{self, BufReader, Read, Write};
+
+use quorate_api::backup::{Export, Target};
+use quorate_client::Nodes;
+use quorate_client::halt::{Halt, Outcome};
+use quorate_client::progress::{Progress, Unit, say};
+use quorate_client::redis::connection::{Connection, Endpoint, encoded};
+use quorate_client::redis::transfer::Transfer;
+use quorate_env::mux::Protocol;
+use quorate_rdb::{Cause, Item, Piece, Reader};
+use quorate_resp::Value;
+
+use self::servers::Servers;
+use crate::commands::destination;
+use crate::failure::Failure;
+use crate::flags::EXPORT;
+use crate::output::{self, Output};
+use crate::settings::layers::Layer;
+use crate::settings::{self, tool};
+
+/// What a complete file has.
+#[derive(Default)]
+struct Contents {
+    version: String,
+    servers: Servers,
+    keys: u64,
+    libraries: u64,
+    bytes: u64,
+    /// How many versioned keys it lacks.
+    left_out: Option<u64>,
+}
+
+/// `quorate export`.
+///
+/// # Errors
+/// There is no complete file.
+pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
+    let layers = tool::layers(EXPORT, flags, Protocol::Resp)?;
+    let (name, output) = (destination::name(&layers)?, output::chosen(&layers)?);
+    let targets = Target::ALL.map(|target| (target.name(), target));
+    let target = layers.parse("for", |text| settings::choice(text, &targets))?.unwrap_or_default();
+    let consistency = if layers.is_on("stale")? { "STALE" } else { "LINEARIZABLE" };
+    let (way_in, nodes) = (tool::way_in(&layers)?, Nodes::new(tool::addrs(&layers)?));
+    let written = destination::write(&name, "an export", out, |sink| {
+        let asked = nodes.on_any_blocking(|addr| {
+            ask(&way_in.at(addr), target, consistency).map_err(|halt| halt.to_string()).into()
+        });
+        Ok(receive(&mut asked.map_err(Failure::Other)?, target, sink)?)
+    })?;
+    let Some(Contents { version, servers, keys, libraries, bytes, left_out }) = written else {
+        return Ok(());
+    };
+    let mut facts = vec![
+        ("file", name.into()),
+        ("keys", keys.into()),
+        ("libraries", libraries.into()),
+        ("bytes", bytes.into()),
+        ("version", version.into()),
+        ("loads_in", servers.loading().into()),
+    ];
+    facts.extend(left_out.map(|keys| ("left_out", format!("{keys} versioned keys").into())));
+    output::show(&facts, output == Output::Json, out)
+}
+
+/// A connection on which the file is about to arrive.
+fn ask(node: &Endpoint, target: Target, consistency: &str) -> Outcome<Connection> {
+    let mut connection = node.connect()?;
+    let options =
+        ["capa", "eof", "rdb-only", "1", "for", target.name(), "consistency", consistency];
+    let refusal = |why: String| Err(Halt::Failed(why).within(&node.addr));
+    match connection.call(&[&["REPLCONF"][..], &options].concat())? {
+        Value::Error(why) if why.contains("unknown command") => {
+            return refusal("its version can't export: upgrade this node first".to_owned());
+        }
+        Value::Error(why) => return refusal(why),
+        _ => connection.send(&encoded(&["SYNC"]))?,
+    }
+    while connection.unread().is_empty() {
+        connection.await_more()?;
+    }
+    if connection.unread().starts_with(b"-")
+        && let Value::Error(why) = connection.receive()?
+    {
+        return refusal(why);
+    }
+    Ok(connection)
+}
+
+/// Writes the file to `sink`, and reads it on the way as a server would.
+fn receive(from: &mut Connection, target: Target, sink: &mut dyn Write) -> Outcome<Contents> {
+    let addr = from.addr.clone();
+    let transfer = Transfer::begin(from)?;
+    let (part, progress) = (io::Cursor::default(), Progress::new());
+    let mut passing = Passing { transfer, sink, part, progress, bytes: 0, halt: None };
+    let read = read(&mut passing, target);
+    if let Some(halt) = passing.halt.take_if(|_| !is_broken_off(&read)) {
+        return Err(match halt {
+            Halt::Broken(why) => Halt::Failed(format!("{why}; the node's log may say why")),
+            other => other,
+        });
+    }
+    let contents = read.map_err(|error| Halt::Failed(error.cause.to_string()).within(&addr))?;
+    if let Some(why) = contents.servers.refusal() {
+        return Err(Halt::Failed(why));
+    }
+    if passing.transfer.next_bytes()?.is_some() || contents.bytes != passing.bytes {
+        return Err(Halt::Failed("more has come after the end of the file".into()).within(&addr));
+    }
+    passing.sink.flush().map_err(|error| unwritable(&error))?;
+    contents.servers.reasons().iter().for_each(|why| say(&format!("warning: {why}")));
+    Ok(contents)
+}
+
+fn is_broken_off(read: &Result<Contents, quorate_rdb::Error>) -> bool {
+    read.as_ref().is_err_and(|error| matches!(error.cause, Cause::BrokenOff(_)))
+}
+
+/// Ends early if no server is left that would load the file.
+fn read(input: &mut Passing<'_>, target: Target) -> Result<Contents, quorate_rdb::Error> {
+    let mut reader = Reader::new(BufReader::new(input))?;
+    let (version, servers) = (reader.version().to_string(), Servers::of(reader.version(), target));
+    let mut contents = Contents { version, servers, ..Contents::default() };
+    while !contents.servers.are_none()
+        && let Some(item) = reader.next_item()?
+    {
+        match item {
+            Item::Key(key) => {
+                contents.keys += 1;
+                while let Some(piece) = reader.next_piece()? {
+                    if let Piece::Entries(entries) = piece {
+                        contents.servers.entries(&key, &entries);
+                    }
+                }
+            }
+            Item::Library(code) => {
+                contents.libraries += 1;
+                contents.servers.library(&code);
+            }
+            Item::Aux { name, value } if name == Export::LEFT_OUT.as_bytes() => {
+                contents.left_out = String::from_utf8_lossy(&value).parse().ok();
+            }
+            _ => {}
+        }
+    }
+    Ok(Contents { bytes: reader.offset(), ..contents })
+}
+
+fn unwritable(error: &io::Error) -> Halt {
+    Halt::Failed(format!("can't write the file: {error}"))
+}
+
+/// Copies to `sink` what is read of a transfer.
+struct Passing<'a> {
+    transfer: Transfer<'a>,
+    sink: &'a mut dyn Write,
+    part: io::Cursor<Vec<u8>>,
+    progress: Progress,
+    bytes: u64,
+    /// Why reading has failed.
+    halt: Option<Halt>,
+}
+
+impl Passing<'_> {
+    fn fetch_part(&mut self) -> Outcome<()> {
+        let part = self.transfer.next_bytes()?.unwrap_or_default();
+        self.sink.write_all(part).map_err(|error| unwritable(&error))?;
+        self.bytes += part.len() as u64;
+        self.progress.show("fetched", Unit::Bytes, self.bytes, None);
+        self.part = io::Cursor::new(part.to_vec());
+        Ok(())
+    }
+}
+
+impl Read for Passing<'_> {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        if self.part.position() == self.part.get_ref().len() as u64
+            && let Err(halt) = self.fetch_part()
+        {
+            return Err(io::Error::other(self.halt.insert(halt).to_string()));
+        }
+        self.part.read(buf)
+    }
+}

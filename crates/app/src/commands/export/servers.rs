@@ -1,0 +1,125 @@
+//! Which servers load an export: those that know its version, and all that is in it.
+
+use quorate_api::backup::Target;
+use quorate_client::halt::key_name;
+use quorate_rdb::{Entry, Key, Quoted, Version};
+use quorate_script::portable::Server::{self, Redis, Valkey};
+
+/// The releases that an export is for, in order.
+const ALL: [Server; 12] = [
+    Redis(7, 0),
+    Redis(7, 2),
+    Redis(7, 4),
+    Redis(8, 0),
+    Redis(8, 2),
+    Redis(8, 4),
+    Redis(8, 6),
+    Redis(8, 8),
+    Valkey(8, 0),
+    Valkey(8, 1),
+    Valkey(9, 0),
+    Valkey(9, 1),
+];
+
+/// See the top of this file.
+#[derive(Debug, Default)]
+pub(super) struct Servers {
+    target: Target,
+    /// Those that know the version, in words.
+    by_version: &'static str,
+    /// Those of them that load what was seen so far.
+    left: Vec<Server>,
+    /// Why the others don't. Each reason has removed at least one.
+    reasons: Vec<String>,
+}
+
+impl Servers {
+    pub(super) fn of(version: Version, target: Target) -> Self {
+        let (by_version, range) = match version {
+            Version::Valkey(_) => ("Valkey since 9", Valkey(9, 0)..=Valkey(9, 1)),
+            Version::Redis(12..) => (
+                "Redis since 7.4; for Valkey, export again with --for valkey",
+                Redis(7, 4)..=Redis(8, 8),
+            ),
+            _ if target == Target::Redis7 => ("Redis 7", Redis(7, 0)..=Redis(7, 4)),
+            Version::Redis(_) => ("Redis since 7.0, and Valkey", Redis(7, 0)..=Valkey(9, 1)),
+        };
+        let left = ALL.into_iter().filter(|server| range.contains(server)).collect();
+        Self { target, by_version, left, reasons: Vec::new() }
+    }
+
+    /// Removes the servers for which `refusal` has a reason against `what`.
+    fn narrow(&mut self, what: &str, refusal: impl Fn(Server) -> Option<String>) {
+        let mut refusing = Vec::<(String, Vec<Server>)>::new();
+        self.left.retain(|server| {
+            let Some(why) = refusal(*server) else { return true };
+            match refusing.last_mut().filter(|(last, _)| *last == why) {
+                Some((_, servers)) => servers.push(*server),
+                None => refusing.push((why, vec![*server])),
+            }
+            false
+        });
+        for (why, servers) in refusing {
+            self.reasons.push(format!("{} can't load {what}: {why}", listed(&servers)));
+        }
+    }
+
+    pub(super) fn library(&mut self, code: &[u8]) {
+        let head = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
+        self.narrow(&format!("the library {}", Quoted(head)), |server| {
+            let why = server.refusal(code)?;
+            Some(format!("{why}. FUNCTION LOAD REPLACE changes it, and FUNCTION DELETE removes it"))
+        });
+    }
+
+    pub(super) fn entries(&mut self, key: &Key, entries: &[Entry]) {
+        let Some(entry) = entries.iter().find(|entry| entry.has_disputed_length()) else { return };
+        let is_for_old = self.target == Target::Redis7;
+        self.narrow(&key_name(key.db, &key.name), |server| {
+            let is_old = server < Redis(8, 8) || (Valkey(0, 0)..Valkey(9, 1)).contains(&server);
+            (is_old != is_for_old).then(|| {
+                format!(
+                    "its entry {} has a length that older servers write in another way. A file \
+                     --for redis-7 has their way, and XDEL removes the entry",
+                    entry.id
+                )
+            })
+        });
+    }
+
+    pub(super) fn are_none(&self) -> bool {
+        self.left.is_empty()
+    }
+
+    pub(super) fn reasons(&self) -> &[String] {
+        &self.reasons
+    }
+
+    /// The error, if no server is left.
+    pub(super) fn refusal(&self) -> Option<String> {
+        let reasons = self.reasons.join("\n  ");
+        let text = format!(
+            "the servers that the file is for would refuse all of it; --for names others:\n  \
+             {reasons}"
+        );
+        self.are_none().then_some(text)
+    }
+
+    /// Those that load the file, in words.
+    pub(super) fn loading(&self) -> String {
+        if self.reasons.is_empty() { self.by_version.to_owned() } else { listed(&self.left) }
+    }
+}
+
+/// Such as "Redis 7.0 to Redis 7.4, Valkey 9.0".
+fn listed(servers: &[Server]) -> String {
+    let is_next = |one: &Server, next: &Server| {
+        matches!((one, next), (Redis(..), Redis(..)) | (Valkey(..), Valkey(..)))
+            && !ALL.iter().any(|between| one < between && between < next)
+    };
+    let runs = servers.chunk_by(is_next).filter_map(|run| match run {
+        [first, .., last] => Some(format!("{first} to {last}")),
+        _ => run.first().map(Server::to_string),
+    });
+    Vec::from_iter(runs).join(", ")
+}

@@ -1,0 +1,20 @@
+//! `quorate watch` and `quorate lock`: clients of `/v1/versioned` that outlast the loss of a node.
+
+mod child;
+pub(crate) mod lock;
+pub(crate) mod watch;
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+/// The pause before the next node is asked.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// A field that must be a string.
+fn text<'a>(value: &'a Value, name: &str) -> Result<&'a str, String> {
+    value
+        .get(name)
+        .and_then(Value::as_str)
+        .ok_or_else(|| format!("the node's answer has no {name}"))
+}

@@ -1,0 +1,287 @@
+//! `quorate lock`: grants a lease, waits for the lock, and renews the lease while a command runs.
+//!
+//! The lease certainly exists until its TTL has passed since a confirmed renewal was *sent*. The
+//! command is killed by then, so it never runs beside the next holder's.
+
+use std::cell::{Cell, OnceCell, RefCell};
+use std::future::pending;
+use std::io::ErrorKind;
+use std::process::Command;
+use std::time::Duration;
+
+use quorate_api::limits::{LEASE_SECONDS_MAX, LEASE_SECONDS_MIN};
+use quorate_api::versioned::first;
+use quorate_client::http::Cluster;
+use quorate_client::{http, progress};
+use quorate_env::Mono;
+use quorate_env::mux::Protocol;
+use quorate_env::real::Executor;
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use tokio::time::{sleep, timeout};
+
+use super::child::{self, Child, Signals};
+use super::{PAUSE, text};
+use crate::failure::Failure;
+use crate::flags::LOCK;
+use crate::flags::table::REST_SEPARATOR;
+use crate::settings::layers::Layer;
+use crate::settings::{self, tool};
+
+/// The variables that the command gets.
+pub(crate) const VARIABLES: [&str; 2] = ["QUORATE_LOCK_TOKEN", "QUORATE_LOCK_KEY"];
+
+/// The lock was still taken: `EX_TEMPFAIL`.
+const TAKEN_CODE: u8 = 75;
+/// Our own failure, and a command that can't be run or is not found: as with `timeout` and `env`.
+const FAILED_CODE: u8 = 125;
+const CANNOT_RUN_CODE: u8 = 126;
+const NOT_FOUND_CODE: u8 = 127;
+
+/// How often the clock and the command are looked at. A timer would not notice that the machine has
+/// slept.
+const TICK: Duration = Duration::from_millis(20);
+/// For the grant and the revocation: longer than a node waits for a leader.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+struct Lease<'a> {
+    cluster: &'a Cluster,
+    id: String,
+    ttl: Duration,
+    /// The path of the lock.
+    lock: String,
+    /// The fencing token, once the lock is held.
+    token: OnceCell<String>,
+    /// Until when the lease certainly exists.
+    until: Cell<Mono>,
+    /// The cluster has said that the lease or the lock is gone.
+    is_gone: Cell<bool>,
+    /// Why the last renewal has failed.
+    failure: RefCell<String>,
+}
+
+fn failed(text: String) -> Failure {
+    Failure::Code(FAILED_CODE, Some(Failure::unanswered(text).to_string()))
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// The exit code is not 0.
+pub(crate) fn run(flags: Layer) -> Result<(), Failure> {
+    let layers = tool::layers(LOCK, flags, Protocol::Http)?;
+    let seconds = |name, least: i64| {
+        let range = least.unsigned_abs()..=LEASE_SECONDS_MAX.unsigned_abs() / 10;
+        layers.parse(name, |text| settings::number(text, range).map(Duration::from_secs))
+    };
+    let (ttl, wait) = (seconds("ttl", LEASE_SECONDS_MIN)?.unwrap_or_default(), seconds("wait", 0)?);
+    let given = |name| layers.get(name).map_or("", |given| given.text);
+    if given("name").is_empty() {
+        return Err(Failure::usage("NAME is empty: give the lock a name"));
+    }
+    let mut words = given("command").split(REST_SEPARATOR);
+    let mut command = Command::new(words.next().unwrap_or_default());
+    command.args(words);
+    let cluster = tool::http(&layers)?;
+    Executor::new()?.run(async {
+        let lease = Lease::grant(&cluster, given("name"), ttl).await.map_err(failed)?;
+        let result = first(lease.hold(&mut command, wait), lease.renew()).await;
+        lease.revoke().await;
+        result
+    })
+}
+
+impl<'a> Lease<'a> {
+    async fn grant(cluster: &'a Cluster, name: &str, ttl: Duration) -> Result<Self, String> {
+        let (line, body) = ("POST /v1/versioned/leases", json!({ "ttl": ttl.as_secs() }));
+        let mut is_repeated = false;
+        loop {
+            let sent = cluster.env.clock.boottime();
+            let granted = cluster.ask_any(line, &body, PATIENCE).await?.success()?;
+            // A grant that had to wait for a leader or for a frozen node leaves too little time.
+            if cluster.env.clock.boottime().since(sent) > ttl / 5 && !is_repeated {
+                is_repeated = true;
+                continue;
+            }
+            return Ok(Self {
+                cluster,
+                id: http::segment(text(&granted, "id")?),
+                ttl,
+                lock: format!("/v1/versioned/locks/{}", http::segment(name)),
+                token: OnceCell::new(),
+                until: Cell::new(sent + ttl),
+                is_gone: Cell::new(false),
+                failure: RefCell::default(),
+            });
+        }
+    }
+
+    /// The time between two renewals, for each of them, and between SIGTERM and SIGKILL.
+    fn step(&self) -> Duration {
+        self.ttl / 5
+    }
+
+    fn now(&self) -> Mono {
+        self.cluster.env.clock.boottime()
+    }
+
+    fn left(&self) -> Duration {
+        self.until.get().since(self.now())
+    }
+
+    /// Why nothing may be done under the lock any more.
+    fn loss(&self) -> Option<String> {
+        if self.is_gone.get() {
+            return Some("its lease has ended, or its key was deleted".to_owned());
+        }
+        let why = || format!("no node has renewed its lease in time{}", self.failure.borrow());
+        (self.left() <= self.step()).then(why)
+    }
+
+    /// Never ends.
+    async fn renew(&self) -> Result<(), Failure> {
+        let line = format!("POST /v1/versioned/leases/{}/keep-alive", self.id);
+        while !self.is_gone.get() {
+            sleep(self.left().saturating_sub(self.ttl - self.step()).max(PAUSE)).await;
+            let sent = self.now();
+            let answer = self.cluster.ask(&line, &Value::Null, self.step()).await;
+            self.is_gone.set(answer.as_ref().is_ok_and(|answer| answer.status == 404));
+            match answer.and_then(http::Answer::success) {
+                Ok(_) => {
+                    self.until.set(sent + self.ttl);
+                    self.failure.take();
+                    self.check_holder().await;
+                }
+                Err(why) => drop(self.failure.replace(format!(" ({why})"))),
+            }
+        }
+        pending().await
+    }
+
+    /// Notices that somebody has deleted the lock's key.
+    async fn check_holder(&self) {
+        let Some(token) = self.token.get() else { return };
+        let line = format!("GET {}?consistency=linearizable", self.lock);
+        let answer = self.cluster.ask(&line, &Value::Null, self.step()).await;
+        if let Ok(lock) = answer.and_then(http::Answer::success) {
+            self.is_gone.set(lock.pointer("/holder/create_revision") != Some(&json!(token)));
+        }
+    }
+
+    /// If it fails, the lock is free when the lease ends.
+    async fn revoke(&self) {
+        let line = format!("DELETE /v1/versioned/leases/{}", self.id);
+        let revoking = self.cluster.ask_any(&line, &Value::Null, PATIENCE.min(self.step()));
+        if let Ok(Err(why)) = timeout(self.left(), revoking).await {
+            progress::say(&format!("the lock may stay taken for {:?}: {why}", self.ttl));
+        }
+    }
+
+    async fn hold(&self, command: &mut Command, wait: Option<Duration>) -> Result<(), Failure> {
+        let cannot = |error| failed(format!("can't listen for signals: {error}"));
+        let mut signals = Signals::catch().map_err(cannot)?;
+        let interrupted =
+            async { Err(Failure::Code(child::code_of(signals.next().await.as_raw()), None)) };
+        let held = first(self.acquire(wait), interrupted).await?;
+        let token = text(&held, "token").map_err(failed)?;
+        self.token.get_or_init(|| token.to_owned());
+        if let Some(why) = self.loss() {
+            return Err(failed(format!("the lock was not acquired: {why}")));
+        }
+        command.envs(VARIABLES.into_iter().zip([token, text(&held, "key").map_err(failed)?]));
+        let child = Child::start(command).map_err(|error| {
+            let is_missing = error.kind() == ErrorKind::NotFound;
+            let text = format!("can't run {:?}: {error}", command.get_program());
+            Failure::Code(if is_missing { NOT_FOUND_CODE } else { CANNOT_RUN_CODE }, Some(text))
+        })?;
+        self.supervise(child, signals).await
+    }
+
+    /// Asks for the lock at the node in use. The same lease keeps its place at the next node.
+    async fn acquire(&self, wait: Option<Duration>) -> Result<Value, Failure> {
+        let deadline = wait.map(|wait| self.now() + wait);
+        let (mut late_failures, mut is_told) = (0, false);
+        let lost = |why| failed(format!("the lock was not acquired: {why}"));
+        loop {
+            let left =
+                deadline.map(|deadline| deadline.since(self.now()).as_micros().div_ceil(1000));
+            let wait = left.map(|ms| format!("&wait={ms}ms")).unwrap_or_default();
+            let line = format!("POST {}?lease={}{wait}", self.lock, self.id);
+            let changes = self.cluster.nodes.changes();
+            let asking = self.cluster.ask(&line, &Value::Null, Duration::MAX);
+            // Only the renewals show that a node is frozen.
+            let left = async {
+                while self.cluster.nodes.changes() == changes && self.loss().is_none() {
+                    sleep(TICK).await;
+                }
+                Err("no answer in time".to_owned())
+            };
+            let answer = first(asking, left).await;
+            let is_late = deadline.is_some_and(|deadline| self.now() >= deadline);
+            match answer {
+                Ok(answer) if answer.status == 409 && is_late => {
+                    let text = "somebody else holds the lock".to_owned();
+                    return Err(Failure::Code(TAKEN_CODE, Some(text)));
+                }
+                Ok(answer) if answer.status != 409 => return answer.success().map_err(lost),
+                // After the deadline each node is asked once.
+                Err(why) if is_late && late_failures + 1 >= self.cluster.nodes.addrs().len() => {
+                    return Err(lost(why));
+                }
+                Err(why) if !is_told => {
+                    is_told = true;
+                    late_failures += usize::from(is_late);
+                    progress::say(&format!("{why}; asking for the lock again"));
+                }
+                Err(_) => late_failures += usize::from(is_late),
+                Ok(_) => {}
+            }
+            if let Some(why) = self.loss() {
+                return Err(lost(why));
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    async fn supervise(&self, mut child: Child, mut signals: Signals) -> Result<(), Failure> {
+        // Nothing is printed while the command runs: a full pipe would hold up the signals.
+        let (mut kill_at, mut message) = (None, None);
+        let (mut is_signalled, mut rest_until) = (false, None);
+        loop {
+            if let Ok(signal) = timeout(TICK, signals.next()).await {
+                child.forward(signal);
+                is_signalled = true;
+            }
+            // Order matters: a command that is found to have ended may have run until just now.
+            let code = child.code();
+            if let Some(why) = self.loss().filter(|_| kill_at.is_none()) {
+                message = Some(format!("the lock was lost, and the command stopped: {why}"));
+                if matches!(code, Ok(None)) {
+                    child.send(Signal::TERM);
+                }
+                kill_at = Some(self.until.get().min(self.now() + self.step()));
+            }
+            match (code, kill_at) {
+                // A shell ends at once on a signal, while what it has started may still shut down.
+                (Ok(Some(_)), None) if is_signalled && child.has_rest() => {
+                    if self.now() >= *rest_until.get_or_insert(self.now() + self.ttl) {
+                        child.kill_rest();
+                        is_signalled = false;
+                    }
+                }
+                (Ok(Some(0)), None) => return Ok(()),
+                (Ok(Some(code)), None) => return Err(Failure::Code(code, None)),
+                (Ok(Some(_)), Some(_)) => {
+                    child.kill_rest();
+                    return Err(Failure::Code(FAILED_CODE, message));
+                }
+                (Ok(None), Some(at)) if self.now() + TICK >= at => child.send(Signal::KILL),
+                (Ok(None), _) => {}
+                (Err(error), _) => {
+                    child.send(Signal::KILL);
+                    return Err(failed(format!("can't wait for the command: {error}")));
+                }
+            }
+        }
+    }
+}

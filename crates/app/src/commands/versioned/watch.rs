@@ -1,0 +1,206 @@
+//! `quorate watch`: reads the server-sent events of `/v1/versioned/watch`.
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use quorate_client::http::Cluster;
+use quorate_client::http::{self, Server};
+use quorate_client::progress;
+use quorate_client::shown;
+use quorate_env::Stream;
+use quorate_env::mux::Protocol;
+use quorate_env::real::Executor;
+use serde_json::Value;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
+use tokio::time::{sleep, timeout};
+
+use super::{PAUSE, text};
+use crate::failure::Failure;
+use crate::flags::WATCH;
+use crate::output::{self, Output};
+use crate::settings::layers::Layer;
+use crate::settings::{self, tool};
+
+/// A node sends something every six seconds. One that is silent for longer is frozen or cut off.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
+/// The longest event, which is a whole revision.
+const LINE_BYTES_MAX: usize = 1 << 30;
+/// The longest answer that is not a stream.
+const PROBLEM_BYTES_MAX: u64 = 1 << 20;
+/// The pause after all nodes have failed.
+const ROUND_PAUSE: Duration = Duration::from_secs(1);
+
+type Reader = BufReader<Box<dyn Stream>>;
+
+/// Why a stream has ended.
+enum End {
+    /// Another node, or this one later, may go on.
+    Broken(String),
+    /// The command ends.
+    Over(Result<(), Failure>),
+}
+
+impl From<io::Error> for End {
+    fn from(error: io::Error) -> Self {
+        Self::Broken(error.to_string())
+    }
+}
+
+struct Watch<'a> {
+    query: String,
+    /// The first revision that was not printed.
+    from: Option<u64>,
+    /// How many more revisions to print.
+    left: u64,
+    output: Output,
+    out: &'a mut dyn Write,
+    /// Failures since a node has last served the watch; `None` before the first one has.
+    failures: Option<usize>,
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// No node serves the watch at the beginning, or one refuses it.
+pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
+    let layers = tool::layers(WATCH, flags, Protocol::Http)?;
+    let number =
+        |name| layers.parse(name, |text| settings::number(text, 1..=i64::MAX.unsigned_abs()));
+    let key = layers.get("key").map(|given| http::segment(given.text));
+    let kind = if layers.is_on("prefix")? || key.is_none() { "prefix" } else { "key" };
+    let mut watch = Watch {
+        query: format!("{kind}={}", key.unwrap_or_default()),
+        from: number("from")?,
+        left: number("count")?.unwrap_or(u64::MAX),
+        output: output::chosen(&layers)?,
+        out,
+        failures: None,
+    };
+    let cluster = tool::http(&layers)?;
+    Executor::new()?.run(watch.on_any(&cluster))
+}
+
+impl Watch<'_> {
+    async fn on_any(&mut self, cluster: &Cluster) -> Result<(), Failure> {
+        let mut at_first = Vec::new();
+        for changes in 0.. {
+            let server = &cluster.server(cluster.nodes.after(changes));
+            let why = match self.on(cluster, server).await {
+                Ok(never) => match never {},
+                Err(End::Over(result)) => return result,
+                Err(End::Broken(why)) => format!("{}: {why}", server.addr),
+            };
+            let Some(failures) = &mut self.failures else {
+                at_first.push(why);
+                if at_first.len() == cluster.nodes.addrs().len() {
+                    break;
+                }
+                continue;
+            };
+            if *failures == 0 {
+                progress::say(&format!("{}; connecting again", shown::text(why.as_bytes())));
+            }
+            *failures += 1;
+            sleep(if *failures > cluster.nodes.addrs().len() { ROUND_PAUSE } else { PAUSE }).await;
+        }
+        Err(Failure::unanswered(at_first.join("; ")))
+    }
+
+    async fn on(
+        &mut self,
+        cluster: &Cluster,
+        server: &Server,
+    ) -> Result<std::convert::Infallible, End> {
+        let from = self.from.map(|from| format!("&from={from}")).unwrap_or_default();
+        // With HTTP/1.0 the events come without the frames of chunks.
+        let line = format!("GET /v1/versioned/watch?{}{from} HTTP/1.0", self.query);
+        let sent = in_time(server.send(&cluster.env, &line, &Value::Null)).await?;
+        let mut reader = BufReader::new(sent.map_err(End::Broken)?);
+        let status = read_line(&mut reader).await?;
+        if !status.starts_with(b"HTTP/1.") || status.get(8..13) != Some(b" 200 ") {
+            return Err(refusal(status, reader).await?);
+        }
+        let mut name = Vec::new();
+        loop {
+            let line = read_line(&mut reader).await?;
+            if let Some(given) = line.strip_prefix(b"event: ") {
+                name = given.trim_ascii_end().to_vec();
+            } else if let Some(data) = line.strip_prefix(b"data: ") {
+                self.take(&name, &serde_json::from_slice(data).map_err(io::Error::from)?)?;
+            }
+        }
+    }
+
+    fn take(&mut self, name: &[u8], data: &Value) -> Result<(), End> {
+        match name {
+            b"change" | b"progress" => {}
+            b"ended" => return Err(End::Broken(text(data, "reason").map_err(End::Broken)?.into())),
+            // The next request is refused, with the reason.
+            b"compacted" => return Err(End::Broken("the watch has fallen behind".to_owned())),
+            _ => return Ok(()),
+        }
+        let revision = text(data, "revision").map_err(End::Broken)?;
+        let revision: u64 = revision.parse().map_err(io::Error::other)?;
+        if self.failures != Some(0) && progress::is_shown() {
+            progress::say(&format!("watching from revision {}", revision.saturating_add(1)));
+        }
+        (self.from, self.failures) = (Some(revision.saturating_add(1)), Some(0));
+        if name == b"change" {
+            self.print(revision, data).map_err(|error| End::Over(Err(error.into())))?;
+            self.left -= 1;
+        }
+        if self.left == 0 { Err(End::Over(Ok(()))) } else { Ok(()) }
+    }
+
+    fn print(&mut self, revision: u64, data: &Value) -> io::Result<()> {
+        if self.output == Output::Json {
+            writeln!(self.out, "{data}")?;
+            return self.out.flush();
+        }
+        for event in data.get("events").and_then(Value::as_array).into_iter().flatten() {
+            let words = ["type", "key", "value"].iter().filter_map(|name| bytes(event.get(name)?));
+            let words = Vec::from_iter(words.map(|word| shown::plain(&word)));
+            writeln!(self.out, "{revision} {}", words.join(" "))?;
+        }
+        self.out.flush()
+    }
+}
+
+/// A string, or `{"base64":".."}`.
+fn bytes(value: &Value) -> Option<Vec<u8>> {
+    let encoded = || BASE64_STANDARD.decode(value.get("base64")?.as_str()?).ok();
+    value.as_str().map(Vec::from).or_else(encoded)
+}
+
+/// What an answer means that is not a stream.
+async fn refusal(mut answer: Vec<u8>, reader: Reader) -> io::Result<End> {
+    in_time(reader.take(PROBLEM_BYTES_MAX).read_to_end(&mut answer)).await??;
+    let answer = http::read(&answer).map_err(io::Error::other)?;
+    let may_pass = answer.status >= 500;
+    let why = answer.success().err().unwrap_or_else(|| "the answer is no stream".to_owned());
+    Ok(if may_pass { End::Broken(why) } else { End::Over(Err(Failure::other(why))) })
+}
+
+/// A whole line. The time limit is for each part of it, so that a slow link can bring a long one.
+async fn read_line(reader: &mut Reader) -> io::Result<Vec<u8>> {
+    let mut line = Vec::new();
+    while !line.ends_with(b"\n") {
+        let arrived = in_time(reader.fill_buf()).await??;
+        let Some(part) = arrived.split_inclusive(|byte| *byte == b'\n').next() else {
+            return Err(io::Error::other("it has closed the connection"));
+        };
+        line.extend_from_slice(part);
+        let taken = part.len();
+        reader.consume(taken);
+        if line.len() > LINE_BYTES_MAX {
+            return Err(io::Error::other("a revision has more than 1 GiB; watch fewer keys"));
+        }
+    }
+    Ok(line)
+}
+
+async fn in_time<T>(work: impl Future<Output = T>) -> io::Result<T> {
+    let late = |_| io::Error::other(format!("nothing has come for {SILENCE_MAX:?}"));
+    timeout(SILENCE_MAX, work).await.map_err(late)
+}

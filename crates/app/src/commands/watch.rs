@@ -1,0 +1,313 @@
+//! `quorate status --watch`: asks every member again and again, and shows one table.
+
+use std::io::{IsTerminal as _, Write};
+use std::time::Duration;
+
+use quorate_client::Login;
+use quorate_client::report::{self, Report};
+use quorate_env::Env;
+use quorate_http::doctor::ReportedAlarm;
+use serde_json::{Value, json};
+
+use crate::commands::status::Question;
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::output::table;
+use crate::settings::size;
+
+/// Moves the cursor to the corner and clears the rest of the screen. Earlier text is overwritten,
+/// not cleared first, so that nothing flickers.
+const CLEAR: &str = "\x1b[H\x1b[J";
+
+/// The result of one round: for each member its own report, or the reason why there is none.
+#[derive(Debug)]
+struct Look {
+    /// The report that names the members.
+    from: Report,
+    rows: Vec<(String, String, Result<Report, String>)>,
+    /// The rates since the round before; `None` in the first one.
+    rates: Option<Rates>,
+}
+
+/// The commands of clients, per second.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Rates {
+    writes: u64,
+    reads: u64,
+}
+
+impl Rates {
+    /// Computed from the members that have answered both times. Each member applies all writes, but
+    /// serves only its own reads.
+    fn between(before: &Look, now: &Look) -> Self {
+        let mut rates = Self { writes: 0, reads: 0 };
+        for report in now.reports() {
+            let Some(old) = before.reports().find(|old| old.id == report.id) else { continue };
+            let us = report.wall_us.saturating_sub(old.wall_us).max(1);
+            // A member that has restarted counts from zero again.
+            let per_second = |old: u64, new: u64| new.saturating_sub(old) * 1_000_000 / us;
+            rates.writes = rates.writes.max(per_second(old.commands.0, report.commands.0));
+            rates.reads += per_second(old.commands.1, report.commands.1);
+        }
+        rates
+    }
+}
+
+/// Repeats until it is interrupted or the output is closed.
+///
+/// # Errors
+/// No node could be reached in the first round, or the output is closed.
+pub(crate) async fn run(
+    env: &Env,
+    question: &Question,
+    interval: Duration,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let mut known = question.addrs.clone();
+    let mut first = true;
+    let mut before: Option<Look> = None;
+    loop {
+        let mut found = look(env, &known, question.login.as_ref()).await;
+        match (&mut found, first) {
+            (Err(text), true) => return Err(Failure::unanswered(text.clone())),
+            (Ok(look), _) => {
+                look.rates = before.as_ref().map(|before| Rates::between(before, look));
+                // The node that was asked first may be removed, but the others know as much.
+                known.clone_from(&question.addrs);
+                let members = look.rows.iter().map(|(_, addr, _)| addr.clone());
+                known.extend(members.filter(|addr| !question.addrs.contains(addr)));
+            }
+            (Err(_), false) => {}
+        }
+        first = false;
+        show(found.as_ref(), question.output, out)?;
+        out.flush()?;
+        before = found.ok();
+        env.clock.sleep(interval).await;
+    }
+}
+
+async fn look(env: &Env, known: &[String], login: Option<&Login>) -> Result<Look, String> {
+    let (_, from) = report::of_first(env, known, login).await?;
+    let mut rows = Vec::new();
+    for member in &from.members {
+        let own = if member.node == from.node {
+            Ok(from.clone())
+        } else {
+            report::ask(env, &member.addr, login, report::PATIENCE).await
+        };
+        rows.push((member.id.clone(), member.addr.clone(), own));
+    }
+    rows.sort_by(|a, b| a.0.cmp(&b.0));
+    Ok(Look { from, rows, rates: None })
+}
+
+fn show(look: Result<&Look, &String>, output: Output, out: &mut dyn Write) -> Result<(), Failure> {
+    match output {
+        Output::Json => {
+            let value = look.map_or_else(|text| json!({ "trouble": text }), Look::json);
+            writeln!(out, "{value}")?;
+        }
+        Output::Table => {
+            if std::io::stdout().is_terminal() {
+                write!(out, "{CLEAR}")?;
+            }
+            let lines =
+                look.map_or_else(|text| vec![format!("nobody answers: {text}")], Look::lines);
+            for line in lines {
+                writeln!(out, "{line}")?;
+            }
+            if std::io::stdout().is_terminal() {
+                writeln!(out, "\nCtrl-C ends this.")?;
+            }
+        }
+    }
+    Ok(())
+}
+
+impl Look {
+    /// The reports of the members that have answered.
+    fn reports(&self) -> impl Iterator<Item = &Report> {
+        self.rows.iter().filter_map(|(_, _, report)| report.as_ref().ok())
+    }
+
+    /// The highest entry that any member has.
+    fn last(&self) -> u64 {
+        self.reports().map(|report| report.log_last).max().unwrap_or_default()
+    }
+
+    fn lines(&self) -> Vec<String> {
+        let leader = self.from.leading().map_or("none is known", |leader| &leader.id);
+        let mut head =
+            format!("cluster {}, leader {leader}, format {}", self.from.cluster, self.from.format);
+        if let Some(Rates { writes, reads }) = self.rates {
+            head.push_str(&format!(", {writes} writes/s, {reads} reads/s"));
+        }
+        let last = self.last();
+        let rows: Vec<_> = self.rows.iter().map(|row| cells(row, last)).collect();
+        let heads = [
+            "ID",
+            "ROLE",
+            "TERM",
+            "COMMIT",
+            "APPLIED",
+            "LAG",
+            "LOG",
+            "SNAPSHOT",
+            "FSYNC-P99",
+            "MEMORY",
+        ];
+        let mut lines = vec![head, String::new()];
+        lines.extend(table::lines(&heads, &rows));
+        for (id, _, report) in &self.rows {
+            match report {
+                Err(why) => lines.push(format!("{id} does not answer: {why}")),
+                Ok(report) => {
+                    for trouble in
+                        [&report.stopped, &report.trouble, &report.read_only, &report.disk_slow]
+                    {
+                        if !trouble.is_empty() {
+                            lines.push(format!("{id}: {trouble}"));
+                        }
+                    }
+                    lines.extend(report.split().map(|(split, _)| split));
+                }
+            }
+        }
+        lines.extend(self.alarms().iter().map(ToString::to_string));
+        lines
+    }
+
+    fn alarms(&self) -> Vec<&ReportedAlarm> {
+        let answered = self.rows.iter().filter_map(|(_, _, report)| report.as_ref().ok());
+        ReportedAlarm::among(&Vec::from_iter(answered))
+    }
+
+    fn json(&self) -> Value {
+        let last = self.last();
+        let describe = |(id, addr, report): &(String, String, Result<Report, String>)| match report
+        {
+            Err(why) => json!({ "id": id, "addr": addr, "trouble": why }),
+            Ok(it) => json!({
+                "id": id, "addr": addr, "role": it.role, "term": it.term, "commit": it.commit,
+                "applied": it.applied, "lag": last.saturating_sub(it.applied),
+                "log_bytes": it.log_bytes,
+                "snapshot_bytes": it.snapshot_bytes, "fsync_p99_us": it.fsync_p99_us,
+                "memory_bytes": it.memory.0, "version": it.version,
+                "stopped": Some(&it.stopped).filter(|text| !text.is_empty()),
+                "read_only": Some(&it.read_only).filter(|text| !text.is_empty()),
+                "disk_slow": Some(&it.disk_slow).filter(|text| !text.is_empty()),
+                "trouble": Some(&it.trouble).filter(|text| !text.is_empty()),
+                "other_clusters": it.split().map(|(split, _)| split),
+            }),
+        };
+        json!({
+            "cluster": self.from.cluster,
+            "leader": self.from.leading().map(|leader| &leader.id),
+            "format": self.from.format,
+            "alarms": self.alarms(),
+            "writes_per_second": self.rates.map(|rates| rates.writes),
+            "reads_per_second": self.rates.map(|rates| rates.reads),
+            "members": self.rows.iter().map(describe).collect::<Vec<_>>(),
+        })
+    }
+}
+
+/// A member's line.
+fn cells((id, _, report): &(String, String, Result<Report, String>), last: u64) -> Vec<String> {
+    let Ok(it) = report else {
+        let dashes = std::iter::repeat_n("-".to_owned(), 9);
+        return std::iter::once(id.clone()).chain(dashes).collect();
+    };
+    vec![
+        id.clone(),
+        it.role.clone(),
+        it.term.to_string(),
+        it.commit.to_string(),
+        it.applied.to_string(),
+        last.saturating_sub(it.applied).to_string(),
+        rounded(it.log_bytes),
+        rounded(it.snapshot_bytes),
+        format!("{} ms", thousandths(it.fsync_p99_us)),
+        rounded(it.memory.0),
+    ]
+}
+
+/// Microseconds as milliseconds.
+fn thousandths(us: u64) -> String {
+    format!("{}.{:02}", us / 1000, us % 1000 / 10)
+}
+
+/// Bytes in the largest unit that is not above them.
+fn rounded(bytes: u64) -> String {
+    let units = [("tb", 40), ("gb", 30), ("mb", 20), ("kb", 10)];
+    let fits = units.into_iter().find(|(_, shift)| bytes >= 1 << shift);
+    fits.map_or_else(|| size::show(bytes), |(unit, shift)| format!("{}{unit}", bytes >> shift))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::status::reports::TEXT;
+
+    fn look() -> Look {
+        let mut leader = Report::parse(TEXT).unwrap();
+        (leader.commit, leader.applied, leader.log_last) = (90, 90, 91);
+        (leader.log_bytes, leader.fsync_p99_us) = (128 << 20, 1_234);
+        let slow = Report {
+            id: "n2".to_owned(),
+            role: "follower".to_owned(),
+            applied: 80,
+            ..leader.clone()
+        };
+        let slow =
+            Report { disk_slow: "the log's disk takes 900 ms for a write".to_owned(), ..slow };
+        let row = |id: &str, report| (id.to_owned(), format!("{id}:1"), report);
+        let rows = vec![
+            row("n1", Ok(leader.clone())),
+            row("n2", Ok(slow)),
+            row("n3", Err("refused".to_owned())),
+        ];
+        Look { from: leader, rows, rates: None }
+    }
+
+    #[test]
+    fn every_member_has_a_line_and_trouble_one_of_its_own() {
+        let lines = look().lines().join("\n");
+        for words in ["leader n1", "FSYNC-P99", "1.23 ms", "128mb", "n3 does not answer: refused"] {
+            assert!(lines.contains(words), "{lines}");
+        }
+        assert!(lines.contains("n2: the log's disk takes 900 ms"), "{lines}");
+        let n2 = lines.lines().find(|line| line.starts_with("n2 ")).unwrap();
+        assert!(n2.contains("  11  "), "it is 11 entries behind: {n2}");
+    }
+
+    #[test]
+    fn writes_are_counted_once_and_reads_where_they_are_served() {
+        let (before, mut now) = (look(), look());
+        assert!(!before.lines()[0].contains("writes/s"), "there is nothing to compare with");
+        for (_, _, report) in &mut now.rows {
+            if let Ok(report) = report {
+                report.wall_us += 2_000_000;
+                report.commands = (report.commands.0 + 20, report.commands.1 + 10);
+            }
+        }
+        now.rates = Some(Rates::between(&before, &now));
+        assert!(now.lines()[0].ends_with(", 10 writes/s, 10 reads/s"), "{}", now.lines()[0]);
+        assert_eq!(now.json()["writes_per_second"], 10);
+    }
+
+    #[test]
+    fn programs_get_one_line_for_each_look() {
+        let json = look().json();
+        assert_eq!(json["members"][1]["lag"], 11);
+        assert_eq!(json["members"][2]["trouble"], "refused");
+        assert!(!json.to_string().contains('\n'));
+    }
+
+    #[test]
+    fn sizes_are_rounded_down() {
+        assert_eq!(rounded(0), size::show(0));
+        assert_eq!(rounded((3 << 20) + 5), "3mb");
+    }
+}

@@ -1,0 +1,138 @@
+//! Tunes jemalloc, the allocator of the binary (`docs/decisions/0056`). It reads its options only
+//! when a process starts. So the process sets them and starts itself once more, in place.
+//!
+//! A key-value store reads all over its memory. With pages of 4 KiB, nearly every lookup also
+//! misses the processor's table of pages, and in a virtual machine that costs more than the cache
+//! miss itself. So huge pages save much processor time. But the kernel makes them by filling the
+//! gaps that the allocator has given back, so a node gets new ones only while it has memory to
+//! spare.
+
+use std::convert::Infallible;
+use std::ffi::{OsStr, OsString};
+use std::io;
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
+use std::time::Duration;
+
+use quorate_env::Env;
+
+use crate::serve::memory;
+
+const OPTIONS: &str = "_RJEM_MALLOC_CONF";
+/// A thread of the allocator gives free pages back, also while the node is idle. A page that is
+/// needed again within the decay time costs no fault.
+const FIXED: &str = "background_thread:true,max_background_threads:1,dirty_decay_ms:2000";
+/// What a thread frees in its arena is of no use to the threads of another one. With little memory
+/// that matters more than threads that wait for each other.
+const LITTLE_MEMORY_BYTES: u64 = 1 << 30;
+const ARENAS: u32 = 4;
+/// Without this file, the kernel has no huge pages.
+const HUGE_PAGES_POLICY: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
+/// New huge pages may take the process so far beyond `--max-memory`, as a fraction of it.
+const SPARE_SHARE: u64 = 8;
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+/// Starts again if the options are missing. If that fails, the process goes on: it is only slower,
+/// and gives memory back later.
+pub(crate) fn tune() {
+    if !cfg!(target_os = "linux") {
+        return;
+    }
+    let policy = std::fs::read_to_string(HUGE_PAGES_POLICY).unwrap_or_default();
+    let set = std::env::var_os(OPTIONS).unwrap_or_default();
+    let Some(options) = options(memory::in_all(), &policy, &set) else { return };
+    let Err(error) = start_again(&options);
+    tracing::warn!(%error, "the allocator is not tuned");
+}
+
+/// The new value of the variable; `None` if it has been set already. The user's options come last,
+/// so they count.
+fn options(memory_bytes: u64, policy: &str, set: &OsStr) -> Option<OsString> {
+    if set.as_encoded_bytes().starts_with(FIXED.as_bytes()) {
+        return None;
+    }
+    let arenas = if memory_bytes <= LITTLE_MEMORY_BYTES { 1 } else { ARENAS };
+    // With another policy all programs get huge pages, or none does.
+    let huge_pages = if policy.contains("[madvise]") { ",thp:always" } else { "" };
+    let mut options = OsString::from(format!("{FIXED},narenas:{arenas}{huge_pages}"));
+    if !set.is_empty() {
+        options.extend([OsStr::new(","), set]);
+    }
+    Some(options)
+}
+
+fn start_again(options: &OsStr) -> io::Result<Infallible> {
+    let mut args = std::env::args_os();
+    let mut command = Command::new(std::env::current_exe()?);
+    if let Some(name) = args.next() {
+        command.arg0(name);
+    }
+    Err(command.args(args).env(OPTIONS, options).exec())
+}
+
+/// From now on, the process gets no new huge pages while it is well beyond `max_memory_bytes`. It
+/// keeps those that it has.
+#[cfg(target_os = "linux")]
+pub(crate) fn limit_huge_pages(env: &Env, max_memory_bytes: u64) {
+    use nix::sys::prctl::{get_thp_disable, set_thp_disable};
+
+    // Whoever has started the process may have turned them off for good.
+    let (Some(empty), Ok(false)) = (env.tasks.usage(), get_thp_disable()) else { return };
+    let allowed = max_memory_bytes.saturating_add(max_memory_bytes / SPARE_SHARE);
+    let tasks = std::sync::Arc::clone(&env.tasks);
+    let watch = move || {
+        let mut are_off = false;
+        loop {
+            std::thread::sleep(LOOK_EVERY);
+            // It fails while the process can open no more files.
+            let Some(now) = tasks.usage() else { continue };
+            let is_beyond = now.resident_bytes.saturating_sub(empty.resident_bytes) > allowed;
+            if std::mem::replace(&mut are_off, is_beyond) != is_beyond
+                && let Err(error) = set_thp_disable(is_beyond)
+            {
+                return tracing::warn!(%error, "huge pages can't be limited");
+            }
+        }
+    };
+    if let Err(error) = std::thread::Builder::new().name("huge-pages".to_owned()).spawn(watch) {
+        tracing::warn!(%error, "huge pages can't be limited");
+    }
+}
+
+/// Other systems give none.
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn limit_huge_pages(_: &Env, _: u64) {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ON_REQUEST: &str = "always [madvise] never\n";
+
+    /// What follows the options that every start gets.
+    fn added(memory_bytes: u64, policy: &str, set: &str) -> String {
+        let options = options(memory_bytes, policy, OsStr::new(set)).unwrap();
+        options.to_str().unwrap().strip_prefix(FIXED).unwrap().to_owned()
+    }
+
+    #[test]
+    fn threads_share_an_arena_only_where_memory_is_small() {
+        assert_eq!(added(1 << 30, "", ""), ",narenas:1");
+        assert_eq!(added(2 << 30, "", ""), ",narenas:4");
+    }
+
+    #[test]
+    fn huge_pages_are_asked_for_where_the_system_wants_to_be_asked() {
+        assert_eq!(added(0, ON_REQUEST, ""), ",narenas:1,thp:always");
+        for policy in ["[always] madvise never\n", "always madvise [never]\n"] {
+            assert_eq!(added(0, policy, ""), ",narenas:1", "{policy}");
+        }
+    }
+
+    #[test]
+    fn the_options_of_the_user_count_and_the_process_starts_again_only_once() {
+        assert_eq!(added(0, ON_REQUEST, "thp:never"), ",narenas:1,thp:always,thp:never");
+        let first = options(0, ON_REQUEST, OsStr::new("thp:never")).unwrap();
+        assert_eq!(options(0, ON_REQUEST, &first), None);
+    }
+}

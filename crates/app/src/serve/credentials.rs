@@ -1,0 +1,43 @@
+//! Secrets that systemd gives to a service (`LoadCredential=quorate:DIRECTORY`). Only that service
+//! can read them.
+
+use std::path::Path;
+
+use crate::settings::layers::{Layer, Source};
+
+/// Settings that name a file with a secret, and the name of that file in systemd's directory. This
+/// consists of the credential's name and the file's name in the operator's directory.
+const SECRETS: [(&str, &str); 3] = [
+    ("s3-credentials-file", "quorate_s3-credentials"),
+    ("password-file", "quorate_password"),
+    ("cluster-secret-file", "quorate_cluster-secret"),
+];
+
+/// The settings for the files in `directory`.
+pub(crate) fn layer(directory: &Path) -> Layer {
+    let mut layer = Layer::new(Source::File("systemd's credentials".to_owned()));
+    for (setting, name) in SECRETS {
+        let file = directory.join(name);
+        if let Some(text) = file.to_str().filter(|_| file.exists()) {
+            layer.put(setting, text);
+        }
+    }
+    layer
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::flags::SERVE;
+
+    #[test]
+    fn a_secret_that_is_there_is_a_setting_and_others_stay_unset() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("quorate_password");
+        std::fs::write(&file, "s3cret").unwrap();
+        let layer = layer(dir.path());
+        assert_eq!(layer.get("password-file"), file.to_str());
+        assert_eq!(layer.get("cluster-secret-file"), None);
+        assert!(SECRETS.iter().all(|(setting, _)| SERVE.flag(setting).is_some()));
+    }
+}

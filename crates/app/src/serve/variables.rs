@@ -1,0 +1,69 @@
+//! Environment variables that look like settings but are not. Without a warning, nobody would
+//! notice a misspelt one.
+
+use crate::commands::versioned::lock::VARIABLES;
+use crate::flags::{COMMANDS, SERVE};
+
+/// The ones of this process. Each comes with the variable that was probably meant, if there is one.
+pub(crate) fn strange() -> Vec<String> {
+    let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    strange_among(names)
+}
+
+fn strange_among(names: impl Iterator<Item = String>) -> Vec<String> {
+    let known: Vec<String> = COMMANDS
+        .iter()
+        .flat_map(|table| {
+            let flags = table.flags().filter(|flag| !flag.on_command_line_only);
+            flags.map(|flag| table.env(flag))
+        })
+        .collect();
+    let is_strange = |name: &String| {
+        name.starts_with(SERVE.env_prefix)
+            // Kubernetes sets some variables for a service with our name.
+            && !name.starts_with("QUORATE_SERVICE_")
+            && !name.starts_with("QUORATE_PORT")
+            && !name.starts_with("QUORATE_TEST_")
+            && !VARIABLES.contains(&name.as_str())
+            && !known.contains(name)
+    };
+    let mut strange: Vec<String> = names.filter(is_strange).collect();
+    strange.sort_unstable();
+    for name in &mut strange {
+        if let Some(meant) = known.iter().find(|known| is_meant(name, known)) {
+            name.push_str(&format!(" (is {meant} meant?)"));
+        }
+    }
+    strange
+}
+
+/// `QUORATE_MAXMEMORY` for `QUORATE_MAX_MEMORY`, `QUORATE_PASSWORD` for `QUORATE_PASSWORD_FILE`.
+fn is_meant(name: &str, known: &str) -> bool {
+    let letters = |text: &str| text.replace('_', "").to_ascii_uppercase();
+    letters(name) == letters(known) || known.strip_suffix("_FILE") == Some(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_misspelt_variable_is_told_with_what_was_meant() {
+        let names = [
+            "QUORATE_PASSWORD",
+            "QUORATE_MAXMEMORY",
+            "QUORATE_JION",
+            "QUORATE_JOIN",
+            "QUORATE_DEMO_NODES",
+            "QUORATE_PORT_7400_TCP",
+            "QUORATE_SERVICE_HOST",
+            "HOME",
+        ];
+        let expected = [
+            "QUORATE_JION",
+            "QUORATE_MAXMEMORY (is QUORATE_MAX_MEMORY meant?)",
+            "QUORATE_PASSWORD (is QUORATE_PASSWORD_FILE meant?)",
+        ];
+        assert_eq!(strange_among(names.into_iter().map(str::to_owned)), expected);
+    }
+}

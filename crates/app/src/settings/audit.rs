@@ -1,0 +1,30 @@
+//! The flags of the audit log.
+
+use quorate::AuditLog;
+
+use crate::failure::Failure;
+use crate::settings::layers::Layers;
+use crate::settings::{self, path};
+
+const FILE_BYTES: std::ops::RangeInclusive<u64> = 1 << 20..=u64::MAX;
+/// Each rotation renames all of them.
+const OLD_FILES: std::ops::RangeInclusive<u64> = 1..=1000;
+
+/// The settings of the audit log; `None` if the node keeps none.
+///
+/// # Errors
+/// A setting is not valid.
+pub(crate) fn of_node(layers: &Layers) -> Result<Option<AuditLog>, Failure> {
+    let file = layers.parse("audit-log", path::resolve)?;
+    // The other settings are checked even without a file: a typo must not wait until there is one.
+    let mut log = AuditLog::new(file.clone().unwrap_or_default());
+    log.writes = layers.is_on("audit-writes")?;
+    settings::set(layers, "audit-log-size", FILE_BYTES, &mut log.file_bytes)?;
+    if let Some(count) = layers.parse("audit-log-keep", |text| settings::number(text, OLD_FILES))? {
+        log.old_files = u32::try_from(count).unwrap_or(u32::MAX);
+    }
+    if log.writes && file.is_none() {
+        return Err(Failure::usage("--audit-writes needs --audit-log: say where the lines go"));
+    }
+    Ok(file.map(|_| log))
+}

@@ -1,0 +1,180 @@
+//! The settings of a command that asks a node: its flags, the environment, and a file.
+//!
+//! The file may be one for such commands, or that of a node. A node's file has no `addr`, but says
+//! where the node listens, and whether it takes TLS.
+
+use quorate::address::{self, Address};
+use quorate_api::limits::DATABASES;
+use quorate_client::redis::connection::Endpoint;
+use quorate_client::{Login, Nodes, http, redis};
+use quorate_env::mux::Protocol;
+
+use crate::failure::Failure;
+use crate::flags::s3::S3;
+use crate::flags::table::CommandTable;
+use crate::flags::{BACKUP_RESTORE, SERVE};
+use crate::settings::layers::{Layer, Layers, Source};
+use crate::settings::{self, file, secret, tls};
+
+/// Flags > environment > file > defaults, for a command that speaks `protocol`.
+///
+/// # Errors
+/// The environment or the file can't be read.
+pub(crate) fn layers(
+    table: &'static CommandTable,
+    flags: Layer,
+    protocol: Protocol,
+) -> Result<Layers, Failure> {
+    let env = Layer::of_env(table, |name| std::env::var_os(name))?;
+    let config = flags.get("config").map(str::to_owned);
+    let mut layers = Layers::new(table, vec![flags, env]);
+    if let Some(name) = config {
+        let file = file::read(&[table, SERVE], &name)?;
+        let mut layer = of_file(&file, &name, &layers, protocol);
+        if table.name == BACKUP_RESTORE.name {
+            // The node will start with this file, and refuses a directory that differs from it.
+            for name in ["data-dir", "id", "engine"] {
+                file.get(name).into_iter().for_each(|text| layer.put(name, text));
+            }
+        }
+        layers.push(layer);
+    }
+    layers.push(Layer::of_defaults(table));
+    Ok(layers)
+}
+
+/// The addresses in `--addr`; at least one.
+///
+/// # Errors
+/// One of them is no address.
+pub(crate) fn addrs(layers: &Layers) -> Result<Vec<String>, Failure> {
+    let addrs = settings::addrs(layers, "addr")?;
+    if addrs.is_empty() {
+        return Err(Failure::usage("--addr is missing: say whom to ask"));
+    }
+    Ok(addrs)
+}
+
+/// The login in the flags; `None` without a password.
+///
+/// # Errors
+/// The password can't be read, or a user has none.
+pub(crate) fn login(layers: &Layers) -> Result<Option<Login>, Failure> {
+    match (layers.get("user"), layers.parse("password-file", secret::password)?) {
+        (None, None) => Ok(None),
+        (Some(user), None) => Err(user.refused("give its password, too, with --password-file")),
+        (Some(user), Some(_)) if user.text.contains(':') => {
+            Err(user
+                .refused("HTTP can't send a name with a colon; use another user, or a certificate"))
+        }
+        (user, Some(password)) => {
+            Ok(Some(Login { user: user.map_or("default", |user| user.text).to_owned(), password }))
+        }
+    }
+}
+
+/// The network and the login for the nodes, without an address yet.
+pub(crate) fn way_in(layers: &Layers) -> Result<Endpoint, Failure> {
+    let (net, login) = (tls::env(layers)?.net, login(layers)?);
+    Ok(Endpoint { addr: String::new(), net, login, flags: "--" })
+}
+
+/// The nodes in `--addr`, for Redis commands in the database `--db`.
+pub(crate) fn redis(layers: &Layers) -> Result<redis::Cluster, Failure> {
+    let db = layers.parse("db", |text| {
+        let known = text.parse().ok().filter(|db| *db < DATABASES);
+        known.ok_or_else(|| format!("it must be a number below {DATABASES}"))
+    })?;
+    let mut cluster = redis::Cluster::new(way_in(layers)?, addrs(layers)?);
+    cluster.db = db.unwrap_or_default();
+    Ok(cluster)
+}
+
+/// The nodes in `--addr`, for requests over HTTP.
+pub(crate) fn http(layers: &Layers) -> Result<http::Cluster, Failure> {
+    let (login, nodes) = (login(layers)?, Nodes::new(addrs(layers)?));
+    Ok(http::Cluster { env: tls::env(layers)?, nodes, login })
+}
+
+/// What `file` says about the way to a node. `given` are the stronger sources.
+fn of_file(file: &Layer, name: &str, given: &Layers, protocol: Protocol) -> Layer {
+    let mut layer = Layer::new(Source::File(name.to_owned()));
+    let mut put = |name, text: Option<&str>| text.into_iter().for_each(|it| layer.put(name, it));
+    let own = if protocol == Protocol::Resp { "resp-listen" } else { "http-listen" };
+    let listen = file.get(own).or(file.get("listen"));
+    if given.get("addr").is_none() && file.get("addr").is_none() {
+        put("addr", listen.map(on_this_machine).as_deref());
+        // A certificate has the name under which others know the node.
+        let advertised = file.get("advertise").and_then(|text| address::split(text).ok());
+        put("tls-name", advertised.map(|(host, _)| host).as_deref());
+    }
+    put("tls", file.get("tls-cert").map(|_| "true"));
+    put("tls-ca", file.get("tls-client-ca").or(file.get("peer-ca")));
+    for name in ["addr", "db", "user", "password-file", "tls", "tls-ca", "tls-name"] {
+        put(name, file.get(name));
+    }
+    S3.flags.iter().for_each(|flag| put(flag.name, file.get(flag.name)));
+    // Few may read a node's key, so it is used only if the node asks clients for a certificate.
+    let is_nodes = ["data-dir", "listen", own].iter().any(|name| file.get(name).is_some());
+    if !is_nodes || file.get("tls-client-ca").is_some() {
+        put("tls-cert", file.get("tls-cert"));
+        put("tls-key", file.get("tls-key"));
+    }
+    layer
+}
+
+/// The address at which a listener is reached from its own machine.
+fn on_this_machine(listen: &str) -> String {
+    match Address::parse(listen) {
+        Ok(Address { host, port }) if address::is_unspecified(&host) => {
+            let host = if host.contains(':') { "::1" } else { "127.0.0.1" };
+            Address { host: host.to_owned(), port }.to_string()
+        }
+        // What is wrong with it is reported when `addr` is checked.
+        Ok(_) | Err(_) => listen.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::flags::STATUS;
+
+    fn taken(text: &str, addr: Option<&str>, protocol: Protocol) -> Vec<String> {
+        let mut flags = Layer::new(Source::Flag);
+        addr.into_iter().for_each(|addr| flags.put("addr", addr));
+        let file = file::layer(&[STATUS, SERVE], "q.toml", text).unwrap();
+        let layer = of_file(&file, "q.toml", &Layers::new(STATUS, vec![flags]), protocol);
+        let setting = |name| layer.get(name).map(|text| format!("{name}={text}"));
+        STATUS.flags().filter_map(|flag| setting(flag.name)).collect()
+    }
+
+    #[test]
+    fn a_nodes_file_says_where_it_listens_for_each_protocol() {
+        let text = "listen = '0.0.0.0:1'\nhttp-listen = '[::]:2'\npassword-file = 'p'";
+        assert_eq!(taken(text, None, Protocol::Resp), ["addr=127.0.0.1:1", "password-file=p"]);
+        assert_eq!(taken(text, None, Protocol::Http), ["addr=[::1]:2", "password-file=p"]);
+    }
+
+    #[test]
+    fn a_nodes_key_is_shown_only_if_it_asks_for_one_and_its_name_is_for_its_own_address() {
+        let text = "listen = 'h:1'\nadvertise = 'kv:9'\ntls-cert = 'c'\ntls-key = 'k'";
+        assert_eq!(taken(text, None, Protocol::Resp), ["addr=h:1", "tls=true", "tls-name=kv"]);
+        let mutual = format!("{text}\ntls-client-ca = 'a'");
+        assert_eq!(
+            taken(&mutual, Some("other:1"), Protocol::Resp),
+            ["tls=true", "tls-ca=a", "tls-cert=c", "tls-key=k"]
+        );
+        let off = format!("{text}\ntls = 'off'");
+        assert!(taken(&off, None, Protocol::Resp).contains(&"tls=off".to_owned()));
+    }
+
+    #[test]
+    fn a_file_for_commands_has_the_names_of_their_flags() {
+        let text = "addr = ['a:1', 'b:2']\ntls = true\ntls-ca = 'a'\ntls-cert = 'c'\ntls-key = 'k'";
+        assert_eq!(
+            taken(text, None, Protocol::Http),
+            ["addr=a:1,b:2", "tls=true", "tls-ca=a", "tls-cert=c", "tls-key=k"]
+        );
+    }
+}

@@ -1,0 +1,54 @@
+//! Adds the flag that helps to the reason why a node can't be reached.
+
+use std::io;
+
+use quorate_tls::reasons;
+
+/// The message for an address without a node.
+const NOBODY: &str = "nobody listens there";
+
+/// Why a connection failed.
+pub fn unreachable(error: &io::Error) -> String {
+    match error.kind() {
+        io::ErrorKind::ConnectionRefused => format!("{NOBODY} ({error})"),
+        _ => error.to_string(),
+    }
+}
+
+/// Adds the way out to the reason why no node has answered.
+pub fn on_asking(text: String) -> String {
+    if text.contains(NOBODY) {
+        return text + "; --addr names another node, and `quorate serve` starts one";
+    }
+    on_tls(text)
+}
+
+/// Adds the flag to a failure of TLS.
+pub fn on_tls(text: String) -> String {
+    let advice = [
+        ("takes TLS only", "; here, that is --tls"),
+        ("takes HTTPS only", "; here, that is --tls"),
+        (
+            reasons::UNKNOWN_AUTHORITY,
+            "; give the certificate of its CA, or its own if it is self-signed, as --tls-ca",
+        ),
+        (reasons::CERTIFICATE_REQUIRED, "; give yours as --tls-cert and --tls-key"),
+        (reasons::NO_TLS, "; leave out --tls and --tls-ca, or set QUORATE_TLS=off"),
+        (reasons::OTHER_NAME, "; give the name that it has as --tls-name"),
+    ];
+    let found = advice.iter().find(|(said, _)| text.contains(said));
+    text + found.map_or("", |(_, advice)| advice)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_that_a_flag_fixes_names_it() {
+        let refused = unreachable(&io::ErrorKind::ConnectionRefused.into());
+        assert!(on_asking(refused).contains("--addr"));
+        let stranger = on_asking(format!("h:1: {}", reasons::UNKNOWN_AUTHORITY));
+        assert!(stranger.ends_with("--tls-ca"), "{stranger}");
+    }
+}

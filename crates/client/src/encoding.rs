@@ -1,0 +1,43 @@
+//! Text files as editors save them: some put a byte-order mark in front of the text, some write
+//! UTF-16.
+
+/// The byte-order mark of UTF-8.
+const MARK: &[u8] = b"\xef\xbb\xbf";
+
+/// The text in a file's `bytes`, without a byte-order mark.
+///
+/// # Errors
+/// It is not UTF-8; the text tells what to do.
+pub fn text(bytes: &[u8]) -> Result<&str, String> {
+    if is_utf_16(bytes) {
+        return Err("it is saved as UTF-16 (\"Unicode\"): save it as UTF-8".to_owned());
+    }
+    let bytes = bytes.strip_prefix(MARK).unwrap_or(bytes);
+    std::str::from_utf8(bytes)
+        .map_err(|error| format!("byte {} is not UTF-8: save it as UTF-8", error.valid_up_to() + 1))
+}
+
+/// Recognized by its byte-order mark, or by the zeros beside plain letters.
+fn is_utf_16(bytes: &[u8]) -> bool {
+    matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, (1..), ..] | [(1..), 0, ..])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mark_is_no_part_of_the_text() {
+        assert_eq!(text(b"\xef\xbb\xbfid"), Ok("id"));
+        assert_eq!(text("ü".as_bytes()), Ok("ü"));
+        assert_eq!(text(b""), Ok(""));
+    }
+
+    #[test]
+    fn another_encoding_is_named() {
+        for utf_16 in [b"\xff\xfei\0d\0", b"\xfe\xff\0i\0d", b"i\0d\0=\0", b"\0i\0d\0="] {
+            assert!(text(utf_16).unwrap_err().contains("UTF-16"), "{}", utf_16.escape_ascii());
+        }
+        assert!(text(b"f\xfcr").unwrap_err().starts_with("byte 2 is not UTF-8"));
+    }
+}

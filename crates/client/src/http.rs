@@ -1,0 +1,219 @@
+//! A small HTTP client for `/v1`: one request per connection, with JSON in both directions.
+
+mod cluster;
+mod download;
+
+use std::time::Duration;
+
+use quorate_env::{Env, Stream};
+use serde_json::Value;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+pub use self::cluster::Cluster;
+use crate::{Login, Nodes, Visit, advice};
+
+/// A change of members needs a committed entry, or may wait for an election.
+const PATIENCE: Duration = Duration::from_secs(40);
+/// Longer than a node waits for a leader before it says that it is not ready.
+const ONE_OF_SEVERAL: Duration = Duration::from_secs(5);
+/// The largest answer of `/v1/cluster`.
+const ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// A node's address, and the password for it.
+#[derive(Clone, Debug)]
+pub struct Server {
+    /// `host:port`.
+    pub addr: String,
+    /// The user and its password.
+    pub login: Option<Login>,
+}
+
+/// A node's answer.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Answer {
+    /// The status code.
+    pub status: u16,
+    /// The body: null if there is none, a string if it is text.
+    pub body: Value,
+}
+
+impl Answer {
+    /// The body.
+    ///
+    /// # Errors
+    /// It is not a success; the text gives the reason.
+    pub fn success(self) -> Result<Value, String> {
+        if (200..300).contains(&self.status) {
+            return Ok(self.body);
+        }
+        let detail = self.body.get("detail").unwrap_or(&self.body);
+        let detail = detail.as_str().unwrap_or("no reason given");
+        let advice = match self.status {
+            401 => " Give the file with the nodes' password as --password-file.",
+            421 => {
+                " Start that node with --http-host and this name, or give its IP address as --addr."
+            }
+            _ => "",
+        };
+        Err(format!("{detail}{advice}"))
+    }
+}
+
+impl Server {
+    /// The first of `addrs` that is ready, or else the first that answers. The request itself goes
+    /// to one node only, because a change must not be sent twice.
+    ///
+    /// # Errors
+    /// None of several answers; the text gives the reasons.
+    pub async fn first_of(
+        env: &Env,
+        addrs: &[String],
+        login: Option<Login>,
+    ) -> Result<Self, String> {
+        if let [addr] = addrs {
+            return Ok(Self { addr: addr.clone(), login });
+        }
+        let visit = async |addr: &str| {
+            let server = Self { addr: addr.to_owned(), login: login.clone() };
+            let asked = server.exchange(env, "GET /readyz", &Value::Null);
+            match tokio::time::timeout(ONE_OF_SEVERAL, asked).await {
+                Ok(Ok(answer)) if answer.status == 200 => Visit::Done(server),
+                Ok(Ok(_)) => Visit::Weak(server),
+                Ok(Err(text)) => Visit::Failed(format!("{addr}: {text}")),
+                Err(_) => Visit::Failed(format!("{addr}: no answer in time")),
+            }
+        };
+        Nodes::new(addrs.to_vec()).on_any(visit).await
+    }
+
+    /// Sends `METHOD /path`, with `body` if that is not null.
+    ///
+    /// # Errors
+    /// There is no answer, or it is not a success; the text gives the reason.
+    pub async fn ask(&self, env: &Env, line: &str, body: &Value) -> Result<Value, String> {
+        let asked = tokio::time::timeout(PATIENCE, self.exchange(env, line, body)).await;
+        let answer = match asked {
+            Ok(Ok(answer)) => answer,
+            Ok(Err(text)) => return Err(format!("{}: {text}", self.addr)),
+            Err(_) => {
+                return Err(format!("{}: no answer within {} s", self.addr, PATIENCE.as_secs()));
+            }
+        };
+        answer.success().map_err(|text| format!("{}: {text}", self.addr))
+    }
+
+    /// As [`Server::ask`], without a time limit, and with whatever the node answers.
+    ///
+    /// # Errors
+    /// There is no answer; the text gives the reason.
+    pub async fn exchange(&self, env: &Env, line: &str, body: &Value) -> Result<Answer, String> {
+        let stream = self.send(env, &format!("{line} HTTP/1.1"), body).await?;
+        let mut bytes = Vec::new();
+        let mut limited = stream.take(ANSWER_BYTES_MAX as u64);
+        limited.read_to_end(&mut bytes).await.map_err(|error| error.to_string())?;
+        read(&bytes)
+    }
+
+    /// Sends a request whose first line is `line`. Returns the connection, for the answer.
+    ///
+    /// # Errors
+    /// The node can't be reached; the text gives the reason.
+    pub async fn send(
+        &self,
+        env: &Env,
+        line: &str,
+        body: &Value,
+    ) -> Result<Box<dyn Stream>, String> {
+        let stream = env.net.connect(&self.addr).await;
+        let mut stream = stream.map_err(|error| advice::unreachable(&error))?;
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let mut request = format!("{line}\r\nHost: {}\r\nConnection: close\r\n", self.addr);
+        if let Some(login) = &self.login {
+            request.push_str(&login.header());
+        }
+        request.push_str(&format!("Content-Length: {}\r\n\r\n{body}", body.len()));
+        stream.write_all(request.as_bytes()).await.map_err(|error| error.to_string())?;
+        Ok(stream)
+    }
+}
+
+/// The answer in `bytes`.
+///
+/// # Errors
+/// They are none; the text says what to do.
+pub fn read(bytes: &[u8]) -> Result<Answer, String> {
+    if bytes.is_empty() {
+        return Err("it has closed the connection without an answer over HTTP".to_owned());
+    }
+    parse(bytes).ok_or_else(|| {
+        "this is no answer over HTTP; give the address at which the node listens for HTTP clients"
+            .to_owned()
+    })
+}
+
+/// Reads an answer, whose body has a given length or ends with the connection.
+fn parse(bytes: &[u8]) -> Option<Answer> {
+    let end = bytes.windows(4).position(|four| four == b"\r\n\r\n")?;
+    let head = std::str::from_utf8(bytes.get(..end)?).ok()?;
+    let mut lines = head.split("\r\n");
+    let mut words = lines.next()?.split(' ');
+    if !words.next()?.starts_with("HTTP/1.") {
+        return None;
+    }
+    let status = words.next()?.parse().ok()?;
+    let body = bytes.get(end + 4..)?;
+    let mut is_text = false;
+    for line in lines {
+        let (name, value) = line.split_once(':')?;
+        if name.eq_ignore_ascii_case("content-length") && value.trim().parse() != Ok(body.len()) {
+            return None;
+        }
+        is_text |= name.eq_ignore_ascii_case("content-type") && value.trim().starts_with("text/");
+    }
+    let body = match body {
+        b"" => Value::Null,
+        text if is_text => Value::String(String::from_utf8_lossy(text).trim_end().to_owned()),
+        json => serde_json::from_slice(json).ok()?,
+    };
+    Some(Answer { status, body })
+}
+
+/// A name as part of a path.
+pub fn segment(text: &str) -> String {
+    let mut out = String::new();
+    for byte in text.bytes() {
+        if byte.is_ascii_alphanumeric() || b"-._~:[]".contains(&byte) {
+            out.push(char::from(byte));
+        } else {
+            out.push_str(&format!("%{byte:02X}"));
+        }
+    }
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn answers_are_read_with_and_without_a_body() {
+        let parsed = parse(b"HTTP/1.1 200 OK\r\ncontent-length: 7\r\n\r\n{\"a\":1}").unwrap();
+        assert_eq!((parsed.status, &parsed.body["a"]), (200, &Value::from(1)));
+        let empty = parse(b"HTTP/1.1 204 No Content\r\n\r\n").unwrap();
+        assert_eq!((empty.status, empty.body), (204, Value::Null));
+    }
+
+    #[test]
+    fn what_is_cut_off_or_no_http_is_no_answer() {
+        for bytes in [&b"-ERR unknown command\r\n\r\n"[..], b"HTTP/1.1 200 OK\r\n", b""] {
+            assert_eq!(parse(bytes), None);
+        }
+        assert_eq!(parse(b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n{}"), None);
+    }
+
+    #[test]
+    fn names_in_paths_are_encoded() {
+        assert_eq!(segment("n 4/x"), "n%204%2Fx");
+        assert_eq!(segment("[::1]:7400"), "[::1]:7400");
+    }
+}

@@ -1,0 +1,67 @@
+//! Requests over HTTP that outlast the loss of a node.
+
+use std::time::Duration;
+
+use quorate_env::Env;
+use serde_json::Value;
+
+use super::{Answer, Server};
+use crate::{Login, Nodes};
+
+/// The nodes of a cluster, and the way into them.
+#[derive(Debug)]
+pub struct Cluster {
+    /// The network, which may have TLS, and the clock.
+    pub env: Env,
+    /// The nodes, of which one is in use.
+    pub nodes: Nodes,
+    /// The login for all of them.
+    pub login: Option<Login>,
+}
+
+impl Cluster {
+    /// The node at `addr`.
+    pub fn server(&self, addr: &str) -> Server {
+        Server { addr: addr.to_owned(), login: self.login.clone() }
+    }
+
+    async fn ask_at(
+        &self,
+        addr: &str,
+        line: &str,
+        body: &Value,
+        limit: Duration,
+    ) -> Result<Answer, String> {
+        let server = self.server(addr);
+        let why = match tokio::time::timeout(limit, server.exchange(&self.env, line, body)).await {
+            Ok(Ok(answer)) if answer.status < 500 => return Ok(answer),
+            Ok(Ok(answer)) => answer.success().err().unwrap_or_default(),
+            Ok(Err(why)) => why,
+            Err(_) => "no answer in time".to_owned(),
+        };
+        Err(format!("{addr}: {why}"))
+    }
+
+    /// Asks the node in use.
+    ///
+    /// # Errors
+    /// It can't serve the request within `limit`, and is left.
+    pub async fn ask(&self, line: &str, body: &Value, limit: Duration) -> Result<Answer, String> {
+        let changes = self.nodes.changes();
+        let answer = self.ask_at(self.nodes.after(changes), line, body, limit).await;
+        answer.inspect_err(|_| self.nodes.leave(changes))
+    }
+
+    /// Asks each node once, until one serves the request, which must be safe to repeat.
+    ///
+    /// # Errors
+    /// None does.
+    pub async fn ask_any(
+        &self,
+        line: &str,
+        body: &Value,
+        limit: Duration,
+    ) -> Result<Answer, String> {
+        self.nodes.on_any(async |addr| self.ask_at(addr, line, body, limit).await.into()).await
+    }
+}

@@ -1,0 +1,73 @@
+//! Begins the download of a backup, whose body is too large to keep in memory.
+
+use std::io;
+use std::time::Duration;
+
+use quorate_env::{Net, Stream};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+use super::Server;
+use crate::advice;
+
+/// A node that sends nothing for this long counts as gone.
+const PATIENCE: Duration = Duration::from_secs(60);
+const HEAD_BYTES_MAX: usize = 64 * 1024;
+
+impl Server {
+    /// Asks for the backup at `path`. Returns the connection, and the bytes that came after the
+    /// answer's headers.
+    ///
+    /// # Errors
+    /// The node sends none; the text gives the reason.
+    pub async fn download(
+        &self,
+        net: &dyn Net,
+        path: &str,
+    ) -> Result<(Box<dyn Stream>, Vec<u8>), String> {
+        let text = |error: io::Error| advice::on_tls(error.to_string());
+        let slow = |_| "no answer in time".to_owned();
+        let dialled = tokio::time::timeout(PATIENCE, net.connect(&self.addr)).await;
+        let mut stream = dialled.map_err(slow)?.map_err(text)?;
+        // With HTTP/1.0 the body ends with the connection. The file's own end shows whether it is
+        // complete.
+        let mut request = format!("GET {path} HTTP/1.0\r\nHost: {}\r\n", self.addr);
+        if let Some(login) = &self.login {
+            request.push_str(&login.header());
+        }
+        request.push_str("\r\n");
+        stream.write_all(request.as_bytes()).await.map_err(text)?;
+        let mut bytes = Vec::new();
+        let end = loop {
+            if let Some(end) = bytes.windows(4).position(|four| four == b"\r\n\r\n") {
+                break end;
+            }
+            let more = tokio::time::timeout(PATIENCE, stream.read_buf(&mut bytes)).await;
+            let more = more.map_err(slow)?.map_err(text)?;
+            if more == 0 || bytes.len() > HEAD_BYTES_MAX {
+                return Err("this is no answer over HTTP; give the address at which the node \
+                            listens for HTTP clients"
+                    .to_owned());
+            }
+        };
+        let body = bytes.split_off(end + 4);
+        let head = String::from_utf8_lossy(&bytes);
+        match head.split(' ').nth(1) {
+            Some("200") => Ok((stream, body)),
+            Some("401") => {
+                Err("the node has a password: give the file with it as --password-file".to_owned())
+            }
+            _ => Err(refusal(&mut stream, body).await),
+        }
+    }
+}
+
+/// The node's own message about why there is no backup.
+async fn refusal(stream: &mut Box<dyn Stream>, mut body: Vec<u8>) -> String {
+    let mut limited = stream.take(HEAD_BYTES_MAX as u64);
+    let rest = tokio::time::timeout(PATIENCE, limited.read_to_end(&mut body));
+    // Whatever has arrived by then is used.
+    drop(rest.await);
+    let problem: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
+    let text = problem.get("detail").or(problem.get("title")).and_then(|text| text.as_str());
+    text.unwrap_or("the node makes no backup, and does not say why").to_owned()
+}

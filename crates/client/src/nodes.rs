@@ -1,0 +1,144 @@
+//! The nodes that a command may ask, and the one loop that tries the next.
+
+use std::cell::Cell;
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
+
+/// What has come of asking one node.
+#[derive(Debug)]
+pub enum Visit<T> {
+    /// No other node is asked.
+    Done(T),
+    /// The node answers, but has no majority. Its answer counts if no other node does better.
+    Weak(T),
+    /// Why there is no answer. The request must be safe to repeat on the next node.
+    Failed(String),
+}
+
+impl<T> From<Result<T, String>> for Visit<T> {
+    fn from(result: Result<T, String>) -> Self {
+        result.map_or_else(Self::Failed, Self::Done)
+    }
+}
+
+/// Addresses, of which one is in use. A command stays with it until it fails.
+#[derive(Clone, Debug)]
+pub struct Nodes {
+    addrs: Vec<String>,
+    /// How often a node was left.
+    changes: Cell<usize>,
+}
+
+impl Nodes {
+    /// The first of `addrs` is in use.
+    pub fn new(addrs: Vec<String>) -> Self {
+        Self { addrs, changes: Cell::new(0) }
+    }
+
+    /// All addresses.
+    pub fn addrs(&self) -> &[String] {
+        &self.addrs
+    }
+
+    /// How often a node was left so far.
+    pub fn changes(&self) -> usize {
+        self.changes.get()
+    }
+
+    /// The node in use after so many changes.
+    pub fn after(&self, changes: usize) -> &str {
+        self.addrs.get(changes % self.addrs.len().max(1)).map_or("", String::as_str)
+    }
+
+    /// The node in use.
+    pub fn current(&self) -> &str {
+        self.after(self.changes())
+    }
+
+    /// Leaves the node that was in use after so many changes, unless another request has left it.
+    pub fn leave(&self, changes: usize) {
+        self.changes.set(self.changes().max(changes + 1));
+    }
+
+    /// Adds an address that a node has named. The node in use stays.
+    pub(crate) fn add(&mut self, addr: String) {
+        if !self.addrs.contains(&addr) {
+            self.changes.set(self.changes() % self.addrs.len().max(1));
+            self.addrs.push(addr);
+        }
+    }
+
+    /// Visits each node at most once, beginning with the one in use.
+    ///
+    /// # Errors
+    /// None has answered. The text has all their reasons.
+    pub async fn on_any<T>(
+        &self,
+        mut visit: impl AsyncFnMut(&str) -> Visit<T>,
+    ) -> Result<T, String> {
+        let (mut weak, mut failures) = (None, Vec::new());
+        for _ in &self.addrs {
+            let changes = self.changes();
+            match visit(self.after(changes)).await {
+                Visit::Done(answer) => return Ok(answer),
+                Visit::Weak(answer) => weak = weak.or(Some(answer)),
+                Visit::Failed(why) => failures.push(why),
+            }
+            self.leave(changes);
+        }
+        weak.ok_or_else(|| failures.join("; "))
+    }
+
+    /// [`Nodes::on_any`] for a visit that blocks.
+    ///
+    /// # Errors
+    /// None has answered.
+    pub fn on_any_blocking<T>(&self, mut visit: impl FnMut(&str) -> Visit<T>) -> Result<T, String> {
+        let visits = pin!(self.on_any(async |addr| visit(addr)));
+        match visits.poll(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(result) => result,
+            Poll::Pending => unreachable!("no visit awaits anything"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn three() -> Nodes {
+        Nodes::new(["a", "b", "c"].map(str::to_owned).into())
+    }
+
+    /// Asks nodes that are `done`, `weak`, or else down.
+    fn ask(nodes: &Nodes, done: &str, weak: &str) -> Result<String, String> {
+        nodes.on_any_blocking(|addr| match addr.to_owned() {
+            addr if done.contains(&addr) => Visit::Done(addr),
+            addr if weak.contains(&addr) => Visit::Weak(addr),
+            addr => Visit::Failed(addr),
+        })
+    }
+
+    #[test]
+    fn a_command_stays_with_the_node_that_has_served_it() {
+        let mut nodes = three();
+        assert_eq!(ask(&nodes, "c", "").unwrap(), "c");
+        assert_eq!(ask(&nodes, "abc", "").unwrap(), "c");
+        assert_eq!(ask(&nodes, "b", "").unwrap(), "b");
+        nodes.add("d".to_owned());
+        assert_eq!(ask(&nodes, "", "").unwrap_err(), "b; c; d; a");
+    }
+
+    #[test]
+    fn a_node_without_a_majority_counts_only_if_none_has_one() {
+        assert_eq!(ask(&three(), "c", "ab").unwrap(), "c");
+        assert_eq!(ask(&three(), "", "bc").unwrap(), "b");
+    }
+
+    #[test]
+    fn two_requests_that_fail_on_one_node_pass_over_no_other() {
+        let nodes = three();
+        (0..2).for_each(|_| nodes.leave(0));
+        assert_eq!(nodes.current(), "b");
+    }
+}

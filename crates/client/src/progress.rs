@@ -1,0 +1,129 @@
+//! Shows the progress of long work on a terminal. Without a terminal, it shows nothing.
+
+use std::io::{IsTerminal as _, Write as _};
+use std::time::{Duration, Instant};
+
+/// How often the line is updated.
+const EVERY: Duration = Duration::from_millis(200);
+const MIB: u64 = 1 << 20;
+/// Goes to the beginning of the line and clears it.
+pub const CLEAR: &str = "\r\x1b[K";
+
+/// Tells the user something, on standard error.
+pub fn say(text: &str) {
+    let clear = if is_shown() { CLEAR } else { "" };
+    // If standard error is closed, there is no other place for the message.
+    drop(writeln!(std::io::stderr(), "{clear}{text}"));
+}
+
+/// What is counted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unit {
+    /// Bytes, shown as MiB.
+    Bytes,
+    /// Entries of the log.
+    Entries,
+    /// Records of a state.
+    Records,
+    /// Keys.
+    Keys,
+}
+
+/// One line on standard error, which is updated again and again, and removed at the end.
+#[derive(Debug)]
+pub struct Progress {
+    shown_at: Option<Instant>,
+    is_terminal: bool,
+}
+
+impl Default for Progress {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl Progress {
+    /// Shows nothing yet.
+    pub fn new() -> Self {
+        Self { shown_at: None, is_terminal: is_shown() }
+    }
+
+    /// Shows that `done` units are done, of `total` if that is known.
+    pub fn show(&mut self, what: &str, unit: Unit, done: u64, total: Option<u64>) {
+        self.show_with(|| line(what, unit, done, total));
+    }
+
+    /// Shows any line, which is made only if it is time for one.
+    pub fn show_with(&mut self, line: impl FnOnce() -> String) {
+        let recently = self.shown_at.is_some_and(|at| at.elapsed() < EVERY);
+        if !self.is_terminal || recently {
+            return;
+        }
+        self.shown_at = Some(Instant::now());
+        draw(&format!("{CLEAR}{}", line()));
+    }
+}
+
+/// True when there is a terminal.
+pub fn is_shown() -> bool {
+    std::io::stderr().is_terminal()
+}
+
+/// A bar if `total` is known, and the figures.
+pub fn line(what: &str, unit: Unit, done: u64, total: Option<u64>) -> String {
+    let (divisor, unit) = match unit {
+        Unit::Bytes => (MIB, "MiB"),
+        Unit::Entries => (1, "entries"),
+        Unit::Records => (1, "records"),
+        Unit::Keys => (1, "keys"),
+    };
+    match total {
+        Some(total) if total > 0 => {
+            let percent = done.saturating_mul(100) / total;
+            let bars = usize::try_from(percent.min(100) / 4).unwrap_or_default();
+            let (done, total, bar) = (done / divisor, total / divisor, "#".repeat(bars));
+            format!("[{bar:<25}] {percent:>3} %  {done} of {total} {unit} {what}")
+        }
+        _ => format!("{} {unit} {what}", done / divisor),
+    }
+}
+
+impl Drop for Progress {
+    fn drop(&mut self) {
+        if self.shown_at.is_some() {
+            draw(CLEAR);
+        }
+    }
+}
+
+/// If standard error is closed, there is no other place for the message.
+fn draw(text: &str) {
+    let mut stderr = std::io::stderr().lock();
+    drop(stderr.write_all(text.as_bytes()).and_then(|()| stderr.flush()));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_shows_what_is_known() {
+        let line = |total| line("read", Unit::Bytes, 5 * MIB, total);
+        assert_eq!(line(None), "5 MiB read");
+        assert_eq!(line(Some(10 * MIB)), "[############             ]  50 %  5 of 10 MiB read");
+        assert_eq!(line(Some(0)), "5 MiB read");
+    }
+
+    #[test]
+    fn entries_are_counted_one_by_one() {
+        let line = line("n4 has", Unit::Entries, 30, Some(40));
+        assert_eq!(line, "[##################       ]  75 %  30 of 40 entries n4 has");
+    }
+
+    #[test]
+    fn without_a_terminal_nothing_is_said() {
+        let mut progress = Progress { shown_at: None, is_terminal: false };
+        progress.show("read", Unit::Bytes, 7, None);
+        assert!(progress.shown_at.is_none());
+    }
+}

@@ -1,0 +1,168 @@
+//! One blocking connection to a cluster, which moves to another node when its own fails.
+
+use quorate_api::limits::MEMBERS_MAX;
+use quorate_resp::Value;
+
+use super::connection::{Connection, Endpoint, encoded, is_temporary};
+use crate::halt::{Halt, Outcome};
+use crate::{Nodes, Visit, shown};
+
+/// Prepares each new connection, and returns the addresses of more nodes that it has learned.
+pub type Greeting = fn(&mut Connection) -> Outcome<Vec<String>>;
+
+/// The nodes of a cluster, and the connection to the one in use.
+#[derive(Debug)]
+pub struct Cluster {
+    nodes: Nodes,
+    link: Link,
+    /// The database that each new connection selects.
+    pub db: u8,
+}
+
+#[derive(Debug)]
+struct Link {
+    way_in: Endpoint,
+    greeting: Greeting,
+    connection: Option<Connection>,
+    /// Addresses from the last greeting.
+    learned: Vec<String>,
+}
+
+/// The failure for an error, or for a reply that the command does not have.
+pub fn unexpected(reply: &Value) -> Halt {
+    Halt::Failed(match reply {
+        Value::Error(why) => shown::text(why.as_bytes()),
+        other => format!("the node gave an unexpected reply: {other:?}"),
+    })
+}
+
+impl Link {
+    /// Does `work` on the open connection, or on a new one to `addr`.
+    fn work<T>(
+        &mut self,
+        (addr, db): (&str, u8),
+        work: impl FnOnce(&mut Connection) -> Outcome<T>,
+    ) -> Outcome<T> {
+        let connection = match self.connection.take() {
+            Some(connection) => connection,
+            None => {
+                let mut connection = self.way_in.at(addr).connect()?;
+                if db > 0 {
+                    connection.demand(&["SELECT", &db.to_string()])?;
+                }
+                self.learned = (self.greeting)(&mut connection)?;
+                connection
+            }
+        };
+        work(self.connection.insert(connection))
+    }
+}
+
+impl Cluster {
+    /// Connects to nothing yet. The address of `way_in` is not used.
+    pub fn new(way_in: Endpoint, addrs: Vec<String>) -> Self {
+        Self::greeted(way_in, addrs, |_| Ok(Vec::new()))
+    }
+
+    /// The same, with a greeting for each connection.
+    pub fn greeted(way_in: Endpoint, addrs: Vec<String>, greeting: Greeting) -> Self {
+        let link = Link { way_in, greeting, connection: None, learned: Vec::new() };
+        Self { nodes: Nodes::new(addrs), link, db: 0 }
+    }
+
+    /// The same nodes, for a connection of its own.
+    #[must_use]
+    pub fn another(&self) -> Self {
+        let Link { way_in, greeting, .. } = &self.link;
+        let (nodes, db) = (self.nodes.clone(), self.db);
+        Self { nodes, db, ..Self::greeted(way_in.clone(), Vec::new(), *greeting) }
+    }
+
+    /// The node that is in use.
+    pub fn endpoint(&self) -> Endpoint {
+        self.link.way_in.at(self.nodes.current())
+    }
+
+    /// Closes the connection. The next one goes to another node.
+    pub fn leave(&mut self) {
+        self.link.connection = None;
+        self.nodes.leave(self.nodes.changes());
+    }
+
+    /// Tries `work` on each node once, while it fails in a way for which `passes_on` holds.
+    ///
+    /// # Errors
+    /// Any other failure of `work`, or [`Halt::Broken`] with the reasons of all nodes.
+    pub fn on_any<T>(
+        &mut self,
+        passes_on: impl Fn(&Halt) -> bool,
+        mut work: impl FnMut(&mut Connection) -> Outcome<T>,
+    ) -> Outcome<T> {
+        let Self { nodes, link, db } = self;
+        let done = nodes.on_any_blocking(|addr| match link.work((addr, *db), &mut work) {
+            Err(halt) if passes_on(&halt) => {
+                link.connection = None;
+                Visit::Failed(halt.to_string())
+            }
+            done => Visit::Done(done),
+        });
+        for addr in link.learned.drain(..) {
+            if nodes.addrs().len() < 2 * MEMBERS_MAX {
+                nodes.add(addr);
+            }
+        }
+        done.map_err(Halt::Broken)?
+    }
+
+    /// Goes to a node that has a majority. If there is none, any can still tell what is wrong.
+    pub fn prefer_one_that_serves(&mut self) {
+        if self.nodes.addrs().len() > 1 {
+            drop(self.read(&[b"DBSIZE"]));
+        }
+    }
+
+    /// The connection in use.
+    ///
+    /// # Errors
+    /// No node answers.
+    pub fn connection(&mut self) -> Outcome<&mut Connection> {
+        self.on_any(Halt::is_broken, |_| Ok(()))?;
+        Ok(self.link.connection.as_mut().expect("a node has answered"))
+    }
+
+    /// Sends a read, or a write that may be repeated.
+    ///
+    /// # Errors
+    /// No node serves it. An error reply is a value.
+    pub fn read(&mut self, words: &[&[u8]]) -> Outcome<Value> {
+        self.on_any(Halt::is_broken, |connection| connection.call(words))
+    }
+
+    /// The replies to `count` encoded reads.
+    ///
+    /// # Errors
+    /// No node serves them.
+    pub fn read_all(&mut self, reads: &[u8], count: usize) -> Outcome<Vec<Value>> {
+        self.on_any(Halt::is_broken, |connection| {
+            connection.send(reads)?;
+            (0..count).map(|_| connection.answer()).collect()
+        })
+    }
+
+    /// Sends a write. Another node is asked only if it has certainly not taken effect.
+    ///
+    /// # Errors
+    /// No node serves it, or its outcome is unknown.
+    pub fn write(&mut self, words: &[&[u8]]) -> Outcome<Value> {
+        self.on_any(Halt::is_broken, |connection| {
+            let unknown = |why| Halt::Failed(format!("{why}; the write may have taken effect"));
+            let reply = connection.send(&encoded(words)).and_then(|()| connection.receive());
+            match reply.map_err(|halt| unknown(halt.to_string()))? {
+                Value::Error(why) if is_temporary(&why) && !why.starts_with("UNKNOWN") => {
+                    Err(connection.broken(why))
+                }
+                reply => Ok(reply),
+            }
+        })
+    }
+}

@@ -1,0 +1,324 @@
+//! A blocking connection in the Redis protocol, to a node or to a server of Redis.
+
+use std::fmt;
+use std::io::{self, Write as _};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_env::real::Executor;
+use quorate_env::{Net, Stream};
+use quorate_resp::value::{Decoder, Value};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+use crate::advice;
+use crate::halt::{Halt, Outcome};
+use crate::login::Login;
+
+/// How long the other side may be silent when it owes something. Redis sends its replicas a sign
+/// of life every 10 seconds.
+pub const SILENCE_MAX: Duration = Duration::from_secs(60);
+const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
+const READ_BYTES: usize = 256 * 1024;
+/// Errors that say "not now", in Quorate and in Redis.
+const TEMPORARY: [&str; 8] = [
+    "BUSY",
+    "CLUSTERDOWN",
+    "LOADING",
+    "MASTERDOWN",
+    "NOMASTERLINK",
+    "OVERLOADED",
+    "TRYAGAIN",
+    "UNKNOWN",
+];
+
+/// A server, and the way into it.
+#[derive(Clone)]
+pub struct Endpoint {
+    /// `host:port`.
+    pub addr: String,
+    /// The network, which may have TLS.
+    pub net: Arc<dyn Net>,
+    /// `None` without a password.
+    pub login: Option<Login>,
+    /// The prefix of the flags that are about it.
+    pub flags: &'static str,
+}
+
+impl fmt::Debug for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Endpoint({})", self.addr)
+    }
+}
+
+impl Endpoint {
+    /// Another server that is entered in the same way.
+    pub fn at(&self, addr: &str) -> Self {
+        Self { addr: addr.to_owned(), ..self.clone() }
+    }
+
+    /// Connects, and logs in.
+    pub fn connect(&self) -> Outcome<Connection> {
+        let executor = Executor::new().map_err(|error| Halt::Failed(error.to_string()))?;
+        let connecting = async { within(CONNECT_TIME_MAX, self.net.connect(&self.addr)).await };
+        let stream = executor.run(connecting).map_err(|error| {
+            Halt::Broken(self.advised(advice::unreachable(&error))).within(&self.addr)
+        })?;
+        let mut connection = Connection {
+            addr: self.addr.clone(),
+            stream,
+            input: Vec::new(),
+            taken: 0,
+            // A frozen process still accepts connections.
+            silence_max: CONNECT_TIME_MAX,
+            decoder: Decoder::new(),
+            executor,
+        };
+        let greeting = match &self.login {
+            None => connection.call(&["PING"]),
+            // Proxies and old servers know no users.
+            Some(Login { user, password }) if user == "default" => {
+                connection.call(&["AUTH", password])
+            }
+            Some(Login { user, password }) => connection.call(&["AUTH", user, password]),
+        };
+        let greeting = greeting.map_err(|halt| Halt::Broken(self.advised(halt.to_string())))?;
+        let text = match greeting {
+            Value::Error(text) if text.starts_with("NOAUTH") => {
+                format!("it needs a password: give its file as {}password-file", self.flags)
+            }
+            Value::Error(text) if !text.starts_with("NOPERM") => self.advised(text),
+            _ => return Ok(Connection { silence_max: SILENCE_MAX, ..connection }),
+        };
+        Err(Halt::Failed(text).within(&self.addr))
+    }
+
+    /// Adds the flag that fixes a failure of TLS.
+    fn advised(&self, text: String) -> String {
+        let advised = advice::on_tls(text.clone());
+        let advice = advised.get(text.len()..).unwrap_or_default();
+        match self.flags {
+            "--" => advised,
+            _ if advice.contains("QUORATE_TLS") => format!("{text}; write redis:// for rediss://"),
+            _ if advice.is_empty() && (text.contains("closed") || text.contains("reset")) => {
+                format!("{text}; if it takes TLS, write rediss://")
+            }
+            flags => text + &advice.replace("--tls-", &format!("{flags}tls-")),
+        }
+    }
+}
+
+async fn within<T>(limit: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    let late = |_| io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {limit:?}"));
+    tokio::time::timeout(limit, work).await.map_err(late)?
+}
+
+/// An open connection that has logged in.
+pub struct Connection {
+    /// The address of the server.
+    pub addr: String,
+    stream: Box<dyn Stream>,
+    input: Vec<u8>,
+    /// Bytes of `input` that were handed out.
+    taken: usize,
+    silence_max: Duration,
+    decoder: Decoder,
+    /// Last, so that the stream is dropped while it still exists.
+    executor: Executor,
+}
+
+impl fmt::Debug for Connection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Connection({})", self.addr)
+    }
+}
+
+impl Connection {
+    /// A failure of this connection that is worth another attempt.
+    pub fn broken(&self, why: impl fmt::Display) -> Halt {
+        Halt::Broken(why.to_string()).within(&self.addr)
+    }
+
+    /// Sends encoded commands.
+    pub fn send(&mut self, bytes: &[u8]) -> Outcome<()> {
+        let stream = &mut self.stream;
+        let sending = async {
+            // The time limit is for each part, so that a slow link can take a large value.
+            for part in bytes.chunks(READ_BYTES) {
+                within(SILENCE_MAX, stream.write_all(part)).await?;
+            }
+            within(SILENCE_MAX, stream.flush()).await
+        };
+        self.executor.run(sending).map_err(|error| self.broken(error))
+    }
+
+    /// Waits up to `limit` for more bytes; false if none came.
+    pub fn fill(&mut self, limit: Duration) -> Outcome<bool> {
+        drop(self.input.drain(..self.taken));
+        self.taken = 0;
+        if self.input.is_empty() {
+            // A large value must not keep its memory.
+            self.input.shrink_to(2 * READ_BYTES);
+        }
+        self.input.reserve(READ_BYTES);
+        let reading = self.stream.read_buf(&mut self.input);
+        match self.executor.run(async { tokio::time::timeout(limit, reading).await }) {
+            Err(_) => Ok(false),
+            Ok(Ok(0)) => Err(self.broken("it has closed the connection")),
+            Ok(Ok(_)) => Ok(true),
+            Ok(Err(error)) => Err(self.broken(error)),
+        }
+    }
+
+    /// Waits for more bytes, which the server owes.
+    pub fn await_more(&mut self) -> Outcome<()> {
+        if self.fill(self.silence_max)? { Ok(()) } else { Err(self.silent()) }
+    }
+
+    /// The failure for a server that owes something, and sends nothing.
+    pub fn silent(&self) -> Halt {
+        self.broken(format!("nothing has come for {:?}", self.silence_max))
+    }
+
+    /// What has arrived and was not taken yet.
+    pub fn unread(&self) -> &[u8] {
+        self.input.get(self.taken..).unwrap_or_default()
+    }
+
+    /// Takes so many of the unread bytes.
+    pub fn consume(&mut self, bytes: usize) {
+        self.taken += bytes;
+    }
+
+    /// The next reply, if all of it has arrived.
+    pub fn arrived(&mut self) -> Outcome<Option<Value>> {
+        let unread = self.input.get(self.taken..).unwrap_or_default();
+        let failed = |error| Halt::Failed(format!("{}: {error}", self.addr));
+        let (taken, value) = self.decoder.decode(unread).map_err(failed)?;
+        self.taken += taken;
+        Ok(value)
+    }
+
+    /// The next reply. Errors are values.
+    pub fn receive(&mut self) -> Outcome<Value> {
+        loop {
+            if let Some(value) = self.arrived()? {
+                return Ok(value);
+            }
+            self.await_more()?;
+        }
+    }
+
+    /// The next reply; "not now" counts as a broken connection.
+    pub fn answer(&mut self) -> Outcome<Value> {
+        match self.receive()? {
+            Value::Error(text) if is_temporary(&text) => Err(self.broken(text)),
+            value => Ok(value),
+        }
+    }
+
+    /// Sends a command, and returns its [answer](Connection::answer).
+    pub fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Outcome<Value> {
+        self.send(&encoded(words))?;
+        self.answer()
+    }
+
+    /// As [`Connection::call`], for a command that must not be refused.
+    pub fn demand(&mut self, words: &[&str]) -> Outcome<Value> {
+        match self.call(words)? {
+            Value::Error(text) => {
+                let name = words.first().unwrap_or(&"");
+                Err(Halt::Failed(format!("{} refuses {name}: {text}", self.addr)))
+            }
+            value => Ok(value),
+        }
+    }
+
+    /// The fields of a section of INFO; none if that is not allowed.
+    pub fn info(&mut self, section: &str) -> Outcome<Info> {
+        Ok(Info(text(&self.call(&["INFO", section])?).unwrap_or_default()))
+    }
+}
+
+/// A reply of INFO.
+#[derive(Debug)]
+pub struct Info(pub String);
+
+impl Info {
+    /// All names with their values.
+    pub fn fields(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.lines().filter_map(|line| line.split_once(':'))
+    }
+
+    /// The value of a field.
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.fields().find(|(known, _)| *known == name).map(|(_, value)| value)
+    }
+
+    /// The value of a field that is a number.
+    pub fn number(&self, name: &str) -> Option<u64> {
+        self.get(name)?.parse().ok()
+    }
+
+    /// The databases that have keys, each with the number behind `figure`.
+    pub fn databases(&self, figure: &'static str) -> impl Iterator<Item = (u64, u64)> {
+        self.fields().filter_map(move |(name, figures)| {
+            let count = figures.split(',').find_map(|it| it.strip_prefix(figure))?;
+            Some((name.strip_prefix("db")?.parse().ok()?, count.parse().ok()?))
+        })
+    }
+}
+
+/// True for an error that means "not now".
+pub fn is_temporary(error: &str) -> bool {
+    let error = error.split_once("because of: ").map_or(error, |(_, cause)| cause);
+    error.split(' ').next().is_some_and(|code| TEMPORARY.contains(&code))
+}
+
+/// A string or a number as text.
+pub fn text(value: &Value) -> Option<String> {
+    match value {
+        Value::Bulk(bytes) => Some(String::from_utf8_lossy(bytes).into_owned()),
+        Value::Simple(text) => Some(text.clone()),
+        Value::Int(number) => Some(number.to_string()),
+        _ => None,
+    }
+}
+
+/// The items of a list; none if it is something else.
+pub fn items(value: &Value) -> &[Value] {
+    if let Value::Array(items) = value { items } else { &[] }
+}
+
+/// What follows `name` in a list of names and values.
+pub fn field<'a>(map: &'a Value, name: &str) -> &'a Value {
+    let found = items(map).chunks_exact(2).find_map(|pair| match pair {
+        [Value::Bulk(known), value] if known == name.as_bytes() => Some(value),
+        _ => None,
+    });
+    found.unwrap_or(&Value::Nil)
+}
+
+/// Appends the head of an array or a string.
+pub fn put_header(out: &mut Vec<u8>, kind: char, count: usize) {
+    write!(out, "{kind}{count}\r\n").expect("a vector takes all bytes");
+}
+
+/// Appends one argument.
+pub fn put_word(out: &mut Vec<u8>, word: &[u8]) {
+    put_header(out, '$', word.len());
+    out.extend_from_slice(word);
+    out.extend_from_slice(b"\r\n");
+}
+
+/// Appends a command.
+pub fn put_command(out: &mut Vec<u8>, words: &[impl AsRef<[u8]>]) {
+    put_header(out, '*', words.len());
+    words.iter().for_each(|word| put_word(out, word.as_ref()));
+}
+
+/// The bytes of a command.
+pub fn encoded(words: &[impl AsRef<[u8]>]) -> Vec<u8> {
+    let mut out = Vec::new();
+    put_command(&mut out, words);
+    out
+}

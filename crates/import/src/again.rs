@@ -1,0 +1,98 @@
+//! What the commands of a source do not carry over exactly. It is copied again at the cut-over,
+//! while the source is paused.
+//!
+//! - No server tells its replicas of every delivery and every consumer, and Redis 7.0 and 7.2 do
+//!   not tell how many entries a group has read, from which its lag comes.
+//! - Some commands have a result that depends on the server: on the order of its tables, its locale
+//!   or its rounding.
+
+use quorate_api::Args;
+use quorate_client::halt::{Halt, Outcome, key_name};
+use quorate_rdb::{Key, Piece, Rebuild};
+
+use super::blocks::Blocks;
+use super::commands::{self, is, number};
+use super::dumps::Dumps;
+use super::events::Names;
+use super::rewrite;
+use super::sink::{Pieces, Sink};
+
+/// The keys that hold such a result, or something that was made of one. If they are too many, or
+/// the import goes on in another process, the comparison finds those that are missing here.
+#[derive(Debug, Default)]
+pub(crate) struct Inexact(Names);
+
+impl Inexact {
+    /// Notes a command that was executed in `db`.
+    pub(crate) fn note(&mut self, db: u64, args: Args<'_>) {
+        let is_inexact = is_inexact(args);
+        if !is_inexact && self.0.keys().is_empty() {
+            return;
+        }
+        let others = || commands::other_databases(args);
+        if is(args.at(0), "SWAPDB") {
+            let moved = self.0.keys().iter().filter(|(db, _)| others().any(|it| it == *db));
+            for key in Vec::from_iter(moved.map(|(_, key)| key.clone())) {
+                others().for_each(|db| self.add(db, &key));
+            }
+        } else if is(args.at(0), "DEL") || is(args.at(0), "UNLINK") {
+            args.iter_from(1).for_each(|key| self.0.remove((db, key)));
+        } else if is_inexact || commands::keys(args).into_iter().any(|key| self.0.has((db, key))) {
+            for key in commands::written_keys(args) {
+                self.add(others().last().unwrap_or(db), key);
+            }
+        }
+    }
+
+    fn add(&mut self, db: u64, key: &[u8]) {
+        if !self.0.add((db, key)) {
+            self.0.remove((db, key));
+        }
+    }
+
+    /// Copies them, and the groups of all streams.
+    pub(crate) fn copy_again(self, dumps: &mut Dumps<'_>, blocks: &mut Blocks) -> Outcome<()> {
+        // One that has expired stays: the paused source counts it, too.
+        dumps.fetch_all(self.0.into_keys(), blocks, |_, _, _| Ok(()))?;
+        dumps.streams_with_groups(&mut Groups(blocks))
+    }
+}
+
+fn is_inexact(args: Args<'_>) -> bool {
+    match args.at(0).to_ascii_uppercase().as_slice() {
+        b"SORT" | b"GEOSEARCHSTORE" | b"GEORADIUS" | b"GEORADIUSBYMEMBER" => true,
+        // A sum of three scores depends on their order.
+        b"ZUNIONSTORE" | b"ZINTERSTORE" => number(args.at(2)) > Some(2),
+        // An approximate trim is passed on as an exact one, up to where the first node begins. With
+        // these options it has also removed entries within nodes.
+        b"XADD" | b"XTRIM" => {
+            let has = |word, nth| {
+                rewrite::stream_options(args).any(|it| is(args.at(it.start + nth), word))
+            };
+            (has("ACKED", 0) || has("DELREF", 0)) && has("=", 1)
+        }
+        _ => false,
+    }
+}
+
+/// Writes the groups of each stream over those that the cluster has, and leaves the entries alone.
+struct Groups<'a>(&'a mut Blocks);
+
+impl Sink for Groups<'_> {
+    fn key(&mut self, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
+        let mut rebuild = Rebuild::onto(&key.name, key.deadline_ms);
+        let unfit = |cause| Halt::Unfit(format!("{}: {cause}", key_name(key.db, &key.name)));
+        while let Some(piece) = pieces()? {
+            if matches!(piece, Piece::Group(_))
+                && let Some(command) = rebuild.command(&piece).map_err(unfit)?
+            {
+                self.0.command(key.db, command.as_args())?;
+            }
+        }
+        Ok(())
+    }
+
+    fn library(&mut self, _: Vec<u8>) -> Outcome<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,260 @@
+//! What the threads of an import share: its progress, the lag of each shard, and the way to end it.
+
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::PathBuf;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::mpsc::Sender;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use quorate_client::halt::{Halt, Outcome};
+use quorate_client::progress::{self, Progress, Unit, say};
+use quorate_client::redis::connection::Endpoint;
+
+use super::report::Report;
+
+/// How long a server may be unreachable, or without a leader, before the import gives up.
+const OUTAGE_MAX: Duration = Duration::from_secs(120);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// How often the progress is logged when there is no terminal.
+const LOG_EVERY: Duration = Duration::from_secs(10);
+/// The times of arrival that are kept to tell the lag: at most one a second, for a day.
+const ARRIVALS_MAX: usize = 24 * 3600;
+
+/// Locks what a thread that has panicked may have held: the import ends then anyway.
+pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The attempts during one outage.
+#[derive(Debug, Default)]
+pub(crate) struct Retries {
+    since: Option<Instant>,
+}
+
+impl Retries {
+    /// Waits a moment if `halt` is worth another attempt, and otherwise returns it.
+    pub(crate) fn after(&mut self, halt: Halt) -> Outcome<()> {
+        let Halt::Broken(why) = halt else { return Err(halt) };
+        let since = *self.since.get_or_insert_with(|| {
+            say(&format!("{why}; trying again"));
+            Instant::now()
+        });
+        if since.elapsed() > OUTAGE_MAX {
+            return Err(Halt::Failed(format!("{why} (tried for {OUTAGE_MAX:?})")));
+        }
+        std::thread::sleep(RETRY_PAUSE);
+        Ok(())
+    }
+
+    /// Repeats `attempt` while it fails in a way that may pass.
+    pub(crate) fn run<T>(mut attempt: impl FnMut() -> Outcome<T>) -> Outcome<T> {
+        let mut retries = Self::default();
+        loop {
+            match attempt() {
+                Ok(done) => return Ok(done),
+                Err(halt) => retries.after(halt)?,
+            }
+        }
+    }
+}
+
+/// One part of a source that is read in an order of its own: a file, a server, or a shard of a
+/// Redis Cluster.
+#[derive(Debug, Default)]
+pub(crate) struct Shard {
+    /// Its name in the record.
+    pub(crate) name: String,
+    /// Whose positions these are: a replication ID, or the ID of a server's process.
+    pub(crate) id: Mutex<String>,
+    /// How far its changes have arrived here: an offset, or a number of events.
+    pub(crate) received: AtomicU64,
+    /// How far the cluster has them; counts only while `is_following`.
+    pub(crate) applied: AtomicU64,
+    /// Its keys are copied, and only changes are left.
+    pub(crate) is_following: AtomicBool,
+    /// Values of `received`, and when what follows them arrived.
+    arrivals: Mutex<VecDeque<(u64, Instant)>>,
+}
+
+impl Shard {
+    pub(crate) fn new(name: &str) -> Arc<Self> {
+        Arc::new(Self { name: name.to_owned(), ..Self::default() })
+    }
+
+    pub(crate) fn receive(&self, amount: u64) {
+        let mut arrivals = locked(&self.arrivals);
+        let before = self.received.fetch_add(amount, SeqCst);
+        let is_due = arrivals.back().is_none_or(|(_, at)| at.elapsed().as_secs() >= 1);
+        if is_due && arrivals.len() < ARRIVALS_MAX {
+            arrivals.push_back((before, Instant::now()));
+        }
+    }
+
+    /// The cluster has everything up to `reached`.
+    pub(crate) fn apply(&self, reached: u64) {
+        self.applied.store(reached, SeqCst);
+        self.is_following.store(true, SeqCst);
+        let mut arrivals = locked(&self.arrivals);
+        while arrivals.get(1).is_some_and(|(from, _)| *from <= reached) {
+            arrivals.pop_front();
+        }
+        if reached >= self.received.load(SeqCst) {
+            arrivals.clear();
+        }
+    }
+
+    pub(crate) fn has_reached(&self, mark: u64) -> bool {
+        self.is_following.load(SeqCst) && self.applied.load(SeqCst) >= mark
+    }
+
+    /// How much has arrived that the cluster lacks, and for how long the oldest of it has waited.
+    fn lag(&self) -> (u64, Duration) {
+        let amount = self.received.load(SeqCst).saturating_sub(self.applied.load(SeqCst));
+        (amount, locked(&self.arrivals).front().map_or(Duration::ZERO, |(_, at)| at.elapsed()))
+    }
+}
+
+/// See the top of this file.
+pub(crate) struct Board {
+    /// What is being done, as the progress line says it, and what is counted for that.
+    stage: Mutex<(&'static str, Unit)>,
+    pub(crate) done: AtomicU64,
+    pub(crate) total: AtomicU64,
+    /// The shards that are followed, and the unit of their lag.
+    pub(crate) followed: Mutex<(Vec<Arc<Shard>>, &'static str)>,
+    /// The user wants the cut-over.
+    pub(crate) cuts_over: AtomicBool,
+    /// The servers whose writes are paused; `None` once the import has failed.
+    pub(crate) paused: Mutex<Option<Vec<Endpoint>>>,
+    /// The number of the import that this process has begun or taken over in the cluster.
+    pub(crate) run: Mutex<Option<u64>>,
+    /// The directory of its spool, which need not exist.
+    pub(crate) spool: Mutex<Option<PathBuf>>,
+    ends: Sender<Outcome<Report>>,
+}
+
+impl Board {
+    pub(crate) fn new(ends: Sender<Outcome<Report>>) -> Self {
+        Self {
+            stage: Mutex::new(("", Unit::Bytes)),
+            done: AtomicU64::new(0),
+            total: AtomicU64::new(0),
+            followed: Mutex::default(),
+            cuts_over: AtomicBool::new(false),
+            paused: Mutex::new(Some(Vec::new())),
+            run: Mutex::new(None),
+            spool: Mutex::new(None),
+            ends,
+        }
+    }
+
+    /// Begins a stage of the progress line.
+    pub(crate) fn begin(&self, what: &'static str, unit: Unit, total: u64) {
+        *locked(&self.stage) = (what, unit);
+        self.done.store(0, SeqCst);
+        self.total.store(total, SeqCst);
+    }
+
+    /// Runs `work`. Its failure ends the import at once, whatever other threads wait for.
+    pub(crate) fn guard<T>(&self, work: impl FnOnce() -> Outcome<T>) -> Outcome<T> {
+        let panicked = |_| Err(Halt::Failed("a thread has panicked".to_owned()));
+        catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(panicked).map_err(|halt| {
+            if halt != Halt::Elsewhere {
+                // Nobody listens if another failure was first.
+                drop(self.ends.send(Err(halt)));
+            }
+            Halt::Elsewhere
+        })
+    }
+
+    /// As [`Board::guard`], on a thread that nobody waits for.
+    pub(crate) fn spawn(
+        self: &Arc<Self>,
+        name: &str,
+        work: impl FnOnce() -> Outcome<()> + Send + 'static,
+    ) {
+        let board = Arc::clone(self);
+        let thread = std::thread::Builder::new().name(name.to_owned());
+        if let Err(error) = thread.spawn(move || drop(board.guard(work))) {
+            drop(self.ends.send(Err(Halt::Failed(format!("can't start a thread: {error}")))));
+        }
+    }
+
+    /// Runs `work` for each of `count` shards, all at the same time.
+    pub(crate) fn each<T: Send>(
+        &self,
+        count: usize,
+        work: impl Fn(usize) -> Outcome<T> + Sync,
+    ) -> Outcome<Vec<T>> {
+        std::thread::scope(|scope| {
+            let work = &work;
+            let start = |at| scope.spawn(move || self.guard(|| work(at)));
+            let threads: Vec<_> = (0..count).map(start).collect();
+            threads.into_iter().map(|one| one.join().unwrap_or(Err(Halt::Elsewhere))).collect()
+        })
+    }
+
+    fn line(&self) -> String {
+        let (what, unit) = *locked(&self.stage);
+        let (shards, lag_unit) = &*locked(&self.followed);
+        let lags = shards.iter().map(|shard| shard.lag());
+        let (amount, age) = lags.fold((0, Duration::ZERO), |(sum, oldest), (amount, age)| {
+            (sum + amount, oldest.max(age))
+        });
+        if !shards.is_empty() && shards.iter().all(|shard| shard.has_reached(0)) {
+            return format!("following, lag {:.1} s, {amount} {lag_unit}", age.as_secs_f64());
+        }
+        if what.is_empty() {
+            return "waiting for the source".to_owned();
+        }
+        let total = self.total.load(SeqCst);
+        let done = self.done.load(SeqCst);
+        let mut line = progress::line(what, unit, done, Some(total).filter(|all| *all >= done));
+        if amount > 0 {
+            line.push_str(&format!(", lag {} s", age.as_secs()));
+        }
+        line
+    }
+}
+
+/// Shows the board: on a terminal as one line that changes, and otherwise as a line now and then.
+pub(crate) struct Display {
+    progress: Progress,
+    logged_at: Instant,
+}
+
+impl Display {
+    pub(crate) fn new() -> Self {
+        Self { progress: Progress::new(), logged_at: Instant::now() }
+    }
+
+    pub(crate) fn draw(&mut self, board: &Board) {
+        self.progress.show_with(|| board.line());
+        if !progress::is_shown() && self.logged_at.elapsed() >= LOG_EVERY {
+            self.logged_at = Instant::now();
+            say(&board.line());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_line_has_a_bar_while_keys_are_copied_and_the_lag_after_that() {
+        let (board, shard) = (Board::new(std::sync::mpsc::channel().0), Shard::new(""));
+        *locked(&board.followed) = (vec![Arc::clone(&shard)], "bytes");
+        board.begin("copied", Unit::Keys, 10);
+        board.done.store(4, SeqCst);
+        shard.receive(700);
+        assert!(board.line().contains("40 %  4 of 10 keys copied, lag "), "{}", board.line());
+        shard.apply(200);
+        assert!(board.line().ends_with(" s, 500 bytes"), "{}", board.line());
+        shard.apply(700);
+        assert_eq!(board.line(), "following, lag 0.0 s, 0 bytes");
+    }
+}

@@ -1,0 +1,408 @@
+//! The commands of an append-only file or a replication stream: reads them, and decides what the
+//! cluster gets for each.
+
+use std::io::{self, BufRead, Read as _};
+use std::sync::atomic::Ordering::SeqCst;
+
+use quorate_api::command::Family;
+use quorate_api::limits::{ARGS_MAX, DATABASES, REFUSED_BYTES_MAX, VALUE_BYTES_MAX};
+use quorate_api::{Args, OwnedArgs, Span, command};
+use quorate_client::halt::{Halt, Outcome, key_name};
+use quorate_rdb::Quoted;
+
+use super::blocks::{BYTES_MAX, BYTES_PER_ARG, Blocks};
+use super::record::Position;
+use super::sink::{self, Sink, Skip};
+use super::{refusals, rewrite};
+
+/// The longest header or comment.
+const LINE_BYTES_MAX: u64 = 4096;
+
+/// Why no command could be read.
+#[derive(Debug)]
+pub(crate) enum Unreadable {
+    /// The input ends within a command.
+    Cut,
+    Damaged(&'static str),
+    Io(io::Error),
+}
+
+impl Unreadable {
+    /// As a failure, of the command that begins at `offset`.
+    pub(crate) fn at(self, offset: u64) -> Halt {
+        Halt::Failed(match self {
+            Self::Cut => format!("it ends within the command at byte {offset}"),
+            Self::Damaged(what) => format!("the command at byte {offset} is damaged: {what}"),
+            Self::Io(error) => error.to_string(),
+        })
+    }
+}
+
+/// One command.
+pub(crate) struct Command<'a> {
+    pub(crate) args: Args<'a>,
+    /// It is beyond Quorate's limits, and `args` are only the first of its arguments.
+    is_too_large: bool,
+    /// The offset after it.
+    pub(crate) end: u64,
+}
+
+/// Reads commands.
+pub(crate) struct Commands<R> {
+    pub(crate) input: R,
+    /// The offset after the last whole command.
+    pub(crate) offset: u64,
+    /// The bytes that were read since then.
+    read: u64,
+    line: Vec<u8>,
+    bytes: Vec<u8>,
+    spans: Vec<Span>,
+}
+
+impl<R: BufRead> Commands<R> {
+    /// `input` begins at `offset`.
+    pub(crate) fn new(input: R, offset: u64) -> Self {
+        Self { input, offset, read: 0, line: Vec::new(), bytes: Vec::new(), spans: Vec::new() }
+    }
+
+    /// The next command; `None` at the end.
+    pub(crate) fn next(&mut self) -> Result<Option<Command<'_>>, Unreadable> {
+        loop {
+            match self.input.fill_buf().map_err(Unreadable::Io)?.first() {
+                None => return Ok(None),
+                Some(b'*') => break,
+                // Annotations of an append-only file, and a primary's signs of life.
+                Some(b'#' | b'\n') => self.read_line()?,
+                Some(_) => return Err(Unreadable::Damaged("it does not begin with *")),
+            }
+            self.offset += std::mem::take(&mut self.read);
+        }
+        let count = self.header(b'*')?;
+        if count == 0 {
+            return Err(Unreadable::Damaged("it has no arguments"));
+        }
+        self.bytes.clear();
+        self.bytes.shrink_to(VALUE_BYTES_MAX);
+        self.spans.clear();
+        let mut is_too_large = false;
+        for at in 0..count {
+            let length = self.header(b'$')?;
+            let size = self.bytes.len().saturating_add(length).saturating_add(at * BYTES_PER_ARG);
+            // A dump is taken apart here, so it may be as large as Redis allows.
+            let name = self.spans.first().and_then(|name| self.bytes.get(..name.end as usize));
+            let fits = match name.is_some_and(is_restore) && at < 16 {
+                true => size <= 2 * REFUSED_BYTES_MAX,
+                false => length <= VALUE_BYTES_MAX && size <= BYTES_MAX && at < ARGS_MAX,
+            };
+            is_too_large |= !fits;
+            self.read_word(length as u64, is_too_large)?;
+        }
+        self.offset += std::mem::take(&mut self.read);
+        let args = Args::new(&self.bytes, &self.spans).expect("the spans are of these bytes");
+        Ok(Some(Command { args, is_too_large, end: self.offset }))
+    }
+
+    fn read_line(&mut self) -> Result<(), Unreadable> {
+        self.line.clear();
+        let mut input = (&mut self.input).take(LINE_BYTES_MAX);
+        self.read += input.read_until(b'\n', &mut self.line).map_err(Unreadable::Io)? as u64;
+        match self.line.last() {
+            Some(b'\n') => Ok(()),
+            _ if input.limit() == 0 => Err(Unreadable::Damaged("a line has no end")),
+            _ => Err(Unreadable::Cut),
+        }
+    }
+
+    fn header(&mut self, kind: u8) -> Result<usize, Unreadable> {
+        self.read_line()?;
+        let Some(line) = self.line.strip_suffix(b"\r\n") else {
+            return Err(Unreadable::Damaged("a line ends without CR, as if it was copied as text"));
+        };
+        let digits = line.strip_prefix(&[kind]).and_then(|digits| str::from_utf8(digits).ok());
+        digits.and_then(|it| it.parse().ok()).ok_or(Unreadable::Damaged("a length is missing"))
+    }
+
+    fn read_word(&mut self, length: u64, is_dropped: bool) -> Result<(), Unreadable> {
+        let (mut word, start) = ((&mut self.input).take(length), self.bytes.len());
+        let read = match is_dropped {
+            true => io::copy(&mut word, &mut io::sink()),
+            false => word.read_to_end(&mut self.bytes).map(|read| read as u64),
+        };
+        self.read += read.map_err(Unreadable::Io)?;
+        if !is_dropped {
+            let [start, end] = [start, self.bytes.len()].map(|at| u32::try_from(at).unwrap_or(0));
+            self.spans.push(Span { start, end });
+        }
+        self.read_line()?;
+        match self.line == b"\r\n" {
+            true => Ok(()),
+            false => Err(Unreadable::Damaged("an argument is not as long as its header says")),
+        }
+    }
+}
+
+pub(crate) fn is(word: &[u8], name: &str) -> bool {
+    word.eq_ignore_ascii_case(name.as_bytes())
+}
+
+pub(crate) fn number(word: &[u8]) -> Option<u64> {
+    str::from_utf8(word).ok()?.parse().ok()
+}
+
+/// A server of a Redis Cluster gets the keys of a slot that moves in under the second name.
+fn is_restore(name: &[u8]) -> bool {
+    is(name, "RESTORE") || is(name, "RESTORE-ASKING")
+}
+
+/// The database of a SELECT.
+pub(crate) fn selected(args: Args<'_>) -> Option<u64> {
+    is(args.at(0), "SELECT").then(|| number(args.at(1)))?
+}
+
+/// The keys of a command. Most commands that Quorate lacks have theirs in the first place.
+pub(crate) fn keys(args: Args<'_>) -> Vec<&[u8]> {
+    match command::lookup(args.at(0)) {
+        Some(spec) if !is(args.at(0), "XGROUP") => {
+            spec.key_positions(args).map(|at| args.at(at)).collect()
+        }
+        Some(_) => args.get(2).into_iter().collect(),
+        None => args.get(1).into_iter().collect(),
+    }
+}
+
+/// Those of [`keys`] that it may change.
+pub(crate) fn written_keys(args: Args<'_>) -> Vec<&[u8]> {
+    let uses = command::lookup(args.at(0)).map_or(&[][..], |spec| spec.uses);
+    let is_read = |nth: usize| uses.get(nth).or(uses.last()).is_some_and(|it| it.starts_with("RO"));
+    let all = keys(args).into_iter().enumerate();
+    all.filter(|(nth, _)| !is_read(*nth)).map(|(_, key)| key).collect()
+}
+
+/// The databases that a command names.
+pub(crate) fn other_databases(args: Args<'_>) -> impl Iterator<Item = u64> {
+    let name = args.at(0);
+    let places = match name {
+        _ if is(name, "SWAPDB") => 1..3,
+        _ if is(name, "MOVE") => 2..3,
+        _ if is(name, "COPY") => 4..args.len(),
+        _ => 0..0,
+    };
+    places.filter_map(move |at| number(args.at(at)))
+}
+
+/// Names a command and its key in a message.
+pub(crate) fn describe(db: u64, args: Args<'_>) -> String {
+    let name = Quoted(&args.at(0).to_ascii_uppercase()).to_string();
+    keys(args)
+        .first()
+        .map_or_else(|| name.clone(), |key| format!("{name} of {}", key_name(db, key)))
+}
+
+/// Whose commands they are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// Of a server with all keys.
+    Whole,
+    /// Of a shard of a Redis Cluster. Every shard has the functions, so only the first one's count.
+    Shard { is_first: bool },
+}
+
+/// What a command means for the cluster.
+#[derive(Debug)]
+pub(crate) enum Meaning {
+    Nothing,
+    Select(u64),
+    Multi,
+    Exec,
+    /// It is sent as it is.
+    Same,
+    Instead(OwnedArgs),
+    Restore,
+}
+
+/// Decides that, for a command in `db`.
+pub(crate) fn meaning(
+    command: &Command<'_>,
+    db: u64,
+    origin: Origin,
+    skip: &Skip,
+) -> Outcome<Meaning> {
+    let args = command.args;
+    let is_any = |names: &[&str]| names.iter().any(|name| is(args.at(0), name));
+    if let Some(db) = selected(args) {
+        return Ok(Meaning::Select(db));
+    } else if is_any(&["MULTI"]) {
+        return Ok(Meaning::Multi);
+    } else if is_any(&["EXEC"]) {
+        return Ok(Meaning::Exec);
+    } else if is_any(&["PING", "REPLCONF", "PUBLISH", "SPUBLISH"]) {
+        return Ok(Meaning::Nothing);
+    } else if is_any(&["PFCOUNT", "PFDEBUG"]) {
+        // They change only how a HyperLogLog is written.
+        return Ok(Meaning::Nothing);
+    } else if is_any(&["XCFGSET", "XIDMPRECORD"]) {
+        skip.has_producers.store(true, SeqCst);
+        return Ok(Meaning::Nothing);
+    }
+    if let Origin::Shard { is_first } = origin {
+        if is_any(&["RESTORE-ASKING", "CLUSTER", "TRIMSLOTS", "SFLUSH", "FLUSHALL", "FLUSHDB"]) {
+            return Err(Halt::Spoiled(format!(
+                "it has sent {}: slots were moved or flushed, which can't be followed",
+                Quoted(args.at(0))
+            )));
+        } else if is_any(&["FUNCTION"]) && !is_first {
+            return Ok(Meaning::Nothing);
+        }
+    }
+    let unfit = |why: &str| Err(Halt::Unfit(format!("{}: {why}", describe(db, args))));
+    if !skip.patterns.is_empty() {
+        let written = written_keys(args);
+        if !written.is_empty() && written.iter().all(|key| skip.has(key)) {
+            return Ok(Meaning::Nothing);
+        } else if keys(args).iter().any(|key| skip.has(key)) && !is_any(&["DEL", "UNLINK"]) {
+            return unfit("--skip leaves out only some of its keys");
+        }
+    }
+    let is_beyond = |db: u64| db >= DATABASES.into();
+    // Whatever such a database had was left out.
+    if is_any(&["FLUSHDB"]) && is_beyond(db)
+        || is_any(&["SWAPDB"]) && other_databases(args).filter(|db| is_beyond(*db)).count() == 2
+    {
+        return Ok(Meaning::Nothing);
+    }
+    let name = if is_restore(args.at(0)) { b"RESTORE" } else { args.at(0) };
+    let Some(spec) = command::lookup(name) else { return unfit("Quorate has no such command") };
+    let is_for_node = matches!(
+        spec.family,
+        Family::Transaction | Family::PubSub | Family::Connection | Family::Server
+    );
+    if command.is_too_large {
+        return unfit("it is larger than a command or a value of Quorate may be");
+    } else if is_for_node || is_any(&["IMPORT"]) {
+        return unfit("it is no write of Redis");
+    } else if let Some(why) = refusals::of(spec, args) {
+        return unfit(&why);
+    } else if is_beyond(db) && !is_any(&["FLUSHALL", "FUNCTION", "SWAPDB"]) {
+        return unfit(&format!("Quorate has {DATABASES} databases"));
+    }
+    Ok(if is_restore(name) { Meaning::Restore } else { rewrite::of(args, skip) })
+}
+
+/// Gives `sink` the value of a RESTORE.
+pub(crate) fn restore(db: u64, args: Args<'_>, sink: &mut dyn Sink) -> Outcome<()> {
+    let is_absolute = args.iter_from(4).any(|word| is(word, "ABSTTL"));
+    let from_ms = if is_absolute { 0 } else { super::job::now_ms() };
+    let ttl = number(args.at(2)).filter(|ttl| *ttl > 0);
+    let deadline_ms = ttl.map(|ttl| ttl.saturating_add(from_ms));
+    sink::dump((db, args.at(1)), deadline_ms, args.at(3), sink).map(drop)
+}
+
+/// Puts `command` into `blocks`, with the position after it. `db` is the selected database.
+pub(crate) fn replay(
+    command: &Command<'_>,
+    db: &mut u64,
+    (origin, skip): (Origin, &Skip),
+    blocks: &mut Blocks,
+) -> Outcome<()> {
+    let args = command.args;
+    // A command that needs no database may come while one is selected that Quorate lacks.
+    let known_db = if *db < DATABASES.into() { *db } else { 0 };
+    match meaning(command, *db, origin, skip) {
+        Ok(Meaning::Nothing) => {}
+        Ok(Meaning::Select(selected)) => *db = selected,
+        Ok(Meaning::Multi) => blocks.begin_transaction()?,
+        Ok(Meaning::Exec) => blocks.is_in_transaction = false,
+        Ok(Meaning::Same) => blocks.command(known_db, args)?,
+        Ok(Meaning::Instead(other)) => blocks.command(known_db, other.as_args())?,
+        Ok(Meaning::Restore) => restore(*db, args, blocks).map_err(|halt| match halt {
+            Halt::Failed(why) => Halt::Spoiled(why),
+            other => other,
+        })?,
+        // It stays in the stream, whatever happens to its key later.
+        Err(Halt::Unfit(why)) => return Err(Halt::Spoiled(format!("{why}; {}", sink::WAY_OUT))),
+        Err(halt) => return Err(halt),
+    }
+    blocks.reach(Position::Commands { offset: command.end, db: *db });
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_client::redis::connection::encoded;
+
+    fn meant(line: &str, origin: Origin) -> String {
+        let bytes = encoded(&line.split(' ').collect::<Vec<_>>());
+        let mut commands = Commands::new(bytes.as_slice(), 0);
+        let skip = Skip { patterns: vec!["tmp:*".to_owned()], ..Skip::default() };
+        match meaning(&commands.next().unwrap().unwrap(), 2, origin, &skip) {
+            Ok(Meaning::Instead(other)) => {
+                let words: Vec<_> = other.as_args().iter_from(0).collect();
+                String::from_utf8(words.join(&b' ')).unwrap()
+            }
+            Ok(other) => format!("{other:?}"),
+            Err(halt) => halt.to_string(),
+        }
+    }
+
+    #[test]
+    fn a_command_is_passed_on_changed_dropped_or_refused() {
+        for (line, expected) in [
+            ("incr n", "Same"),
+            ("PUBLISH __sentinel__:hello x", "Nothing"),
+            ("XADD s MAXLEN = 5 LIMIT 100 1-1 f v", "XADD s MAXLEN = 5 1-1 f v"),
+            ("XTRIM s MINID = 7-0 LIMIT 3 ACKED", "XTRIM s MINID = 7-0 ACKED"),
+            ("XADD s MAXLEN 5 1-1 LIMIT 100", "Same"),
+            ("XADD s IDMP p 7 KEEPREF 1-1 f v", "XADD s KEEPREF 1-1 f v"),
+            ("XADD s IDMPAUTO p * f v", "Nothing"),
+            ("JSON.SET tmp:1 $ 1", "Nothing"),
+            ("XGROUP CREATE tmp:1 g 0", "Nothing"),
+            ("DEL tmp:1 k", "Same"),
+            ("SWAPDB 0 1", "Same"),
+            ("SWAPDB 16 17", "Nothing"),
+            ("SWAPDB 0 16", r#""SWAPDB": it names database 16"#),
+            ("SORT k STORE tmp:1", "Nothing"),
+            ("ZUNIONSTORE tmp:1 1 k", "Nothing"),
+            ("ZUNIONSTORE k 1 tmp:1", r#""ZUNIONSTORE" of key "k" of database 2: --skip"#),
+            ("HPEXPIREAT h 9 XX GT FIELDS 1 LT", "HPEXPIREAT h 9 GT FIELDS 1 LT"),
+            ("HPEXPIREAT h 9 NX FIELDS 1 f NX", "HPEXPIREAT h 9 NX FIELDS 1 f"),
+            ("BITFIELD k SET u8 #33554431 1", "Same"),
+            ("BITFIELD k SET u8 #33554432 1", r#""BITFIELD" of key "k" of database 2: it makes"#),
+            ("GEOSEARCHSTORE a b FROMMEMBER bypolygon BYRADIUS 1 m", "Same"),
+            ("RESTORE-ASKING k 0 x", "Restore"),
+            ("SET k v IFEQ 1 XX GET PXAT 8 PXAT 9", "SET k v PXAT 9"),
+            ("SET k v NX PXAT 9", "Same"),
+            ("MSETEX 1 EX EX EX 7 XX PXAT 9", "MSETEX 1 EX EX XX PXAT 9"),
+            ("HSETEX h KEEPTTL KEEPTTL FIELDS 1 f v", "HSETEX h KEEPTTL FIELDS 1 f v"),
+            ("QUIT", r#""QUIT": it is no write"#),
+            ("IMPORT END", r#""IMPORT": it is no write"#),
+            ("json.set k $ 1", r#""JSON.SET" of key "k" of database 2: Quorate has no such"#),
+            ("RENAME tmp:1 k", r#""RENAME" of key "tmp:1" of database 2: --skip leaves out only"#),
+        ] {
+            let meant = meant(line, Origin::Whole);
+            assert!(meant.starts_with(expected), "{line}: {meant}");
+        }
+    }
+
+    #[test]
+    fn a_shard_that_is_flushed_or_gets_slots_is_not_followed() {
+        for line in ["FLUSHALL", "RESTORE-ASKING k 0 x", "CLUSTER SYNCSLOTS CONF", "TRIMSLOTS"] {
+            assert!(meant(line, Origin::Shard { is_first: true }).contains("can't be followed"));
+        }
+    }
+
+    #[test]
+    fn a_command_that_is_cut_anywhere_is_told_from_one_that_is_damaged() {
+        let whole = b"#TS:1\r\n*2\r\n$3\r\nDEL\r\n$2\r\n\r\n\r\n";
+        for end in 8..whole.len() {
+            let mut commands = Commands::new(&whole[..end], 100);
+            assert!(matches!(commands.next(), Err(Unreadable::Cut)), "{end}");
+            assert_eq!(commands.offset, 107);
+        }
+        assert_eq!(Commands::new(&whole[..], 0).next().unwrap().unwrap().end, whole.len() as u64);
+        for damaged in ["*1\n$1\nx\n", "*1\r\n$1\r\nxy\r\n", "*0\r\n", "*1\r\n$-1\r\n", "\0\0"] {
+            let mut commands = Commands::new(damaged.as_bytes(), 0);
+            assert!(matches!(commands.next(), Err(Unreadable::Damaged(_))), "{damaged:?}");
+        }
+    }
+}

@@ -1,0 +1,294 @@
+//! The comparison at the end: reads from the cluster whatever the source has, and counts.
+
+use std::collections::BTreeMap;
+
+use quorate_api::Args;
+use quorate_client::halt::{Halt, Outcome, key_name};
+use quorate_client::redis::connection::{field, items, put_command, text};
+use quorate_rdb::{Key, Quoted};
+use quorate_resp::Value;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::commands;
+use super::job::now_ms;
+use super::options::Options;
+use super::probes::{Probe, Probes, Rule};
+use super::sink::{Pieces, Sink};
+use super::survey::{Count, Findings};
+use super::target::Target;
+
+/// Reads that are sent at once, and about the bytes of their replies.
+const BATCH_PROBES: usize = 4096;
+const BATCH_BYTES: usize = 1024 * 1024;
+/// By so much the clocks of the source, the cluster and this machine may differ.
+pub(crate) const CLOCKS_MS: u64 = 5000;
+
+/// See the top of this file.
+pub(crate) struct Comparison {
+    pub(crate) target: Target,
+    /// How many keys of each database are compared.
+    pub(crate) keys_max: u64,
+    merges: bool,
+    /// By how much a deadline may differ, if the source tells only how long a key has left.
+    pub(crate) tolerance_ms: u64,
+    /// The keys that were compared, by database.
+    compared: BTreeMap<u64, u64>,
+    libraries: Vec<Vec<u8>>,
+    /// The reads that are not sent yet: the number of their key, its database, and they.
+    batch: Vec<(u64, u64, Probe)>,
+    batch_bytes: usize,
+    /// The number of the present key, and that of the last one with a difference.
+    number: u64,
+    reported: u64,
+    pub(crate) differences: Findings,
+    /// A likely cause of differences.
+    pub(crate) hint: &'static str,
+    pub(crate) notes: Vec<String>,
+}
+
+impl Comparison {
+    pub(crate) fn new(target: Target, options: &Options) -> Self {
+        Self {
+            target,
+            keys_max: options.compared_max,
+            merges: options.merges,
+            tolerance_ms: 0,
+            compared: BTreeMap::new(),
+            libraries: Vec::new(),
+            batch: Vec::new(),
+            batch_bytes: 0,
+            number: 0,
+            reported: 0,
+            differences: Findings::default(),
+            hint: "",
+            notes: Vec::new(),
+        }
+    }
+
+    pub(crate) fn wants_keys(&self) -> bool {
+        self.keys_max > 0
+    }
+
+    fn add(&mut self, db: u64, probes: Vec<Probe>, bytes: usize) -> Outcome<()> {
+        self.batch.extend(probes.into_iter().map(|probe| (self.number, db, probe)));
+        self.batch_bytes += bytes;
+        if self.batch.len() >= BATCH_PROBES || self.batch_bytes >= BATCH_BYTES {
+            self.flush()?;
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self) -> Outcome<()> {
+        let (mut commands, mut selected, mut places) = (Vec::new(), None, Vec::new());
+        put_command(&mut commands, &["TIME"]);
+        let mut count = 1;
+        for (_, db, probe) in &self.batch {
+            if selected.replace(*db) != Some(*db) {
+                put_command(&mut commands, &["SELECT", &db.to_string()]);
+                count += 1;
+            }
+            put_command(&mut commands, &probe.words);
+            places.push(count);
+            count += 1;
+        }
+        put_command(&mut commands, &["TIME"]);
+        let mut replies = self.target.read(&commands, count + 1)?;
+        let no_time = || Halt::Failed("the cluster does not answer TIME".to_owned());
+        let [from, to] = [replies.first(), replies.last()].map(|it| it.and_then(time_ms));
+        let during = [from.ok_or_else(no_time)?, to.ok_or_else(no_time)?];
+        let settled_ms = now_ms() + CLOCKS_MS;
+        for ((number, db, probe), place) in std::mem::take(&mut self.batch).into_iter().zip(places)
+        {
+            let reply = replies.get_mut(place).map(|reply| std::mem::replace(reply, Value::Nil));
+            let found = (probe.shape)(reply.unwrap_or(Value::Nil));
+            let has_expired = probe.deadline_ms.is_some_and(|ms| ms <= settled_ms);
+            if !self.agrees(&probe, &found, during) && !has_expired && self.reported != number {
+                self.reported = number;
+                self.differences.add(difference(db, &probe, &found));
+            }
+        }
+        self.batch_bytes = 0;
+        Ok(())
+    }
+
+    /// `found` is the reply to `probe`, from between these two times of the cluster.
+    fn agrees(&self, probe: &Probe, found: &Value, [from_ms, to_ms]: [i64; 2]) -> bool {
+        let all = |agree: &dyn Fn(&Value, &Value) -> bool| {
+            let (found, expected) = (items(found), items(&probe.expected));
+            found.len() == expected.len() && found.iter().zip(expected).all(|(a, b)| agree(a, b))
+        };
+        match (probe.rule, found, &probe.expected) {
+            (Rule::Deadline, Value::Int(found @ 0..), Value::Int(expected @ 0..)) => {
+                found.abs_diff(*expected) <= self.tolerance_ms
+            }
+            (Rule::DownTo(least), Value::Int(found), Value::Int(most)) => {
+                (least.cast_signed()..=*most).contains(found)
+            }
+            (Rule::EqualOrGone, ..) => all(&|one, other| one == other || *one == Value::Int(-2)),
+            (Rule::Since, ..) => all(&|found, expected| {
+                let ([Value::Int(idle)], Value::Int(ms)) = (items(found), expected) else {
+                    return false;
+                };
+                if (*idle, *ms) == (-1, 0) {
+                    // XNACK has released it.
+                    return true;
+                }
+                // To the cluster, a time below 0 is far ahead.
+                let since = |now: i64| now.cast_unsigned().saturating_sub(ms.cast_unsigned());
+                let least = since(from_ms).saturating_sub(CLOCKS_MS);
+                (least..=since(to_ms) + CLOCKS_MS).contains(&idle.unsigned_abs())
+            }),
+            (_, found, expected) => found == expected,
+        }
+    }
+
+    /// Compares the numbers of keys with those of a snapshot, whose keys may have expired since.
+    pub(crate) fn count(&mut self, snapshot: &BTreeMap<u64, Count>) -> Outcome<()> {
+        let mut sizes = self.target.sizes()?;
+        for db in snapshot.keys() {
+            sizes.entry(*db).or_default();
+        }
+        for (db, size) in sizes {
+            let Count { keys, expiring } = snapshot.get(&db).copied().unwrap_or_default();
+            if size < keys - expiring || (size > keys && !self.merges) {
+                self.differ_in_size(db, keys, size);
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn differ_in_size(&mut self, db: u64, source: u64, cluster: u64) {
+        let text =
+            format!("database {db} has {source} keys at the source, {cluster} in the cluster");
+        self.differences.add(text);
+    }
+
+    /// Returns how many keys were compared, and adds its notes to `notes`.
+    pub(crate) fn finish(mut self, notes: &mut Vec<String>) -> Outcome<u64> {
+        self.flush()?;
+        if !self.libraries.is_empty() {
+            let listed = self.target.retry(|it| it.demand(&["FUNCTION", "LIST", "WITHCODE"]))?;
+            let has = |code: &[u8]| {
+                let mut codes = items(&listed).iter().map(|it| field(it, "library_code"));
+                codes.any(|known| matches!(known, Value::Bulk(known) if known == code))
+            };
+            for code in self.libraries.iter().filter(|code| !has(code)) {
+                let head = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
+                self.differences.add(format!("the library {} differs", Quoted(head)));
+            }
+        }
+        if self.differences.count > 0 {
+            let (lines, hint) = (self.differences.lines(), self.hint);
+            let text = format!("the cluster differs from the source:{lines}\n{hint}");
+            return Err(Halt::Spoiled(text.trim_end().to_owned()));
+        }
+        notes.append(&mut self.notes);
+        Ok(self.compared.values().sum())
+    }
+}
+
+fn time_ms(reply: &Value) -> Option<i64> {
+    let number = |at: usize| text(items(reply).get(at)?)?.parse::<i64>().ok();
+    Some(number(0)? * 1000 + number(1)? / 1000)
+}
+
+/// Says what differs, without the values: they may be secret.
+fn difference(db: u64, probe: &Probe, found: &Value) -> String {
+    let is_xinfo = probe.words.first().is_some_and(|name| name == b"XINFO");
+    let key = probe.words.get(1 + usize::from(is_xinfo)).map_or(&[][..], Vec::as_slice);
+    let names = probe.words.get(probe.words.len() - probe.named..).unwrap_or_default();
+    let mut named = names.iter().zip(items(found).iter().zip(items(&probe.expected)));
+    let what = probe.what;
+    let how = match (found, &probe.expected, named.find(|(_, (one, other))| one != other)) {
+        (Value::Error(why), ..) => format!("the cluster answers {why}"),
+        (Value::Nil, ..) => "the cluster lacks it".to_owned(),
+        (Value::Int(found), Value::Int(expected), _) => {
+            format!("its {what} is {expected} at the source, {found} in the cluster")
+        }
+        (.., Some((name, _))) => format!("there is a difference in the {what} {}", Quoted(name)),
+        _ => format!("there is a difference in its {what}"),
+    };
+    format!("{}: {how}", key_name(db, key))
+}
+
+impl Sink for Comparison {
+    fn key(&mut self, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
+        self.number += 1;
+        *self.compared.entry(key.db).or_default() += 1;
+        let mut probes = Probes::new(key, now_ms() + CLOCKS_MS);
+        while let Some(piece) = pieces()? {
+            let bytes = key.name.len() + piece.bytes() + piece.elements() * size_of::<Value>();
+            self.add(key.db, probes.of(piece), bytes)?;
+        }
+        self.add(key.db, probes.finish(), 0)
+    }
+
+    fn library(&mut self, code: Vec<u8>) -> Outcome<()> {
+        if !self.libraries.contains(&code) {
+            self.libraries.push(code);
+        }
+        Ok(())
+    }
+
+    fn wants(&self, db: u64) -> bool {
+        self.compared.get(&db).copied().unwrap_or(0) < self.keys_max
+    }
+}
+
+/// The keys that the commands of an append-only file change, in a fixed amount of memory. It may
+/// name other keys, too, which then are not compared.
+pub(crate) struct Touched {
+    /// One for each hash of a key.
+    bits: Vec<u64>,
+    /// A command without keys, such as FLUSHDB, may have changed any.
+    is_all: bool,
+    has_functions: bool,
+}
+
+impl Default for Touched {
+    fn default() -> Self {
+        Self { bits: vec![0; Self::WORDS], is_all: false, has_functions: false }
+    }
+}
+
+impl Touched {
+    const WORDS: usize = 1 << 21;
+
+    fn place(key: &[u8]) -> (usize, u64) {
+        let hash = xxh3_64(key);
+        (usize::try_from(hash >> 32).unwrap_or_default() % Self::WORDS, 1 << (hash % 64))
+    }
+
+    pub(crate) fn add(&mut self, args: Args<'_>) {
+        let keys = commands::keys(args);
+        let is_function = args.at(0).eq_ignore_ascii_case(b"FUNCTION");
+        self.has_functions |= is_function;
+        self.is_all |= keys.is_empty() && !is_function;
+        for (word, bit) in keys.into_iter().map(Self::place) {
+            self.bits.get_mut(word).into_iter().for_each(|word| *word |= bit);
+        }
+    }
+
+    /// `comparison`, for the other keys.
+    pub(crate) fn without<'a>(&'a self, comparison: &'a mut Comparison) -> impl Sink + 'a {
+        Untouched(self, comparison)
+    }
+}
+
+struct Untouched<'a>(&'a Touched, &'a mut Comparison);
+
+impl Sink for Untouched<'_> {
+    fn key(&mut self, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
+        let (word, bit) = Touched::place(&key.name);
+        let is_touched = self.0.bits.get(word).is_some_and(|word| word & bit != 0);
+        if is_touched { Ok(()) } else { self.1.key(key, pieces) }
+    }
+
+    fn library(&mut self, code: Vec<u8>) -> Outcome<()> {
+        if self.0.has_functions { Ok(()) } else { self.1.library(code) }
+    }
+
+    fn wants(&self, db: u64) -> bool {
+        !self.0.is_all && self.1.wants(db)
+    }
+}

@@ -1,0 +1,244 @@
+//! Reads the keys of a running server with SCAN and DUMP. Whatever else it asks may be refused.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::SeqCst;
+
+use quorate_api::limits::DATABASES;
+use quorate_client::halt::{Halt, Outcome, key_name};
+use quorate_client::redis::connection::{
+    Connection, Endpoint, Info, field, items, put_command, text,
+};
+use quorate_rdb::Kind;
+use quorate_resp::Value;
+
+use super::board::{Board, Retries};
+use super::events::{Events, Keys};
+use super::job::now_ms;
+use super::record::Position;
+use super::sink::{self, Sink, Skip};
+
+/// Keys that are asked for at once. The server holds their dumps until they are read.
+const PAGE_KEYS: usize = 256;
+/// Keys that the server looks through at once for the few that are streams.
+const SEARCHED_KEYS: &str = "10000";
+
+/// See the top of this file.
+pub(crate) struct Dumps<'a> {
+    server: &'a Endpoint,
+    skip: &'a Skip,
+    connection: Connection,
+    db: u64,
+    /// It has PEXPIRETIME. Otherwise a deadline moves by the time that a reply takes.
+    pub(crate) is_exact: bool,
+    /// Is told of the streams that are read.
+    pub(crate) events: Option<&'a Events>,
+}
+
+impl<'a> Dumps<'a> {
+    pub(crate) fn open(server: &'a Endpoint, skip: &'a Skip) -> Outcome<Self> {
+        let mut connection = server.connect()?;
+        let is_exact = match connection.call(&["PEXPIRETIME", "quorate"])? {
+            Value::Error(why) => why.starts_with("MOVED") || why.starts_with("ASK"),
+            _ => true,
+        };
+        Ok(Self { server, skip, connection, db: 0, is_exact, events: None })
+    }
+
+    /// Does `work` in `db`, and again on a new connection if this one breaks.
+    fn retry<T>(&mut self, db: u64, mut work: impl FnMut(&mut Self) -> Outcome<T>) -> Outcome<T> {
+        let mut is_broken = false;
+        Retries::run(|| {
+            if std::mem::replace(&mut is_broken, true) {
+                (self.connection, self.db) = (self.server.connect()?, 0);
+            }
+            if self.db != db {
+                self.connection.demand(&["SELECT", &db.to_string()])?;
+                self.db = db;
+            }
+            work(self)
+        })
+    }
+
+    /// INFO keyspace, if the server tells that.
+    pub(crate) fn keyspace(&mut self) -> Outcome<Option<Info>> {
+        let info = self.retry(0, |it| it.connection.info("keyspace"))?;
+        Ok(Some(info).filter(|info| info.0.contains("# Keyspace")))
+    }
+
+    /// The databases that may have keys, and how many if the server tells that.
+    pub(crate) fn databases(&mut self) -> Outcome<BTreeMap<u64, Option<u64>>> {
+        if let Some(info) = self.keyspace()? {
+            return Ok(info.databases("keys=").map(|(db, keys)| (db, Some(keys))).collect());
+        }
+        let mut databases = BTreeMap::new();
+        // Beyond ours, so that keys there are reported.
+        for db in 0..u64::from(DATABASES) * 16 {
+            match self.retry(db, |it| it.connection.call(&["DBSIZE"])) {
+                Ok(Value::Int(keys)) => databases.insert(db, Some(keys.unsigned_abs())),
+                Ok(_) => databases.insert(db, None),
+                Err(Halt::Failed(why)) if why.contains("refuses SELECT") => break,
+                Err(halt) => return Err(halt),
+            };
+        }
+        Ok(databases)
+    }
+
+    /// Gives `sink` the libraries of functions; false if the server does not list them.
+    pub(crate) fn libraries(&mut self, sink: &mut dyn Sink) -> Outcome<bool> {
+        let listed = self.retry(0, |it| it.connection.call(&["FUNCTION", "LIST", "WITHCODE"]))?;
+        for library in items(&listed) {
+            if let Value::Bulk(code) = field(library, "library_code") {
+                sink.library(code.to_vec())?;
+            }
+        }
+        Ok(matches!(listed, Value::Array(_)))
+    }
+
+    /// Gives `sink` all keys from the cursor `from` of a database on.
+    pub(crate) fn scan(
+        &mut self,
+        from: [u64; 2],
+        board: &Board,
+        sink: &mut dyn Sink,
+    ) -> Outcome<()> {
+        for db in self.databases()?.into_keys().filter(|db| *db >= from[0]) {
+            let mut cursor = if db == from[0] { from[1] } else { 0 };
+            while sink.wants(db) {
+                let (next, mut keys) =
+                    self.retry(db, |it| page(&mut it.connection, cursor, &[]))?;
+                board.done.fetch_add(keys.len() as u64, SeqCst);
+                keys.retain(|key| !self.skip.takes(key));
+                self.fetch(db, &keys, sink)?;
+                cursor = next;
+                sink.reach(Position::Scan { db: db + u64::from(cursor == 0), cursor });
+                if cursor == 0 {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives `sink` the streams, except those of which the server tells that they have no group.
+    pub(crate) fn streams_with_groups(&mut self, sink: &mut dyn Sink) -> Outcome<()> {
+        let filter = ["COUNT", SEARCHED_KEYS, "TYPE", "stream"];
+        for db in self.databases()?.into_keys() {
+            let mut cursor = 0;
+            loop {
+                let (next, keys) =
+                    self.retry(db, |it| page(&mut it.connection, cursor, &filter))?;
+                for keys in keys.chunks(PAGE_KEYS) {
+                    let mut groups = self.ask_of_each(db, &["XINFO", "GROUPS"], keys)?.into_iter();
+                    let keys = keys.iter().filter(|_| groups.next() != Some(Value::Array(vec![])));
+                    let keys = Vec::from_iter(keys.filter(|key| !self.skip.has(key)).cloned());
+                    self.fetch(db, &keys, sink)?;
+                }
+                cursor = next;
+                if cursor == 0 {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives `sink` those of `keys` that exist and are not left out, and `gone` the others.
+    pub(crate) fn fetch_all<S: Sink>(
+        &mut self,
+        keys: Keys,
+        sink: &mut S,
+        gone: impl Fn(&mut S, u64, &[u8]) -> Outcome<()>,
+    ) -> Outcome<()> {
+        let mut by_database = BTreeMap::<u64, Vec<_>>::new();
+        for (db, key) in keys.into_iter().filter(|(_, key)| !self.skip.has(key)) {
+            by_database.entry(db).or_default().push(key);
+        }
+        for (db, keys) in by_database {
+            for page in keys.chunks(PAGE_KEYS) {
+                self.fetch(db, page, sink)?.into_iter().try_for_each(|key| gone(sink, db, key))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives `sink` those of `keys` that exist; returns the others.
+    fn fetch<'k>(
+        &mut self,
+        db: u64,
+        keys: &'k [Vec<u8>],
+        sink: &mut dyn Sink,
+    ) -> Outcome<Vec<&'k [u8]>> {
+        let (mut rest, mut gone) = (keys, Vec::new());
+        let time: &[u8] = if self.is_exact { b"PEXPIRETIME" } else { b"PTTL" };
+        self.retry(db, |it| {
+            let mut commands = Vec::new();
+            for key in rest {
+                put_command(&mut commands, &[b"DUMP", key.as_slice()]);
+                put_command(&mut commands, &[time, key]);
+            }
+            // The server answers now, however long the replies wait to be read.
+            let from_ms = if it.is_exact { 0 } else { now_ms() };
+            it.connection.send(&commands)?;
+            while let [key, others @ ..] = rest {
+                match (it.connection.answer()?, it.connection.answer()?) {
+                    (Value::Nil, _) | (Value::Bulk(_), Value::Int(-2)) => gone.push(key.as_slice()),
+                    (Value::Bulk(payload), Value::Int(ms)) if sink.wants(db) => {
+                        let deadline_ms = u64::try_from(ms).ok().map(|ms| ms + from_ms);
+                        let kind = sink::dump((db, key), deadline_ms, &payload, sink)?;
+                        if let Some(events) = it.events.filter(|_| kind == Some(Kind::Stream)) {
+                            events.add_stream((db, key))?;
+                        }
+                    }
+                    (Value::Bulk(_), Value::Int(_)) => {}
+                    (Value::Error(why), _) | (_, Value::Error(why)) => {
+                        return Err(Halt::Failed(why).within(key_name(db, key)));
+                    }
+                    _ => return Err(it.connection.broken("DUMP gets a strange answer")),
+                }
+                rest = others;
+            }
+            Ok(())
+        })?;
+        Ok(gone)
+    }
+
+    /// Keeps those of `keys` that the server lacks.
+    pub(crate) fn keep_missing(&mut self, db: u64, keys: &mut Vec<Vec<u8>>) -> Outcome<()> {
+        let mut replies = self.ask_of_each(db, &["PTTL"], keys)?.into_iter();
+        // Another shard's key is answered with MOVED.
+        keys.retain(|_| !matches!(replies.next(), Some(Value::Int(-1..))));
+        Ok(())
+    }
+
+    /// The reply to `command` for each of `keys`.
+    fn ask_of_each(&mut self, db: u64, command: &[&str], keys: &[Vec<u8>]) -> Outcome<Vec<Value>> {
+        let mut commands = Vec::new();
+        for key in keys {
+            let words = command.iter().map(|word| word.as_bytes()).chain([key.as_slice()]);
+            put_command(&mut commands, &Vec::from_iter(words));
+        }
+        self.retry(db, |it| {
+            it.connection.send(&commands)?;
+            keys.iter().map(|_| it.connection.answer()).collect()
+        })
+    }
+}
+
+/// The keys at `cursor`, and the next cursor. `options` are those of SCAN.
+pub(crate) fn page(
+    connection: &mut Connection,
+    cursor: u64,
+    options: &[&str],
+) -> Outcome<(u64, Vec<Vec<u8>>)> {
+    let (cursor, count) = (cursor.to_string(), PAGE_KEYS.to_string());
+    let options = if options.is_empty() { &["COUNT", &count][..] } else { options };
+    let reply = connection.demand(&[&["SCAN", &cursor], options].concat())?;
+    let key = |key: &Value| if let Value::Bulk(key) = key { Some(key.to_vec()) } else { None };
+    let page = match items(&reply) {
+        [next, Value::Array(keys)] => {
+            text(next).and_then(|next| next.parse().ok()).zip(keys.iter().map(key).collect())
+        }
+        _ => None,
+    };
+    page.ok_or_else(|| Halt::Failed(format!("{} answers SCAN strangely", connection.addr)))
+}

@@ -1,0 +1,212 @@
+//! An import from etcd: all keys at one revision, in pages, with their revisions and leases.
+//!
+//! The cluster refuses other requests for versioned keys until the last step, so nobody sees a part
+//! of them. Every step may be sent again, and an import that fails is discarded.
+
+mod source;
+mod users;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use quorate_api::limits::{KEY_BYTES_MAX, LEASE_SECONDS_MIN, VALUE_BYTES_MAX};
+use quorate_api::versioned::{
+    Import, ImportStep, ImportedLease, KeyRange, KeyValue, RangeRequest, Request,
+};
+use quorate_client::halt::{Halt, Outcome};
+use quorate_client::progress::{self, Progress, Unit};
+use quorate_client::redis::connection::{Endpoint, field};
+use quorate_client::redis::{Cluster, unexpected};
+use quorate_rdb::Quoted;
+use quorate_resp::Value;
+
+use self::source::Source;
+use super::options::Options;
+
+/// The size of a step, and the size that a page should have.
+const PIECE_BYTES: usize = 1 << 20;
+/// Pages begin with one key, and grow while they are small.
+const PAGE_KEYS_MAX: usize = 512;
+/// How often the cluster is asked for a step, and the pause in between: enough for an election.
+const ATTEMPTS: u32 = 15;
+const BEGIN_ATTEMPTS: u32 = 3;
+const PAUSE: Duration = Duration::from_secs(1);
+
+const STUCK: &str =
+    "the cluster refuses versioned keys until you import again, or send it VKV.IMPORT ABORT";
+
+struct Transfer<'a> {
+    source: Source<'a>,
+    /// `None` for `--check`.
+    cluster: Option<Cluster>,
+    is_stopped: &'a dyn Fn() -> bool,
+    revision: i64,
+    leases: BTreeSet<i64>,
+    keys: i64,
+    keys_without_lease: i64,
+    bytes: usize,
+}
+
+/// Imports from the etcd at `endpoint`. Returns figures with their names.
+///
+/// # Errors
+/// Not everything has arrived, or `--check` has found something.
+pub fn run(
+    options: &Options,
+    endpoint: &Endpoint,
+    is_stopped: &dyn Fn() -> bool,
+) -> Outcome<Vec<(&'static str, serde_json::Value)>> {
+    let mut source = Source::new(endpoint)?;
+    let (revision, total) = source.count()?;
+    let cluster =
+        (!options.checks).then(|| Cluster::new(options.cluster.clone(), options.addrs.clone()));
+    let (leases, keys, keys_without_lease, bytes) = Default::default();
+    let mut transfer =
+        Transfer { source, cluster, is_stopped, revision, leases, keys, keys_without_lease, bytes };
+    let doubt = |why| Halt::Failed(format!("{why}; the import may be complete or not"));
+    match transfer.ask(&Import { revision, step: ImportStep::Begin }, BEGIN_ATTEMPTS) {
+        Ok(refusal @ Value::Error(_)) => return Err(unexpected(&refusal)),
+        Ok(_) => {}
+        Err(why) => return Err(Halt::Failed(format!("{why}; if the import has begun, {STUCK}"))),
+    }
+    if let Err(failure) = transfer.all(total) {
+        let rest = match transfer.send(ImportStep::Abort, 1) {
+            Ok(()) => "nothing was imported",
+            Err(_) => STUCK,
+        };
+        return Err(Halt::Failed(format!("{failure}; {rest}")));
+    }
+    transfer.send(ImportStep::End, ATTEMPTS).map_err(doubt)?;
+    transfer.check_count()?;
+    // The import is complete, whether etcd still answers or not.
+    let now = transfer.source.count().ok().map(|(now, _)| now);
+    if let Some(now) = now.filter(|now| *now != revision && !options.checks) {
+        progress::say(&format!(
+            "warning: etcd is at revision {now} by now; its changes after revision {revision} are \
+             not in the cluster"
+        ));
+    }
+    let copied =
+        users::copy(&mut transfer.source, transfer.cluster.as_ref().map(Cluster::endpoint));
+    copied.notes.iter().for_each(|note| progress::say(&format!("warning: {note}")));
+    Ok(vec![
+        ("imported", (!options.checks).into()),
+        ("revision", revision.to_string().into()),
+        ("source_revision", now.map(|now| now.to_string()).into()),
+        ("keys", transfer.keys.into()),
+        ("leases", transfer.leases.len().into()),
+        ("bytes", transfer.bytes.into()),
+        ("users", copied.users.into()),
+        ("roles", copied.roles.into()),
+    ])
+}
+
+fn size(kv: &KeyValue) -> usize {
+    kv.key.len() + kv.value.len()
+}
+
+impl Transfer<'_> {
+    fn all(&mut self, total: i64) -> Outcome<()> {
+        // Also those without keys, which their clients may still use.
+        for ids in self.source.leases()?.chunks(PAGE_KEYS_MAX) {
+            self.add(ids.iter().copied(), Vec::new())?;
+        }
+        let (mut from, mut limit, mut progress) = (KeyRange::all().key, 1, Progress::new());
+        loop {
+            let (kvs, more) = self.source.page(from, limit, self.revision)?;
+            let Some(last) = kvs.last() else { break };
+            from = [&*last.key, b"\0"].concat().into();
+            let average = kvs.iter().map(size).sum::<usize>() / kvs.len();
+            limit = (4 * PIECE_BYTES / average.max(1)).clamp(1, PAGE_KEYS_MAX.min(2 * limit));
+            self.add_page(kvs)?;
+            progress.show("etcd", Unit::Keys, self.keys.unsigned_abs(), Some(total.unsigned_abs()));
+            if !more {
+                break;
+            }
+        }
+        if self.keys != total {
+            let sent = self.keys;
+            return Err(Halt::Failed(format!("etcd has counted {total} keys, but sent {sent}")));
+        }
+        Ok(())
+    }
+
+    fn add_page(&mut self, kvs: Vec<KeyValue>) -> Outcome<()> {
+        let mut kvs = kvs.into_iter().peekable();
+        while kvs.peek().is_some() {
+            let (mut piece, mut bytes) = (Vec::new(), 0);
+            while let Some(kv) = kvs.next_if(|_| bytes < PIECE_BYTES) {
+                if kv.key.len() > KEY_BYTES_MAX || kv.value.len() > VALUE_BYTES_MAX {
+                    return Err(Halt::Failed(format!(
+                        "key {} is too large: a key has at most {KEY_BYTES_MAX} bytes, and a value \
+                         {VALUE_BYTES_MAX}. Delete it in etcd",
+                        Quoted(&kv.key)
+                    )));
+                }
+                bytes += size(&kv);
+                self.keys += 1;
+                self.keys_without_lease += i64::from(kv.lease == 0);
+                piece.push(kv);
+            }
+            self.bytes += bytes;
+            self.add(Vec::from_iter(piece.iter().map(|kv| kv.lease)), piece)?;
+        }
+        Ok(())
+    }
+
+    /// Sends `kvs`, and those of the leases that the cluster does not have yet.
+    fn add(&mut self, ids: impl IntoIterator<Item = i64>, kvs: Vec<KeyValue>) -> Outcome<()> {
+        let mut leases = Vec::new();
+        for id in ids {
+            if (self.is_stopped)() {
+                return Err(Halt::Failed("stopped by a signal".to_owned()));
+            }
+            if id != 0 && self.leases.insert(id) {
+                // One that has ended since the revision ends again soon, with events for its keys.
+                let ttl = self.source.granted_ttl(id)?.max(LEASE_SECONDS_MIN);
+                leases.push(ImportedLease { id, ttl });
+            }
+        }
+        self.send(ImportStep::Add { leases, kvs }, ATTEMPTS)
+    }
+
+    fn send(&mut self, step: ImportStep, attempts: u32) -> Outcome<()> {
+        self.call(&Import { revision: self.revision, step }, attempts).map(drop)
+    }
+
+    fn call(&mut self, request: &impl Request, attempts: u32) -> Outcome<Value> {
+        match self.ask(request, attempts)? {
+            refusal @ Value::Error(_) => Err(unexpected(&refusal)),
+            reply => Ok(reply),
+        }
+    }
+
+    /// The reply, also if it is a refusal.
+    fn ask(&mut self, request: &impl Request, attempts: u32) -> Outcome<Value> {
+        let Some(cluster) = &mut self.cluster else { return Ok(Value::Nil) };
+        let args = request.args();
+        let words = Vec::from_iter(args.as_args().iter_from(0));
+        let mut left = attempts;
+        loop {
+            left -= 1;
+            match cluster.read(&words) {
+                Err(_) if left > 0 && !(self.is_stopped)() => std::thread::sleep(PAUSE),
+                result => return result,
+            }
+        }
+    }
+
+    /// Notices another import that has discarded a part of this one. Keys with a lease may have
+    /// expired already.
+    fn check_count(&mut self) -> Outcome<()> {
+        let request = RangeRequest { count_only: true, ..RangeRequest::new(KeyRange::all()) };
+        match field(&self.call(&request, ATTEMPTS)?, "count") {
+            Value::Int(count) if *count < self.keys_without_lease => Err(Halt::Failed(format!(
+                "the cluster has only {count} of {} keys: somebody else has imported or deleted at \
+                 the same time. Import into a new cluster",
+                self.keys
+            ))),
+            _ => Ok(()),
+        }
+    }
+}

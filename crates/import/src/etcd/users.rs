@@ -1,0 +1,147 @@
+//! Copies etcd's roles and users. etcd hands out no passwords, so the users get none.
+
+use std::collections::BTreeMap;
+
+use quorate_api::versioned::KeyRange;
+use quorate_client::redis::connection::Endpoint;
+use quorate_client::shown;
+use quorate_etcd::messages::{
+    Done, Empty, NameRequest, Permission, RoleGetResponse, RoleGrantPermissionRequest, RoleRequest,
+    RolesResponse, UserAddOptions, UserAddRequest, UserGrantRoleRequest, UsersResponse,
+};
+use quorate_etcd::{Code, Method, Status};
+
+use super::source::Source;
+
+const ROOT: &str = "root";
+
+/// What was copied, or for a check what would be.
+#[derive(Default)]
+pub(super) struct Copied {
+    pub(super) users: usize,
+    pub(super) roles: usize,
+    /// What was not, and what to do about it.
+    pub(super) notes: Vec<String>,
+}
+
+/// Users with their roles, and roles with their permissions.
+type Found = (BTreeMap<String, Vec<String>>, BTreeMap<String, Vec<Permission>>);
+
+/// The keys have arrived by now, so a failure is only a note.
+pub(super) fn copy(source: &mut Source<'_>, cluster: Option<Endpoint>) -> Copied {
+    let mut copied = Copied::default();
+    let outcome = match (read(source), cluster) {
+        (Err(status), _) => Err(format!("etcd does not list them ({status}); log in as root")),
+        (Ok((users, roles)), None) => {
+            (copied.users, copied.roles) = (users.len(), roles.len());
+            Ok(())
+        }
+        (Ok(found), Some(cluster)) => match Source::new(&cluster) {
+            Ok(mut target) => copied.write(&mut target, found).map_err(|status| {
+                format!("{} does not take them ({status}); create them with etcdctl", cluster.addr)
+            }),
+            Err(failure) => Err(failure.to_string()),
+        },
+    };
+    copied.notes.extend(outcome.err().map(|why| format!("users and roles are missing: {why}")));
+    if copied.users > 0 {
+        let note = "etcd hands out no passwords, and authentication is not enabled by an import: \
+                    run `etcdctl user passwd NAME` for each user that has one, and then `etcdctl \
+                    auth enable`";
+        copied.notes.push(note.to_owned());
+    }
+    copied.notes.iter_mut().for_each(|note| *note = shown::text(note.as_bytes()));
+    copied
+}
+
+fn permissions(etcd: &mut Source<'_>, role: &str) -> Result<Vec<Permission>, Status> {
+    let request = RoleRequest { role: role.to_owned() };
+    let found: RoleGetResponse = etcd.ask(Method::RoleGet, &request)?;
+    // `root` has all keys whatever is listed.
+    let mut all = if role == ROOT { Vec::new() } else { found.perm };
+    for permission in all.iter_mut().filter(|it| it.key.is_empty() && !it.range_end.is_empty()) {
+        // Older versions of etcd have taken that for the lowest key.
+        permission.key = "\0".into();
+    }
+    // They have also taken ranges without any key, which give nothing, and are refused here.
+    all.retain(|it| {
+        let range = KeyRange { key: it.key.clone(), range_end: it.range_end.clone() };
+        !range.key.is_empty() && !range.is_empty()
+    });
+    all.sort_by(|one, other| (&one.key, &one.range_end).cmp(&(&other.key, &other.range_end)));
+    Ok(all)
+}
+
+fn read(source: &mut Source<'_>) -> Result<Found, Status> {
+    let (mut users, mut roles) = Found::default();
+    for name in source.ask::<UsersResponse>(Method::UserList, &Empty {})?.users {
+        let held: RolesResponse =
+            source.ask(Method::UserGet, &NameRequest { name: name.clone() })?;
+        users.insert(name, held.roles);
+    }
+    for name in source.ask::<RolesResponse>(Method::RoleList, &Empty {})?.roles {
+        roles.insert(name.clone(), permissions(source, &name)?);
+    }
+    Ok((users, roles))
+}
+
+impl Copied {
+    fn write(&mut self, target: &mut Source<'_>, (users, roles): Found) -> Result<(), Status> {
+        let mut usable = vec![ROOT.to_owned()];
+        for (name, wanted) in roles {
+            if self.note(format!("the role {name}"), add_role(target, &name, wanted))? {
+                self.roles += 1;
+                usable.push(name);
+            }
+        }
+        usable.sort();
+        for (name, held) in users {
+            let options = Some(UserAddOptions { no_password: true });
+            let request = UserAddRequest { name: name.clone(), options, ..Default::default() };
+            // A user that exists may be somebody else, so it gets no roles.
+            if !self.note(format!("the user {name}"), target.ask_once(Method::UserAdd, &request))? {
+                continue;
+            }
+            self.users += 1;
+            for role in held {
+                let what = format!("the role {role} of the user {name}");
+                let outcome = match usable.binary_search(&role) {
+                    Ok(_) => {
+                        let request = UserGrantRoleRequest { user: name.clone(), role };
+                        target.ask(Method::UserGrantRole, &request)
+                    }
+                    Err(_) => Err(Status::ROLE_NOT_FOUND),
+                };
+                self.note(what, outcome)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// True if `what` was copied. The error is one that would hit everything else, too.
+    fn note(&mut self, what: String, outcome: Result<Done, Status>) -> Result<bool, Status> {
+        match outcome {
+            Ok(_) => Ok(true),
+            Err(status)
+                if [Code::InvalidArgument, Code::FailedPrecondition].contains(&status.code) =>
+            {
+                self.notes.push(what + &format!(" is not copied: {status}"));
+                Ok(false)
+            }
+            Err(status) => Err(status),
+        }
+    }
+}
+
+/// A role that exists counts as copied if it has the same permissions.
+fn add_role(target: &mut Source<'_>, name: &str, wanted: Vec<Permission>) -> Result<Done, Status> {
+    let added = target.ask_once(Method::RoleAdd, &NameRequest { name: name.to_owned() });
+    let exists = added.as_ref().is_err_and(|status| status.is(&Status::ROLE_EXISTS));
+    if exists && permissions(target, name)? == wanted {
+        return Ok(Done::default());
+    }
+    wanted.into_iter().try_fold(added?, |_, permission| {
+        let request = RoleGrantPermissionRequest { name: name.to_owned(), perm: Some(permission) };
+        target.ask(Method::RoleGrantPermission, &request)
+    })
+}

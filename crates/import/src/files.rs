@@ -1,0 +1,337 @@
+//! An RDB file or an append-only file as the source: a snapshot, commands, or one after the other.
+
+use std::fs::{self, File};
+use std::io::{self, BufReader, Read};
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use quorate_client::halt::{Halt, Outcome};
+use quorate_client::progress::Unit;
+use quorate_client::redis::transfer::MARK_BYTES;
+use xxhash_rust::xxh3::Xxh3;
+
+use super::blocks::Blocks;
+use super::board::{Board, Shard};
+use super::commands::{self, Commands, Meaning, Origin, Unreadable};
+use super::compare::{Comparison, Touched};
+use super::manifest;
+use super::record::{Position, Record};
+use super::sink::{self, Counted, Sink, Skip};
+use super::source::Source;
+use super::survey::Survey;
+
+const BUFFER_BYTES: usize = 256 * 1024;
+/// A file is known again by its length and so much of each end. An RDB file ends in its checksum.
+const FINGERPRINT_BYTES: u64 = 64 * 1024;
+/// If more than this seems to be cut off, it may as well be damage that hides all later writes.
+const CUT_BYTES_MAX: u64 = 64 * 1024;
+const MANIFEST_BYTES_MAX: u64 = 1024 * 1024;
+
+/// A file that stays open, so that every pass reads the same even if Redis replaces it.
+#[derive(Debug)]
+pub(crate) struct Part {
+    pub(crate) path: PathBuf,
+    file: File,
+    /// Where its usable bytes end.
+    pub(crate) end: u64,
+}
+
+pub(crate) fn failed(path: &Path, why: impl std::fmt::Display) -> Halt {
+    Halt::Failed(format!("{}: {why}", path.display()))
+}
+
+impl Part {
+    pub(crate) fn open(path: &Path) -> Outcome<Self> {
+        let facts = fs::metadata(path).map_err(|error| failed(path, error))?;
+        if !facts.is_file() {
+            return Err(failed(path, "it is read several times, so it must be an ordinary file"));
+        }
+        let file = File::open(path).map_err(|error| failed(path, error))?;
+        Ok(Self { path: path.to_owned(), file, end: facts.len() })
+    }
+
+    /// Its bytes from `at` on, which count as progress.
+    pub(crate) fn read<'a>(
+        &'a self,
+        at: u64,
+        board: &'a Board,
+    ) -> BufReader<Counted<'a, Rest<'a>>> {
+        BufReader::with_capacity(BUFFER_BYTES, Counted(Rest { part: self, at }, &board.done))
+    }
+
+    fn bytes(&self, at: u64, count: u64) -> Outcome<Vec<u8>> {
+        let mut bytes = Vec::new();
+        let read = Rest { part: self, at }.take(count).read_to_end(&mut bytes);
+        read.map(|_| bytes).map_err(|error| failed(&self.path, error))
+    }
+
+    /// Fails unless what follows `at` can be a last write that a crash has cut short. `command_at`
+    /// is where the command begins that has no end.
+    fn check_cut(&self, at: u64, command_at: u64) -> Outcome<()> {
+        let command = self.bytes(command_at, CUT_BYTES_MAX)?;
+        let is_count = |line: &[u8]| matches!(line, [b'*', b'1'..=b'9', .., b'\r']);
+        let has_commands = command.split(|byte| *byte == b'\n').skip(1).any(is_count);
+        let bytes = self.end - at;
+        if bytes > CUT_BYTES_MAX || has_commands {
+            return Err(Halt::Failed(format!(
+                "the command or transaction at byte {at} has no end in the {bytes} bytes that \
+                 follow, so it may be damaged. If a crash has cut it short, redis-check-aof --fix \
+                 removes it"
+            )));
+        }
+        Ok(())
+    }
+
+    /// True if it begins with a snapshot, and false if with a command.
+    fn has_snapshot(&self) -> Outcome<bool> {
+        let why = match self.bytes(0, 8)?.as_slice() {
+            head if head.starts_with(b"REDIS") || head.starts_with(b"VALKEY") => return Ok(true),
+            [] | [b'*' | b'#', ..] => return Ok(false),
+            [0x1f, 0x8b, ..]
+            | [0x28, 0xb5, 0x2f, 0xfd, ..]
+            | [b'P', b'K', ..]
+            | [0xfd, b'7', ..] => "it is compressed: unpack it first",
+            _ => {
+                "it is no RDB file and no append-only file. (`quorate backup restore` takes the \
+                  backups of Quorate.)"
+            }
+        };
+        Err(failed(&self.path, why))
+    }
+}
+
+/// The rest of a [`Part`].
+pub(crate) struct Rest<'a> {
+    part: &'a Part,
+    at: u64,
+}
+
+impl Read for Rest<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let left = usize::try_from(self.part.end.saturating_sub(self.at)).unwrap_or(usize::MAX);
+        let (buffer, _) = buffer.split_at_mut(left.min(buffer.len()));
+        let read = self.part.file.read_at(buffer, self.at)?;
+        self.at += read as u64;
+        Ok(read)
+    }
+}
+
+/// The files of the data at `path`, in order.
+fn parts(path: &Path) -> Outcome<Vec<Part>> {
+    let is_manifest = |path: &Path| path.extension().is_some_and(|it| it == "manifest");
+    let mut manifest = path.to_owned();
+    if path.is_dir() {
+        let entries = fs::read_dir(path).map_err(|error| failed(path, error))?;
+        let paths = entries.filter_map(|entry| Some(entry.ok()?.path()));
+        // Redis writes a new manifest under such a name first; macOS adds the others to copies.
+        let is_own = |path: &PathBuf| {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            is_manifest(path) && !name.starts_with("temp-") && !name.starts_with("._")
+        };
+        manifest = match Vec::from_iter(paths.filter(is_own)).as_slice() {
+            [one] => one.clone(),
+            [] => {
+                return Err(failed(path, "it has no manifest: name appendonlydir, or an RDB file"));
+            }
+            _ => return Err(failed(path, "it has several manifests: name one of them")),
+        };
+    } else if !path.exists() && path.to_string_lossy().contains(':') {
+        return Err(failed(path, "there is no such file. A server's address begins with redis://"));
+    } else if !is_manifest(path) {
+        return Ok(vec![Part::open(path)?]);
+    }
+    let text = Part::open(&manifest)?;
+    if text.end > MANIFEST_BYTES_MAX {
+        return Err(failed(&manifest, "it is too long for a manifest"));
+    }
+    let names = manifest::files(&text.bytes(0, text.end)?).map_err(|why| failed(&manifest, why))?;
+    names.iter().map(|name| Part::open(&manifest.with_file_name(name))).collect()
+}
+
+/// See the top of this file.
+pub(crate) struct Files<'a> {
+    board: &'a Board,
+    skip: &'a Skip,
+    shards: [Arc<Shard>; 1],
+    parts: Vec<Part>,
+    fingerprint: u64,
+    /// The length of the snapshot at the start of the first part; 0 if there is none.
+    snapshot_bytes: u64,
+    /// The keys that the commands change; `None` if there are no commands.
+    touched: Option<Touched>,
+}
+
+impl<'a> Files<'a> {
+    pub(crate) fn open(path: &Path, board: &'a Board, skip: &'a Skip) -> Outcome<Self> {
+        let (parts, mut hash) = (parts(path)?, Xxh3::new());
+        if parts.iter().all(|part| part.end == 0) {
+            return Err(failed(path, "it is empty"));
+        }
+        for part in &parts {
+            hash.update(&part.end.to_le_bytes());
+            for at in [0, part.end.saturating_sub(FINGERPRINT_BYTES)] {
+                hash.update(&part.bytes(at, FINGERPRINT_BYTES)?);
+            }
+        }
+        let (shards, fingerprint) = ([Shard::new("")], hash.digest());
+        Ok(Self { board, skip, shards, parts, fingerprint, snapshot_bytes: 0, touched: None })
+    }
+
+    fn begin(&self, what: &'static str) {
+        self.board.begin(what, Unit::Bytes, self.parts.iter().map(|part| part.end).sum());
+    }
+
+    /// Gives `sink` the snapshot, if there is one; returns its length.
+    fn snapshot(&self, done: u64, sink: &mut dyn Sink) -> Outcome<u64> {
+        let Some(first) = self.parts.first() else { return Ok(0) };
+        if !first.has_snapshot()? {
+            return Ok(0);
+        }
+        let mut input = first.read(0, self.board);
+        sink::snapshot(&mut input, [0, done], self.skip, sink)
+            .map_err(|halt| halt.within(first.path.display()))?;
+        Ok(input.get_ref().0.at - input.buffer().len() as u64)
+    }
+
+    /// Looks at the commands of one file. Returns where the last whole one outside of a transaction
+    /// ends.
+    fn survey_commands(
+        &self,
+        (part, from): (&Part, u64),
+        survey: &mut Survey,
+        touched: &mut Option<Touched>,
+    ) -> Outcome<u64> {
+        let mut commands = Commands::new(part.read(from, self.board), from);
+        let (mut db, mut multi_at) = (0, None);
+        loop {
+            let offset = commands.offset;
+            let command = match commands.next() {
+                Ok(Some(command)) => command,
+                Ok(None) | Err(Unreadable::Cut) => {
+                    let end = multi_at.unwrap_or(commands.offset);
+                    return part.check_cut(end, commands.offset).map(|()| end);
+                }
+                Err(error) => return Err(error.at(offset)),
+            };
+            match commands::meaning(&command, db, Origin::Whole, self.skip) {
+                Ok(Meaning::Select(selected)) => db = selected,
+                Ok(Meaning::Multi) => {
+                    if let Some(open) = multi_at.replace(offset) {
+                        return Err(Unreadable::Damaged("this MULTI has no EXEC").at(open));
+                    }
+                }
+                Ok(Meaning::Exec) => multi_at = None,
+                Ok(Meaning::Nothing) => {}
+                Ok(meaning @ (Meaning::Same | Meaning::Instead(_) | Meaning::Restore)) => {
+                    survey.command(db, command.args, &meaning)?;
+                    touched.get_or_insert_default().add(command.args);
+                }
+                Err(Halt::Unfit(why)) => survey.unfit(why)?,
+                Err(halt) => return Err(halt),
+            }
+        }
+    }
+}
+
+impl Source for Files<'_> {
+    fn identity(&self) -> String {
+        format!("files with the fingerprint {:016x}", self.fingerprint)
+    }
+
+    fn shards(&self) -> &[Arc<Shard>] {
+        &self.shards
+    }
+
+    fn prepare(&mut self, _: &Record, survey: &mut Survey) -> Outcome<()> {
+        self.begin("checked");
+        self.snapshot_bytes = self.snapshot(0, survey)?;
+        // `redis-cli --rdb -` leaves the mark of the transfer after the snapshot.
+        if let [only] = self.parts.as_mut_slice()
+            && self.snapshot_bytes > 0
+            && only.end - self.snapshot_bytes == MARK_BYTES as u64
+            && only.bytes(self.snapshot_bytes, u64::MAX)?.iter().all(u8::is_ascii_hexdigit)
+        {
+            only.end = self.snapshot_bytes;
+        }
+        let (mut from, mut touched, mut last_end) = (self.snapshot_bytes, None, 0);
+        for (part, number) in self.parts.iter().zip(1..) {
+            last_end = self
+                .survey_commands((part, from), survey, &mut touched)
+                .map_err(|halt| halt.within(part.path.display()))?;
+            // Only the file that Redis was writing when it ended may be cut.
+            if last_end < part.end && number < self.parts.len() {
+                return Err(Unreadable::Cut.at(last_end).within(part.path.display()));
+            }
+            from = 0;
+        }
+        let is_alone = self.parts.len() == 1;
+        if let Some(last) = self.parts.last_mut() {
+            let (path, cut) = (last.path.display(), last.end - last_end);
+            if cut > 0 {
+                survey.notes.push(format!(
+                    "{path} ends within a command or a transaction: its last {cut} bytes are left \
+                     out, as Redis does"
+                ));
+            }
+            let name = path.to_string();
+            if is_alone
+                && [".base.rdb", ".base.aof", ".incr.aof"].iter().any(|it| name.ends_with(it))
+            {
+                survey.notes.push(format!("{path} is one part of an AOF; its directory has all"));
+            }
+            last.end = last_end;
+        }
+        self.touched = touched;
+        self.begin("copied");
+        Ok(())
+    }
+
+    fn holds_expiry(&self) -> bool {
+        self.touched.is_some()
+    }
+
+    /// Offsets count through all files.
+    fn copy(&self, _: usize, from: Position, blocks: &mut Blocks) -> Outcome<()> {
+        let (offset, mut db) = match from {
+            Position::Commands { offset, db } => (offset, db),
+            Position::Snapshot { items, .. } => (self.snapshot(items, blocks)?, 0),
+            _ => (self.snapshot(0, blocks)?, 0),
+        };
+        self.board.done.store(offset, std::sync::atomic::Ordering::SeqCst);
+        let mut start = 0;
+        for part in &self.parts {
+            let at = offset.saturating_sub(start);
+            if start >= offset {
+                // Redis reads each file as a new client.
+                db = 0;
+            }
+            let mut commands = Commands::new(part.read(at, self.board), start + at);
+            let within = |halt: Halt| halt.within(part.path.display());
+            loop {
+                let at = commands.offset - start;
+                let command = commands.next().map_err(|error| within(error.at(at)))?;
+                let Some(command) = command else { break };
+                commands::replay(&command, &mut db, (Origin::Whole, self.skip), blocks)
+                    .map_err(within)?;
+            }
+            start += part.end;
+        }
+        Ok(())
+    }
+
+    fn compare(&self, survey: &Survey, comparison: &mut Comparison) -> Outcome<()> {
+        self.board.begin("compared", Unit::Bytes, self.snapshot_bytes);
+        if let Some(touched) = &self.touched {
+            comparison.notes.push(
+                "keys that the commands change are not compared: only Redis knows what they make"
+                    .to_owned(),
+            );
+            return self.snapshot(0, &mut touched.without(comparison)).map(drop);
+        }
+        if comparison.wants_keys() {
+            self.snapshot(0, comparison)?;
+        }
+        comparison.count(&survey.databases)
+    }
+}

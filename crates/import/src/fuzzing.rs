@@ -1,0 +1,79 @@
+//! Properties that must hold for any bytes read as an append-only file or a manifest. `fuzz/` and a
+//! test check them.
+
+use std::io::BufReader;
+
+use super::commands::{self, Commands, Origin};
+use super::manifest;
+use super::sink::Skip;
+
+/// The end and the meaning of each command after `from`, and why there are no more.
+fn read(file: &[u8], from: u64, buffer_bytes: usize) -> (Vec<(u64, String)>, String) {
+    let rest = usize::try_from(from).ok().and_then(|from| file.get(from..));
+    let input = BufReader::with_capacity(buffer_bytes, rest.expect("an offset is in the file"));
+    let (mut commands, mut all) = (Commands::new(input, from), Vec::new());
+    let skip = Skip { patterns: vec!["tmp*".to_owned()], ..Skip::default() };
+    loop {
+        let command = match commands.next() {
+            Ok(Some(command)) => command,
+            end => return (all, format!("{:?}", end.err())),
+        };
+        let meanings = [Origin::Whole, Origin::Shard { is_first: false }]
+            .map(|origin| commands::meaning(&command, 0, origin, &skip));
+        let name = commands::describe(0, command.args);
+        all.push((command.end, format!("{name}: {meanings:?}")));
+    }
+}
+
+/// Returns the number of commands in `file`.
+///
+/// # Panics
+/// The commands depend on how the bytes arrive, or on where an import goes on. Or a manifest leads
+/// out of its directory.
+pub fn check_append_only(file: &[u8]) -> usize {
+    assert!(manifest::files(file).iter().flatten().all(|name| !name.contains('/')));
+    let whole = read(file, 0, 64 * 1024);
+    assert_eq!(read(file, 0, 3), whole);
+    let (all, end) = whole;
+    if let Some([(offset, _), rest @ ..]) = all.get(all.len() / 2..) {
+        assert_eq!(read(file, *offset, 16), (rest.to_vec(), end));
+    }
+    all.len()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_client::redis::connection::encoded;
+
+    const LINES: [&str; 9] = [
+        "SELECT 2",
+        "MULTI",
+        "XADD s IDMP p 7 MAXLEN ~ 5 LIMIT 9 1-1 f v",
+        "XGROUP CREATE tmp g 0",
+        "ZUNIONSTORE to 2 a tmp WEIGHTS 1 2",
+        "SORT list BY nosort STORE to",
+        "MSETEX 2 a 1 b 2 PXAT 9",
+        "RESTORE k 0 x ABSTTL",
+        "EXEC",
+    ];
+
+    #[test]
+    fn a_file_with_any_byte_changed_or_any_word_missing_is_read_or_refused() {
+        let all = LINES.map(|line| Vec::from_iter(line.split(' ')));
+        let file: Vec<u8> = all.iter().flat_map(|words| encoded(words)).collect();
+        assert_eq!(check_append_only(&file), LINES.len());
+        for (at, byte) in (0..file.len()).flat_map(|at| b"09-*$#\n\xff".map(|byte| (at, byte))) {
+            let mut changed = file.clone();
+            changed[at] = byte;
+            check_append_only(&changed);
+        }
+        for words in all {
+            for at in 1..words.len() {
+                for changed in [words[..at].to_vec(), [&words[..at], &words[at + 1..]].concat()] {
+                    assert_eq!(check_append_only(&encoded(&changed)), 1, "{changed:?}");
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! `quorate import`: copies the data of Redis or Valkey into a cluster, as a client of both.
+//! An import from etcd has [a way of its own](from_etcd).
+//!
+//! ```text
+//!  files    RDB file, AOF directory ----+              +--> survey    what is there, what is unfit
+//!  replica  link --> spool (on disk) ---+-- keys and --+--> blocks --> writer --> the cluster
+//!  scan     SCAN and DUMP, events ------+   commands   +--> compare   reads the cluster again
+//! ```
+//!
+//! Each block stores the [position](record) that it reaches, and runs only after the block before
+//! it. So an import goes on after any break, and applies nothing twice.
+//!
+//! Every link, every shard and the writer has a thread that blocks. The main thread draws the
+//! progress, and ends the process at the first failure of any of them.
+
+mod again;
+mod blocks;
+mod board;
+mod commands;
+mod compare;
+mod dumps;
+mod etcd;
+mod events;
+mod files;
+mod fuzzing;
+mod job;
+mod link;
+mod manifest;
+mod options;
+mod pause;
+mod probes;
+mod record;
+mod refusals;
+mod replica;
+mod report;
+mod rewrite;
+mod scan;
+mod servers;
+mod sink;
+mod sketch;
+mod source;
+mod spool;
+mod survey;
+mod target;
+mod writer;
+
+use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+
+use quorate_client::halt::{Halt, Outcome};
+
+use self::board::{Board, Display};
+pub use self::etcd::run as from_etcd;
+#[doc(hidden)]
+pub use self::fuzzing::check_append_only;
+pub use self::options::{Options, Place};
+pub use self::report::Report;
+pub use self::sink::Skip;
+
+/// How often the main thread looks for a signal, and draws.
+const TICK: Duration = Duration::from_millis(100);
+
+/// Imports from Redis or Valkey, or only checks whether that would work. After a failure the
+/// process must end, because other threads go on.
+///
+/// # Errors
+/// Not everything has arrived. The text says what is left behind, and how to go on.
+pub fn run(options: Options, is_stopped: &dyn Fn() -> bool) -> Outcome<Report> {
+    let options = Arc::new(options);
+    let cannot = |error| Halt::Failed(format!("can't listen for signals: {error}"));
+    let (ends, ended) = mpsc::channel();
+    let board = Arc::new(Board::new(ends.clone()));
+    if options.follows {
+        pause::listen_for_cut_over(&board).map_err(cannot)?;
+    }
+    board.spawn("import", {
+        let (options, board) = (Arc::clone(&options), Arc::clone(&board));
+        move || ends.send(Ok(job::run(&options, &board)?)).map_err(|_| Halt::Elsewhere)
+    });
+    let mut display = Display::new();
+    let end = loop {
+        match ended.recv_timeout(TICK) {
+            Ok(end) => break end,
+            Err(RecvTimeoutError::Timeout) if !is_stopped() => display.draw(&board),
+            Err(_) => break Err(Halt::Failed("stopped by a signal".to_owned())),
+        }
+    };
+    drop(display);
+    end.map_err(|halt| Halt::Failed(job::give_up(&options, &board, &halt)))
+}

@@ -1,0 +1,164 @@
+//! The connection on which a server takes the import for its replica: PSYNC, the snapshot, and the
+//! stream of commands, all into the spool.
+//!
+//! It never says on which port it listens, so Sentinel can't find it and elect it.
+
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::{Duration, Instant};
+
+use quorate_client::halt::{Halt, Outcome};
+use quorate_client::progress::say;
+use quorate_client::redis::connection::{Connection, Endpoint, SILENCE_MAX, encoded};
+use quorate_client::redis::transfer::{Transfer, skip_newlines};
+use quorate_resp::Value;
+
+use super::board::{Board, Retries, Shard, locked};
+use super::spool::{Spool, unwritable};
+
+const ACK_EVERY: Duration = Duration::from_secs(1);
+/// How soon the source hears of progress, and the spool gives back what is applied.
+const ACK_POLL: Duration = Duration::from_millis(50);
+
+/// See the top of this file.
+pub(crate) struct Link {
+    /// The servers of the shard; the first is the one in use. After a failover any of them can go
+    /// on.
+    pub(crate) servers: Vec<Endpoint>,
+    pub(crate) psync: String,
+    pub(crate) shard: Arc<Shard>,
+    pub(crate) spool: Arc<Spool>,
+}
+
+impl Link {
+    /// Asks for the stream from `from`, or for a snapshot. Returns the words of the answer.
+    fn ask(&self, from: [&str; 2], follows: bool) -> Outcome<(Connection, Vec<String>)> {
+        let server = self.servers.first().ok_or(Halt::Elsewhere)?;
+        let mut connection = server.connect()?;
+        // A server may refuse each of these, and PSYNC still works. Without a version, Valkey
+        // breaks off at the first type that it has added.
+        connection.call(&["REPLCONF", "version", "9.0.0"])?;
+        connection.call(&["REPLCONF", "capa", "eof", "capa", "psync2"])?;
+        if !follows {
+            connection.call(&["REPLCONF", "rdb-only", "1"])?;
+        }
+        connection.send(&encoded(&[&self.psync, from[0], from[1]]))?;
+        skip_newlines(&mut connection)?;
+        match connection.answer()? {
+            Value::Simple(answer) => Ok((connection, answer.split(' ').map(Into::into).collect())),
+            other => {
+                let why = if let Value::Error(why) = other { why } else { format!("{other:?}") };
+                Err(Halt::Failed(format!(
+                    "{} refuses PSYNC ({}); --scan copies with SCAN and DUMP instead",
+                    server.addr,
+                    why.trim_end()
+                )))
+            }
+        }
+    }
+
+    /// Fetches a snapshot into the spool. Returns its offset, and the connection on which the
+    /// commands follow it.
+    pub(crate) fn fetch(&self, board: &Board, follows: bool) -> Outcome<(u64, Connection)> {
+        // Each attempt makes the server fork, so they are few.
+        const ATTEMPTS: usize = 3;
+        let mut attempt = 0;
+        loop {
+            let (mut connection, answer) = Retries::run(|| self.ask(["?", "-1"], follows))?;
+            let (id, offset) = match answer.as_slice() {
+                [word, id, offset] if word == "FULLRESYNC" => (id, offset.parse().ok()),
+                _ => (&connection.addr, None),
+            };
+            let strange = || Halt::Failed(format!("PSYNC is answered with {answer:?}"));
+            let offset = offset.ok_or_else(strange)?;
+            locked(&self.shard.id).clone_from(id);
+            attempt += 1;
+            match self.receive_snapshot(&mut connection, board, offset) {
+                Err(Halt::Broken(why)) if attempt < ATTEMPTS => say(&format!("{why}; once more")),
+                outcome => return outcome.map(|()| (offset, connection)),
+            }
+        }
+    }
+
+    fn receive_snapshot(&self, from: &mut Connection, board: &Board, offset: u64) -> Outcome<()> {
+        let mut transfer = Transfer::begin(from)?;
+        let path = self.spool.unfinished_snapshot();
+        let unwritable = |error| unwritable(&path, &error);
+        let mut file = File::create(&path).map_err(unwritable)?;
+        while let Some(part) = transfer.next_bytes()? {
+            file.write_all(part).map_err(unwritable)?;
+            board.done.fetch_add(part.len() as u64, SeqCst);
+        }
+        fs::rename(&path, self.spool.snapshot(offset)).map_err(unwritable)
+    }
+
+    /// Asks for the commands after those that were received.
+    pub(crate) fn resume(&mut self) -> Outcome<Connection> {
+        let mut untried = self.servers.len();
+        Retries::run(|| {
+            let (id, next) = (locked(&self.shard.id).clone(), self.shard.received.load(SeqCst) + 1);
+            let asked = self.ask([&id, &next.to_string()], true);
+            let (connection, answer) = asked.inspect_err(|_| self.servers.rotate_left(1))?;
+            if answer.first().is_none_or(|word| word != "CONTINUE") {
+                self.servers.rotate_left(1);
+                untried -= 1;
+                let why = format!(
+                    "{} does not have the writes that were missed: it is another server, has \
+                     started again, or its repl-backlog-size is too small for this break. Name a \
+                     replica that has them, or give --restart",
+                    connection.addr
+                );
+                // What was copied stays usable, since another server may have them.
+                return Err(if untried > 0 { Halt::Broken(why) } else { Halt::Failed(why) });
+            }
+            // After a failover the same stream has a new ID.
+            answer.get(1).into_iter().for_each(|id| locked(&self.shard.id).clone_from(id));
+            Ok(connection)
+        })
+    }
+
+    /// Spools the commands until the spool is closed.
+    pub(crate) fn follow(mut self, mut connection: Connection) -> Outcome<()> {
+        loop {
+            match self.receive_commands(&mut connection) {
+                Err(Halt::Broken(why)) if !self.spool.is_closed() => {
+                    say(&format!("{why}; connecting again"));
+                }
+                Err(Halt::Broken(_)) => return Ok(()),
+                outcome => return outcome,
+            }
+            // A server that closes each new link at once must not be flooded.
+            std::thread::sleep(ACK_POLL);
+            connection = self.resume()?;
+        }
+    }
+
+    fn receive_commands(&self, from: &mut Connection) -> Outcome<()> {
+        let (mut heard_at, mut acknowledged) = (Instant::now(), None::<(u64, Instant)>);
+        loop {
+            let count = from.unread().len();
+            if !self.spool.append(from.unread())? {
+                return Ok(());
+            }
+            from.consume(count);
+            if count > 0 {
+                self.shard.receive(count as u64);
+                heard_at = Instant::now();
+            } else if heard_at.elapsed() > SILENCE_MAX {
+                return Err(from.silent());
+            }
+            // One byte less than the cluster has: FAILOVER would hand the source's role to a
+            // replica that has all. The first of these also starts the stream.
+            let applied = self.shard.applied.load(SeqCst);
+            if acknowledged.is_none_or(|(last, at)| last != applied || at.elapsed() >= ACK_EVERY) {
+                let offset = applied.saturating_sub(1).to_string();
+                from.send(&encoded(&["REPLCONF", "ACK", &offset]))?;
+                acknowledged = Some((applied, Instant::now()));
+                self.spool.release(applied)?;
+            }
+            from.fill(ACK_POLL)?;
+        }
+    }
+}

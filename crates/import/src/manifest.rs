@@ -1,0 +1,111 @@
+//! The manifest of an AOF directory: which files make the data, and in which order.
+
+use quorate_client::encoding;
+
+/// The names of the base and the increments, in order.
+///
+/// # Errors
+/// The text says in which line what is wrong.
+pub(crate) fn files(bytes: &[u8]) -> Result<Vec<String>, String> {
+    let (mut base, mut increments) = (None, Vec::<(u64, String)>::new());
+    let text = encoding::text(bytes)?.replace("\r\n", "\n");
+    for (line, number) in text.split(['\n', '\r']).map(str::trim).zip(1..) {
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        let wrong = |why: &str| format!("line {number}: {why}");
+        let (name, sequence, kind) = entry(line).map_err(wrong)?;
+        if base.iter().chain(increments.iter().map(|(_, name)| name)).any(|known| *known == name) {
+            return Err(wrong("this file was named before"));
+        }
+        match kind.to_ascii_lowercase().as_str() {
+            "b" if base.is_some() => return Err(wrong("there is a second base")),
+            "b" => base = Some(name),
+            "i" if increments.last().is_some_and(|(last, _)| *last >= sequence) => {
+                return Err(wrong("the increments are not in the order of their seq"));
+            }
+            "i" => increments.push((sequence, name)),
+            // History: a rewrite has replaced it.
+            "h" => {}
+            _ => return Err(wrong("the type must be b, i or h")),
+        }
+    }
+    let names: Vec<_> = base.into_iter().chain(increments.into_iter().map(|it| it.1)).collect();
+    if names.is_empty() { Err("it names no file".to_owned()) } else { Ok(names) }
+}
+
+/// The name, number and type in a line. Later versions may add other pairs.
+fn entry(line: &str) -> Result<(String, u64, String), &'static str> {
+    let words = words(line).ok_or("a quote is not closed")?;
+    let value = |name: &str| {
+        let mut pairs = words.chunks_exact(2).filter_map(|pair| pair.first().zip(pair.get(1)));
+        let found = pairs.find(|(known, _)| known.eq_ignore_ascii_case(name));
+        let found = found.filter(|_| words.len().is_multiple_of(2));
+        found.map(|(_, value)| value.clone()).ok_or("it must be: file NAME seq NUMBER type b|i|h")
+    };
+    let name = value("file")?;
+    if name.contains(['/', '\\']) {
+        return Err("a file must be in the manifest's own directory");
+    }
+    Ok((name, value("seq")?.parse().map_err(|_| "seq must be a number")?, value("type")?))
+}
+
+/// Redis quotes a name with blanks or unusual bytes, and escapes these.
+fn words(line: &str) -> Option<Vec<String>> {
+    let (mut words, mut bytes) = (Vec::new(), line.bytes());
+    while let Some(first) = bytes.find(|byte| !byte.is_ascii_whitespace()) {
+        let mut word = Vec::new();
+        if first == b'"' || first == b'\'' {
+            loop {
+                word.push(match bytes.next()? {
+                    byte if byte == first => break,
+                    b'\\' => match bytes.next()? {
+                        b'x' => {
+                            let digits = [bytes.next()?, bytes.next()?];
+                            u8::from_str_radix(str::from_utf8(&digits).ok()?, 16).ok()?
+                        }
+                        b't' => b'\t',
+                        b'n' => b'\n',
+                        other => other,
+                    },
+                    byte => byte,
+                });
+            }
+        } else {
+            word.push(first);
+            word.extend(bytes.by_ref().take_while(|byte| !byte.is_ascii_whitespace()));
+        }
+        words.push(String::from_utf8_lossy(&word).into_owned());
+    }
+    Some(words)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_base_comes_first_and_history_is_left_out() {
+        let text = "\u{feff}# copied on Monday\r\nfile a.1.incr.aof seq 1 type h\r\n\r\n\
+            file a.2.incr.aof seq 2 type i startoffset 7 endoffset 9\r\n\
+            type b\tseq 2  file \"gr\\xc3\\xbcn 2.base.rdb\" \r\nfile a.3.incr.aof seq 3 type i";
+        let expected = ["grün 2.base.rdb", "a.2.incr.aof", "a.3.incr.aof"];
+        assert_eq!(files(text.as_bytes()).unwrap(), expected);
+    }
+
+    #[test]
+    fn what_would_lose_or_repeat_writes_is_refused_with_its_line() {
+        for (second, expected) in [
+            ("file b seq 1 type i", "not in the order"),
+            ("file a seq 3 type i", "named before"),
+            ("file b seq 3 type x", "b, i or h"),
+            ("file b seq 3 type", "file NAME seq NUMBER"),
+            ("file ../b seq 3 type i", "own directory"),
+            ("file \"b seq 3 type i", "quote"),
+        ] {
+            let why = files(format!("file a seq 2 type i\n{second}\n").as_bytes()).unwrap_err();
+            assert!(why.starts_with("line 2: ") && why.contains(expected), "{why}");
+        }
+        assert_eq!(files(b"# nothing\n").unwrap_err(), "it names no file");
+    }
+}

@@ -1,0 +1,39 @@
+//! What is imported, from where, and how.
+
+use std::path::PathBuf;
+
+use quorate_client::redis::connection::Endpoint;
+
+use crate::sink::Skip;
+
+/// Where the data is.
+#[derive(Debug)]
+pub enum Place {
+    /// An RDB file, or a directory of append-only files.
+    Files(PathBuf),
+    /// A running server.
+    Server(Endpoint),
+}
+
+/// The checked flags of `quorate import`.
+#[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are the switches of the command line")]
+#[expect(missing_docs, reason = "the help of each flag says what it does")]
+pub struct Options {
+    pub source: Place,
+    pub is_etcd: bool,
+    pub cluster: Endpoint,
+    pub addrs: Vec<String>,
+    pub checks: bool,
+    pub follows: bool,
+    /// Nobody has to ask for the cut-over.
+    pub cuts_over: bool,
+    pub scans: bool,
+    pub merges: bool,
+    pub restarts: bool,
+    pub skip: Skip,
+    /// How many keys of each database are compared.
+    pub compared_max: u64,
+    pub spool_dir: PathBuf,
+    pub psync: String,
+}

@@ -1,0 +1,278 @@
+//! The cut-over: who asks for it, and the pause of the source's writes.
+
+use std::io::{self, BufRead as _};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::{Duration, Instant};
+
+use quorate::address::Address;
+use quorate_client::halt::{Halt, Outcome};
+use quorate_client::progress::say;
+use quorate_client::redis::connection::{Connection, Endpoint, Info, items};
+use quorate_env::real::Executor;
+use quorate_resp::Value;
+use rustix::termios;
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::board::{Board, Shard, locked};
+use super::options::Options;
+use super::servers::primary_of;
+
+/// Writes that wait at the source would take effect there when the pause ends, and be lost. So it
+/// lasts until the server is long out of use.
+const PAUSE_HOURS: u64 = 24;
+const STALL_MAX: Duration = Duration::from_secs(30);
+const POLL: Duration = Duration::from_millis(5);
+/// Every sentinel subscribes to it at the servers that it watches.
+const SENTINELS_CHANNEL: &str = "__sentinel__:hello";
+
+/// From now on SIGUSR1 asks for the cut-over.
+pub(crate) fn listen_for_cut_over(board: &Arc<Board>) -> io::Result<()> {
+    let executor = Executor::new()?;
+    let mut signal = executor.run(async { signal(SignalKind::user_defined1()) })?;
+    let asked = Arc::clone(board);
+    board.spawn("cut-over", move || {
+        executor.run(signal.recv());
+        asked.cuts_over.store(true, SeqCst);
+        Ok(())
+    });
+    Ok(())
+}
+
+/// A handler stays for the life of the process, also when nobody listens any more.
+fn ignore_hangups() -> io::Result<()> {
+    Executor::new()?.run(async { signal(SignalKind::hangup()) }).map(drop)
+}
+
+/// Waits for what other threads do. If one of them fails, the process ends.
+pub(crate) fn until(is_so: impl Fn() -> bool) {
+    while !is_so() {
+        std::thread::sleep(POLL);
+    }
+}
+
+/// Waits until the cluster has what has arrived by now.
+pub(crate) fn catch_up(shards: &[Arc<Shard>]) {
+    let marks: Vec<_> = shards.iter().map(|shard| shard.received.load(SeqCst)).collect();
+    until(|| shards.iter().zip(&marks).all(|(shard, mark)| shard.has_reached(*mark)));
+}
+
+/// Waits until the cluster has a paused shard's last write, as long as it comes nearer: the
+/// source's clients wait, too.
+pub(crate) fn await_offset(shard: &Shard, offset: u64) -> Outcome<()> {
+    while !shard.has_reached(offset) {
+        let (applied, since) = (shard.applied.load(SeqCst), Instant::now());
+        until(|| shard.has_reached(offset.min(applied + 1)) || since.elapsed() > STALL_MAX);
+        if !shard.has_reached(offset.min(applied + 1)) {
+            return Err(Halt::Failed(format!("its last writes have not come for {STALL_MAX:?}")));
+        }
+    }
+    Ok(())
+}
+
+/// Waits until the import has caught up, and the user wants the cut-over.
+pub(crate) fn await_cut_over(options: &Options, board: &Arc<Board>, shards: &[Arc<Shard>]) {
+    // The second round is for what has arrived during the first.
+    catch_up(shards);
+    catch_up(shards);
+    if !options.cuts_over {
+        // A process in the background would be stopped if it read the terminal.
+        let terminal = termios::tcgetpgrp(io::stdin());
+        // What was typed during the copy is no answer to this.
+        let has_keyboard = terminal == Ok(rustix::process::getpgrp())
+            && termios::tcflush(io::stdin(), termios::QueueSelector::IFlush).is_ok();
+        let (enter, pid) = (if has_keyboard { "press Enter, or " } else { "" }, std::process::id());
+        say(&format!("caught up; to cut over, {enter}run: kill -USR1 {pid}"));
+        if has_keyboard {
+            let asked = Arc::clone(board);
+            board.spawn("keyboard", move || {
+                if io::stdin().lock().skip_until(b'\n').is_ok_and(|bytes| bytes > 0) {
+                    asked.cuts_over.store(true, SeqCst);
+                }
+                Ok(())
+            });
+        }
+        until(|| board.cuts_over.load(SeqCst));
+        catch_up(shards);
+    }
+    // A terminal that goes away must not leave the source paused for an import that has not ended.
+    if let Err(error) = ignore_hangups() {
+        say(&format!("warning: SIGHUP would end the cut-over ({error})"));
+    }
+    say("cutting over; if this process is killed now, CLIENT UNPAUSE lets the source go on");
+}
+
+/// Finds what `server` would refuse at the cut-over. Rights are checked before arguments, so these
+/// commands do nothing.
+pub(crate) fn check_rights(server: &Endpoint, compares: bool) -> Outcome<()> {
+    let mut connection = server.connect()?;
+    let mut refusal = |words: &[&str]| {
+        Ok(match connection.call(words)? {
+            Value::Error(why) if why.starts_with("NOPERM") || why.contains("unknown") => Some(why),
+            _ => None,
+        })
+    };
+    for words in [&["SCAN", "none"], &["DUMP", ""]].into_iter().filter(|_| compares) {
+        if let Some(why) = refusal(words)? {
+            let addr = &server.addr;
+            return Err(Halt::Failed(format!("{addr} refuses what the comparison needs: {why}")));
+        }
+    }
+    if let Some(why) = refusal(&["CLIENT", "PAUSE", "none"])? {
+        let addr = &server.addr;
+        say(&format!(
+            "warning: {addr} refuses CLIENT PAUSE ({why}): stop its writers before the cut-over"
+        ));
+    }
+    Ok(())
+}
+
+/// The pause of one shard.
+pub(crate) struct Pause {
+    pub(crate) primary: Endpoint,
+    /// Its INFO replication since it is paused.
+    info: Info,
+    /// What the user must know about servers that are not paused.
+    notes: Vec<String>,
+}
+
+impl Pause {
+    /// Pauses the server that takes the writes which `servers` have.
+    pub(crate) fn begin(board: &Board, servers: &[Endpoint]) -> Outcome<Self> {
+        let mut found = Err(Halt::Elsewhere);
+        for server in servers {
+            found = found.or_else(|_| primary_of(server));
+        }
+        let (primary, mut connection) = found?;
+        let addr = &primary.addr;
+        let mut notes =
+            Vec::from_iter(pause(board, &primary, &mut connection)?.err().map(|why| {
+                format!("{why}, so what it accepts from the cut-over on is not copied")
+            }));
+        let info = connection.info("replication")?;
+        if info.get("role").is_none() {
+            notes.push(format!(
+                "{addr} does not report its role. If it is a replica, its primary still takes \
+                 writes"
+            ));
+        }
+        Ok(Self { primary, info, notes })
+    }
+
+    /// The offset of the last write.
+    pub(crate) fn offset(&self) -> Outcome<u64> {
+        let why = || format!("{} does not report its offset in INFO", self.primary.addr);
+        self.info.number("master_repl_offset").ok_or_else(|| Halt::Failed(why()))
+    }
+
+    /// Waits until `replica` has the last write, as long as it comes nearer.
+    pub(crate) fn await_replica(&self, replica: &Endpoint) -> Outcome<Connection> {
+        let (mut connection, wanted) = (replica.connect()?, self.offset()?);
+        let (mut reached, mut since) = (None, Instant::now());
+        loop {
+            let info = connection.info("replication")?;
+            let offset = info.number("slave_repl_offset");
+            let why = match offset {
+                None => "it is no replica any more, or does not report its offset".to_owned(),
+                Some(offset) if offset >= wanted => return Ok(connection),
+                Some(_) if offset == reached && since.elapsed() > STALL_MAX => {
+                    format!("its primary's last writes have not come for {STALL_MAX:?}")
+                }
+                Some(_) => {
+                    if std::mem::replace(&mut reached, offset) != offset {
+                        since = Instant::now();
+                    }
+                    std::thread::sleep(POLL);
+                    continue;
+                }
+            };
+            return Err(Halt::Failed(why).within(&replica.addr));
+        }
+    }
+
+    /// Pauses the replicas, too, if sentinels watch the primary. The pause holds their PUBLISH and
+    /// the PING behind it, so they take the primary for dead, and would send the application to a
+    /// replica. A paused replica applies nothing, so the import must have the last write by now.
+    pub(crate) fn extend(&mut self, board: &Board) -> Outcome<()> {
+        let replicas = replicas_in(&self.info);
+        if replicas.is_empty() || !self.notes.is_empty() {
+            return Ok(());
+        }
+        let listeners = self.primary.connect()?.call(&["PUBSUB", "NUMSUB", SENTINELS_CHANNEL])?;
+        let is_watched = match items(&listeners) {
+            [_, Value::Int(0)] => return Ok(()),
+            [_, Value::Int(_)] => true,
+            _ => false,
+        };
+        for replica in replicas.iter().map(|addr| self.primary.at(addr)) {
+            let paused = self
+                .await_replica(&replica)
+                .and_then(|mut it| pause(board, &replica, &mut it)?.map_err(Halt::Failed));
+            let advice = "a sentinel would promote this replica, and its writes would be lost";
+            match paused {
+                Ok(()) => {}
+                Err(Halt::Elsewhere) => return Err(Halt::Elsewhere),
+                Err(why) if is_watched => {
+                    return Err(Halt::Failed(format!("{why}; {advice}: stop the sentinels first")));
+                }
+                Err(why) => self.notes.push(format!("{why}; {advice}: stop any sentinels now")),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The addresses of the replicas in INFO replication. An import has no port.
+fn replicas_in(info: &Info) -> Vec<String> {
+    let addr = |(name, facts): (&str, &str)| {
+        name.strip_prefix("slave")?.parse::<u64>().ok()?;
+        let fact = |name| facts.split(',').find_map(|fact| fact.strip_prefix(name));
+        let (host, port) = (fact("ip=")?.to_owned(), fact("port=")?.parse().ok()?);
+        (port != 0).then(|| Address { host, port }.to_string())
+    };
+    info.fields().filter_map(addr).collect()
+}
+
+/// Pauses the writes of `server`, on `connection` to it. The inner error is its refusal.
+fn pause(
+    board: &Board,
+    server: &Endpoint,
+    connection: &mut Connection,
+) -> Outcome<Result<(), String>> {
+    // Held until the server has answered, so that `undo` can't come in between.
+    let mut paused = locked(&board.paused);
+    let paused = paused.as_mut().ok_or(Halt::Elsewhere)?;
+    paused.push(server.clone());
+    let ms = (PAUSE_HOURS * 3_600_000).to_string();
+    if let Value::Error(why) = connection.call(&["CLIENT", "PAUSE", &ms, "WRITE"])? {
+        paused.pop();
+        return Ok(Err(format!("{} refuses CLIENT PAUSE ({why})", server.addr)));
+    }
+    Ok(Ok(()))
+}
+
+/// What the user must know after a cut-over.
+pub(crate) fn notes(board: &Board, pauses: Vec<Pause>) -> Vec<String> {
+    let paused = locked(&board.paused);
+    let addrs: Vec<_> = paused.iter().flatten().map(|server| server.addr.as_str()).collect();
+    let paused = (!addrs.is_empty()).then(|| {
+        format!(
+            "the source's writes stay paused for {PAUSE_HOURS} hours. Point the application at the \
+             cluster, and then shut the source down; CLIENT UNPAUSE at {} goes back",
+            addrs.join(", ")
+        )
+    });
+    pauses.into_iter().flat_map(|pause| pause.notes).chain(paused).collect()
+}
+
+/// Lets the source go on after a cut-over that has failed; returns what to tell the user.
+pub(crate) fn undo(board: &Board) -> Vec<String> {
+    let unpause = |server: Endpoint| match server
+        .connect()
+        .and_then(|mut it| it.demand(&["CLIENT", "UNPAUSE"]))
+    {
+        Ok(_) => format!("{} takes writes again.", server.addr),
+        Err(why) => format!("{} may still be paused ({why}): send CLIENT UNPAUSE.", server.addr),
+    };
+    locked(&board.paused).take().into_iter().flatten().map(unpause).collect()
+}

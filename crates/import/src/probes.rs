@@ -1,0 +1,313 @@
+//! The reads that show whether the cluster has a value, and the replies that they must get.
+//!
+//! They are ordinary commands, a few for each piece. So a value of any size is compared in little
+//! memory, and without the code that has written it.
+
+use std::collections::BTreeMap;
+
+use quorate_client::redis::connection::{field, items};
+use quorate_rdb::{Counters, Field, Group, Id, Key, Kind, Pending, Piece};
+use quorate_resp::Value;
+
+use super::sketch;
+
+/// One read.
+pub(crate) struct Probe {
+    pub(crate) words: Vec<Vec<u8>>,
+    /// Takes from the reply what is compared.
+    pub(crate) shape: fn(Value) -> Value,
+    pub(crate) expected: Value,
+    pub(crate) rule: Rule,
+    /// What differs if the reply does.
+    pub(crate) what: &'static str,
+    /// How many of the last words name the items of the reply.
+    pub(crate) named: usize,
+    /// The first deadline that would change the reply.
+    pub(crate) deadline_ms: Option<u64>,
+}
+
+/// When a reply is as expected.
+#[derive(Clone, Copy)]
+pub(crate) enum Rule {
+    Equal,
+    /// It is a deadline, which some sources tell only roughly.
+    Deadline,
+    /// These are deadlines of fields that may have expired.
+    EqualOrGone,
+    /// It is a length, which expired fields may have lowered to this.
+    DownTo(u64),
+    /// It has the milliseconds since each of the expected times.
+    Since,
+}
+
+/// What the pieces of a stream's group add up to.
+#[derive(Default)]
+struct GroupSummary {
+    last: Id,
+    read: Option<u64>,
+    /// How many pending entries each consumer has.
+    consumers: BTreeMap<Vec<u8>, u64>,
+}
+
+/// Makes the probes of one key.
+pub(crate) struct Probes<'a> {
+    key: &'a Key,
+    /// Fields with a deadline before this may be gone on either side.
+    settled_ms: u64,
+    length: u64,
+    /// The fields that may be gone, and the first deadline of the others.
+    expired: u64,
+    first_field_deadline_ms: Option<u64>,
+    /// When the last field goes, and the hash with it; `u64::MAX` if it stays.
+    last_field_deadline_ms: Option<u64>,
+    groups: BTreeMap<Vec<u8>, GroupSummary>,
+    out: Vec<Probe>,
+}
+
+fn bulk(bytes: impl Into<Vec<u8>>) -> Value {
+    Value::Bulk(bytes.into().into())
+}
+
+fn array<T>(items: impl IntoIterator<Item = T>, value: impl FnMut(T) -> Value) -> Value {
+    Value::Array(items.into_iter().map(value).collect())
+}
+
+fn word(it: impl std::fmt::Display) -> Vec<u8> {
+    it.to_string().into_bytes()
+}
+
+fn deadline(ms: Option<u64>) -> Value {
+    Value::Int(ms.map_or(-1, u64::cast_signed))
+}
+
+fn earlier(one: Option<u64>, other: Option<u64>) -> Option<u64> {
+    one.into_iter().chain(other).min()
+}
+
+fn int(number: u64) -> Value {
+    Value::Int(number.cast_signed())
+}
+
+fn string(reply: Value) -> Value {
+    let registers = if let Value::Bulk(bytes) = &reply { sketch::registers(bytes) } else { None };
+    registers.map_or(reply, |registers| Value::Array(vec![bulk(registers)]))
+}
+
+fn counters(reply: Value) -> Value {
+    let names = ["last-generated-id", "max-deleted-entry-id", "entries-added"];
+    if items(&reply).is_empty() { reply } else { array(names, |it| field(&reply, it).clone()) }
+}
+
+fn scores(reply: Value) -> Value {
+    let score = |it: &Value| quorate_client::redis::connection::text(it)?.parse().ok();
+    let Value::Array(scores) = reply else { return reply };
+    array(scores, |it| score(&it).map_or(it, Value::Double))
+}
+
+/// The items at `places` of each item.
+fn columns(reply: Value, places: &[usize]) -> Value {
+    let Value::Array(rows) = reply else { return reply };
+    array(rows, |row| array(places, |at| items(&row).get(*at).cloned().unwrap_or(Value::Nil)))
+}
+
+/// The consumer with the empty name holds what XNACK has released. In Quorate it stays when it has
+/// nothing left.
+fn consumers(reply: Value) -> Value {
+    let mut all = by_name(reply, &["name", "pending"]);
+    if let Value::Array(all) = &mut all {
+        all.retain(|one| items(one) != [bulk(""), int(0)]);
+    }
+    all
+}
+
+/// The `fields` of each item of a reply of XINFO, in the order of their names.
+fn by_name(reply: Value, fields: &[&str]) -> Value {
+    let Value::Array(all) = reply else { return reply };
+    let row = |one: &Value| match field(one, "name") {
+        Value::Bulk(name) => Some((name.clone(), array(fields, |it| field(one, it).clone()))),
+        _ => None,
+    };
+    Value::Array(all.iter().filter_map(row).collect::<BTreeMap<_, _>>().into_values().collect())
+}
+
+impl<'a> Probes<'a> {
+    pub(crate) fn new(key: &'a Key, settled_ms: u64) -> Self {
+        let (groups, out) = Default::default();
+        let (length, expired, first_field_deadline_ms, last_field_deadline_ms) = Default::default();
+        Self {
+            key,
+            settled_ms,
+            length,
+            expired,
+            first_field_deadline_ms,
+            last_field_deadline_ms,
+            groups,
+            out,
+        }
+    }
+
+    fn add(
+        &mut self,
+        command: &[&str],
+        more: Vec<Vec<u8>>,
+        what: &'static str,
+        expected: Value,
+    ) -> &mut Probe {
+        let command = command.iter().map(|word| word.as_bytes().to_vec());
+        let words = command.chain([self.key.name.clone()]).chain(more).collect();
+        let (rule, deadline_ms) = (Rule::Equal, self.key.deadline_ms);
+        self.out.push_mut(Probe {
+            words,
+            shape: |it| it,
+            expected,
+            rule,
+            what,
+            named: 0,
+            deadline_ms,
+        })
+    }
+
+    /// The probes for the next piece.
+    pub(crate) fn of(&mut self, piece: Piece) -> Vec<Probe> {
+        let (from, count) = (self.length, piece.elements());
+        if !matches!(piece, Piece::Group(_)) {
+            self.length += count as u64;
+        }
+        match piece {
+            Piece::String(value) => {
+                self.add(&["GET"], Vec::new(), "value", string(bulk(value))).shape = string;
+            }
+            Piece::List(elements) => {
+                let range = vec![word(from), word(self.length.saturating_sub(1))];
+                self.add(&["LRANGE"], range, "elements", array(elements, bulk));
+            }
+            Piece::Set(members) => {
+                let all = array(0..count, |_| Value::Int(1));
+                self.add(&["SMISMEMBER"], members, "member", all).named = count;
+            }
+            Piece::Zset(members) => {
+                let (names, expected): (Vec<_>, Vec<_>) = members.into_iter().unzip();
+                let probe = self.add(&["ZMSCORE"], names, "member", array(expected, Value::Double));
+                (probe.shape, probe.named) = (scores, count);
+            }
+            Piece::Hash(fields) => self.fields(fields),
+            Piece::Entries(entries) => {
+                let ends = [entries.first(), entries.last()].into_iter().flatten();
+                let range = ends.map(|entry| word(entry.id)).collect();
+                let expected = array(entries, |entry| {
+                    Value::Array(vec![bulk(word(entry.id)), array(entry.fields, bulk)])
+                });
+                self.add(&["XRANGE"], range, "entries", expected);
+            }
+            Piece::Counters(Counters { last, deleted, added }) => {
+                let expected =
+                    Value::Array(vec![bulk(word(last)), bulk(word(deleted)), int(added)]);
+                let what = "last ID, highest deleted ID or count of added entries";
+                self.add(&["XINFO", "STREAM"], Vec::new(), what, expected).shape = counters;
+            }
+            Piece::Group(group) => self.group(group),
+            Piece::Producers(_) => {}
+        }
+        std::mem::take(&mut self.out)
+    }
+
+    fn fields(&mut self, fields: Vec<Field>) {
+        let last = fields.iter().map(|it| it.deadline_ms.unwrap_or(u64::MAX)).max();
+        self.last_field_deadline_ms = self.last_field_deadline_ms.max(last);
+        let is_settled = |it: &Field| it.deadline_ms.is_some_and(|ms| ms <= self.settled_ms);
+        let (expired, fields): (Vec<_>, Vec<_>) = fields.into_iter().partition(is_settled);
+        self.expired += expired.len() as u64;
+        if !expired.is_empty() {
+            self.field_deadlines(&expired).rule = Rule::EqualOrGone;
+        }
+        if fields.is_empty() {
+            return;
+        }
+        let first = fields.iter().filter_map(|it| it.deadline_ms).min();
+        self.first_field_deadline_ms = earlier(self.first_field_deadline_ms, first);
+        let (count, deadline_ms) = (fields.len(), earlier(self.key.deadline_ms, first));
+        let names = fields.iter().map(|it| it.name.clone()).collect();
+        let probe = self.add(&["HMGET"], names, "field", array(&fields, |it| bulk(&*it.value)));
+        (probe.named, probe.deadline_ms) = (count, deadline_ms);
+        self.field_deadlines(&fields).deadline_ms = deadline_ms;
+    }
+
+    fn field_deadlines(&mut self, fields: &[Field]) -> &mut Probe {
+        let names = fields.iter().map(|it| it.name.clone());
+        let listed = [word("FIELDS"), word(fields.len())].into_iter().chain(names).collect();
+        let expected = array(fields, |it| deadline(it.deadline_ms));
+        let probe = self.add(&["HPEXPIRETIME"], listed, "deadline of the field", expected);
+        probe.named = fields.len();
+        probe
+    }
+
+    /// When a consumer was last seen is left out: each of its polls changes that.
+    fn group(&mut self, group: Group) {
+        let mut known = self.groups.remove(&group.name).unwrap_or_default();
+        (known.last, known.read) = (group.last, group.read);
+        for mut consumer in group.consumers {
+            consumer.pending.sort_unstable_by_key(|it| it.id);
+            self.pending([&group.name, &consumer.name], &consumer.pending);
+            *known.consumers.entry(consumer.name).or_default() += consumer.pending.len() as u64;
+        }
+        self.groups.insert(group.name, known);
+    }
+
+    /// XPENDING has for each entry its ID, its consumer, its idle time and its deliveries.
+    fn pending(&mut self, [group, consumer]: [&[u8]; 2], all: &[Pending]) {
+        let Some((first, last)) = all.first().zip(all.last()) else { return };
+        let more =
+            vec![group.into(), word(first.id), word(last.id), word(all.len()), consumer.into()];
+        let expected = array(all, |it| {
+            Value::Array(vec![bulk(word(it.id)), int(it.count.min(i64::MAX.unsigned_abs()))])
+        });
+        let what = "pending entries, or in how often they were delivered";
+        self.add(&["XPENDING"], more.clone(), what, expected).shape = |it| columns(it, &[0, 3]);
+        let times = array(all, |it| int(it.delivered_ms));
+        let probe = self.add(&["XPENDING"], more, "idle times of pending entries", times);
+        (probe.shape, probe.rule) = (|it| columns(it, &[2]), Rule::Since);
+    }
+
+    /// The probes for the key as a whole, after its last piece.
+    pub(crate) fn finish(mut self) -> Vec<Probe> {
+        let length = match self.key.kind {
+            Kind::String => None,
+            Kind::List => Some("LLEN"),
+            Kind::Set => Some("SCARD"),
+            Kind::Zset => Some("ZCARD"),
+            Kind::Hash => Some("HLEN"),
+            Kind::Stream => Some("XLEN"),
+        };
+        if let Some(command) = length {
+            let first_ms = earlier(self.key.deadline_ms, self.first_field_deadline_ms);
+            let rule = Rule::DownTo(self.length - self.expired);
+            let probe = self.add(&[command], Vec::new(), "length", int(self.length));
+            (probe.rule, probe.deadline_ms) = (rule, first_ms);
+        }
+        let end_ms = earlier(self.key.deadline_ms, self.last_field_deadline_ms);
+        let probe =
+            self.add(&["PEXPIRETIME"], Vec::new(), "deadline", deadline(self.key.deadline_ms));
+        (probe.rule, probe.deadline_ms) = (Rule::Deadline, end_ms);
+        if self.key.kind == Kind::Stream {
+            self.all_groups();
+        }
+        self.out
+    }
+
+    /// A group's lag follows from what is compared here, and from the stream's counters.
+    fn all_groups(&mut self) {
+        let groups = std::mem::take(&mut self.groups);
+        let expected = array(&groups, |(name, GroupSummary { last, read, consumers })| {
+            let (read, pending) = (read.map_or(Value::Nil, int), int(consumers.values().sum()));
+            Value::Array(vec![bulk(name.clone()), bulk(word(last)), read, pending])
+        });
+        self.add(&["XINFO", "GROUPS"], Vec::new(), "groups", expected).shape =
+            |reply| by_name(reply, &["name", "last-delivered-id", "entries-read", "pending"]);
+        for (name, group) in groups {
+            let all = group.consumers.into_iter().filter(|it| !it.0.is_empty() || it.1 > 0);
+            let expected =
+                array(all, |(name, pending)| Value::Array(vec![bulk(name), int(pending)]));
+            self.add(&["XINFO", "CONSUMERS"], vec![name], "consumers", expected).shape = consumers;
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! What an import stores in the cluster with each block, so that another process can go on.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+/// How far one shard is copied. What was written beyond it is only part of one key, whose first
+/// piece replaces it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Position {
+    #[default]
+    Start,
+    /// So many items of the snapshot that was made at the offset `base`.
+    Snapshot { base: u64, items: u64 },
+    /// The commands before `offset`; `db` is selected there.
+    Commands { offset: u64, db: u64 },
+    /// The cut-over was copying keys again, of which one may be half written. Nothing goes on from
+    /// here.
+    Again,
+    /// The keys before this cursor.
+    Scan { db: u64, cursor: u64 },
+    /// All keys, and those that the first `count` events have named.
+    Events { count: u64 },
+}
+
+impl Position {
+    /// How far the shard's changes are applied, once its keys are copied.
+    pub(crate) fn reached(self) -> Option<u64> {
+        match self {
+            Self::Commands { offset: reached, .. } | Self::Events { count: reached } => {
+                Some(reached)
+            }
+            Self::Start | Self::Snapshot { .. } | Self::Again | Self::Scan { .. } => None,
+        }
+    }
+
+    fn parts(self) -> (&'static str, u64, u64) {
+        match self {
+            Self::Start => ("start", 0, 0),
+            Self::Snapshot { base, items } => ("snapshot", base, items),
+            Self::Commands { offset, db } => ("commands", offset, db),
+            Self::Again => ("again", 0, 0),
+            Self::Scan { db, cursor } => ("scan", db, cursor),
+            Self::Events { count } => ("events", count, 0),
+        }
+    }
+
+    fn of_parts(name: &str, first: u64, second: u64) -> Option<Self> {
+        Some(match name {
+            "start" => Self::Start,
+            "snapshot" => Self::Snapshot { base: first, items: second },
+            "commands" => Self::Commands { offset: first, db: second },
+            "again" => Self::Again,
+            "scan" => Self::Scan { db: first, cursor: second },
+            "events" => Self::Events { count: first },
+            _ => return None,
+        })
+    }
+}
+
+/// See the top of this file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Record {
+    /// A random number for the import, which names its spool.
+    pub(crate) run: u64,
+    /// What is imported, and how. Only the same can go on.
+    pub(crate) source: String,
+    /// The cluster had keys of its own.
+    pub(crate) merges: bool,
+    /// Why it can't go on.
+    pub(crate) spoiled: Option<String>,
+    /// By the names of the shards: [`super::board::Shard::id`], and the position.
+    pub(crate) shards: BTreeMap<String, (String, Position)>,
+}
+
+impl Record {
+    pub(crate) fn position(&self, shard: &str) -> (&str, Position) {
+        self.shards.get(shard).map_or(("", Position::Start), |(id, position)| (id, *position))
+    }
+
+    pub(crate) fn encode(&self) -> String {
+        let shards = self.shards.iter().map(|(name, (id, position))| {
+            let (stage, first, second) = position.parts();
+            json!([name, id, stage, first, second])
+        });
+        let Self { run, source, merges, spoiled, .. } = self;
+        let shards: Vec<_> = shards.collect();
+        let record = json!({
+            "run": run,
+            "source": source,
+            "merges": merges,
+            "spoiled": spoiled,
+            "shards": shards,
+        });
+        record.to_string()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+        let record: Value = serde_json::from_slice(bytes).ok()?;
+        let shard = |shard: &Value| {
+            let [name, id, stage, first, second] = shard.as_array()?.as_slice() else {
+                return None;
+            };
+            let position = Position::of_parts(stage.as_str()?, first.as_u64()?, second.as_u64()?)?;
+            Some((name.as_str()?.to_owned(), (id.as_str()?.to_owned(), position)))
+        };
+        Some(Self {
+            run: record.get("run")?.as_u64()?,
+            source: record.get("source")?.as_str()?.to_owned(),
+            merges: record.get("merges")?.as_bool()?,
+            spoiled: record.get("spoiled")?.as_str().map(str::to_owned),
+            shards: record.get("shards")?.as_array()?.iter().map(shard).collect::<Option<_>>()?,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_position_is_read_as_it_was_written() {
+        let positions = [
+            Position::Start,
+            Position::Snapshot { base: 1, items: 2 },
+            Position::Commands { offset: 3, db: 4 },
+            Position::Again,
+            Position::Scan { db: 5, cursor: u64::MAX },
+            Position::Events { count: 7 },
+        ];
+        let shards = positions.map(|position| (format!("{position:?}"), ("id".into(), position)));
+        let (source, spoiled) = ("a \"file\"".to_owned(), Some("why".to_owned()));
+        let record = Record { run: 9, source, merges: true, spoiled, shards: shards.into() };
+        assert_eq!(Record::decode(record.encode().as_bytes()), Some(record));
+        assert_eq!(Record::decode(b"somebody else's"), None);
+    }
+}

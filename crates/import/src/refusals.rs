@@ -1,0 +1,63 @@
+//! What Redis and Valkey execute and Quorate refuses, as far as a command's arguments tell.
+
+use quorate_api::Args;
+use quorate_api::command::Spec;
+use quorate_api::limits::{DATABASES, KEY_BYTES_MAX, VALUE_BYTES_MAX};
+
+use super::commands::{is, number, other_databases};
+
+/// Why the cluster would refuse `args`, which are of the command `spec`.
+pub(crate) fn of(spec: &Spec, args: Args<'_>) -> Option<String> {
+    if !spec.arity_fits(args.len()) {
+        Some("it has a wrong number of arguments".to_owned())
+    } else if spec.key_positions(args).any(|at| args.at(at).len() > KEY_BYTES_MAX) {
+        Some(format!("a key may have {KEY_BYTES_MAX} bytes"))
+    } else if let Some(db) = other_databases(args).find(|db| *db >= DATABASES.into()) {
+        Some(format!("it names database {db}, and Quorate has {DATABASES} databases"))
+    } else if let Some(bytes) = string_bytes(args).filter(|it| *it > VALUE_BYTES_MAX as u64) {
+        Some(format!("it makes a string of {bytes} bytes, and the limit is {VALUE_BYTES_MAX}"))
+    } else if is(args.at(0), "GEOSEARCHSTORE") && has_polygon(args) {
+        Some("Quorate has no BYPOLYGON".to_owned())
+    } else {
+        None
+    }
+}
+
+fn has_polygon(args: Args<'_>) -> bool {
+    (3..args.len()).any(|at| is(args.at(at), "BYPOLYGON") && !is(args.at(at - 1), "FROMMEMBER"))
+}
+
+/// The length that a string has at least after the command.
+fn string_bytes(args: Args<'_>) -> Option<u64> {
+    // `#2` is the third field of that width.
+    let end_of_field = |at: usize| {
+        let (bits, offset) = (number(args.at(at + 1).get(1..)?)?, args.at(at + 2));
+        let start = match offset.strip_prefix(b"#") {
+            Some(nth) => number(nth)?.saturating_mul(bits),
+            None => number(offset)?,
+        };
+        Some(start.saturating_add(bits).div_ceil(8))
+    };
+    match args.at(0).to_ascii_uppercase().as_slice() {
+        b"SETRANGE" => Some(number(args.at(2))?.saturating_add(args.at(3).len() as u64)),
+        b"SETBIT" => Some(number(args.at(2))? / 8 + 1),
+        b"BITFIELD" => {
+            let is_field = |at: &usize| ["SET", "INCRBY"].iter().any(|it| is(args.at(*at), it));
+            (2..args.len()).filter(is_field).filter_map(end_of_field).max()
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_api::OwnedArgs;
+
+    use super::*;
+
+    #[test]
+    fn a_field_that_is_only_read_makes_no_string_longer() {
+        let args = OwnedArgs::new("BITFIELD b SET u8 8 1 GET u8 400000000".split(' '));
+        assert_eq!(string_bytes(args.as_args()), Some(2));
+    }
+}

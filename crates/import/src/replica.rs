@@ -1,0 +1,264 @@
+//! A running server as the source, read as its replicas do: a snapshot, and the commands after it.
+
+use std::io::BufReader;
+use std::path::Path;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::{Arc, Mutex};
+
+use quorate_client::halt::{Halt, Outcome};
+use quorate_client::progress::Unit;
+use quorate_client::redis::connection::{Connection, Endpoint};
+
+use super::again::Inexact;
+use super::blocks::Blocks;
+use super::board::{Board, Shard, locked};
+use super::commands::{self, Commands, Origin};
+use super::compare::Comparison;
+use super::dumps::Dumps;
+use super::files::{Part, failed};
+use super::link::Link;
+use super::options::Options;
+use super::pause::{self, Pause};
+use super::record::{Position, Record};
+use super::scan;
+use super::servers::Servers;
+use super::sink::{self, Sink};
+use super::source::Source;
+use super::spool::Spool;
+use super::survey::Survey;
+
+const BUFFER_BYTES: usize = 64 * 1024;
+
+/// See the top of this file.
+pub(crate) struct Replica<'a> {
+    options: &'a Options,
+    board: &'a Arc<Board>,
+    addr: String,
+    servers: Servers,
+    shards: Vec<Arc<Shard>>,
+    spools: Vec<Arc<Spool>>,
+    /// For each shard its snapshot and the offset of that, until it is no longer needed.
+    snapshots: Vec<Mutex<Option<(u64, Part)>>>,
+    /// The servers that the cut-over has found to take the writes.
+    primaries: Mutex<Vec<Endpoint>>,
+}
+
+impl<'a> Replica<'a> {
+    pub(crate) fn open(
+        server: &Endpoint,
+        options: &'a Options,
+        board: &'a Arc<Board>,
+        spool_dir: &Path,
+    ) -> Outcome<Self> {
+        let servers = Servers::discover(server)?;
+        let shards: Vec<_> = servers.shards.iter().map(|(name, _)| Shard::new(name)).collect();
+        let spool = |at: usize| Spool::open(spool_dir.join(at.to_string())).map(Arc::new);
+        Ok(Self {
+            options,
+            board,
+            addr: server.addr.clone(),
+            spools: (0..shards.len()).map(spool).collect::<Outcome<_>>()?,
+            servers,
+            shards,
+            snapshots: Vec::new(),
+            primaries: Mutex::default(),
+        })
+    }
+
+    fn follows(&self) -> bool {
+        self.options.follows && !self.options.checks
+    }
+
+    fn link(&self, at: usize) -> Outcome<Link> {
+        let ((_, servers), shard) =
+            self.servers.shards.get(at).zip(self.shards.get(at)).ok_or(Halt::Elsewhere)?;
+        let spool = self.spools.get(at).cloned().ok_or(Halt::Elsewhere)?;
+        let psync = self.options.psync.clone();
+        Ok(Link { servers: servers.clone(), psync, shard: Arc::clone(shard), spool })
+    }
+
+    /// Gets the snapshot of a shard if it is needed, and begins to spool its commands.
+    fn connect(&self, at: usize, record: &Record) -> Outcome<Option<(u64, Part)>> {
+        let mut link = self.link(at)?;
+        let (id, position) = record.position(&link.shard.name);
+        id.clone_into(&mut locked(&link.shard.id));
+        let mut connection: Option<Connection> = None;
+        let (offset, has_snapshot) = match position {
+            Position::Commands { offset, .. } => (offset, false),
+            Position::Snapshot { base, .. } => (base, true),
+            Position::Again => {
+                let why = "its cut-over has ended while keys were copied again";
+                return Err(Halt::Spoiled(why.to_owned()));
+            }
+            _ => {
+                let (base, fetched_on) = link.fetch(self.board, self.follows())?;
+                connection = Some(fetched_on);
+                (base, true)
+            }
+        };
+        let path = link.spool.snapshot(offset);
+        if has_snapshot && !path.exists() {
+            let why = "the snapshot that was being copied is gone: give the same --spool-dir, or \
+                       --restart";
+            return Err(failed(&path, why));
+        }
+        let snapshot = has_snapshot.then(|| Part::open(&path)).transpose()?;
+        if self.follows() {
+            let end = link.spool.recover(offset, connection.is_none());
+            link.shard.received.store(end.map_err(|error| failed(&path, error))?, SeqCst);
+            let connection = connection.map_or_else(|| link.resume(), Ok)?;
+            self.board.spawn("link", move || link.follow(connection));
+        }
+        Ok(snapshot.map(|part| (offset, part)))
+    }
+
+    fn begin(&self, what: &'static str) {
+        let bytes = |one: &Mutex<Option<(u64, Part)>>| locked(one).as_ref().map(|it| it.1.end);
+        self.board.begin(what, Unit::Bytes, self.snapshots.iter().filter_map(bytes).sum());
+    }
+
+    /// Gives `sink` the snapshot of a shard. Returns its offset, and the database selected there.
+    fn snapshot(&self, at: usize, done: u64, sink: &mut dyn Sink) -> Outcome<(u64, u64)> {
+        let snapshot = locked(self.snapshots.get(at).ok_or(Halt::Elsewhere)?);
+        let Some((base, part)) = &*snapshot else { return Ok((0, 0)) };
+        let db = sink::snapshot(part.read(0, self.board), [*base, done], &self.options.skip, sink);
+        Ok((*base, db.map_err(|halt| halt.within(self.name(at)))?))
+    }
+
+    fn name(&self, at: usize) -> &str {
+        self.servers.firsts().nth(at).map_or("", |server| &server.addr)
+    }
+
+    /// Copies from a paused shard what its commands have not carried over.
+    fn copy_again(&self, at: usize, inexact: Inexact, blocks: &mut Blocks) -> Outcome<()> {
+        if self.options.compared_max == 0 {
+            return Ok(());
+        }
+        let primary = locked(&self.primaries).get(at).cloned().ok_or(Halt::Elsewhere)?;
+        blocks.reach(Position::Again);
+        inexact.copy_again(&mut Dumps::open(&primary, &self.options.skip)?, blocks)?;
+        // After the end of the pause, the copies may have writes that would be replayed, too.
+        locked(&self.board.paused).as_ref().map(drop).ok_or(Halt::Elsewhere)
+    }
+
+    /// Replays the commands of a shard until its spool is closed.
+    fn replay(&self, at: usize, (offset, mut db): (u64, u64), blocks: &mut Blocks) -> Outcome<()> {
+        let Link { spool, shard, .. } = self.link(at)?;
+        let is_first = at == 0;
+        let origin =
+            if self.servers.is_cluster { Origin::Shard { is_first } } else { Origin::Whole };
+        let input = BufReader::with_capacity(BUFFER_BYTES, spool.reader(offset));
+        let mut commands = Commands::new(input, offset);
+        blocks.reach(Position::Commands { offset, db });
+        blocks.flush()?;
+        // Another process may need the snapshot until the cluster has all of it.
+        pause::until(|| shard.has_reached(offset));
+        if let Some((_, part)) = self.snapshots.get(at).and_then(|it| locked(it).take()) {
+            std::fs::remove_file(&part.path).map_err(|error| failed(&part.path, error))?;
+        }
+        let mut inexact = Inexact::default();
+        loop {
+            let (input, offset) = (&commands.input, commands.offset);
+            if !blocks.is_in_transaction
+                && input.buffer().is_empty()
+                && input.get_ref().would_wait()
+            {
+                blocks.flush()?;
+            }
+            match commands.next() {
+                _ if spool.is_closed() => {
+                    self.copy_again(at, inexact, blocks)?;
+                    blocks.reach(Position::Commands { offset, db });
+                    return Ok(());
+                }
+                Ok(Some(command)) => {
+                    commands::replay(&command, &mut db, (origin, &self.options.skip), blocks)?;
+                    inexact.note(db, command.args);
+                }
+                Ok(None) => return Err(Halt::Spoiled("its spool has lost bytes".to_owned())),
+                Err(error) => return Err(error.at(offset)),
+            }
+        }
+    }
+}
+
+impl Source for Replica<'_> {
+    fn identity(&self) -> String {
+        // After a failover another address has the same stream, and PSYNC tells whether it is.
+        match self.options.follows {
+            true => format!("a server that is followed{}", self.servers.layout()),
+            false => format!("a snapshot of {}{}", self.addr, self.servers.layout()),
+        }
+    }
+
+    fn shards(&self) -> &[Arc<Shard>] {
+        &self.shards
+    }
+
+    fn prepare(&mut self, record: &Record, survey: &mut Survey) -> Outcome<()> {
+        survey.notes.extend(self.servers.notes()?);
+        self.servers.check_slots()?;
+        self.board.begin("received", Unit::Bytes, 0);
+        let snapshots = self.board.each(self.shards.len(), |at| self.connect(at, record))?;
+        self.snapshots = snapshots.into_iter().map(Mutex::new).collect();
+        self.servers.check_slots()?;
+        if self.follows() {
+            *locked(&self.board.followed) = (self.shards.clone(), "bytes");
+        }
+        self.begin("checked");
+        (0..self.shards.len()).try_for_each(|at| self.snapshot(at, 0, survey).map(drop))?;
+        self.begin("copied");
+        Ok(())
+    }
+
+    fn holds_expiry(&self) -> bool {
+        self.options.follows
+    }
+
+    fn copy(&self, at: usize, from: Position, blocks: &mut Blocks) -> Outcome<()> {
+        let reached = match from {
+            Position::Commands { offset, db } => (offset, db),
+            Position::Snapshot { items, .. } => self.snapshot(at, items, blocks)?,
+            _ => self.snapshot(at, 0, blocks)?,
+        };
+        if !self.follows() {
+            return Ok(());
+        }
+        self.replay(at, reached, blocks).map_err(|halt| halt.within(self.name(at)))
+    }
+
+    fn cut_over(&self) -> Outcome<Vec<String>> {
+        let begin = |at| Pause::begin(self.board, &self.link(at)?.servers);
+        let mut pauses = self.board.each(self.shards.len(), begin)?;
+        for (pause, shard) in pauses.iter_mut().zip(&self.shards) {
+            pause::await_offset(shard, pause.offset()?)
+                .map_err(|halt| halt.within(&pause.primary.addr))?;
+            pause.extend(self.board)?;
+            locked(&self.primaries).push(pause.primary.clone());
+        }
+        // Keys that have gone to a new shard were only seen as deletions.
+        self.servers.check_slots_at(&locked(&self.primaries))?;
+        // Order matters: once the application writes to the cluster, nothing of the source may
+        // arrive there. Its expiries would delete live keys.
+        self.spools.iter().for_each(|spool| spool.close());
+        locked(&self.board.followed).0.clear();
+        Ok(pause::notes(self.board, pauses))
+    }
+
+    fn compare(&self, survey: &Survey, comparison: &mut Comparison) -> Outcome<()> {
+        if self.follows() {
+            if !comparison.wants_keys() {
+                let note = "with --compare 0 nothing is copied again, so the counts of deliveries \
+                            and the lag of consumer groups may be off, as on a replica";
+                comparison.notes.push(note.to_owned());
+            }
+            let primaries = locked(&self.primaries);
+            return scan::compare(&primaries, self.options, self.board, comparison);
+        }
+        self.begin("compared");
+        for at in (0..self.shards.len()).filter(|_| self.options.compared_max > 0) {
+            self.snapshot(at, 0, comparison)?;
+        }
+        comparison.count(&survey.databases)
+    }
+}

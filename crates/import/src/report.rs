@@ -1,0 +1,101 @@
+//! What an import or a check says at its end.
+
+use std::io::Write;
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::survey::Survey;
+
+/// What the source has, and what was copied.
+#[derive(Debug)]
+pub struct Report {
+    pub(crate) survey: Survey,
+    /// Keys that `--skip` has left out.
+    pub(crate) skipped: u64,
+    /// What is left below the cluster's memory limit, if it has one.
+    pub(crate) free_bytes: Option<u64>,
+    /// `None` after `--check`.
+    pub(crate) copied: Option<Copied>,
+}
+
+/// The result of an import.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Copied {
+    /// Keys in the cluster.
+    pub(crate) keys: u64,
+    pub(crate) compared: u64,
+    pub(crate) took: Duration,
+}
+
+pub(crate) fn mib(bytes: u64) -> u64 {
+    bytes.div_ceil(1 << 20)
+}
+
+impl Report {
+    /// Writes it for people, or for programs.
+    ///
+    /// # Errors
+    /// The output is closed.
+    pub fn show(&self, as_json: bool, out: &mut dyn Write) -> std::io::Result<()> {
+        if as_json { writeln!(out, "{:#}", self.json()) } else { self.table(out) }
+    }
+
+    /// True if a check has found something that can't be imported.
+    pub fn has_problems(&self) -> bool {
+        self.survey.problems.count > 0
+    }
+
+    fn json(&self) -> serde_json::Value {
+        let Survey { kinds, libraries, commands, memory_bytes, problems, notes, .. } = &self.survey;
+        match self.copied {
+            Some(Copied { keys, compared, took }) => json!({
+                "keys": keys,
+                "compared": compared,
+                "skipped": self.skipped,
+                "seconds": took.as_secs_f64(),
+                "notes": notes,
+            }),
+            None => json!({
+                "keys": kinds.values().sum::<u64>(),
+                "types": kinds,
+                "libraries": libraries.len(),
+                "commands": commands,
+                "skipped": self.skipped,
+                "memory_bytes": memory_bytes,
+                "free_bytes": self.free_bytes,
+                "problem_count": problems.count,
+                "problems": problems.listed,
+                "notes": notes,
+            }),
+        }
+    }
+
+    fn table(&self, out: &mut dyn Write) -> std::io::Result<()> {
+        let survey = &self.survey;
+        let mut row = |name: &str, text: String| writeln!(out, "{name:<12}{text}");
+        if let Some(Copied { keys, compared, took }) = self.copied {
+            row("keys", keys.to_string())?;
+            row("compared", format!("{compared} keys, no difference"))?;
+            row("took", format!("{:.1} s", took.as_secs_f64()))?;
+        } else {
+            row("keys", survey.kinds.values().sum::<u64>().to_string())?;
+            for (kind, count) in &survey.kinds {
+                row(&format!("  {kind}"), count.to_string())?;
+            }
+            row("databases", survey.databases.len().to_string())?;
+            row("libraries", survey.libraries.len().to_string())?;
+            if survey.commands > 0 {
+                row("commands", format!("{}; what they add is not counted", survey.commands))?;
+            }
+            let free = self.free_bytes.map(|bytes| format!(", of {} that are free", mib(bytes)));
+            let memory = mib(survey.memory_bytes);
+            row("memory", format!("about {memory} MiB{}", free.unwrap_or_default()))?;
+            row("problems", format!("{}{}", survey.problems.count, survey.problems.lines()))?;
+        }
+        if self.skipped > 0 {
+            row("skipped", format!("{} keys", self.skipped))?;
+        }
+        survey.notes.iter().try_for_each(|note| writeln!(out, "note: {note}"))
+    }
+}

@@ -1,0 +1,127 @@
+//! The commands that a source passes on in a form which the cluster would refuse, or would take in
+//! another sense. A source passes on only what has succeeded there.
+
+use std::sync::atomic::Ordering::SeqCst;
+
+use quorate_api::{Args, OwnedArgs};
+
+use super::commands::{Meaning, is, number};
+use super::sink::Skip;
+
+/// HPEXPIREAT with XX and LT, which Valkey allows together. No single command has that effect.
+const SHORTEN: &str = "for at = 2, #ARGV do
+  if redis.call('HPEXPIRETIME', KEYS[1], 'FIELDS', 1, ARGV[at])[1] >= 0 then
+    redis.call('HPEXPIREAT', KEYS[1], ARGV[1], 'LT', 'FIELDS', 1, ARGV[at])
+  end
+end";
+
+/// What the cluster gets for `args`.
+pub(crate) fn of(args: Args<'_>, skip: &Skip) -> Meaning {
+    match args.at(0).to_ascii_uppercase().as_slice() {
+        b"XADD" | b"XTRIM" => stream(args, skip),
+        b"HPEXPIREAT" => field_deadlines(args),
+        b"SET" => one_of_each(args, 3),
+        b"MSETEX" => one_of_each(args, count(args.at(1)).saturating_mul(2).saturating_add(2)),
+        b"HSETEX" => one_of_each(args, 2),
+        // The cluster may have had a library of that name before the import.
+        b"FUNCTION" if is(args.at(1), "LOAD") && args.len() == 3 => {
+            instead([args.at(0), args.at(1), b"REPLACE", args.at(2)])
+        }
+        b"FUNCTION" if is(args.at(1), "RESTORE") && !is(args.at(3), "FLUSH") => {
+            instead([args.at(0), args.at(1), args.at(2), b"REPLACE"])
+        }
+        _ => Meaning::Same,
+    }
+}
+
+fn instead(words: impl IntoIterator<Item: AsRef<[u8]>>) -> Meaning {
+    Meaning::Instead(OwnedArgs::new(words))
+}
+
+fn count(word: &[u8]) -> usize {
+    number(word).and_then(|count| usize::try_from(count).ok()).unwrap_or(0)
+}
+
+/// A command whose options begin at `from`, with only the last of several lifetimes, and with none
+/// of several conditions: they have held.
+fn one_of_each(args: Args<'_>, from: usize) -> Meaning {
+    let (mut lifetimes, mut conditions, mut at) = (Vec::new(), Vec::new(), from);
+    while let Some(word) = args.get(at) {
+        let (kind, words) = match word.to_ascii_uppercase().as_slice() {
+            b"EX" | b"PX" | b"EXAT" | b"PXAT" => (&mut lifetimes, 2),
+            b"KEEPTTL" => (&mut lifetimes, 1),
+            b"IFEQ" | b"IFNE" | b"IFDEQ" | b"IFDNE" => (&mut conditions, 2),
+            b"NX" | b"XX" | b"FNX" | b"FXX" => (&mut conditions, 1),
+            b"GET" => (&mut Vec::new(), 1),
+            _ => break,
+        };
+        kind.push(at..at + words);
+        at += words;
+    }
+    if lifetimes.len() < 2 && conditions.len() < 2 {
+        return Meaning::Same;
+    }
+    let condition = conditions.pop().filter(|_| conditions.is_empty());
+    let kept = [Some(0..from), condition, lifetimes.pop(), Some(at..args.len())];
+    instead(kept.into_iter().flatten().flatten().map(|at| args.at(at)))
+}
+
+/// HPEXPIREAT with at most one condition. The sources allow several, and any number of each.
+fn field_deadlines(args: Args<'_>) -> Meaning {
+    let Some(at) = (3..args.len()).find(|at| is(args.at(*at), "FIELDS")) else {
+        return Meaning::Same;
+    };
+    let end = count(args.at(at + 1)).saturating_add(at + 2).min(args.len());
+    let conditions = Vec::from_iter((3..at).chain(end..args.len()).map(|at| args.at(at)));
+    let has = |name: &str| conditions.iter().any(|word| is(word, name));
+    let (key, ms, words) = (args.at(1), args.at(2), (at..end).map(|at| args.at(at)));
+    // GT holds only for a field with a deadline, so it includes XX.
+    match ["GT", "LT", "NX", "XX"].into_iter().find(|name| has(name)) {
+        Some("LT") if has("XX") => {
+            instead([b"EVAL", SHORTEN.as_bytes(), b"1", key, ms].into_iter().chain(words.skip(2)))
+        }
+        Some(one) if conditions.len() > 1 => {
+            instead([args.at(0), key, ms, one.as_bytes()].into_iter().chain(words))
+        }
+        _ => Meaning::Same,
+    }
+}
+
+/// The options of XADD or XTRIM, each as the places of its words.
+pub(crate) fn stream_options(args: Args<'_>) -> impl Iterator<Item = std::ops::Range<usize>> {
+    let mut at = 2;
+    std::iter::from_fn(move || {
+        let words = match args.at(at).to_ascii_uppercase().as_slice() {
+            b"NOMKSTREAM" | b"KEEPREF" | b"DELREF" | b"ACKED" => 1,
+            b"MAXLEN" | b"MINID" => 2 + usize::from(matches!(args.at(at + 1), b"=" | b"~")),
+            b"LIMIT" | b"IDMPAUTO" => 2,
+            b"IDMP" => 3,
+            _ => return None,
+        };
+        at += words;
+        Some(at - words..at)
+    })
+}
+
+/// XADD or XTRIM without the options that the cluster would refuse. Redis sends an approximate trim
+/// as an exact one but leaves its LIMIT in, which is an error from anybody else.
+fn stream(args: Args<'_>, skip: &Skip) -> Meaning {
+    let (mut kept, mut end, mut is_named) = (vec![0, 1], 2, false);
+    for option in stream_options(args) {
+        let name = args.at(option.start);
+        end = option.end;
+        if is(name, "IDMP") || is(name, "IDMPAUTO") {
+            skip.has_producers.store(true, SeqCst);
+            is_named = true;
+        } else if !is(name, "LIMIT") {
+            kept.extend(option);
+        }
+    }
+    if is_named && args.at(end) == b"*" {
+        // A repeated request has added nothing, and so got no ID. Redis passes it on all the same.
+        return Meaning::Nothing;
+    } else if kept.len() == end {
+        return Meaning::Same;
+    }
+    instead(kept.into_iter().chain(end..args.len()).map(|at| args.at(at)))
+}

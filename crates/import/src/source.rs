@@ -1,0 +1,38 @@
+//! What every kind of source can do.
+
+use std::sync::Arc;
+
+use quorate_client::halt::Outcome;
+
+use super::blocks::Blocks;
+use super::board::Shard;
+use super::compare::Comparison;
+use super::record::{Position, Record};
+use super::survey::Survey;
+
+/// See the top of this file. The methods are called in this order.
+pub(crate) trait Source: Sync {
+    /// What is imported, in words that are equal only if one can go on where the other was.
+    fn identity(&self) -> String;
+
+    fn shards(&self) -> &[Arc<Shard>];
+
+    /// Gets ready to go on from `record`, and tells `survey` what it can know before the copy.
+    fn prepare(&mut self, record: &Record, survey: &mut Survey) -> Outcome<()>;
+
+    /// True if commands are replayed. They rely on keys whose deadlines may pass before they
+    /// arrive.
+    fn holds_expiry(&self) -> bool;
+
+    /// Copies the shard at `at`. If it is followed, this returns only after [`Source::cut_over`].
+    fn copy(&self, at: usize, from: Position, blocks: &mut Blocks) -> Outcome<()>;
+
+    /// Pauses the source's writes, and waits until the cluster has them all. Returns what the user
+    /// must know about the pause.
+    fn cut_over(&self) -> Outcome<Vec<String>> {
+        Ok(Vec::new())
+    }
+
+    /// Gives `comparison` what the cluster must have now.
+    fn compare(&self, survey: &Survey, comparison: &mut Comparison) -> Outcome<()>;
+}

@@ -1,0 +1,199 @@
+//! Lists the data of a source and finds what can't be imported, before anything is written.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_api::Args;
+use quorate_api::functions::Library;
+use quorate_api::limits::LIBRARIES_BYTES_MAX;
+use quorate_client::halt::{Halt, Outcome, key_name};
+use quorate_client::redis::connection::{field, items};
+use quorate_rdb::{Key, Kind, Piece, Quoted, Rebuild, libraries};
+use quorate_resp::Value;
+use quorate_script::portable;
+
+use super::commands::{self, Meaning, is};
+use super::sink::{Pieces, Sink};
+
+/// How many problems are listed.
+const LISTED_MAX: usize = 50;
+/// A smaller piece is within every limit.
+const HARMLESS_BYTES: usize = 64 * 1024;
+const HARMLESS_ELEMENTS: usize = 8 * 1024;
+/// What the memory engine needs for a key besides its bytes, and more if it has a deadline.
+const KEY_BYTES: u64 = 72;
+const DEADLINE_BYTES: u64 = 40;
+/// What it needs more for a field with a deadline, and for the records of a consumer group.
+const FIELD_DEADLINE_BYTES: u64 = 110;
+const GROUP_BYTES: u64 = 280;
+
+/// Things that are wrong: the first ones, and how many.
+#[derive(Debug, Default)]
+pub(crate) struct Findings {
+    pub(crate) listed: Vec<String>,
+    pub(crate) count: u64,
+}
+
+impl Findings {
+    pub(crate) fn add(&mut self, text: String) {
+        self.count += 1;
+        if self.listed.len() < LISTED_MAX {
+            self.listed.push(text);
+        }
+    }
+
+    /// One in each line.
+    pub(crate) fn lines(&self) -> String {
+        let more = self.count - self.listed.len() as u64;
+        let more = (more > 0).then(|| format!("and {more} more"));
+        self.listed.iter().chain(&more).map(|line| format!("\n  {line}")).collect()
+    }
+}
+
+/// The keys of one database.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Count {
+    pub(crate) keys: u64,
+    /// Those of them that have a deadline, or a field with one.
+    pub(crate) expiring: u64,
+}
+
+/// See the top of this file.
+#[derive(Debug, Default)]
+pub(crate) struct Survey {
+    pub(crate) databases: BTreeMap<u64, Count>,
+    pub(crate) kinds: BTreeMap<&'static str, u64>,
+    /// By their names, since every shard has them.
+    pub(crate) libraries: BTreeMap<Vec<u8>, Library>,
+    libraries_bytes: usize,
+    pub(crate) commands: u64,
+    /// An estimate for the memory engine.
+    pub(crate) memory_bytes: u64,
+    pub(crate) problems: Findings,
+    pub(crate) notes: Vec<String>,
+    /// A stream remembers requests of XADD IDMP.
+    pub(crate) has_producers: bool,
+}
+
+impl Survey {
+    /// Counts a command of an append-only file, and looks into the value or the code that it has.
+    pub(crate) fn command(&mut self, db: u64, args: Args<'_>, meaning: &Meaning) -> Outcome<()> {
+        self.commands += 1;
+        // Later commands may remove what this one adds, so it is not counted.
+        let mut alone = Self::default();
+        let is_function = |name| is(args.at(0), "FUNCTION") && is(args.at(1), name);
+        if matches!(meaning, Meaning::Restore) {
+            commands::restore(db, args, &mut alone)?;
+        } else if is_function("LOAD") {
+            alone.library(args.at(args.len() - 1).to_vec())?;
+        } else if is_function("RESTORE") {
+            match libraries::read(args.at(2)) {
+                Ok(codes) => codes.into_iter().try_for_each(|code| alone.library(code))?,
+                Err(error) => alone.unfit(format!("FUNCTION RESTORE: {}", error.cause))?,
+            }
+        }
+        alone.problems.listed.into_iter().try_for_each(|why| self.unfit(why))
+    }
+
+    /// Looks at the libraries that the cluster has already, in a reply of FUNCTION LIST.
+    pub(crate) fn own_libraries(&mut self, listed: &Value) {
+        let name = |of: &Value, name| match field(of, name) {
+            Value::Bulk(name) => name.to_vec(),
+            _ => Vec::new(),
+        };
+        let functions = self.libraries.values().flat_map(|library| &library.functions);
+        let functions = BTreeSet::from_iter(functions.map(|it| it.name.to_ascii_lowercase()));
+        for own in items(listed) {
+            let library = name(own, "library_name");
+            if self.libraries.contains_key(&library) {
+                continue;
+            }
+            let text = format!("the cluster has the library {} already", Quoted(&library));
+            let mut names = items(field(own, "functions")).iter().map(|it| name(it, "name"));
+            if let Some(name) = names.find(|name| functions.contains(&name.to_ascii_lowercase())) {
+                self.problems.add(format!(
+                    "{text}, and the source has its function {} in another one: send the cluster \
+                     FUNCTION DELETE",
+                    Quoted(&name)
+                ));
+            } else if self.notes.len() < LISTED_MAX {
+                self.notes.push(format!("{text}, which is not in the source's snapshot"));
+            }
+        }
+    }
+}
+
+impl Sink for Survey {
+    fn key(&mut self, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
+        let mut expires = key.deadline_ms.is_some();
+        let mut bytes = KEY_BYTES + u64::from(expires) * DEADLINE_BYTES + key.name.len() as u64;
+        while let Some(piece) = pieces()? {
+            let (size, elements) = (piece.bytes(), piece.elements());
+            if size > HARMLESS_BYTES || elements > HARMLESS_ELEMENTS {
+                let unfit = |why| Halt::Unfit(format!("{}: {why}", key_name(key.db, &key.name)));
+                Rebuild::new(&key.name, None).command(&piece).map_err(unfit)?;
+            }
+            bytes += (size + elements * element_bytes(key.kind, elements)) as u64;
+            match &piece {
+                Piece::Hash(fields) => {
+                    let count = fields.iter().filter(|it| it.deadline_ms.is_some()).count() as u64;
+                    expires |= count > 0;
+                    bytes += count * FIELD_DEADLINE_BYTES;
+                }
+                Piece::Group(_) => bytes += GROUP_BYTES,
+                Piece::Producers(_) => self.has_producers = true,
+                _ => {}
+            }
+        }
+        let count = self.databases.entry(key.db).or_default();
+        count.keys += 1;
+        count.expiring += u64::from(expires);
+        *self.kinds.entry(key.kind.name()).or_default() += 1;
+        self.memory_bytes += bytes;
+        Ok(())
+    }
+
+    fn library(&mut self, code: Vec<u8>) -> Outcome<()> {
+        let library = match portable::load(&code) {
+            Ok(library) => library,
+            Err(why) => {
+                let head = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
+                return self
+                    .unfit(format!("Quorate can't load the library {}: {why}", Quoted(head)));
+            }
+        };
+        if self.libraries_bytes > LIBRARIES_BYTES_MAX {
+            return Ok(());
+        }
+        self.libraries_bytes += library.bytes();
+        let replaced = self.libraries.insert(library.name.to_vec(), library);
+        self.libraries_bytes -= replaced.map_or(0, |library| library.bytes());
+        if self.libraries_bytes > LIBRARIES_BYTES_MAX {
+            self.problems.add(format!("the functions have more than {LIBRARIES_BYTES_MAX} bytes"));
+        }
+        Ok(())
+    }
+
+    fn module(&mut self, name: String) {
+        let note = format!("the settings of the module {name} are not copied");
+        if !self.notes.contains(&note) && self.notes.len() < LISTED_MAX {
+            self.notes.push(note);
+        }
+    }
+
+    fn unfit(&mut self, why: String) -> Outcome<()> {
+        self.problems.add(why);
+        Ok(())
+    }
+}
+
+/// What an element needs besides its bytes. Small collections are packed into one record.
+fn element_bytes(kind: Kind, elements: usize) -> usize {
+    match kind {
+        Kind::String => 0,
+        _ if elements <= 128 && kind != Kind::Stream => 3,
+        Kind::List => 24,
+        Kind::Hash | Kind::Set => 32,
+        Kind::Stream => 40,
+        Kind::Zset => 80,
+    }
+}

@@ -1,0 +1,178 @@
+//! The cluster that receives an import: a connection to any node that serves, and the import's
+//! progress as stored there.
+
+use std::collections::BTreeMap;
+
+use quorate::address::Address;
+use quorate_client::halt::{Halt, Outcome};
+use quorate_client::redis::Cluster;
+use quorate_client::redis::connection::{
+    Connection, Endpoint, Info, encoded, items, put_command, text,
+};
+use quorate_resp::Value;
+
+use super::board::Retries;
+use super::record::Record;
+
+/// The import that the cluster has.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Status {
+    /// Its last step; 0 if there is none.
+    pub(crate) step: u64,
+    /// `None` if there is none, or if another program has written it.
+    pub(crate) record: Option<Record>,
+    pub(crate) holds_expiry: bool,
+}
+
+/// The cluster, with the patience of an import: it outlasts an election.
+pub(crate) struct Target(Cluster);
+
+fn greet(connection: &mut Connection) -> Outcome<Vec<String>> {
+    // The node's default may be to read what is old.
+    if let Value::Error(why) = connection.call(&["CLIENT", "CONSISTENCY", "LINEARIZABLE"])? {
+        return Err(Halt::Failed(format!(
+            "{} does not answer as Quorate does: {why}",
+            connection.addr
+        )));
+    }
+    Ok(others(&connection.call(&["ROLE"])?))
+}
+
+impl Target {
+    /// Connects to the first of `addrs` that answers.
+    pub(crate) fn open(way_in: &Endpoint, addrs: &[String]) -> Outcome<Self> {
+        let mut cluster = Cluster::greeted(way_in.clone(), addrs.to_vec(), greet);
+        match cluster.on_any(|_| true, |_| Ok(())) {
+            Ok(()) => Ok(Self(cluster)),
+            Err(why) => Err(Halt::Failed(format!("{why}; --addr names the cluster's nodes"))),
+        }
+    }
+
+    /// The same nodes, for a connection of its own.
+    pub(crate) fn another(&self) -> Self {
+        Self(self.0.another())
+    }
+
+    pub(crate) fn connection(&mut self) -> Outcome<&mut Connection> {
+        self.0.connection()
+    }
+
+    /// Closes the connection. The next one goes to another node.
+    pub(crate) fn leave(&mut self) {
+        self.0.leave();
+    }
+
+    /// Does `work`, and again on other nodes as long as it fails in a way that may pass.
+    pub(crate) fn retry<T>(
+        &mut self,
+        mut work: impl FnMut(&mut Connection) -> Outcome<T>,
+    ) -> Outcome<T> {
+        Retries::run(|| self.connection().and_then(&mut work).inspect_err(|_| self.leave()))
+    }
+
+    /// The replies to `count` reads.
+    pub(crate) fn read(&mut self, commands: &[u8], count: usize) -> Outcome<Vec<Value>> {
+        self.retry(|connection| {
+            connection.send(commands)?;
+            (0..count).map(|_| connection.answer()).collect()
+        })
+    }
+
+    pub(crate) fn info(&mut self, section: &str) -> Outcome<Info> {
+        self.retry(|connection| connection.info(section))
+    }
+
+    /// The number of keys in each database that has some.
+    pub(crate) fn sizes(&mut self) -> Outcome<BTreeMap<u64, u64>> {
+        let mut sizes = BTreeMap::new();
+        for db in 0..quorate_api::limits::DATABASES {
+            let mut commands = encoded(&["SELECT", &db.to_string()]);
+            put_command(&mut commands, &["DBSIZE"]);
+            match self.read(&commands, 2)?.pop() {
+                Some(Value::Int(0)) => {}
+                Some(Value::Int(keys)) => drop(sizes.insert(db.into(), keys.unsigned_abs())),
+                other => return Err(Halt::Failed(format!("DBSIZE is answered with {other:?}"))),
+            }
+        }
+        Ok(sizes)
+    }
+
+    pub(crate) fn status(&mut self) -> Outcome<Status> {
+        self.retry(status)
+    }
+
+    /// Makes `step` the one after `previous`, together with `commands`.
+    pub(crate) fn step(
+        &mut self,
+        [previous, step]: [u64; 2],
+        record: &Record,
+        holds_expiry: bool,
+        commands: &[&[&str]],
+    ) -> Outcome<()> {
+        let ends = commands.contains(&END);
+        let mut block = head([previous, step], record, holds_expiry);
+        commands.iter().for_each(|words| put_command(&mut block, words));
+        put_command(&mut block, &["EXEC"]);
+        self.retry(|connection| {
+            connection.send(&block)?;
+            let replies = (0..commands.len() + 3).map(|_| connection.answer());
+            let replies = replies.collect::<Outcome<Vec<_>>>()?;
+            let mut all = replies.iter().chain(replies.last().map_or(&[][..], items));
+            if let Some(Value::Error(why)) = all.find(|it| matches!(it, Value::Error(_))) {
+                return Err(Halt::Failed(format!("{}: {why}", connection.addr)));
+            }
+            // An earlier attempt may have taken effect.
+            let wanted = if ends { 0 } else { step };
+            if replies.last() == Some(&Value::Nil) && status(connection)?.step != wanted {
+                return Err(displaced());
+            }
+            Ok(())
+        })
+    }
+}
+
+/// Ends the import in the cluster.
+pub(crate) const END: &[&str] = &["IMPORT", "END"];
+
+pub(crate) fn displaced() -> Halt {
+    Halt::Failed("another import writes to this cluster, or IMPORT END has ended this one".into())
+}
+
+/// The beginning of the block for `step`, which runs only after `previous`.
+pub(crate) fn head([previous, step]: [u64; 2], record: &Record, holds_expiry: bool) -> Vec<u8> {
+    let words = ["IMPORT", "STEP", &previous.to_string(), &step.to_string(), &record.encode()];
+    let words: Vec<_> = words.into_iter().chain(holds_expiry.then_some("HOLD")).collect();
+    let mut head = encoded(&["MULTI"]);
+    put_command(&mut head, &words);
+    head
+}
+
+pub(crate) fn status(connection: &mut Connection) -> Outcome<Status> {
+    let reply = connection.call(&["IMPORT", "STATUS"])?;
+    let why = match (&reply, items(&reply)) {
+        (Value::Nil, _) => return Ok(Status::default()),
+        (_, [Value::Int(step), Value::Bulk(record), Value::Int(holds)]) => {
+            let (step, record) = (step.unsigned_abs(), Record::decode(record));
+            return Ok(Status { step, record, holds_expiry: *holds == 1 });
+        }
+        (Value::Error(why), _) if why.contains("unknown command") => {
+            "its version can't import: upgrade the cluster first".to_owned()
+        }
+        (Value::Error(why), _) => why.clone(),
+        (other, _) => format!("IMPORT STATUS is answered with {other:?}"),
+    };
+    Err(Halt::Failed(why).within(&connection.addr))
+}
+
+/// The other members that a reply of ROLE names: the followers, or the leader.
+fn others(role: &Value) -> Vec<String> {
+    let addr = |words: &[Value]| {
+        let (host, port) = (text(words.first()?)?, text(words.get(1)?)?.parse().ok()?);
+        (port != 0).then(|| Address { host, port }.to_string())
+    };
+    match items(role) {
+        [_, _, Value::Array(followers)] => followers.iter().map(items).filter_map(addr).collect(),
+        [_, leader @ ..] => addr(leader).into_iter().collect(),
+        [] => Vec::new(),
+    }
+}

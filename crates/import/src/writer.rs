@@ -1,0 +1,140 @@
+//! Sends blocks to the cluster, several at a time, and again after a break.
+//!
+//! A block is kept until it is known to be applied. After any failure the cluster's last step says
+//! which ones were. Sending the others again is safe even if their first copies still arrive.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::mpsc::Receiver;
+
+use quorate_client::halt::{Halt, Outcome};
+use quorate_client::redis::connection::Connection;
+use quorate_resp::Value;
+
+use super::blocks::Block;
+use super::board::{Retries, Shard, locked};
+use super::record::Record;
+use super::target::{self, Target};
+
+/// Blocks that may be unanswered: enough to keep the log and the state machine busy at once.
+const FLYING_MAX: usize = 8;
+const FLYING_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+/// See the top of this file.
+pub(crate) struct Writer<'a> {
+    target: Target,
+    shards: &'a [Arc<Shard>],
+    /// As the last block in `flying` leaves it.
+    record: Record,
+    /// The last step that is known to be applied.
+    step: u64,
+    /// The blocks of the next steps, each with its head.
+    flying: VecDeque<(Vec<u8>, Block)>,
+    /// How many of them were sent on the present connection.
+    sent: usize,
+}
+
+impl<'a> Writer<'a> {
+    pub(crate) fn new(target: Target, shards: &'a [Arc<Shard>], record: Record, step: u64) -> Self {
+        Self { target, shards, record, step, flying: VecDeque::new(), sent: 0 }
+    }
+
+    /// Writes all of `blocks`; returns the last step and its record.
+    pub(crate) fn run(mut self, blocks: &Receiver<Block>) -> Outcome<(u64, Record)> {
+        let mut retries = Retries::default();
+        loop {
+            if self.flying.is_empty() {
+                let Ok(block) = blocks.recv() else { return Ok((self.step, self.record)) };
+                self.take(block);
+            }
+            while self.has_space()
+                && let Ok(block) = blocks.try_recv()
+            {
+                self.take(block);
+            }
+            let step = self.step;
+            if let Err(halt) = self.advance() {
+                retries.after(halt)?;
+                self.target.leave();
+                self.sent = 0;
+                self.catch_up()?;
+            }
+            if self.step != step {
+                retries = Retries::default();
+            }
+        }
+    }
+
+    fn has_space(&self) -> bool {
+        let bytes: usize = self.flying.iter().map(|(_, block)| block.bytes.len()).sum();
+        self.flying.len() < FLYING_MAX && bytes < FLYING_BYTES_MAX
+    }
+
+    fn take(&mut self, block: Block) {
+        if let Some(shard) = self.shards.get(block.shard) {
+            let id = locked(&shard.id).clone();
+            self.record.shards.insert(shard.name.clone(), (id, block.position));
+        }
+        let previous = self.step + self.flying.len() as u64;
+        self.flying.push_back((target::head([previous, previous + 1], &self.record, false), block));
+    }
+
+    /// Sends what was not sent, and waits for the oldest block.
+    fn advance(&mut self) -> Outcome<()> {
+        let connection = self.target.connection()?;
+        for (head, block) in self.flying.iter().skip(self.sent) {
+            connection.send(head)?;
+            connection.send(&block.bytes)?;
+        }
+        self.sent = self.flying.len().saturating_sub(1);
+        if let Some((_, oldest)) = self.flying.front() {
+            await_block(connection, oldest)?;
+            self.applied();
+        }
+        Ok(())
+    }
+
+    /// The oldest block is applied.
+    fn applied(&mut self) {
+        let Some((_, block)) = self.flying.pop_front() else { return };
+        self.step += 1;
+        if let Some((shard, reached)) = self.shards.get(block.shard).zip(block.position.reached()) {
+            shard.apply(reached);
+        }
+    }
+
+    /// Asks which blocks were applied although their answers are lost.
+    fn catch_up(&mut self) -> Outcome<()> {
+        let applied = self.target.status()?.step.checked_sub(self.step);
+        let applied = applied.filter(|count| *count <= self.flying.len() as u64);
+        (0..applied.ok_or_else(target::displaced)?).for_each(|_| self.applied());
+        Ok(())
+    }
+}
+
+/// Reads the replies to MULTI, the step, the block's commands and EXEC.
+fn await_block(connection: &mut Connection, block: &Block) -> Outcome<()> {
+    let refused = |at: usize, why: &str| match at.checked_sub(1) {
+        Some(at) => format!("the cluster refuses {}: {why}", block.describe(at)),
+        None => format!("the cluster refuses a transaction: {why}"),
+    };
+    for at in 0..block.commands + 2 {
+        if let Value::Error(why) = connection.answer()? {
+            return Err(Halt::Failed(refused(at.saturating_sub(1), &why)));
+        }
+    }
+    match connection.answer()? {
+        // The block's other commands have taken effect, and the position is beyond it.
+        Value::Array(replies) => {
+            replies.iter().enumerate().try_for_each(|(at, reply)| match reply {
+                Value::Error(why) => Err(Halt::Spoiled(refused(at, why))),
+                _ => Ok(()),
+            })
+        }
+        Value::Error(why) if why.contains("OOM") => {
+            Err(Halt::Failed(format!("{}; give the nodes a larger --max-memory", refused(0, &why))))
+        }
+        Value::Error(why) => Err(Halt::Failed(refused(0, &why))),
+        _ => Err(connection.broken("a transaction of the import was out of order")),
+    }
+}
