@@ -1,6 +1,7 @@
 //! Users with rights of their own, on all nodes at once.
 
 mod diagnostics;
+mod logins;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

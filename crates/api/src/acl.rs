@@ -6,6 +6,7 @@
 
 mod allowed;
 mod denied;
+mod login;
 mod proof;
 mod roles;
 mod selector;
@@ -16,7 +17,8 @@ mod watch_rights;
 
 pub(crate) use denied::full_name;
 pub use denied::{Denied, IN_SCRIPT};
-pub use proof::{Caller, Proof};
+pub use login::{Logins, Way};
+pub use proof::{Caller, Ended, Proof};
 pub use roles::{Permission, ROLES_FORMAT, ROOT, Role, Roles, gives_a_role};
 pub use selector::Wrong;
 pub use user::{Rules, User, digest, merge, sought};

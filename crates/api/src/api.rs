@@ -1,4 +1,6 @@
 //! The two interfaces: [`Api`] for a front-end, [`Session`] for one of its connections.
+//!
+//! No method has a default. A relay that forgot one, such as [`Session::act_under`], would compile.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -7,7 +9,7 @@ use std::task::{Context, Poll};
 
 use crate::acl::{AclVersion, Roster};
 use crate::backup::{self, Backing};
-use crate::channels::{Channels, NoChannels};
+use crate::channels::Channels;
 use crate::tracking::{Invalidations, Tracker, TrackingFigures};
 use crate::versioned::watch::WatchStream;
 use crate::{AdminReply, AdminRequest, Call, Consistency, Error, Reply, Status, Transaction};
@@ -28,79 +30,47 @@ pub trait Api {
     /// The member's own view of itself and its group; cheap, never waits.
     fn status(&self) -> Status;
     /// All its figures, with those of its front-ends; never waits.
-    fn figures(&self) -> crate::Figures {
-        crate::Figures::of(&self.status(), env!("CARGO_PKG_VERSION"))
-    }
+    fn figures(&self) -> crate::Figures;
     /// Which nodes clients should use; cheap, never waits.
-    fn topology(&self) -> crate::Topology {
-        crate::Topology::of(&self.status())
-    }
+    fn topology(&self) -> crate::Topology;
     /// True while the data is being read back after a start: every submission would fail with
     /// [`Error::loading`].
-    fn is_loading(&self) -> bool {
-        false
-    }
+    fn is_loading(&self) -> bool;
     /// Membership and the like; resolves when it is done, or failed.
     fn administer(&self, request: AdminRequest) -> Administering;
-    /// A backup of the state as it is once `consistency` holds, while the member goes on. A member
-    /// that makes none (a front-end's test double) says so.
-    fn back_up(&self, consistency: Consistency) -> Backing {
-        backup::none(consistency)
-    }
+    /// A backup of the state as it is once `consistency` holds, while the member goes on.
+    fn back_up(&self, consistency: Consistency) -> Backing;
     /// A linearizable backup that does not count as sent: it is not verified yet.
-    fn back_up_on_schedule(&self) -> Backing {
-        self.back_up(Consistency::Linearizable)
-    }
+    fn back_up_on_schedule(&self) -> Backing;
     /// As [`Api::back_up`], for an RDB file. An empty piece follows the last one of a complete
     /// file.
-    fn export(&self, _: backup::Export, consistency: Consistency) -> Backing {
-        backup::none(consistency)
-    }
+    fn export(&self, export: backup::Export, consistency: Consistency) -> Backing;
     /// Frees something large where nobody waits for it: a million elements take some ten
     /// milliseconds.
-    fn free(&self, garbage: Box<dyn Send>) {
-        drop(garbage);
-    }
-    /// The users as this member has applied them. A test double has none.
-    fn roster(&self) -> Rc<Roster> {
-        Rc::default()
-    }
+    fn free(&self, garbage: Box<dyn Send>);
+    /// The users as this member has applied them.
+    fn roster(&self) -> Rc<Roster>;
     /// Resolves when the roster has every change of users that was answered before this call. That
-    /// needs a leader. A test double is never behind.
-    fn catch_up(&self) -> CatchingUp {
-        Box::pin(std::future::ready(Ok(())))
-    }
-    /// The function that has run longest on this member, if any runs. None does on a test double.
-    fn running_function(&self) -> Option<crate::functions::Running> {
-        None
-    }
-    /// True for the call of a script or a function with the flag `no-writes`. A test double knows
-    /// none.
-    fn is_read_only_script(&self, _: &crate::Spec, _: crate::Args<'_>) -> bool {
-        false
-    }
-    /// Pub/sub between the clients of all members. A test double may have none.
-    fn channels(&self) -> Rc<dyn Channels> {
-        Rc::new(NoChannels)
-    }
-    /// What is tracked for the caches of clients. A test double tracks nothing.
-    fn tracking(&self) -> TrackingFigures {
-        TrackingFigures::default()
-    }
+    /// needs a leader.
+    fn catch_up(&self) -> CatchingUp;
+    /// The function that has run longest on this member, if any runs.
+    fn running_function(&self) -> Option<crate::functions::Running>;
+    /// True for the call of a script or a function with the flag `no-writes`.
+    fn is_read_only_script(&self, spec: &crate::Spec, args: crate::Args<'_>) -> bool;
+    /// Pub/sub between the clients of all members.
+    fn channels(&self) -> Rc<dyn Channels>;
+    /// What is tracked for the caches of clients.
+    fn tracking(&self) -> TrackingFigures;
     /// Limits the keys that are tracked; with 0, only their memory is limited.
-    fn limit_tracking(&self, _keys_max: usize) {}
+    fn limit_tracking(&self, keys_max: usize);
     /// The revision of the versioned keys that this member has applied; cheap, never waits. It is 0
-    /// while the member loads its data, and on a test double.
-    fn revision(&self) -> i64 {
-        0
-    }
+    /// while the member loads its data.
+    fn revision(&self) -> i64;
     /// Opens a stream of watchers of versioned keys. It ends when the rights of this version do.
     ///
     /// # Errors
-    /// The member is loading its data, has too many streams, or is a test double.
-    fn watch(&self, _: AclVersion) -> Result<Box<dyn WatchStream>, Error> {
-        Err(Error::not_applied("this member has no watchers"))
-    }
+    /// The member is loading its data, or has too many streams.
+    fn watch(&self, acl_version: AclVersion) -> Result<Box<dyn WatchStream>, Error>;
 }
 
 /// One connection's thread of commands.
@@ -125,27 +95,21 @@ pub trait Session {
     fn set_consistency(&mut self, consistency: Option<Consistency>);
     /// Commands submitted from now on were checked under these rights; before the first call, they
     /// are nobody's.
-    fn act_under(&mut self, _: AclVersion) {}
+    fn act_under(&mut self, acl_version: AclVersion);
     /// The highest log index whose effects this session has seen in an answer.
     fn seen_index(&self) -> u64;
     /// True while a command has found nothing and waits (BLPOP). Dropping the session ends that,
     /// and nothing is removed for it any more. Commands after it must not be submitted before its
     /// answer: they would not wait for it.
-    fn is_waiting(&self) -> bool {
-        false
-    }
+    fn is_waiting(&self) -> bool;
     /// True while something may have been removed for the command that waits, or may still be. Only
     /// a leader can say that it was not, so [`Session::cut_short`] then needs one.
-    fn may_be_served(&self) -> bool {
-        false
-    }
+    fn may_be_served(&self) -> bool;
     /// Ends such a wait as if its time were over. The answer comes as any other.
-    fn cut_short(&mut self) {}
+    fn cut_short(&mut self);
     /// Begins to track keys for this session's cache. Invalidations go into the queue.
     ///
     /// # Errors
-    /// The member is still loading its data, or is a test double.
-    fn track(&mut self, _: Rc<Invalidations>) -> Result<Box<dyn Tracker>, Error> {
-        Err(Error::not_applied("this member tracks no keys"))
-    }
+    /// The member is still loading its data.
+    fn track(&mut self, queue: Rc<Invalidations>) -> Result<Box<dyn Tracker>, Error>;
 }

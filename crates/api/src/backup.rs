@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 pub use self::history::{
     Age, BackupStatus, Failure, HISTORY_BYTES_MAX, History, Maker, Schedule, Success,
 };
-use crate::{Consistency, Error};
+use crate::Error;
 
 /// A backup file that is being made: its parts, in order, as fast as the reader takes them.
 #[derive(Debug)]
@@ -69,9 +69,4 @@ pub struct Export {
 impl Export {
     /// The auxiliary field that says how many versioned keys the file lacks, if any.
     pub const LEFT_OUT: &str = "quorate-versioned-keys-left-out";
-}
-
-/// The answer of a member that can't make backups.
-pub(crate) fn none(_: Consistency) -> Backing {
-    Box::pin(std::future::ready(Err(Error::not_applied("this member makes no backups"))))
 }

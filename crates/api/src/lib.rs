@@ -32,6 +32,8 @@ pub mod size;
 pub mod slot;
 pub mod status;
 pub mod stream_fields;
+#[doc(hidden)]
+pub mod stub;
 pub mod topology;
 pub mod tracking;
 pub mod versioned;

@@ -2,7 +2,6 @@
 //! may take minutes: supervisors and clients must be told that the node is starting.
 
 use std::cell::OnceCell;
-use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -15,8 +14,8 @@ use quorate_api::status::Role;
 use quorate_api::tracking::{Invalidations, Tracker, TrackingFigures};
 use quorate_api::versioned::watch::WatchStream;
 use quorate_api::{
-    AdminRequest, Answer, Api, Call, Channels, Consistency, Error, Figures, OwnedCall, Session,
-    Status, Transaction,
+    AdminRequest, Answer, Api, Call, Channels, Consistency, Error, Figures, Session, Status,
+    Transaction,
 };
 use quorate_node::{Config, Node};
 use tokio::sync::watch;
@@ -124,22 +123,14 @@ impl Api for Member {
     }
 
     fn catch_up(&self) -> CatchingUp {
-        let (member, mut session) = (self.clone(), self.open());
-        // Any linearizable read will do. This one counts neither as a hit nor as a miss.
-        let read = OwnedCall::new(["REVISIONS", ""]).expect("a command of the table");
-        session.submit(read.as_call());
-        Box::pin(async move {
-            poll_fn(|cx| session.poll_answer(cx)).await?;
-            // A follower with a full disk lets the leader answer its reads.
-            if member.status().applied < session.seen_index() {
-                return Err(Error::not_applied(
-                    "this node is behind, and can't confirm a login: ask another node",
-                ));
-            }
-            // Asking for the roster brings it up to date.
-            drop(member.roster());
-            Ok(())
-        })
+        match self.node() {
+            Some(node) => node.catch_up(),
+            None => Box::pin(std::future::ready(Err(Error::loading()))),
+        }
+    }
+
+    fn topology(&self) -> quorate_api::Topology {
+        quorate_api::Topology::of(&self.status())
     }
 
     fn running_function(&self) -> Option<quorate_api::functions::Running> {

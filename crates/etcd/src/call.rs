@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, header};
-use quorate_api::acl::{AclVersion, Caller, Known, Proof};
+use quorate_api::acl::{AclVersion, Caller, Ended, Known, Proof};
 use quorate_api::audit::{OpenRecord, Outcome, Record, Subject};
 use quorate_api::limits::{
     COMMAND_BYTES_MAX, ETCD_CALLS_MAX, ETCD_CONNECTION_CALLS_MAX, ETCD_SMALL_REQUEST_BYTES_MAX,
@@ -189,21 +189,14 @@ impl Call {
     /// The rights that the caller has now, and its user unless that has all of them.
     pub(crate) fn user(&self) -> Result<(AclVersion, Option<Arc<Known>>), Status> {
         let users = self.server.api.roster().users();
-        // The client logs in again, and repeats its call.
-        let changed = || Status::INVALID_TOKEN.because("this login has ended");
-        let (known, proof) = match self.caller.as_ref().ok_or(Status::NO_USER)? {
-            Caller::Free(rights) => {
-                return users.uphold(*rights).then_some((*rights, None)).ok_or_else(changed);
+        let now = self.caller.as_ref().ok_or(Status::NO_USER)?.now(&users);
+        now.map(|(rights, known)| (rights, known.cloned())).map_err(|ended| {
+            if ended == Ended::Revoked {
+                self.note(Record::of_revoked_login);
             }
-            Caller::Known(known, proof) => (known, proof),
-        };
-        let now =
-            users.get(&known.name).filter(|now| now.born == known.born).ok_or_else(changed)?;
-        if !proof.holds_for(&now.user) {
-            self.note(Record::of_revoked_login);
-            return Err(changed());
-        }
-        Ok((now.acl_version, Some(Arc::clone(now))))
+            // The client logs in again, and repeats its call.
+            Status::INVALID_TOKEN.because("this login has ended")
+        })
     }
 
     /// Checks that the caller may run `command`. Returns the rights that it has now.
@@ -268,7 +261,8 @@ impl Call {
     /// password that was removed. The next [`Call::check`] finds that out.
     pub(crate) async fn confirm_login(&self) -> Result<(), Error> {
         let Some(caller) = &self.caller else { return Ok(()) };
-        let login = self.server.logins.proof_of(caller).map(|proof| (caller.name(), proof));
+        let login =
+            self.server.tokens.logins.to_confirm(caller).map(|proof| (caller.name(), proof));
         if login.is_some() && *self.peer.confirmed.borrow() != login {
             self.server.api.catch_up().await?;
             self.peer.confirmed.replace(login);
@@ -372,11 +366,11 @@ fn cut_off() -> Status {
 
 fn identify(server: &Server, peer: &Peer, token: Option<&[u8]>) -> Result<Caller, Status> {
     let users = server.api.roster().users();
-    let anybody = server.logins.anybody(&users);
+    let anybody = server.tokens.anybody(&users);
     // As in etcd, roles count only while clients must log in.
     let counts = |known: &Known| anybody.is_none() || !known.user.has_only_roles();
     if let Some(token) = token.filter(|token| !token.is_empty()) {
-        match server.tokens().user_of(&users, token, server.env.clock.wall_ms()) {
+        match server.current_tokens().user_of(&users, token, server.env.clock.wall_ms()) {
             Some(Caller::Known(known, _)) if !counts(&known) => {}
             Some(caller) => return Ok(caller),
             None if anybody.is_some() && !users.iter().any(|known| counts(known)) => {}

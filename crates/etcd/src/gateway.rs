@@ -141,7 +141,7 @@ impl Exchange<'_> {
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
         let users = self.server.api.roster().users();
-        if !self.peer.has_logged_in.get() && self.server.logins.anybody(&users).is_none() {
+        if !self.peer.has_logged_in.get() && self.server.tokens.anybody(&users).is_none() {
             // Otherwise anybody could keep all connections of the node for ever.
             headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
         }

@@ -158,7 +158,7 @@ async fn overdue(server: &Server, peer: &Peer, is_unwelcome: &Cell<bool>) {
         let is_slow = peer.taken_bytes().wrapping_sub(taken) < missed / READ_SHARE_MIN;
         let is_stalled = peer.missed_bytes() > 0 && is_slow;
         let is_stranger = !peer.has_logged_in.get()
-            && server.logins.anybody(&server.api.roster().users()).is_none()
+            && server.tokens.anybody(&server.api.roster().users()).is_none()
             && server.api.roster().users().certified(&peer.origin.certified_names).is_err();
         if is_stalled || is_unwelcome.replace(is_stranger) && is_stranger {
             tracing::debug!(peer = peer.origin.addr, is_stalled, "a gRPC connection is overdue");

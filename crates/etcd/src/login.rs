@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use hmac::{Hmac, Mac as _};
-use quorate_api::acl::{AclVersion, Caller, DEFAULT_USER, Proof, Users, digest};
+use quorate_api::acl::{Caller, Logins, Users, Way, digest};
 use quorate_env::Rng;
 use sha2::Sha256;
 
@@ -21,11 +21,9 @@ use crate::server::Options;
 const NEVER: [u8; 8] = u64::MAX.to_be_bytes();
 const MAC_BYTES: usize = 32;
 
-/// Checks passwords and tokens.
-pub(crate) struct Logins {
-    /// The hash of the password of `default`, as long as that user has no record.
-    password: Option<String>,
-    is_unlocked: bool,
+/// Makes and checks tokens.
+pub(crate) struct Tokens {
+    pub(crate) logins: Logins,
     /// Those of the cluster's secret; none if there is no secret.
     keys: Vec<Vec<u8>>,
     own_key: OnceCell<Vec<u8>>,
@@ -34,17 +32,10 @@ pub(crate) struct Logins {
     pub(crate) is_alone: Cell<bool>,
 }
 
-/// One way in for a user: the hash of a password, or none if it needs none.
-struct Way<'a> {
-    digest: Option<&'a str>,
-    caller: Caller,
-}
-
-impl Logins {
+impl Tokens {
     pub(crate) fn new(options: &Options, rng: Arc<dyn Rng>) -> Self {
         Self {
-            password: options.password.as_ref().map(|password| digest(password.as_bytes())),
-            is_unlocked: options.is_unlocked,
+            logins: Logins::new(options.password.as_deref(), options.is_unlocked),
             keys: options.token_keys.clone(),
             own_key: OnceCell::new(),
             rng,
@@ -65,33 +56,14 @@ impl Logins {
 
     /// The user of a client that proves nothing, if there is one.
     pub(crate) fn anybody(&self, users: &Users) -> Option<Caller> {
-        match users.get(DEFAULT_USER) {
-            Some(known) if known.user.is_guest() => None,
-            Some(known) => {
-                Proof::Nothing.holds_for(&known.user).then(|| Caller::of(known, Proof::Nothing))
-            }
-            None => self.password.is_none().then_some(Caller::Free(AclVersion::IMPLIED)),
-        }
+        self.logins.anybody(users).filter(|caller| !is_guest(caller))
     }
 
-    /// What `caller` has proved, if a node that is behind could wrongly accept that.
-    pub(crate) fn proof_of(&self, caller: &Caller) -> Option<Proof> {
-        match caller {
-            Caller::Known(_, proof) => Some(proof.clone()),
-            Caller::Free(AclVersion::IMPLIED) => self.password.clone().map(Proof::Password),
-            Caller::Free(_) => None,
-        }
-    }
-
-    /// A token, if the password is right. A name that no user has stands for `default`, as in HTTP:
-    /// etcd's tools often say `root`.
-    pub(crate) fn token(&self, users: &Users, login: (&str, &str)) -> Option<String> {
-        let (name, given) = (login.0.as_bytes(), digest(login.1.as_bytes()));
-        let is_of_default = users.may_mean_default(name)
-            && self.ways(users, DEFAULT_USER).iter().any(|way| way.digest == Some(&given));
-        let name = if is_of_default || users.get(name).is_none() { DEFAULT_USER } else { name };
-        let mut ways = self.ways(users, name).into_iter();
-        let way = ways.find(|way| way.digest.is_none_or(|digest| digest == given))?;
+    /// A token, if the password is right.
+    pub(crate) fn token(&self, users: &Users, (name, password): (&str, &str)) -> Option<String> {
+        let name = self.logins.meant(users, name.as_bytes(), password.as_bytes());
+        let given = digest(password.as_bytes());
+        let way = self.ways(users, name).find(|way| way.admits(&given))?;
         let mac = mac(self.keys().first()?, NEVER, &way).finalize().into_bytes();
         Some(BASE64_URL_SAFE_NO_PAD.encode([&NEVER, &*mac, name].concat()))
     }
@@ -105,27 +77,18 @@ impl Logins {
         let fits = |way: &Way<'_>| {
             self.keys().iter().any(|key| mac(key, *end, way).verify_slice(given).is_ok())
         };
-        let way = self.ways(users, name).into_iter().find(fits)?;
+        let way = self.ways(users, name).find(fits)?;
         (now_ms < u64::from_be_bytes(*end)).then_some(way.caller)
     }
 
-    fn ways<'a>(&'a self, users: &'a Users, name: &[u8]) -> Vec<Way<'a>> {
-        let file = |rights| Way { digest: self.password.as_deref(), caller: Caller::Free(rights) };
-        let Some(known) = users.get(name) else {
-            return Vec::from_iter((name == DEFAULT_USER).then(|| file(AclVersion::IMPLIED)));
-        };
-        let is_unlocked = self.is_unlocked && name == DEFAULT_USER && self.password.is_some();
-        let mut ways = Vec::from_iter(is_unlocked.then(|| file(AclVersion::TRUSTED)));
-        if Proof::Nothing.holds_for(&known.user) && !known.user.is_guest() {
-            ways.push(Way { digest: None, caller: Caller::of(known, Proof::Nothing) });
-        } else if known.user.is_on() {
-            ways.extend(known.user.digests().iter().map(|digest| Way {
-                digest: Some(digest),
-                caller: Caller::of(known, Proof::Password(digest.clone())),
-            }));
-        }
-        ways
+    fn ways<'a>(&'a self, users: &'a Users, name: &[u8]) -> impl Iterator<Item = Way<'a>> {
+        self.logins.ways(users, name).into_iter().filter(|way| !is_guest(&way.caller))
     }
+}
+
+/// While etcd's authentication is enabled, `default` without a password is no user of this API.
+fn is_guest(caller: &Caller) -> bool {
+    matches!(caller, Caller::Known(known, _) if known.user.is_guest())
 }
 
 fn mac(key: &[u8], end: [u8; 8], way: &Way<'_>) -> Hmac<Sha256> {
@@ -141,16 +104,16 @@ fn mac(key: &[u8], end: [u8; 8], way: &Way<'_>) -> Hmac<Sha256> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_api::acl::{Known, User};
+    use quorate_api::acl::{AclVersion, DEFAULT_USER, Known, User};
 
     use super::*;
 
     const YEAR_MS: u64 = 365 * 24 * 60 * 60 * 1000;
 
-    fn logins(keys: &[&str]) -> Logins {
+    fn logins(keys: &[&str]) -> Tokens {
         let token_keys = keys.iter().map(|key| key.as_bytes().to_vec()).collect();
         let options = Options { password: Some("file".into()), token_keys, ..Options::default() };
-        Logins::new(&options, quorate_env::real::env().rng)
+        Tokens::new(&options, quorate_env::real::env().rng)
     }
 
     fn ann(rules: &str, born: u64) -> Users {
@@ -179,7 +142,9 @@ mod tests {
     #[test]
     fn a_token_of_an_older_node_keeps_its_end() {
         let (logins, users, end) = (logins(&["key"]), Users::default(), YEAR_MS.to_be_bytes());
-        let mac = mac(b"key", end, &logins.ways(&users, DEFAULT_USER)[0]).finalize().into_bytes();
+        let mac = mac(b"key", end, &logins.ways(&users, DEFAULT_USER).next().unwrap())
+            .finalize()
+            .into_bytes();
         let token = BASE64_URL_SAFE_NO_PAD.encode([&end, &*mac, DEFAULT_USER].concat());
         assert!(logins.user_of(&users, token.as_bytes(), YEAR_MS - 1).is_some());
         assert!(logins.user_of(&users, token.as_bytes(), YEAR_MS).is_none());

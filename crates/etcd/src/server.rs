@@ -15,7 +15,7 @@ use quorate_env::worker::Worker;
 use quorate_env::{Env, Mono};
 use tokio::sync::{Mutex, watch};
 
-use crate::login::Logins;
+use crate::login::Tokens;
 use crate::messages::ResponseHeader;
 use crate::stats::Stats;
 
@@ -60,7 +60,7 @@ impl fmt::Debug for Options {
 pub struct Server {
     pub(crate) api: Rc<dyn Api>,
     pub(crate) env: Env,
-    pub(crate) logins: Logins,
+    pub(crate) tokens: Tokens,
     pub(crate) audit: Audit,
     pub(crate) http_port: Option<u16>,
     /// The consistency of reads that must see every write.
@@ -96,7 +96,7 @@ impl Server {
     pub fn new(api: Rc<dyn Api>, env: Env, options: Options) -> Rc<Self> {
         Rc::new(Self {
             api,
-            logins: Logins::new(&options, Arc::clone(&env.rng)),
+            tokens: Tokens::new(&options, Arc::clone(&env.rng)),
             env,
             audit: options.audit,
             http_port: options.http_port,
@@ -163,17 +163,17 @@ impl Server {
         last.take_if(|(at, header)| now.since(*at) > HEADER_AGE_MAX || header.cluster_id == 0);
         let (_, header) = last.get_or_insert_with(|| {
             let status = self.api.status();
-            self.logins.is_alone.set(status.members.len() <= 1);
+            self.tokens.is_alone.set(status.members.len() <= 1);
             (now, header_of(&status))
         });
         ResponseHeader { revision, ..*header }
     }
 
-    /// The logins, for work on a token. Its key may depend on the number of members, which is as
+    /// The tokens, for work on a token. Its key may depend on the number of members, which is as
     /// recent as a header.
-    pub(crate) fn tokens(&self) -> &Logins {
+    pub(crate) fn current_tokens(&self) -> &Tokens {
         self.header(0);
-        &self.logins
+        &self.tokens
     }
 
     /// The revision that this node has applied.

@@ -8,7 +8,7 @@ use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use bytes::Bytes;
-use quorate_api::acl::{AclVersion, Caller, Known, Users};
+use quorate_api::acl::{AclVersion, Caller, Ended, Known, Logins, Users};
 use quorate_api::audit::{Actor, Audit, OpenRecord, Outcome, Record, Subject};
 use quorate_api::versioned::watch::{WatchRequest, Watcher};
 use quorate_api::versioned::{Changes, Refusal, Request};
@@ -59,7 +59,7 @@ pub(crate) struct Client {
     pub(crate) audit: Audit,
     /// The node's default for reads.
     consistency: Consistency,
-    has_password: bool,
+    logins: Arc<Logins>,
     peer: Arc<Peer>,
     caller: Caller,
     /// The users as they are now: a caller may have lost rights since its request began.
@@ -141,7 +141,7 @@ impl Client {
             events: Budget::new(options.pending_bytes_max),
             audit: options.audit.clone(),
             consistency: options.consistency,
-            has_password: options.password.is_some(),
+            logins: Arc::new(Logins::new(options.password.as_deref(), options.is_unlocked)),
             peer: Arc::default(),
             caller: Caller::Free(AclVersion::IMPLIED),
             users: options.users.clone(),
@@ -171,23 +171,16 @@ impl Client {
 
     /// Checks that the caller is allowed something. Returns the rights that it has now.
     fn check(&self, check: impl FnOnce(&Known) -> Verdict) -> Result<AclVersion, Problem> {
-        let users = self.users.as_ref().map(watch::Receiver::borrow);
-        match (&self.caller, users) {
-            (Caller::Free(acl_version), None) => Ok(*acl_version),
-            (Caller::Free(acl_version), Some(users)) if users.uphold(*acl_version) => {
-                Ok(*acl_version)
+        let users = self.users.as_ref().map_or_else(Arc::default, |it| Arc::clone(&it.borrow()));
+        match self.caller.now(&users) {
+            Ok((rights, known)) => {
+                known.map_or(Ok(()), |known| check(known)).map_err(|denial| self.deny(*denial))?;
+                Ok(rights)
             }
-            (Caller::Known(known, proof), Some(users)) => {
-                match users.get(&known.name) {
-                    Some(now) if !proof.holds_for(&now.user) => Err(self
-                        .deny(Denial { problem: changed(), record: Record::of_revoked_login() })),
-                    Some(now) if now.born == known.born => {
-                        check(now).map(|()| now.acl_version).map_err(|denial| self.deny(*denial))
-                    }
-                    _ => Err(changed()),
-                }
+            Err(Ended::Revoked) => {
+                Err(self.deny(Denial { problem: changed(), record: Record::of_revoked_login() }))
             }
-            (Caller::Free(_), Some(_)) | (Caller::Known(..), None) => Err(changed()),
+            Err(Ended::UserGone) => Err(changed()),
         }
     }
 
@@ -199,11 +192,7 @@ impl Client {
         check: impl Fn(&Known) -> Verdict,
     ) -> Result<AclVersion, Problem> {
         let acl_version = self.check(&check)?;
-        let has_logged_in = match self.caller {
-            Caller::Known(..) => true,
-            Caller::Free(acl_version) => acl_version == AclVersion::IMPLIED && self.has_password,
-        };
-        if !needs_cluster || !has_logged_in {
+        if !needs_cluster || self.logins.to_confirm(&self.caller).is_none() {
             return Ok(acl_version);
         }
         self.handle.catch_up().await?;

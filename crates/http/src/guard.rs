@@ -5,7 +5,6 @@ mod authority;
 mod host;
 mod login;
 mod origin;
-mod password;
 
 use axum::http::request::Parts;
 use quorate_api::acl::{AclVersion, Caller};

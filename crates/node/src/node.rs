@@ -8,12 +8,14 @@ use std::time::Duration;
 use quorate_api::Figures;
 use quorate_api::acl::{AclVersion, Roster};
 use quorate_api::api::Administering;
+use quorate_api::api::CatchingUp;
 use quorate_api::backup::{Backing, Export};
 use quorate_api::tracking::TrackingFigures;
 use quorate_api::versioned::watch::WatchStream;
 use quorate_api::{
     AdminReply, AdminRequest, Api, Channels, Consistency, Error, Place, Session, Status,
 };
+use quorate_api::{OwnedCall, Topology};
 use quorate_consensus::peers::{Admission, Peers, Purpose};
 use quorate_consensus::{Group, Index};
 use quorate_env::{Env, Stream};
@@ -309,6 +311,29 @@ impl Api for Node {
 
     fn roster(&self) -> Rc<Roster> {
         self.driver.borrow().replica.roster()
+    }
+
+    fn catch_up(&self) -> CatchingUp {
+        let (member, mut session) = (self.clone(), self.open());
+        // Any linearizable read will do. This one counts neither as a hit nor as a miss.
+        let read = OwnedCall::new(["REVISIONS", ""]).expect("a command of the table");
+        session.submit(read.as_call());
+        Box::pin(async move {
+            poll_fn(|cx| session.poll_answer(cx)).await?;
+            // A follower with a full disk lets the leader answer its reads.
+            if member.status().applied < session.seen_index() {
+                return Err(Error::not_applied(
+                    "this node is behind, and can't confirm a login: ask another node",
+                ));
+            }
+            // Asking for the roster brings it up to date.
+            drop(member.roster());
+            Ok(())
+        })
+    }
+
+    fn topology(&self) -> Topology {
+        Topology::of(&self.status())
     }
 
     fn running_function(&self) -> Option<quorate_api::functions::Running> {

@@ -77,8 +77,3 @@ fn explain(cause: HeldBack) -> &'static str {
 pub(crate) fn shutting_down() -> Error {
     Error::Stopped { reason: "this node is shutting down".into() }
 }
-
-/// A command was on its way while the rights of its user were reduced.
-pub(crate) fn rights_changed() -> Error {
-    Error::not_applied("the rights of this user have changed meanwhile; send it again")
-}

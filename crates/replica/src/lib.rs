@@ -31,6 +31,7 @@ pub mod observer;
 mod read;
 mod replica;
 mod reports;
+mod rights;
 mod scripts;
 mod scrub;
 mod session;

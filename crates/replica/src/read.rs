@@ -23,12 +23,12 @@ use quorate_env::Mono;
 use quorate_keyspace::Read;
 
 use crate::apply::queue::ApplyQueue;
-use crate::availability::rights_changed;
 use crate::effects::Stop;
 use crate::entry::Parts;
 use crate::local::Local;
 use crate::read::outcome::outcome_of;
 use crate::read::reads::{Indexed, ReadBatch, Reads};
+use crate::rights;
 use crate::scripts::Scripts;
 use crate::session::{Retracted, Waiter};
 
@@ -93,9 +93,9 @@ impl Reads {
             let part = parts.next().map_err(|error| Stop(format!("a read of ours: {error}")))?;
             let Some(part) = part else { break };
             let (keyspace, has_scripts) = (on.keyspace(), part.has_scripts());
-            if !keyspace.users().uphold(parts.acl_version()) {
+            if let Err(error) = rights::check(keyspace, parts.acl_version()) {
                 self.served += 1;
-                on.answer(waiter, Err(rights_changed()));
+                on.answer(waiter, Err(error));
                 continue;
             }
             let encoded = batch.parts.get(start..parts.position()).unwrap_or_default();

@@ -20,17 +20,22 @@ use std::task::{Context, Poll, Waker};
 use std::time::Instant;
 
 use bytes::Bytes;
-use quorate_api::api::Administering;
 use quorate_api::{
-    AdminRequest, Answer, Api, Call, Consistency, Reply, Session, Status, Transaction,
+    Answer, Call, Consistency, Reply, Session, Transaction,
 };
 use quorate_env::Stream;
 use quorate_resp::decode::{Decoder, Trust};
 use quorate_resp::{Options, Server, serve};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use quorate_api::acl::AclVersion;
+use quorate_api::stub::Stub;
+use quorate_api::tracking::{Invalidations, Tracker};
 
-/// Answers at once, always the same.
-struct Member(Reply);
+/// A member that answers at once, always with `reply`.
+fn member(reply: Reply) -> Stub {
+    let open = move || Box::new(Answers { reply: reply.clone(), queue: VecDeque::new() }) as _;
+    Stub { open: Box::new(open), ..Stub::default() }
+}
 
 struct Answers {
     reply: Reply,
@@ -52,20 +57,19 @@ impl Session for Answers {
         self.queue.len()
     }
     fn set_consistency(&mut self, _: Option<Consistency>) {}
+    fn act_under(&mut self, _: AclVersion) {}
+    fn may_be_served(&self) -> bool {
+        false
+    }
+    fn track(&mut self, _: Rc<Invalidations>) -> Result<Box<dyn Tracker>, quorate_api::Error> {
+        Err(quorate_api::Error::not_applied("this member tracks no keys"))
+    }
+    fn is_waiting(&self) -> bool {
+        false
+    }
+    fn cut_short(&mut self) {}
     fn seen_index(&self) -> u64 {
         0
-    }
-}
-
-impl Api for Member {
-    fn open(&self) -> Box<dyn Session> {
-        Box::new(Answers { reply: self.0.clone(), queue: VecDeque::new() })
-    }
-    fn status(&self) -> Status {
-        Status::default()
-    }
-    fn administer(&self, _: AdminRequest) -> Administering {
-        Box::pin(std::future::pending())
     }
 }
 
@@ -146,7 +150,7 @@ fn seconds(work: impl FnOnce()) -> f64 {
 /// Serves `commands` commands, `pipeline` at a time, and returns nanoseconds per command.
 fn connection(command: &[&[u8]], reply: Reply, pipeline: usize, commands: usize) -> f64 {
     let env = support::env::fake(Arc::new(support::FakeClock::default()));
-    let server = Server::new(Rc::new(Member(reply)), env, Options::default());
+    let server = Server::new(Rc::new(member(reply)), env, Options::default());
     let bytes = encode(command).repeat(pipeline);
     let rounds = commands / pipeline;
     let stream = Box::new(Loop { bytes, at: 0, rounds, paused: false });

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use quorate_api::acl::{AclVersion, DEFAULT_USER, Denied, Known, Proof};
+use quorate_api::acl::{AclVersion, Caller, DEFAULT_USER, Denied, Known, Proof};
 use quorate_api::{Args, Spec, TopicKind};
 use quorate_env::clock::Sleep;
 
@@ -24,7 +24,17 @@ pub(crate) enum Who {
     Known(Arc<Known>),
 }
 
-/// See the module.
+impl From<Caller> for Who {
+    fn from(caller: Caller) -> Self {
+        match caller {
+            Caller::Free(AclVersion::TRUSTED) => Self::Unlocked,
+            Caller::Free(_) => Self::Implied,
+            Caller::Known(known, _) => Self::Known(known),
+        }
+    }
+}
+
+/// The login of a connection, and whether its commands must be checked.
 #[derive(Default)]
 pub(crate) struct Access {
     who: Who,
@@ -148,18 +158,12 @@ impl Session {
     /// Logs a new connection in: as the user of its certificate, or as `default` if that needs no
     /// password.
     pub(crate) fn log_in_unasked(&mut self) {
-        let users = self.server.users();
-        if let Ok(known) = users.certified(&self.certified_names) {
-            return self.log_in(Who::Known(Arc::clone(known)), Proof::Certificate);
-        }
-        let who = match users.get(DEFAULT_USER) {
-            Some(known) if known.user.is_on() && known.user.has_no_password() => {
-                Who::Known(Arc::clone(known))
-            }
-            None if self.server.password.is_none() => Who::Implied,
-            Some(_) | None => Who::Stranger,
+        let caller = self.server.logins.unasked(&self.server.users(), &self.certified_names);
+        let proof = match &caller {
+            Some(Caller::Known(_, proof)) => proof.clone(),
+            Some(Caller::Free(_)) | None => Proof::Nothing,
         };
-        self.log_in(who, Proof::Nothing);
+        self.log_in(caller.map_or(Who::Stranger, Who::from), proof);
     }
 
     /// Updates the connection's rights if the users have changed. False when it must be closed: its
@@ -181,7 +185,7 @@ impl Session {
             }
             // The client has sent the password from the file, which stays valid on an unlocked
             // node.
-            Who::Implied if default.is_some() && self.server.is_unlocked => {
+            Who::Implied if default.is_some() && self.server.logins.is_unlocked() => {
                 self.log_in(Who::Unlocked, Proof::Nothing);
             }
             Who::Implied if default.is_some() && self.access.is_early => self.log_in_unasked(),

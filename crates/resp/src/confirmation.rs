@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use quorate_api::acl::{AclVersion, Caller, Proof, Users};
+use quorate_api::acl::{Caller, Proof, Users};
 use quorate_api::audit::{Outcome, Record};
 use quorate_api::command::Flags;
 use quorate_api::{Args, CommandId as Id, Consistency, Error, Spec};
@@ -43,17 +43,10 @@ impl Session {
     /// Takes over the login of an HTTP request. The users may have changed since it was checked.
     pub(crate) fn log_in_caller(&mut self, caller: Caller) {
         let users = self.server.users();
-        let (who, proof) = match caller {
-            Caller::Free(AclVersion::TRUSTED) => (Who::Unlocked, Proof::Nothing),
-            Caller::Free(_) if !users.has_default() => (Who::Implied, Proof::Nothing),
-            Caller::Known(known, proof)
-                if let Some(now) = users.get(&known.name)
-                    && now.born == known.born
-                    && proof.holds_for(&now.user) =>
-            {
-                (Who::Known(Arc::clone(now)), proof)
-            }
-            Caller::Free(_) | Caller::Known(..) => (Who::Stranger, Proof::Nothing),
+        let (who, proof) = match (caller.now(&users), caller) {
+            (Ok((_, Some(now))), Caller::Known(_, proof)) => (Who::Known(Arc::clone(now)), proof),
+            (Ok(_), caller) => (caller.into(), Proof::Nothing),
+            (Err(_), _) => (Who::Stranger, Proof::Nothing),
         };
         self.log_in(who, proof);
         if let Some(login) = &mut self.unconfirmed {

@@ -4,6 +4,7 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
+use quorate_api::acl::Logins;
 use quorate_api::acl::{Roster, Users};
 use quorate_api::audit::Audit;
 use quorate_api::limits::PENDING_BYTES_MAX;
@@ -42,8 +43,7 @@ pub struct Server {
     pub(crate) counters: Counters,
     pub(crate) diagnostics: Rc<Diagnostics>,
     pub(crate) password: Option<String>,
-    /// The `default` user gets in with that password and all rights, whatever its record says.
-    pub(crate) is_unlocked: bool,
+    pub(crate) logins: Logins,
     /// Set when the member has loaded its data.
     roster: OnceCell<Rc<Roster>>,
     /// Grows with each change of users; never 0.
@@ -124,7 +124,7 @@ impl Server {
             registry,
             counters: Counters::default(),
             diagnostics,
-            is_unlocked: options.is_unlocked && options.password.is_some(),
+            logins: Logins::new(options.password.as_deref(), options.is_unlocked),
             password: options.password,
             version: options.version,
             master_name: options.master_name,

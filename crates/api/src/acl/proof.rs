@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{AclVersion, DEFAULT_USER, Known, User, digest};
+use super::{AclVersion, DEFAULT_USER, Known, User, Users, digest};
 
-/// See the top of this file.
+/// What a client has shown at its login.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Proof {
     /// Nothing: the user needed no password.
@@ -35,7 +35,7 @@ impl Proof {
     }
 }
 
-/// For whom an HTTP request is executed.
+/// For whom a request is executed.
 #[derive(Clone, Debug)]
 pub enum Caller {
     /// `default` with all rights: it has no record, or the node is unlocked.
@@ -44,7 +44,33 @@ pub enum Caller {
     Known(Arc<Known>, Proof),
 }
 
+/// Why a login is valid no more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ended {
+    /// Its user was deleted, or `default` has got a record.
+    UserGone,
+    /// Its user no longer accepts the proof.
+    Revoked,
+}
+
 impl Caller {
+    /// The rights that it has now among `users`, and its user unless that has all of them.
+    ///
+    /// # Errors
+    /// The login is valid no more.
+    pub fn now<'a>(&self, users: &'a Users) -> Result<(AclVersion, Option<&'a Arc<Known>>), Ended> {
+        let (known, proof) = match self {
+            Self::Free(rights) if users.uphold(*rights) => return Ok((*rights, None)),
+            Self::Free(_) => return Err(Ended::UserGone),
+            Self::Known(known, proof) => (known, proof),
+        };
+        match users.get(&known.name).filter(|now| now.born == known.born) {
+            Some(now) if proof.holds_for(&now.user) => Ok((now.acl_version, Some(now))),
+            Some(_) => Err(Ended::Revoked),
+            None => Err(Ended::UserGone),
+        }
+    }
+
     /// A user with a record that has shown `proof`.
     pub fn of(known: &Arc<Known>, proof: Proof) -> Self {
         Self::Known(Arc::clone(known), proof)

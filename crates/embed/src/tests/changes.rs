@@ -6,7 +6,8 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
-use quorate_api::{AdminReply, AdminRequest, Api, Session, Status, api::Administering};
+use quorate_api::stub::Stub;
+use quorate_api::{AdminReply, AdminRequest, api::Administering};
 use tokio::sync::oneshot;
 
 use super::LONG;
@@ -23,29 +24,19 @@ struct Script {
     asked: RefCell<Vec<AdminRequest>>,
 }
 
-impl Api for Script {
-    fn open(&self) -> Box<dyn Session> {
-        panic!("nobody asks for keys here")
-    }
-
-    fn status(&self) -> Status {
-        Status::default()
-    }
-
-    fn administer(&self, request: AdminRequest) -> Administering {
-        self.asked.borrow_mut().push(request);
-        let answer = self.answers.borrow_mut().pop_front();
-        Box::pin(std::future::ready(answer.expect("no question beyond the script")))
-    }
-}
-
 /// The result for a caller when the node gives these answers, and how often the node was asked.
 fn told(
     answers: impl Into<VecDeque<Said>>,
     patience: Duration,
 ) -> (Result<AdminReply, Error>, usize) {
     let script = Rc::new(Script { answers: RefCell::new(answers.into()), ..Script::default() });
-    let node = Rc::clone(&script);
+    let asked = Rc::clone(&script);
+    let administer = move |request| -> Administering {
+        asked.asked.borrow_mut().push(request);
+        let answer = asked.answers.borrow_mut().pop_front();
+        Box::pin(std::future::ready(answer.expect("no question beyond the script")))
+    };
+    let node = Rc::new(Stub { administer: Box::new(administer), ..Stub::default() });
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let answer = tokio::task::LocalSet::new().block_on(&runtime, async move {
         let (requests, asked) = errand::channel();

@@ -1,4 +1,4 @@
-//! The service Auth: logins, and what the changes of users and roles share
+//! The service Auth: tokens, and what the changes of users and roles share
 //! (`docs/decisions/0059`).
 
 pub(super) mod roles;
@@ -29,10 +29,10 @@ pub(super) async fn authenticate(call: &Call, wire: &dyn Wire) -> Result<(), Sta
     let server = &call.server;
     let users = server.api.roster().users();
     let has_own_rules = users.get(name.as_bytes()).is_some_and(|it| !it.user.has_only_roles());
-    if !has_own_rules && server.logins.anybody(&users).is_some() {
+    if !has_own_rules && server.tokens.anybody(&users).is_some() {
         return Err(Status::NO_LOGIN_NEEDED);
     }
-    let Some(token) = server.tokens().token(&users, (&name, &password)) else {
+    let Some(token) = server.current_tokens().token(&users, (&name, &password)) else {
         server.audit.note(Outcome::Failed, || {
             let actor = call.peer.actor(users.existing_name(name.as_bytes()));
             Record::new(Subject::Login, "password").by(actor)
@@ -51,7 +51,7 @@ pub(super) async fn status(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     let changes = users.iter().map(|known| known.changed);
     let response = AuthStatusResponse {
         header: Some(server.header(server.revision())),
-        enabled: server.logins.anybody(&users).is_none(),
+        enabled: server.tokens.anybody(&users).is_none(),
         auth_revision: changes.fold(users.roles().changed.max(1), u64::max),
     };
     call.send(wire, &response)
@@ -64,7 +64,7 @@ pub(super) async fn enable(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
             return Ok(None);
         }
         let root = &users.get(ROOT).ok_or(Status::NO_ROOT_USER)?.user;
-        let is_open = call.server.logins.anybody(users).is_some();
+        let is_open = call.server.tokens.anybody(users).is_some();
         let has_way_in = !root.digests().is_empty()
             || root.has_no_password()
             || !call.peer.origin.certified_names.is_empty();
@@ -84,7 +84,7 @@ pub(super) async fn disable(call: &Call, wire: &dyn Wire) -> Result<(), Status> 
     let Empty {} = call.request(wire).await?;
     change(call, wire, Record::new(Subject::Users, "auth|disable"), |users| {
         let is_guest = users.get(DEFAULT_USER).is_some_and(|known| known.user.is_guest());
-        if !is_guest && call.server.logins.anybody(users).is_none() {
+        if !is_guest && call.server.tokens.anybody(users).is_none() {
             let text = "clients must go on logging in, because Quorate's user `default` has a \
                         password or is off; only ACL SETUSER or the node's settings change that";
             return Err(Status::new(Code::FailedPrecondition, text));

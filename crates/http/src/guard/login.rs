@@ -5,11 +5,10 @@ use std::sync::Arc;
 
 use axum::http::{HeaderMap, HeaderValue, header};
 use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine as _};
-use quorate_api::acl::{AclVersion, Caller, DEFAULT_USER, Proof, Users, digest};
+use quorate_api::acl::{Caller, Logins, Users};
 use quorate_api::audit::{Audit, Outcome, Record, Subject};
 use tokio::sync::watch;
 
-use super::password::Password;
 use crate::error::{Problem, ProblemKind};
 use crate::options::Options;
 use crate::peer::Peer;
@@ -20,9 +19,7 @@ pub(crate) const CHALLENGE: &str = "Basic realm=\"quorate\", charset=\"UTF-8\"";
 /// Lets users in.
 #[derive(Debug)]
 pub(super) struct Login {
-    /// That of `default`, as long as it has no record.
-    password: Option<Password>,
-    is_unlocked: bool,
+    logins: Logins,
     users: Option<watch::Receiver<Arc<Users>>>,
     audit: Audit,
 }
@@ -36,8 +33,7 @@ enum Given {
 impl Login {
     pub(super) fn new(options: &Options) -> Self {
         Self {
-            password: options.password.as_deref().map(Password::new),
-            is_unlocked: options.is_unlocked,
+            logins: Logins::new(options.password.as_deref(), options.is_unlocked),
             users: options.users.clone(),
             audit: options.audit.clone(),
         }
@@ -49,7 +45,7 @@ impl Login {
 
     /// True unless anybody may be `default`.
     pub(super) fn is_needed(&self) -> bool {
-        self.find(&self.users(), &Given::Nothing).is_none()
+        self.logins.anybody(&self.users()).is_none()
     }
 
     /// True if a login is needed, and the request does not even try one.
@@ -66,10 +62,13 @@ impl Login {
     pub(super) fn check(&self, headers: &HeaderMap, peer: &Peer) -> Result<Caller, Problem> {
         let given = headers.get(header::AUTHORIZATION).map_or(Given::Nothing, given);
         let users = self.users();
-        if let (Given::Nothing, Ok(known)) = (&given, users.certified(&peer.certified_names)) {
-            return Ok(Caller::of(known, Proof::Certificate));
-        }
-        let found = if users.is_empty() { self.implied(&given) } else { self.find(&users, &given) };
+        let found = match &given {
+            Given::Nothing => self.logins.unasked(&users, &peer.certified_names),
+            Given::Basic { user, password } => {
+                self.logins.named(&users, self.logins.meant(&users, user, password), password)
+            }
+            Given::Bearer(password) => self.logins.bearer(&users, password),
+        };
         found.ok_or_else(|| {
             self.note_failure(&users, &given, peer);
             let detail = "This node asks for a user and a password. Send them with HTTP Basic, as \
@@ -93,66 +92,6 @@ impl Login {
             (Given::Nothing, _) => return,
         };
         self.audit.note(Outcome::Failed, || record.by(peer.actor(user)));
-    }
-
-    /// The `default` user without a record, under any name.
-    fn implied(&self, given: &Given) -> Option<Caller> {
-        let is_right = match (&self.password, given) {
-            (None, _) => true,
-            (Some(expected), Given::Basic { password, .. } | Given::Bearer(password)) => {
-                expected.is(password)
-            }
-            (Some(_), Given::Nothing) => false,
-        };
-        is_right.then_some(Caller::Free(AclVersion::IMPLIED))
-    }
-
-    fn find(&self, users: &Users, given: &Given) -> Option<Caller> {
-        let default = users.get(DEFAULT_USER);
-        let is_file = |password: &[u8]| self.password.as_ref().is_some_and(|it| it.is(password));
-        let named = |user: &[u8], password: &[u8]| {
-            let is_of_default = || match default {
-                Some(known) => known.user.digests().contains(&digest(password)),
-                None => is_file(password),
-            };
-            users.get(user).filter(|_| !(users.may_mean_default(user) && is_of_default()))
-        };
-        match given {
-            Given::Nothing => match default {
-                Some(known) => {
-                    let is_open = known.user.is_on() && known.user.has_no_password();
-                    is_open.then(|| Caller::of(known, Proof::Nothing))
-                }
-                None => self.implied(given),
-            },
-            // A name that no user has stands for `default`: before there were users, any name would
-            // do, and monitoring and tools of that time send one of their own.
-            Given::Basic { user, password } => match named(user, password).or(default) {
-                Some(known)
-                    if self.is_unlocked && known.name == DEFAULT_USER && is_file(password) =>
-                {
-                    Some(Caller::Free(AclVersion::TRUSTED))
-                }
-                Some(known) => known
-                    .user
-                    .accepts(password)
-                    .then(|| Caller::of(known, Proof::password(password))),
-                None => self.implied(given),
-            },
-            Given::Bearer(password) => {
-                let digest = digest(password);
-                let known = users.iter().filter(|known| known.user.is_on());
-                // etcd's `root` often has the same password as `default`, and must not hide it.
-                let known = known
-                    .filter(|known| known.user.digests().contains(&digest))
-                    .min_by_key(|known| known.user.has_only_roles());
-                let is_implied = default.is_none() && is_file(password);
-                match known.filter(|known| !is_implied || !known.user.has_only_roles()) {
-                    Some(known) => Some(Caller::of(known, Proof::Password(digest))),
-                    None => is_implied.then_some(Caller::Free(AclVersion::IMPLIED)),
-                }
-            }
-        }
     }
 }
 

@@ -17,11 +17,13 @@ pub(crate) type Read<T> = Result<T, EngineError>;
 /// Tags of records under one object id, each with about how many records have it.
 pub(crate) type Tags = Vec<(u8, u64)>;
 
+type FamilyRead = fn(&Reading<'_>, CommandId, Args<'_>) -> Option<Outcome>;
+
 /// One type. No field has a default, so a new type can't be forgotten by a generic command.
 pub(crate) struct DataType {
     /// Runs the reads of the type's family, among them [`Kind::length_command`]. `None` if the
     /// length is that of the payload.
-    pub(crate) read: Option<fn(&Reading<'_>, CommandId, Args<'_>) -> Option<Outcome>>,
+    pub(crate) read: Option<FamilyRead>,
     /// What OBJECT ENCODING answers.
     pub(crate) encoding: fn(&Record<'_>) -> &'static str,
     /// The records that a large value with this object id has besides those of its elements.

@@ -13,11 +13,11 @@ use quorate_keyspace::{Budget, Keyspace, Moment, Read, blocked_on};
 use crate::apply::carry;
 use crate::apply::error::ApplyError;
 use crate::apply::queue::bytes_of;
-use crate::availability::rights_changed;
 use crate::catalog::Catalog;
 use crate::entry::{Command, Part, Parts};
 use crate::members::{self, Members, Note};
 use crate::read::outcome::outcome_of;
+use crate::rights;
 use crate::tickets::carried::CARRIED_FORMAT;
 use crate::write::placed::{Interposed, PlacedView, Visit};
 
@@ -424,20 +424,19 @@ impl Machine {
                     continue;
                 }
                 Part::Attempt { ticket, command } => {
-                    let answer = if self.keyspace.users().uphold(parts.acl_version()) {
-                        Ok(self.attempt(&parts, &command)?)
-                    } else {
-                        Err(rights_changed())
+                    let answer = match rights::check(&self.keyspace, parts.acl_version()) {
+                        Ok(()) => Ok(self.attempt(&parts, &command)?),
+                        Err(error) => Err(error),
                     };
                     answers(Owner::Ticket(ticket), Told::Answer(answer));
                     continue;
                 }
-
+                // First, because a user without rights must not get a stored reply either.
                 Part::Command(_) | Part::Transaction { .. } | Part::Tried { .. }
-                    if !self.keyspace.users().uphold(parts.acl_version()) =>
+                    if let Err(error) = rights::check(&self.keyspace, parts.acl_version()) =>
                 {
                     name = None;
-                    answers(owner, Told::Answer(Err(rights_changed())));
+                    answers(owner, Told::Answer(Err(error)));
                 }
                 Part::Command(_) | Part::Transaction { .. } | Part::Tried { .. } => {
                     let bytes = start..parts.position();
@@ -480,10 +479,6 @@ impl Machine {
         name: Option<carry::Name<'_>>,
         bytes: std::ops::Range<usize>,
     ) -> Result<Told, ApplyError> {
-        debug_assert!(
-            self.keyspace.users().uphold(parts.acl_version()),
-            "a user without rights must not get a stored reply either"
-        );
         let apply = |keyspace: &mut Keyspace| carry::apply(keyspace, parts, part);
         let reply = carry::once(&mut self.keyspace, name, apply)?;
         // A stored reply is final.
@@ -504,8 +499,8 @@ impl Machine {
         answers: Answers<'_>,
     ) -> Result<(), ApplyError> {
         while let Some(part) = reads.next()? {
-            if !self.keyspace.users().uphold(reads.acl_version()) {
-                answers(owner, Told::Answer(Err(rights_changed())));
+            if let Err(error) = rights::check(&self.keyspace, reads.acl_version()) {
+                answers(owner, Told::Answer(Err(error)));
                 continue;
             }
             if let Some(view) = reads.view(&self.keyspace, self.held_bytes_max) {

@@ -13,9 +13,10 @@ use quorate_env::Mono;
 use quorate_env::clock::Sleep;
 use quorate_keyspace::RepeatedRead;
 
-use crate::availability::{rights_changed, shutting_down};
+use crate::availability::shutting_down;
 use crate::read::followers::{Bell, Follower};
 use crate::replica::Replica;
+use crate::rights;
 use crate::session::Pipeline;
 
 /// The step that is under way.
@@ -141,7 +142,7 @@ impl Follow {
     /// changed since the read was checked.
     fn read(&mut self, replica: &mut Replica, pipeline: &Pipeline) -> Result<(), Answer> {
         if pipeline.acl_version() != self.acl_version {
-            return Err(Err(rights_changed()));
+            return Err(Err(rights::changed()));
         }
         // A change from now on must cause another read.
         debug_assert_ne!(self.stage, Stage::Reading, "a running read would miss the change");

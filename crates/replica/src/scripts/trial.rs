@@ -35,6 +35,7 @@ use self::calls::{Caller, Calls, EntrySpace};
 use crate::apply::carry::{self, Name};
 use crate::apply::error::ApplyError;
 use crate::entry::{self, Command, EntryCost, Part, Parts, Work};
+use crate::rights;
 use crate::scripts::budget::ENTRY_RECORDS;
 use crate::scripts::node::ScriptNode;
 use crate::tickets::carried::{Candidates, Carrier};
@@ -326,7 +327,7 @@ impl Attempt<'_, '_, '_, '_> {
         let is_settled = {
             let keyspace = &*self.calls.borrow().keyspace;
             let stored = |(client, sequence, print)| keyspace.once_before(client, sequence, print);
-            !keyspace.users().uphold(parts.acl_version())
+            rights::check(keyspace, parts.acl_version()).is_err()
                 || name.map(stored).transpose()?.flatten().is_some()
         };
         if !is_settled && let Some(refusal) = self.admit(nth, (parts, part), work)? {

@@ -6,12 +6,15 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
+use quorate_api::acl::AclVersion;
 use quorate_api::acl::Roster;
 use quorate_api::api::Administering;
 use quorate_api::channels::{Inquiry, Told};
 use quorate_api::status::{MemberStatus, Role};
+use quorate_api::stub::Stub;
+use quorate_api::tracking::{Invalidations, Tracker};
 use quorate_api::{
-    AdminReply, AdminRequest, Answer, Api, Args, Call, Channels, CommandId, Consistency, Delivery,
+    AdminReply, AdminRequest, Answer, Args, Call, Channels, CommandId, Consistency, Delivery,
     Error, ErrorCode, KeyEvents, Message, Reply, Status, Subscriber, Topic, TopicCounts, TopicKind,
     Transaction,
 };
@@ -214,6 +217,13 @@ impl quorate_api::Session for FakeSession {
     fn set_consistency(&mut self, consistency: Option<Consistency>) {
         self.fake.consistencies.borrow_mut().push(consistency);
     }
+    fn act_under(&mut self, _: AclVersion) {}
+    fn may_be_served(&self) -> bool {
+        false
+    }
+    fn track(&mut self, _: Rc<Invalidations>) -> Result<Box<dyn Tracker>, Error> {
+        Err(Error::not_applied("this member tracks no keys"))
+    }
     fn seen_index(&self) -> u64 {
         self.fake.revision.get()
     }
@@ -397,21 +407,27 @@ impl Drop for FakeSubscriber {
 }
 
 /// The API of the fake member.
-pub struct FakeApi(pub Rc<Fake>);
+struct FakeApi(pub Rc<Fake>);
 
-impl Api for FakeApi {
+/// The member that front-ends see.
+pub fn api(fake: &Rc<Fake>) -> Stub {
+    let [open, status, channels, administer] = [(); 4].map(|()| FakeApi(Rc::clone(fake)));
+    Stub {
+        open: Box::new(move || open.open()),
+        status: Box::new(move || status.status()),
+        channels: Box::new(move || channels.channels()),
+        administer: Box::new(move |request| administer.administer(request)),
+        roster: Rc::clone(&fake.roster),
+    }
+}
+
+impl FakeApi {
     fn open(&self) -> Box<dyn quorate_api::Session> {
         Box::new(FakeSession {
             fake: Rc::clone(&self.0),
             answers: VecDeque::new(),
             waits_for: None,
         })
-    }
-    fn is_loading(&self) -> bool {
-        self.0.is_loading.get()
-    }
-    fn roster(&self) -> Rc<Roster> {
-        Rc::clone(&self.0.roster)
     }
     fn channels(&self) -> Rc<dyn Channels> {
         if self.0.channels.is_slow.get() {

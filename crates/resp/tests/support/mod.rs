@@ -121,7 +121,7 @@ impl World {
     pub fn new(options: Options) -> Self {
         let fake = Rc::new(Fake::default());
         let clock = Arc::new(FakeClock::default());
-        let api: Rc<dyn quorate_api::Api> = Rc::new(fake::FakeApi(Rc::clone(&fake)));
+        let api: Rc<dyn quorate_api::Api> = Rc::new(fake::api(&fake));
         let server = Server::new(api, env::fake(Arc::clone(&clock)), options);
         server.number_connections_from_one();
         Self { fake, clock, server, links: Vec::new(), turns: 0, jobs: 0 }

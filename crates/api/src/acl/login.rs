@@ -1,0 +1,148 @@
+//! Who a client is, for all three protocols: what it sends, the users, and the node's own password
+//! give a [`Caller`].
+
+use std::fmt;
+use std::hint::black_box;
+
+use super::{AclVersion, Caller, DEFAULT_USER, Proof, Users, digest};
+
+/// What a node was started with.
+#[derive(Clone, Default)]
+pub struct Logins {
+    /// The hash of the password of `default`, as long as that user has no record.
+    password: Option<String>,
+    /// That password gives all rights even if `default` has a record.
+    is_unlocked: bool,
+}
+
+/// One way in for a user.
+#[derive(Debug)]
+pub struct Way<'a> {
+    /// The hash of a password; `None` if any password will do.
+    pub digest: Option<&'a str>,
+    /// Who comes in this way.
+    pub caller: Caller,
+}
+
+impl fmt::Debug for Logins {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Logins").field("is_unlocked", &self.is_unlocked).finish_non_exhaustive()
+    }
+}
+
+/// Compares two hashes in a time that does not depend on where they differ.
+fn is_same(one: &str, other: &str) -> bool {
+    let pairs = one.bytes().zip(other.bytes());
+    pairs.fold(one.len() ^ other.len(), |all, (a, b)| black_box(all | usize::from(a ^ b))) == 0
+}
+
+impl Way<'_> {
+    fn has_digest(&self, given: &str) -> bool {
+        self.digest.is_some_and(|digest| is_same(digest, given))
+    }
+
+    /// True if the password with this hash comes in.
+    pub fn admits(&self, given: &str) -> bool {
+        self.digest.is_none() || self.has_digest(given)
+    }
+}
+
+impl Logins {
+    /// `is_unlocked` counts only with a password, or it would let everybody in.
+    pub fn new(password: Option<&str>, is_unlocked: bool) -> Self {
+        let password = password.map(|password| digest(password.as_bytes()));
+        Self { is_unlocked: is_unlocked && password.is_some(), password }
+    }
+
+    /// True if the node's password gives all rights whatever the users' records say.
+    pub fn is_unlocked(&self) -> bool {
+        self.is_unlocked
+    }
+
+    /// The user of a client that proves nothing, if there is one.
+    pub fn anybody(&self, users: &Users) -> Option<Caller> {
+        match users.get(DEFAULT_USER) {
+            Some(known) => {
+                Proof::Nothing.holds_for(&known.user).then(|| Caller::of(known, Proof::Nothing))
+            }
+            None => self.password.is_none().then_some(Caller::Free(AclVersion::IMPLIED)),
+        }
+    }
+
+    /// The user of a client that sends no password: that of its certificate, or else anybody.
+    pub fn unasked(&self, users: &Users, certified_names: &[String]) -> Option<Caller> {
+        let certified = users.certified(certified_names).ok();
+        certified.map(|known| Caller::of(known, Proof::Certificate)).or_else(|| self.anybody(users))
+    }
+
+    /// All ways in under `name`. The first that admits a password counts.
+    pub fn ways<'a>(&'a self, users: &'a Users, name: &[u8]) -> Vec<Way<'a>> {
+        let own = |rights| Way { digest: self.password.as_deref(), caller: Caller::Free(rights) };
+        let Some(known) = users.get(name) else {
+            return Vec::from_iter((name == DEFAULT_USER).then(|| own(AclVersion::IMPLIED)));
+        };
+        let is_unlocked = self.is_unlocked && name == DEFAULT_USER;
+        let mut ways = Vec::from_iter(is_unlocked.then(|| own(AclVersion::TRUSTED)));
+        if Proof::Nothing.holds_for(&known.user) {
+            ways.push(Way { digest: None, caller: Caller::of(known, Proof::Nothing) });
+        } else if known.user.is_on() {
+            ways.extend(known.user.digests().iter().map(|digest| Way {
+                digest: Some(digest),
+                caller: Caller::of(known, Proof::Password(digest.clone())),
+            }));
+        }
+        ways
+    }
+
+    /// The user `name`, if `password` is right.
+    pub fn named(&self, users: &Users, name: &[u8], password: &[u8]) -> Option<Caller> {
+        let given = digest(password);
+        Some(match self.ways(users, name).into_iter().find(|way| way.admits(&given))?.caller {
+            // The login stays valid if a user without a password gets this one.
+            Caller::Known(known, _) => Caller::Known(known, Proof::Password(given)),
+            free @ Caller::Free(_) => free,
+        })
+    }
+
+    /// The user that `name` stands for over HTTP and in etcd's API. Their tools send a name of
+    /// their own, often `root`, with the password of `default`.
+    pub fn meant<'a>(&self, users: &Users, name: &'a [u8], password: &[u8]) -> &'a [u8] {
+        let is_of_default = || {
+            let given = digest(password);
+            self.ways(users, DEFAULT_USER).iter().any(|way| way.has_digest(&given))
+        };
+        let means_default =
+            users.get(name).is_none() || (users.may_mean_default(name) && is_of_default());
+        if means_default { DEFAULT_USER } else { name }
+    }
+
+    /// The user that has `password`, for a client that sends no name.
+    pub fn bearer(&self, users: &Users, password: &[u8]) -> Option<Caller> {
+        let given = digest(password);
+        let of_node = self.ways(users, DEFAULT_USER).into_iter().find(|way| {
+            let fits = way.has_digest(&given) || (users.is_empty() && way.admits(&given));
+            fits && matches!(way.caller, Caller::Free(_))
+        });
+        let of_node = of_node.map(|way| way.caller);
+        if matches!(of_node, Some(Caller::Free(AclVersion::TRUSTED))) {
+            return of_node;
+        }
+        // etcd's `root` often has the same password as `default`, and must not hide it.
+        let holders = users.iter().filter(|known| {
+            let has_it = known.user.digests().iter().any(|digest| is_same(digest, &given));
+            has_it && known.user.is_on() && !(of_node.is_some() && known.user.has_only_roles())
+        });
+        let holder = holders.min_by_key(|known| known.user.has_only_roles());
+        holder.map(|known| Caller::of(known, Proof::Password(given))).or(of_node)
+    }
+
+    /// What `caller` has proved, if a node that is behind could wrongly accept that. Such a login
+    /// is checked again after a read barrier.
+    pub fn to_confirm(&self, caller: &Caller) -> Option<Proof> {
+        match caller {
+            Caller::Known(_, proof) => Some(proof.clone()),
+            Caller::Free(AclVersion::IMPLIED) => self.password.clone().map(Proof::Password),
+            Caller::Free(_) => None,
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! A member for the tests and benchmarks of front-ends. It has only what a test gives it.
+
+use std::future::ready;
+use std::rc::Rc;
+
+use crate::acl::{AclVersion, Roster};
+use crate::api::{Administering, CatchingUp};
+use crate::backup::{Backing, Export};
+use crate::channels::{Channels, NoChannels};
+use crate::functions::Running;
+use crate::tracking::TrackingFigures;
+use crate::versioned::watch::WatchStream;
+use crate::{
+    AdminRequest, Api, Args, Consistency, Error, Figures, Session, Spec, Status, Topology,
+};
+
+/// Each field answers the method of [`Api`] that has its name.
+#[expect(missing_docs, missing_debug_implementations, reason = "its fields are functions")]
+pub struct Stub {
+    pub open: Box<dyn Fn() -> Box<dyn Session>>,
+    pub status: Box<dyn Fn() -> Status>,
+    pub administer: Box<dyn Fn(AdminRequest) -> Administering>,
+    pub channels: Box<dyn Fn() -> Rc<dyn Channels>>,
+    pub roster: Rc<Roster>,
+}
+
+impl Default for Stub {
+    fn default() -> Self {
+        Self {
+            open: Box::new(|| panic!("this test has no sessions")),
+            status: Box::new(Status::default),
+            administer: Box::new(|_| Box::pin(ready(Err(lacks("operators"))))),
+            channels: Box::new(|| Rc::new(NoChannels)),
+            roster: Rc::default(),
+        }
+    }
+}
+
+fn lacks(what: &str) -> Error {
+    Error::not_applied(format!("this member has no {what}"))
+}
+
+impl Api for Stub {
+    fn open(&self) -> Box<dyn Session> {
+        (self.open)()
+    }
+    fn status(&self) -> Status {
+        (self.status)()
+    }
+    fn figures(&self) -> Figures {
+        Figures::of(&self.status(), env!("CARGO_PKG_VERSION"))
+    }
+    fn topology(&self) -> Topology {
+        Topology::of(&self.status())
+    }
+    fn is_loading(&self) -> bool {
+        self.status().loading
+    }
+    fn administer(&self, request: AdminRequest) -> Administering {
+        (self.administer)(request)
+    }
+    fn back_up(&self, _: Consistency) -> Backing {
+        Box::pin(ready(Err(Error::not_applied("this member makes no backups"))))
+    }
+    fn back_up_on_schedule(&self) -> Backing {
+        self.back_up(Consistency::Linearizable)
+    }
+    fn export(&self, _: Export, consistency: Consistency) -> Backing {
+        self.back_up(consistency)
+    }
+    fn free(&self, garbage: Box<dyn Send>) {
+        drop(garbage);
+    }
+    fn roster(&self) -> Rc<Roster> {
+        Rc::clone(&self.roster)
+    }
+    fn catch_up(&self) -> CatchingUp {
+        Box::pin(ready(Ok(())))
+    }
+    fn running_function(&self) -> Option<Running> {
+        None
+    }
+    fn is_read_only_script(&self, _: &Spec, _: Args<'_>) -> bool {
+        false
+    }
+    fn channels(&self) -> Rc<dyn Channels> {
+        (self.channels)()
+    }
+    fn tracking(&self) -> TrackingFigures {
+        TrackingFigures::default()
+    }
+    fn limit_tracking(&self, _: usize) {}
+    fn revision(&self) -> i64 {
+        0
+    }
+    fn watch(&self, _: AclVersion) -> Result<Box<dyn WatchStream>, Error> {
+        Err(lacks("watchers"))
+    }
+}
