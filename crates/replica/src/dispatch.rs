@@ -14,13 +14,13 @@ use quorate_keyspace::{Read, reads_only_named_keys, remakes_value};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::entry;
+use crate::propose::free_space::OVER_MEMORY;
 use crate::replica::Replica;
 use crate::session::{
     CommandKind, HeldCommand, Pipeline, ReadCost, Released, Turn, Waiter, bytes_of,
 };
 use crate::users::Mark;
 use crate::write::batch::Side;
-use crate::write::free_space::OVER_MEMORY;
 use crate::write::staging;
 
 /// The most arguments of a read that is answered in the middle of an entry, if its keys may have to

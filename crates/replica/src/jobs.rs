@@ -11,9 +11,9 @@ use quorate_keyspace::{FetchedRecords, Planned, Usage, Victims};
 
 use crate::apply::error::ApplyError;
 use crate::apply::long_entries::Returned;
+use crate::propose::trial::Made;
 use crate::read::deferred::Answered;
 use crate::read::overtaking::WriteSet;
-use crate::scripts::trial::Made;
 use crate::scrub::Walk;
 use crate::snapshots::file::Restored;
 use crate::snapshots::receiving::landing::NotTaken;

@@ -28,6 +28,7 @@ mod local;
 pub mod members;
 
 pub mod observer;
+mod propose;
 mod read;
 mod replica;
 mod reports;

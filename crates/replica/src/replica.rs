@@ -35,6 +35,7 @@ use crate::lanes::Lanes;
 use crate::links::Links;
 use crate::listeners::Listeners;
 use crate::local::{Leavers, Local};
+use crate::propose::free_space::DataLimit;
 use crate::read::reads::Reads;
 use crate::scripts::Scripts;
 use crate::scrub::Scrub;
@@ -51,7 +52,6 @@ use crate::users::UserChanges;
 use crate::write::batch::Writes;
 use crate::write::cleaning::{Allowance, CleanupPace};
 use crate::write::eviction::Eviction;
-use crate::write::free_space::DataLimit;
 use crate::write::staging::Staging;
 
 /// See the module.

@@ -1,43 +1,39 @@
 //! Lua scripts and functions (`docs/decisions/0019`). No script runs when an entry is applied.
 //!
 //! ```text
-//!   EVAL, FCALL        ─► a trial on the leader ─► an entry with the reply and the writes   proposing, trial
+//!   EVAL, FCALL        ─► a trial on the leader ─► an entry with the reply and the writes   propose
 //!   EVAL_RO, FCALL_RO  ─► a read on this node                                               reads
 //! ```
 //!
 //! Both begin on the loop, and start again on a lane if they exceed their [`budget`].
 
-mod budget;
-mod code;
-mod context;
-mod node;
-mod proposing;
+pub(crate) mod budget;
+pub(crate) mod code;
+pub(crate) mod context;
+pub(crate) mod node;
 pub(crate) mod reads;
 mod running_functions;
-
-pub(crate) mod trial;
 
 use std::cell::Cell;
 
 use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_script::{Interpreter, Limits};
 
-use self::proposing::Trying;
+use crate::propose::trying::Trying;
 use crate::scripts::node::Shared;
 
 pub(crate) use self::node::is_read_only;
-pub(crate) use self::proposing::{Input, Outcome};
 
 /// The Lua VM of a replica, and the trial that is under way.
 #[derive(Default)]
 pub(crate) struct Scripts {
     /// The loop's Lua VM, made for its first script.
-    lua: Option<Interpreter>,
+    pub(crate) lua: Option<Interpreter>,
     pub(crate) shared: Shared,
-    trying: Option<Trying>,
-    next_number: u64,
+    pub(crate) trying: Option<Trying>,
+    pub(crate) next_number: u64,
     /// The time that the last script was told.
-    time_us: Cell<u64>,
+    pub(crate) time_us: Cell<u64>,
 }
 
 /// The limits of a script on a node that has `max_memory_bytes` for its data. Up to three run at a

@@ -13,7 +13,6 @@
 //! to itself. A node hands tickets in when it has seen all earlier attempts ([`Tickets::called`]).
 //! It releases a client when no attempt can follow ([`Tickets::forgotten`]).
 
-pub(crate) mod carried;
 pub(crate) mod clients;
 pub(crate) mod message;
 pub(crate) mod queue;

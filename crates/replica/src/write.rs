@@ -4,11 +4,9 @@ pub(crate) mod batch;
 pub(crate) mod bundles;
 pub(crate) mod cleaning;
 pub(crate) mod eviction;
-pub(crate) mod free_space;
 pub(crate) mod group_commit;
 
 mod own;
 pub(crate) mod placed;
-mod proposing;
 pub(crate) mod staging;
 pub(crate) mod writes;

@@ -16,9 +16,9 @@ use crate::apply::queue::bytes_of;
 use crate::catalog::Catalog;
 use crate::entry::{Command, Part, Parts};
 use crate::members::{self, Members, Note};
+use crate::propose::carried::CARRIED_FORMAT;
 use crate::read::outcome::outcome_of;
 use crate::rights;
-use crate::tickets::carried::CARRIED_FORMAT;
 use crate::write::placed::{Interposed, PlacedView, Visit};
 
 /// The owner of a part's answer.

@@ -57,7 +57,8 @@ pub(crate) struct ScriptNode {
     used_bytes: u64,
     max_bytes: u64,
     policy: quorate_api::EvictionPolicy,
-    /// The calls of the present attempt. One that starts again must not count twice.
+    /// The calls of the present run of a trial or a read. One that starts again must not count
+    /// twice.
     calls: RefCell<Vec<ScriptCalls>>,
     pub(crate) shared: Shared,
 }
@@ -71,7 +72,7 @@ pub(crate) fn is_read_only(keyspace: &Keyspace, spec: &Spec, args: Args<'_>) -> 
 
 impl ScriptNode {
     /// The node as it is now.
-    pub(super) fn of(on: &Local, shared: &Shared) -> Self {
+    pub(crate) fn of(on: &Local, shared: &Shared) -> Self {
         Self {
             is_leader: on.is_elected(),
             used_bytes: on.keyspace().engine().stats().memory_bytes,
@@ -148,8 +149,8 @@ impl ScriptNode {
         }
     }
 
-    /// Ends an attempt. Its calls count only if it `has_result`.
-    pub(crate) fn end_attempt(&self, has_result: bool) {
+    /// Ends that run. Its calls count only if it `has_result`.
+    pub(crate) fn end_run(&self, has_result: bool) {
         for noted in self.calls.borrow_mut().drain(..).filter(|_| has_result) {
             if let Some([calls, failed]) = self.shared.counts.0.get(noted.command as usize) {
                 calls.fetch_add(noted.calls, Ordering::Relaxed);

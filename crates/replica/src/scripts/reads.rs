@@ -13,12 +13,13 @@ use quorate_script::{Halt, Host, Interpreter, Limits, LogLevel};
 
 use crate::entry::{Command, Part, Parts};
 use crate::local::Local;
+use crate::propose::trial;
 use crate::read::outcome::outcome_of;
 use crate::scripts::budget::{RECORDS_MAX, ScriptBudget, TIME_MAX};
 use crate::scripts::code::{Wanted, reply_to};
 use crate::scripts::context::{Called, ScriptContext};
 use crate::scripts::node::ScriptNode;
-use crate::scripts::{Scripts, limits, trial};
+use crate::scripts::{Scripts, limits};
 
 /// The state that a read with scripts sees.
 pub(crate) struct ReadState<'a> {
@@ -89,7 +90,7 @@ impl ScriptRead {
     ) -> Result<Read, EngineError> {
         let read = |command: &Command| self.command(lua, state, command, parts.args(command));
         let outcome = outcome_of(part, state.budget, read);
-        self.node.end_attempt(matches!(outcome, Ok(Read::Reply(_))));
+        self.node.end_run(matches!(outcome, Ok(Read::Reply(_))));
         outcome
     }
 

@@ -66,7 +66,7 @@ impl Attempts {
 pub(crate) struct Queue {
     tickets: BTreeMap<u64, Ticket>,
     /// The tickets at each key, oldest first.
-    pub(super) places: BTreeMap<Place, BTreeSet<u64>>,
+    pub(crate) places: BTreeMap<Place, BTreeSet<u64>>,
     /// Keys that may have new elements.
     stirred: BTreeSet<Place>,
     /// The places at which commands wait for idle entries, and when to look at them next.
@@ -90,7 +90,7 @@ pub(crate) struct Queue {
 
 impl Queue {
     /// Starts anew with the tickets of `node`.
-    pub(super) fn begin_epoch(
+    pub(crate) fn begin_epoch(
         &mut self,
         node: NodeId,
         term: Term,
@@ -104,12 +104,12 @@ impl Queue {
     }
 
     /// True when `node` has heard the last call for its tickets.
-    pub(super) fn is_current(&self, node: NodeId, epoch: TicketEpoch) -> bool {
+    pub(crate) fn is_current(&self, node: NodeId, epoch: TicketEpoch) -> bool {
         self.epochs.get(&node) == Some(&epoch)
     }
 
     /// Nothing is attempted for `node` any more.
-    pub(super) fn forget_node(&mut self, node: NodeId, keyspace: &mut Keyspace) {
+    pub(crate) fn forget_node(&mut self, node: NodeId, keyspace: &mut Keyspace) {
         self.epochs.remove(&node);
         let of_node = self.tickets.iter().filter(|(_, ticket)| ticket.node == node);
         for ticket in of_node.map(|(ticket, _)| *ticket).collect::<Vec<_>>() {
@@ -118,7 +118,7 @@ impl Queue {
     }
 
     /// No further attempt is made for the tickets of the `silent` nodes, but again for all others.
-    pub(super) fn pass_over(&mut self, silent: Vec<NodeId>) {
+    pub(crate) fn pass_over(&mut self, silent: Vec<NodeId>) {
         if silent == self.silent {
             return;
         }
@@ -142,7 +142,7 @@ impl Queue {
     }
 
     /// A command waits from now on.
-    pub(super) fn enter(
+    pub(crate) fn enter(
         &mut self,
         ticket: u64,
         node: NodeId,
@@ -174,7 +174,7 @@ impl Queue {
     }
 
     /// A command waits no more.
-    pub(super) fn leave(&mut self, ticket: u64, keyspace: &mut Keyspace) {
+    pub(crate) fn leave(&mut self, ticket: u64, keyspace: &mut Keyspace) {
         let Some(Ticket { keys, .. }) = self.tickets.remove(&ticket) else { return };
         self.ready.remove(&ticket);
         for place in keys {
@@ -193,13 +193,13 @@ impl Queue {
     }
 
     /// The tickets of `node` for which no attempt is under way.
-    pub(super) fn unattempted(&self, node: NodeId) -> impl Iterator<Item = u64> {
+    pub(crate) fn unattempted(&self, node: NodeId) -> impl Iterator<Item = u64> {
         let found = self.tickets.iter().filter(move |(_, it)| it.node == node && !it.is_attempted);
         found.map(|(ticket, _)| *ticket)
     }
 
     /// True when the outcome of an attempt is not known.
-    pub(super) fn is_attempted(&self, ticket: u64) -> bool {
+    pub(crate) fn is_attempted(&self, ticket: u64) -> bool {
         self.tickets.get(&ticket).is_some_and(|ticket| ticket.is_attempted)
     }
 
@@ -296,7 +296,7 @@ impl Queue {
 
     /// The tickets at `place` that are younger than `after` and have no attempt under way, the
     /// oldest first: each with its command, and how much that takes at most.
-    pub(super) fn free_at(
+    pub(crate) fn free_at(
         &self,
         place: &Place,
         after: Option<u64>,
@@ -311,7 +311,7 @@ impl Queue {
 
     /// True if an attempt for a ticket at `place` before `ticket` is under way, and may find
     /// nothing.
-    pub(super) fn may_miss_before(&self, place: &Place, ticket: u64) -> bool {
+    pub(crate) fn may_miss_before(&self, place: &Place, ticket: u64) -> bool {
         let older = self.places.get(place).into_iter().flat_map(|all| all.range(..ticket));
         older.filter_map(|it| self.tickets.get(it)).any(|it| it.is_attempted && it.may_miss)
     }
@@ -356,7 +356,7 @@ impl Queue {
     }
 
     /// An attempt was applied. Returns the node of its client.
-    pub(super) fn attempted(
+    pub(crate) fn attempted(
         &mut self,
         ticket: u64,
         has_found: bool,

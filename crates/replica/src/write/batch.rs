@@ -17,9 +17,9 @@ use quorate_keyspace::Keyspace;
 
 use crate::apply::machine::Owner;
 use crate::entry::{self, Command, EntryCost, Part, Work};
+use crate::propose::free_space::Bounds;
 use crate::session::{Scale, Waiter};
 use crate::tickets::queue::{ATTEMPTS_MAX, Attempts};
-use crate::write::free_space::Bounds;
 use crate::write::group_commit::GroupCommit;
 use crate::write::placed::{Interposed, Needs, Placed, Warmed, each_command};
 
@@ -138,9 +138,9 @@ pub(crate) struct Forwarded {
 pub(crate) struct Taken {
     pub(crate) attempts: Attempts,
     /// The batch of this node's own sessions.
-    pub(super) batch: Batch,
+    pub(crate) batch: Batch,
     /// The batches that members have forwarded.
-    pub(super) inbound: Vec<Forwarded>,
+    pub(crate) inbound: Vec<Forwarded>,
 }
 
 impl Taken {
@@ -272,12 +272,12 @@ pub(crate) struct Writes {
     /// Counts held commands, which share the limit of pending writes.
     pub(crate) held: Scale,
     spare: Vec<Vec<u8>>,
-    pub(super) group_commit: GroupCommit,
+    pub(crate) group_commit: GroupCommit,
     /// When each member last sent a message of Raft.
     pub(crate) heard_at: BTreeMap<NodeId, Mono>,
     /// The leader of this term has said since the last tick that it leads no more. Sending to it at
     /// once would repeat that at the speed of the network, until the new term is known.
-    pub(super) deposed_in: Option<Term>,
+    pub(crate) deposed_in: Option<Term>,
     /// How many writes this node has forwarded.
     pub(crate) forwarded: u64,
 }

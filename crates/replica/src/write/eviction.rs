@@ -64,7 +64,7 @@ pub(crate) struct Eviction {
     /// The limit, and the least that was taken of it when an entry went.
     lowest: Option<(u64, u64)>,
     /// What is taken of the limit now, if the next entry may grow the data.
-    pub(super) admits_at: Option<u64>,
+    pub(crate) admits_at: Option<u64>,
     /// Since when writes wait for eviction.
     behind_since: Option<Mono>,
     /// When they last waited in vain.
@@ -81,7 +81,7 @@ pub(crate) struct Eviction {
 impl Eviction {
     /// Called before each entry: true if its writes have to wait for eviction. `None` if nothing
     /// can be evicted. `is_busy`: a long entry is on its lane.
-    pub(super) fn holds_writes(
+    pub(crate) fn holds_writes(
         &mut self,
         on: &Local,
         writes: &Writes,
@@ -113,7 +113,7 @@ impl Eviction {
         Some(self.is_behind(on, writes, bytes) && (work.grows || work.scripts > 0))
     }
 
-    pub(super) fn has_victims(&self) -> bool {
+    pub(crate) fn has_victims(&self) -> bool {
         matches!(self.step, EvictionStep::Chosen(_))
     }
 
@@ -134,7 +134,7 @@ impl Eviction {
     }
 
     /// The entry at `index`, without clients' writes, and with the victims if there are any.
-    pub(super) fn entry_of_victims(&mut self, on: &Local, index: Index) -> Vec<u8> {
+    pub(crate) fn entry_of_victims(&mut self, on: &Local, index: Index) -> Vec<u8> {
         let mut bytes = Vec::new();
         entry::put_header(&mut bytes);
         if let EvictionStep::Chosen(Victims { seen, keys }) = &self.step {

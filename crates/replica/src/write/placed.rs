@@ -31,7 +31,7 @@ use crate::entry::{self, Command, EntryCost, EntryError, Part, Parts, Work};
 
 /// The position of a read in its batch.
 #[derive(Clone, Copy, Debug)]
-struct Place {
+struct Position {
     /// This many writes of the batch come before it.
     writes: usize,
     needs: Needs,
@@ -59,7 +59,7 @@ pub(crate) struct PlacedView {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Placed {
     parts: Vec<u8>,
-    places: Vec<Place>,
+    places: Vec<Position>,
     /// How long the longest may take.
     pub(crate) cost: EntryCost,
     args: usize,
@@ -71,7 +71,7 @@ impl Placed {
         self.parts.extend_from_slice(part);
         let work = Work::of_parts(part);
         (self.cost, self.args) = (self.cost.max(work.cost), self.args + work.args);
-        self.places.push(Place { writes, needs });
+        self.places.push(Position { writes, needs });
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -113,7 +113,7 @@ pub(crate) type Interposed = (Owner, Arc<Placed>);
 pub(crate) struct Visit<'a> {
     all: &'a [Interposed],
     /// Those of the batch whose parts are being applied.
-    current: Option<(Peekable<Iter<'a, Place>>, Parts<'a>)>,
+    current: Option<(Peekable<Iter<'a, Position>>, Parts<'a>)>,
     /// The last read, if it needs a view.
     wide: Option<&'a [u8]>,
     /// Writes of it that are applied.

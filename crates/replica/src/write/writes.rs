@@ -30,14 +30,14 @@ impl Writes {
     }
 
     /// True while the next batch should gather more.
-    pub(super) fn gathers_on(&mut self, on: &Local, cx: &mut Context<'_>) -> bool {
+    pub(crate) fn gathers_on(&mut self, on: &Local, cx: &mut Context<'_>) -> bool {
         let (gathered, on_their_way) = (self.gathered(), self.on_their_way());
         let clock = &*on.env.clock;
         !self.is_sealed() && self.group_commit.goes_on(gathered, on_their_way, clock, cx)
     }
 
     /// Nothing can be written: say so at once instead of letting clients wait. Reads go on.
-    pub(super) fn refuse_full(&mut self, on: &mut Local) -> bool {
+    pub(crate) fn refuse_full(&mut self, on: &mut Local) -> bool {
         let any = self.refuse_open(on, &Error::not_applied(FULL)) | !self.inbound.is_empty();
         refuse(on, self.take_inbound(), Refusal::Full);
         any
@@ -47,7 +47,7 @@ impl Writes {
     ///
     /// A deletion needs space before it frees any: an entry in every log, and then a snapshot. So
     /// growth ends early, and the rest is for deletions, expiry and FLUSHALL.
-    pub(super) fn refuse_growth(&mut self, on: &mut Local) -> bool {
+    pub(crate) fn refuse_growth(&mut self, on: &mut Local) -> bool {
         if !on.is_disk_full() {
             return false;
         }
@@ -98,7 +98,7 @@ impl Writes {
         self.group_commit.answered(self.gathered() + answers, now.since(since), now);
     }
 
-    pub(super) fn forward(&mut self, on: &mut Local, cx: &mut Context<'_>) -> bool {
+    pub(crate) fn forward(&mut self, on: &mut Local, cx: &mut Context<'_>) -> bool {
         let Some(leader) = on.other_leader() else {
             return false;
         };
@@ -291,7 +291,7 @@ impl Writes {
 
 /// Answers the waiters of lost batches. Writes get `error`. Reads run alone, unless a later
 /// write of their session has overtaken them.
-pub(super) fn answer_lost(
+pub(crate) fn answer_lost(
     on: &mut Local,
     lost: impl IntoIterator<Item = impl Into<Lost>>,
     error: &Error,
@@ -322,7 +322,7 @@ pub(super) fn answer_lost(
 }
 
 /// Tells members that their batches were certainly not proposed.
-pub(super) fn refuse(on: &Local, batches: Vec<Forwarded>, why: Refusal) {
+pub(crate) fn refuse(on: &Local, batches: Vec<Forwarded>, why: Refusal) {
     for Forwarded { from, number, .. } in batches {
         on.send_frame(from, LinkKind::Control, &Frame::Refused { number, why });
     }

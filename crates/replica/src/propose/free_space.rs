@@ -14,7 +14,7 @@ use quorate_keyspace::{Keyspace, Sizes};
 
 use crate::entry::{EntryCost, Parts, Work};
 use crate::local::{Local, RESERVE_BYTES_MIN, reserve};
-use crate::tickets::carried::Candidates;
+use crate::propose::carried::Candidates;
 use crate::tickets::queue::Attempts;
 use crate::write::batch::Writes;
 use crate::write::writes::FULL;

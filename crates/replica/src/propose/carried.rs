@@ -19,8 +19,8 @@ use quorate_api::command::Flags;
 use quorate_api::limits::ENTRY_BYTES_MAX;
 use quorate_keyspace::{AwaitedKind, DbKey, Push, is_sure_push, push_of};
 
-use super::queue::{ATTEMPTS_MAX, Attempts, Place, Queue};
 use crate::entry::{self, Part, Parts, Work};
+use crate::tickets::queue::{ATTEMPTS_MAX, Attempts, Place, Queue};
 use crate::write::batch::Writes;
 use crate::write::placed::each_command;
 

@@ -13,7 +13,7 @@ use quorate_keyspace::scripts::SHA_DIGITS;
 use quorate_keyspace::{Budget, Keyspace, reply_size};
 use quorate_script::{Halt, Host, LogLevel};
 
-use super::{Bounds, Halted, log};
+use super::{Halted, Inputs, log};
 use crate::apply::carry;
 use crate::entry::{self, Part, Parts};
 use crate::scripts::budget::ScriptBudget;
@@ -230,7 +230,7 @@ impl<'t> Calls<'t> {
 pub(super) struct Caller<'c, 't> {
     calls: &'c RefCell<Calls<'t>>,
     around: ScriptContext,
-    bounds: &'c Bounds<'c>,
+    inputs: &'c Inputs<'c>,
     /// `None` on a lane.
     budget: Option<ScriptBudget<'c>>,
     /// On a lane: the work at which the next call looks whether the script was ended.
@@ -242,15 +242,15 @@ impl<'c, 't> Caller<'c, 't> {
     pub(super) fn new(
         calls: &'c RefCell<Calls<'t>>,
         around: ScriptContext,
-        bounds: &'c Bounds<'c>,
+        inputs: &'c Inputs<'c>,
     ) -> Self {
-        let budget = bounds.loop_since.map(|it| ScriptBudget::new(calls.borrow().keyspace, it));
+        let budget = inputs.loop_since.map(|it| ScriptBudget::new(calls.borrow().keyspace, it));
         let asks_at = calls.borrow().keyspace.spent().records + ASKED_EVERY_RECORDS;
-        Self { calls, around, bounds, budget, asks_at, why: None }
+        Self { calls, around, inputs, budget, asks_at, why: None }
     }
 }
 
-impl Bounds<'_> {
+impl Inputs<'_> {
     /// Halts a script that was killed, or whose entry nobody wants any more.
     fn unless_ended(&self) -> Result<(), Halt> {
         // Killing only this script would go on with the others, which may be endless.
@@ -267,13 +267,13 @@ impl Bounds<'_> {
 
 impl Caller<'_, '_> {
     fn answer(&mut self, words: &[Bytes]) -> Result<Reply, Halt> {
-        let (mut calls, node) = (self.calls.borrow_mut(), self.bounds.node);
+        let (mut calls, node) = (self.calls.borrow_mut(), self.inputs.node);
         if let Some(budget) = &self.budget {
             budget.call(calls.keyspace)?;
         } else if calls.keyspace.spent().records > self.asks_at {
             // Few instructions can make many long calls.
             self.asks_at = calls.keyspace.spent().records + ASKED_EVERY_RECORDS;
-            self.bounds.unless_ended()?;
+            self.inputs.unless_ended()?;
         }
         match self.around.call(words, node) {
             Called::Answered(reply) => Ok(reply),
@@ -301,7 +301,7 @@ impl Caller<'_, '_> {
 
 impl Host for Caller<'_, '_> {
     fn call(&mut self, words: &[Bytes]) -> Result<Reply, Halt> {
-        self.answer(words).inspect(|reply| self.bounds.node.note(words, reply))
+        self.answer(words).inspect(|reply| self.inputs.node.note(words, reply))
     }
 
     fn may(&self, words: &[Bytes]) -> bool {
@@ -309,7 +309,7 @@ impl Host for Caller<'_, '_> {
     }
 
     fn go_on(&mut self) -> Result<(), Halt> {
-        self.bounds.unless_ended()?;
+        self.inputs.unless_ended()?;
         let keyspace = &*self.calls.borrow().keyspace;
         self.budget.as_mut().map_or(Ok(()), |budget| budget.question(keyspace))
     }

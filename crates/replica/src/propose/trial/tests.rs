@@ -124,7 +124,7 @@ impl Play {
         input.extend_from_slice(parts);
         self.timestamp_ms += 10;
         entry::seal(&mut input, self.timestamp_ms, 0x5eed);
-        let bounds = Bounds {
+        let inputs = Inputs {
             loop_since: clock.map(|clock| (clock, clock.now())),
             killed,
             is_given_up: &self.is_given_up,
@@ -137,7 +137,7 @@ impl Play {
         };
         let scripts = count(parts);
         let state = self.leader.keyspace_mut();
-        let made = make_entry(state, &mut self.lua, input.into(), scripts, &bounds)?;
+        let made = make_entry(state, &mut self.lua, input.into(), scripts, &inputs)?;
         (self.messages, self.cut) = (made.messages, made.cut);
         Ok(made.entry)
     }

@@ -8,7 +8,7 @@ use quorate_keyspace::scripts::{Origin, SEEN_BYTES_MAX};
 use quorate_script::{Halt, sha1_hex};
 
 use super::calls::Caller;
-use super::{Attempt, Halted};
+use super::{Halted, Run};
 use crate::scripts::code::{Code, Wanted, reply_to};
 use crate::scripts::context::ScriptContext;
 
@@ -29,7 +29,7 @@ fn why(halt: Halt, caller: &mut Caller<'_, '_>) -> Halted {
     caller.why.take().unwrap_or_else(|| reply_to(halt).map_or_else(Halted::Failed, Halted::Refused))
 }
 
-impl<'c, 't> Attempt<'_, '_, 'c, 't> {
+impl<'c, 't> Run<'_, '_, 'c, 't> {
     /// Carries out a command with the flag `TRIED`.
     pub(super) fn with_lua(
         &mut self,
@@ -54,16 +54,16 @@ impl<'c, 't> Attempt<'_, '_, 'c, 't> {
     fn surroundings(&self, db: u8, spec: &Spec) -> ScriptContext {
         ScriptContext {
             db,
-            time_us: self.bounds.time_us.get(),
+            time_us: self.inputs.time_us.get(),
             may_write: !spec.is_read(),
-            full: self.is_held_back().then_some(self.bounds.space.why),
-            format: self.bounds.format,
+            full: self.is_held_back().then_some(self.inputs.space.why),
+            format: self.inputs.format,
             user: self.user.clone(),
         }
     }
 
     fn caller(&self, around: ScriptContext) -> Caller<'c, 't> {
-        Caller::new(self.calls, around, self.bounds)
+        Caller::new(self.calls, around, self.inputs)
     }
 
     /// EVAL, FCALL and their variants.
@@ -77,10 +77,10 @@ impl<'c, 't> Attempt<'_, '_, 'c, 't> {
         let code = self.find(db, spec, wanted)?;
         let invocation = code.invocation(args)?;
         let mut around = self.surroundings(db, spec);
-        self.bounds.time_us.set(around.time_us + 1);
+        self.inputs.time_us.set(around.time_us + 1);
         around.heed(code.flags()?)?;
-        let on_lane_us = self.bounds.loop_since.is_none().then_some(around.time_us);
-        let (calls, host) = (self.calls, (self.bounds.node, self.caller(around)));
+        let on_lane_us = self.inputs.loop_since.is_none().then_some(around.time_us);
+        let (calls, host) = (self.calls, (self.inputs.node, self.caller(around)));
         let library = |function: &_| calls.borrow().keyspace.code().library_of(function);
         let (ran, mut caller) = code.run(self.lua, invocation.on_lane(on_lane_us), library, host);
         ran.map_err(|halt| why(halt, &mut caller))
@@ -132,7 +132,7 @@ impl<'c, 't> Attempt<'_, '_, 'c, 't> {
         let (mut libraries, mut bytes) = (Vec::new(), 0);
         for code in args.iter_from(2).map(|code| self.input.slice_ref(code)) {
             let loaded;
-            (loaded, caller) = self.lua.load(&code, &self.bounds.node.shared.libraries, caller);
+            (loaded, caller) = self.lua.load(&code, &self.inputs.node.shared.libraries, caller);
             let library = loaded.map_err(|halt| why(halt, &mut caller))??;
             bytes += library.bytes();
             if bytes > LIBRARIES_BYTES_MAX {

@@ -22,12 +22,12 @@ use crate::entry;
 use crate::frames::Frame;
 use crate::jobs::Job;
 use crate::local::Local;
+use crate::propose::carried::Candidates;
+use crate::propose::free_space::{self, FreeSpace};
+use crate::propose::trial::{self, Inputs, Made};
 use crate::scripts::node::ScriptNode;
-use crate::scripts::trial::{self, Bounds, Made};
 use crate::scripts::{Scripts, limits};
-use crate::tickets::carried::Candidates;
 use crate::write::batch::{Taken, Writes};
-use crate::write::free_space::{self, FreeSpace};
 
 /// How often members are told that their batches wait for a script.
 const TELLING_EVERY: Duration = Duration::from_secs(1);
@@ -40,7 +40,7 @@ pub(crate) struct Outcome {
 }
 
 /// What a trial makes an entry of.
-pub(crate) struct Input {
+pub(crate) struct Plan {
     /// The sealed entry of what was taken.
     pub(crate) bytes: Bytes,
     pub(crate) space: FreeSpace,
@@ -51,11 +51,11 @@ pub(crate) struct Input {
 }
 
 /// A trial on the lane, or one whose keys are being fetched.
-pub(super) struct Trying {
+pub(crate) struct Trying {
     number: u64,
     taken: Taken,
-    /// The input, while its keys are being fetched.
-    waiting: Option<Input>,
+    /// The plan, while its keys are being fetched.
+    waiting: Option<Plan>,
     /// The end of the log when the trial began.
     last: (Index, Term),
     since: Mono,
@@ -77,13 +77,13 @@ impl Scripts {
         &mut self,
         on: &mut Local,
         taken: Taken,
-        input: Input,
+        plan: Plan,
     ) -> Option<Outcome> {
         // The first cold key would end the trial here, and all its scripts would run again.
-        let Some(fetch) = fetch_named(on, &input.bytes) else {
-            return self.try_here(on, taken, input);
+        let Some(fetch) = fetch_named(on, &plan.bytes) else {
+            return self.try_here(on, taken, plan);
         };
-        let number = self.begin(on, taken, Some(input)).number;
+        let number = self.begin(on, taken, Some(plan)).number;
         on.read_elsewhere(move || Job::FetchedForTrial { number, fetched: fetch.run().into() });
         None
     }
@@ -93,18 +93,18 @@ impl Scripts {
         let trying = self.trying.take_if(|trying| trying.number == number)?;
         let is_current = trying.is_current(on);
         match trying.waiting.filter(|_| is_current) {
-            Some(input) => self.try_here(on, trying.taken, input),
+            Some(plan) => self.try_here(on, trying.taken, plan),
             None => Some(Outcome { taken: trying.taken, made: Ok(None) }),
         }
     }
 
     /// Runs the trial on the loop. `None`: it has gone to the lane.
-    fn try_here(&mut self, on: &mut Local, taken: Taken, input: Input) -> Option<Outcome> {
+    fn try_here(&mut self, on: &mut Local, taken: Taken, plan: Plan) -> Option<Outcome> {
         let last = on.group().map(Group::last).unwrap_or_default();
         assert_eq!(last.0, on.applied(), "a trial runs on the state that its entry will find");
         // Each argument brings a share of work, so no budget would end this trial in time.
-        if entry::is_long(&input.bytes) {
-            self.try_elsewhere(on, taken, input);
+        if entry::is_long(&plan.bytes) {
+            self.try_elsewhere(on, taken, plan);
             return None;
         }
         let limits = limits(on.settings.max_memory_bytes);
@@ -114,28 +114,28 @@ impl Scripts {
         self.time_us.set(time_us);
         let lua = self.lua.get_or_insert_with(|| Interpreter::new(limits));
         lua.set_limits(limits);
-        let bounds = Bounds {
+        let inputs = Inputs {
             loop_since: Some((&*env.clock, env.clock.now())),
             killed: &AtomicBool::new(false),
             is_given_up: &AtomicBool::new(false),
             time_us: &self.time_us,
-            space: input.space,
-            known: input.known,
-            candidates: &input.candidates,
+            space: plan.space,
+            known: plan.known,
+            candidates: &plan.candidates,
             format,
             node: &node,
         };
-        let (bytes, count) = (input.bytes.clone(), taken.scripts());
-        let made = trial::make_entry(machine.keyspace_mut(), lua, bytes, count, &bounds);
+        let (bytes, count) = (plan.bytes.clone(), taken.scripts());
+        let made = trial::make_entry(machine.keyspace_mut(), lua, bytes, count, &inputs);
         if made.as_ref().is_err_and(ApplyError::is_deferred) {
-            self.try_elsewhere(on, taken, input);
+            self.try_elsewhere(on, taken, plan);
             return None;
         }
         Some(Outcome { taken, made: made.map(Some) })
     }
 
     /// Nothing else may enter the log from now on.
-    fn begin(&mut self, on: &Local, taken: Taken, waiting: Option<Input>) -> &Trying {
+    fn begin(&mut self, on: &Local, taken: Taken, waiting: Option<Plan>) -> &Trying {
         self.next_number += 1;
         let (number, since) = (self.next_number, on.now());
         let last = on.group().map(Group::last).unwrap_or_default();
@@ -153,7 +153,7 @@ impl Scripts {
     }
 
     /// Starts the trial again on the lane.
-    fn try_elsewhere(&mut self, on: &Local, taken: Taken, input: Input) {
+    fn try_elsewhere(&mut self, on: &Local, taken: Taken, plan: Plan) {
         let count = taken.scripts();
         let Trying { number, killed, is_given_up, .. } = self.begin(on, taken, None);
         let (number, asked, dropped) = (*number, Arc::clone(killed), Arc::clone(is_given_up));
@@ -164,8 +164,8 @@ impl Scripts {
         let (node, limits) =
             (ScriptNode::of(on, &self.shared), limits(on.settings.max_memory_bytes));
         on.jobs.run(&*on.lanes.scripts, move || {
-            let Input { bytes, space, known, candidates } = input;
-            let bounds = Bounds {
+            let Plan { bytes, space, known, candidates } = plan;
+            let inputs = Inputs {
                 loop_since: None,
                 killed: &asked,
                 is_given_up: &dropped,
@@ -178,7 +178,7 @@ impl Scripts {
             };
             let (made, fetched) = dry_run.run(|keyspace| {
                 let mut lua = Interpreter::new(limits);
-                trial::make_entry(keyspace, &mut lua, bytes, count, &bounds)
+                trial::make_entry(keyspace, &mut lua, bytes, count, &inputs)
             });
             Job::Tried { number, made: Box::new(made), fetched }
         });

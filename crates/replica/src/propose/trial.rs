@@ -35,19 +35,19 @@ use self::calls::{Caller, Calls, EntrySpace};
 use crate::apply::carry::{self, Name};
 use crate::apply::error::ApplyError;
 use crate::entry::{self, Command, EntryCost, Part, Parts, Work};
+use crate::propose::carried::{Candidates, Carrier};
+use crate::propose::free_space::{self, FreeSpace};
 use crate::rights;
 use crate::scripts::budget::ENTRY_RECORDS;
 use crate::scripts::node::ScriptNode;
-use crate::tickets::carried::{Candidates, Carrier};
 use crate::tickets::queue::Place;
 use crate::write::batch::Cut;
-use crate::write::free_space::{self, FreeSpace};
 
 /// Bytes that a script must leave free in its entry, for housekeeping and the heads of parts.
 const SPARE_BYTES: usize = 64 * 1024;
 
 /// The inputs and limits of a trial.
-pub(crate) struct Bounds<'a> {
+pub(crate) struct Inputs<'a> {
     /// On the loop's thread: its clock, and when it began. Scripts that take long are stopped
     /// there.
     pub(crate) loop_since: Option<(&'a dyn Clock, Mono)>,
@@ -80,7 +80,7 @@ pub(crate) struct Made {
 }
 
 /// Why one attempt has ended.
-enum Stop {
+enum Break {
     /// The replica must stop, or the trial is [deferred](ApplyError::is_deferred).
     Failed(ApplyError),
     /// This part has no place in the entry; this is its reply. The others are tried anew without
@@ -95,7 +95,7 @@ enum Stop {
     Unmarked,
 }
 
-impl<E: Into<ApplyError>> From<E> for Stop {
+impl<E: Into<ApplyError>> From<E> for Break {
     fn from(error: E) -> Self {
         Self::Failed(error.into())
     }
@@ -108,23 +108,23 @@ pub(crate) fn make_entry(
     lua: &mut Interpreter,
     mut input: Bytes,
     scripts: usize,
-    bounds: &Bounds<'_>,
+    inputs: &Inputs<'_>,
 ) -> Result<Made, ApplyError> {
     let (mut refused, mut crowded, nobody) = (BTreeMap::new(), None, Candidates::default());
     loop {
         let attempt = keyspace.dry_run_here(|keyspace| {
-            if bounds.loop_since.is_some() && !planted::is(Planted::NoBudget) {
+            if inputs.loop_since.is_some() && !planted::is(Planted::NoBudget) {
                 keyspace.limit_work();
             }
-            let calls = RefCell::new(Calls::new(keyspace, bounds.space.memory));
+            let calls = RefCell::new(Calls::new(keyspace, inputs.space.memory));
             let mut out = Vec::with_capacity(input.len() + 256);
             let ran = lua.session(|lua| {
                 let (input, refused, calls, out) = (&input, &refused, &calls, &mut out);
                 let (ending, user, reply, growth) = (None, None, Vec::new(), 0);
-                let carrier = Carrier::new(crowded.map_or(bounds.candidates, |_| &nobody));
-                Attempt {
+                let carrier = Carrier::new(crowded.map_or(inputs.candidates, |_| &nobody));
+                Run {
                     lua,
-                    bounds,
+                    inputs,
                     input,
                     refused,
                     crowded,
@@ -140,11 +140,11 @@ pub(crate) fn make_entry(
                 .run(scripts)
             });
             let Calls { keyspace, mut messages, .. } = calls.into_inner();
-            let untried = bounds.known.map_or(0, |known| known.growth);
+            let untried = inputs.known.map_or(0, |known| known.growth);
             let growth = untried.saturating_add(keyspace.growth(0));
             let cut = match ran {
                 Ok(()) => None,
-                Err(Stop::Full(ending)) => {
+                Err(Break::Full(ending)) => {
                     out.truncate(ending.bytes);
                     messages.truncate(ending.messages);
                     Some(ending.cut)
@@ -152,25 +152,25 @@ pub(crate) fn make_entry(
                 Err(stop) => return Err(stop),
             };
             Ok(Made {
-                carried: bounds.candidates.carried_by(&out),
+                carried: inputs.candidates.carried_by(&out),
                 entry: out,
                 messages,
                 cut,
                 bounds: free_space::Bounds { growth, renames: true },
             })
         });
-        bounds.node.end_attempt(attempt.is_ok());
+        inputs.node.end_run(attempt.is_ok());
         match attempt {
             Ok(made) => return Ok(made),
-            Err(Stop::Failed(error)) => return Err(error),
-            Err(Stop::Full(_)) => unreachable!("that makes an entry"),
-            Err(Stop::Without(nth, reply)) => {
+            Err(Break::Failed(error)) => return Err(error),
+            Err(Break::Full(_)) => unreachable!("that makes an entry"),
+            Err(Break::Without(nth, reply)) => {
                 refused.insert(nth, reply);
                 // Without this part the attempts may fit.
                 crowded = None;
             }
-            Err(Stop::Crowded(nth)) => crowded = Some(nth),
-            Err(Stop::Unmarked) => {
+            Err(Break::Crowded(nth)) => crowded = Some(nth),
+            Err(Break::Unmarked) => {
                 let mut marked = input.to_vec();
                 entry::mark(&mut marked, EntryCost::Long);
                 input = marked.into();
@@ -199,9 +199,9 @@ struct Request<'a> {
 }
 
 /// One go at an entry.
-struct Attempt<'a, 's, 'c, 't> {
+struct Run<'a, 's, 'c, 't> {
     lua: &'a mut Session<'s, Caller<'c, 't>>,
-    bounds: &'c Bounds<'c>,
+    inputs: &'c Inputs<'c>,
     input: &'a Bytes,
     refused: &'a BTreeMap<usize, Reply>,
     /// The part for which this go does without attempts.
@@ -224,8 +224,8 @@ struct Attempt<'a, 's, 'c, 't> {
     push_bytes: u64,
 }
 
-impl Attempt<'_, '_, '_, '_> {
-    fn run(&mut self, scripts: usize) -> Result<(), Stop> {
+impl Run<'_, '_, '_, '_> {
+    fn run(&mut self, scripts: usize) -> Result<(), Break> {
         let input = self.input;
         let (timestamp_ms, seed, mut parts) = Parts::of_entry(input, Vec::new())?;
         let index = self.calls.borrow().keyspace.applied() + 1;
@@ -235,11 +235,11 @@ impl Attempt<'_, '_, '_, '_> {
         // The commands after a script need positions, too.
         let requests = entry::requests(input.get(start..).unwrap_or_default());
         let mut behind: usize = requests.map(|(_, part)| part.commands().len()).sum();
-        behind += self.bounds.candidates.len();
+        behind += self.inputs.candidates.len();
         let (mut done, mut nth, mut name) = (0, 0, None);
         let (mut attempts, mut writes, mut forwarded) = (0, 0, 0);
-        while done < scripts || self.bounds.known.is_none() {
-            if self.bounds.is_given_up.load(Ordering::Relaxed) {
+        while done < scripts || self.inputs.known.is_none() {
+            if self.inputs.is_given_up.load(Ordering::Relaxed) {
                 return Err(EngineError::from(Deferral::Cancelled).into());
             }
             if parts.read_ahead() {
@@ -290,7 +290,7 @@ impl Attempt<'_, '_, '_, '_> {
         &mut self,
         request: &Request<'_>,
         (parts, push): (&Parts<'_>, &Part),
-    ) -> Result<(), Stop> {
+    ) -> Result<(), Break> {
         let (mut begins, was_full) = (self.out.len(), self.is_full());
         self.push_bytes = 0;
         self.take_part(request, (parts, push))?;
@@ -320,7 +320,7 @@ impl Attempt<'_, '_, '_, '_> {
         &mut self,
         request: &Request<'_>,
         (parts, part): (&Parts<'_>, &Part),
-    ) -> Result<(), Stop> {
+    ) -> Result<(), Break> {
         let &Request { nth, name, encoded: [name_bytes, part_bytes], .. } = request;
         let work = Work::of(part, part_bytes.len());
         // Applying the part will refuse it, or find its stored reply.
@@ -352,7 +352,7 @@ impl Attempt<'_, '_, '_, '_> {
         let ran = if part.is_tried() {
             self.make_part(request, (parts, part))
         } else {
-            self.calls.borrow_mut().run_as_it_is(parts, part).map_err(Stop::from)
+            self.calls.borrow_mut().run_as_it_is(parts, part).map_err(Break::from)
         };
         let stored = ran.and_then(|reply| {
             let Some((client, sequence, fingerprint)) = name else { return Ok(()) };
@@ -373,18 +373,20 @@ impl Attempt<'_, '_, '_, '_> {
     /// Marks a possible end of the entry, if there are commands or batches `before` it, which had
     /// `taken` bytes. The entry ends here if scripts have made it large or have kept the loop for
     /// long, because that delays all clients.
-    fn may_end(&mut self, cut: Cut, before: usize, taken: usize) -> Result<(), Stop> {
+    fn may_end(&mut self, cut: Cut, before: usize, taken: usize) -> Result<(), Break> {
         let (bytes, messages) = (self.out.len(), self.calls.borrow().messages.len());
         self.ending = (before > 0).then_some(Ending { cut, bytes, messages });
         let is_large = bytes + self.calls.borrow().published_bytes > taken + ENTRY_BYTES_TARGET;
-        let is_long = self.bounds.loop_since.is_some()
+        let is_long = self.inputs.loop_since.is_some()
             && self.calls.borrow().keyspace.spent().records > ENTRY_RECORDS;
-        self.ending.filter(|_| is_large || is_long).map_or(Ok(()), |ending| Err(Stop::Full(ending)))
+        self.ending
+            .filter(|_| is_large || is_long)
+            .map_or(Ok(()), |ending| Err(Break::Full(ending)))
     }
 
     /// There is no space for what this script writes, publishes or answers.
-    fn full(&self, nth: usize) -> Stop {
-        self.ending.map_or_else(|| Stop::Without(nth, too_much()), Stop::Full)
+    fn full(&self, nth: usize) -> Break {
+        self.ending.map_or_else(|| Break::Without(nth, too_much()), Break::Full)
     }
 
     /// Runs a part with scripts, and puts its result into the entry.
@@ -392,8 +394,8 @@ impl Attempt<'_, '_, '_, '_> {
         &mut self,
         &Request { nth, behind, .. }: &Request<'_>,
         (parts, part): (&Parts<'_>, &Part),
-    ) -> Result<Reply, Stop> {
-        let rest = self.input.len() - parts.position() + self.bounds.candidates.work.bytes;
+    ) -> Result<Reply, Break> {
+        let rest = self.input.len() - parts.position() + self.inputs.candidates.work.bytes;
         let position = ENTRY_COMMANDS_MAX.saturating_sub(behind) as u64;
         let taken = rest + self.out.len() + self.calls.borrow().published_bytes;
         let bytes = ENTRY_BYTES_MAX.saturating_sub(SPARE_BYTES + taken);
@@ -401,13 +403,13 @@ impl Attempt<'_, '_, '_, '_> {
         let reply = self.execute(parts, part).map_err(|stop| match stop {
             Halted::Failed(error) => error.into(),
             Halted::Answered(_) => unreachable!("its command takes the reply"),
-            Halted::Refused(reply) => Stop::Without(nth, reply),
+            Halted::Refused(reply) => Break::Without(nth, reply),
             Halted::Full => self.full(nth),
         })?;
         // Leaving out the attempts has not helped the script, so they go back in.
         let is_oom = matches!(&reply, Reply::Error(error) if error.code == ErrorCode::Oom);
         if is_oom && self.crowded == Some(nth) && self.is_held_back() {
-            return Err(Stop::Without(nth, reply));
+            return Err(Break::Without(nth, reply));
         }
         let calls = &*self.calls.borrow();
         self.reply.clear();
@@ -415,7 +417,7 @@ impl Attempt<'_, '_, '_, '_> {
             return Err(self.full(nth));
         }
         if calls.is_long() && entry::cost(self.input) < EntryCost::Long {
-            return Err(Stop::Unmarked);
+            return Err(Break::Unmarked);
         }
         entry::put_acl_version(self.out, parts.acl_version());
         entry::put_tried(self.out, &self.reply, calls.count, &calls.out);

@@ -1,6 +1,11 @@
 //! When the leader makes its next entry, and of what: the waiting writes, attempts for blocked
 //! clients, housekeeping, and the keys to evict.
 
+pub(crate) mod carried;
+pub(crate) mod free_space;
+pub(crate) mod trial;
+pub(crate) mod trying;
+
 use std::task::Context;
 
 use quorate_api::Error;
@@ -11,10 +16,10 @@ use crate::effects::Stop;
 use crate::entry;
 use crate::frames::Refusal;
 use crate::local::Local;
+use crate::propose::carried::{CARRIED_FORMAT, Candidates};
+use crate::propose::trial::Made;
+use crate::propose::trying::{Outcome, Plan};
 use crate::replica::Replica;
-use crate::scripts::trial::Made;
-use crate::scripts::{Input, Outcome};
-use crate::tickets::carried::{CARRIED_FORMAT, Candidates};
 use crate::tickets::queue::Attempts;
 use crate::write::batch::{Batch, Lost, Proposed, Taken};
 use crate::write::writes::{FULL, answer_lost, refuse};
@@ -133,8 +138,8 @@ impl Replica {
         let mut entry = if has_trial { taken.encode(cost) } else { taken.encode_for_good(cost) };
         self.seal(&mut entry);
         if has_trial {
-            let input = Input { bytes: entry.into(), space, known: bounds, candidates };
-            let tried = self.scripts.try_entry(&mut self.local, taken, input);
+            let plan = Plan { bytes: entry.into(), space, known: bounds, candidates };
+            let tried = self.scripts.try_entry(&mut self.local, taken, plan);
             return tried.map_or(Ok(true), |outcome| self.end_trial(outcome));
         }
         let entry = candidates.put_into(entry);
