@@ -6,7 +6,7 @@
 
 #![allow(clippy::indexing_slicing, reason = "a benchmark is test code")]
 
-#[path = "../tests/support/mod.rs"]
+#[path = "../tests/all/support/mod.rs"]
 mod support;
 
 use std::collections::VecDeque;
@@ -20,16 +20,14 @@ use std::task::{Context, Poll, Waker};
 use std::time::Instant;
 
 use bytes::Bytes;
-use quorate_api::{
-    Answer, Call, Consistency, Reply, Session, Transaction,
-};
+use quorate_api::acl::AclVersion;
+use quorate_api::stub::Stub;
+use quorate_api::tracking::{Invalidations, Tracker};
+use quorate_api::{Answer, Call, Consistency, Reply, Session, Transaction};
 use quorate_env::Stream;
 use quorate_resp::decode::{Decoder, Trust};
 use quorate_resp::{Options, Server, serve};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use quorate_api::acl::AclVersion;
-use quorate_api::stub::Stub;
-use quorate_api::tracking::{Invalidations, Tracker};
 
 /// A member that answers at once, always with `reply`.
 fn member(reply: Reply) -> Stub {

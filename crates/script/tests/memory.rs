@@ -1,9 +1,11 @@
 //! A script's memory limit holds for all that it makes the process allocate.
 //!
-//! One test looks at the memory of the whole process, so the others here must stay small.
+//! One test looks at the memory of the whole process, so this is a program of its own, and the
+//! others here must stay small.
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 
+#[path = "all/support/mod.rs"]
 mod support;
 
 use quorate_script::{Halt, Interpreter, Limits};

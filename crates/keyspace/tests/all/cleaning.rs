@@ -1,8 +1,6 @@
 //! The cost of cleaning up depends only on the amount of removed data, on the disk engine too,
 //! whatever was cleaned up before. The tests count passed records, not time.
 
-#![allow(clippy::unwrap_used, reason = "test code outside of test functions")]
-
 use std::path::Path;
 
 use quorate_api::{OwnedArgs, Reply, command};

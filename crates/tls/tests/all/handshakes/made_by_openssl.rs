@@ -2,7 +2,7 @@
 
 use quorate_tls::UserField;
 
-use crate::*;
+use super::*;
 
 fn trusting(ca: &str, shows: Option<&str>) -> Connector {
     Connector::new(Some(&data(&format!("{ca}.pem"))), shows.map(pair).as_ref()).unwrap()

@@ -1,13 +1,5 @@
 //! The connection itself: pieces, pressure, fairness and memory.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "test code outside of test functions"
-)]
-
-mod support;
-
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -18,7 +10,8 @@ use quorate_api::limits::{
     UNREAD_STALL_MS_MAX, VALUE_BYTES_MAX,
 };
 use quorate_resp::Options;
-use support::{PIPE_BYTES, World};
+
+use crate::support::{PIPE_BYTES, World};
 
 fn world() -> (World, usize) {
     let mut world = World::new(Options::default());

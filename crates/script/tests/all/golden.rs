@@ -3,15 +3,12 @@
 //! An empty line separates scripts. `-->` is the reply, as [`show`] writes it; `--!` says why
 //! redis-server 7.0 replies something else.
 
-#![allow(clippy::unwrap_used, reason = "test code")]
-
-mod redis;
-mod support;
-
 use bytes::Bytes;
 use quorate_api::Reply;
 use quorate_script::{Callee, CompiledLibraries, Interpreter, Limits};
-use support::{Keys, show};
+
+use crate::redis;
+use crate::support::{Keys, show};
 
 struct Case {
     script: String,

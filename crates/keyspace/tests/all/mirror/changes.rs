@@ -13,7 +13,7 @@ use super::{Dice, SEED, any_command, apply, call, number_of, timestamp_of};
 fn seed() -> u64 {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
     let seed = number_of(SEED, u64::from(now.subsec_nanos()));
-    println!("{SEED}={seed} cargo test -p quorate-keyspace --test mirror changes");
+    println!("{SEED}={seed} cargo test -p quorate-keyspace --test all mirror changes");
     seed
 }
 

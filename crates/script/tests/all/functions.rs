@@ -1,14 +1,11 @@
 //! Libraries keep nothing between calls, cost little to call, and can't load for ever.
 
-#![allow(clippy::unwrap_used, reason = "test code")]
-
-mod support;
-
 use bytes::Bytes;
 use quorate_api::functions::{Library, too_large};
 use quorate_api::{Reply, ReplyError};
 use quorate_script::{Callee, CompiledLibraries, Halt, Interpreter, Limits, QUESTION_STEPS};
-use support::{Keys, show};
+
+use crate::support::{Keys, show};
 
 struct Node {
     lua: Interpreter,

@@ -2,20 +2,13 @@
 //! is in [`DIFFERENCES`], each with its reason. Needs Redis 8.8 or later: `redis-server`, or the
 //! program that `QUORATE_TEST_REDIS_SERVER` names.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "test code outside of test functions"
-)]
-
-mod support;
-
 use std::io::{Read, Write};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use quorate_resp::Options;
-use support::World;
+
+use crate::support::World;
 
 /// Commands, what differs, and why.
 const DIFFERENCES: &[(&str, &str, &str)] = &[

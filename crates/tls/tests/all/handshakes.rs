@@ -1,14 +1,7 @@
 //! Clients and servers connect over a network inside of the process, with the certificates in
 //! `data`.
-#![allow(
-    clippy::unwrap_used,
-    clippy::disallowed_methods,
-    reason = "test code, which makes files as an operator does"
-)]
 
-mod handshakes {
-    mod made_by_openssl;
-}
+mod made_by_openssl;
 
 use std::future::{Future, poll_fn};
 use std::io;

@@ -8,8 +8,8 @@ use quorate_api::versioned::{
     Request, SortOrder, SortTarget, Txn, parse,
 };
 
-use crate::model::Model;
-use crate::node::Node;
+use crate::versioned::model::Model;
+use crate::versioned::node::Node;
 
 const STEPS: usize = 2500;
 
@@ -260,7 +260,7 @@ fn random_requests_are_answered_as_the_model_does_and_leave_nothing_behind() {
     let given = std::env::var("QUORATE_TEST_SEED").ok().map(|seed| seed.parse().unwrap());
     let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
     let seed = given.unwrap_or(now);
-    println!("QUORATE_TEST_SEED={seed} cargo test -p quorate-keyspace --test versioned random");
+    println!("QUORATE_TEST_SEED={seed} cargo test -p quorate-keyspace --test all versioned random");
     let nodes = [Node::in_memory(), Node::on_disk()];
     let mut world = World { seed, model: Model::new(), nodes, clock_ms: 0, dry_runs: [0; 2] };
     (0..STEPS).for_each(|_| world.step());

@@ -1,12 +1,6 @@
 //! Commands that cluster format 3 executes in a new way, drawn by chance. In format 2 they must
 //! come to the digest of version 0.2.0, and in both formats to the same data, also in a trial.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "test code outside of test functions"
-)]
-
 use quorate_api::{OwnedArgs, Reply, Spec, command};
 use quorate_engine::MemoryEngine;
 use quorate_keyspace::{Budget, CLUSTER_FORMAT, Keyspace, Moment};

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use quorate_api::{OwnedArgs, Spec, command};
 use quorate_keyspace::{Budget, CLUSTER_FORMAT, Keyspace, Moment};
 
-use crate::counting::{Cost, Counting};
+use crate::costs::counting::{Cost, Counting};
 
 /// The newest cluster format: older ones must write as they always did.
 const FORMAT: u8 = 4;

@@ -5,7 +5,7 @@ use quorate_api::versioned::{
 };
 use quorate_keyspace::{Budget, Moment, Read};
 
-use crate::node::{Node, call};
+use crate::versioned::node::{Node, call};
 
 const PAGE: i64 = 100;
 

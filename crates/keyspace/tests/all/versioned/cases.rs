@@ -7,7 +7,7 @@ use quorate_api::versioned::{
 };
 use quorate_keyspace::{depends_only_on_its_keys, written_keys};
 
-use crate::node::{Node, call};
+use crate::versioned::node::{Node, call};
 
 fn changes(start_revision: i64) -> Changes {
     Changes { range: KeyRange::all(), start_revision, prev_kv: true, ..Changes::default() }

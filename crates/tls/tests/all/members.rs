@@ -1,5 +1,4 @@
 //! Encrypted connections between members, over a network within the process.
-#![allow(clippy::unwrap_used, reason = "test code")]
 
 use std::future::{Future, poll_fn};
 use std::io;

@@ -6,19 +6,10 @@
 //! byte for byte, the digest among them. From there on a mirror applies what follows to both, and
 //! compares every read.
 //!
-//! `QUORATE_MIRROR_SEED=7 QUORATE_MIRROR_LIVES=200 cargo test -p quorate-keyspace --test mirror --
+//! `QUORATE_MIRROR_SEED=7 QUORATE_MIRROR_LIVES=200 cargo test -p quorate-keyspace --test all mirror
+//! --
 //! --nocapture`
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    clippy::disallowed_methods,
-    clippy::print_stdout,
-    reason = "test code outside of test functions, which kills a process of its own"
-)]
-
-#[path = "mirror/changes.rs"]
 mod changes;
 
 use std::io::BufRead;
@@ -750,7 +741,7 @@ fn the_disk_engine_is_the_memory_engine_through_any_number_of_kills() {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
     let seed = number_of(SEED, u64::from(now.subsec_nanos()));
     let lives = number_of(LIVES, LIVES_DEFAULT);
-    println!("{SEED}={seed} {LIVES}={lives} cargo test -p quorate-keyspace --test mirror");
+    println!("{SEED}={seed} {LIVES}={lives} cargo test -p quorate-keyspace --test all mirror");
     let dir = tempfile::tempdir().unwrap();
     let mut dice = Dice(seed);
     let mut durable = 0;

@@ -1,7 +1,5 @@
 //! The client, against the server in this crate.
 
-mod support;
-
 use std::future::Future;
 use std::pin::pin;
 use std::rc::Rc;
@@ -9,7 +7,8 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use quorate_resp::{Client, ClientError, Options, Value, serve};
-use support::{Pipe, World};
+
+use crate::support::{Pipe, World};
 
 /// Runs `work` and a server beside it until the work is done.
 fn talk<F: Future>(work: impl FnOnce(Client) -> F) -> F::Output {

@@ -1,12 +1,9 @@
 //! No script can crash the process, or catch a halt by the host.
 
-#![allow(clippy::unwrap_used, reason = "test code")]
-
-mod support;
-
 use quorate_api::Reply;
 use quorate_script::{Halt, Interpreter, Limits, LogLevel};
-use support::{Keys, show};
+
+use crate::support::{Keys, show};
 
 fn run(machine: &mut Interpreter, script: &str, host: &mut Keys) -> Result<String, Halt> {
     match machine.run(script.as_bytes(), &[], &[], host) {

@@ -1,8 +1,6 @@
 //! If a part of a long string changes, the string is not copied, on either engine. The test checks
 //! whether it keeps its address, not the time.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "test code outside of test functions")]
-
 use quorate_api::{OwnedArgs, Reply, command};
 use quorate_engine::testing::Attended;
 use quorate_engine::{DiskFactory, DiskOptions, Engine, EngineFactory, MemoryEngine};

@@ -3,8 +3,6 @@
 //!
 //! `cases.txt` has the commands. Each row of the command table and each of its options needs one.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "test code outside of test functions")]
-
 mod counting;
 mod data;
 
@@ -34,7 +32,7 @@ struct Case {
 }
 
 fn cases() -> Vec<Case> {
-    let lines = include_str!("cases.txt").lines();
+    let lines = include_str!("costs/cases.txt").lines();
     let mut cases = Vec::new();
     for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let (growth, line) = line.split_once(' ').unwrap();

@@ -1,12 +1,6 @@
 //! Writes never wait for the disk. Some do not read what they replace, and need no data from the
 //! disk. For the others, the data is read ahead.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::disallowed_methods,
-    reason = "test code outside of test functions"
-)]
-
 use std::path::Path;
 
 use quorate_api::{OwnedArgs, Spec, command};

@@ -1,0 +1,20 @@
+//! The tests of the keyspace from outside. They are one program, because each program costs a build
+//! and a link.
+
+#![allow(
+    clippy::disallowed_methods,
+    clippy::expect_used,
+    clippy::indexing_slicing,
+    clippy::panic,
+    clippy::print_stdout,
+    clippy::unwrap_used,
+    reason = "test code outside of test functions"
+)]
+
+mod cleaning;
+mod cold_writes;
+mod costs;
+mod formats;
+mod growing;
+mod mirror;
+mod versioned;
