@@ -98,6 +98,20 @@ bugs! {
     ViewTakenLate,
     /// An attempt in the entry of its push does not count as under way.
     CarriedTwice,
+    /// A push that may leave nothing gets its attempts without a trial.
+    PushInDoubtIsSure,
+    /// So does a transaction that writes awaited keys several times.
+    TransactionIsSure,
+    /// The next entry does not wait for the clients that had no space behind their push.
+    LeftClientsOvertaken,
+    /// An attempt is refused for the memory that the parts before it have taken.
+    AttemptRefusedBehindPush,
+    /// An entry can't end within a forwarded batch.
+    BatchCannotEnd,
+    /// A part may take the data beyond the ceiling.
+    CeilingIgnored,
+    /// A member answers the rest of a batch that was applied in part as if it was lost.
+    RestOfBatchLost,
 }
 
 thread_local! {

@@ -53,7 +53,7 @@ pub use layout::revision::Moment;
 pub use layout::slot::{SLOTS, slot};
 pub use layout::system_space::CLUSTER_FORMAT;
 pub use layout::{reply_codec, reply_size};
-pub use plan::blocking::{Push, awaited_keys, blocked_on, is_sure_push, may_push, push_of};
+pub use plan::blocking::{Push, awaited_keys, blocked_on, is_sure_push, may_supply, push_of};
 pub use plan::expect::Upcoming;
 pub use plan::memory_bound::Sizes;
 pub use plan::repeated::RepeatedRead;

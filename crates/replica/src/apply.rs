@@ -246,11 +246,14 @@ impl Replica {
         let (mut attempted, mut waiting) = (Vec::new(), Vec::new());
         let (mut changes, mut authors, mut views) = (None, Vec::new(), Vec::new());
         let applied = by(machine, &mut |owner, told| {
-            if let Told::Wrote(revisions) = told {
-                let author = addressees.peek(writes, owner).and_then(Waiter::signature);
-                return authors.extend(author.map(|author| (revisions, author)));
-            }
-            let waiter = addressees.next(writes, owner);
+            let waiter = match told {
+                Told::Batch(count) => return addressees.begin(writes, owner, count, began),
+                Told::Wrote(revisions) => {
+                    let author = addressees.peek(owner).and_then(Waiter::signature);
+                    return authors.extend(author.map(|author| (revisions, author)));
+                }
+                _ => addressees.next(owner),
+            };
             match (owner, told) {
                 (Owner::Ticket(ticket), Told::Answer(answer)) => attempted.push((ticket, answer)),
                 (_, Told::Answer(answer)) => {
@@ -266,7 +269,7 @@ impl Replica {
                     waiting.extend(waiter.map(|waiter| (waiter, ticket, part)));
                 }
                 (_, Told::View(view)) => views.extend(waiter.map(|waiter| (waiter, view))),
-                (_, Told::Wrote(_)) => unreachable!("it is no answer"),
+                (_, Told::Wrote(_) | Told::Batch(_)) => unreachable!("it is no answer"),
             }
             match owner {
                 Owner::Origin { node, .. } if was_leading && node != own => {

@@ -15,7 +15,7 @@ use quorate_engine::Background;
 use quorate_env::{Env, Mono};
 use quorate_keyspace::{Keyspace, Spent};
 
-use crate::apply::lag::{Cause, Lag};
+use crate::apply::lag::{Cause, Lag, PATIENCE_TIMES};
 use crate::apply::machine::Machine;
 use crate::availability::Availability;
 use crate::effects::Effects;
@@ -35,17 +35,15 @@ use crate::timestamp::TimestampClock;
 /// smallest one, because its free space is needed for deletions.
 const RESERVE_SHARE: u64 = 8;
 pub(crate) const RESERVE_BYTES_MIN: u64 = 4 * 1024 * 1024;
-/// Commands wait this many times longer during long work, which can take many seconds.
-pub(crate) const PATIENCE_TIMES: u32 = 8;
 
-/// And this many times longer while a backlog is worked off: a full one has many long entries.
+/// Commands wait this many times longer during a backlog, which may have many long entries.
 const BACKLOG_PATIENCE_TIMES: u32 = 40;
 
 /// How many election timeouts a change of leaders may take: two until a split vote is repeated, and
 /// one for the vote itself.
 const CHANGE_TIMEOUTS: u32 = 3;
 
-/// See the module.
+/// The state that every part of a replica may use.
 pub struct Local {
     /// Its group.
     pub(crate) id: GroupId,
@@ -151,12 +149,12 @@ impl Local {
         &self.availability.waits_for
     }
 
-    /// See [`crate::Replica::close_to_clients`].
+    /// True once the replica takes no more commands of clients.
     pub fn is_closed_to_clients(&self) -> bool {
         self.availability.closed_to_clients.is_some()
     }
 
-    /// See [`crate::Replica::dispel_doubts`].
+    /// True while another entry is wanted that confirms removals of members.
     pub fn wants_confirmation(&self) -> bool {
         self.leavers.asked_again
     }
@@ -361,7 +359,6 @@ impl Local {
         }
     }
 
-    /// See [`crate::Replica::ask_for_commits`].
     pub(crate) fn ask_for_commits(&mut self) {
         if let Some(leader) = self.other_leader().filter(|_| self.format() >= COMMITTED_FORMAT)
             && self.links.commits.asks_again(leader, self.env.clock.now())

@@ -1,26 +1,35 @@
 //! When the leader makes its next entry, and of what: the waiting writes, attempts for blocked
 //! clients, housekeeping, and the keys to evict.
+//!
+//! An entry whose effects its arguments tell is proposed at once. Any other gets a [`trial`], which
+//! may end it before any part. What is left begins a later entry.
 
 pub(crate) mod carried;
 pub(crate) mod free_space;
 pub(crate) mod trial;
 pub(crate) mod trying;
 
+use std::sync::Arc;
 use std::task::Context;
 
 use quorate_api::Error;
 use quorate_consensus::ProposeError;
+use quorate_consensus::planted::{self, Planted};
 
+use self::carried::{CARRIED_FORMAT, Carried};
+use self::free_space::{Bounds, FreeSpace};
+use self::trial::{Clients, Made, Served};
+use self::trying::{Outcome, Plan};
 use crate::apply::machine::Owner;
 use crate::effects::Stop;
-use crate::entry;
+use crate::entry::{self, EntryCost, Work};
 use crate::frames::Refusal;
 use crate::local::Local;
-use crate::propose::carried::{CARRIED_FORMAT, Candidates};
-use crate::propose::trial::Made;
-use crate::propose::trying::{Outcome, Plan};
 use crate::replica::Replica;
+use crate::tickets::queue::ATTEMPTS_MAX;
 use crate::tickets::queue::Attempts;
+use crate::tickets::waiting::Waiting;
+use crate::write::batch::Writes;
 use crate::write::batch::{Batch, Lost, Proposed, Taken};
 use crate::write::writes::{FULL, answer_lost, refuse};
 
@@ -43,10 +52,9 @@ impl Replica {
             return Ok(has_proposed);
         }
         let wanted = self.is_timestamp_wanted();
-        self.tickets.queue.gives_way = self.tickets.queue.gives_way && self.writes.has_any();
         let has_attempts = self.is_leading()
             && self.tickets.queue.is_ready(self.local.keyspace())
-            && !self.tickets.queue.gives_way;
+            && !self.do_attempts_give_way();
         let has_writes = has_attempts || self.writes.has_any();
         // A round of its own would only delay the clients that were just answered and will write
         // again.
@@ -76,10 +84,11 @@ impl Replica {
         } else {
             self.writes.needs_trial || self.writes.next_has_scripts()
         };
-        let waits = self.scripts.is_trying() || (has_trial && !is_applied);
+        let needs_state = has_trial || self.tickets.queue.has_left_clients;
+        let waits = self.scripts.is_trying() || (needs_state && !is_applied);
         // Heartbeats leave between taking a long write in and making its entry.
-        let waits = waits
-            || (self.is_turn_spent() && self.writes.next_work().cost == entry::EntryCost::Long);
+        let waits =
+            waits || (self.is_turn_spent() && self.writes.next_work().cost == EntryCost::Long);
         // Only one entry is written to the local disk at a time. Later writes become the next one.
         if waits
             || group.is_writing()
@@ -98,6 +107,10 @@ impl Replica {
         self.propose_next(is_applied, cleans)
     }
 
+    fn do_attempts_give_way(&self) -> bool {
+        self.tickets.queue.gives_way && self.writes.has_any()
+    }
+
     /// Makes the next entry, or its trial. False if that has to wait.
     fn propose_next(&mut self, is_applied: bool, cleans: bool) -> Result<bool, Stop> {
         // The log may have found just now that its disk is short. A trial would answer with `OOM`.
@@ -106,49 +119,88 @@ impl Replica {
         }
         let (on, writes) = (&self.local, &self.writes);
         let space = self.limit.free_space(on, writes, self.eviction.admits_at.is_some());
+        let attempts_max = if self.do_attempts_give_way() { 0 } else { ATTEMPTS_MAX };
         let queue = &mut self.tickets.queue;
-        let attempts = if queue.gives_way { Attempts::default() } else { queue.take_ready() };
-        let mut candidates = Candidates::default();
-        if on.format() >= CARRIED_FORMAT && !self.tickets.queue.carries_none {
-            candidates = self.tickets.queue.candidates(&attempts, writes);
-        }
-        let bounds = space.bounds(on, writes, &attempts, Some(&candidates));
-        let mut bounds = bounds.filter(|_| !candidates.needs_trial);
-        let mut has_trial = bounds.is_none() || self.writes.next_has_scripts();
-        // Blocked clients don't wait for the trial of others' writes.
-        let goes_alone = has_trial && !attempts.is_empty();
+        let mut attempts = queue.take_ready(attempts_max);
+        let waiting = Some(&*queue.waiting)
+            .filter(|waiting| !waiting.places.is_empty() && on.format() >= CARRIED_FORMAT);
+        let foresee = |with_writes| foresee((on, writes), waiting, space, &attempts, with_writes);
+        let mut foreseen = foresee(true);
+        let mut has_trial = foreseen.is_none() || writes.next_has_scripts();
+        // No write may overtake a client that can be served, nor make it wait for a trial.
+        let goes_alone =
+            !attempts.is_empty() && (has_trial || queue.has_left_clients || queue.has_more());
         if goes_alone {
-            (bounds, candidates) =
-                (space.bounds(on, writes, &attempts, None), Candidates::default());
-            has_trial = bounds.is_none();
+            foreseen = foresee(false).filter(|_| !queue.has_left_clients);
+            has_trial = foreseen.is_none();
         }
+        let has_clients = waiting.is_some();
         let waits = has_trial && (!is_applied || self.is_turn_spent());
-        self.tickets.queue.needs_trial = waits && goes_alone;
-        self.writes.needs_trial = waits && !goes_alone && bounds.is_none();
-        if waits {
-            self.tickets.queue.give_back(&attempts);
-            return Ok(false);
-        }
-        self.tickets.queue.gives_way = false;
-        self.eviction.note_entry();
-        self.local.count_arguments(self.writes.next_work().args);
-        let batches = if goes_alone { None } else { self.writes.take_next() };
-        let mut taken = batches.unwrap_or_default().behind(attempts);
-        let cost = candidates.work.cost;
-        let mut entry = if has_trial { taken.encode(cost) } else { taken.encode_for_good(cost) };
-        self.seal(&mut entry);
+        let queue = &mut self.tickets.queue;
+        queue.needs_trial = waits && goes_alone;
+        self.writes.needs_trial = waits && !goes_alone && foreseen.is_none();
         if has_trial {
-            let plan = Plan { bytes: entry.into(), space, known: bounds, candidates };
-            let tried = self.scripts.try_entry(&mut self.local, taken, plan);
-            return tried.map_or(Ok(true), |outcome| self.end_trial(outcome));
+            queue.give_back(&attempts);
+            if waits {
+                return Ok(false);
+            }
+            // The trial finds the others, in the order in which they can be served.
+            attempts = queue.take_ready(usize::from(goes_alone));
         }
-        let entry = candidates.put_into(entry);
-        let is_carried =
-            self.tickets.queue.carry(&candidates.carried_by(&entry), &mut taken.attempts);
-        assert!(is_carried, "no client has left since the candidates were chosen");
-        let made = Made { entry, bounds: bounds.unwrap_or_default(), ..Made::default() };
-        self.propose_taken(taken, made, cleans);
+        queue.gives_way = false;
+        self.eviction.note_entry();
+        self.local.count_arguments(self.writes.next_work().args + attempts.work.args);
+        let batches = if goes_alone { None } else { self.writes.take_next() };
+        let taken = batches.unwrap_or_default().behind(attempts);
+        match foreseen {
+            Some((carried, bounds)) if !has_trial => {
+                self.propose_untried(taken, &carried, bounds, cleans)
+            }
+            foreseen => {
+                let known = foreseen.filter(|(carried, _)| carried.is_empty()).map(|it| it.1);
+                return self.try_out(taken, space, known, has_clients);
+            }
+        }
         Ok(true)
+    }
+
+    fn propose_untried(
+        &mut self,
+        mut taken: Taken,
+        carried: &Carried,
+        bounds: Bounds,
+        cleans: bool,
+    ) {
+        let mut entry = taken.encode_for_good(carried.work.cost);
+        self.seal(&mut entry);
+        let queue = &mut self.tickets.queue;
+        queue.has_left_clients = false;
+        queue.carry(&carried.tickets, &mut taken.attempts);
+        let made = Made { entry: carried.put_into(entry), bounds, ..Made::default() };
+        self.propose_taken(taken, made, cleans);
+    }
+
+    /// Begins the trial of what was taken. `has_clients`: it may serve blocked clients.
+    fn try_out(
+        &mut self,
+        taken: Taken,
+        space: FreeSpace,
+        known: Option<Bounds>,
+        has_clients: bool,
+    ) -> Result<bool, Stop> {
+        // The cost of attempts depends on the state, and the trial can't change the mark.
+        let mut entry =
+            taken.encode(if has_clients { EntryCost::ByState } else { EntryCost::Short });
+        self.seal(&mut entry);
+        let queue = &self.tickets.queue;
+        let clients = has_clients.then(|| Clients {
+            waiting: Arc::clone(&queue.waiting),
+            supplied: if taken.attempts.is_empty() { Vec::new() } else { queue.supplied() },
+            may_carry: !queue.carries_none,
+        });
+        let plan = Plan { bytes: entry.into(), space, known, clients };
+        let tried = self.scripts.try_entry(&mut self.local, taken, plan);
+        tried.map_or(Ok(true), |outcome| self.end_trial(outcome))
     }
 
     /// Proposes what a trial has made, or puts its batches back; false in that case. The entry may
@@ -158,7 +210,7 @@ impl Replica {
         let mut is_accepted = |made: &Made| {
             queue.still_wants(&taken.attempts)
                 && group.is_some_and(|group| group.accepts(made.entry.len()).is_ok())
-                && queue.carry(&made.carried, &mut taken.attempts)
+                && queue.may_carry(&made.served.carried)
         };
         let made = match made {
             Ok(Some(made)) if is_accepted(&made) => made,
@@ -167,12 +219,14 @@ impl Replica {
                 return made.map(|_| false).map_err(|error| Stop(error.to_string()));
             }
         };
-        if let Some(cut) = made.cut {
-            let rest = taken.split_off(cut);
-            self.tickets.queue.gives_way = !rest.attempts.is_empty();
-            self.tickets.queue.give_back(&rest.attempts);
-            self.writes.give_back_rest(rest);
+        if let Some(kept) = made.kept.filter(|_| taken.attempts.is_empty()) {
+            self.writes.give_back_after(&mut taken, kept);
         }
+        let Served { carried, has_left, unfit, has_refused } = &made.served;
+        queue.carry(carried, &mut taken.attempts);
+        queue.has_left_clients = *has_left && !planted::is(Planted::LeftClientsOvertaken);
+        queue.gives_way = *has_refused;
+        unfit.iter().for_each(|ticket| queue.let_go_first(*ticket));
         self.propose_taken(taken, made, false);
         Ok(true)
     }
@@ -264,4 +318,25 @@ impl Replica {
             }
         }
     }
+}
+
+/// What the next entry does, if that is certain without a trial: whom it serves, and how much it
+/// adds. It has `attempts`, and the next writes if it is `with_writes`.
+fn foresee(
+    (on, writes): (&Local, &Writes),
+    waiting: Option<&Waiting>,
+    space: FreeSpace,
+    attempts: &Attempts,
+    with_writes: bool,
+) -> Option<(Carried, Bounds)> {
+    let mut carried = Carried::default();
+    if let Some(waiting) = waiting {
+        let mut work = if with_writes { writes.next_work() } else { Work::default() };
+        work.add(attempts.work);
+        let batches = writes.next_parts().filter(|_| with_writes);
+        let batches = &mut std::iter::once(&*attempts.parts).chain(batches);
+        carried = Carried::of_plain_pushes(waiting, on.keyspace(), batches, work)?;
+    }
+    let bounds = space.bounds(on, writes, attempts, with_writes.then_some(&carried))?;
+    Some((carried, bounds))
 }

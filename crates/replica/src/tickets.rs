@@ -18,6 +18,7 @@ pub(crate) mod message;
 pub(crate) mod queue;
 #[cfg(test)]
 mod tests;
+pub(crate) mod waiting;
 
 use std::ops::Range;
 use std::time::Duration;
@@ -57,7 +58,7 @@ fn read_tickets(tickets: Bytes) -> Result<Vec<(u64, Bytes)>, DecodeError> {
     Ok(all)
 }
 
-/// See the module.
+/// Both sides of the blocked commands: that of their clients, and that of the leader.
 #[derive(Debug, Default)]
 pub(crate) struct Tickets {
     /// The blocked clients of this node.
@@ -380,7 +381,7 @@ impl Tickets {
     /// On each tick: nothing is removed for the clients of a member that is silent, or that needs a
     /// snapshot, which would hide the outcome from it. They keep their age.
     pub(crate) fn pass_over_silent(&mut self, on: &Local) {
-        let group = on.group().filter(|_| !self.queue.places.is_empty());
+        let group = on.group().filter(|_| !self.queue.waiting.places.is_empty());
         let silent = group.into_iter().flat_map(|group| {
             let is_away = |it: &Progress| {
                 group.is_silent(it.node) || it.snapshot || !group.reaches_back_to(it.needs_after)

@@ -19,7 +19,7 @@ pub enum Frame {
 }
 
 /// The largest frame that a reader accepts.
-const FRAME_BYTES_MAX: usize = 1 << 20;
+const FRAME_BYTES_MAX: usize = 32 << 20;
 /// The largest array that a reader accepts.
 const ELEMENTS_MAX: i64 = 1 << 16;
 /// How deep arrays may be nested.

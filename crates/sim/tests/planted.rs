@@ -48,6 +48,13 @@ const ELSEWHERE: &[Planted] = &[
     Planted::CommitWithoutTerm,
     Planted::ViewTakenLate,
     Planted::CarriedTwice,
+    Planted::PushInDoubtIsSure,
+    Planted::TransactionIsSure,
+    Planted::LeftClientsOvertaken,
+    Planted::AttemptRefusedBehindPush,
+    Planted::BatchCannotEnd,
+    Planted::CeilingIgnored,
+    Planted::RestOfBatchLost,
 ];
 
 /// In `beyond`, clocks are worse than leases allow. Even there, all reads without a lease must be

@@ -11,9 +11,14 @@ impl Keyspace {
         self.store.changes.listen(db, key);
     }
 
-    /// See [`Keyspace::listen`].
+    /// Undoes one call of [`Keyspace::listen`].
     pub fn unlisten(&mut self, db: u8, key: &[u8]) {
         self.store.changes.unlisten(db, key);
+    }
+
+    /// True if somebody listens to a key of this name, in any database.
+    pub fn listens_to(&self, key: &[u8]) -> bool {
+        self.store.changes.hears(key)
     }
 
     /// Has the changes of all keys recorded, or ends that.

@@ -66,9 +66,26 @@ impl Push {
     }
 }
 
-/// True for the commands that have a [`push_of`].
+/// True for a write that may bring what a blocked command waits for, at one of its keys or, if it
+/// names none, anywhere.
 #[inline]
-pub fn may_push(command: Id) -> bool {
+pub fn may_supply(spec: &Spec) -> bool {
+    use Family as F;
+    // No wildcard: a later pop would overtake the clients that a forgotten family serves.
+    match spec.family {
+        F::List | F::SortedSet | F::Geo => spec.flags.has(Flags::DENYOOM | Flags::DRAINS),
+        F::Stream => spec.flags.has(Flags::DENYOOM),
+        F::Generic => spec.flags.has(Flags::DENYOOM | Flags::RENAMES),
+        F::Internal => {
+            matches!(spec.id, Id::KvRestore | Id::KvLoad | Id::KvUsed | Id::StagePublish)
+        }
+        F::String | F::Bitmap | F::Hyperloglog | F::Hash | F::Set | F::Versioned => false,
+        F::Scripting | F::Transaction | F::PubSub | F::Connection | F::Server => false,
+    }
+}
+
+/// True for the commands that have a [`push_of`].
+fn may_push(command: Id) -> bool {
     let moves = matches!(command, Id::Lmove | Id::Blmove | Id::Rpoplpush | Id::Brpoplpush);
     moves || matches!(command, Id::Lpush | Id::Rpush | Id::Zadd | Id::Zincrby | Id::Xadd)
 }

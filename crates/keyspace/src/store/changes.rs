@@ -141,6 +141,10 @@ impl Changes {
         self.hears_all
     }
 
+    pub(crate) fn hears(&self, key: &[u8]) -> bool {
+        self.heard.values().any(|keys| keys.contains_key(key))
+    }
+
     /// Adds a change of `key`, if somebody listens to it.
     #[inline]
     pub(crate) fn key(&mut self, db: u8, key: &[u8], kind: KeyChange) {

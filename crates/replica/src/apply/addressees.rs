@@ -15,8 +15,8 @@ pub(crate) struct Addressees {
     own: NodeId,
     /// The clients of an entry that this node has proposed.
     proposer: IntoIter<Waiter>,
-    /// The forwarded batch whose parts are being applied.
-    forward: (u64, IntoIter<Waiter>),
+    /// The clients of the forwarded batch whose parts are being applied.
+    forward: IntoIter<Waiter>,
     /// How many answers belong to this node's group commit, and since when their clients have
     /// waited.
     pub(crate) answered: Option<(usize, Mono)>,
@@ -37,37 +37,41 @@ impl Addressees {
             messages: messages.unwrap_or_default(),
             answered: ours.as_ref().map(|proposed| (proposed.answers, proposed.since)),
             proposer: ours.map(|proposed| proposed.waiters).unwrap_or_default().into_iter(),
-            forward: (0, Vec::new().into_iter()),
+            forward: Vec::new().into_iter(),
             overtaken: Vec::new(),
         }
     }
 
+    /// The next `count` writes of the entry are `owner`'s.
+    pub(crate) fn begin(&mut self, writes: &mut Writes, owner: Owner, count: u64, now: Mono) {
+        let Owner::Origin { node, forward } = owner else { return };
+        if node != self.own {
+            return;
+        }
+        let sent = writes.take_applied(forward, count, now);
+        if let Some(sent) = &sent {
+            self.overtaken.extend(writes.take_overtaken(&sent.batch));
+        }
+        self.answered = sent.as_ref().map(|sent| (sent.batch.waiters.len(), sent.since));
+        self.forward = sent.map(|sent| sent.batch.waiters).unwrap_or_default().into_iter();
+    }
+
     /// The client that waits for the next answer to `owner`.
-    pub(crate) fn next(&mut self, writes: &mut Writes, owner: Owner) -> Option<Waiter> {
-        self.waiters(writes, owner)?.next()
+    pub(crate) fn next(&mut self, owner: Owner) -> Option<Waiter> {
+        self.waiters(owner)?.next()
     }
 
     /// The same client, which goes on waiting.
-    pub(crate) fn peek(&mut self, writes: &mut Writes, owner: Owner) -> Option<&Waiter> {
-        self.waiters(writes, owner)?.as_slice().first()
+    pub(crate) fn peek(&mut self, owner: Owner) -> Option<&Waiter> {
+        self.waiters(owner)?.as_slice().first()
     }
 
     #[inline]
-    fn waiters(&mut self, writes: &mut Writes, owner: Owner) -> Option<&mut IntoIter<Waiter>> {
-        let number = match owner {
-            Owner::Proposer => return Some(&mut self.proposer),
-            Owner::Origin { node, forward } if node == self.own => forward,
-            Owner::Origin { .. } | Owner::Ticket(_) => return None,
-        };
-        if self.forward.0 != number {
-            let sent = writes.remove_sent(number);
-            if let Some(sent) = &sent {
-                self.overtaken.extend(writes.take_overtaken(&sent.batch));
-            }
-            self.answered = sent.as_ref().map(|sent| (sent.batch.waiters.len(), sent.since));
-            let waiters = sent.map(|sent| sent.batch.waiters).unwrap_or_default();
-            self.forward = (number, waiters.into_iter());
+    fn waiters(&mut self, owner: Owner) -> Option<&mut IntoIter<Waiter>> {
+        match owner {
+            Owner::Proposer => Some(&mut self.proposer),
+            Owner::Origin { node, .. } if node == self.own => Some(&mut self.forward),
+            Owner::Origin { .. } | Owner::Ticket(_) => None,
         }
-        Some(&mut self.forward.1)
     }
 }

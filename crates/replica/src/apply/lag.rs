@@ -11,8 +11,10 @@ use quorate_env::Mono;
 
 /// An entry waits long if it waits for this fraction of the commands' patience.
 const LONG_PART: u32 = 4;
-/// A backlog may stand still for this multiple of the patience: for a long entry in it, or a flush.
+/// A backlog may stand still for this multiple of the patience, as it does for a flush.
 const PAUSE_TIMES: u32 = 4;
+/// Long work, such as one long entry, may take this multiple of the patience, also in a backlog.
+pub(crate) const PATIENCE_TIMES: u32 = 8;
 
 /// How far applying has come.
 #[derive(Clone, Copy, Debug)]
@@ -33,7 +35,7 @@ pub(crate) enum Cause {
     Backlog,
 }
 
-/// See the module.
+/// What the last ticks have shown of the progress.
 #[derive(Debug, Default)]
 pub(crate) struct Lag {
     /// An entry that waits, and since when that is known.
@@ -58,8 +60,8 @@ impl Lag {
         if goes_on {
             self.applied_at = now;
         }
-        let pauses =
-            now < self.backlog_until && now.since(self.applied_at) < patience * PAUSE_TIMES;
+        let pause = patience * if is_busy { PATIENCE_TIMES } else { PAUSE_TIMES };
+        let pauses = now < self.backlog_until && now.since(self.applied_at) < pause;
         if is_long && (goes_on || pauses) {
             self.backlog_until = now + patience;
         }
@@ -107,6 +109,8 @@ mod tests {
     fn a_backlog_of_long_entries_is_one_too_unless_it_stands_still() {
         let slowly = lags(Cause::Backlog, |tenth| (tenth / 50, 100, true));
         assert_eq!(slowly, Vec::from_iter(50..200));
+        let two = lags(Cause::Backlog, |tenth| (u64::from(tenth >= 20), 100, true));
+        assert_eq!(two, Vec::from_iter(20..200), "the second one may take as long as one alone");
         let stuck = lags(Cause::Backlog, |tenth| (tenth.min(10), 100, false));
         assert_eq!(stuck, Vec::from_iter(8..159));
     }

@@ -50,6 +50,8 @@ pub(crate) enum Told {
     /// No answer yet: the commands of the part that is answered next had these revisions. It is
     /// told only while all changes are recorded.
     Wrote(std::ops::Range<u64>),
+    /// No answer yet: so many writes of a forwarded batch follow.
+    Batch(u64),
 }
 
 /// The members, the voters and the cluster format.
@@ -177,7 +179,6 @@ impl Machine {
         self.keyspace.engine_mut().background_mut()
     }
 
-    /// See [`Background::has_space`].
     pub(crate) fn has_space(&self) -> bool {
         self.keyspace.engine().background().is_none_or(Background::has_space)
     }
@@ -410,6 +411,7 @@ impl Machine {
                     owner = Owner::Origin { node, forward };
                     (owned, reader) = (parts, owner);
                     reads.enter(owner);
+                    answers(owner, Told::Batch(parts));
                     continue;
                 }
                 Part::Once { client, sequence, fingerprint } => {

@@ -2,7 +2,7 @@
 
 use quorate_api::Spec;
 use quorate_api::command::{Cost, Flags, by_id};
-use quorate_keyspace::may_push;
+use quorate_keyspace::may_supply;
 
 use super::{COMMAND, Part, Parts, behind_acl_version};
 
@@ -43,7 +43,7 @@ pub(crate) struct Work {
     pub(crate) grows: bool,
     /// A command may give values other keys.
     pub(crate) renames: bool,
-    /// A command may bring elements for blocked clients.
+    /// A command other than a script may bring elements for blocked clients.
     pub(crate) pushes: bool,
 }
 
@@ -75,7 +75,7 @@ impl Work {
             args,
             grows: spec.flags.has(Flags::DENYOOM | Flags::DRAINS),
             renames: spec.flags.has(Flags::RENAMES | Flags::TRIED),
-            pushes: spec.flags.has(Flags::TRIED) || may_push(spec.id),
+            pushes: may_supply(spec),
             ..Self::default()
         }
     }

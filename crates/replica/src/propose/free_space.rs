@@ -14,7 +14,7 @@ use quorate_keyspace::{Keyspace, Sizes};
 
 use crate::entry::{EntryCost, Parts, Work};
 use crate::local::{Local, RESERVE_BYTES_MIN, reserve};
-use crate::propose::carried::Candidates;
+use crate::propose::carried::Carried;
 use crate::tickets::queue::Attempts;
 use crate::write::batch::Writes;
 use crate::write::writes::FULL;
@@ -60,19 +60,19 @@ fn lowest(low: Option<u64>, bytes: u64) -> u64 {
 
 impl FreeSpace {
     /// The bounds of the next entry, without its scripts; `None` if it may not fit. It has
-    /// `attempts`, and the next writes with the `candidates` for them. Without these, the attempts
-    /// go alone.
+    /// `attempts`, and the next writes with what they have `carried`. Without that, the attempts go
+    /// alone.
     pub(crate) fn bounds(
         &self,
         on: &Local,
         writes: &Writes,
         attempts: &Attempts,
-        candidates: Option<&Candidates>,
+        carried: Option<&Carried>,
     ) -> Option<Bounds> {
-        let (mut work, alone) = (attempts.work, candidates.is_none());
-        if let Some(candidates) = candidates {
+        let (mut work, alone) = (attempts.work, carried.is_none());
+        if let Some(carried) = carried {
             work.add(writes.next_work());
-            work.add(candidates.work);
+            work.add(carried.work);
         }
         let growth = if work.grows { work.memory_bytes() } else { 0 };
         let mut bounds = Bounds { growth, renames: work.renames };
@@ -83,7 +83,7 @@ impl FreeSpace {
         }
         if work.cost != EntryCost::Short {
             let batches = writes.next_parts().filter(|_| !alone);
-            let carried = candidates.into_iter().flat_map(Candidates::attempts);
+            let carried = carried.map(|carried| &*carried.parts);
             let batches = &mut std::iter::once(&*attempts.parts).chain(batches).chain(carried);
             bounds.add_by_state(on.keyspace(), writes, batches, self.memory)?;
         }
@@ -152,7 +152,7 @@ impl DataLimit {
         self.disk = is_disk_full.then(|| lowest(self.disk, used));
     }
 
-    /// See [`FreeSpace`]. `evicts`: eviction lets the next entry grow the data.
+    /// What the next entry may take. `evicts`: eviction lets the next entry grow the data.
     pub(crate) fn free_space(&mut self, on: &Local, writes: &Writes, evicts: bool) -> FreeSpace {
         let (limit, used) = (on.memory_limit, on.keyspace().used_bytes());
         // Until the next tick, each entry would otherwise find a reserve of its own.

@@ -22,8 +22,8 @@ use crate::entry;
 use crate::frames::Frame;
 use crate::jobs::Job;
 use crate::local::Local;
-use crate::propose::carried::Candidates;
 use crate::propose::free_space::{self, FreeSpace};
+use crate::propose::trial::Clients;
 use crate::propose::trial::{self, Inputs, Made};
 use crate::scripts::node::ScriptNode;
 use crate::scripts::{Scripts, limits};
@@ -47,7 +47,8 @@ pub(crate) struct Plan {
     /// The bounds of its parts without scripts, if they fit. Then those after the last script are
     /// not tried.
     pub(crate) known: Option<free_space::Bounds>,
-    pub(crate) candidates: Candidates,
+    /// `None` while no client waits.
+    pub(crate) clients: Option<Clients>,
 }
 
 /// A trial on the lane, or one whose keys are being fetched.
@@ -121,7 +122,7 @@ impl Scripts {
             time_us: &self.time_us,
             space: plan.space,
             known: plan.known,
-            candidates: &plan.candidates,
+            clients: plan.clients.as_ref(),
             format,
             node: &node,
         };
@@ -164,7 +165,7 @@ impl Scripts {
         let (node, limits) =
             (ScriptNode::of(on, &self.shared), limits(on.settings.max_memory_bytes));
         on.jobs.run(&*on.lanes.scripts, move || {
-            let Plan { bytes, space, known, candidates } = plan;
+            let Plan { bytes, space, known, clients } = plan;
             let inputs = Inputs {
                 loop_since: None,
                 killed: &asked,
@@ -172,7 +173,7 @@ impl Scripts {
                 time_us: &Cell::new(time_us),
                 space,
                 known,
-                candidates: &candidates,
+                clients: clients.as_ref(),
                 format,
                 node: &node,
             };

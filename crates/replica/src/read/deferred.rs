@@ -21,9 +21,10 @@ use quorate_engine::{Deferral, EngineError};
 use quorate_keyspace::{Budget, FetchedRecords, Frozen, Read};
 
 use super::PendingRead;
+use crate::apply::lag::PATIENCE_TIMES;
 use crate::entry::Parts;
 use crate::jobs::Job;
-use crate::local::{Local, PATIENCE_TIMES};
+use crate::local::Local;
 use crate::read::outcome::outcome_of;
 use crate::read::reads::{ReadBatch, Reads};
 use crate::scripts::reads::{ReadState, ScriptRead};
@@ -87,7 +88,6 @@ struct Queued {
     view: SharedView,
 }
 
-/// See the module.
 #[derive(Default)]
 pub(crate) struct DeferredReads {
     /// Reads for the next job, and why the first was deferred.

@@ -79,7 +79,6 @@ pub(super) struct Waits<'a> {
     pub(super) until: Option<Mono>,
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Clients {
     all: BTreeMap<u64, Client>,

@@ -22,7 +22,7 @@ impl TicketEpoch {
     }
 }
 
-/// See the module.
+/// A message about blocked commands.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TicketMessage {
     /// To the leader: clients wait here, and nobody has called for their tickets.

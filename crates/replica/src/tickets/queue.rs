@@ -1,17 +1,25 @@
 //! The leader's queue of the blocked commands of all nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use quorate_api::limits::ENTRY_BYTES_TARGET;
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{NodeId, Term};
-use quorate_keyspace::{AwaitedKind, BlockedOn, Change, DbKey, Keyspace, awaited_keys, blocked_on};
+use quorate_keyspace::{AwaitedKind, BlockedOn, Change, Keyspace, awaited_keys, blocked_on};
 
 use crate::entry::{self, EntryError, Work};
 use crate::tickets::message::TicketEpoch;
+use crate::tickets::waiting::{Place, Ticket, Waiting};
 
 /// Attempts in one entry.
 pub(crate) const ATTEMPTS_MAX: usize = 4 * 1024;
+
+/// True when no more attempts should go into an entry. The loop applies them without a pause, and
+/// forgets each of their keys.
+pub(crate) fn is_enough(attempts: Work) -> bool {
+    attempts.bytes >= ENTRY_BYTES_TARGET || attempts.is_enough()
+}
 
 /// Pending entries become idle without a write. So the leader looks at those for which a client
 /// waits: this often, and at so many groups in one tick.
@@ -19,23 +27,6 @@ const IDLE_CHECK_MS: u64 = 200;
 const IDLE_CHECKS_MAX: usize = 8;
 /// If looking costs too much, it lets a client try this often instead.
 const IDLE_ATTEMPT_MS: u64 = 1000;
-
-/// One command that waits.
-#[derive(Debug)]
-struct Ticket {
-    node: NodeId,
-    part: Vec<u8>,
-    keys: Vec<Place>,
-    /// How much it takes at most.
-    most: u64,
-    /// There is an attempt whose outcome is not known.
-    is_attempted: bool,
-    /// That attempt is not behind a push, so an entry before it may have taken its element.
-    may_miss: bool,
-}
-
-/// A key at which commands wait, and the type that they wait for.
-pub(crate) type Place = (DbKey, AwaitedKind);
 
 /// The attempts that go into the next entry.
 #[derive(Debug, Default)]
@@ -50,39 +41,32 @@ impl Attempts {
     pub(crate) fn is_empty(&self) -> bool {
         self.tickets.is_empty()
     }
-
-    pub(crate) fn len(&self) -> usize {
-        self.tickets.len()
-    }
-
-    /// Splits off the tickets after the first `kept`, once their entry is encoded.
-    pub(crate) fn split_off(&mut self, kept: usize) -> Self {
-        Self { tickets: self.tickets.split_off(kept), ..Self::default() }
-    }
 }
 
-/// See the module.
+/// The blocked commands, and which of them are due for an attempt.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
-    tickets: BTreeMap<u64, Ticket>,
-    /// The tickets at each key, oldest first.
-    pub(crate) places: BTreeMap<Place, BTreeSet<u64>>,
+    /// A trial shares it, so it is copied if it changes while one runs on a lane.
+    pub(crate) waiting: Arc<Waiting>,
     /// Keys that may have new elements.
     stirred: BTreeSet<Place>,
     /// The places at which commands wait for idle entries, and when to look at them next.
     idle_checks: BTreeMap<Place, u64>,
     /// To be attempted with the next entry.
     ready: BTreeSet<u64>,
+    /// The places whose elements have made them ready.
+    supplied: BTreeSet<Place>,
     /// They wait for a trial, because they may not fit into the free space.
     pub(crate) needs_trial: bool,
-    /// Only some of them have fitted into the last entry. Waiting writes get the next one, or the
-    /// deletions that would free memory would wait behind one trial for each refused client.
+    /// The last entry has ended where another client could be served. The next one waits until it
+    /// is applied, and then begins with that client.
+    pub(crate) has_left_clients: bool,
+    /// The last entry has refused a client for lack of memory. Waiting writes get the next one, or
+    /// the deletions that would free memory would wait behind one entry for each refused client.
     pub(crate) gives_way: bool,
     /// A client has left during the last trial that had its attempt. The next one carries none, or
     /// a long script might start again for ever.
     pub(crate) carries_none: bool,
-    /// The nodes whose tickets are passed over. None of these is ready.
-    silent: Vec<NodeId>,
     /// The last call that each node has heard.
     epochs: BTreeMap<NodeId, TicketEpoch>,
     last_epoch: u64,
@@ -111,7 +95,7 @@ impl Queue {
     /// Nothing is attempted for `node` any more.
     pub(crate) fn forget_node(&mut self, node: NodeId, keyspace: &mut Keyspace) {
         self.epochs.remove(&node);
-        let of_node = self.tickets.iter().filter(|(_, ticket)| ticket.node == node);
+        let of_node = self.waiting.tickets.iter().filter(|(_, ticket)| ticket.node == node);
         for ticket in of_node.map(|(ticket, _)| *ticket).collect::<Vec<_>>() {
             self.leave(ticket, keyspace);
         }
@@ -119,23 +103,18 @@ impl Queue {
 
     /// No further attempt is made for the tickets of the `silent` nodes, but again for all others.
     pub(crate) fn pass_over(&mut self, silent: Vec<NodeId>) {
-        if silent == self.silent {
+        if silent == self.waiting.silent {
             return;
         }
         let is_heard = |it: &Ticket| !silent.contains(&it.node);
-        self.ready.retain(|ticket| self.tickets.get(ticket).is_some_and(is_heard));
-        self.stirred.extend(self.places.keys().cloned());
-        self.silent = silent;
-    }
-
-    /// The ticket with this number, unless it is passed over.
-    fn heard(&self, ticket: u64) -> Option<&Ticket> {
-        self.tickets.get(&ticket).filter(|it| !self.silent.contains(&it.node))
+        self.ready.retain(|ticket| self.waiting.tickets.get(ticket).is_some_and(is_heard));
+        self.stirred.extend(self.waiting.places.keys().cloned());
+        Arc::make_mut(&mut self.waiting).silent = silent;
     }
 
     /// This node leads no more.
     pub(crate) fn clear(&mut self, keyspace: &mut Keyspace) {
-        for ticket in self.tickets.keys().copied().collect::<Vec<_>>() {
+        for ticket in self.waiting.tickets.keys().copied().collect::<Vec<_>>() {
             self.leave(ticket, keyspace);
         }
         *self = Self { last_epoch: self.last_epoch, ..Self::default() };
@@ -160,29 +139,45 @@ impl Queue {
         for place in &keys {
             let ((db, key), _) = place;
             keyspace.listen(*db, key);
-            self.places.entry(place.clone()).or_default().insert(ticket);
+            Arc::make_mut(&mut self.waiting)
+                .places
+                .entry(place.clone())
+                .or_default()
+                .insert(ticket);
             if matches!(kind, AwaitedKind::EntriesOrIdle(..)) {
                 self.idle_checks.entry(place.clone()).or_default();
             }
             // Something may have come since it looked.
             self.stirred.insert(place.clone());
         }
-        let ticket_of =
-            Ticket { node, part: part.to_vec(), keys, most, is_attempted: false, may_miss: false };
-        self.tickets.insert(ticket, ticket_of);
+        let ticket_of = Ticket {
+            node,
+            part: part.to_vec(),
+            keys,
+            most,
+            is_attempted: false,
+            may_miss: false,
+            goes_first: false,
+        };
+        Arc::make_mut(&mut self.waiting).tickets.insert(ticket, ticket_of);
         Ok(())
     }
 
     /// A command waits no more.
     pub(crate) fn leave(&mut self, ticket: u64, keyspace: &mut Keyspace) {
-        let Some(Ticket { keys, .. }) = self.tickets.remove(&ticket) else { return };
+        let Some(Ticket { keys, .. }) = Arc::make_mut(&mut self.waiting).tickets.remove(&ticket)
+        else {
+            return;
+        };
         self.ready.remove(&ticket);
         for place in keys {
             keyspace.unlisten(place.0.0, &place.0.1);
-            let Some(waiting) = self.places.get_mut(&place) else { continue };
+            let Some(waiting) = Arc::make_mut(&mut self.waiting).places.get_mut(&place) else {
+                continue;
+            };
             waiting.remove(&ticket);
             if waiting.is_empty() {
-                self.places.remove(&place);
+                Arc::make_mut(&mut self.waiting).places.remove(&place);
                 self.stirred.remove(&place);
                 self.idle_checks.remove(&place);
             } else {
@@ -194,27 +189,26 @@ impl Queue {
 
     /// The tickets of `node` for which no attempt is under way.
     pub(crate) fn unattempted(&self, node: NodeId) -> impl Iterator<Item = u64> {
-        let found = self.tickets.iter().filter(move |(_, it)| it.node == node && !it.is_attempted);
+        let found =
+            self.waiting.tickets.iter().filter(move |(_, it)| it.node == node && !it.is_attempted);
         found.map(|(ticket, _)| *ticket)
     }
 
     /// True when the outcome of an attempt is not known.
     pub(crate) fn is_attempted(&self, ticket: u64) -> bool {
-        self.tickets.get(&ticket).is_some_and(|ticket| ticket.is_attempted)
+        self.waiting.tickets.get(&ticket).is_some_and(|ticket| ticket.is_attempted)
     }
 
     /// Keys have changed.
     pub(crate) fn stir(&mut self, changes: &[Change]) {
-        if self.places.is_empty() {
+        if self.waiting.places.is_empty() {
             return;
         }
         if changes.iter().any(Change::concerns_any_key) {
-            return self.stirred.extend(self.places.keys().cloned());
+            return self.stirred.extend(self.waiting.places.keys().cloned());
         }
         for key in changes.iter().filter_map(Change::record) {
-            let places = self.places.range((key.clone(), AwaitedKind::Elements)..);
-            let at_key = places.map(|(place, _)| place).take_while(|place| place.0 == *key);
-            self.stirred.extend(at_key.cloned());
+            self.stirred.extend(self.waiting.places_at(key.clone()).cloned());
         }
     }
 
@@ -236,10 +230,10 @@ impl Queue {
                 Err(_) => now_ms + IDLE_ATTEMPT_MS,
             };
             if !idle_at.is_ok_and(|idle_at| idle_at > now_ms) {
-                let waiting = self.places.get(place).into_iter().flatten();
+                let waiting = self.waiting.places.get(place).into_iter().flatten();
                 let oldest = waiting
-                    .filter_map(|number| Some((number, self.tickets.get(number)?)))
-                    .find(|(_, it)| !self.silent.contains(&it.node));
+                    .filter_map(|number| Some((number, self.waiting.tickets.get(number)?)))
+                    .find(|(_, it)| !self.waiting.silent.contains(&it.node));
                 self.ready.extend(oldest.filter(|(_, it)| !it.is_attempted).map(|(at, _)| *at));
             }
         }
@@ -253,6 +247,9 @@ impl Queue {
     /// True when there is something to attempt. The oldest go first, as many as will find
     /// something.
     pub(crate) fn is_ready(&mut self, keyspace: &Keyspace) -> bool {
+        if self.ready.is_empty() {
+            self.supplied.clear();
+        }
         for place in std::mem::take(&mut self.stirred) {
             self.choose(&place, keyspace);
         }
@@ -260,15 +257,18 @@ impl Queue {
     }
 
     fn choose(&mut self, place: &Place, keyspace: &Keyspace) {
-        let Some(waiting) = self.places.get(place) else { return };
+        let Some(waiting) = self.waiting.places.get(place) else { return };
         let ((db, key), kind) = place;
         let mut left = keyspace.supply(*db, key, kind, waiting.len() as u64);
+        if left > 0 {
+            self.supplied.insert(place.clone());
+        }
         for ticket in waiting {
             if left == 0 {
                 return;
             }
-            let Some(of_ticket) = self.tickets.get(ticket) else { continue };
-            if !of_ticket.is_attempted && self.silent.contains(&of_ticket.node) {
+            let Some(of_ticket) = self.waiting.tickets.get(ticket) else { continue };
+            if !of_ticket.is_attempted && self.waiting.silent.contains(&of_ticket.node) {
                 continue;
             }
             left = left.saturating_sub(of_ticket.most);
@@ -278,14 +278,16 @@ impl Queue {
         }
     }
 
-    /// Takes the attempts for the next entry.
-    pub(crate) fn take_ready(&mut self) -> Attempts {
+    /// Takes up to `count` attempts for the next entry, the oldest first.
+    pub(crate) fn take_ready(&mut self, count: usize) -> Attempts {
         let mut attempts = Attempts::default();
-        while attempts.tickets.len() < ATTEMPTS_MAX
-            && attempts.parts.len() < ENTRY_BYTES_TARGET
+        while attempts.tickets.len() < count
+            && !is_enough(attempts.work)
             && let Some(ticket) = self.ready.pop_first()
         {
-            let Some(of_ticket) = self.tickets.get_mut(&ticket) else { continue };
+            let Some(of_ticket) = Arc::make_mut(&mut self.waiting).tickets.get_mut(&ticket) else {
+                continue;
+            };
             (of_ticket.is_attempted, of_ticket.may_miss) = (true, true);
             entry::put_attempt(&mut attempts.parts, ticket, &of_ticket.part);
             attempts.work.add(Work::of_parts(&of_ticket.part));
@@ -294,59 +296,57 @@ impl Queue {
         attempts
     }
 
-    /// The tickets at `place` that are younger than `after` and have no attempt under way, the
-    /// oldest first: each with its command, and how much that takes at most.
-    pub(crate) fn free_at(
-        &self,
-        place: &Place,
-        after: Option<u64>,
-    ) -> impl Iterator<Item = (u64, &[u8], u64)> + use<'_> {
-        let first = after.map_or(0, |after| after + 1);
-        let waiting = self.places.get(place).into_iter().flat_map(move |all| all.range(first..));
-        waiting.filter_map(|number| {
-            let ticket = self.heard(*number).filter(|ticket| !ticket.is_attempted)?;
-            Some((*number, &*ticket.part, ticket.most))
-        })
+    /// True if more attempts are ready than were taken.
+    pub(crate) fn has_more(&self) -> bool {
+        !self.ready.is_empty()
     }
 
-    /// True if an attempt for a ticket at `place` before `ticket` is under way, and may find
-    /// nothing.
-    pub(crate) fn may_miss_before(&self, place: &Place, ticket: u64) -> bool {
-        let older = self.places.get(place).into_iter().flat_map(|all| all.range(..ticket));
-        older.filter_map(|it| self.tickets.get(it)).any(|it| it.is_attempted && it.may_miss)
+    /// The places at which the ready clients find their elements.
+    pub(crate) fn supplied(&self) -> Vec<Place> {
+        self.supplied.iter().filter(|_| self.has_more()).cloned().collect()
     }
 
-    /// Adds the tickets that their entry has `carried` to its `attempts`. False if one of their
-    /// clients was given up since they were chosen (its node was told that no attempt follows), or
-    /// is passed over.
-    pub(crate) fn carry(&mut self, carried: &[u64], attempts: &mut Attempts) -> bool {
-        let is_free = |ticket: &u64| self.heard(*ticket).is_some_and(|it| !it.is_attempted);
-        self.carries_none = !carried.iter().all(is_free);
-        if self.carries_none {
-            return false;
-        }
+    /// False if the client of one of the tickets that a trial has `carried` was given up meanwhile
+    /// (its node was told that no attempt follows), or is passed over.
+    pub(crate) fn may_carry(&mut self, carried: &[u64]) -> bool {
+        self.carries_none = !carried.iter().all(|ticket| self.waiting.free(*ticket).is_some());
+        !self.carries_none
+    }
+
+    /// Adds the tickets that their entry has `carried` to its `attempts`.
+    pub(crate) fn carry(&mut self, carried: &[u64], attempts: &mut Attempts) {
         for ticket in carried.iter().filter(|_| !planted::is(Planted::CarriedTwice)) {
-            self.tickets
-                .entry(*ticket)
-                .and_modify(|it| (it.is_attempted, it.may_miss) = (true, false));
+            let entry = Arc::make_mut(&mut self.waiting).tickets.entry(*ticket);
+            entry.and_modify(|it| (it.is_attempted, it.may_miss) = (true, false));
             self.ready.remove(ticket);
         }
         attempts.tickets.extend(carried);
-        true
+    }
+
+    /// The attempt for `ticket` has not fitted behind other parts.
+    pub(crate) fn let_go_first(&mut self, ticket: u64) {
+        Arc::make_mut(&mut self.waiting)
+            .tickets
+            .entry(ticket)
+            .and_modify(|it| it.goes_first = true);
     }
 
     /// False if one of their clients was given up since they were taken (its node was then told
     /// that no attempt follows), or is passed over.
     pub(crate) fn still_wants(&self, attempts: &Attempts) -> bool {
-        attempts.tickets.iter().all(|ticket| self.heard(*ticket).is_some_and(|it| it.is_attempted))
+        attempts
+            .tickets
+            .iter()
+            .all(|ticket| self.waiting.heard(*ticket).is_some_and(|it| it.is_attempted))
     }
 
     /// They were certainly not proposed.
     pub(crate) fn give_back(&mut self, attempts: &Attempts) {
         for ticket in &attempts.tickets {
-            if let Some(of_ticket) = self.tickets.get_mut(ticket) {
+            let Waiting { tickets, silent, .. } = Arc::make_mut(&mut self.waiting);
+            if let Some(of_ticket) = tickets.get_mut(ticket) {
                 of_ticket.is_attempted = false;
-                if self.silent.contains(&of_ticket.node) {
+                if silent.contains(&of_ticket.node) {
                     self.stirred.extend(of_ticket.keys.iter().cloned());
                 } else {
                     self.ready.insert(*ticket);
@@ -362,13 +362,13 @@ impl Queue {
         has_found: bool,
         keyspace: &mut Keyspace,
     ) -> Option<NodeId> {
-        let of_ticket = self.tickets.get_mut(&ticket)?;
+        let of_ticket = Arc::make_mut(&mut self.waiting).tickets.get_mut(&ticket)?;
         let node = of_ticket.node;
         if has_found {
             self.leave(ticket, keyspace);
         } else {
             // Any later write to its keys will mark them again.
-            of_ticket.is_attempted = false;
+            (of_ticket.is_attempted, of_ticket.goes_first) = (false, false);
         }
         Some(node)
     }

@@ -111,26 +111,30 @@ impl Batch {
     }
 }
 
-/// The point at which an entry that got too large is cut.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Cut {
-    /// After this many attempts for blocked clients. An entry that is tried has no writes besides.
-    Attempts(usize),
-    /// After this many writes of this node's own sessions.
-    Own(usize),
-    /// After this many of the batches that members have forwarded.
-    Forwarded(usize),
-}
-
 /// A batch that a member has forwarded to this leader.
 #[derive(Debug)]
 pub(crate) struct Forwarded {
     pub(crate) from: NodeId,
+    /// The number of its first write. The others have the next numbers, so both members know what
+    /// the rest of a batch is called.
     pub(crate) number: u64,
     pub(crate) answers: usize,
     /// How long its longest part may take.
     pub(crate) work: Work,
     pub(crate) parts: Bytes,
+    /// An entry has ended before it. It begins another one, so its first write runs only once more.
+    pub(crate) goes_first: bool,
+}
+
+impl Forwarded {
+    /// Splits off everything after the first `kept` writes.
+    fn split_off(&mut self, kept: usize) -> Self {
+        let bytes = entry::requests(&self.parts).take(kept).map(|(bytes, _)| bytes.len()).sum();
+        let parts = self.parts.split_off(bytes);
+        let (answers, work) = entry::check_forwarded(&parts).expect("the whole was checked");
+        self.answers = kept;
+        Self { number: self.number.wrapping_add(kept as u64), answers, work, parts, ..*self }
+    }
 }
 
 /// The batches for the next entry.
@@ -152,20 +156,6 @@ impl Taken {
     /// How many of its parts have scripts.
     pub(crate) fn scripts(&self) -> usize {
         self.batch.work.scripts + self.inbound.iter().map(|one| one.work.scripts).sum::<usize>()
-    }
-
-    /// Splits off everything after `cut`.
-    pub(crate) fn split_off(&mut self, cut: Cut) -> Self {
-        match cut {
-            Cut::Attempts(kept) => Self::default().behind(self.attempts.split_off(kept)),
-            Cut::Own(kept) => {
-                let batch = self.batch.split_off(kept).unwrap_or_default();
-                Self { batch, inbound: std::mem::take(&mut self.inbound), ..Self::default() }
-            }
-            Cut::Forwarded(kept) => {
-                Self { inbound: self.inbound.split_off(kept), ..Self::default() }
-            }
-        }
     }
 
     /// The sender and number of each forwarded batch.
@@ -299,8 +289,8 @@ const COLD_KEYS_MAX: usize = 32;
 
 /// The most scripts in one batch. The leader's loop runs them without a pause.
 const SCRIPTS_MAX: usize = 2048;
-/// The most scripts in a forwarded batch. Their writes and replies must fit into one entry, because
-/// a forwarded batch can't be split.
+/// The most scripts in a forwarded batch. Before cluster format 4 no entry ends within one, so
+/// their writes and replies must fit into one entry.
 const FORWARDED_SCRIPTS_MAX: usize = 32;
 
 /// The most forwarded bytes in one entry. The first batch is always taken.
@@ -419,9 +409,10 @@ impl Writes {
     fn choose_next(&self) -> (bool, usize) {
         let own = self.open.front().map_or(0, |batch| batch.parts.len());
         let first = self.inbound.first().map_or(0, |one| one.parts.len());
+        let goes_first = self.inbound.first().is_some_and(|one| one.goes_first);
         // If one entry has no space for both they take turns, so neither waits for long.
         let takes_own = !self.is_their_turn || first == 0;
-        if takes_own && own > 0 && own + first > BOTH_BYTES_MAX {
+        if takes_own && own > 0 && (goes_first || own + first > BOTH_BYTES_MAX) {
             return (true, 0);
         }
         // The rest goes into the next entry.
@@ -429,7 +420,7 @@ impl Writes {
         let fits = |(nth, one): &(usize, &Forwarded)| {
             let has_space = work.bytes + one.parts.len() < INBOUND_BYTES_MAX && !work.is_enough();
             work.add(Work { bytes: one.parts.len(), ..one.work });
-            *nth == 0 || has_space
+            *nth == 0 || (has_space && !one.goes_first)
         };
         (takes_own, self.inbound.iter().enumerate().take_while(fits).count())
     }
@@ -592,8 +583,35 @@ impl Writes {
         self.sent.insert(number, sent);
     }
 
-    /// The batch that was sent as `number`.
+    /// Makes the write with this number the first of a sent batch, if it is within one. The leader
+    /// has ended an entry there.
+    fn split_sent(&mut self, number: u64) {
+        let Some((first, sent)) = self.sent.range_mut(..number).next_back() else { return };
+        let kept = usize::try_from(number - first).unwrap_or(usize::MAX);
+        if let Some(batch) = sent.batch.split_off(kept) {
+            let rest = Sent { batch, ..*sent };
+            self.sent.insert(number, rest);
+        }
+    }
+
+    /// The batch of the `count` writes from `number` on, which an entry has. The rest of what was
+    /// sent with them goes on waiting, with its placed reads.
+    pub(crate) fn take_applied(&mut self, number: u64, count: u64, now: Mono) -> Option<Sent> {
+        let (rest, before) = (number.wrapping_add(count), self.sent.len());
+        self.split_sent(rest);
+        if self.sent.len() > before {
+            // The leader gets on, so neither the rest nor what waits behind it is overdue.
+            self.sent.range_mut(rest..).for_each(|(_, sent)| sent.since = now);
+            if planted::is(Planted::RestOfBatchLost) {
+                self.sent.entry(rest).and_modify(|sent| sent.batch.place = 0);
+            }
+        }
+        self.remove_sent(number)
+    }
+
+    /// The batch, or the rest of one, that begins with the write `number`.
     pub(crate) fn remove_sent(&mut self, number: u64) -> Option<Sent> {
+        self.split_sent(number);
         let sent = self.sent.remove(&number)?;
         self.pending_bytes -= sent.batch.parts.len();
         Some(sent)
@@ -623,10 +641,10 @@ impl Writes {
 
     /// Accepts each forwarded batch once, in the order of its sender's numbers.
     pub(crate) fn take_in(&mut self, forwarded: Forwarded) -> bool {
-        const EPOCH: u64 = !0xffff_ffff;
+        // The numbers of a member that has restarted are further away.
+        const NEAR: u64 = 1 << 31;
         let (from, number) = (forwarded.from, forwarded.number);
-        let last = self.taken.get(&from).copied().unwrap_or(0);
-        if last & EPOCH == number & EPOCH && number <= last {
+        if self.taken.get(&from).is_some_and(|last| last.wrapping_sub(number) < NEAR) {
             return false;
         }
         self.taken.insert(from, number);
@@ -651,11 +669,12 @@ impl Writes {
         self.open.front().map(|batch| batch.since)
     }
 
-    /// Numbers a batch that goes to the leader.
-    pub(crate) fn number_forward(&mut self, epoch: u64) -> u64 {
-        self.next_forward += 1;
+    /// Numbers the writes of a batch that goes to the leader, and returns the first number.
+    pub(crate) fn number_forward(&mut self, epoch: u64, batch: &Batch) -> u64 {
+        let first = self.next_forward + 1;
+        self.next_forward += batch.writes() as u64;
         // A restarted node must not take its predecessor's entries for its own.
-        epoch.wrapping_add(self.next_forward)
+        epoch.wrapping_add(first)
     }
 
     /// The sender and number of each forwarded batch that waits.
@@ -702,10 +721,29 @@ impl Writes {
         self.inbound = inbound;
     }
 
-    /// Puts back what the last entry had no space for.
-    pub(crate) fn give_back_rest(&mut self, rest: Taken) {
-        self.is_their_turn = !rest.inbound.is_empty();
-        self.give_back(rest);
+    /// Puts back all writes of `taken` after the first `kept`, with which its entry ends.
+    pub(crate) fn give_back_after(&mut self, taken: &mut Taken, kept: usize) {
+        let own = taken.batch.writes();
+        let batch = taken.batch.split_off(kept).unwrap_or_default();
+        let (mut left, mut inbound) = (kept.saturating_sub(own), Vec::new());
+        for mut one in std::mem::take(&mut taken.inbound) {
+            if left == 0 {
+                inbound.push(one);
+                continue;
+            }
+            inbound.extend((left < one.answers).then(|| one.split_off(left)));
+            left -= one.answers;
+            taken.inbound.push(one);
+        }
+        self.is_their_turn = own > 0 && !inbound.is_empty();
+        let first = inbound.first_mut().filter(|_| kept >= own);
+        let member = first.map(|first| {
+            first.goes_first = true;
+            first.from
+        });
+        self.give_back(Taken { batch, inbound, ..Taken::default() });
+        // Its batch may need an entry for each write. The other members get their turn between.
+        self.inbound.sort_by_key(|one| Some(one.from) == member);
     }
 
     pub(crate) fn recycle(&mut self, mut parts: Vec<u8>) {

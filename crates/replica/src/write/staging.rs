@@ -20,10 +20,11 @@ use quorate_engine::EngineError;
 use quorate_env::Mono;
 use quorate_keyspace::{FetchedRecords, Keyspace, Plan, Planned};
 
+use crate::apply::lag::PATIENCE_TIMES;
 use crate::effects::Stop;
 use crate::entry::{self, Part, Parts};
 use crate::jobs::Job;
-use crate::local::{Local, PATIENCE_TIMES};
+use crate::local::Local;
 use crate::session::{Load, Pipeline, Waiter};
 use crate::write::batch::Writes;
 use crate::write::own::write_in;
@@ -64,7 +65,6 @@ struct Build {
     cancelled: Arc<AtomicBool>,
 }
 
-/// See the top of this file.
 #[derive(Default)]
 pub(crate) struct Staging {
     /// Commands whose sources are read from the disk to learn their sizes, by number.

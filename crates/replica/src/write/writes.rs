@@ -127,7 +127,7 @@ impl Writes {
         self.group_commit.start_over();
         let mut any = false;
         while let Some(batch) = self.pop_for_leader() {
-            let number = self.number_forward(on.epoch);
+            let number = self.number_forward(on.epoch, &batch);
             let sent = on.links.send(leader, LinkKind::Bulk, FrameKind::Node, &|out| {
                 let head = Frame::Forward { term, number, parts: bytes::Bytes::new() };
                 head.encode(on.id, out);
@@ -164,7 +164,7 @@ impl Writes {
             Ok(_) if self.inbound_is_full(on.settings.max_memory_bytes) => Refusal::Busy,
             Ok((answers, work)) => {
                 on.count_arguments(work.args);
-                let forwarded = Forwarded { from, number, answers, work, parts };
+                let forwarded = Forwarded { from, number, answers, work, parts, goes_first: false };
                 if self.take_in(forwarded) {
                     return;
                 }

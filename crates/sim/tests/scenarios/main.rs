@@ -29,6 +29,7 @@ mod older_disk;
 mod overtaking;
 mod pipelines;
 mod queues;
+mod random;
 mod removal;
 mod rotting;
 mod round_trips;

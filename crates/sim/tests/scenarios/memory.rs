@@ -12,7 +12,7 @@ use crate::sim::{Asked, Sim, ok};
 
 pub(crate) const LIMIT: u64 = 8 << 20;
 /// What scripts may add beyond the limit.
-const RESERVE: u64 = 4 << 20;
+pub(crate) const RESERVE: u64 = 4 << 20;
 
 /// Three nodes. The leader has `engine`; the others keep their data in memory, within the limit.
 pub(crate) fn limited(engine: EngineKind) -> (Sim, [u64; 2]) {
@@ -251,7 +251,6 @@ fn blocked_clients_that_do_not_fit_behind_their_push_are_served_by_later_entries
     }
 }
 
-/// The leader can't end its entry within a forwarded batch.
 #[test]
 fn a_forwarded_write_is_not_refused_for_the_clients_that_its_batch_has_woken() {
     for (engine, clients) in ENGINES.into_iter().flat_map(|it| [(it, 8), (it, 100)]) {
@@ -320,6 +319,10 @@ fn writes_go_on_while_many_blocked_clients_are_refused() {
     let reads = |n| format!("XREADGROUP GROUP g{n} c BLOCK 0 STREAMS s >");
     let waiting = block(&mut sim, &[leader], (0..CLIENTS).map(reads));
     fill(&mut sim);
+    // So that the refusals take longer than the deletion's way to the leader.
+    for other in [2, 3] {
+        sim.world.wire().set_distance(sim.host(leader), sim.host(other), Duration::from_millis(20));
+    }
     let rewinds = (0..CLIENTS).map(|n| format!("XGROUP SETID s g{n} 0"));
     send(&mut sim, leader, rewinds.chain(["XDEL s 1-0".to_owned()]));
     assert_eq!(sim.ask(leader, &["DEL", "filler0"]).0, Frame::Int(1));

@@ -249,7 +249,7 @@ fn the_client_that_has_waited_longest_is_served_first_after_a_push_that_has_left
             (list, &["MULTI", "RPUSH q x", "DEL q", "EXEC", "RPUSH q a"]),
             (list, &["WATCH k", "INCR k", "MULTI", "RPUSH q x", "EXEC", "RPUSH q a"]),
             (list, &[taken_back, "RPUSH q a"]),
-            (list, &["RPUSH other x", "RENAME other q", "LPOP q", "PING", "RPUSH q a"]),
+            (list, &["RPUSH other x", "RENAME other q", "LPOP q"]),
             ("BZPOPMIN z 2", &["ZADD z wrong x", "ZADD z 1 a"]),
             (stream, &["XADD s 0-0 f x", "XADD s * f a"]),
             (stream, &["XADD s MAXLEN 0 * f x", "XADD s * f a"]),

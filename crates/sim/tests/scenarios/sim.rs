@@ -38,6 +38,15 @@ impl Asked {
     pub(crate) fn only(self, count: usize) -> Self {
         Self { count, ..self }
     }
+
+    pub(crate) fn is_answered(&self) -> bool {
+        self.book.borrow().len() >= self.count
+    }
+
+    /// The replies that have come.
+    pub(crate) fn so_far(&self) -> Vec<Frame> {
+        self.book.borrow().iter().map(|(frame, _)| frame.clone()).collect()
+    }
 }
 
 /// A world with a cluster and a client.

@@ -44,7 +44,10 @@ struct Play {
     lua: Interpreter,
     timestamp_ms: u64,
     messages: Vec<Message>,
-    cut: Option<Cut>,
+    kept: Option<usize>,
+    format: u64,
+    /// How many scripts have run.
+    runs: u64,
     is_given_up: AtomicBool,
     space: FreeSpace,
     known: Option<free_space::Bounds>,
@@ -60,7 +63,9 @@ impl Default for Play {
             lua,
             timestamp_ms: 1_700_000_000_000,
             messages: Vec::new(),
-            cut: None,
+            kept: None,
+            format: 2,
+            runs: 0,
             is_given_up: AtomicBool::new(false),
             space: FreeSpace {
                 evictable: 0,
@@ -74,9 +79,10 @@ impl Default for Play {
     }
 }
 
-fn reply(told: Told) -> Reply {
+fn reply(told: Told) -> Option<Reply> {
     match told {
-        Told::Answer(answer) => answer.unwrap(),
+        Told::Answer(answer) => Some(answer.unwrap()),
+        Told::Batch(_) => None,
         Told::Waits { .. } => panic!("nobody waits"),
         Told::Everywhere(_) => panic!("nobody changes users"),
         Told::View(_) => panic!("no read is placed"),
@@ -131,14 +137,15 @@ impl Play {
             time_us: &Cell::new(self.timestamp_ms * 1000),
             space: self.space,
             known: self.known,
-            candidates: &Candidates::default(),
-            format: 2,
+            clients: None,
+            format: self.format,
             node: &ScriptNode::new(&Three, Shared::default()),
         };
         let scripts = count(parts);
         let state = self.leader.keyspace_mut();
         let made = make_entry(state, &mut self.lua, input.into(), scripts, &inputs)?;
-        (self.messages, self.cut) = (made.messages, made.cut);
+        (self.messages, self.kept) = (made.messages, made.kept);
+        self.runs += inputs.time_us.get() - self.timestamp_ms * 1000;
         Ok(made.entry)
     }
 
@@ -149,7 +156,7 @@ impl Play {
         let mut replies = [Vec::new(), Vec::new()];
         for (state, replies) in [&mut self.leader, &mut self.follower].into_iter().zip(&mut replies)
         {
-            state.apply(&entry, &[], &mut |_, told| replies.push(reply(told))).unwrap();
+            state.apply(&entry, &[], &mut |_, told| replies.extend(reply(told))).unwrap();
         }
         assert_eq!(self.leader.keyspace().digest(), self.follower.keyspace().digest());
         let [ours, theirs] = replies;
@@ -163,7 +170,7 @@ impl Play {
         loop {
             let entry = self.make(parts, &AtomicBool::new(false)).unwrap();
             replies.extend(self.apply(entry));
-            let Some(Cut::Own(kept)) = self.cut else { return replies };
+            let Some(kept) = self.kept else { return replies };
             parts = parts
                 .get(entry::requests(parts).take(kept).map(|it| it.0.len()).sum::<usize>()..)
                 .unwrap();
@@ -293,7 +300,8 @@ fn a_script_that_is_ended_has_changed_nothing_and_others_have() {
     put(&mut parts, &["EVAL", "return redis.call('INCR', KEYS[1])", "1", "n"]);
     // The first one is over before anybody asks.
     let entry = play.make(&parts, &AtomicBool::new(true)).unwrap();
-    assert_eq!(play.apply(entry), [Reply::Int(1), killed(), Reply::Int(2)]);
+    assert_eq!((play.apply(entry), play.kept), (vec![Reply::Int(1), killed()], Some(2)));
+    assert_eq!(play.say(&["GET", "n"]), Reply::bulk(b"1"));
 }
 
 #[test]
@@ -478,15 +486,42 @@ fn no_script_is_refused_because_others_have_taken_the_space_in_its_entry() {
     let replies = play.play(&parts);
     assert!(replies.len() == 3 && !replies.iter().any(Reply::is_error));
     assert_eq!(play.say(&["GET", "n"]), Reply::bulk(b"3"));
-    // A forwarded batch stays together.
-    let mut mixed = parts.clone();
-    entry::put_origin(&mut mixed, NodeId(2), 1, 3);
-    mixed.extend_from_slice(&parts);
-    for (left_out, cut) in [(0, Cut::Own(1)), (1, Cut::Own(1)), (2, Cut::Forwarded(0))] {
-        let parts = mixed.get(parts.len() / 3 * left_out..).unwrap();
-        play.make(parts, &AtomicBool::new(false)).unwrap();
-        assert_eq!(play.cut, Some(cut));
+}
+
+/// The replies to a forwarded batch of scripts that each write so many kilobytes, where 100 are
+/// free in each entry. Also how often scripts have run.
+fn forwarded(format: u64, sizes: &[u32]) -> (Vec<String>, u64) {
+    let mut play = Play { format, known: None, ..Play::default() };
+    (play.space.below_limit, play.space.below_ceiling) = (100_000, 100_000);
+    let script = "return redis.call('SET', ARGV[2], string.rep('v', ARGV[1] * 1000))";
+    let mut replies = Vec::new();
+    while replies.len() < sizes.len() {
+        let mut parts = Vec::new();
+        entry::put_origin(&mut parts, NodeId(2), 1, sizes.len() - replies.len());
+        for (nth, size) in sizes.iter().enumerate().skip(replies.len()) {
+            put(&mut parts, &["EVAL", script, "0", &size.to_string(), &nth.to_string()]);
+        }
+        let entry = play.make(&parts, &AtomicBool::new(false)).unwrap();
+        replies.extend(play.apply(entry));
     }
+    let word = |reply: &Reply| match reply {
+        Reply::Error(error) => error.spelled().split(' ').next().unwrap().to_owned(),
+        _ => "OK".to_owned(),
+    };
+    (replies.iter().map(word).collect(), play.runs)
+}
+
+#[test]
+fn only_a_part_that_does_not_fit_alone_is_refused_and_none_runs_more_than_twice() {
+    let (replies, runs) = forwarded(4, &[60, 60, 500, 500, 1, 500, 1]);
+    assert_eq!(replies, ["OK", "OK", "OOM", "OOM", "OK", "OOM", "OK"]);
+    // Three have not fitted behind another one.
+    assert_eq!(runs, 7 + 3);
+}
+
+#[test]
+fn in_an_older_format_a_batch_stays_whole_and_what_follows_a_refusal_can_be_sent_again() {
+    assert_eq!(forwarded(3, &[1, 500, 1]), (["OK", "OOM", "TRYAGAIN"].map(String::from).into(), 2));
 }
 
 #[test]

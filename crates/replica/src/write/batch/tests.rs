@@ -18,6 +18,7 @@ fn forwarded(number: u64) -> Forwarded {
         answers: 1,
         work: Work::default(),
         parts: Bytes::from_static(b"parts"),
+        goes_first: false,
     }
 }
 
@@ -160,7 +161,7 @@ fn an_entry_never_has_more_commands_than_positions_however_small_they_are() {
     push(&mut writes, &smallest(0, 1));
     let parts = Bytes::from(smallest(0, 2));
     for number in 1..=8 {
-        assert!(writes.take_in(Forwarded { parts: parts.clone(), ..forwarded(number) }));
+        assert!(writes.take_in(Forwarded { parts: parts.clone(), ..forwarded(number), goes_first: false }));
     }
     let entry = writes.take_next().unwrap().encode(EntryCost::Short);
     let (_, _, mut all) = Parts::of_entry(&entry, Vec::new()).unwrap();
@@ -176,7 +177,7 @@ fn a_large_batch_of_a_member_is_not_kept_waiting_by_this_nodes_own_writes() {
     for (own, entries) in [(1, 1), (30 << 20, 2)] {
         let mut writes = Writes::default();
         let parts = Bytes::from(vec![0; 20 << 20]);
-        assert!(writes.take_in(Forwarded { parts, ..forwarded(1) }));
+        assert!(writes.take_in(Forwarded { parts, ..forwarded(1), goes_first: false }));
         for entry in 1.. {
             push(&mut writes, &vec![0; own]);
             let bytes = writes.next_bytes();
@@ -233,22 +234,54 @@ fn a_batch_with_many_scripts_goes_to_the_leader_in_several_that_keep_their_order
     assert_eq!(reads, expected.collect::<Vec<_>>());
 }
 
+/// A batch of `count` writes from the member `from`.
+fn of_member(from: u64, number: u64, count: usize) -> Forwarded {
+    let mut parts = Vec::new();
+    let call = OwnedCall::new(["DEL", "k"]).unwrap();
+    (0..count).for_each(|_| entry::put_command(&mut parts, &call.as_call()));
+    let (answers, work) = entry::check_forwarded(&parts).unwrap();
+    Forwarded { from: NodeId(from), number, answers, work, parts: parts.into(), goes_first: false }
+}
+
 #[test]
-fn where_an_entry_has_no_space_for_all_members_have_their_turn_next() {
+fn the_rest_of_a_batch_begins_an_entry_and_all_others_get_their_turn() {
     let mut writes = Writes::default();
-    (0..3).for_each(|_| push_pair(&mut writes, &["EVAL", "return 1", "0"], "k"));
-    assert!(writes.take_in(forwarded(1)));
-    assert!(writes.take_in(forwarded(2)));
-    let counts = |taken: &Taken| (taken.batch.writes(), taken.forwarded().count());
-    for (cut, kept, next) in [(Cut::Own(1), (1, 0), (0, 2)), (Cut::Forwarded(1), (2, 1), (0, 1))] {
-        let mut taken = writes.take_next().unwrap();
-        let rest = taken.split_off(cut);
-        assert_eq!(counts(&taken), kept);
-        writes.give_back_rest(rest);
-        let taken = writes.take_next().unwrap();
-        assert_eq!(counts(&taken), next);
-        writes.give_back(taken);
+    (0..2).for_each(|_| push_pair(&mut writes, &["EVAL", "return 1", "0"], "k"));
+    for (from, number, count) in [(2, 10, 3), (2, 13, 1), (3, 50, 1)] {
+        assert!(writes.take_in(of_member(from, number, count)));
     }
+    // Each entry ends after its first write.
+    let entries = std::iter::from_fn(|| {
+        let mut taken = writes.take_next()?;
+        writes.give_back_after(&mut taken, 1);
+        assert_eq!(
+            taken.batch.writes() + taken.inbound.iter().map(|it| it.answers).sum::<usize>(),
+            1
+        );
+        Some(taken.forwarded().next().map_or(0, |(_, number)| number))
+    });
+    assert_eq!(Vec::from_iter(entries), [0, 10, 0, 50, 11, 12, 13]);
+    assert_eq!((writes.inbound_bytes, writes.pending_bytes), (0, 0));
+}
+
+#[test]
+fn a_member_keeps_the_rest_of_a_batch_with_its_reads_whichever_news_comes_first() {
+    let mut writes = Writes::default();
+    (0..5).for_each(|n| push_pair(&mut writes, &["DEL", "k"], &n.to_string()));
+    let batch = writes.pop().unwrap();
+    let first = writes.number_forward(7 << 32, &batch);
+    writes.insert_sent(
+        first,
+        Sent { leader: NodeId(2), term: Term(1), batch, since: Mono::default() },
+    );
+    let counts = |sent: Option<Sent>| sent.map(|it| (it.batch.writes(), it.batch.waiters.len()));
+    // The refusal of the last two overtakes the entries with the first three.
+    assert_eq!(counts(writes.remove_sent(first + 3)), Some((2, 4)));
+    assert_eq!(counts(writes.take_applied(first, 1, Mono::default())), Some((1, 2)));
+    let placed = writes.placed_in(NodeId(1), Index(9), Term(1));
+    assert_eq!(placed[0].0, Owner::Origin { node: NodeId(1), forward: first + 1 });
+    assert_eq!(counts(writes.take_applied(first + 1, 2, Mono::default())), Some((2, 4)));
+    assert_eq!((writes.sent.len(), writes.pending_bytes), (0, 0));
 }
 
 #[test]

@@ -1,0 +1,124 @@
+//! Where a tried entry ends, if it does not take all that was handed in.
+
+use quorate_api::limits::ENTRY_BYTES_TARGET;
+use quorate_api::{Reply, ReplyError};
+use quorate_consensus::NodeId;
+use quorate_consensus::planted::{self, Planted};
+
+use super::{Break, Run, put_reply};
+use crate::entry::{self, Part, Parts};
+use crate::scripts::budget::ENTRY_RECORDS;
+
+/// From this cluster format on, an entry may end within a forwarded batch. An older member would
+/// take the first part of its batch for the whole.
+pub(crate) const SPLIT_FORMAT: u64 = 4;
+
+/// In an older format, the reply to the writes of a batch behind one that has not fitted.
+const BEHIND_A_REFUSAL: &str = "TRYAGAIN nothing was changed: a write that was sent together with \
+                                this one did not fit; send it again";
+
+/// A forwarded batch in the entry.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Origin {
+    node: NodeId,
+    forward: u64,
+    /// Where the part that announces it is in the entry.
+    bytes: [usize; 2],
+    /// The numbers of its first request, and of the one after its last.
+    requests: [usize; 2],
+}
+
+/// The length of an entry, in all that a run collects.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Ending {
+    requests: usize,
+    bytes: usize,
+    messages: usize,
+    carried: usize,
+    origin: Option<Origin>,
+}
+
+impl Run<'_, '_, '_, '_> {
+    pub(super) fn here(&self) -> Ending {
+        Ending {
+            requests: self.requests,
+            bytes: self.out.len(),
+            messages: self.calls.borrow().messages.len(),
+            carried: self.served.carried.len(),
+            origin: self.origin,
+        }
+    }
+
+    /// Takes back what was added to the entry. The layer keeps its writes, so no part may run after
+    /// this.
+    pub(super) fn go_back(&mut self, to: Ending) {
+        self.out.truncate(to.bytes);
+        self.calls.borrow_mut().messages.truncate(to.messages);
+        self.served.carried.truncate(to.carried);
+    }
+
+    pub(super) fn begin_batch(&mut self, node: NodeId, forward: u64, parts: u64) {
+        let (start, parts) = (self.out.len(), usize::try_from(parts).unwrap_or(usize::MAX));
+        entry::put_origin(&mut self.out, node, forward, parts);
+        let requests = [self.requests, self.requests.saturating_add(parts)];
+        self.origin = Some(Origin { node, forward, bytes: [start, self.out.len()], requests });
+    }
+
+    /// How many requests must follow before the entry may end.
+    fn owed(&self) -> usize {
+        let splits = self.inputs.format >= SPLIT_FORMAT && !planted::is(Planted::BatchCannotEnd);
+        let open = self.origin.filter(|it| !splits || it.requests[0] == self.requests);
+        open.map_or(0, |origin| origin.requests[1].saturating_sub(self.requests))
+    }
+
+    /// Notes that the entry may end before the next part, if it may.
+    pub(super) fn mark_ending(&mut self) -> Option<Ending> {
+        (self.requests > 0 && self.owed() == 0).then(|| *self.ending.insert(self.here()))
+    }
+
+    /// The same before the request at byte `taken` of the input. The entry ends here if scripts
+    /// have made it large or have kept the loop for long, because that delays all clients.
+    pub(super) fn may_end(&mut self, taken: usize) -> Result<(), Break> {
+        let Some(ending) = self.mark_ending() else { return Ok(()) };
+        let calls = self.calls.borrow();
+        let is_large = ending.bytes + calls.published_bytes > taken + ENTRY_BYTES_TARGET;
+        let is_long =
+            self.inputs.loop_since.is_some() && calls.keyspace.spent().records > ENTRY_RECORDS;
+        if is_large || is_long { Err(Break::Ends(ending)) } else { Ok(()) }
+    }
+
+    /// The present part has run, and does not fit. Only the first part gets the `refusal`.
+    pub(super) fn does_not_fit(&self, refusal: Reply) -> Break {
+        self.ending.map_or(Break::Refused(refusal), Break::Ends)
+    }
+
+    /// Ends the entry as soon as it may, without running another part.
+    pub(super) fn end_after_refusal(&mut self, parts: &mut Parts<'_>) -> Break {
+        while self.owed() > 0 {
+            match parts.next() {
+                Ok(Some(Part::Once { .. })) => continue,
+                Ok(Some(_)) => {}
+                Ok(None) => return parts.wrong("a batch ends early").into(),
+                Err(error) => return error.into(),
+            }
+            let refusal = Reply::Error(ReplyError::own(BEHIND_A_REFUSAL));
+            put_reply(&mut self.out, parts.acl_version(), &refusal);
+            self.requests += 1;
+        }
+        Break::Ends(self.here())
+    }
+
+    /// Cuts the entry, and returns how many requests it has.
+    pub(super) fn end_at(&mut self, ending: Ending) -> usize {
+        self.go_back(ending);
+        if let Some(Origin { node, forward, bytes: [start, end], requests: [first, last] }) =
+            ending.origin
+            && ending.requests < last
+        {
+            let mut shorter = Vec::new();
+            entry::put_origin(&mut shorter, node, forward, ending.requests - first);
+            self.out.splice(start..end, shorter);
+        }
+        ending.requests
+    }
+}

@@ -1,0 +1,105 @@
+//! The attempts that a trial puts behind a part, for the blocked clients that it serves.
+
+use std::sync::Arc;
+
+use quorate_consensus::planted::{self, Planted};
+
+use super::{Break, Request, Run};
+use crate::apply::machine::is_nothing;
+use crate::entry::{self, Parts, Work};
+use crate::propose::carried::Carrier;
+use crate::tickets::waiting::{Place, Ticket, Waiting};
+
+/// The blocked clients, as they were when the trial began.
+#[derive(Debug)]
+pub(crate) struct Clients {
+    pub(crate) waiting: Arc<Waiting>,
+    /// The places that have elements before the entry.
+    pub(crate) supplied: Vec<Place>,
+    /// If not, the entry ends where the first client could be served.
+    pub(crate) may_carry: bool,
+}
+
+/// What an entry does for blocked clients.
+#[derive(Debug, Default)]
+pub(crate) struct Served {
+    /// The tickets whose attempts it has behind other parts.
+    pub(crate) carried: Vec<u64>,
+    /// It ends where another client could be served.
+    pub(crate) has_left: bool,
+    /// That client's attempt has run, and did not fit.
+    pub(crate) unfit: Option<u64>,
+    /// It refuses a client for lack of memory.
+    pub(crate) has_refused: bool,
+}
+
+impl Clients {
+    pub(super) fn carrier(&self) -> Carrier<'_> {
+        Carrier::new(&self.waiting, Work::default(), &self.supplied)
+    }
+}
+
+impl<'c> Run<'_, '_, 'c, '_> {
+    /// Serves all clients that can be served after `request`, the oldest first. If one has no
+    /// space, the entry ends, so that no later write takes its element.
+    pub(super) fn serve_clients(&mut self, request: &Request<'_>) -> Result<(), Break> {
+        let had_left = self.served.has_left;
+        while let Some((number, ticket)) = self.next_client() {
+            let ending = self.mark_ending();
+            self.served.has_left = true;
+            if !self.has_space(request, ticket) || !self.attempt(request, number, ticket)? {
+                return self.mark_ending().or(ending).map_or(Ok(()), |it| Err(Break::Ends(it)));
+            }
+            self.served.has_left = had_left;
+        }
+        Ok(())
+    }
+
+    fn next_client(&mut self) -> Option<(u64, &'c Ticket)> {
+        let (carrier, keyspace) = (self.carrier.as_mut()?, &mut *self.calls.borrow_mut().keyspace);
+        carrier.note(keyspace.take_changes());
+        carrier.next(|((db, key), kind), _| keyspace.has_supply_within(*db, key, kind))
+    }
+
+    fn has_space(&mut self, request: &Request<'_>, ticket: &Ticket) -> bool {
+        let space = self.space_for(request);
+        self.inputs.clients.is_some_and(|clients| clients.may_carry)
+            && !ticket.goes_first
+            && ticket.part.len() < space.bytes
+            && self.calls.borrow().keyspace.position() + 1 < space.position
+            && self.carrier.as_mut().is_some_and(|carrier| carrier.admit(ticket))
+    }
+
+    /// Runs the attempt for a ticket. False if it has found nothing: the client still waits, and a
+    /// later push in this entry would pass it over.
+    fn attempt(
+        &mut self,
+        behind: &Request<'_>,
+        number: u64,
+        ticket: &Ticket,
+    ) -> Result<bool, Break> {
+        let (before, mut encoded) = (self.here(), Vec::new());
+        entry::put_attempt(&mut encoded, number, &ticket.part);
+        let mut parts = Parts::bare(&encoded, Vec::new());
+        let part = parts.next()?.ok_or_else(|| parts.wrong("an empty attempt"))?;
+        let request = Request { name: None, encoded: [&[], &encoded], ..*behind };
+        match self.take_part(&request, (&parts, &part)) {
+            Ok(reply) => {
+                self.served.carried.push(number);
+                Ok(!reply.as_ref().is_some_and(is_nothing))
+            }
+            Err(Break::Ends(_)) if planted::is(Planted::AttemptRefusedBehindPush) => {
+                self.go_back(before);
+                self.put_refusal((&parts, &part), &super::memory::too_large());
+                self.served.carried.push(number);
+                Ok(false)
+            }
+            Err(stop) => {
+                // Where the entry can't end before it, the attempt is left out all the same.
+                self.go_back(before);
+                self.served.unfit = Some(number);
+                Err(stop)
+            }
+        }
+    }
+}

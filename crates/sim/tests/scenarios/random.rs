@@ -1,0 +1,79 @@
+//! Random requests and faults, for the promises that need other clients than a campaign has.
+//!
+//! `QUORATE_TEST_SEED=7` runs one seed of a test, and `QUORATE_TEST_SEEDS=500` so many.
+
+mod batches;
+mod lists;
+mod model;
+mod promises;
+
+use std::time::Duration;
+
+use quorate_sim::world::{Chance, Kill, Pause};
+
+use crate::sim::Sim;
+
+/// What a run has found wrong.
+type Verdict = Result<(), String>;
+
+fn ensure(holds: bool, otherwise: impl FnOnce() -> String) -> Verdict {
+    if holds { Ok(()) } else { Err(otherwise()) }
+}
+
+fn check_seeds(name: &str, count: u64, play: impl Fn(u64) -> Verdict) {
+    let given = |name| std::env::var(name).ok().map(|number| number.parse::<u64>().unwrap());
+    let all = 0..given("QUORATE_TEST_SEEDS").unwrap_or(count);
+    for seed in given("QUORATE_TEST_SEED").map_or(all, |seed| seed..seed + 1) {
+        // Before the run, which may panic.
+        eprintln!("QUORATE_TEST_SEED={seed} cargo test -p quorate-sim --test scenarios {name}");
+        play(seed).unwrap_or_else(|wrong| panic!("seed {seed}: {wrong}"));
+    }
+}
+
+/// One of the first `count` seeds must find `bug`, and pass without it.
+#[cfg(feature = "planted-bugs")]
+fn find(bug: quorate_consensus::planted::Planted, count: u64, play: impl Fn(u64) -> Verdict) {
+    use quorate_consensus::planted::plant;
+
+    plant(Some(bug));
+    let found = (0..count).find_map(|seed| Some((seed, play(seed).err()?)));
+    plant(None);
+    let (seed, wrong) = found.unwrap_or_else(|| panic!("{bug:?} was not found"));
+    eprintln!("{bug:?}: seed {seed}: {wrong:.300}");
+    assert_eq!(play(seed), Ok(()), "seed {seed} without {bug:?}");
+}
+
+/// One of three nodes, mostly the leader, has a fault for a while. `spared` has none but a cut.
+fn strike(sim: &mut Sim, chance: &mut Chance, spared: Option<u64>) {
+    let leader = sim.leader().filter(|_| !chance.one_in(4));
+    let victim = leader.unwrap_or_else(|| chance.within(1..4));
+    let others = [victim % 3 + 1, (victim + 1) % 3 + 1];
+    let lasts = chance.duration(Duration::from_millis(20)..Duration::from_millis(1500));
+    match chance.below(if spared == Some(victim) { 2 } else { 5 }) {
+        cut @ (0 | 1) => {
+            let others = if cut == 0 { &others[..] } else { &others[chance.index(2)..][..1] };
+            others.iter().for_each(|other| sim.cut_both_ways(victim, *other));
+            sim.run_for(lasts);
+            others.iter().for_each(|other| sim.heal_both_ways(victim, *other));
+        }
+        2 => {
+            sim.world.pause(sim.host(victim), lasts, Pause::Process);
+            sim.run_for(lasts);
+        }
+        how => {
+            sim.stop(victim, if how == 3 { Kill::Process } else { Kill::Power });
+            sim.run_for(lasts);
+            sim.start(victim);
+        }
+    }
+}
+
+fn recover(sim: &mut Sim) {
+    sim.until("all have the same state", |sim| {
+        let all = sim.statuses();
+        let is_same = all.iter().all(|it| it.digest == all[0].digest && it.leader != 0);
+        all.len() == 3 && is_same && sim.leader().is_some()
+    });
+    // Links that were cut take a moment more.
+    sim.run_for(Duration::from_secs(2));
+}

@@ -1,0 +1,73 @@
+//! Pipelines of writes and reads that entries end within, while leaders fail.
+
+use std::time::Duration;
+
+use quorate_engine::EngineKind;
+use quorate_sim::resp::Frame;
+use quorate_sim::world::Chance;
+
+use super::{Verdict, check_seeds, ensure, recover, strike};
+use crate::memory::{is_oom, limited};
+use crate::sim::is_not_applied;
+
+/// Sends a pipeline through a follower, and strikes while it is under way.
+fn play(seed: u64) -> Verdict {
+    let mut chance = Chance::new(seed, "batches");
+    let (mut sim, _) = limited(EngineKind::Memory);
+    for round in 0..6 {
+        let key = &*format!("list{round}");
+        let follower = (sim.leader().unwrap() + chance.below(2)) % 3 + 1;
+        let names = Vec::from_iter((0..80).map(|nth| nth.to_string()));
+        let commands = Vec::from_iter(names.iter().map(|name| match chance.below(4) {
+            // It never fits, so an entry ends before it.
+            0 => vec!["SETRANGE", "large", "30000000", "x"],
+            1 => vec!["LLEN", key],
+            _ => vec!["RPUSH", key, name],
+        }));
+        let asked = sim.begin(follower, &Vec::from_iter(commands.iter().map(Vec::as_slice)));
+        sim.run_for(chance.duration(Duration::ZERO..Duration::from_millis(40)));
+        strike(&mut sim, &mut chance, Some(follower));
+        recover(&mut sim);
+        sim.run_for(Duration::from_secs(2));
+        let Frame::Array(list) = sim.ask(follower, &["LRANGE", key, "0", "-1"]).0 else {
+            return Err("the list can't be read".into());
+        };
+        let replies = asked.so_far();
+        judge(&commands, &replies, &list)
+            .map_err(|wrong| format!("round {round}: {wrong}\n{replies:?}\nleft {list:?}"))?;
+    }
+    Ok(())
+}
+
+/// `replies` end early if the node has closed the connection.
+fn judge(commands: &[Vec<&str>], replies: &[Frame], list: &[Frame]) -> Verdict {
+    let mut len = 0;
+    for (nth, command) in commands.iter().enumerate() {
+        let is_applied = list.get(len) == Some(&Frame::Bulk(nth.to_string()));
+        len += usize::from(is_applied);
+        let is_right = match (command[0], replies.get(nth)) {
+            (_, None) => true,
+            ("SETRANGE", Some(reply)) => matches!(reply, Frame::Error(_)),
+            (_, Some(reply)) if is_oom(reply) => false,
+            (_, Some(reply)) if is_not_applied(reply) => !is_applied,
+            (_, Some(Frame::Error(text))) => text.starts_with("UNKNOWN"),
+            (name, Some(reply)) => {
+                // A write with an unknown outcome has no place in the order.
+                let is_sure = !replies[..nth].iter().any(is_unknown);
+                (name == "LLEN" || is_applied)
+                    && (!is_sure || *reply == Frame::Int(len.try_into().unwrap()))
+            }
+        };
+        ensure(is_right, || format!("number {nth}, {command:?}, got {:?}", replies.get(nth)))?;
+    }
+    ensure(len == list.len(), || "the list is out of order, or has an element twice".into())
+}
+
+fn is_unknown(reply: &Frame) -> bool {
+    matches!(reply, Frame::Error(text) if text.starts_with("UNKNOWN"))
+}
+
+#[test]
+fn the_rest_of_a_batch_keeps_its_order_and_its_reads_and_is_honest_when_the_leader_fails() {
+    check_seeds("random::batches", 20, play);
+}

@@ -1,0 +1,320 @@
+//! Pushes, moves, transactions, scripts and blocked clients at the memory limit, through the leader
+//! and its followers. Every reply must be that of [the model](Model). Only whether a request is
+//! refused is taken from the cluster, and then judged.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use quorate_engine::EngineKind;
+use quorate_sim::resp::Frame;
+use quorate_sim::world::Chance;
+
+use super::model::{Command, Element, Key, Model, Wait, plain};
+use super::{Verdict, check_seeds, ensure};
+use crate::memory::{LIMIT, RESERVE, is_oom, limited};
+use crate::sim::{Asked, Sim};
+
+const ROUNDS: usize = 25;
+/// The longest that replies of megabytes take.
+const PATIENCE: Duration = Duration::from_secs(5);
+const LISTS: [Key; 4] = ["a", "b", "c", "d"];
+const STRINGS: [Key; 4] = ["s", "t", "u", "v"];
+/// A little below sizes that an allocator has, so the model's count is near the engine's.
+const LARGE: [u64; 3] = [250_000, 500_000, 1_000_000];
+/// By how much the two counts may differ.
+const SLACK: u64 = 800_000;
+/// Runs the commands in its arguments, each behind its number of words.
+const SCRIPT: &str = "local replies, at = {}, 1
+    while ARGV[at] do
+        replies[#replies + 1] = redis.call(unpack(ARGV, at + 1, at + ARGV[at]))
+        at = at + ARGV[at] + 1
+    end
+    return replies";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Form {
+    Alone,
+    Transaction,
+    /// A transaction that `WATCH` aborts.
+    Aborted,
+    Script,
+}
+
+#[derive(Debug)]
+struct Request(Form, Vec<Command>);
+
+impl Request {
+    /// What is sent for it. The last reply is that of the request.
+    fn lines(&self) -> Vec<Vec<String>> {
+        let line = |line: &str| Vec::from_iter(line.split(' ').map(String::from));
+        let each = self.1.iter().map(Command::words);
+        let head: &[&str] = match self.0 {
+            Form::Alone => return each.collect(),
+            Form::Script => {
+                let counted = each.flat_map(|it| [it.len().to_string()].into_iter().chain(it));
+                let head = ["EVAL", SCRIPT, "0"].map(String::from);
+                return vec![head.into_iter().chain(counted).collect()];
+            }
+            Form::Transaction => &["MULTI"],
+            Form::Aborted => &["WATCH watched", "PEXPIRE watched 900000000", "MULTI"],
+        };
+        head.iter().copied().map(line).chain(each).chain([line("EXEC")]).collect()
+    }
+}
+
+struct Play {
+    sim: Sim,
+    chance: Chance,
+    model: Model,
+    /// The blocked clients without a reply yet, by their numbers in the model.
+    blocked: BTreeMap<usize, Asked>,
+    /// How many elements and clients there have been.
+    names: usize,
+    /// The most bytes that the model has had in this round. What a write frees counts only from the
+    /// next entry on.
+    peak: u64,
+    /// One element in so many is large. With `None` none is, and the store stays far from its
+    /// limit.
+    large_in: Option<u64>,
+    /// A round has only some kinds of commands and requests. With all of them, nearly every entry
+    /// would get a trial.
+    kinds: Vec<u64>,
+    forms: Vec<Form>,
+    /// A leader with the disk engine also counts deleted data, so it may refuse any growth.
+    counts_files: bool,
+}
+
+impl Play {
+    fn pick<T: Copy>(&mut self, items: &[T]) -> T {
+        *self.chance.pick(items).unwrap()
+    }
+
+    fn two_lists(&mut self) -> (Key, Key) {
+        let from = self.chance.index(LISTS.len());
+        (LISTS[from], LISTS[(from + 1 + self.chance.index(LISTS.len() - 1)) % LISTS.len()])
+    }
+
+    fn element(&mut self) -> Element {
+        self.names += 1;
+        let is_large = self.large_in.is_some_and(|large_in| self.chance.one_in(large_in));
+        let len = if is_large { self.pick(&LARGE) } else { 8 };
+        Element(format!("e{}", self.names), len)
+    }
+
+    /// Mostly about the list `near`, so that the commands of a round meet.
+    fn command(&mut self, form: Form, near: Key) -> Command {
+        let (from, to) = self.two_lists();
+        let (key, other) = if self.chance.one_in(3) { (from, to) } else { (near, to) };
+        let other = if other == key { from } else { other };
+        match self.pick(&self.kinds.clone()) {
+            0..6 => {
+                Command::Push(key, (0..=self.chance.below(3)).map(|_| self.element()).collect())
+            }
+            6 | 7 => Command::PushIfExists(key, self.element()),
+            8 | 9 => Command::Move(other, key),
+            // Its error would end a script.
+            10 if form != Form::Script => Command::Rename(other, key),
+            11 => Command::Copy(other, key),
+            12 | 13 if self.large_in.is_some() => {
+                Command::Fill(self.pick(&STRINGS), self.pick(&[1, 2, 4, 4, 14]) * 1_000_000)
+            }
+            14 => Command::Delete(self.pick(&STRINGS)),
+            15 => Command::Delete(from),
+            _ => Command::Pop(key),
+        }
+    }
+
+    fn request(&mut self, near: Key) -> Request {
+        let form = self.pick(&self.forms.clone());
+        let count = if form == Form::Alone { 1 } else { self.chance.within(1..5) };
+        Request(form, (0..count).map(|_| self.command(form, near)).collect())
+    }
+
+    /// A client begins to wait, after all others.
+    fn block(&mut self) -> Verdict {
+        let (from, to) = self.two_lists();
+        let wait = match self.chance.below(6) {
+            0 => Wait::Pop(vec![from]),
+            1 => Wait::Pop(vec![from, to]),
+            2 => Wait::PopMany(from, 2),
+            _ => Wait::Move(from, to),
+        };
+        let (node, line) = (self.chance.within(1..4), wait.line());
+        self.names += 1;
+        let asked = self.sim.begin(node, &[&["PING"], &Vec::from_iter(line.split(' '))]);
+        self.sim.until("it has arrived", |_| !asked.so_far().is_empty());
+        self.blocked.insert(self.names, asked);
+        self.model.waiting.insert(self.names, wait);
+        self.judge(&[], &[]).map_err(|wrong| format!("{line} at node {node}: {wrong}"))
+    }
+
+    fn round(&mut self) -> Verdict {
+        for _ in 0..self.chance.below(6) {
+            self.block()?;
+        }
+        self.kinds = (0..20).filter(|kind| *kind < 2 || self.chance.one_in(3)).collect();
+        let others = [Form::Transaction, Form::Transaction, Form::Aborted, Form::Script];
+        self.forms = others.into_iter().filter(|_| self.chance.one_in(3)).collect();
+        self.forms.extend([Form::Alone; 2]);
+        let (near, node) = (self.pick(&LISTS), self.chance.within(1..4));
+        let requests = Vec::from_iter((0..=self.chance.below(8)).map(|_| self.request(near)));
+        let lines = Vec::from_iter(requests.iter().map(Request::lines));
+        let words = lines.iter().flatten().map(|line| line.iter().map(String::as_str).collect());
+        let words: Vec<Vec<&str>> = words.collect();
+        let answers = self.sim.ask_all(node, &Vec::from_iter(words.iter().map(Vec::as_slice)));
+        let mut answers = answers.into_iter().map(|(frame, _)| frame);
+        let replies = Vec::from_iter(lines.iter().map(|it| answers.nth(it.len() - 1).unwrap()));
+        let before = self.model.clone();
+        self.judge(&requests, &replies).map_err(|wrong| {
+            let replies = Vec::from_iter(replies.iter().map(plain));
+            format!("{wrong}\nnode {node} got {requests:?}\nand said {replies:?}\nin {before:?}")
+        })
+    }
+
+    /// Takes the model through `requests`, and the clients that each of them serves.
+    fn judge(&mut self, requests: &[Request], replies: &[Frame]) -> Verdict {
+        self.sim.run_for(Duration::from_millis(60));
+        let mut requests = requests.iter().zip(replies);
+        self.peak = 0;
+        loop {
+            let (used, written) = (self.model.used(), self.model.written);
+            self.peak = self.peak.max(used);
+            if let Some((number, expected)) = self.model.serve() {
+                let reply = self.reply_to(number);
+                if reply.as_ref().is_some_and(is_oom) {
+                    self.judge_refusal(used, self.model.written - written, false)?;
+                    // From here on, other writes take turns with the clients.
+                    return self.read_the_model();
+                }
+                let reply = reply.as_ref().map(plain);
+                ensure(reply.as_ref() == Some(&expected), || {
+                    format!("client {number} got {reply:?}, not {expected:?}")
+                })?;
+            } else if let Some((request, reply)) = requests.next() {
+                self.judge_request(request, reply)
+                    .map_err(|wrong| format!("{request:?} {wrong}"))?;
+            } else {
+                let served = self.blocked.iter().find(|(_, asked)| asked.is_answered());
+                return served.map_or(Ok(()), |(number, _)| Err(format!("{number} was served")));
+            }
+        }
+    }
+
+    fn judge_request(&mut self, Request(form, commands): &Request, reply: &Frame) -> Verdict {
+        let mut after = self.model.clone();
+        let mut results = Vec::from_iter(commands.iter().map(|command| after.run(command)));
+        let (used, grows) = (self.model.used(), commands.iter().any(Command::needs_free_space));
+        if is_oom(reply) {
+            return self.judge_refusal(used, after.written - self.model.written, grows);
+        }
+        let expected = match form {
+            Form::Aborted => return ensure(*reply == Frame::Nil, || "was not aborted".into()),
+            Form::Alone => results.remove(0),
+            Form::Transaction | Form::Script => Frame::Array(results),
+        };
+        ensure(plain(reply) == expected, || format!("should get {expected:?}"))?;
+        let is_full = used > LIMIT + SLACK && !self.counts_files;
+        ensure(!(is_full && grows && *form != Form::Script), || format!("ran at {used} bytes"))?;
+        let own = if is_full { 0 } else { commands.iter().map(|it| 2 * it.size()).sum() };
+        let most = used.max(LIMIT + RESERVE + own) + SLACK;
+        self.model = after;
+        ensure(self.model.used() <= most, || format!("leaves {} bytes", self.model.used()))
+    }
+
+    /// What fits alone must not be refused, whatever was sent with it.
+    fn judge_refusal(&self, used: u64, written: u64, needs_free_space: bool) -> Verdict {
+        let fits = used + written + SLACK < LIMIT + RESERVE
+            && (self.peak + SLACK < LIMIT || !needs_free_space);
+        ensure(!fits || self.counts_files, || format!("is refused: {written} bytes beside {used}"))
+    }
+
+    /// Waits for the reply to a blocked client.
+    fn reply_to(&mut self, number: usize) -> Option<Frame> {
+        let (asked, limit) = (self.blocked.remove(&number)?, self.sim.world.now() + PATIENCE);
+        while !asked.is_answered() && self.sim.world.now() < limit {
+            self.sim.run_for(Duration::from_millis(5));
+        }
+        asked.so_far().into_iter().nth(1)
+    }
+
+    fn read_the_model(&mut self) -> Verdict {
+        self.sim.run_for(PATIENCE);
+        self.blocked.retain(|_, asked| !asked.is_answered());
+        self.model.waiting.retain(|number, _| self.blocked.contains_key(number));
+        (self.model.lists, self.model.strings) = self.read();
+        ensure(self.model.clone().serve().is_none(), || "a client waits beside an element".into())
+    }
+
+    fn read(&mut self) -> (BTreeMap<Key, VecDeque<Element>>, BTreeMap<Key, u64>) {
+        let element = |frame: Frame| match (plain(&frame), frame) {
+            (Frame::Bulk(name), Frame::Bulk(whole)) => Element(name, whole.len() as u64),
+            other => panic!("{other:?}"),
+        };
+        let lists = LISTS.map(|key| match self.sim.ask(1, &["LRANGE", key, "0", "-1"]).0 {
+            Frame::Array(all) if all.is_empty() => None,
+            Frame::Array(all) => Some((key, all.into_iter().map(element).collect())),
+            other => panic!("{other:?}"),
+        });
+        let strings = STRINGS.map(|key| match self.sim.ask(1, &["STRLEN", key]).0 {
+            Frame::Int(len) => (len > 0).then_some((key, len.unsigned_abs())),
+            other => panic!("{other:?}"),
+        });
+        (lists.into_iter().flatten().collect(), strings.into_iter().flatten().collect())
+    }
+}
+
+fn play(seed: u64) -> Verdict {
+    let mut chance = Chance::new(seed, "lists");
+    let counts_files = seed % 8 >= 6;
+    let (mut sim, _) = limited(if counts_files { EngineKind::Disk } else { EngineKind::Memory });
+    // No late messages between members, so a ticket is handed in before the next round.
+    for one in 1..=3 {
+        sim.world.wire().set_distance(
+            sim.host(one),
+            sim.host(one % 3 + 1),
+            Duration::from_millis(1),
+        );
+    }
+    sim.ask(1, &["SET", "watched", "v"]);
+    let large_in = chance.pick(&[1, 1, 3]).copied().filter(|_| seed % 2 == 1);
+    let (model, blocked, kinds, forms) = Default::default();
+    let mut play = Play {
+        sim,
+        chance,
+        model,
+        blocked,
+        names: 0,
+        peak: 0,
+        large_in,
+        kinds,
+        forms,
+        counts_files,
+    };
+    (0..ROUNDS).try_for_each(|nth| play.round().map_err(|it| format!("round {nth}: {it}")))?;
+    let stored = play.read();
+    let Model { lists, strings, .. } = play.model;
+    ensure(stored == (lists, strings), || format!("the model does not end with {stored:?}"))
+}
+
+#[test]
+fn clients_are_served_in_order_within_the_ceiling_and_what_fits_alone_is_not_refused() {
+    check_seeds("random::lists", 12, play);
+}
+
+#[cfg(feature = "planted-bugs")]
+#[test]
+fn planted_bugs_in_the_making_of_entries_are_found() {
+    use quorate_consensus::planted::Planted;
+
+    for bug in [
+        Planted::PushInDoubtIsSure,
+        Planted::TransactionIsSure,
+        Planted::BatchCannotEnd,
+        Planted::CeilingIgnored,
+        Planted::RestOfBatchLost,
+        Planted::AttemptRefusedBehindPush,
+        Planted::LeftClientsOvertaken,
+    ] {
+        super::find(bug, 60, play);
+    }
+}
