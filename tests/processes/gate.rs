@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
-/// See the top of this file.
 pub(crate) struct Gate {
     pub(crate) addr: String,
     is_open: Arc<AtomicBool>,

@@ -13,6 +13,7 @@ mod locks;
 mod markdown;
 mod names;
 mod outside;
+mod pointers;
 mod ratchet;
 mod titles;
 mod tree;
@@ -42,6 +43,7 @@ const RULES: &[Rule] = &[
     outside::check,
     flags::check,
     words::check,
+    pointers::check,
     commands::check,
 ];
 

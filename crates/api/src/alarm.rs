@@ -27,7 +27,7 @@ pub enum AlarmKind {
     BackupOverdue = 9,
     /// A member keeps its backups on the volume of its data.
     BackupOnDataVolume = 10,
-    /// See [`crate::Status::not_catching_up`].
+    /// A member falls further behind, or needs one snapshot after the other.
     NotCatchingUp = 11,
     /// An operator has raised etcd's alarm NOSPACE.
     RaisedByHand = 12,

@@ -20,7 +20,7 @@ pub type Answer = Result<Reply, Error>;
 /// An administrative request under way.
 pub type Administering = Pin<Box<dyn Future<Output = Result<AdminReply, Error>>>>;
 
-/// See [`Api::catch_up`].
+/// Resolves when this member has every change of users that was answered before.
 pub type CatchingUp = Pin<Box<dyn Future<Output = Result<(), Error>>>>;
 
 /// A member, as a front-end on its thread sees it. Front-ends hold it as `Rc<dyn Api>`.

@@ -52,15 +52,15 @@ pub struct Call<'a> {
 /// A command with arguments of its own.
 #[derive(Clone, Debug)]
 pub struct OwnedCall {
-    /// See [`Call::spec`].
+    /// The command.
     pub spec: &'static Spec,
-    /// See [`Call::db`].
+    /// The number of the database.
     pub db: u8,
-    /// See [`Call::args`].
+    /// The arguments, with the command's name first.
     pub args: OwnedArgs,
-    /// See [`Call::consistency`].
+    /// How current a read must be.
     pub consistency: Consistency,
-    /// See [`Call::idempotency`].
+    /// The name under which a write takes effect only once.
     pub idempotency: Option<Idempotency>,
 }
 

@@ -73,7 +73,7 @@ impl Figures {
         self.aliases.extend(aliases.own);
     }
 
-    /// See [`Figures::add_aliases`].
+    /// The figures that repeat others under the names of another product.
     pub fn aliases(&self) -> &[Figure] {
         &self.aliases
     }

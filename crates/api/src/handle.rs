@@ -128,7 +128,7 @@ impl Handle {
         receiver.await.map_err(|_| Error::Stopped { reason: "this node has been shut down".into() })
     }
 
-    /// See [`Api::catch_up`].
+    /// Waits until this member has every change of users that was answered before.
     ///
     /// # Errors
     /// As [`Error`] says.
@@ -152,7 +152,7 @@ impl Handle {
         receiver.await.unwrap_or(Err(gone))
     }
 
-    /// See [`Api::back_up_on_schedule`].
+    /// A linearizable backup that does not count as made until it is verified.
     ///
     /// # Errors
     /// As [`Error`] says.
@@ -165,7 +165,7 @@ impl Handle {
         receiver.await.unwrap_or(Err(gone))
     }
 
-    /// See [`Api::revision`].
+    /// The revision of the versioned keys that this member has applied.
     ///
     /// # Errors
     /// [`Error::Stopped`] or [`Error::Overloaded`].

@@ -22,7 +22,7 @@ pub trait Upload: Write {
     fn finish(self: Box<Self>) -> io::Result<()>;
 }
 
-/// See the module. It is displayed as users write it.
+/// Where backups are stored, listed and removed. It is displayed as users write it.
 ///
 /// Must: name the place in each error, and never a secret.
 pub trait Destination: Debug + Display + Send + Sync {

@@ -13,7 +13,7 @@ use crate::destination::{Destination, File, Upload};
 /// A file is synced in steps. One large sync would delay those of a log on the same disk.
 const UNSYNCED_BYTES_MAX: usize = 4 << 20;
 
-/// See the module.
+/// A directory of this machine that keeps backups.
 #[derive(Debug)]
 pub struct Directory {
     path: PathBuf,

@@ -26,7 +26,7 @@ const COPIED_BYTES_MAX: u64 = 1 << 30;
 /// With a thousand names on each, more pages mean that the server goes round in circles.
 const PAGES_MAX: usize = 1000;
 
-/// See the module.
+/// A bucket and a prefix that keep backups.
 #[derive(Clone, Debug)]
 pub struct Bucket {
     client: Client,

@@ -138,7 +138,7 @@ pub struct LogStats {
     pub disk_full: bool,
 }
 
-/// See the module.
+/// The durable entries and votes of a node.
 #[derive(Debug)]
 pub struct Log {
     groups: BTreeMap<GroupId, GroupIndex>,

@@ -25,7 +25,6 @@ const FREE_TURNS: usize = MEASURE_TURNS + 256;
 /// This many waiting connections are woken at a time.
 const BATCH: usize = 128;
 
-/// See the top of this file.
 pub(crate) struct Pacer {
     tasks: Arc<dyn Tasks>,
     /// Turns since the last measuring task has ended.

@@ -23,8 +23,8 @@ impl Lender {
     }
 }
 
-/// See the top of this file. Never waits for a device: records that only the device has return
-/// [`EngineError::Deferred`].
+/// An engine whose changes are taken back when the trial ends. Never waits for a device: records
+/// that only the device has return [`EngineError::Deferred`].
 pub struct Lent {
     /// `None` only while being dropped.
     engine: Option<Box<dyn Engine>>,

@@ -39,7 +39,7 @@ pub struct Diversion {
     pub take: Taker,
 }
 
-/// See [`Diversion`].
+/// Gets the key and the value of each record that is diverted.
 pub type Taker = Box<dyn FnMut(&[u8], &[u8]) -> Result<(), EngineError> + Send>;
 
 impl Diversion {

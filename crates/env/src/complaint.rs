@@ -8,7 +8,7 @@ use crate::clock::Mono;
 /// The shortest time between two messages about the same problem.
 const EVERY: Duration = Duration::from_secs(60);
 
-/// One kind of problem; see the top of this file.
+/// One kind of problem, and when it was last logged.
 #[derive(Debug, Default)]
 pub struct Complaint(Mutex<Told>);
 

@@ -30,7 +30,8 @@ use self::wakers::Wakers;
 use crate::net::Stream;
 use crate::tasks::Tasks;
 
-/// See the module. Dropping it ends the threads, and their connections.
+/// A pool of threads that read and write sockets. Dropping it ends the threads, and their
+/// connections.
 #[derive(Debug)]
 pub struct IoThreads {
     threads: Vec<IoThread>,

@@ -11,7 +11,7 @@ use crate::disk::{DirLock, Disk, DiskFile, OpenMode, read_file};
 /// A file's bytes, shared by all its open handles.
 type Content = Arc<Mutex<Vec<u8>>>;
 
-/// See the module.
+/// A disk that reads another one, and keeps all changes in memory.
 #[derive(Clone)]
 pub struct Overlay {
     below: Arc<dyn Disk>,

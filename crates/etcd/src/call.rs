@@ -34,7 +34,6 @@ const REQUEST_TIME: Duration = Duration::from_secs(75);
 /// Larger messages are read and written on a lane.
 pub(crate) const LARGE_BYTES: usize = 512 * 1024;
 
-/// See the top of this file.
 pub(crate) struct Call {
     pub(crate) server: Rc<Server>,
     pub(crate) peer: Rc<Peer>,

@@ -23,7 +23,7 @@ const CONNECTION_WINDOW_BYTES: u32 = 256 * STREAM_WINDOW_BYTES;
 /// As large as protobuf allows. Memory is taken only as the bytes arrive.
 const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
 
-/// See the top of this file. Clones share the connection.
+/// A connection to a server of etcd's API. Clones share the connection.
 #[derive(Clone, Debug)]
 pub struct Client {
     connection: SendRequest<Bytes>,

@@ -125,7 +125,6 @@ impl Server {
         self.cut_off.send_if_modified(|was| std::mem::replace(was, is_cut_off) != is_cut_off);
     }
 
-    /// See [`quorate_api::Status::is_cut_off`].
     pub(crate) fn is_cut_off(&self) -> bool {
         *self.cut_off.borrow()
     }

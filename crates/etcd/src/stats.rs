@@ -15,7 +15,6 @@ use crate::status::{Code, Status};
 /// A count for each of gRPC's codes, by its number. 0 is success.
 type ByCode = [Cell<u64>; Code::Unauthenticated as usize + 1];
 
-/// See the top of this file.
 pub(crate) struct Stats {
     /// Open gRPC connections.
     pub(crate) connections: Cell<usize>,

@@ -67,7 +67,7 @@ impl Code {
     }
 }
 
-/// See the top of this file.
+/// The code and the message of a failed call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
     /// Its kind.

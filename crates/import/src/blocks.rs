@@ -48,7 +48,6 @@ impl Block {
     }
 }
 
-/// See the top of this file.
 pub(crate) struct Blocks {
     writer: SyncSender<Block>,
     block: Block,

@@ -117,7 +117,6 @@ impl Shard {
     }
 }
 
-/// See the top of this file.
 pub(crate) struct Board {
     /// What is being done, as the progress line says it, and what is counted for that.
     stage: Mutex<(&'static str, Unit)>,

@@ -23,7 +23,6 @@ const BATCH_BYTES: usize = 1024 * 1024;
 /// By so much the clocks of the source, the cluster and this machine may differ.
 pub(crate) const CLOCKS_MS: u64 = 5000;
 
-/// See the top of this file.
 pub(crate) struct Comparison {
     pub(crate) target: Target,
     /// How many keys of each database are compared.

@@ -22,7 +22,6 @@ const PAGE_KEYS: usize = 256;
 /// Keys that the server looks through at once for the few that are streams.
 const SEARCHED_KEYS: &str = "10000";
 
-/// See the top of this file.
 pub(crate) struct Dumps<'a> {
     server: &'a Endpoint,
     skip: &'a Skip,

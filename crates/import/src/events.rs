@@ -52,7 +52,6 @@ impl Names {
     }
 }
 
-/// See the top of this file.
 #[derive(Debug, Default)]
 pub(crate) struct Events {
     changed: Mutex<Names>,

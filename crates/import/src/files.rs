@@ -149,7 +149,6 @@ fn parts(path: &Path) -> Outcome<Vec<Part>> {
     names.iter().map(|name| Part::open(&manifest.with_file_name(name))).collect()
 }
 
-/// See the top of this file.
 pub(crate) struct Files<'a> {
     board: &'a Board,
     skip: &'a Skip,

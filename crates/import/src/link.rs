@@ -22,7 +22,6 @@ const ACK_EVERY: Duration = Duration::from_secs(1);
 /// How soon the source hears of progress, and the spool gives back what is applied.
 const ACK_POLL: Duration = Duration::from_millis(50);
 
-/// See the top of this file.
 pub(crate) struct Link {
     /// The servers of the shard; the first is the one in use. After a failover any of them can go
     /// on.

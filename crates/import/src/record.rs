@@ -58,7 +58,6 @@ impl Position {
     }
 }
 
-/// See the top of this file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Record {
     /// A random number for the import, which names its spool.

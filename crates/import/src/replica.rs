@@ -29,7 +29,6 @@ use super::survey::Survey;
 
 const BUFFER_BYTES: usize = 64 * 1024;
 
-/// See the top of this file.
 pub(crate) struct Replica<'a> {
     options: &'a Options,
     board: &'a Arc<Board>,

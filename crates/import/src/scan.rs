@@ -31,7 +31,6 @@ use super::survey::Survey;
 const REST_MIN: Duration = Duration::from_millis(50);
 const REST_MAX: Duration = Duration::from_secs(10);
 
-/// See the top of this file.
 pub(crate) struct Scan<'a> {
     options: &'a Options,
     board: &'a Arc<Board>,

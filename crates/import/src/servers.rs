@@ -11,7 +11,6 @@ use quorate_resp::Value;
 /// How long a chain of replicas may be.
 const CHAIN_MAX: usize = 8;
 
-/// See the top of this file.
 pub(crate) struct Servers {
     given: Endpoint,
     pub(crate) is_cluster: bool,

@@ -10,7 +10,7 @@ use super::compare::Comparison;
 use super::record::{Position, Record};
 use super::survey::Survey;
 
-/// See the top of this file. The methods are called in this order.
+/// The methods are called in this order.
 pub(crate) trait Source: Sync {
     /// What is imported, in words that are equal only if one can go on where the other was.
     fn identity(&self) -> String;

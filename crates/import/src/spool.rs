@@ -160,7 +160,6 @@ pub(crate) fn unwritable(path: &Path, error: &io::Error) -> quorate_client::halt
     failed(path, format!("{error}; --spool-dir names another place"))
 }
 
-/// See [`Spool::reader`].
 #[derive(Debug)]
 pub(crate) struct Reader<'a> {
     spool: &'a Spool,

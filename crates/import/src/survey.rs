@@ -57,7 +57,6 @@ pub(crate) struct Count {
     pub(crate) expiring: u64,
 }
 
-/// See the top of this file.
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
     pub(crate) databases: BTreeMap<u64, Count>,

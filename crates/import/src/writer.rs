@@ -20,7 +20,6 @@ use super::target::{self, Target};
 const FLYING_MAX: usize = 8;
 const FLYING_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// See the top of this file.
 pub(crate) struct Writer<'a> {
     target: Target,
     shards: &'a [Arc<Shard>],

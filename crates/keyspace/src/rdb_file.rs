@@ -22,7 +22,8 @@ use crate::types::pieces::{self, Cursor};
 /// The steps for one part, each about one piece. Measuring a value takes steps, but adds no bytes.
 const STEPS_MAX: usize = 1024;
 
-/// See the top of this file. Between two parts it keeps the view, and one batch of keys.
+/// Makes the parts of an RDB file from a view. Between two parts it keeps the view, and one batch
+/// of keys.
 pub struct RdbFile {
     view: Box<dyn View>,
     databases: Databases,

@@ -56,7 +56,6 @@ enum Stage {
     Compacting,
 }
 
-/// See the module.
 #[derive(Default)]
 pub(crate) struct Compaction {
     errand: Errand<(Cause, Stage)>,

@@ -25,7 +25,6 @@ use crate::tracking::Tracking;
 use crate::volume::Volume;
 use crate::watchers::Watchers;
 
-/// See the module.
 pub(crate) struct Driver {
     pub(crate) local: LocalNode,
     pub(crate) replica: Replica,

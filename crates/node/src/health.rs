@@ -16,7 +16,6 @@ use crate::health::isolation::Isolation;
 use crate::health::round_trips::RoundTrips;
 use crate::health::split::Split;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
     pub(crate) alarms: Alarms,

@@ -20,7 +20,6 @@ use crate::errand::{Errand, call};
 /// from before it.
 const STEP: Duration = Duration::from_millis(LEASE_STEP_MS_MAX.cast_unsigned());
 
-/// See the module.
 #[derive(Default)]
 pub(crate) struct LeaseClock {
     /// The applied clock, and when this node first saw it as the leader.

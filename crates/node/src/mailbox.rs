@@ -22,7 +22,6 @@ pub(crate) enum Finished {
     Measured(io::Result<Measured>),
 }
 
-/// See the module.
 pub(crate) struct Mailbox {
     sender: mpsc::UnboundedSender<Finished>,
     finished: mpsc::UnboundedReceiver<Finished>,

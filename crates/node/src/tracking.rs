@@ -64,7 +64,6 @@ struct Turn {
     has_invalidated_all: bool,
 }
 
-/// See the module.
 #[derive(Default)]
 pub(crate) struct Tracking {
     clients: BTreeMap<ClientId, Client>,

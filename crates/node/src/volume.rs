@@ -17,7 +17,6 @@ use crate::mailbox::{Finished, ResultSender};
 /// The pause between two measurements. Other programs write to the disk, too.
 const MEASURED_EVERY: Duration = Duration::from_secs(1);
 
-/// See the module.
 pub(crate) struct Volume {
     log: SharedLog,
     lane: Box<dyn Lane>,

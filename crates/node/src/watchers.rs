@@ -37,7 +37,6 @@ enum Asked {
     Revision,
 }
 
-/// See the module.
 #[derive(Default)]
 pub(crate) struct Watchers {
     table: Table,

@@ -9,7 +9,6 @@ use quorate_env::Mono;
 /// How long a refusal counts as recent. A refused node dials again well within this time.
 const LATELY: Duration = Duration::from_secs(5);
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Availability {
     /// What this node waits for, as long as it is in no cluster.

@@ -19,7 +19,6 @@ const WASTE_BYTES_MIN: u64 = 8 * 1024 * 1024;
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// See the module.
 #[derive(Default)]
 pub(crate) struct Defragmentation {
     /// The key at which the present pass goes on.

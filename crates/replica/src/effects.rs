@@ -14,7 +14,7 @@ use quorate_keyspace::Change;
 use crate::apply::machine::ClusterState;
 use crate::divergence::state::Verdict;
 
-/// See the module.
+/// Something that the node must do for its replica.
 #[derive(Debug)]
 pub enum Effect {
     /// An entry is applied that has changed the members, or that the node waits for.

@@ -38,7 +38,7 @@ impl Replica {
         status
     }
 
-    /// See [`Status::not_catching_up`].
+    /// Why a member does not catch up, if one does not.
     pub fn not_catching_up(&self) -> Option<String> {
         self.catching_up.findings(self.now())
     }

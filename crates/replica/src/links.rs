@@ -78,7 +78,6 @@ impl Transport for Peers {
     }
 }
 
-/// See the module.
 pub(crate) struct Links {
     group: GroupId,
     transport: Option<Rc<dyn Transport>>,
@@ -112,7 +111,6 @@ impl Links {
         self.queued_bytes(to) > QUEUED_BYTES_MAX
     }
 
-    /// See [`Transport::send`].
     pub(crate) fn send(
         &self,
         to: NodeId,

@@ -54,7 +54,7 @@ use crate::write::cleaning::{Allowance, CleanupPace};
 use crate::write::eviction::Eviction;
 use crate::write::staging::Staging;
 
-/// See the module.
+/// The Raft group, the state machine and the parts between them.
 pub struct Replica {
     pub(crate) local: Local,
     pub(crate) writes: Writes,

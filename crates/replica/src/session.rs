@@ -179,7 +179,6 @@ struct State {
     tickets: Vec<u64>,
     /// The rights of its user, if it has one.
     acl_version: Option<AclVersion>,
-    /// See [`Pipeline::sign_writes`].
     signature: Option<u64>,
 }
 
@@ -513,7 +512,6 @@ impl Waiter {
         self.kind
     }
 
-    /// See [`Pipeline::sign_writes`].
     pub(crate) fn signature(&self) -> Option<u64> {
         self.pipeline.0.borrow().signature
     }

@@ -8,7 +8,7 @@ use quorate_api::{Consistency, EvictionPolicy};
 use quorate_consensus::Pace;
 use quorate_engine::EngineFactory;
 
-/// See the module.
+/// What a node tells its replica at the start.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The directory of this replica's engine.

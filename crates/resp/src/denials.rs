@@ -91,7 +91,6 @@ struct Row {
     last: Denial,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct Denials {
     /// The setting `acllog-max-len`.

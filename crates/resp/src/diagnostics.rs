@@ -24,7 +24,6 @@ use crate::words::is;
 /// What is shown in the place of a secret.
 pub(crate) const REDACTED: &[u8] = b"(redacted)";
 
-/// See the top of this file.
 #[derive(Debug, Default)]
 pub(crate) struct Diagnostics {
     pub(crate) slow_log: RefCell<SlowLog>,

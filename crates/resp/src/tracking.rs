@@ -64,7 +64,6 @@ pub(crate) enum Executed {
     MultiWithReads,
 }
 
-/// See the module.
 pub(crate) struct Tracking {
     pub(crate) tracker: Box<dyn Tracker>,
     pub(crate) queue: Rc<Invalidations>,

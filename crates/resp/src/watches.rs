@@ -15,7 +15,6 @@ pub(crate) struct Watches {
     pub(crate) failed: bool,
 }
 
-/// See [`Watch`].
 #[derive(Clone, Copy, Debug)]
 struct WatchedVersion {
     revision: u64,

@@ -65,13 +65,10 @@ impl Request {
 #[derive(Clone, Debug)]
 pub(crate) enum End {
     Halted(Halt),
-    /// See [`UNASKED_MAX`].
     TooDeep,
-    /// See [`Meter::steps_left`].
     OutOfSteps,
 }
 
-/// See the module.
 #[derive(Default)]
 pub(crate) struct Meter {
     /// The function that leads to the host.

@@ -20,7 +20,6 @@ use crate::client::versioned::Versioned;
 use crate::world::HostId;
 use crate::world::rng::fold;
 
-/// See [`Hashing::Sometimes`].
 const CONTENT_EVERY: u64 = 16;
 /// How many violations are reported; the others follow from them.
 const TOLD_MAX: usize = 3;

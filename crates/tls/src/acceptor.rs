@@ -18,7 +18,7 @@ use crate::watched::Watched;
 /// The configuration for clients, and the certificates in it.
 type Served = (Arc<ServerConfig>, Vec<Certificate>);
 
-/// See the top of this file. Clones share the same certificates.
+/// Accepts TLS connections of clients. Clones share the same certificates.
 #[derive(Clone)]
 pub struct Acceptor {
     /// Each handshake locks this for a moment; commands never do.

@@ -75,7 +75,7 @@ struct Roles {
     certificates: Vec<Certificate>,
 }
 
-/// See the top of this file. Clones share the same key or certificate.
+/// Encrypts the links between members. Clones share the same key or certificate.
 #[derive(Clone)]
 pub struct Members {
     roles: Shared<Arc<Roles>>,

@@ -42,7 +42,6 @@ pub(crate) fn failed(error: Error) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, explain(&error))
 }
 
-/// See the top of this file.
 pub(crate) fn explain(error: &Error) -> String {
     let text = match error {
         Error::InvalidCertificate(error) => return of_certificate(error),

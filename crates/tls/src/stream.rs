@@ -12,7 +12,6 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use crate::reasons::failed;
 use crate::wire::Wire;
 
-/// See the top of this file.
 pub(crate) struct TlsStream {
     tls: Box<Connection>,
     wire: Wire,

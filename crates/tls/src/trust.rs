@@ -69,7 +69,7 @@ impl Trust {
         })
     }
 
-    /// Checks the two kinds of certificates at the top of this file; `usual` checks all others.
+    /// Checks certificates of version 1 and those marked as a CA; `usual` checks all others.
     pub(crate) fn check(
         &self,
         chain: Chain<'_>,

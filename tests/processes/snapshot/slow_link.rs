@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-/// See the top of this file.
 pub(super) struct SlowLink {
     pub(super) addr: String,
     carried: Arc<AtomicU64>,

@@ -41,7 +41,6 @@ pub struct User {
     roles: Arc<Vec<Bytes>>,
     /// What these names mean. This and the next field are no rules: [`super::Users`] sets them.
     pub(super) all_roles: Option<Arc<Roles>>,
-    /// See [`User::is_guest`].
     pub(super) is_guest: bool,
 }
 

@@ -76,7 +76,7 @@ pub struct Maker {
     pub token: u64,
 }
 
-/// See the module.
+/// The last scheduled backups, and the attempts that have failed since.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
     /// The cluster's id. A restored cluster has the record of the old one, and must ignore it.

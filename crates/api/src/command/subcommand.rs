@@ -11,7 +11,7 @@ pub struct Subcommand {
     pub name: &'static str,
     /// As [`Spec::arity`], the container's name included.
     pub arity: i32,
-    /// See [`Spec::since`].
+    /// The version of Redis that first had it.
     pub since: &'static str,
     /// What it does, one sentence.
     pub summary: &'static str,
@@ -23,7 +23,7 @@ pub struct Subcommand {
     pub keys: Keys,
     /// What it does with them: see [`Spec::uses`].
     pub uses: &'static [&'static str],
-    /// See [`Spec::tips`].
+    /// The hints for clients that `COMMAND` shows.
     pub tips: &'static [&'static str],
 }
 

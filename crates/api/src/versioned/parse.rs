@@ -50,7 +50,7 @@ pub enum Lease {
 /// VKV.RANGE.
 ///
 /// # Errors
-/// Here and below: the words are not of this command, or the request is refused in any state.
+/// The words are not of this command, or the request is refused in any state.
 pub fn range(args: Args<'_>) -> Parsed<RangeRequest> {
     let request = Words::new(args).whole(Words::range)?;
     request.range.check().map(|()| request)
@@ -59,7 +59,7 @@ pub fn range(args: Args<'_>) -> Parsed<RangeRequest> {
 /// VKV.PUT.
 ///
 /// # Errors
-/// See [`range`].
+/// The words are not of this command, or the request is refused in any state.
 pub fn put(args: Args<'_>) -> Parsed<Put> {
     let put = Words::new(args).whole(Words::put)?;
     put.check().map(|()| put)
@@ -68,7 +68,7 @@ pub fn put(args: Args<'_>) -> Parsed<Put> {
 /// VKV.DEL.
 ///
 /// # Errors
-/// See [`range`].
+/// The words are not of this command, or the request is refused in any state.
 pub fn delete(args: Args<'_>) -> Parsed<DeleteRange> {
     let delete = Words::new(args).whole(Words::delete)?;
     delete.range.check().map(|()| delete)
@@ -77,7 +77,7 @@ pub fn delete(args: Args<'_>) -> Parsed<DeleteRange> {
 /// VKV.TXN.
 ///
 /// # Errors
-/// See [`range`].
+/// The words are not of this command, or the request is refused in any state.
 pub fn txn(args: Args<'_>) -> Parsed<Txn> {
     let txn = Words::new(args).whole(|words| words.txn(1))?;
     txn.check().map(|()| txn)
@@ -103,7 +103,7 @@ pub(crate) fn outline(id: CommandId, args: Args<'_>) -> Parsed<Txn> {
 /// VKV.COMPACT.
 ///
 /// # Errors
-/// See [`range`].
+/// The words are not of this command, or the request is refused in any state.
 pub fn compact(args: Args<'_>) -> Parsed<Compact> {
     Words::new(args).whole(|words| Ok(Compact { revision: words.number()? }))
 }
@@ -111,7 +111,7 @@ pub fn compact(args: Args<'_>) -> Parsed<Compact> {
 /// VKV.LEASE.
 ///
 /// # Errors
-/// See [`range`].
+/// The words are not of this command, or the request is refused in any state.
 pub fn lease(args: Args<'_>) -> Parsed<Lease> {
     lease_in_format(args, true)
 }
@@ -120,7 +120,7 @@ pub fn lease(args: Args<'_>) -> Parsed<Lease> {
 /// some of them don't know.
 ///
 /// # Errors
-/// See [`range`].
+/// The words are not of this command, or the request is refused in any state.
 pub fn lease_in_format(args: Args<'_>, has_ranges: bool) -> Parsed<Lease> {
     Words::new(args).whole(|words| {
         Ok(if words.takes("GRANT") {
@@ -148,7 +148,7 @@ pub fn lease_in_format(args: Args<'_>, has_ranges: bool) -> Parsed<Lease> {
 /// VKV.CHANGES.
 ///
 /// # Errors
-/// See [`range`].
+/// The words are not of this command, or the request is refused in any state.
 pub fn changes(args: Args<'_>) -> Parsed<Changes> {
     Words::new(args).whole(|words| {
         let mut changes = Changes { range: words.keys()?, ..Changes::default() };
@@ -171,7 +171,7 @@ pub fn changes(args: Args<'_>) -> Parsed<Changes> {
 /// VKV.IMPORT.
 ///
 /// # Errors
-/// See [`range`].
+/// The words are not of this command, or the request is refused in any state.
 pub fn import(args: Args<'_>) -> Parsed<Import> {
     Words::new(args).whole(|words| {
         if words.takes("ABORT") {

@@ -43,9 +43,9 @@ pub struct RangeRequest {
     pub limit: i64,
     /// The revision at which to read, instead of the present.
     pub revision: i64,
-    /// See [`SortOrder`].
+    /// Ascending or descending.
     pub sort_order: SortOrder,
-    /// See [`SortTarget`].
+    /// The field by which keys are sorted.
     pub sort_target: SortTarget,
     /// Leaves the values out.
     pub keys_only: bool,
@@ -134,9 +134,9 @@ pub enum CompareTarget {
 pub struct Compare {
     /// Which keys.
     pub range: KeyRange,
-    /// See [`CompareTarget`].
+    /// The field of the key that is compared, with the value that it is compared to.
     pub target: CompareTarget,
-    /// See [`CompareOp`].
+    /// Equal, unequal, greater or less.
     pub op: CompareOp,
 }
 

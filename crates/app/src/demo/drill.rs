@@ -38,7 +38,6 @@ pub(super) enum Action {
     Heal,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Drill {
     pub(super) nodes: Nodes,

@@ -31,7 +31,6 @@ pub(super) struct Numbered<T> {
     item: T,
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct History {
     /// The last number that was given.

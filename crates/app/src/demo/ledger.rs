@@ -42,7 +42,6 @@ pub(super) struct Counts {
     lost_before: u64,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Ledger {
     pub(super) counts: Counts,

@@ -161,7 +161,6 @@ fn is_absent(kind: ErrorKind) -> bool {
     matches!(kind, ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::PermissionDenied)
 }
 
-/// See the module.
 #[derive(Clone)]
 pub(super) struct Credentials(Source);
 

@@ -101,7 +101,6 @@ impl Answer {
     }
 }
 
-/// See the module.
 pub(super) struct Exchange<'a> {
     pub(super) request: &'a Request,
     /// It has the signature and the session token, so no error may show it.

@@ -142,7 +142,7 @@ impl Group {
     /// Entries for operators to look at.
     ///
     /// # Errors
-    /// See [`crate::log::Log::entries`].
+    /// The log has failed, or the entry can't be read.
     pub fn read_log(&self, index: Index) -> Result<Option<LogEntry>, crate::log::LogError> {
         if index < self.first() || index > self.last().0 {
             return Ok(None);

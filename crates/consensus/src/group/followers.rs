@@ -10,7 +10,7 @@ use crate::{Index, NodeId};
 const NEAR_ENTRIES: u64 = 256;
 const NEAR_BYTES: u64 = 256 * 1024;
 
-/// See the module. Empty on a member that does not lead.
+/// Empty on a member that does not lead.
 #[derive(Debug, Default)]
 pub(super) struct Followers {
     /// For each one, the ticks since it has answered a heartbeat.

@@ -18,7 +18,6 @@ use quorate_env::{Disk, OpenMode};
 /// No segment has this name, so versions without ballast leave it alone.
 const FILE: &str = "ballast";
 
-/// See the module.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
     /// Not made yet: the disk may have been full from the start.
@@ -29,7 +28,6 @@ pub(super) enum State {
     Empty,
 }
 
-/// See the module.
 pub(super) struct Ballast {
     disk: Arc<dyn Disk>,
     path: PathBuf,

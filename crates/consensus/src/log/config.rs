@@ -11,7 +11,7 @@ pub const SEGMENT_BYTES_MIN: u64 = 4096;
 
 const _: () = assert!(SEGMENT_BYTES_MAX * 3 < u32::MAX as u64);
 
-/// See the module.
+/// The sizes and limits with which a log is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogConfig {
     /// The size of a segment. At least two are allocated: the one in use and the next one. (A start

@@ -35,7 +35,6 @@ impl Progress {
     }
 }
 
-/// See the module.
 pub(super) struct Draft {
     segment: OpenSegment,
     filled_bytes: u32,

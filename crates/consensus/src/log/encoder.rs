@@ -12,7 +12,6 @@ use crate::id::{GroupId, Index, Term};
 /// Bytes of the [`RecordKind::End`] record that closes every write.
 pub(super) const END_BYTES: u64 = super::record::HEADER_BYTES as u64;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Encoder {
     /// Headers, padding and small data, in order.

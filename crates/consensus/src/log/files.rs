@@ -13,7 +13,7 @@ use super::error::{Context, LogError};
 use super::manifest::{MANIFEST, Manifest, SEGMENTS_MAX};
 use super::segment::{self, OpenSegment, SegmentName};
 
-/// See the module. It moves to its thread with each job, and returns with the answer.
+/// It moves to its thread with each job, and returns with the answer.
 pub(super) struct SegmentFiles {
     disk: Arc<dyn Disk>,
     rng: Arc<dyn Rng>,

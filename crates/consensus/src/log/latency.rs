@@ -9,7 +9,6 @@ const REMEMBERED: usize = 256;
 /// How many of them count as the latest.
 const LATELY: usize = 16;
 
-/// See the module.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Latency {
     recent: VecDeque<Duration>,

@@ -34,7 +34,6 @@ const SEGMENT_BYTES: usize = 24;
 const FIXED_BYTES: usize = 32;
 const _: () = assert!(FIXED_BYTES + SEGMENTS_MAX * SEGMENT_BYTES <= SLOT_BYTES);
 
-/// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Manifest {
     /// Grows with each change.

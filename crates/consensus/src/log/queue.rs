@@ -87,7 +87,6 @@ pub(super) struct Start {
     pub(super) lock: Box<dyn DirLock>,
 }
 
-/// See the module.
 pub(super) struct WriteQueue {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) dir: PathBuf,

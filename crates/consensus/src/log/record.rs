@@ -83,11 +83,8 @@ pub(super) struct Header {
     pub(super) entry_kind: u8,
     /// The record's group; zero in [`RecordKind::End`].
     pub(super) group: GroupId,
-    /// See [`RecordKind`].
     pub(super) index: Index,
-    /// See [`RecordKind`].
     pub(super) term: Term,
-    /// See [`RecordKind`].
     pub(super) aux: u64,
     /// Bytes of data, without padding.
     pub(super) data_bytes: u32,

@@ -10,7 +10,6 @@ use super::torn_write::Lost;
 use super::walk::{Located, Walk};
 use crate::id::{GroupId, NodeId};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Replay {
     /// The groups so far.

@@ -20,7 +20,6 @@ pub struct Doubt {
     pub term: Term,
 }
 
-/// See the module.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct State {
     /// Term, vote, commit.

@@ -13,7 +13,6 @@ use quorate_env::{BLOCK_BYTES, Blocks, DiskFile};
 /// The most blocks that are written at once.
 const BLOCKS_MAX: usize = 256;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct LastBlock {
     /// The end of the last write, if it succeeded.

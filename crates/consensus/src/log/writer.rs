@@ -17,7 +17,7 @@ use super::state::State;
 use super::tail::LastBlock;
 use crate::id::GroupId;
 
-/// See the module. It moves to its thread with each job, and returns with the answer. So there is
+/// It moves to its thread with each job, and returns with the answer. So there is
 /// never a second write under way, and no lock.
 pub(super) struct Writer {
     file: Box<dyn DiskFile>,

@@ -28,7 +28,6 @@ const LABEL: &[u8] = b"quorate offer 1";
 
 const SHOWN: [(u8, Shown); 2] = [(1, Shown::Key), (2, Shown::Certificate)];
 
-/// See the top of this file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Nonce([u8; BYTES]);
 

@@ -10,7 +10,6 @@ use super::frame::{self, FRAME_BYTES_MAX, FrameKind, HEADER_BYTES, TURN_BYTES_MA
 /// When an outbox is empty, its memory above this size is freed.
 const KEPT_BYTES_MAX: usize = 1024 * 1024;
 
-/// See the top of this file.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     /// Everything up to the end of the last large frame. No part is empty.

@@ -36,7 +36,8 @@ struct Next {
     offset: u64,
 }
 
-/// See the module. A sink may block, so use it on a thread of its own.
+/// Checks the pieces of a snapshot, and passes them to a sink. A sink may block, so use it on a
+/// thread of its own.
 #[derive(Debug)]
 pub struct Receiver<S> {
     incoming: Option<(Next, S)>,

@@ -18,7 +18,6 @@ use super::AuditLog;
 /// Names of keys and users are not for everybody on the machine.
 const MODE: u32 = 0o600;
 
-/// See the top of this file.
 pub(super) struct RotatingFile {
     settings: AuditLog,
     file: File,

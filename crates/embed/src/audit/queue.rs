@@ -36,7 +36,6 @@ impl Bucket {
     }
 }
 
-/// See the top of this file.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     lines: Vec<u8>,

@@ -538,7 +538,6 @@ pub(super) struct Compaction {
     pub(super) table_bytes: u64,
     pub(super) flush_bytes: u64,
     pub(super) pace: Pace,
-    /// See [`crate::Background::save_space`].
     pub(super) is_short: bool,
     /// Visits pass many tombstones: all tables are merged to drop them.
     pub(super) purges: bool,

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use crate::way::Way;
 use crate::work::{Fetched, FetchedRange};
 
-/// See the top of this file. Nearly always empty, because caches rarely drop what was just read.
+/// Nearly always empty, because caches rarely drop what was just read.
 #[derive(Debug, Default)]
 pub(super) struct HeldRecords {
     records: BTreeMap<Box<[u8]>, Option<Bytes>>,

@@ -120,7 +120,7 @@ impl Load {
 /// The changes of a range since its load began, in order.
 type Changes = Vec<(Box<[u8]>, Option<Bytes>)>;
 
-/// See the module. Ranges are known by their [numbers](Grouping).
+/// Ranges are known by their [numbers](Grouping).
 #[derive(Debug, Default)]
 pub(super) struct RangeCache {
     grouping: Option<Grouping>,

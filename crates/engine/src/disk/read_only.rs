@@ -14,7 +14,6 @@ use crate::gaps::Known;
 use crate::read_only::CopyState;
 use crate::way::Way;
 
-/// See [`Engine::read_only_copy`].
 pub(super) struct DiskCopy {
     overlays: Overlays,
     /// Answers for the engine itself, also from the device.

@@ -82,7 +82,6 @@ pub(super) struct DiskSpace {
     pub(super) full: bool,
     /// Nothing is written until [`crate::Background::checkpoint`] asks to try again.
     pub(super) waits: bool,
-    /// See [`crate::Background::save_space`].
     pub(super) is_short: bool,
 }
 
@@ -148,7 +147,6 @@ impl DiskEngine {
         Some(changes_in(&self.resident.recent))
     }
 
-    /// See [`crate::Background::tidy`].
     pub(super) fn tick(&mut self, free_bytes: u64) {
         self.base.note_free(free_bytes);
         self.clock.quiet = self.clock.quiet.saturating_add(1);
@@ -236,7 +234,6 @@ impl DiskEngine {
         }
     }
 
-    /// See [`crate::Background::take_work`].
     pub(super) fn next_work(&mut self) -> Option<Work> {
         if self.wanted.reopening == Reopening::Now && !self.busy.flush && !self.busy.compact {
             self.wanted.reopening = Reopening::No;
@@ -266,7 +263,6 @@ impl DiskEngine {
         (self.wanted.compaction && !self.busy.compact).then(|| self.compact_work())
     }
 
-    /// See [`crate::Background::settle`].
     pub(super) fn take_reports(&mut self) -> Result<(), EngineError> {
         while let Ok((outcome, figures)) = self.outcomes.1.try_recv() {
             if let Some(figures) = figures {
@@ -300,7 +296,6 @@ impl DiskEngine {
         Ok(())
     }
 
-    /// See [`crate::Background::checkpoint`].
     pub(super) fn want_checkpoint(&mut self) {
         self.wanted.flush = true;
         if self.wanted.reopening == Reopening::Later {

@@ -63,18 +63,15 @@ impl Tree {
         super::expect::expect_nth(&self.root, places, &self.paths, &self.prefetches);
     }
 
-    /// See [`crate::Reader::visit`].
     pub(super) fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) {
         self.remember(visit::up(&self.root, self.start(from), to, visitor));
     }
 
-    /// See [`crate::Reader::visit_back`].
     pub(super) fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) {
         let to = (!to.is_empty()).then(|| self.start(to));
         self.remember(visit::back(&self.root, from, to, visitor));
     }
 
-    /// See [`crate::Reader::nth`].
     pub(super) fn nth(&self, from: &[u8], to: &[u8], before: usize) -> Option<(Vec<u8>, Bytes)> {
         let probe = Probe::new(from);
         let guess = self.paths.find(probe.hash());
@@ -93,7 +90,6 @@ impl Tree {
         Some((key, leaf.value(at).into_bytes()))
     }
 
-    /// See [`crate::Reader::count`].
     pub(super) fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
         count(&self.root, from, to, step)
     }
@@ -253,7 +249,6 @@ impl Tree {
         found.map(|(leaf, at)| leaf.remove(at, &mut self.books)).is_some()
     }
 
-    /// See [`crate::Engine::defragment`].
     pub(super) fn defragment(&mut self, from: &[u8], bytes: usize) -> Option<Vec<u8>> {
         defragment::Step::new(bytes).run(&mut self.root, &Probe::new(from), &mut self.books)
     }
@@ -284,7 +279,6 @@ pub(super) fn start<'k>(root: &Node, key: &'k [u8]) -> Start<'k> {
     (key, search(root, &Probe::new(key)).path)
 }
 
-/// See [`crate::Reader::count`].
 pub(super) fn count(
     root: &Node,
     from: &[u8],

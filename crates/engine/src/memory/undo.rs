@@ -11,7 +11,6 @@ use crate::patch::Patch;
 /// More memory than this is not kept for the next savepoint.
 const KEPT_BYTES_MAX: usize = 1024 * 1024;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct UndoLog {
     is_on: bool,

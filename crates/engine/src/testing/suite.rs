@@ -264,7 +264,7 @@ pub fn a_view_within_a_batch_panics(open: Open<'_>) {
     assert!(catch_unwind(AssertUnwindSafe(|| drop(engine.view()))).is_err(), "and after a delete");
 }
 
-/// See [`Engine::view_within_batch`].
+/// A view that is taken within a batch has the changes up to then, and no later ones.
 pub fn a_view_of_an_open_batch_has_its_changes_so_far(open: Open<'_>) {
     let (mut engine, mut model) = hundred(open);
     let mut views = Vec::new();

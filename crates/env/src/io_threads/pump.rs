@@ -17,7 +17,6 @@ use crate::tasks::Tasks;
 /// resets the connection, and the reset may overtake the last reply.
 const DISCARDED_MAX: usize = 32;
 
-/// See the module.
 pub(super) struct Pump {
     stream: Box<dyn Stream>,
     queues: Arc<Queues>,

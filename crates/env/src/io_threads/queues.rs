@@ -9,7 +9,6 @@ pub(super) const QUEUED_BYTES_MAX: usize = 32 * 1024;
 /// A larger buffer is freed when it is empty, so that idle connections take little memory.
 const KEPT_BYTES_MAX: usize = 8 * 1024;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Queues(Mutex<State>);
 

@@ -11,7 +11,6 @@ use super::queues::{Closing, QUEUED_BYTES_MAX, Queues, clear, register};
 use super::wakers::Wakers;
 use crate::net::Stream;
 
-/// See the module.
 pub(super) struct QueuedStream {
     queues: Arc<Queues>,
     to_thread: Arc<Wakers>,

@@ -33,7 +33,6 @@ pub(super) fn keep_whole(file: File, path: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// See [`crate::Disk::remove_gently`].
 pub(super) fn remove_gently(path: &Path) -> io::Result<()> {
     let file = File::options().write(true).open(path);
     // Order matters: the name goes before the lock is taken, see `keep_whole`.

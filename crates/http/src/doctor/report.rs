@@ -35,7 +35,7 @@ pub struct Member {
 /// An alarm. The node may be of a later version, with kinds that this one does not know.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ReportedAlarm {
-    /// See [`AlarmKind::as_str`].
+    /// The name of the alarm, as in the metrics.
     pub kind: String,
     /// What is wrong.
     pub text: String,

@@ -7,7 +7,8 @@ use crate::keyspace::Keyspace;
 use crate::system::functions::{self, Counts, Function};
 use crate::system::scripts;
 
-/// See the module. On the loop, each method may fail with [`EngineError::Deferred`].
+/// The scripts and functions of one state. On the loop, each method may fail with
+/// [`EngineError::Deferred`].
 #[derive(Clone, Copy)]
 pub struct StoredCode<'a>(pub(crate) &'a dyn Reader);
 

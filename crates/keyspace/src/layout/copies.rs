@@ -17,7 +17,6 @@ const CHUNK_BYTES: usize = 32 * 1024;
 /// About the size of a [`Reply`]. It is a fixed number, because all members must count alike.
 pub(crate) const ELEMENT_BYTES: usize = 40;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Copies {
     /// The chunk that is being filled.

@@ -58,7 +58,6 @@ pub(crate) enum Encoding {
 pub(crate) struct Head {
     /// The type.
     pub(crate) kind: Kind,
-    /// See [`Encoding`].
     pub(crate) encoding: Encoding,
     /// When the key was last written.
     pub(crate) revision: u64,

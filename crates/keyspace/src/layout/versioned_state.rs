@@ -5,7 +5,7 @@ use quorate_engine::{EngineError, Reader};
 use crate::layout::codec::numbers;
 use crate::layout::system_space;
 
-/// See the module. The record has these numbers, with 8 bytes each.
+/// The record has these numbers, with 8 bytes each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct State {
     pub(crate) revision: i64,

@@ -25,7 +25,7 @@ pub enum Sifted<'a> {
 /// Receives the parts.
 pub type TakeSifted<'a> = &'a mut dyn FnMut(Sifted<'_>) -> Result<(), RestoreError>;
 
-/// See the module.
+/// Tells the replica's own records in a stream from the keys.
 #[derive(Debug, Default)]
 pub struct Sieve {
     stream: StreamReader,

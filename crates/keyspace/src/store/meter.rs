@@ -48,7 +48,6 @@ impl AddAssign for Spent {
     }
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct Meter {
     records: Cell<u64>,

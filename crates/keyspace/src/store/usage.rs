@@ -47,7 +47,7 @@ impl KeyHash {
     }
 }
 
-/// See the top of this file.
+/// The times and counters by which eviction chooses.
 #[derive(Debug)]
 pub struct Usage {
     cells: Box<[AtomicU64]>,

@@ -125,7 +125,6 @@ pub(crate) fn hash(name: &[u8]) -> u32 {
 /// Receives elements, each with its name and value; `Break` ends the visit.
 pub(crate) type Visitor<'a> = &'a mut dyn FnMut(&[u8], &Found<'_>) -> ControlFlow<()>;
 
-/// See the top of this file.
 pub(crate) struct Dictionary<'a> {
     reader: &'a dyn Reader,
     pub(crate) form: Form<'a>,

@@ -26,7 +26,6 @@ fn compact_elements_max(head: &Head) -> u64 {
     }
 }
 
-/// See the top of this file.
 pub(crate) struct Editing<'k> {
     place: Place<'k>,
     old: Option<Brief>,

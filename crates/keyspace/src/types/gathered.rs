@@ -11,7 +11,6 @@ use crate::context::applying::Applying;
 use crate::context::reading::Reading;
 use crate::context::stop::Stop;
 
-/// See the top of this file.
 pub(crate) struct Gathered {
     names: Vec<u8>,
     members: Vec<Member>,

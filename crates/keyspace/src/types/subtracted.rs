@@ -14,7 +14,6 @@ const FEW_SETS: usize = 2;
 /// The most hashes that are kept. Members are looked up in the sets that don't fit.
 const HASHES_MAX: u64 = 1 << 20;
 
-/// See the top of this file.
 pub(crate) struct Subtracted<'a> {
     /// The sets in which every member is looked up.
     searched: Vec<&'a Dictionary<'a>>,

@@ -25,7 +25,6 @@ const CHANGE_BYTES: usize = 96;
 struct Pending {
     action: Action,
     key: Bytes,
-    /// See [`Change::record`].
     record: Bytes,
     /// The length of the record that it has moved into the history.
     replaced_bytes: usize,

@@ -36,7 +36,7 @@ pub(super) const BLOCK_BYTES: usize = 1024 * 1024;
 const PACKED_BYTES_MAX: u32 = 2 * 1024 * 1024;
 const HEADER_BYTES_MAX: usize = 64 * 1024;
 const TRAILER_BYTES: usize = 24;
-/// See the top of this file.
+/// etcd's clients pad a saved file to a multiple of this, and append a digest.
 const ETCD_SECTOR_BYTES: u64 = 512;
 const ETCD_DIGEST_BYTES: u64 = 32;
 /// The default level of zstd.

@@ -78,7 +78,6 @@ impl Logged {
     }
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Alarms {
     next: Mono,

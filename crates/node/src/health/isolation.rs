@@ -14,7 +14,6 @@ const CUT_OFF_TIMEOUTS: u32 = 3;
 /// their connections each time, so it must not be often.
 const REPEAT_TIMEOUTS: u32 = 16;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Isolation {
     /// Ticks since this node could last serve clients.
@@ -35,7 +34,6 @@ fn is_led(replica: &Replica) -> bool {
 }
 
 impl Isolation {
-    /// See [`quorate_api::Status::is_cut_off`].
     pub(crate) fn is_cut_off(&self) -> bool {
         self.is_cut_off
     }
@@ -45,7 +43,6 @@ impl Isolation {
         self.last_leader
     }
 
-    /// See [`crate::Node::topology_changes`].
     pub(crate) fn subscribe(&self) -> watch::Receiver<()> {
         self.changes.subscribe()
     }

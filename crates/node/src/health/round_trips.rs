@@ -15,7 +15,6 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// Members of earlier releases would log each ping as a malformed frame.
 const PING_FORMAT: u64 = 3;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct RoundTrips {
     pub(crate) by_member: BTreeMap<NodeId, Histogram>,

@@ -24,7 +24,6 @@ pub(super) fn member_of(info: &NodeInfo, desired_role: DesiredRole) -> Member {
     }
 }
 
-/// See the module.
 #[derive(Default)]
 pub(crate) struct AddressBook {
     /// Members that have connected but are not in our table yet: instance and address.

@@ -10,7 +10,6 @@ use quorate_api::{Channels, KeyEvents, Message, Subscriber, Topic, TopicCounts, 
 use crate::driver::Driver;
 use crate::pubsub::{Hub, spread};
 
-/// See the module.
 pub(crate) struct NodeChannels {
     pub(crate) driver: Rc<RefCell<Driver>>,
     pub(crate) hub: Hub,

@@ -20,7 +20,7 @@ const GLOB_STEPS: usize = 4;
 /// Hears of work before it is done; `None` gives the search up.
 pub(super) type Spend<'a> = &'a mut dyn FnMut(usize) -> Option<()>;
 
-/// See the module. A copy costs as much as the number of members.
+/// A copy costs as much as the number of members.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Directory {
     pub(super) own: Table,

@@ -9,7 +9,6 @@ use quorate_env::Mono;
 /// The pause between two log lines.
 const TOLD_EVERY: Duration = Duration::from_secs(10);
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Losses {
     /// By destination; `None` is this node.

@@ -46,7 +46,6 @@ impl Probe {
     }
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct CatchingUp {
     own: Probe,

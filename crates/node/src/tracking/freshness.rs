@@ -16,7 +16,7 @@ const PROOF_TIMEOUTS: u32 = 3;
 /// So many reads are made in one election timeout.
 const READS_PER_TIMEOUT: u32 = 2;
 
-/// See the module. Its times count while the machine sleeps.
+/// Its times count while the machine sleeps.
 pub(super) struct Freshness {
     session: Pipeline,
     /// When the latest read began.

@@ -18,7 +18,6 @@ pub(super) struct Size {
     bytes: usize,
 }
 
-/// See the module.
 pub(super) struct Table {
     /// The readers of each key, in ascending order.
     readers: BTreeMap<Bytes, Vec<ClientId>>,

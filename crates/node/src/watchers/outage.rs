@@ -10,7 +10,6 @@ use quorate_replica::Replica;
 /// etcd's Go client ends a watch for good when it hears "no leader", so an election must not count.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 
-/// See the module.
 #[derive(Default)]
 pub(super) struct Outage {
     heard_at: Option<Mono>,

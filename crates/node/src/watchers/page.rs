@@ -41,7 +41,6 @@ pub(super) fn bytes_of(event: &Event) -> usize {
     EVENT_BYTES + pairs.map(|kv| kv.key.len() + kv.value.len()).sum::<usize>()
 }
 
-/// See the module.
 pub(super) struct Page {
     pub(super) interval: Interval,
     /// Its first revision.

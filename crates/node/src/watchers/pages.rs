@@ -42,7 +42,6 @@ impl Queue {
     }
 }
 
-/// See the module.
 #[derive(Default)]
 pub(super) struct Pages {
     /// The latest changes of all keys, by revision.

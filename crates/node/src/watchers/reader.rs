@@ -25,7 +25,6 @@ pub(super) struct Refused {
     pub(super) why: Refusal,
 }
 
-/// See the module.
 #[derive(Default)]
 pub(super) struct Reader {
     errand: Errand<(Interval, i64)>,

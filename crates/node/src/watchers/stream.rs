@@ -12,7 +12,6 @@ use quorate_api::versioned::watch::{Notice, WatchId, WatchRefusal, WatchRequest,
 use super::table::{Polled, StreamId};
 use crate::driver::Driver;
 
-/// See the module.
 pub(crate) struct NodeStream {
     driver: Rc<RefCell<Driver>>,
     id: StreamId,

@@ -119,7 +119,6 @@ pub(super) struct Revisions {
     pub(super) compacted: i64,
 }
 
-/// See the module.
 #[derive(Default)]
 pub(super) struct Table {
     streams: BTreeMap<StreamId, Stream>,

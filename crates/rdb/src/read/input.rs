@@ -16,8 +16,6 @@ use crate::piece::Quoted;
 /// A listpack is read whole. It may have one element of the largest size, and many small ones.
 const PACK_BYTES_MAX: usize = 2 * COMMAND_BYTES_MAX;
 
-/// See the top of this file.
-///
 /// An `Err` means that nothing more can be read. What spoils only the present value is a *flaw*:
 /// the value is read to its end, and its strings come back empty.
 #[derive(Debug)]

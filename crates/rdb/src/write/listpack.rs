@@ -2,7 +2,6 @@
 
 use crate::format::{PACK_END, back_bytes, is_disputed};
 
-/// See the top of this file.
 #[derive(Default)]
 pub(crate) struct Listpack {
     elements: Vec<u8>,

@@ -22,7 +22,6 @@ pub struct Outline {
     first: Option<Id>,
     groups: u64,
     last_group: Option<Vec<u8>>,
-    /// See [`Entry::has_disputed_length`].
     is_disputed: bool,
 }
 

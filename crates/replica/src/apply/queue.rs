@@ -38,7 +38,6 @@ pub(super) struct WaitingEntry {
     pub(super) read_set: Option<ReadSet>,
 }
 
-/// See the module.
 #[derive(Default)]
 pub(crate) struct ApplyQueue {
     /// The entry that is applied on the lane. It comes before all that wait.

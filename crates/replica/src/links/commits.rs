@@ -11,7 +11,6 @@ use quorate_env::Mono;
 /// of this time.
 const WATCHING_TIME: Duration = Duration::from_secs(1);
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Commits {
     /// Members with a client that waits for the entry at this index.

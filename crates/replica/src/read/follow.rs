@@ -22,7 +22,6 @@ use crate::session::Pipeline;
 /// The step that is under way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// See [`RepeatedRead::questions`].
     Asking,
     Reading,
     /// There was nothing.

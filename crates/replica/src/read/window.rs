@@ -14,7 +14,6 @@ const ROUNDS_MAX: usize = 16;
 /// help.
 const RISE_SHARE: u32 = 16;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Window {
     round_trip: Option<Duration>,

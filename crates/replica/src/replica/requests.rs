@@ -97,7 +97,7 @@ impl Replica {
         self.local.settings.busy_reply_threshold = threshold;
     }
 
-    /// See [`crate::Local::waits_for`].
+    /// Sets what this node says that it waits for, as long as it is in no cluster.
     pub fn set_waits_for(&mut self, text: String) {
         self.local.availability.waits_for = text;
     }

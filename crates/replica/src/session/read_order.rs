@@ -21,7 +21,7 @@ struct Answered {
     part: Vec<u8>,
 }
 
-/// See the module. The keys are the numbers of the reads.
+/// The keys are the numbers of the reads.
 #[derive(Debug, Default)]
 pub(super) struct ReadOrder {
     /// The timestamp for which each waits.

@@ -60,7 +60,6 @@ struct Member {
     too_slow: Option<String>,
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct CatchingUp {
     members: BTreeMap<NodeId, Member>,

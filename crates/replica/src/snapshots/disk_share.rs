@@ -134,7 +134,6 @@ pub(crate) struct Division {
     pub(crate) is_short: bool,
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct DiskShare {
     volume: Volume,

@@ -22,7 +22,6 @@ const REPLAYED_BYTES_MIN: u64 = 1024 * 1024;
 /// How often the engine looks for space to give back.
 const TIDIED_EVERY: Duration = Duration::from_secs(1);
 
-/// See the module.
 #[derive(Default)]
 pub(crate) struct Flushes {
     /// The configurations after each change of members, back to the durable index.

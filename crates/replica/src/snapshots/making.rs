@@ -32,7 +32,6 @@ struct Failed {
     state_bytes: u64,
 }
 
-/// See the module.
 pub(crate) struct SnapshotFiles {
     pub(super) store: SnapshotStore,
     /// The size of the state that is being written.

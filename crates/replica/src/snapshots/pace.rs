@@ -28,7 +28,6 @@ pub(super) struct Sizes {
     pub(super) usual_bytes: u64,
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
     /// When the present window began, and the size of the log then.

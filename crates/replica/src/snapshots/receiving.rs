@@ -57,7 +57,6 @@ struct Incoming {
     reported_at: Mono,
 }
 
-/// See the module.
 pub(crate) struct SnapshotReceiver {
     site: Arc<Site>,
     receiver: Arc<Mutex<Receiver<Landing>>>,

@@ -45,7 +45,6 @@ pub(super) struct Failure {
     pub(super) why: Option<String>,
 }
 
-/// See the module.
 #[derive(Default)]
 pub(crate) struct SnapshotSender {
     sending: Vec<Sending>,

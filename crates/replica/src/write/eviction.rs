@@ -53,7 +53,6 @@ struct Size {
     heard_at: Mono,
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Eviction {
     step: EvictionStep,

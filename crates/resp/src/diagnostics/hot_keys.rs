@@ -41,7 +41,6 @@ struct Periods {
     random: u64,
 }
 
-/// See the top of this file.
 #[derive(Debug, Default)]
 pub(crate) struct HotKeys {
     /// Commands to pass over before the next sample.

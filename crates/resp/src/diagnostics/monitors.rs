@@ -31,7 +31,6 @@ impl Drop for Feed {
     }
 }
 
-/// See the top of this file.
 #[derive(Debug, Default)]
 pub(crate) struct Monitors(RefCell<Vec<Weak<Feed>>>);
 

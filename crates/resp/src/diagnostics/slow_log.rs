@@ -28,7 +28,6 @@ impl Entry {
     }
 }
 
-/// See the top of this file.
 #[derive(Debug, Default)]
 pub(crate) struct SlowLog {
     /// `None`: nothing is logged.

@@ -14,7 +14,6 @@ pub(crate) struct History {
     pub(crate) worst_ms: u64,
 }
 
-/// See the top of this file.
 #[derive(Debug, Default)]
 pub(crate) struct Spikes {
     /// `None`: nothing is noted.

@@ -32,7 +32,6 @@ struct Noted {
     bytes: usize,
 }
 
-/// See the top of this file.
 #[derive(Debug, Default)]
 pub(crate) struct Unanswered {
     commands: VecDeque<Noted>,

@@ -13,7 +13,6 @@ use crate::error::TlsError;
 use crate::revoked::Revoked;
 use crate::trust::{Chain, Side, Trust, check_tls12_signature, check_tls13_signature};
 
-/// See the top of this file.
 #[derive(Debug)]
 pub(crate) struct Client {
     usual: Arc<dyn ClientCertVerifier>,

@@ -14,7 +14,6 @@ use crate::x509::Fields;
 /// How many names of a certificate an error lists.
 const NAMES_SHOWN: usize = 5;
 
-/// See the top of this file.
 #[derive(Clone, Debug)]
 pub(crate) struct Server {
     pub(crate) trust: Trust,

@@ -32,7 +32,7 @@ impl Watcher {
         poll_fn(|cx| self.poll_next(cx)).await
     }
 
-    /// See [`WatchStream::request_progress`].
+    /// Asks for an event that tells up to which revision all changes have been sent.
     pub fn request_progress(&self) {
         // It fails if a request waits already, or if the watch has ended, which `next` says.
         self.progress.try_send(()).unwrap_or_default();

@@ -12,7 +12,6 @@ use crate::commands::destination::{STANDARD, within};
 use crate::failure::Failure;
 use crate::settings::layers::Layers;
 
-/// See the module.
 pub(super) struct Input {
     /// Its path or URL.
     pub(super) name: String,

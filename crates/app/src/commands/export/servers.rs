@@ -21,7 +21,6 @@ const ALL: [Server; 12] = [
     Valkey(9, 1),
 ];
 
-/// See the top of this file.
 #[derive(Debug, Default)]
 pub(super) struct Servers {
     target: Target,

@@ -39,7 +39,6 @@ impl Speed {
     }
 }
 
-/// See the module.
 pub(super) struct SlowClock {
     pub(super) real: Arc<dyn Clock>,
     pub(super) speed: watch::Receiver<Speed>,

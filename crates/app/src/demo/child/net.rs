@@ -23,7 +23,6 @@ const RECHECK: Duration = Duration::from_millis(50);
 /// The writer waits while this many bytes are under way.
 const DELAYED_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// See the module.
 pub(super) struct FaultyNet {
     pub(super) real: Arc<dyn Net>,
     pub(super) orders: watch::Receiver<Orders>,

@@ -33,18 +33,15 @@ pub(super) enum Next {
 }
 
 impl WriteQueue {
-    /// See [`crate::log::Log::keep_within`].
     pub(in crate::log) fn keep_within(&mut self, bytes: u64) {
         self.bytes_max = bytes;
     }
 
-    /// See [`crate::log::Log::usual_bytes`].
     pub(in crate::log) fn usual_bytes(&self) -> u64 {
         let part = self.bytes_max / PARTS / ROUND_BYTES * ROUND_BYTES;
         part.clamp(self.least_bytes(), self.config.segment_bytes)
     }
 
-    /// See [`crate::log::Log::least_bytes`].
     pub(in crate::log) fn least_bytes(&self) -> u64 {
         let largest = self.config.segment_bytes;
         let least = (largest / PARTS).max(SEGMENT_BYTES_MIN).next_multiple_of(ROUND_BYTES);
@@ -82,7 +79,6 @@ impl WriteQueue {
         u32::try_from(size).map_or(Next::IsTooMuch, Next::Make)
     }
 
-    /// See [`crate::log::Log::is_limited`].
     pub(in crate::log) fn is_limited(&self, groups: usize) -> bool {
         self.next_segment(&[], groups) == Next::IsTooMuch
     }
@@ -97,13 +93,11 @@ impl WriteQueue {
         Some(bytes.saturating_sub(overhead(groups)))
     }
 
-    /// See [`crate::log::Log::batch_bytes_max`].
     pub(in crate::log) fn batch_bytes_max(&self, groups: usize) -> u64 {
         let reserved = overhead(groups) + self.config.reserve_bytes;
         self.config.segment_bytes.saturating_sub(reserved)
     }
 
-    /// See [`crate::log::Log::has_space`].
     pub(in crate::log) fn grant(&mut self, bytes: u64, groups: usize) -> bool {
         let granted = self.make_space(bytes, groups);
         if granted {
@@ -112,7 +106,6 @@ impl WriteQueue {
         granted
     }
 
-    /// See [`crate::log::Log::make_space`].
     pub(in crate::log) fn make_space(&mut self, bytes: u64, groups: usize) -> bool {
         let fits = self.fits(bytes, groups);
         if !fits {
@@ -165,12 +158,10 @@ impl WriteQueue {
             || self.spare_space(groups).is_some_and(|space| need + reserve(spare) <= space)
     }
 
-    /// See [`crate::log::Log::is_stuck`].
     pub(in crate::log) fn is_stuck(&self) -> bool {
         matches!(self.writer, WriterState::Refused(..))
     }
 
-    /// See [`crate::log::Log::is_short_of_files`].
     pub(in crate::log) fn is_short_of_files(&self) -> bool {
         self.spare_retry.is_some() && self.short_of_files
     }
@@ -182,7 +173,6 @@ impl WriteQueue {
             || self.ballast == ballast::State::Empty
     }
 
-    /// See [`crate::log::Log::stats`].
     pub(in crate::log) fn stats(&self) -> LogStats {
         LogStats {
             segments: self.segments.0.len() as u64,

@@ -119,7 +119,6 @@ impl State {
     }
 }
 
-/// See the module.
 #[derive(Clone, Default)]
 pub(crate) struct FaultyDisk(Arc<Mutex<State>>);
 

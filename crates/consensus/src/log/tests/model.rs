@@ -57,7 +57,6 @@ impl GroupModel {
 /// All groups that are not empty.
 pub(super) type LogModel = BTreeMap<GroupId, GroupModel>;
 
-/// See the module.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Oracle {
     steps: Vec<LogBatch>,

@@ -79,7 +79,6 @@ impl Tasks for Jobs {
     }
 }
 
-/// See the module.
 #[derive(Clone)]
 pub(crate) struct World {
     pub(super) disk: FaultyDisk,

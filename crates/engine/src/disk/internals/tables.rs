@@ -26,7 +26,6 @@ const ASKED_FIRST: usize = 64;
 // Each filter has one bit in a word.
 const _: () = assert!(ASKED_FIRST <= u64::BITS as usize);
 
-/// See the top of this file.
 pub(in crate::disk) struct Tables {
     /// The newest first.
     runs: Vec<Run>,

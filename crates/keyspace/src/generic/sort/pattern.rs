@@ -12,7 +12,6 @@ use crate::store::hint::EXPECTED_MAX;
 use crate::types::dictionary::{self, Dictionary};
 use crate::types::hash::expiry::Gone;
 
-/// See the top of this file.
 pub(super) enum Pattern<'a> {
     /// `#`: the element itself.
     Element,

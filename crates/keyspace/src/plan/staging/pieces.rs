@@ -14,7 +14,6 @@ const PIECE_BYTES: usize = 256 * 1024;
 /// A larger result is not staged: its object could be given up before the first piece is sent.
 const PLAN_BYTES_MAX: usize = 512 * 1024 * 1024;
 
-/// See the top of this file.
 pub(super) struct Cutter {
     object: String,
     bytes_max: usize,

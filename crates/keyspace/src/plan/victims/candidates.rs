@@ -36,7 +36,6 @@ pub(super) struct Share {
     pub(super) of: u64,
 }
 
-/// See the module.
 pub(super) struct Candidates<'a, 'r> {
     on: &'a Reading<'r>,
     chance: Chance,

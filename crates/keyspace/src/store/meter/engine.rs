@@ -16,7 +16,6 @@ const OVERHEAD_BYTES: usize = 128;
 /// So many records are passed in the time that it takes to read one.
 const PASSED_PER_RECORD: usize = 16;
 
-/// See the module.
 pub(crate) struct Metered {
     pub(crate) engine: Box<dyn Engine>,
     pub(crate) meter: Meter,
@@ -65,14 +64,12 @@ impl Metered {
         self.memory.as_ref().map(|memory| memory.bytes_max)
     }
 
-    /// See [`crate::Keyspace::growth`].
     pub(crate) fn growth(&self, exact_from: u64) -> u64 {
         let Some(memory) = &self.memory else { return 0 };
         let bound = memory.written.get() + memory.extended;
         if bound < exact_from { bound } else { self.look_at(memory) + memory.extended }
     }
 
-    /// See [`crate::Keyspace::net_growth`].
     pub(crate) fn net_growth(&self) -> Result<u64, EngineError> {
         let (mut added, mut replaced, mut records) = (0, 0, 0);
         let is_known = self.engine.visit_changes(&mut |key, before, after| {

@@ -19,7 +19,6 @@ use crate::types::packed;
 /// The position of the first element of a large list, so that there is space on both sides.
 const MIDDLE: u64 = 1 << 63;
 
-/// See the top of this file.
 pub(crate) struct Editing<'k> {
     place: Place<'k>,
     old: Option<Brief>,

@@ -52,7 +52,6 @@ pub(super) enum Form<'a> {
     Spread(Spread),
 }
 
-/// See the top of this file.
 pub(crate) struct View<'a> {
     reader: &'a dyn Reader,
     form: Form<'a>,

@@ -13,7 +13,6 @@ use crate::types::editing::{Editing, Form};
 use crate::types::gathered::Gathered;
 use crate::types::packed;
 
-/// See the top of this file.
 pub(super) struct Members<'k>(Editing<'k>);
 
 impl<'k> Members<'k> {
@@ -175,7 +174,6 @@ impl<'k> Members<'k> {
         self.0.close(on)
     }
 
-    /// See [`Editing::close_as`].
     pub(super) fn close_as(
         self,
         on: &mut Applying<'_>,
@@ -184,7 +182,6 @@ impl<'k> Members<'k> {
         self.0.close_as(on, Event::sorted_set(name))
     }
 
-    /// See [`Editing::close_result`].
     pub(super) fn close_result(
         self,
         on: &mut Applying<'_>,

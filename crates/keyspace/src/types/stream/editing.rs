@@ -17,7 +17,6 @@ use crate::layout::space::damaged;
 use crate::store::Place;
 use crate::types::packed;
 
-/// See the top of this file.
 pub(crate) struct Editing<'k> {
     place: Place<'k>,
     old: Option<Brief>,

@@ -18,7 +18,6 @@ const ELEMENTS_PER_RECORD: usize = 8;
 const RETURNED_MAX: usize = 2 * 1024 * 1024;
 const RETURNED_MAX_FORMAT: u64 = 3;
 
-/// See the top of this file.
 #[derive(Debug)]
 pub(super) struct Entry {
     pub(super) id: StreamId,

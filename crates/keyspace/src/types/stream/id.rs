@@ -11,7 +11,6 @@ use crate::layout::copies::Copies;
 /// Redis reads no more bytes of an ID.
 const TEXT_BYTES_MAX: usize = 127;
 
-/// See the top of this file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct StreamId {
     pub(super) ms: u64,

@@ -8,7 +8,6 @@ use crate::context::number;
 use crate::context::patience::Patience;
 use crate::context::stop::Stop;
 
-/// See the top of this file.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Request<'a> {
     args: Args<'a>,

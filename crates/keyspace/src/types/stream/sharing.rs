@@ -20,7 +20,6 @@ use crate::store::event::Event;
 /// The number of the first group.
 const FIRST_NUMBER: u32 = 1;
 
-/// See the top of this file.
 pub(super) struct Sharing<'a> {
     pub(super) object: u64,
     /// The stream's key; `None` for a new group, whose maker tells of the change.

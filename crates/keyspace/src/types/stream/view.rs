@@ -84,7 +84,6 @@ pub(super) enum Order {
 /// Receives entries, each with its ID and its fields; `Break` ends the visit.
 type Visitor<'a> = &'a mut dyn FnMut(StreamId, &Found<'_>) -> ControlFlow<()>;
 
-/// See the top of this file.
 pub(crate) struct View<'a> {
     pub(super) reader: &'a dyn Reader,
     pub(super) figures: Figures,

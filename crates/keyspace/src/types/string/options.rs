@@ -37,11 +37,9 @@ pub(crate) enum Expiry<'a> {
 /// The options of SET.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SetOptions<'a> {
-    /// See [`Condition`].
     pub(crate) condition: Condition<'a>,
     /// GET.
     pub(crate) get: bool,
-    /// See [`Expiry`].
     pub(crate) expiry: Expiry<'a>,
 }
 

@@ -16,7 +16,6 @@ pub(crate) struct Cost {
     pub(crate) bytes: u64,
 }
 
-/// See the top of this file.
 #[derive(Default)]
 pub(crate) struct Counting {
     engine: MemoryEngine,

@@ -10,7 +10,6 @@ use crate::costs::counting::{Cost, Counting};
 /// The newest cluster format: older ones must write as they always did.
 const FORMAT: u8 = 4;
 
-/// See the top of this file.
 pub(crate) struct Data {
     keyspace: Keyspace,
     cost: Arc<Mutex<Cost>>,

@@ -49,7 +49,6 @@ impl Transport for Wire {
     }
 }
 
-/// See the module.
 #[derive(Default)]
 pub(super) struct Cluster {
     pub(super) nodes: Vec<World>,

@@ -179,7 +179,6 @@ impl Setup {
     }
 }
 
-/// See the module.
 pub(super) struct World {
     pub(super) disk: Arc<dyn Disk>,
     log: Rc<RefCell<Log>>,

@@ -13,7 +13,6 @@ use quorate_api::versioned::{Event, EventKind, KeyRange, KeyValue};
 use super::Record;
 use crate::check::violation::Violation;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Truth<'a> {
     changes: BTreeMap<i64, BTreeMap<&'a Bytes, &'a Event>>,

@@ -263,7 +263,6 @@ impl Device {
         if self.lies { Ok(()) } else { self.names.sync_dir(dir) }
     }
 
-    /// See [`super::DiskControl::lose_sector`].
     pub(crate) fn lose_sector(&mut self, dir: &Path) -> Option<(PathBuf, u64)> {
         let inside = self.names.files().filter(|(path, _)| path.starts_with(dir));
         let last = inside.max_by_key(|(_, inode)| {
