@@ -271,11 +271,10 @@ impl Replica {
                 (_, Told::View(view)) => views.extend(waiter.map(|waiter| (waiter, view))),
                 (_, Told::Wrote(_) | Told::Batch(_)) => unreachable!("it is no answer"),
             }
-            match owner {
-                Owner::Origin { node, .. } if was_leading && node != own => {
-                    links.owe_commit(node, entry.index);
-                }
-                Owner::Origin { .. } | Owner::Proposer | Owner::Ticket(_) => {}
+            if let Owner::Origin { node, .. } = owner
+                && (was_leading && node != own)
+            {
+                links.owe_commit(node, entry.index);
             }
             if let Some(since) = &mut cleaned_since {
                 *since = env.clock.now();

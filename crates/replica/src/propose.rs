@@ -154,7 +154,7 @@ impl Replica {
         let taken = batches.unwrap_or_default().behind(attempts);
         match foreseen {
             Some((carried, bounds)) if !has_trial => {
-                self.propose_untried(taken, &carried, bounds, cleans)
+                self.propose_untried(taken, &carried, bounds, cleans);
             }
             foreseen => {
                 let known = foreseen.filter(|(carried, _)| carried.is_empty()).map(|it| it.1);
@@ -209,7 +209,10 @@ impl Replica {
         let (queue, group) = (&mut self.tickets.queue, self.local.group());
         let mut is_accepted = |made: &Made| {
             queue.still_wants(&taken.attempts)
-                && group.is_some_and(|group| group.accepts(made.entry.len()).is_ok())
+                && group.is_some_and(|group| {
+                    // Waiting would not end, so the proposal is made, and refused.
+                    matches!(group.accepts(made.entry.len()), Ok(()) | Err(ProposeError::Full))
+                })
                 && queue.may_carry(&made.served.carried)
         };
         let made = match made {
@@ -220,7 +223,7 @@ impl Replica {
             }
         };
         if let Some(kept) = made.kept.filter(|_| taken.attempts.is_empty()) {
-            self.writes.give_back_after(&mut taken, kept);
+            self.writes.give_back_after(&mut taken, kept, self.local.now());
         }
         let Served { carried, has_left, unfit, has_refused } = &made.served;
         queue.carry(carried, &mut taken.attempts);
@@ -315,6 +318,8 @@ impl Replica {
                 };
                 answer_lost(on, [Lost { waiters, placed }], &Error::not_applied(reason));
                 refuse(on, inbound, why);
+                // A member takes that for its whole batch, so a rest that waits must not run.
+                refuse(on, writes.take_inbound(), why);
             }
         }
     }

@@ -104,7 +104,7 @@ impl<E: Into<ApplyError>> From<E> for Break {
 pub(crate) fn make_entry(
     keyspace: &mut Keyspace,
     lua: &mut Interpreter,
-    input: Bytes,
+    input: &Bytes,
     scripts: usize,
     inputs: &Inputs<'_>,
 ) -> Result<Made, ApplyError> {
@@ -118,7 +118,7 @@ pub(crate) fn make_entry(
             let mut run = Run {
                 lua,
                 inputs,
-                input: &input,
+                input,
                 calls: &calls,
                 out: Vec::with_capacity(input.len() + 256),
                 carrier: inputs.clients.map(Clients::carrier),
@@ -152,7 +152,7 @@ pub(crate) fn make_entry(
         Err(Break::Unmarked) => {
             let mut marked = input.to_vec();
             entry::mark(&mut marked, EntryCost::Long);
-            make_entry(keyspace, lua, marked.into(), scripts, inputs)
+            make_entry(keyspace, lua, &marked.into(), scripts, inputs)
         }
     }
 }

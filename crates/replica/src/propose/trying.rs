@@ -127,7 +127,7 @@ impl Scripts {
             node: &node,
         };
         let (bytes, count) = (plan.bytes.clone(), taken.scripts());
-        let made = trial::make_entry(machine.keyspace_mut(), lua, bytes, count, &inputs);
+        let made = trial::make_entry(machine.keyspace_mut(), lua, &bytes, count, &inputs);
         if made.as_ref().is_err_and(ApplyError::is_deferred) {
             self.try_elsewhere(on, taken, plan);
             return None;
@@ -179,7 +179,7 @@ impl Scripts {
             };
             let (made, fetched) = dry_run.run(|keyspace| {
                 let mut lua = Interpreter::new(limits);
-                trial::make_entry(keyspace, &mut lua, bytes, count, &inputs)
+                trial::make_entry(keyspace, &mut lua, &bytes, count, &inputs)
             });
             Job::Tried { number, made: Box::new(made), fetched }
         });

@@ -45,6 +45,7 @@ impl Attempts {
 
 /// The blocked commands, and which of them are due for an attempt.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct Queue {
     /// A trial shares it, so it is copied if it changes while one runs on a lane.
     pub(crate) waiting: Arc<Waiting>,

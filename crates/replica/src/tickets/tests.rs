@@ -5,7 +5,7 @@ use quorate_consensus::Term;
 use quorate_engine::MemoryEngine;
 use quorate_keyspace::{Keyspace, Moment};
 
-use super::queue::Queue;
+use super::queue::{ATTEMPTS_MAX, Queue};
 use super::*;
 
 const NODE: NodeId = NodeId(1);
@@ -40,7 +40,7 @@ impl Play {
     /// The tickets that the next entry tries.
     fn tried(&mut self) -> Vec<u64> {
         self.queue.is_ready(&self.keyspace);
-        let attempts = self.queue.take_ready(super::queue::ATTEMPTS_MAX);
+        let attempts = self.queue.take_ready(ATTEMPTS_MAX);
         let mut parts = entry::Parts::bare(&attempts.parts, Vec::new());
         let parts = std::iter::from_fn(|| parts.next().unwrap());
         let ticket = |part| match part {

@@ -722,9 +722,10 @@ impl Writes {
     }
 
     /// Puts back all writes of `taken` after the first `kept`, with which its entry ends.
-    pub(crate) fn give_back_after(&mut self, taken: &mut Taken, kept: usize) {
+    pub(crate) fn give_back_after(&mut self, taken: &mut Taken, kept: usize, now: Mono) {
         let own = taken.batch.writes();
-        let batch = taken.batch.split_off(kept).unwrap_or_default();
+        // New writes join the rest. With its old time they would be overdue when they arrive.
+        let batch = Batch { since: now, ..taken.batch.split_off(kept).unwrap_or_default() };
         let (mut left, mut inbound) = (kept.saturating_sub(own), Vec::new());
         for mut one in std::mem::take(&mut taken.inbound) {
             if left == 0 {
@@ -735,7 +736,7 @@ impl Writes {
             left -= one.answers;
             taken.inbound.push(one);
         }
-        self.is_their_turn = own > 0 && !inbound.is_empty();
+        self.is_their_turn |= own > 0 && !inbound.is_empty();
         let first = inbound.first_mut().filter(|_| kept >= own);
         let member = first.map(|first| {
             first.goes_first = true;

@@ -251,6 +251,37 @@ fn blocked_clients_that_do_not_fit_behind_their_push_are_served_by_later_entries
     }
 }
 
+/// True if an element goes through a long chain of blocked moves before the pops behind its push.
+fn passes_a_chain_that_no_entry_holds() -> bool {
+    const CLIENTS: usize = 100;
+    let (mut sim, nodes) = limited(EngineKind::Memory);
+    let moves = |n| format!("BLMOVE q{n} q{} LEFT RIGHT 0", n + 1);
+    let waiting = block(&mut sim, &nodes, (0..CLIENTS).map(moves));
+    let push = format!("RPUSH q0 {}", "v".repeat(900_000));
+    let pops = (0..CLIENTS).map(|n| format!("LPOP q{n}"));
+    let replies = send(&mut sim, 1, [push].into_iter().chain(pops));
+    replies[1..].iter().all(|it| *it == Frame::Nil)
+        && waiting.into_iter().all(|it| matches!(sim.answers(it)[0].0, Frame::Bulk(_)))
+}
+
+#[test]
+fn clients_that_an_entry_has_left_are_served_before_later_pops() {
+    assert!(passes_a_chain_that_no_entry_holds());
+}
+
+#[cfg(feature = "planted-bugs")]
+#[test]
+fn a_leader_that_refuses_or_passes_over_the_clients_that_an_entry_has_left_is_found() {
+    use quorate_consensus::planted::{Planted, plant};
+
+    for bug in [Planted::AttemptRefusedBehindPush, Planted::LeftClientsOvertaken] {
+        plant(Some(bug));
+        let passes = passes_a_chain_that_no_entry_holds();
+        plant(None);
+        assert!(!passes, "{bug:?} was not found");
+    }
+}
+
 #[test]
 fn a_forwarded_write_is_not_refused_for_the_clients_that_its_batch_has_woken() {
     for (engine, clients) in ENGINES.into_iter().flat_map(|it| [(it, 8), (it, 100)]) {

@@ -30,17 +30,22 @@ fn check_seeds(name: &str, count: u64, play: impl Fn(u64) -> Verdict) {
     }
 }
 
-/// One of the first `count` seeds must find `bug`, and pass without it.
+/// True if one of the `seeds` finds `bug`. That seed must pass without it.
 #[cfg(feature = "planted-bugs")]
-fn find(bug: quorate_consensus::planted::Planted, count: u64, play: impl Fn(u64) -> Verdict) {
+fn finds(
+    bug: quorate_consensus::planted::Planted,
+    mut seeds: impl Iterator<Item = u64>,
+    play: impl Fn(u64) -> Verdict,
+) -> bool {
     use quorate_consensus::planted::plant;
 
     plant(Some(bug));
-    let found = (0..count).find_map(|seed| Some((seed, play(seed).err()?)));
+    let found = seeds.find_map(|seed| Some((seed, play(seed).err()?)));
     plant(None);
-    let (seed, wrong) = found.unwrap_or_else(|| panic!("{bug:?} was not found"));
+    let Some((seed, wrong)) = found else { return false };
     eprintln!("{bug:?}: seed {seed}: {wrong:.300}");
     assert_eq!(play(seed), Ok(()), "seed {seed} without {bug:?}");
+    true
 }
 
 /// One of three nodes, mostly the leader, has a fault for a while. `spared` has none but a cut.

@@ -176,3 +176,16 @@ fn a_large_library_is_compiled_on_the_lane_once_for_each_leader() {
     assert_eq!(count(&mut sim), (Frame::Int(3), false));
     until_equal(&mut sim);
 }
+
+#[test]
+fn the_rest_of_a_batch_does_not_run_after_its_member_has_heard_that_the_batch_was_refused() {
+    let mut sim = Sim::new(1, 3);
+    let follower = sim.leader().unwrap() % 3 + 1;
+    sim.ask(follower, &["RPUSH", "list", "a"]);
+    // Its reply ends the entry, and no segment of the log holds it.
+    let large = ["EVAL", "redis.call('DEL', 'none') return string.rep('x', 2000000)", "0"];
+    let replies = sim.ask_all(follower, &[&large, &["LPOP", "list"]]);
+    assert!(replies.iter().all(|(reply, _)| is_not_applied(reply)), "{replies:?}");
+    sim.run_for(Duration::from_secs(1));
+    assert_eq!(sim.ask(follower, &["LLEN", "list"]).0, Frame::Int(1));
+}

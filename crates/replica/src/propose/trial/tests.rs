@@ -143,7 +143,7 @@ impl Play {
         };
         let scripts = count(parts);
         let state = self.leader.keyspace_mut();
-        let made = make_entry(state, &mut self.lua, input.into(), scripts, &inputs)?;
+        let made = make_entry(state, &mut self.lua, &input.into(), scripts, &inputs)?;
         (self.messages, self.kept) = (made.messages, made.kept);
         self.runs += inputs.time_us.get() - self.timestamp_ms * 1000;
         Ok(made.entry)

@@ -1,5 +1,7 @@
 //! The order of batches: a returned batch keeps its place, and a late one is refused.
 
+use std::time::Duration;
+
 use quorate_api::{Consistency, OwnedCall, Transaction};
 
 use super::*;
@@ -161,7 +163,7 @@ fn an_entry_never_has_more_commands_than_positions_however_small_they_are() {
     push(&mut writes, &smallest(0, 1));
     let parts = Bytes::from(smallest(0, 2));
     for number in 1..=8 {
-        assert!(writes.take_in(Forwarded { parts: parts.clone(), ..forwarded(number), goes_first: false }));
+        assert!(writes.take_in(Forwarded { parts: parts.clone(), ..forwarded(number) }));
     }
     let entry = writes.take_next().unwrap().encode(EntryCost::Short);
     let (_, _, mut all) = Parts::of_entry(&entry, Vec::new()).unwrap();
@@ -177,7 +179,7 @@ fn a_large_batch_of_a_member_is_not_kept_waiting_by_this_nodes_own_writes() {
     for (own, entries) in [(1, 1), (30 << 20, 2)] {
         let mut writes = Writes::default();
         let parts = Bytes::from(vec![0; 20 << 20]);
-        assert!(writes.take_in(Forwarded { parts, ..forwarded(1), goes_first: false }));
+        assert!(writes.take_in(Forwarded { parts, ..forwarded(1) }));
         for entry in 1.. {
             push(&mut writes, &vec![0; own]);
             let bytes = writes.next_bytes();
@@ -253,7 +255,7 @@ fn the_rest_of_a_batch_begins_an_entry_and_all_others_get_their_turn() {
     // Each entry ends after its first write.
     let entries = std::iter::from_fn(|| {
         let mut taken = writes.take_next()?;
-        writes.give_back_after(&mut taken, 1);
+        writes.give_back_after(&mut taken, 1, Mono::default());
         assert_eq!(
             taken.batch.writes() + taken.inbound.iter().map(|it| it.answers).sum::<usize>(),
             1
@@ -262,6 +264,28 @@ fn the_rest_of_a_batch_begins_an_entry_and_all_others_get_their_turn() {
     });
     assert_eq!(Vec::from_iter(entries), [0, 10, 0, 50, 11, 12, 13]);
     assert_eq!((writes.inbound_bytes, writes.pending_bytes), (0, 0));
+}
+
+#[test]
+fn a_rest_that_waits_keeps_its_turn_while_the_entries_of_the_leader_end_early() {
+    let mut writes = Writes::default();
+    assert!(writes.take_in(Forwarded { goes_first: true, ..of_member(2, 10, 1) }));
+    let numbers = [(); 2].map(|()| {
+        push_pair(&mut writes, &["EVAL", "return 1", "0"], "k");
+        let mut taken = writes.take_next().unwrap();
+        writes.give_back_after(&mut taken, 1, Mono::default());
+        taken.forwarded().next().map(|(_, number)| number)
+    });
+    assert_eq!(numbers, [None, Some(10)]);
+}
+
+#[test]
+fn a_batch_that_gets_on_is_not_overdue_although_it_never_becomes_empty() {
+    let mut writes = Writes::default();
+    (0..2).for_each(|_| push_pair(&mut writes, &["EVAL", "return 1", "0"], "k"));
+    let (mut taken, now) = (writes.take_next().unwrap(), Mono::default() + Duration::from_secs(9));
+    writes.give_back_after(&mut taken, 1, now);
+    assert_eq!(writes.oldest(), Some(now));
 }
 
 #[test]

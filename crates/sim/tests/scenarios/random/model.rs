@@ -103,12 +103,20 @@ pub(super) struct Model {
     pub(super) waiting: BTreeMap<usize, Wait>,
     /// All bytes that were ever written, also those that were only moved.
     pub(super) written: u64,
+    /// The bytes of lists that were deleted or replaced as a whole.
+    pub(super) dropped: u64,
 }
 
 impl Model {
     pub(super) fn used(&self) -> u64 {
         let elements = self.lists.values().flatten().map(|it| it.1);
         elements.chain(self.strings.values().copied()).sum()
+    }
+
+    fn drop_list(&mut self, key: Key) -> bool {
+        let list = self.lists.remove(key);
+        self.dropped += list.iter().flatten().map(|it| it.1).sum::<u64>();
+        list.is_some()
     }
 
     fn pop(&mut self, key: Key) -> Option<Element> {
@@ -137,6 +145,7 @@ impl Model {
             }),
             Command::Rename(from, to) => match self.lists.remove(from) {
                 Some(list) => {
+                    self.drop_list(to);
                     self.lists.insert(to, list);
                     Frame::Simple("OK".into())
                 }
@@ -144,7 +153,7 @@ impl Model {
             },
             Command::Copy(from, to) => {
                 self.lists.get(from).cloned().map_or(Frame::Int(0), |list| {
-                    self.lists.remove(to);
+                    self.drop_list(to);
                     self.push(to, list);
                     Frame::Int(1)
                 })
@@ -155,9 +164,9 @@ impl Model {
                 self.written += *string;
                 Frame::Int((*string).try_into().unwrap())
             }
-            Command::Delete(key) => Frame::Int(
-                (self.lists.remove(key).is_some() || self.strings.remove(key).is_some()).into(),
-            ),
+            Command::Delete(key) => {
+                Frame::Int((self.drop_list(key) || self.strings.remove(key).is_some()).into())
+            }
         }
     }
 
