@@ -173,7 +173,7 @@ async fn serve(
     open_files::raise_file_limit(&env, config.connections_max);
     allocator::limit_huge_pages(&env, config.node.max_memory_bytes);
     #[cfg(feature = "failpoints")]
-    let env = crate::serve::failpoints::armed(env, &config.node.data_dir)?;
+    let env = failpoints::armed(env, &config.node.data_dir)?;
     let audit = audit.map(|log| log.open(&env, &id)).transpose();
     let audit = audit.map_err(|error| told(&error.to_string()))?;
     let on_data_volume = config.node.backups_on_data_volume.clone();

@@ -95,7 +95,7 @@ fn all_three_protocols_let_the_same_users_in() {
     let mut admin = enter();
     assert_logins(&addr, &[("default", "file", Some("default")), ("default", "wrong", None)]);
     for user in ["ann on >a ~ann", "open on nopass ~open", "gone off >g ~gone"] {
-        say(&mut admin, &format!("ACL SETUSER {user} +@all")).unwrap();
+        say(&mut admin, &format!("ACL SETUSER {user} +@all +@versioned")).unwrap();
     }
     let users = [
         ("ann", "a", Some("ann")),

@@ -1,6 +1,6 @@
 //! Lists.
 
-use super::{CommandId as Id, Cost, Family, Flags, Format, Spec};
+use super::{CommandId as Id, Cost, Family, Format, Spec};
 
 /// The rows.
 pub(super) const COMMANDS: &[Spec] = &[
@@ -184,7 +184,6 @@ pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(Id::Blpop, "BLPOP", -3, Family::List, Format(2), Cost::ByValues)
         .write()
         .blocking()
-        .flags(Flags::NO_SCRIPT)
         .returns_values()
         .keys(1, -2, 1)
         .uses(&["RW access delete"])
@@ -198,7 +197,6 @@ pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(Id::Brpop, "BRPOP", -3, Family::List, Format(2), Cost::ByValues)
         .write()
         .blocking()
-        .flags(Flags::NO_SCRIPT)
         .returns_values()
         .keys(1, -2, 1)
         .uses(&["RW access delete"])
@@ -213,7 +211,6 @@ pub(super) const COMMANDS: &[Spec] = &[
         .grow()
         .drains()
         .blocking()
-        .flags(Flags::NO_SCRIPT)
         .returns_values()
         .keys(1, 2, 1)
         .uses(&["RW access delete", "RW insert"])
@@ -228,7 +225,6 @@ pub(super) const COMMANDS: &[Spec] = &[
         .grow()
         .drains()
         .blocking()
-        .flags(Flags::NO_SCRIPT)
         .returns_values()
         .keys(1, 2, 1)
         .uses(&["RW access delete", "RW insert"])

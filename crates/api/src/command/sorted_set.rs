@@ -1,6 +1,6 @@
 //! Sorted sets.
 
-use super::{CommandId as Id, Cost, Family, Flags, Format, Spec};
+use super::{CommandId as Id, Cost, Family, Format, Spec};
 
 /// The rows.
 pub(super) const COMMANDS: &[Spec] = &[
@@ -311,7 +311,6 @@ pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(Id::Bzpopmin, "BZPOPMIN", -3, Family::SortedSet, Format(2), Cost::ByValues)
         .write()
         .blocking()
-        .flags(Flags::NO_SCRIPT)
         .returns_values()
         .fast()
         .keys(1, -2, 1)
@@ -326,7 +325,6 @@ pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(Id::Bzpopmax, "BZPOPMAX", -3, Family::SortedSet, Format(2), Cost::ByValues)
         .write()
         .blocking()
-        .flags(Flags::NO_SCRIPT)
         .returns_values()
         .fast()
         .keys(1, -2, 1)

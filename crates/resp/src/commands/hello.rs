@@ -81,6 +81,11 @@ impl Session {
     }
 
     fn grant(&mut self, hello: &HelloArgs<'_>) -> Reply {
+        // First, because a HELLO that fails must not log the client in.
+        let name = match hello.name.map(client::name).transpose() {
+            Ok(name) => name,
+            Err(reply) => return reply,
+        };
         if let Some((user, password)) = hello.credentials {
             let proof = self.prove(b"HELLO", user, password);
             if proof.is_error() {
@@ -95,11 +100,8 @@ impl Session {
                  select the RESP protocol version at the same time",
             );
         }
-        if let Some(name) = hello.name {
-            match client::name(name) {
-                Ok(name) => drop(self.profile.name.replace(name)),
-                Err(reply) => return reply,
-            }
+        if let Some(name) = name {
+            self.profile.name.replace(name);
         }
         if let Some(protocol) = hello.protocol {
             self.set_protocol(protocol);
