@@ -53,7 +53,9 @@ impl Lag {
         let Progress { applied, waiting, is_busy } = progress;
         let goes_on = std::mem::replace(&mut self.applied, applied) != applied;
         let still_waiting = self.watched.filter(|(index, _)| applied < *index);
-        let is_long = still_waiting.is_some_and(|(_, at)| now.since(at) > patience / LONG_PART);
+        // Also if it has just been applied: those behind it have waited, too.
+        let is_long = self.watched.is_some_and(|(_, at)| now.since(at) > patience / LONG_PART)
+            && waiting.is_some();
         if is_busy {
             self.long_entry_until = now + patience;
         }
@@ -111,6 +113,8 @@ mod tests {
         assert_eq!(slowly, Vec::from_iter(50..200));
         let two = lags(Cause::Backlog, |tenth| (u64::from(tenth >= 20), 100, true));
         assert_eq!(two, Vec::from_iter(20..200), "the second one may take as long as one alone");
+        let one_by_one = |tenth| (u64::from(tenth >= 130), 1 + u64::from(tenth >= 5), true);
+        assert_eq!(lags(Cause::Backlog, one_by_one), Vec::from_iter(130..200), "two are a backlog");
         let stuck = lags(Cause::Backlog, |tenth| (tenth.min(10), 100, false));
         assert_eq!(stuck, Vec::from_iter(8..159));
     }
