@@ -51,8 +51,6 @@ const DIFFERENCES: &str = "
 
 **Blocking commands**
 
-- After `RENAME`, `COPY`, `MOVE`, `RESTORE` or a `STORE` command, and after a script's push to a key that is not among its `KEYS`, blocked clients are
-  served one commit later. A client that pops in between gets the element first.
 - A command stops waiting, as if its time were over, when its client has sent 32 MiB of further commands.
 
 **Pub/sub**

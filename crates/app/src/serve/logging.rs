@@ -116,7 +116,7 @@ mod tests {
     #[test]
     fn a_panic_in_any_thread_ends_the_process() {
         let output = std::process::Command::new(std::env::current_exe().unwrap())
-            .args(["--ignored", "--exact", "logging::tests::panics_in_a_thread"])
+            .args(["--ignored", "--exact", "serve::logging::tests::panics_in_a_thread"])
             .output()
             .unwrap();
         let (out, err) = (String::from_utf8(output.stdout).unwrap(), output.stderr);

@@ -700,7 +700,10 @@ fn number_of(variable: &str, default: u64) -> u64 {
 /// Lets a child live for a while and kills it; up to where its state was durable by what it said.
 fn one_life(dir: &Path, seed: u64, durable: u64, dice: &mut Dice) -> u64 {
     let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "the_disk_engine_is_the_memory_engine_through_any_number_of_kills"])
+        .args([
+            "--exact",
+            "mirror::the_disk_engine_is_the_memory_engine_through_any_number_of_kills",
+        ])
         .args(["--nocapture", "--test-threads=1"])
         .env(CHILD, dir)
         .env(SEED, seed.to_string())

@@ -737,13 +737,12 @@ impl Writes {
             taken.inbound.push(one);
         }
         self.is_their_turn |= own > 0 && !inbound.is_empty();
-        let first = inbound.first_mut().filter(|_| kept >= own);
-        let member = first.map(|first| {
+        if let Some(first) = inbound.first_mut().filter(|_| kept >= own) {
             first.goes_first = true;
-            first.from
-        });
+        }
         self.give_back(Taken { batch, inbound, ..Taken::default() });
-        // Its batch may need an entry for each write. The other members get their turn between.
+        // A batch may need an entry for each write. The other members get their turn between.
+        let member = taken.inbound.last().map(|one| one.from);
         self.inbound.sort_by_key(|one| Some(one.from) == member);
     }
 

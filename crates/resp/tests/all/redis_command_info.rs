@@ -21,7 +21,6 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
         "flags",
         "the time of a field takes two more records",
     ),
-    ("blpop brpop blmove brpoplpush bzpopmin bzpopmax", "flags", "scripts can't call them"),
     ("wait", "flags", "scripts can't call it, and it is not among the blocking commands"),
     (
         "memory|doctor memory|stats slowlog|get slowlog|len slowlog|reset",

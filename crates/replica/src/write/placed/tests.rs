@@ -55,6 +55,9 @@ fn apply(placed: &[Interposed]) -> (Machine, Vec<(Owner, Answer)>) {
     let mut answers = Vec::new();
     machine
         .apply(&entry(), placed, &mut |owner, told| {
+            if matches!(told, Told::Batch(_)) {
+                return;
+            }
             let Told::Answer(answer) = told else { panic!("nobody waits") };
             answers.push((owner, answer));
         })
@@ -99,6 +102,7 @@ fn the_view_of_a_wide_read_shows_what_the_read_would_have_seen_at_its_place() {
         (Machine::open(Box::new(MemoryEngine::new())).unwrap(), Vec::new());
     let placed = [(Owner::Proposer, between_with(&reads, Needs::View))];
     machine.apply(&entry(), &placed, &mut |owner, told| all_told.push((owner, told))).unwrap();
+    all_told.retain(|(_, told)| !matches!(told, Told::Batch(_)));
     assert_eq!(machine.keyspace().engine().stats().views, 12);
     let answer = |told| {
         let placed = match told {
