@@ -22,9 +22,10 @@ pub struct Backup {
     pub pieces: mpsc::Receiver<Result<Bytes, Error>>,
 }
 
-/// The future of a backup. With [`Consistency::Linearizable`] it has everything that was
-/// acknowledged before the call. With [`Consistency::Stale`] it has this node's own state, and
-/// needs no majority.
+/// The future of a backup. With [`Consistency::Linearizable`](crate::Consistency::Linearizable) it
+/// has everything that was acknowledged before the call. With
+/// [`Consistency::Stale`](crate::Consistency::Stale) it has this node's own state, and needs no
+/// majority.
 pub type Backing = Pin<Box<dyn Future<Output = Result<Backup, Error>>>>;
 
 /// Who is to load an RDB file.

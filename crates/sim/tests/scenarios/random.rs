@@ -2,6 +2,8 @@
 //!
 //! `QUORATE_TEST_SEED=7` runs one seed of a test, and `QUORATE_TEST_SEEDS=500` so many.
 
+#![allow(clippy::print_stderr, reason = "a failure must show its seed")]
+
 mod batches;
 mod lists;
 mod model;
