@@ -203,9 +203,12 @@ fn a_read_that_waits_for_the_device_delays_no_other() {
 #[test]
 fn the_loop_reads_no_elements_of_very_large_collections_from_the_disk() {
     let mut cluster = Cluster::with_flags(1, ON_DISK);
-    let fill = "for n = 1, 9000 do redis.call('ZADD', 'sorted', n, n) redis.call('SADD', 'set', n) \
-                redis.call('RPUSH', 'list', n) end return 1";
-    assert_eq!(cluster.ask::<i64>(0, &["EVAL", fill, "0"]), 1);
+    let fill = "for n = ARGV[1] + 1, ARGV[1] + 1000 do redis.call('ZADD', 'sorted', n, n) \
+                redis.call('SADD', 'set', n) redis.call('RPUSH', 'list', n) end return 1";
+    // In parts: on a busy machine one script would take so long that it gets BUSY.
+    for done in (0..9000).step_by(1000) {
+        assert_eq!(cluster.ask::<i64>(0, &["EVAL", fill, "0", &done.to_string()]), 1);
+    }
     assert!(cluster.terminate(0).success());
     cluster.restart(0);
     cluster.wait_until_ready();
