@@ -18,7 +18,7 @@ use quorate_consensus::planted::{self, Planted};
 
 use self::carried::{CARRIED_FORMAT, Carried};
 use self::free_space::{Bounds, FreeSpace};
-use self::trial::{Clients, Made, Served};
+use self::trial::{Blocked, Made, Served};
 use self::trying::{Outcome, Plan};
 use crate::apply::machine::Owner;
 use crate::effects::Stop;
@@ -193,7 +193,7 @@ impl Replica {
             taken.encode(if has_clients { EntryCost::ByState } else { EntryCost::Short });
         self.seal(&mut entry);
         let queue = &self.tickets.queue;
-        let clients = has_clients.then(|| Clients {
+        let clients = has_clients.then(|| Blocked {
             waiting: Arc::clone(&queue.waiting),
             supplied: if taken.attempts.is_empty() { Vec::new() } else { queue.supplied() },
             may_carry: !queue.carries_none,
@@ -204,13 +204,13 @@ impl Replica {
     }
 
     /// Proposes what a trial has made, or puts its batches back; false in that case. The entry may
-    /// be larger than what was tried: if the log has no space for it yet, it is tried again later.
+    /// be larger than what was tried: while the log is busy making space, it is tried again.
     pub(crate) fn end_trial(&mut self, Outcome { mut taken, made }: Outcome) -> Result<bool, Stop> {
         let (queue, group) = (&mut self.tickets.queue, self.local.group());
         let mut is_accepted = |made: &Made| {
             queue.still_wants(&taken.attempts)
                 && group.is_some_and(|group| {
-                    // Waiting would not end, so the proposal is made, and refused.
+                    // A full disk may stay full. Proposing gets the clients their refusal.
                     matches!(group.accepts(made.entry.len()), Ok(()) | Err(ProposeError::Full))
                 })
                 && queue.may_carry(&made.served.carried)

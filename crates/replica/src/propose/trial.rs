@@ -37,7 +37,7 @@ use quorate_script::{Interpreter, LogLevel, Session};
 
 use self::calls::{Caller, Calls, EntrySpace};
 use self::ending::{Ending, Origin};
-pub(crate) use self::serving::{Clients, Served};
+pub(crate) use self::serving::{Blocked, Served};
 use crate::apply::carry::{self, Name};
 use crate::apply::error::ApplyError;
 use crate::entry::{self, Command, EntryCost, Part, Parts, Work};
@@ -64,7 +64,7 @@ pub(crate) struct Inputs<'a> {
     /// The bounds of the parts without scripts, if they fit. Otherwise all parts are tried.
     pub(crate) known: Option<free_space::Bounds>,
     /// `None` while no client waits.
-    pub(crate) clients: Option<&'a Clients>,
+    pub(crate) clients: Option<&'a Blocked>,
     pub(crate) format: u64,
     pub(crate) node: &'a ScriptNode,
 }
@@ -121,7 +121,7 @@ pub(crate) fn make_entry(
                 input,
                 calls: &calls,
                 out: Vec::with_capacity(input.len() + 256),
-                carrier: inputs.clients.map(Clients::carrier),
+                carrier: inputs.clients.map(Blocked::carrier),
                 served: Served::default(),
                 reply: Vec::new(),
                 requests: 0,

@@ -23,7 +23,7 @@ use crate::frames::Frame;
 use crate::jobs::Job;
 use crate::local::Local;
 use crate::propose::free_space::{self, FreeSpace};
-use crate::propose::trial::Clients;
+use crate::propose::trial::Blocked;
 use crate::propose::trial::{self, Inputs, Made};
 use crate::scripts::node::ScriptNode;
 use crate::scripts::{Scripts, limits};
@@ -48,7 +48,7 @@ pub(crate) struct Plan {
     /// not tried.
     pub(crate) known: Option<free_space::Bounds>,
     /// `None` while no client waits.
-    pub(crate) clients: Option<Clients>,
+    pub(crate) clients: Option<Blocked>,
 }
 
 /// A trial on the lane, or one whose keys are being fetched.

@@ -12,7 +12,7 @@ use crate::tickets::waiting::{Place, Ticket, Waiting};
 
 /// The blocked clients, as they were when the trial began.
 #[derive(Debug)]
-pub(crate) struct Clients {
+pub(crate) struct Blocked {
     pub(crate) waiting: Arc<Waiting>,
     /// The places that have elements before the entry.
     pub(crate) supplied: Vec<Place>,
@@ -33,7 +33,7 @@ pub(crate) struct Served {
     pub(crate) has_refused: bool,
 }
 
-impl Clients {
+impl Blocked {
     pub(super) fn carrier(&self) -> Carrier<'_> {
         Carrier::new(&self.waiting, Work::default(), &self.supplied)
     }
