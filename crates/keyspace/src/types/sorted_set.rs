@@ -8,6 +8,7 @@ mod combine;
 mod data_type;
 pub(crate) mod fences;
 pub(crate) mod geo;
+mod known_fences;
 mod members;
 mod order;
 mod read;

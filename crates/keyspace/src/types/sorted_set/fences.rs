@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 
 use quorate_engine::EngineError;
 
+use super::known_fences::KnownFences;
 use super::order::{
     Direction, END, Fence, Order, START, STRETCH_MAX, fence_key, member_key, place, place_in,
 };
@@ -22,54 +23,54 @@ const LEVELS_FORMAT: u64 = 3;
 /// fewer, so that some thousand members make several levels.
 pub(crate) const FENCES_MAX: u32 = if cfg!(test) { 4 } else { 256 };
 
-fn set_fence(
-    on: &mut Applying<'_>,
-    set: &Spread,
-    (level, fence): (u8, &[u8]),
-    count: u64,
-) -> Result<(), EngineError> {
-    on.store.put_copy(fence_key(set, level, fence).as_slice(), &count.to_be_bytes())
-}
-
 /// Adds a member. `set` must already count it.
 pub(super) fn enter(
     on: &mut Applying<'_>,
-    set: &mut Spread,
+    (set, known): (&mut Spread, &mut KnownFences),
     score: f64,
     member: &[u8],
 ) -> Result<(), EngineError> {
     let key = member_key(set, score, member);
     on.store.put_copy(key.as_slice(), b"")?;
     if set.fences > 0 {
-        let fence = Order { reader: on.store.engine(), set }.fence_of(0, place_in(&key))?;
-        return count_one_more(on, set, &fence);
+        let fence = known.fence_of(on, set, 0, place_in(&key))?;
+        return count_one_more(on, (set, known), &fence);
     }
-    if set.count > STRETCH_MAX { cut(on, set, START, set.count) } else { Ok(()) }
+    let count = set.count;
+    if count > STRETCH_MAX { cut(on, (set, known), START, count) } else { Ok(()) }
 }
 
 /// Adds one to the number of members after this fence, which was `count` until now.
 fn count_one_more(
     on: &mut Applying<'_>,
-    set: &mut Spread,
+    (set, known): (&mut Spread, &mut KnownFences),
     (fence, count): &Fence,
 ) -> Result<(), EngineError> {
     let (place, count) = (place_in(fence), count + 1);
     for level in 1..=set.top_level {
-        let (above, count) = Order { reader: on.store.engine(), set }.fence_of(level, place)?;
-        on.store.put_copy(above.as_slice(), &(count + 1).to_be_bytes())?;
+        let (above, count) = known.fence_of(on, set, level, place)?;
+        known.put(on, &above, count + 1)?;
     }
     if count > STRETCH_MAX {
-        cut(on, set, place, count)?;
+        cut(on, (set, known), place, count)?;
     } else {
-        on.store.put_copy(fence.as_slice(), &count.to_be_bytes())?;
+        known.put(on, fence, count)?;
     }
     // A set that has grown in an older format gets its levels here.
-    if count > STRETCH_MAX || set.top_level == 0 { divide_above(on, set, place) } else { Ok(()) }
+    if count > STRETCH_MAX || set.top_level == 0 {
+        divide_above(on, (set, known), place)
+    } else {
+        Ok(())
+    }
 }
 
 /// Divides the stretches above level 0 at `place` that have too many fences, and adds levels until
 /// the top one has few enough.
-fn divide_above(on: &mut Applying<'_>, set: &mut Spread, place: &[u8]) -> Result<(), EngineError> {
+fn divide_above(
+    on: &mut Applying<'_>,
+    (set, known): (&mut Spread, &mut KnownFences),
+    place: &[u8],
+) -> Result<(), EngineError> {
     if set.fences <= FENCES_MAX || on.store.format() < LEVELS_FORMAT {
         return Ok(());
     }
@@ -77,7 +78,7 @@ fn divide_above(on: &mut Applying<'_>, set: &mut Spread, place: &[u8]) -> Result
         let order = Order { reader: on.store.engine(), set };
         let (mut from, mut to) = (START.to_vec(), END.to_vec());
         if level <= set.top_level {
-            from = place_in(&order.fence_of(level, place)?.0).to_vec();
+            from = place_in(&known.fence_of(on, set, level, place)?.0).to_vec();
             order.fences(
                 level,
                 [&[place, b"\0"].concat(), END],
@@ -98,7 +99,7 @@ fn divide_above(on: &mut Applying<'_>, set: &mut Spread, place: &[u8]) -> Result
             break;
         }
         for (fence, count) in parts {
-            set_fence(on, set, (level, &fence), count)?;
+            known.put(on, &fence_key(set, level, &fence), count)?;
         }
         set.top_level = set.top_level.max(level);
     }
@@ -147,7 +148,7 @@ impl Stretches {
 /// leave the command to one long entry.
 pub(super) fn fill(
     on: &mut Applying<'_>,
-    set: &mut Spread,
+    (set, known): (&mut Spread, &mut KnownFences),
     members: &Gathered,
 ) -> Result<(), EngineError> {
     for (member, score) in members.iter() {
@@ -162,7 +163,7 @@ pub(super) fn fill(
         let left = (members.len() - before) as u64;
         let is_last = left <= STRETCH_MAX;
         let count = if is_last { left } else { CUT_LEN as u64 };
-        set_fence(on, set, (0, &fence), count)?;
+        known.put(on, &fence_key(set, 0, &fence), count)?;
         above.add(&fence, count);
         set.fences += 1;
         if is_last {
@@ -172,7 +173,7 @@ pub(super) fn fill(
     while above.fences > FENCES_MAX && on.store.format() >= LEVELS_FORMAT {
         set.top_level += 1;
         for (fence, count) in std::mem::take(&mut above).finish() {
-            set_fence(on, set, (set.top_level, &fence), count)?;
+            known.put(on, &fence_key(set, set.top_level, &fence), count)?;
             above.add(&fence, count);
         }
     }
@@ -182,7 +183,7 @@ pub(super) fn fill(
 /// Divides the stretch after `fence`, which has this many members, into two.
 fn cut(
     on: &mut Applying<'_>,
-    set: &mut Spread,
+    (set, known): (&mut Spread, &mut KnownFences),
     fence: &[u8],
     count: u64,
 ) -> Result<(), EngineError> {
@@ -197,8 +198,8 @@ fn cut(
         ControlFlow::Continue(())
     })?;
     let middle = middle.ok_or_else(|| damaged("order of a sorted set"))?;
-    set_fence(on, set, (0, fence), below)?;
-    set_fence(on, set, (0, &middle), count - below)?;
+    known.put(on, &fence_key(set, 0, fence), below)?;
+    known.put(on, &fence_key(set, 0, &middle), count - below)?;
     set.fences = set.fences.max(1) + 1;
     Ok(())
 }
@@ -206,7 +207,7 @@ fn cut(
 /// Removes a member. `set` must no longer count it.
 pub(super) fn leave(
     on: &mut Applying<'_>,
-    set: &mut Spread,
+    (set, known): (&mut Spread, &mut KnownFences),
     score: f64,
     member: &[u8],
 ) -> Result<(), EngineError> {
@@ -215,14 +216,14 @@ pub(super) fn leave(
     if set.fences == 0 {
         return Ok(());
     }
-    let fence = Order { reader: on.store.engine(), set }.fence_of(0, place_in(&key))?;
-    count_one_less(on, set, &fence)
+    let fence = known.fence_of(on, set, 0, place_in(&key))?;
+    count_one_less(on, (set, known), &fence)
 }
 
 /// Subtracts one from the number of members after this fence, which was `count` until now.
 fn count_one_less(
     on: &mut Applying<'_>,
-    set: &mut Spread,
+    (set, known): (&mut Spread, &mut KnownFences),
     (fence, count): &Fence,
 ) -> Result<(), EngineError> {
     // An empty stretch keeps its fence while one of the level above is at the same place.
@@ -232,13 +233,13 @@ fn count_one_less(
         let (fence, count) = if level == 0 {
             (fence, count)
         } else {
-            above = Order { reader: on.store.engine(), set }.fence_of(level, place_in(fence))?;
+            above = known.fence_of(on, set, level, place_in(fence))?;
             (&above.0, &above.1)
         };
         let count = count.checked_sub(1).ok_or_else(|| damaged("fence"))?;
         let place = place_in(fence);
         if count > 0 || place == place_in(&kept) {
-            on.store.put_copy(fence.as_slice(), &count.to_be_bytes())?;
+            known.put(on, fence, count)?;
             if level > 0 {
                 kept = fence_key(set, 0, place);
             }
@@ -246,7 +247,7 @@ fn count_one_less(
             gone.push(place.to_vec());
         }
         for place in &gone {
-            on.store.delete(fence_key(set, level, place).as_slice())?;
+            known.delete(on, &fence_key(set, level, place))?;
             set.fences -= u32::from(level == 0);
         }
     }
@@ -256,7 +257,7 @@ fn count_one_less(
 /// Gives a member another score.
 pub(super) fn shift(
     on: &mut Applying<'_>,
-    set: &mut Spread,
+    (set, known): (&mut Spread, &mut KnownFences),
     [old, new]: [f64; 2],
     member: &[u8],
 ) -> Result<(), EngineError> {
@@ -264,21 +265,20 @@ pub(super) fn shift(
     let (old, new) = (member_key(set, old, member), member_key(set, new, member));
     on.store.delete(old.as_slice())?;
     if set.fences > 0 {
-        let order = Order { reader: on.store.engine(), set };
         let (low, high) = if rises { (&old, &new) } else { (&new, &old) };
-        let upper = order.fence_of(0, place_in(high))?;
+        let upper = known.fence_of(on, set, 0, place_in(high))?;
         if place_in(&upper.0) > place_in(low) {
-            let lower = order.fence_of(0, place_in(low))?;
+            let lower = known.fence_of(on, set, 0, place_in(low))?;
             let (from, to) = if rises { (&lower, &upper) } else { (&upper, &lower) };
             // Order matters: all replicas must write the same records in the same order.
-            count_one_less(on, set, from)?;
+            count_one_less(on, (set, known), from)?;
             on.store.put_copy(new.as_slice(), b"")?;
             if set.top_level == 0 {
-                return count_one_more(on, set, to);
+                return count_one_more(on, (set, known), to);
             }
             // The fence of an empty stretch may have gone with the one above it.
-            let to = Order { reader: on.store.engine(), set }.fence_of(0, place_in(&new))?;
-            return count_one_more(on, set, &to);
+            let to = known.fence_of(on, set, 0, place_in(&new))?;
+            return count_one_more(on, (set, known), &to);
         }
     }
     on.store.put_copy(new.as_slice(), b"")

@@ -3,6 +3,7 @@
 use quorate_api::{CommandId, Kind};
 use quorate_engine::EngineError;
 
+use super::known_fences::KnownFences;
 use super::slice::{Member, Slice};
 use super::{fences, score};
 use crate::context::applying::Applying;
@@ -13,40 +14,43 @@ use crate::types::editing::{Editing, Form};
 use crate::types::gathered::Gathered;
 use crate::types::packed;
 
-pub(super) struct Members<'k>(Editing<'k>);
+pub(super) struct Members<'k> {
+    all: Editing<'k>,
+    fences: KnownFences,
+}
 
 impl<'k> Members<'k> {
     /// The members at `key`. There are none if the key does not exist, and the WRONGTYPE error for
     /// another type.
     pub(super) fn open(on: &mut Applying<'_>, key: &'k [u8]) -> Result<Self, Stop> {
-        Editing::open(on, key, Kind::Zset).map(Self)
+        Editing::open(on, key, Kind::Zset).map(Self::of)
     }
 
     /// The members of this collection.
     pub(super) fn of(all: Editing<'k>) -> Self {
-        Self(all)
+        Self { all, fences: KnownFences::default() }
     }
 
     /// No members yet; they will replace whatever is at `key`.
     pub(super) fn instead(on: &mut Applying<'_>, key: &'k [u8]) -> Result<Self, EngineError> {
         let place = on.place(key);
         let old = on.find_brief(&place)?;
-        Ok(Self(Editing::new(on, place, old, Kind::Zset)))
+        Ok(Self::of(Editing::new(on, place, old, Kind::Zset)))
     }
 
     /// The members by name.
     pub(super) fn all(&self) -> &Editing<'k> {
-        &self.0
+        &self.all
     }
 
     /// The number of members.
     pub(super) fn len(&self) -> u64 {
-        self.0.len()
+        self.all.len()
     }
 
     /// The present members, for reading.
     pub(super) fn view<'a>(&'a self, on: &'a Applying<'_>) -> Dictionary<'a> {
-        self.0.dictionary(on)
+        self.all.dictionary(on)
     }
 
     /// The score of `member`.
@@ -68,19 +72,19 @@ impl<'k> Members<'k> {
     ) -> Result<(), EngineError> {
         let new = score::plain(new);
         if self.put_small(member, new) {
-            self.0.note_size(member.len());
+            self.all.note_size(member.len());
             return Ok(());
         }
         self.spread(on)?;
-        let Form::Spread(spread) = &mut self.0.form else { return Ok(()) };
+        let Form::Spread(spread) = &mut self.all.form else { return Ok(()) };
         on.store.put_copy(spread.key(member).as_slice(), &score::encode(new))?;
         if let Some(old) = old {
-            fences::shift(on, spread, [old, new], member)?;
+            fences::shift(on, (spread, &mut self.fences), [old, new], member)?;
         } else {
             spread.count += 1;
-            fences::enter(on, spread, new, member)?;
+            fences::enter(on, (spread, &mut self.fences), new, member)?;
         }
-        self.0.note_size(member.len());
+        self.all.note_size(member.len());
         Ok(())
     }
 
@@ -93,16 +97,16 @@ impl<'k> Members<'k> {
         if members.len() <= packed::ELEMENTS_MAX {
             members.sort_by_score();
         }
-        self.0.fill(on, members, |score| score::encode(score::plain(score)))?;
-        let Form::Spread(spread) = &mut self.0.form else { return Ok(()) };
+        self.all.fill(on, members, |score| score::encode(score::plain(score)))?;
+        let Form::Spread(spread) = &mut self.all.form else { return Ok(()) };
         members.sort_by_score();
-        fences::fill(on, spread, members)
+        fences::fill(on, (spread, &mut self.fences), members)
     }
 
     /// Adds a member to the key's record; false if the members have records of their own or there
     /// is not enough space.
     fn put_small(&mut self, member: &[u8], new: f64) -> bool {
-        let Form::Packed { bytes, count } = &mut self.0.form else { return false };
+        let Form::Packed { bytes, count } = &mut self.all.form else { return false };
         let (value, old) = (score::encode(new), packed::find(bytes, member));
         let freed = old.as_ref().map_or(0, |old| old.range().len());
         let is_new = old.is_none();
@@ -127,12 +131,17 @@ impl<'k> Members<'k> {
 
     /// Moves the members to records of their own.
     fn spread(&mut self, on: &mut Applying<'_>) -> Result<(), EngineError> {
-        let Form::Packed { bytes, .. } = &self.0.form else { return Ok(()) };
+        let Form::Packed { bytes, .. } = &self.all.form else { return Ok(()) };
         let bytes = bytes.clone();
-        self.0.make_spread(on)?;
-        let Form::Spread(spread) = &mut self.0.form else { return Ok(()) };
+        self.all.make_spread(on)?;
+        let Form::Spread(spread) = &mut self.all.form else { return Ok(()) };
         for element in packed::elements(&bytes) {
-            fences::enter(on, spread, score::decode(element.value)?, element.name)?;
+            fences::enter(
+                on,
+                (spread, &mut self.fences),
+                score::decode(element.value)?,
+                element.name,
+            )?;
         }
         Ok(())
     }
@@ -144,9 +153,9 @@ impl<'k> Members<'k> {
         member: &[u8],
         score: f64,
     ) -> Result<(), EngineError> {
-        self.0.remove(on, member)?;
-        if let Form::Spread(spread) = &mut self.0.form {
-            fences::leave(on, spread, score, member)?;
+        self.all.remove(on, member)?;
+        if let Form::Spread(spread) = &mut self.all.form {
+            fences::leave(on, (spread, &mut self.fences), score, member)?;
         }
         Ok(())
     }
@@ -160,7 +169,7 @@ impl<'k> Members<'k> {
         let members = slice.members(&self.view(on))?;
         if members.len() as u64 == self.len() {
             // Housekeeping removes their records later, a few at a time.
-            self.0.clear();
+            self.all.clear();
             return Ok(members);
         }
         for (member, score) in &members {
@@ -171,7 +180,7 @@ impl<'k> Members<'k> {
 
     /// Writes what has changed.
     pub(super) fn close(self, on: &mut Applying<'_>) -> Result<(), EngineError> {
-        self.0.close(on)
+        self.all.close(on)
     }
 
     pub(super) fn close_as(
@@ -179,7 +188,7 @@ impl<'k> Members<'k> {
         on: &mut Applying<'_>,
         name: &'static str,
     ) -> Result<(), EngineError> {
-        self.0.close_as(on, Event::sorted_set(name))
+        self.all.close_as(on, Event::sorted_set(name))
     }
 
     pub(super) fn close_result(
@@ -187,6 +196,6 @@ impl<'k> Members<'k> {
         on: &mut Applying<'_>,
         id: CommandId,
     ) -> Result<(), EngineError> {
-        self.0.close_result(on, id)
+        self.all.close_result(on, id)
     }
 }

@@ -567,3 +567,24 @@ fn a_set_of_an_older_format_gets_its_levels_with_its_next_member_in_format_3() {
     audit(&play.keyspace);
     assert_eq!(play.say("ZRANK z member:29000"), "29001");
 }
+
+/// Replicas must agree, however many members their commands have had.
+#[test]
+fn many_members_of_one_command_leave_the_same_fences_and_are_not_searched_for_one_by_one() {
+    let mut dice = Dice(11);
+    let pairs = (0..20_000).map(|_| format!("{} {}", dice.below(9_000), dice.below(15_000)));
+    let pairs = Vec::from_iter(pairs);
+    let [(together, little), (apart, much)] = [pairs.len(), 4].map(|at_a_time| {
+        let mut play = Play::in_format(3);
+        // Both sets get records of their own at the same revision, which names them.
+        play.run(&format!("ZADD z {}", pairs[..1_000].join(" ")));
+        let before = play.keyspace.spent().records;
+        for some in pairs.chunks(at_a_time) {
+            play.apply(&crate::testing::words(&format!("ZADD z {}", some.join(" "))));
+        }
+        let spent = play.keyspace.spent().records - before;
+        (crate::testing::records(play.keyspace.engine(), &[crate::layout::space::SUB]), spent)
+    });
+    assert!(together == apart);
+    assert!(little + 2 * pairs.len() as u64 <= much, "{little} records, and {much} in parts");
+}

@@ -1,0 +1,99 @@
+//! The fences of one sorted set during one command.
+//!
+//! Each member that is added or removed must find its fence. On disk that search asks every run of
+//! tables, and takes far longer than the member's own writes. So a command that has searched more
+//! often than there are fences reads them all, and searches its copy from then on.
+
+use std::collections::BTreeMap;
+use std::ops::{Bound, ControlFlow};
+
+use quorate_engine::EngineError;
+
+use super::order::{Direction, END, Fence, Order, START, fence_key};
+use crate::context::applying::Applying;
+use crate::layout::space::{KeyBuf, damaged};
+use crate::types::dictionary::Spread;
+
+/// Fewer searches are not worth a copy.
+const SEARCHES_MIN: u64 = 16;
+/// A fence is as long as a member. If all of them are longer than this, there is no copy.
+const COPY_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+/// Every change of a fence must go through it, or the copy would be wrong.
+#[derive(Default)]
+pub(super) struct KnownFences {
+    searches: u64,
+    copy: Copied,
+}
+
+#[derive(Default)]
+enum Copied {
+    #[default]
+    NotYet,
+    /// The count of every fence, by its key.
+    Whole(BTreeMap<Vec<u8>, u64>),
+    TooLarge,
+}
+
+impl KnownFences {
+    /// The last fence of `level` that is not after `place`.
+    pub(super) fn fence_of(
+        &mut self,
+        on: &Applying<'_>,
+        set: &Spread,
+        level: u8,
+        place: &[u8],
+    ) -> Result<Fence, EngineError> {
+        let order = Order { reader: on.store.engine(), set };
+        self.searches += 1;
+        if matches!(self.copy, Copied::NotYet)
+            && self.searches > SEARCHES_MIN + u64::from(set.fences)
+        {
+            self.copy = copy_of(order)?;
+        }
+        let Copied::Whole(all) = &self.copy else { return order.fence_of(level, place) };
+        let (first, last) = (fence_key(set, level, START), fence_key(set, level, place));
+        let bounds = (Bound::Included(first.as_slice()), Bound::Included(last.as_slice()));
+        let found = all.range::<[u8], _>(bounds).next_back();
+        let (key, count) = found.ok_or_else(|| damaged("fences of a sorted set"))?;
+        let mut fence = KeyBuf::EMPTY;
+        fence.push(key);
+        Ok((fence, *count))
+    }
+
+    /// Sets the count of the fence with this key.
+    pub(super) fn put(
+        &mut self,
+        on: &mut Applying<'_>,
+        key: &KeyBuf,
+        count: u64,
+    ) -> Result<(), EngineError> {
+        if let Copied::Whole(all) = &mut self.copy {
+            all.insert(key.as_slice().to_vec(), count);
+        }
+        on.store.put_copy(key.as_slice(), &count.to_be_bytes())
+    }
+
+    pub(super) fn delete(
+        &mut self,
+        on: &mut Applying<'_>,
+        key: &KeyBuf,
+    ) -> Result<(), EngineError> {
+        if let Copied::Whole(all) = &mut self.copy {
+            all.remove(key.as_slice());
+        }
+        on.store.delete(key.as_slice())
+    }
+}
+
+fn copy_of(order: Order<'_>) -> Result<Copied, EngineError> {
+    let (mut all, mut bytes) = (BTreeMap::new(), 0);
+    for level in 0..=order.set.top_level {
+        order.fences(level, [START, END], Direction::Up, &mut |place, count| {
+            bytes += place.len();
+            all.insert(fence_key(order.set, level, place).as_slice().to_vec(), count);
+            if bytes > COPY_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+    }
+    Ok(if bytes > COPY_BYTES_MAX { Copied::TooLarge } else { Copied::Whole(all) })
+}
