@@ -217,11 +217,7 @@ mod tests {
     fn workspace(package: &str, dependency: &str, scope: Scope) -> Vec<Package> {
         let mut packages: Vec<Package> = CRATES
             .iter()
-            .map(|row| Package {
-                name: row.package.to_owned(),
-                dependencies: vec![],
-                binaries: vec![],
-            })
+            .map(|row| Package { name: row.package.to_owned(), dependencies: vec![] })
             .collect();
         let packed = packages.iter_mut().find(|it| it.name == package).unwrap();
         packed.dependencies.push(Dependency { name: dependency.to_owned(), scope });

@@ -4,13 +4,15 @@
 use std::env;
 use std::error::Error;
 use std::fs;
+use std::path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use crate::command::CommandLine;
+use crate::optimized::{self, BINARY, PROCESSES, SIMULATOR};
 use crate::outcome::{Outcome, Verdict};
-use crate::{arrows, deny, instructions, metadata, scripts, sim, tidy};
+use crate::{arrows, deny, instructions, scripts, tidy};
 
 /// One check of `ci`, with its name for `--only`.
 struct Step {
@@ -101,7 +103,6 @@ impl Options {
     }
 }
 
-const SIM: &str = "quorate-sim";
 /// The fuzz targets have a workspace of their own, which no other step builds.
 const FUZZ: &str = "cargo check --manifest-path fuzz/Cargo.toml --target-dir target --locked";
 /// Builds the packages that others would get from a registry. It does not check whether they
@@ -118,7 +119,7 @@ const UNIT: &str = "unit";
 const TESTED: &str = "test";
 /// From this step on, the cores are often idle, because real nodes wait for elections and disks.
 const WAITING: &str = "processes";
-/// These steps use the idle time. They measure no time, and have a build of their own.
+/// These steps use the idle time. They measure no time.
 const IN_THE_BACKGROUND: [&str; 2] = ["sim-tests", "sim"];
 /// How many lines about failures a step adds below the table, and how long each may be.
 const FAILURES_MAX: usize = 8;
@@ -128,10 +129,7 @@ const FAILURE_CHARS_MAX: usize = 400;
 const UNIT_TEST: &str = "cargo test --quiet --lib --no-fail-fast";
 /// The README's test command.
 const TEST: &str = "cargo test --no-fail-fast";
-/// In some of these tests, real nodes die at every disk operation. Nodes can do that only with the
-/// feature, and only if a test tells them to.
-const PROCESSES: &str = "cargo test --features failpoints --test processes";
-/// The tests beside the code that exists only with that feature.
+/// The tests beside the code that exists only with the feature `failpoints`.
 const FAILPOINTS: &str = "cargo test --quiet --features failpoints --lib failpoints::";
 /// `--all-targets` leaves out the tests that `cargo test` leaves out.
 const CLIPPY: [&str; 2] = [
@@ -143,20 +141,13 @@ const ETCD_CLIENTS: &str = "tests/etcd/run --only etcdctl,random_requests";
 /// The short forms of `cargo xtask limits` and `cargo xtask month`.
 const LIMITS: &str = "tests/limits/run --short";
 const MONTH: &str = "tests/month/run --jumps 8 --max-memory 64";
-/// What the tests of real processes have run.
-const BINARY: &str = "target/debug/quorate";
 
 fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
     let command = |line: &str| Work::Commands(vec![CommandLine::new(line)]);
     let doc =
         CommandLine::new("cargo doc --workspace --no-deps").variable("RUSTDOCFLAGS", "-D warnings");
-    let packages = metadata::workspace()?;
-    let has_sim = packages.iter().any(|it| it.name == SIM && !it.binaries.is_empty());
-    let seeds = if has_sim {
-        command(&sim::seeds("--seeds 0..200"))
-    } else {
-        Work::Skip("quorate-sim has no binary")
-    };
+    let of_simulator = optimized::of_simulator()?;
+    let seeds = CommandLine::new(&format!("{SIMULATOR} --seeds 0..200"));
     let python = wants(
         "python3 -c __import__('ruff'),__import__('mypy')",
         "no ruff or no mypy: pip install ruff mypy",
@@ -178,7 +169,7 @@ fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
             "the baseline is of another compiler or architecture: cargo xtask instructions --record",
         )
     };
-    // Fast steps come first. Code that only `cargo test` and `sim` need is built last.
+    // Fast steps come first.
     Ok([
         ("fmt", command("cargo fmt --all --check")),
         ("arrows", Work::Own(arrows::run, "cargo xtask arrows")),
@@ -193,9 +184,10 @@ fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
         ("package", command(PACKAGE)),
         (TESTED, tests(&[TEST])?),
         ("xtask", tests(&["cargo test --quiet -p xtask"])?),
+        ("build", Work::Commands(vec![optimized::build(&format!("{PROCESSES} {of_simulator}"))])),
         // It compares processor times, so it runs before the work in the background begins.
         ("limits", Work::Tests(after_build(LIMITS))),
-        (WAITING, tests(&[FAILPOINTS, PROCESSES])?),
+        (WAITING, tests(&[FAILPOINTS, &optimized::tests(PROCESSES)])?),
         ("stored", wants("zstd --version", "no zstd: apt install zstd", released("check_stored"))),
         (
             "surface",
@@ -204,11 +196,11 @@ fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
         ("browser", with_binary("tests/browser/run")),
         ("etcd", with_binary(ETCD_CLIENTS)),
         ("month", with_binary(MONTH)),
-        ("deb", command("packaging/deb/test")),
-        ("container", command("packaging/container/test")),
-        ("helm", command("packaging/helm/test")),
-        ("sim-tests", tests(&[&sim::tests("--no-fail-fast")])?),
-        ("sim", seeds),
+        ("deb", with_binary(&format!("packaging/deb/test {BINARY}"))),
+        ("container", with_binary(&format!("packaging/container/test {BINARY}"))),
+        ("helm", with_binary(&format!("packaging/helm/test {BINARY}"))),
+        ("sim-tests", tests(&[&optimized::tests(&format!("--no-fail-fast {of_simulator}"))])?),
+        ("sim", Work::Commands(vec![optimized::build(&of_simulator), seeds])),
         ("instructions", counting),
     ]
     .into_iter()
@@ -233,7 +225,12 @@ fn with_binary(line: &str) -> Work {
 }
 
 fn after_build(line: &str) -> Vec<CommandLine> {
-    vec![CommandLine::new(&format!("{PROCESSES} --quiet --no-run")), CommandLine::new(line)]
+    // Some scripts change their directory.
+    let whole = path::absolute(BINARY).map_or(BINARY.to_owned(), |it| it.display().to_string());
+    vec![
+        optimized::build(PROCESSES),
+        CommandLine::new(line).variable("QUORATE_TEST_BINARY", &whole),
+    ]
 }
 
 /// Starts those of `steps` that run in the background, one at a time.
@@ -241,14 +238,18 @@ fn start_in_background(steps: &mut [Step]) {
     let turn = Arc::new(Mutex::new(()));
     for step in steps.iter_mut().filter(|step| IN_THE_BACKGROUND.contains(&step.name)) {
         let (Work::Commands(lines) | Work::Tests(lines)) = &step.work else { continue };
-        let ([line], turn) = (&lines[..], Arc::clone(&turn)) else { continue };
-        let line = line.clone();
+        let (lines, turn) = (lines.clone(), Arc::clone(&turn));
         step.work = Work::Started(thread::spawn(move || {
             let _turn = turn.lock().unwrap_or_else(PoisonError::into_inner);
-            let start = Instant::now();
-            let (verdict, output) =
-                line.run_idly().unwrap_or_else(|error| (Verdict::Failed, error.to_string()));
-            Tested { line: line.to_string(), verdict, time: start.elapsed(), output }
+            let (start, mut verdict, mut output) = (Instant::now(), Verdict::Passed, String::new());
+            for line in &lines {
+                let (part, printed) =
+                    line.run_idly().unwrap_or_else(|error| (Verdict::Failed, error.to_string()));
+                verdict = verdict.and(part);
+                output += &printed;
+            }
+            let line = Vec::from_iter(lines.iter().map(ToString::to_string)).join("; ");
+            Tested { line, verdict, time: start.elapsed(), output }
         }));
     }
 }

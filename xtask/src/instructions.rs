@@ -8,8 +8,8 @@ use std::fs;
 use serde_json::Value;
 
 use crate::command::CommandLine;
+use crate::optimized;
 use crate::outcome::{Outcome, Verdict};
-use crate::sim;
 
 /// Its first line names the compiler and the architecture; each other line has a command and its
 /// count.
@@ -52,8 +52,9 @@ fn toolchain() -> Result<String, Box<dyn Error>> {
 }
 
 fn count() -> Result<Counts, Box<dyn Error>> {
-    let build =
-        sim::tests("--quiet --test scenarios --no-run --message-format json-render-diagnostics");
+    let build = optimized::tests(
+        "--quiet --test scenarios --no-run --message-format json-render-diagnostics",
+    );
     let built = String::from_utf8(CommandLine::new(&build).output()?)?;
     let mut messages = built.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
     let test =

@@ -19,6 +19,7 @@ mod fuzz;
 mod generated;
 mod instructions;
 mod metadata;
+mod optimized;
 mod outcome;
 mod packages;
 mod release;

@@ -1,4 +1,4 @@
-//! Cargo's knowledge about our own packages: names, declared dependencies, binaries.
+//! Cargo's knowledge about our own packages: names and declared dependencies.
 //!
 //! It does not resolve the dependencies, so it needs neither the network nor a lock file.
 
@@ -12,7 +12,6 @@ use crate::command::CommandLine;
 pub(crate) struct Package {
     pub(crate) name: String,
     pub(crate) dependencies: Vec<Dependency>,
-    pub(crate) binaries: Vec<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -41,13 +40,7 @@ fn packages(metadata: &Value) -> Result<Vec<Package>, Box<dyn Error>> {
 fn package(value: &Value) -> Result<Package, Box<dyn Error>> {
     let dependencies =
         list(value, "dependencies").iter().map(dependency).collect::<Result<_, _>>()?;
-    let mut binaries = Vec::new();
-    for target in list(value, "targets") {
-        if list(target, "kind").iter().any(|kind| kind.as_str() == Some("bin")) {
-            binaries.push(name(target)?);
-        }
-    }
-    Ok(Package { name: name(value)?, dependencies, binaries })
+    Ok(Package { name: name(value)?, dependencies })
 }
 
 fn dependency(value: &Value) -> Result<Dependency, Box<dyn Error>> {
@@ -74,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kinds_of_dependencies_and_targets_are_told_apart() {
+    fn kinds_of_dependencies_are_told_apart() {
         let metadata = json!({ "packages": [{
             "name": "quorate-sim",
             "dependencies": [
@@ -82,14 +75,9 @@ mod tests {
                 { "name": "cc", "kind": "build" },
                 { "name": "proptest", "kind": "dev" },
             ],
-            "targets": [
-                { "name": "quorate_sim", "kind": ["lib"] },
-                { "name": "sim", "kind": ["bin"] },
-            ],
         }]});
         let packages = packages(&metadata).unwrap();
         assert_eq!(packages.len(), 1);
-        assert_eq!(packages[0].binaries, ["sim"]);
         let scopes: Vec<Scope> = packages[0].dependencies.iter().map(|it| it.scope).collect();
         assert_eq!(scopes, [Scope::Product, Scope::Product, Scope::Tests]);
     }

@@ -1,7 +1,6 @@
-//! The command lines of the simulator. Its tests, its seeds and the planted bugs share one
-//! optimized build.
+//! The command lines of the simulator. Its seeds and the planted bugs share one optimized build.
 //!
-//! Only this build contains the planted bugs, and only tests can switch them on.
+//! No build for users contains the planted bugs, and only tests can switch them on.
 
 use crate::command::CommandLine;
 use crate::outcome::Outcome;
@@ -9,12 +8,12 @@ use crate::outcome::Outcome;
 const BUILD: &str = "--profile sim -p quorate-sim --features planted-bugs";
 
 /// Runs seeds.
-pub(crate) fn seeds(options: &str) -> String {
+fn seeds(options: &str) -> String {
     format!("cargo run --quiet {BUILD} -- {options}")
 }
 
 /// Runs the tests, including those that search for the planted bugs that are found soon.
-pub(crate) fn tests(options: &str) -> String {
+fn tests(options: &str) -> String {
     format!("cargo test {BUILD} {options}")
 }
 
