@@ -152,7 +152,8 @@ pub fn lookup(name: &[u8]) -> Option<&'static Spec> {
     let mut bucket = hash(name) % BUCKETS;
     loop {
         let spec = row(*BY_NAME.get(bucket)?)?;
-        if spec.name.as_bytes().eq_ignore_ascii_case(name) {
+        // Most clients send capitals, and those are compared faster.
+        if spec.name.as_bytes() == name || spec.name.as_bytes().eq_ignore_ascii_case(name) {
             return Some(spec);
         }
         bucket = (bucket + 1) % BUCKETS;

@@ -236,6 +236,8 @@ pub struct Status {
     pub engine_waited_reads: u64,
     /// Reads that had to wait for the disk since the start.
     pub cold_reads: u64,
+    /// Entries and reads with scripts that started again on another thread.
+    pub script_reruns: u64,
     /// The present limit for writes that add data: the smallest limit of all members.
     pub max_memory_bytes: u64,
     /// What is evicted beyond that limit.

@@ -10,6 +10,7 @@
 //! - Committed entries come out once, in order, after the local disk has them.
 
 mod advance;
+mod blocking;
 mod commits;
 mod compaction;
 mod followers;
@@ -221,6 +222,11 @@ impl Outgoing {
         self.message.entries.first().map(|entry| Index(entry.index))
     }
 
+    /// True for a heartbeat.
+    pub fn is_heartbeat(&self) -> bool {
+        self.message.get_msg_type() == MessageType::MsgHeartbeat
+    }
+
     /// Appends its bytes.
     pub fn encode(&self, out: &mut Vec<u8>) {
         message::encode(&self.message, out);
@@ -264,6 +270,8 @@ pub struct Group {
     asking: reads::Asking,
     /// The followers whose last acknowledgement came after those of a quorum.
     spare: Vec<NodeId>,
+    /// How many more writes of the log must not block the loop.
+    writes_on_lane: u8,
     guard: guard::Guard,
     commit_at_start: Index,
     /// The highest commit index that a leader has told, with its term: see [`commits`].
@@ -350,6 +358,7 @@ impl Group {
             next_round: 1,
             asking: reads::Asking::default(),
             spare: Vec::new(),
+            writes_on_lane: 0,
             guard: guard::Guard::new(doubt, start.since + start.pace.election_timeout()),
             commit_at_start,
             learned_commit: Default::default(),
@@ -472,6 +481,10 @@ impl Group {
             // The commit index is only a hint, but raft-rs panics when it is beyond our log. A
             // leader may remember more of our log than we still have after it was cut in doubt.
             message.commit = message.commit.min(self.raw.raft.raft_log.last_index());
+            // Reads wait for the answer to a heartbeat with a context.
+            if !message.context.is_empty() {
+                self.keep_loop_free();
+            }
         }
         planted::note_time(now);
         if planted::is(Planted::ApplyBeforeCommit)

@@ -2,8 +2,8 @@
 //! count.
 //!
 //! It does not know what an entry means, and does not decide what is committed. It never blocks or
-//! fsyncs on the caller's thread (except in [`Log::open`] and [`Log::entries`]), and never returns
-//! bytes with a wrong checksum.
+//! fsyncs on the caller's thread (except in [`Log::open`], [`Log::entries`] and
+//! [`Log::submit_here`]), and never returns bytes with a wrong checksum.
 //!
 //! # Order of writes
 //!
@@ -202,6 +202,17 @@ impl Log {
         self.queue.push(ticket, batch, bytes);
         while self.queue.step(&mut self.groups) {}
         Ok(ticket)
+    }
+
+    /// As [`Log::submit`], but a short write to a fast disk may block the calling thread.
+    ///
+    /// # Errors
+    /// As [`Log::submit`].
+    pub fn submit_here(&mut self, batch: LogBatch) -> Result<Ticket, SubmitError> {
+        self.queue.may_block = true;
+        let submitted = self.submit(batch);
+        self.queue.may_block = false;
+        submitted
     }
 
     /// Writes the batches that wait for one with `sync: true`, without waiting for it.

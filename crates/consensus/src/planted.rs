@@ -112,6 +112,10 @@ bugs! {
     CeilingIgnored,
     /// A member answers the rest of a batch that was applied in part as if it was lost.
     RestOfBatchLost,
+    /// A bundle waits for the heartbeat, although a commit is overdue.
+    OverdueBundleWaits,
+    /// A spare follower writes its log on the loop, too.
+    SpareWritesOnLoop,
 }
 
 thread_local! {

@@ -21,7 +21,7 @@ use quorate_http::{Certificates, Mounted, Pipe};
 use quorate_node::{Config, Node, Secret, StartError};
 use quorate_resp::Setting;
 use quorate_tls::Members;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::audit::members;
 use crate::keep_alive::KeepAlive;
@@ -123,6 +123,7 @@ pub enum End {
 /// ```
 pub struct Server {
     env: Env,
+    world: World,
     node: Node,
     resp: Rc<quorate_resp::Server>,
     handle: Handle,
@@ -333,11 +334,19 @@ impl Server {
             let changes = node.topology_changes();
             tasks.push(Box::pin(follow_topology(changes, Rc::clone(&resp), etcd)));
             tasks.extend(begin_audit(&env, &node, audit, start));
-            let _serving = watch::Sender::new(());
-            for task in tasks {
-                env.tasks.spawn(Box::pin(while_held(_serving.subscribe(), task)));
+            let _serving = spawn_all(&env, tasks);
+            Self {
+                env,
+                world,
+                node,
+                resp,
+                handle,
+                addrs,
+                http_shutdown,
+                http_open,
+                listening,
+                _serving,
             }
-            Self { env, node, resp, handle, addrs, http_shutdown, http_open, listening, _serving }
         };
         Ok((node, server))
     }
@@ -367,7 +376,7 @@ impl Server {
     /// Runs until `shutdown` resolves or the member has to stop. On shutdown, it transfers
     /// leadership and finishes what it has begun.
     pub async fn run(&self, shutdown: impl Future<Output = ()>) -> End {
-        let mut living = pin!(self.node.run());
+        let mut living = pin!(self.live());
         let mut ending = pin!(async {
             shutdown.await;
             tracing::info!("shutting down");
@@ -381,12 +390,35 @@ impl Server {
             self.node.close();
         });
         poll_fn(|cx| {
-            if let Poll::Ready(stop) = living.as_mut().poll(cx) {
-                return Poll::Ready(End::Stopped(stop.0));
+            if let Poll::Ready(reason) = living.as_mut().poll(cx) {
+                return Poll::Ready(End::Stopped(reason));
             }
             ending.as_mut().poll(cx).map(|()| End::ShutDown)
         })
         .await
+    }
+
+    /// Runs the member until it has to stop, and returns the reason.
+    ///
+    /// It gets a task of its own: before tokio resumes the future that it blocks on, it polls the
+    /// sockets once more, which would be a system call for each message. In the simulator the
+    /// caller is a task already.
+    async fn live(&self) -> String {
+        if self.world == World::Simulated {
+            return self.node.run().await.0;
+        }
+        let (node, (mut stopped, reason)) = (self.node.clone(), oneshot::channel());
+        self.env.tasks.spawn(Box::pin(async move {
+            let mut running = pin!(node.run());
+            let ended = poll_fn(|cx| match stopped.poll_closed(cx) {
+                Poll::Ready(()) => Poll::Ready(None),
+                Poll::Pending => running.as_mut().poll(cx).map(Some),
+            });
+            if let Some(stop) = ended.await {
+                drop(stopped.send(stop.0));
+            }
+        }));
+        reason.await.expect("the member's task has panicked")
     }
 
     async fn wait_for_connections(&self) {
@@ -396,6 +428,15 @@ impl Server {
             self.env.clock.sleep(DRAIN_PAUSE).await;
         }
     }
+}
+
+/// Runs `tasks` until the result is dropped.
+fn spawn_all(env: &Env, tasks: Vec<Task>) -> watch::Sender<()> {
+    let held = watch::Sender::new(());
+    for task in tasks {
+        env.tasks.spawn(Box::pin(while_held(held.subscribe(), task)));
+    }
+    held
 }
 
 /// Serves requests from other threads.

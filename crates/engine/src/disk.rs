@@ -207,11 +207,13 @@ impl DiskEngine {
     /// The keys of `needs` about which memory knows nothing.
     fn missing(&self, needs: &[Prefetch]) -> Vec<Prefetch> {
         let mut missing = Vec::new();
-        let needs: Vec<_> =
-            needs.iter().filter(|need| !self.resident.is_marked_enough(need)).collect();
+        let is_open = |need: &&Prefetch| {
+            !self.resident.knows_at_once(&need.key) && !self.resident.is_marked_enough(need)
+        };
+        let needs: Vec<_> = needs.iter().filter(is_open).collect();
         for needs in needs.chunks(EXPECTED) {
             self.resident.expect(&needs.iter().map(|need| &*need.key).collect::<Vec<_>>());
-            let unknown = needs.iter().filter(|need| !self.resident.knows(&need.key));
+            let unknown = needs.iter().filter(|need| !self.resident.overrides(&need.key));
             missing.extend(unknown.copied().cloned());
         }
         missing

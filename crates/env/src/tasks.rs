@@ -23,6 +23,11 @@ pub trait Lane: Send {
     ///
     /// Panics when an earlier job has panicked: then the lane has ended, and its owner can't go on.
     fn submit(&self, job: Job);
+    /// May run `job` on the calling thread, which saves waking two threads. The caller's other
+    /// tasks then wait for it. Earlier jobs must have done their work.
+    fn run_here(&self, job: Job) {
+        self.submit(job);
+    }
 }
 
 /// Starts tasks and lanes.

@@ -72,6 +72,7 @@ pub struct Keyspace {
     misses: Cell<u64>,
     /// Makes each RANDOMKEY of the same millisecond another one.
     draws: Cell<u64>,
+    stand_in: dry_run::StandIn,
 }
 
 impl Keyspace {
@@ -96,6 +97,7 @@ impl Keyspace {
             hits: zero(),
             misses: zero(),
             draws: zero(),
+            stand_in: dry_run::StandIn::default(),
         }
     }
 

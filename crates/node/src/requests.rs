@@ -174,9 +174,12 @@ impl Requests {
                 Action::Answer(Ok(AdminReply::Done))
             }
             AdminRequest::KillScript => return self.kill_elsewhere(local, replica, asker),
-            AdminRequest::ClusterStatus => Action::Answer(Ok(AdminReply::Status(Box::new(
-                status(local, replica, &membership.addresses, health),
-            )))),
+            AdminRequest::ClusterStatus => {
+                // WAIT on a follower asks for the status until enough members have its write.
+                replica.send_all_bundles();
+                let status = status(local, replica, &membership.addresses, health);
+                Action::Answer(Ok(AdminReply::Status(Box::new(status))))
+            }
             AdminRequest::Join { .. }
             | AdminRequest::Events { .. }
             | AdminRequest::ReadLog { .. }

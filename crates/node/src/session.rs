@@ -22,7 +22,7 @@ pub(crate) struct NodeSession {
 
 impl NodeSession {
     pub(crate) fn open(driver: &Rc<RefCell<Driver>>) -> Self {
-        let pipeline = driver.borrow().replica.open_session();
+        let pipeline = driver.borrow_mut().replica.open_for_client();
         Self { driver: Rc::clone(driver), pipeline, follow: None }
     }
 }

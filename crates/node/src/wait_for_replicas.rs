@@ -51,6 +51,7 @@ impl Node {
             {
                 return have;
             }
+            self.with(|driver| driver.replica.send_all_bundles());
             let left = deadline.map_or(pause, |deadline| deadline.since(now));
             env.clock.sleep(pause.min(left)).await;
         }

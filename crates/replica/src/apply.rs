@@ -62,7 +62,12 @@ impl Replica {
     /// Members that wait for an entry hear of its commit at once.
     pub fn announce_commit(&mut self) -> bool {
         let format = self.format();
-        self.local.links.announce_commit(self.local.group.as_mut(), format)
+        self.local.links.announce_commit(&*self.local.env.clock, &mut self.local.group, format)
+    }
+
+    /// Somebody waits until all members have what is committed: none of it is held back.
+    pub fn send_all_bundles(&mut self) {
+        self.local.links.send_all_bundles(&*self.local.env.clock, &mut self.local.group);
     }
 
     /// Advances Raft by one step, and applies entries until the node has to act. False if there was
@@ -72,6 +77,9 @@ impl Replica {
             return Ok(false);
         }
         let Some(group) = &mut self.local.group else { return Ok(false) };
+        if self.clients > 0 || self.local.links.commits.is_asking() {
+            group.keep_loop_free();
+        }
         if !group.advance(&mut self.out).map_err(|failed| stop_for_log(&failed))? {
             return Ok(false);
         }

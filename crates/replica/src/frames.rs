@@ -114,6 +114,19 @@ impl Refusal {
 }
 
 impl Frame {
+    /// True if clients of its sender wait for entries, or soon will.
+    pub(crate) fn is_for_clients(&self) -> bool {
+        matches!(
+            self,
+            Self::Forward { .. }
+                | Self::ReadAsk { .. }
+                | Self::ReadPass { .. }
+                | Self::Watching
+                | Self::TimestampRequest { .. }
+                | Self::Tickets { .. }
+        )
+    }
+
     /// Appends the bytes that travel.
     pub fn encode(&self, group: GroupId, out: &mut Vec<u8>) {
         let mut head = |tag: u8, numbers: &[u64]| {

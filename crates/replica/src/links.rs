@@ -146,6 +146,9 @@ impl Links {
                 let waiting_bytes = message.may_wait.then_some(bytes);
                 self.bundles.add(message.to, message, waiting_bytes, clock.now(), &mut due);
             } else {
+                if message.is_heartbeat() {
+                    self.bundles.heartbeat(message.to, clock, &mut due);
+                }
                 due.push(message);
             }
         }
@@ -160,7 +163,7 @@ impl Links {
         self.last_large.insert(append.to, first) == Some(first) && self.queued_bytes(append.to) > 0
     }
 
-    /// Sends the bundles whose time has come.
+    /// Sends the bundles that somebody waits for.
     pub(crate) fn send_bundles(
         &mut self,
         clock: &dyn Clock,
@@ -168,7 +171,17 @@ impl Links {
         group: &mut Option<Group>,
     ) {
         let mut due = Vec::new();
-        self.bundles.poll(clock, cx, &mut due);
+        match group.as_ref().and_then(Group::awaits_followers) {
+            Some(awaited) => self.bundles.poll(awaited, clock, cx, &mut due),
+            None => self.bundles.release(|_| true, clock, &mut due),
+        }
+        self.send_now(due, group);
+    }
+
+    /// Sends all appends that are held back.
+    pub(crate) fn send_all_bundles(&mut self, clock: &dyn Clock, group: &mut Option<Group>) {
+        let mut due = Vec::new();
+        self.bundles.release(|_| true, clock, &mut due);
         self.send_now(due, group);
     }
 
@@ -180,15 +193,18 @@ impl Links {
     }
 
     /// The bulk link to `node` is down.
-    pub(crate) fn lose(&mut self, node: NodeId, now: Mono, group: &mut Option<Group>) {
+    pub(crate) fn lose(&mut self, node: NodeId, clock: &dyn Clock, group: &mut Option<Group>) {
         let mut due = Vec::new();
         self.last_large.remove(&node);
-        self.bundles.lose(node, now, &mut due);
+        self.bundles.lose(node, clock, &mut due);
         self.send_now(due, group);
     }
 
     fn send_now(&self, messages: Vec<Outgoing>, group: &mut Option<Group>) {
-        for message in messages {
+        for mut message in messages {
+            if let Some(group) = group.as_ref().filter(|_| message.may_wait) {
+                group.renew_commit(&mut message);
+            }
             let link = if message.bulk { LinkKind::Bulk } else { LinkKind::Control };
             let head = |out: &mut Vec<u8>| {
                 put_varint(out, self.group.0);
@@ -212,11 +228,20 @@ impl Links {
     }
 
     /// Tells the commit index to the members that wait for it. True if Raft has messages then.
-    pub(crate) fn announce_commit(&mut self, group: Option<&mut Group>, format: u64) -> bool {
+    pub(crate) fn announce_commit(
+        &mut self,
+        clock: &dyn Clock,
+        group: &mut Option<Group>,
+        format: u64,
+    ) -> bool {
         if self.commits.is_empty() {
             return false;
         }
-        let Some(group) = group.filter(|group| group.role() == GroupRole::Leader) else {
+        // A commit index is of no use without the entries.
+        let mut held = Vec::new();
+        self.bundles.release(|node| self.commits.is_owed(node), clock, &mut held);
+        self.send_now(held, group);
+        let Some(group) = group.as_mut().filter(|group| group.role() == GroupRole::Leader) else {
             self.commits.clear();
             return false;
         };

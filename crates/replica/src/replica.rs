@@ -83,6 +83,8 @@ pub struct Replica {
     pub(crate) told_to: Index,
     /// The node wants to know of entries from this one on.
     pub(crate) awaited: Option<Index>,
+    /// How many sessions of clients are open.
+    pub(crate) clients: usize,
     /// The hard state and the doubt that the log had at start.
     pub(crate) found_state: (HardState, Option<Doubted>),
     pub(crate) found_snapshot: Option<SnapshotMark>,
@@ -204,6 +206,7 @@ impl Replica {
             out: Output::default(),
             told_to,
             awaited: None,
+            clients: 0,
             found_state: (start.hard_state, start.doubt),
             found_snapshot: start.mark,
             local,

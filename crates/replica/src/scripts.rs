@@ -10,6 +10,7 @@
 pub(crate) mod budget;
 pub(crate) mod code;
 pub(crate) mod context;
+pub(crate) mod lane_lua;
 pub(crate) mod node;
 pub(crate) mod reads;
 mod running_functions;
@@ -32,6 +33,8 @@ pub(crate) struct Scripts {
     pub(crate) shared: Shared,
     pub(crate) trying: Option<Trying>,
     pub(crate) next_number: u64,
+    /// Trials that have gone to the lane.
+    pub(crate) on_lane: u64,
     /// The time that the last script was told.
     pub(crate) time_us: Cell<u64>,
 }
@@ -41,6 +44,13 @@ pub(crate) struct Scripts {
 pub(crate) fn limits(max_memory_bytes: u64) -> Limits {
     let share = usize::try_from(max_memory_bytes / 8).unwrap_or(usize::MAX);
     Limits { memory_bytes: share.clamp(3 * VALUE_BYTES_MAX, Limits::default().memory_bytes) }
+}
+
+/// The VM in `place` with these limits. It is made if there is none yet.
+pub(crate) fn limited(place: &mut Option<Interpreter>, limits: Limits) -> &mut Interpreter {
+    let lua = place.get_or_insert_with(|| Interpreter::new(limits));
+    lua.set_limits(limits);
+    lua
 }
 
 impl Scripts {

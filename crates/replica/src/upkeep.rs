@@ -119,7 +119,7 @@ impl Replica {
     pub fn link_down(&mut self, node: NodeId, link: LinkKind) {
         let on = &mut self.local;
         if link == LinkKind::Bulk {
-            on.links.lose(node, on.env.clock.now(), &mut on.group);
+            on.links.lose(node, &*on.env.clock, &mut on.group);
             self.sender.link_down(on, node);
             self.tickets.member_lost(on, node);
         }
@@ -135,7 +135,7 @@ impl Replica {
     /// A message from the same group on another member.
     pub fn hear(&mut self, from: NodeId, frame: Frame) {
         let Self { local: on, writes, reads, .. } = self;
-        if on.is_leading() {
+        if on.is_leading() && frame.is_for_clients() {
             on.links.hurry(from, on.env.clock.now(), &mut on.group);
         }
         match frame {

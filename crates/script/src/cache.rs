@@ -14,7 +14,10 @@ struct Entry<T> {
 }
 
 pub(crate) struct Cache<T> {
-    entries: BTreeMap<Box<[u8]>, Entry<T>>,
+    /// By the length of their keys, and then by these. The scripts of an application often begin
+    /// with the same kilobytes, which a search would compare again and again.
+    entries: BTreeMap<usize, BTreeMap<Box<[u8]>, Entry<T>>>,
+    count: usize,
     bytes: usize,
     bytes_max: usize,
     uses: u64,
@@ -22,7 +25,7 @@ pub(crate) struct Cache<T> {
 
 impl<T> Default for Cache<T> {
     fn default() -> Self {
-        Self { entries: BTreeMap::new(), bytes: 0, bytes_max: BYTES_MAX, uses: 0 }
+        Self { entries: BTreeMap::new(), count: 0, bytes: 0, bytes_max: BYTES_MAX, uses: 0 }
     }
 }
 
@@ -35,7 +38,7 @@ impl<T> Cache<T> {
 
     pub(crate) fn get(&mut self, key: &[u8]) -> Option<&T> {
         self.uses += 1;
-        let entry = self.entries.get_mut(key)?;
+        let entry = self.entries.get_mut(&key.len())?.get_mut(key)?;
         entry.used = self.uses;
         Some(&entry.value)
     }
@@ -44,16 +47,22 @@ impl<T> Cache<T> {
         let bytes = key.len() + value_bytes;
         let Some(others) = self.bytes_max.checked_sub(bytes) else { return };
         self.evict(others, ENTRIES_MAX - 1);
-        let replaced = self.entries.insert(key.into(), Entry { value, bytes, used: self.uses });
+        let entry = Entry { value, bytes, used: self.uses };
+        let replaced = self.entries.entry(key.len()).or_default().insert(key.into(), entry);
+        self.count += usize::from(replaced.is_none());
         self.bytes = self.bytes + bytes - replaced.map_or(0, |entry| entry.bytes);
     }
 
     fn evict(&mut self, bytes_max: usize, entries_max: usize) {
-        while self.entries.len() > entries_max || self.bytes > bytes_max {
-            let oldest = self.entries.iter().min_by_key(|(_, entry)| entry.used);
-            let oldest = oldest.map(|(key, _)| key.clone());
-            let Some(entry) = oldest.and_then(|key| self.entries.remove(&key)) else { break };
-            self.bytes -= entry.bytes;
+        while self.count > entries_max || self.bytes > bytes_max {
+            let oldest = self.entries.values().flatten().min_by_key(|(_, entry)| entry.used);
+            let Some(key) = oldest.map(|(key, _)| key.clone()) else { break };
+            let Some(alike) = self.entries.get_mut(&key.len()) else { break };
+            self.bytes -= alike.remove(&key).map_or(0, |entry| entry.bytes);
+            self.count -= 1;
+            if alike.is_empty() {
+                self.entries.remove(&key.len());
+            }
         }
     }
 }

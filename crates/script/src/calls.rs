@@ -4,7 +4,7 @@
 use std::cell::RefCell;
 
 use bytes::{Bytes, BytesMut};
-use mlua::{IntoLua, Lua, MultiValue, Value};
+use mlua::{BorrowedBytes, IntoLua, Lua, MultiValue, Value};
 use quorate_api::limits::COMMAND_BYTES_MAX;
 use quorate_api::{Reply, command, double};
 
@@ -15,7 +15,11 @@ use crate::meter::{COPIED_BYTES_PER_STEP, End, Request, VALUE_STEPS, unlimited};
 use crate::run::Run;
 
 /// Space for the arguments of several calls: one allocation instead of one for each argument.
-const BUFFER_BYTES: usize = 512;
+const BUFFER_BYTES: usize = 2048;
+/// A buffer beyond this is not kept, because it would count for no later script.
+const KEPT_BYTES_MAX: usize = 32 * 1024;
+/// Most calls have fewer arguments.
+const USUAL_ARGS: usize = 16;
 /// The longest text of a number.
 const NUMBER_BYTES_MAX: usize = 32;
 
@@ -57,9 +61,16 @@ struct Words {
     args: Vec<Bytes>,
 }
 
+/// An argument that is still in the VM.
+enum Word {
+    Text(BorrowedBytes),
+    Number(f64),
+}
+
 impl<'a, H: Host> HostBridge<'a, H> {
     pub(crate) fn new(run: &'a Run) -> Self {
-        let words = Words { buffer: BytesMut::with_capacity(BUFFER_BYTES), args: Vec::new() };
+        let buffer = BytesMut::with_capacity(BUFFER_BYTES);
+        let words = Words { buffer, args: Vec::with_capacity(USUAL_ARGS) };
         Self { host: RefCell::new(None), run, words: RefCell::new(words) }
     }
 
@@ -130,8 +141,8 @@ impl<'a, H: Host> HostBridge<'a, H> {
     ) -> mlua::Result<Result<T, &'static str>> {
         // Order matters: a script can pass one string thousands of times, so the size is checked
         // before anything is copied.
-        let bytes = match size(values) {
-            Ok(bytes) => bytes,
+        let (words, bytes) = match words_of(values) {
+            Ok(found) => found,
             Err(refusal) => return Ok(Err(refusal)),
         };
         let meter = &self.run.meter;
@@ -139,18 +150,12 @@ impl<'a, H: Host> HostBridge<'a, H> {
         let steps = COMMAND_STEPS + values.len() * VALUE_STEPS + bytes / COPIED_BYTES_PER_STEP;
         meter.charge(lua, steps)?;
         let Words { buffer, args } = &mut *self.words.borrow_mut();
-        // A large buffer is not kept, because it would count for no later script.
-        let mut large = (bytes > 64 * BUFFER_BYTES).then(|| BytesMut::with_capacity(bytes));
+        let mut large = (bytes > KEPT_BYTES_MAX).then(|| BytesMut::with_capacity(bytes));
         let buffer = large.as_mut().unwrap_or(buffer);
-        for value in values {
-            match value {
-                Value::String(text) => buffer.extend_from_slice(&text.as_bytes()),
-                #[allow(clippy::cast_precision_loss, reason = "Lua has doubles only: it was one")]
-                Value::Integer(number) => {
-                    buffer.extend_from_slice(digits(*number as f64).as_bytes());
-                }
-                Value::Number(number) => buffer.extend_from_slice(digits(*number).as_bytes()),
-                _ => {}
+        for word in words {
+            match word {
+                Word::Text(text) => buffer.extend_from_slice(&text),
+                Word::Number(number) => buffer.extend_from_slice(digits(number).as_bytes()),
             }
             args.push(buffer.split().freeze());
         }
@@ -176,23 +181,30 @@ impl<'a, H: Host> HostBridge<'a, H> {
     }
 }
 
-/// The most bytes that the arguments of a command take.
-fn size(values: &MultiValue) -> Result<usize, &'static str> {
+/// The arguments of a command, and the most bytes that they take.
+fn words_of(values: &MultiValue) -> Result<(Vec<Word>, usize), &'static str> {
     if values.is_empty() {
         return Err("ERR Please specify at least one argument for this redis lib call");
     }
-    let (mut texts, mut numbers) = (0, 0);
+    let (mut words, mut texts, mut numbers) = (Vec::with_capacity(values.len()), 0, 0);
     for value in values {
-        match value {
-            Value::String(text) => texts += text.as_bytes().len(),
-            Value::Integer(_) | Value::Number(_) => numbers += NUMBER_BYTES_MAX,
+        let word = match value {
+            Value::String(text) => Word::Text(text.as_bytes()),
+            #[allow(clippy::cast_precision_loss, reason = "Lua has doubles only: it was one")]
+            Value::Integer(number) => Word::Number(*number as f64),
+            Value::Number(number) => Word::Number(*number),
             _ => return Err("ERR Lua redis lib command arguments must be strings or integers"),
+        };
+        match &word {
+            Word::Text(text) => texts += text.len(),
+            Word::Number(_) => numbers += NUMBER_BYTES_MAX,
         }
+        words.push(word);
     }
     if texts > COMMAND_BYTES_MAX {
         return Err("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
     }
-    Ok(texts + numbers)
+    Ok((words, texts + numbers))
 }
 
 /// Formats a number as an argument: integers up to a limit in full, others with the fewest digits.

@@ -19,11 +19,15 @@ use crate::host::{Halt, Host};
 use crate::meter::{End, HOOK_INSTRUCTIONS, limited};
 use crate::run::Run;
 use crate::sandbox::{self, Sandbox};
-use crate::{sha1_hex, shebang};
+use crate::{bytecode, sha1_hex, shebang};
 
 /// Starting and ending a script, and finding it in the cache.
 const START_STEPS: usize = 2000;
 const COMPARED_BYTES_PER_STEP: usize = 8;
+/// Reading or writing a byte of bytecode. That can't be halted, so it is charged before.
+const BYTECODE_STEPS: usize = 2;
+/// Finding the longest constant of a script takes a copy of its code, outside of its limit.
+const EXAMINED_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The limits of a script.
 #[derive(Clone, Copy, Debug)]
@@ -51,9 +55,17 @@ struct Vm {
     fields: Fields,
     /// By their whole text, so that a hash collision can't mix them up. A `Function` would take a
     /// place on the stack that mlua needs for the arguments of a call.
-    scripts: Cache<RegistryKey>,
-    libraries: Cache<functions::Kept>,
+    scripts: Cache<Kept>,
+    libraries: Cache<Kept>,
     run: Rc<Run>,
+}
+
+/// A script or a library in a VM.
+struct Kept {
+    /// Its chunk, or the table of a library's callbacks if they keep no state.
+    value: RegistryKey,
+    /// None of its strings or tables is much larger.
+    largest_bytes: usize,
 }
 
 impl fmt::Debug for Interpreter {
@@ -262,7 +274,8 @@ impl Vm {
         let (lua, meter) = (&self.lua, &self.run.meter);
         meter.charge(lua, START_STEPS + body.len() / COMPARED_BYTES_PER_STEP)?;
         if let Some(script) = self.scripts.get(body) {
-            return Ok(lua.registry_value(script)?);
+            meter.largest_bytes.set(script.largest_bytes);
+            return Ok(lua.registry_value(&script.value)?);
         }
         let (_, text) = shebang::split(body).map_err(Failed::Reply)?;
         let before = meter.allocated_bytes.get();
@@ -270,7 +283,14 @@ impl Vm {
         // The text was copied twice, as a whole and in pieces, and is garbage now.
         let allocated = meter.allocated_bytes.get().wrapping_sub(before);
         let code_bytes = allocated.saturating_sub(2 * body.len());
-        self.scripts.insert(body, lua.create_registry_value(&script)?, code_bytes);
+        if allocated <= EXAMINED_BYTES_MAX {
+            meter.charge(lua, BYTECODE_STEPS * code_bytes)?;
+            // The size of the whole text would make each instruction count as hundreds.
+            meter.largest_bytes.set(bytecode::examine(&script.dump(true)).constant_bytes);
+        }
+        let value = lua.create_registry_value(&script)?;
+        let kept = Kept { value, largest_bytes: meter.largest_bytes.get() };
+        self.scripts.insert(body, kept, code_bytes);
         lua.expire_registry_values();
         Ok(script)
     }

@@ -7,7 +7,7 @@ use quorate_api::limits::ENTRY_BYTES_MAX;
 
 use crate::convert::truncated;
 use crate::failure::{Raised, number};
-use crate::meter::{Meter, TABLE_STEPS, VALUE_STEPS};
+use crate::meter::{Meter, TABLE_STEPS, VALUE_STEPS, unlimited};
 use crate::pack::RESULTS_MAX;
 use crate::run::Run;
 
@@ -17,6 +17,10 @@ const HEAD_BYTES_MAX: usize = 9;
 const PACK_DEPTH_MAX: usize = 16;
 /// The deepest nesting that is unpacked. Each level uses the thread's stack.
 const UNPACK_DEPTH_MAX: usize = 200;
+/// An input of this size is short.
+const SHORT_BYTES: usize = 16 * 1024;
+/// A byte of input makes at most a table, and its place in another that has just doubled.
+const UNPACKED_BYTES_PER_BYTE: usize = 256;
 
 /// The library.
 pub(crate) fn library(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
@@ -204,7 +208,7 @@ fn unpack(
             let text = "too many return values at once; use unpack_one or unpack_limit instead.";
             return Err(Raised::text(lua, format!("stack overflow ({text})")));
         }
-        values.push(reader.value(0)?);
+        values.push(reader.outermost()?);
     }
     if !all {
         let left = reader.rest.len();
@@ -237,6 +241,16 @@ impl<'a> Reader<'a> {
 
     fn length(&mut self, bytes: usize) -> mlua::Result<usize> {
         Ok(self.take(bytes)?.iter().fold(0, |length, byte| length << 8 | usize::from(*byte)))
+    }
+
+    /// The next value. If the worst case of a short input fits, no allocation needs a check.
+    fn outermost(&mut self) -> mlua::Result<Value> {
+        let (lua, bytes) = (self.lua, self.rest.len());
+        let most = lua.used_memory() + bytes * UNPACKED_BYTES_PER_BYTE;
+        if bytes <= SHORT_BYTES && most <= self.meter.limit_bytes.get() {
+            return unlimited(lua, || self.value(0));
+        }
+        self.value(0)
     }
 
     #[allow(clippy::cast_precision_loss, reason = "Lua has doubles only")]
@@ -287,6 +301,16 @@ impl<'a> Reader<'a> {
         self.meter.string(self.lua, self.take(length)?).map(Value::String)
     }
 
+    /// Takes the next value if it is a short text, as most keys are. mlua puts a `str` into a table
+    /// without making a handle for it.
+    fn short_text(&mut self) -> Option<&'a str> {
+        let (tag @ 0xA0..=0xBF, rest) = self.rest.split_first()? else { return None };
+        let (text, rest) = rest.split_at_checked(usize::from(tag & 31))?;
+        let text = str::from_utf8(text).ok()?;
+        self.rest = rest;
+        Some(text)
+    }
+
     fn list(&mut self, length: usize, depth: usize) -> mlua::Result<Value> {
         let list = self.lua.create_table()?;
         for position in 1..=length {
@@ -298,8 +322,12 @@ impl<'a> Reader<'a> {
     fn map(&mut self, length: usize, depth: usize) -> mlua::Result<Value> {
         let map = self.lua.create_table()?;
         for _ in 0..length {
-            let (key, value) = (self.value(depth + 1)?, self.value(depth + 1)?);
-            map.raw_set(key, value)?;
+            if let Some(key) = self.short_text() {
+                self.meter.charge(self.lua, 3 * VALUE_STEPS)?;
+                map.raw_set(key, self.value(depth + 1)?)?;
+            } else {
+                map.raw_set(self.value(depth + 1)?, self.value(depth + 1)?)?;
+            }
         }
         Ok(Value::Table(map))
     }

@@ -18,6 +18,7 @@ const BRANCHES: &[&str] = &[
     "beside the loop: engine-flush",
     "beside the loop: old-entries",
     "beside the loop: snapshot-recv",
+    "on the loop: log",
     "reads were served by a lease",
     "a voter's place was taken in one step",
     "a pause of hours",

@@ -28,6 +28,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_env::tasks::Task;
@@ -118,6 +119,13 @@ struct Machine {
     paused: Option<(SimTime, Pause)>,
     /// Lanes whose jobs became due during a pause.
     parked: Vec<Arc<LaneQueue>>,
+}
+
+impl Machine {
+    fn runs_tasks(&self) -> bool {
+        let is_blocked = |life: &Arc<Life>| life.is_blocked.load(Ordering::Relaxed);
+        self.paused.is_none() && !self.life.as_ref().is_some_and(is_blocked)
+    }
 }
 
 /// Everything that there is.
@@ -368,7 +376,7 @@ impl World {
             return true;
         }
         let machines = &self.machines;
-        let runs = |host| machines.get(&host).is_some_and(|it| it.paused.is_none());
+        let runs = |host| machines.get(&host).is_some_and(Machine::runs_tasks);
         if let Some((task, host)) = self.executor.pick(runs) {
             lock(&self.shared.trace).count(task);
             self.polls += 1;

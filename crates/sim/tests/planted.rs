@@ -55,6 +55,8 @@ const ELSEWHERE: &[Planted] = &[
     Planted::BatchCannotEnd,
     Planted::CeilingIgnored,
     Planted::RestOfBatchLost,
+    Planted::OverdueBundleWaits,
+    Planted::SpareWritesOnLoop,
 ];
 
 /// In `beyond`, clocks are worse than leases allow. Even there, all reads without a lease must be

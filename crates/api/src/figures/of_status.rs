@@ -68,6 +68,12 @@ fn consensus(figures: &mut Figures, status: &Status) {
     figures.gauge("commit_index", "Highest committed log index.", status.commit);
     figures.gauge("applied_index", "Highest applied log index.", status.applied);
     figures.counter("cold_reads_total", "Reads that had to wait for the disk.", status.cold_reads);
+    figures.counter(
+        "script_reruns_total",
+        "Times that scripts were too long for the loop, or needed the disk, and started again on \
+         another thread.",
+        status.script_reruns,
+    );
     figures.counter("engine_flushes_total", "Flushes of the disk engine.", status.engine_flushes);
     figures.counter(
         "engine_waited_reads_total",

@@ -20,8 +20,10 @@ use crate::serve::memory;
 
 const OPTIONS: &str = "_RJEM_MALLOC_CONF";
 /// A thread of the allocator gives free pages back, also while the node is idle. A page that is
-/// needed again within the decay time costs no fault.
-const FIXED: &str = "background_thread:true,max_background_threads:1,dirty_decay_ms:2000";
+/// needed again within the decay time costs no fault. Threads trim their caches less often than
+/// usual, which would be several times for each script.
+const FIXED: &str = "background_thread:true,max_background_threads:1,dirty_decay_ms:2000,\
+                     tcache_gc_incr_bytes:524288";
 /// What a thread frees in its arena is of no use to the threads of another one. With little memory
 /// that matters more than threads that wait for each other.
 const LITTLE_MEMORY_BYTES: u64 = 1 << 30;

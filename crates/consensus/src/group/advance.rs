@@ -7,7 +7,7 @@ use raft::{Ready, StateRole};
 
 use super::{Body, Committed, ENTRY_OVERHEAD, Group, HeldMessages, Outgoing, Output};
 use crate::configuration::{Change, Configuration};
-use crate::log::{Done, HardState, LogBatch, LogEntry, Ticket};
+use crate::log::{Done, HardState, Log, LogBatch, LogEntry, Ticket};
 use crate::observer::{Appended, GroupObserver, Moment};
 use crate::planted::{self, Planted};
 use crate::tail::SnapshotMark;
@@ -136,7 +136,8 @@ impl Group {
     }
 
     fn submit(&mut self, batch: LogBatch) -> Result<Ticket, LogFailed> {
-        self.log.borrow_mut().submit(batch).map_err(|error| LogFailed(error.to_string()))
+        let submit = if self.may_block_for(&batch) { Log::submit_here } else { Log::submit };
+        submit(&mut self.log.borrow_mut(), batch).map_err(|error| LogFailed(error.to_string()))
     }
 
     /// Keeps a follower's messages back until what they promise is durable.

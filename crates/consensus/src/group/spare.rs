@@ -4,8 +4,8 @@
 use raft::eraftpb::{Message, MessageType};
 use raft::{ProgressState, StateRole};
 
-use super::Group;
-use crate::NodeId;
+use super::{Group, Outgoing};
+use crate::{Index, NodeId};
 
 impl Group {
     /// Notes whether a quorum had the entries already that `message` acknowledges. Call it before
@@ -24,6 +24,23 @@ impl Group {
         // The leader counts in any case: it applies nothing before its own disk has it.
         if self.raw.store().configuration().has_quorum(|node| node == self.node || has(node.0)) {
             self.spare.push(NodeId(message.from));
+        }
+    }
+
+    /// On a leader: the commit index, and the last entry on its own disk. The entries between them
+    /// wait only for followers.
+    pub fn awaits_followers(&self) -> Option<(Index, Index)> {
+        let raft = &self.raw.raft;
+        let (commit, own) = (Index(raft.raft_log.committed), Index(raft.raft_log.persisted));
+        (raft.state == StateRole::Leader).then_some((commit, own))
+    }
+
+    /// Gives an append that was held back the present commit index. One of an earlier term keeps
+    /// its own: its entries may have been replaced since.
+    pub fn renew_commit(&self, append: &mut Outgoing) {
+        let (raft, message) = (&self.raw.raft, &mut append.message);
+        if (raft.state, raft.term) == (StateRole::Leader, message.term) {
+            message.commit = raft.raft_log.committed;
         }
     }
 

@@ -42,6 +42,12 @@ impl Latency {
         sorted.get(sorted.len() / 2).copied().unwrap_or_default()
     }
 
+    /// True when the latest few are mostly below `usual`, and all remembered ones below `worst`.
+    pub(super) fn is_within(&self, usual: Duration, worst: Duration) -> bool {
+        let quick = self.recent.iter().rev().take(LATELY).filter(|took| **took < usual).count();
+        quick > LATELY / 2 && self.recent.iter().all(|took| *took < worst)
+    }
+
     /// 99 of 100 remembered durations are not longer than this.
     pub(super) fn p99(&self) -> Duration {
         let mut sorted: Vec<_> = self.recent.iter().copied().collect();
@@ -65,6 +71,21 @@ mod tests {
         assert_eq!(latency.p99(), Duration::from_millis(253));
         assert_eq!(latency.last(), Duration::from_millis(255));
         assert_eq!(latency.count(), 257);
+    }
+
+    #[test]
+    fn a_disk_that_has_stalled_is_not_trusted_until_that_is_forgotten() {
+        let (mut latency, ms) = (Latency::default(), Duration::from_millis);
+        let mut is_quick_after = |count, took| {
+            (0..count).for_each(|_| latency.note(ms(took)));
+            latency.is_within(ms(2), ms(50))
+        };
+        assert!(!is_quick_after(1, 1));
+        assert!(is_quick_after(LATELY, 1));
+        assert!(!is_quick_after(LATELY / 2, 3));
+        assert!(!is_quick_after(1, 50));
+        assert!(!is_quick_after(REMEMBERED - 1, 1));
+        assert!(is_quick_after(1, 1));
     }
 
     #[test]

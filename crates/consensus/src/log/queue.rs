@@ -41,6 +41,12 @@ use crate::id::GroupId;
 /// them.
 const LAZY_BYTES_MAX: u64 = 64 * 1024;
 
+/// A write on the caller's thread has at most this size. Beside a larger one there is enough to
+/// apply meanwhile.
+const HERE_BYTES_MAX: u32 = 4 * 1024;
+/// It also needs a disk whose writes usually take less than the first, and lately never the second.
+const HERE_TIMES: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
+
 type Groups = BTreeMap<GroupId, GroupIndex>;
 type Answer = (Box<Writer>, Written);
 type Revised = (Box<SegmentFiles>, Result<Option<OpenSegment>, LogError>);
@@ -94,6 +100,8 @@ pub(super) struct WriteQueue {
     pub(super) segments: Segments,
     /// Why the log is closed.
     pub(super) failure: Option<WriteFailure>,
+    /// The caller of the present step lets a write block its thread.
+    pub(super) may_block: bool,
     clock: Arc<dyn Clock>,
     config: LogConfig,
     write_lane: Box<dyn Lane>,
@@ -168,6 +176,7 @@ impl WriteQueue {
             dir: dir.to_owned(),
             segments: start.segments,
             failure: None,
+            may_block: false,
             clock,
             config,
             write_lane: env.tasks.lane("log"),
@@ -370,11 +379,15 @@ impl WriteQueue {
         let (sender, receiver) = oneshot::channel();
         self.writer = WriterState::Busy(receiver);
         self.writing_since = Some(self.clock.now());
-        self.write_lane.submit(Box::new(move || {
+        let is_short = self.may_block
+            && job.end - job.start.at.offset <= HERE_BYTES_MAX
+            && self.writes.is_within(HERE_TIMES.0, HERE_TIMES.1);
+        let write = Box::new(move || {
             let written = writer.write(job);
             // If the log was dropped meanwhile, nobody needs the answer.
             drop(sender.send((writer, written)));
-        }));
+        });
+        if is_short { self.write_lane.run_here(write) } else { self.write_lane.submit(write) }
     }
 
     fn next_job(&mut self, groups: &mut Groups) -> Option<Box<WriteJob>> {

@@ -129,8 +129,12 @@ impl Header {
             &[0; 4],
             &[],
         ];
-        let bytes = fields.into_iter().flatten();
-        out.iter_mut().zip(bytes).for_each(|(to, from)| *to = *from);
+        let mut rest = out.as_mut_slice();
+        for field in fields {
+            let place;
+            (place, rest) = rest.split_at_mut(field.len());
+            place.copy_from_slice(field);
+        }
         let crc = salted_crc(place, out.split_at(4).1);
         out.iter_mut().zip(crc.to_le_bytes()).for_each(|(to, from)| *to = from);
         out

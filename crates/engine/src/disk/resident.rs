@@ -139,13 +139,13 @@ impl Resident {
         need.only_replaced && self.marks.of(&need.key).is_some()
     }
 
-    /// True when memory knows the record of `key`, or that there is none.
-    pub(super) fn knows(&self, key: &[u8]) -> bool {
+    /// True when the record of `key` is known, or that there is none, without a search of the
+    /// overlays.
+    pub(super) fn knows_at_once(&self, key: &[u8]) -> bool {
         self.base_is_empty.get()
             || self.ranges.of_key(key).is_some()
             || self.cache.knows(key)
             || self.held.get(key).is_some()
-            || self.layers().any(|layer| matches!(layer.get(key), Ok(Some(_))))
     }
 
     /// True when an overlay has the newest record of `key`.

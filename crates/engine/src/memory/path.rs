@@ -16,6 +16,9 @@ use super::fingerprint::hash_of;
 const LEVELS_MAX: u32 = 7;
 /// How many paths are remembered. Keys that are expected together rarely share a place.
 const PATHS: usize = 1024;
+/// The same while a tree has few records. Each trial makes such a tree.
+const FIRST_PATHS: usize = 32;
+const FEW_RECORDS: u64 = 64;
 /// Keys that agree in this many bytes are of one run: records of one kind in one collection.
 const RUN_BYTES: usize = 10;
 
@@ -65,16 +68,27 @@ pub(super) fn finger_hash(key: &[u8]) -> u64 {
 /// free place has the hash 0. So a key with that hash gets a wrong path, which its user notices.
 #[derive(Debug)]
 pub(super) struct Paths {
-    by_key: Box<[Cell<(u64, Path)>; PATHS]>,
+    by_key: Box<[Cell<(u64, Path)>]>,
     /// The path to the leaf that was located last, for any keys that come in order.
     pub(super) last: Cell<Path>,
 }
 
 impl Paths {
-    /// No paths.
+    /// No paths, and places for a few.
     pub(super) fn new() -> Self {
-        let by_key = Box::new([const { Cell::new((0, Path(0))) }; PATHS]);
-        Self { by_key, last: Cell::default() }
+        Self::with_places(FIRST_PATHS)
+    }
+
+    fn with_places(count: usize) -> Self {
+        Self { by_key: vec![Cell::default(); count].into(), last: Cell::default() }
+    }
+
+    /// The tree has grown to this many records.
+    #[inline]
+    pub(super) fn fit(&mut self, records: u64) {
+        if self.by_key.len() < PATHS && records > FEW_RECORDS {
+            *self = Self::with_places(PATHS);
+        }
     }
 
     /// Remembers the path to the key with `hash`.
@@ -91,8 +105,12 @@ impl Paths {
     }
 
     #[inline]
-    #[expect(clippy::indexing_slicing, clippy::cast_possible_truncation, reason = "below `PATHS`")]
+    #[expect(
+        clippy::indexing_slicing,
+        clippy::cast_possible_truncation,
+        reason = "below the length"
+    )]
     fn place(&self, hash: u64) -> &Cell<(u64, Path)> {
-        &self.by_key[(hash >> (u64::BITS - PATHS.ilog2())) as usize]
+        &self.by_key[(hash >> (u64::BITS - PATHS.ilog2())) as usize & (self.by_key.len() - 1)]
     }
 }

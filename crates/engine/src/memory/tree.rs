@@ -169,9 +169,12 @@ impl Tree {
             leaf.replace(at, value, &mut self.books);
         } else if !leaf.is_full() {
             leaf.insert(probe, value, &mut self.books);
-        } else if let Some(split) =
-            insert_below(&mut self.root, path, probe, value, &mut self.books)
-        {
+        } else {
+            self.paths.fit(self.books.live.records);
+            let Some(split) = insert_below(&mut self.root, path, probe, value, &mut self.books)
+            else {
+                return;
+            };
             let old_root = std::mem::replace(&mut self.root, empty_root());
             self.root = SharedNode::new(Node::Inner(Inner::above(old_root, split)));
             self.books.live.inners += 1;

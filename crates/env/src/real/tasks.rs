@@ -117,6 +117,10 @@ impl Lane for RealLane {
         // hide the first.
         assert!(sent || thread::panicking(), "the lane has ended: a job on it panicked");
     }
+
+    fn run_here(&self, job: Job) {
+        job();
+    }
 }
 
 impl Drop for RealLane {

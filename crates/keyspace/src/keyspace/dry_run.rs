@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use quorate_api::{Args, Reply, Spec};
-use quorate_engine::{Diversion, EngineError, Fetched, Lent, MemoryEngine, Scratch, View};
+use quorate_engine::{Diversion, Engine, EngineError, Fetched, Lent, MemoryEngine, Scratch, View};
 
 use crate::context::budget::Budget;
 use crate::keyspace::Keyspace;
@@ -30,6 +30,16 @@ pub struct DryRun {
     keyspace: Keyspace,
     /// Filled when the layer is dropped.
     fetched: Arc<Mutex<Fetched>>,
+}
+
+/// An empty engine, which takes the place of the real one while a dry run has that.
+#[derive(Default)]
+pub(super) struct StandIn(Option<Box<dyn Engine>>);
+
+impl std::fmt::Debug for StandIn {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("StandIn")
+    }
 }
 
 impl DryRun {
@@ -75,12 +85,14 @@ impl Keyspace {
     /// # Panics
     /// Within an entry.
     pub fn dry_run_here<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> T {
-        let (lent, home) = Lent::new(self.store.replace_engine(Box::new(MemoryEngine::new())));
+        let stand_in = self.stand_in.0.take().unwrap_or_else(|| Box::new(MemoryEngine::new()));
+        let (lent, home) = Lent::new(self.store.replace_engine(stand_in));
         let mut run = self.dry_run_on(Box::new(lent), None);
         let result = work(&mut run.keyspace);
         self.store.meter().add(run.keyspace.spent());
         drop(run);
-        self.store.replace_engine(home.take().expect("a dry run gives the engine back"));
+        let engine = home.take().expect("a dry run gives the engine back");
+        self.stand_in.0 = Some(self.store.replace_engine(engine));
         result
     }
 

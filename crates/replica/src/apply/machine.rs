@@ -99,6 +99,8 @@ pub struct Machine {
     pub(crate) more_to_clean: bool,
     /// How much views may keep when a placed read takes another. It changes no state.
     pub(crate) held_bytes_max: u64,
+    /// The last entry that was tried on this thread. Its records are in the processor's cache.
+    pub(crate) tried_on_loop: Index,
 }
 
 /// The most that [`Machine::held_bytes_max`] is, whatever the limit of memory.
@@ -123,6 +125,7 @@ impl Machine {
             keyspace,
             configuration: Configuration::default(),
             applied_term: Term(0),
+            tried_on_loop: Index(0),
             spans: Vec::new(),
             checkpoints: VecDeque::new(),
             writes: 0,
@@ -145,6 +148,7 @@ impl Machine {
     /// read-only copy.
     pub(crate) fn read_only_copy(&self) -> Option<Self> {
         self.keyspace.read_only_copy().map(|keyspace| Self {
+            tried_on_loop: Index(0),
             keyspace,
             catalog: self.catalog.clone(),
             configuration: self.configuration.clone(),
@@ -524,7 +528,7 @@ impl Machine {
     /// Called before each part is read: tells the keyspace, every few parts, what the next ones
     /// will ask for.
     pub(crate) fn hint(&self, parts: &mut Parts<'_>) {
-        if parts.read_ahead() {
+        if self.tried_on_loop != self.applied().next() && parts.read_ahead() {
             self.keyspace.expect(parts.upcoming());
         }
     }

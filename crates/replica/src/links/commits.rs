@@ -35,6 +35,15 @@ impl Commits {
         self.owed.insert(node, index);
     }
 
+    pub(super) fn is_owed(&self, node: NodeId) -> bool {
+        self.owed.contains_key(&node)
+    }
+
+    /// True while clients of this node wait for any change.
+    pub(crate) fn is_asking(&self) -> bool {
+        self.asked.is_some()
+    }
+
     /// `node` has asked for all commits.
     pub(crate) fn add_watching(&mut self, node: NodeId, now: Mono) {
         self.watching.entry(node).or_default().0 = now;
@@ -42,6 +51,7 @@ impl Commits {
 
     pub(crate) fn on_tick(&mut self, now: Mono) {
         self.watching.retain(|_, (since, _)| now.since(*since) < WATCHING_TIME);
+        self.asked.take_if(|(_, at)| now.since(*at) >= WATCHING_TIME);
     }
 
     /// True if it is time to ask `leader` for all commits.

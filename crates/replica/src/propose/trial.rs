@@ -123,7 +123,7 @@ pub(crate) fn make_entry(
                 out: Vec::with_capacity(input.len() + 256),
                 carrier: inputs.clients.map(Blocked::carrier),
                 served: Served::default(),
-                reply: Vec::new(),
+                reply: Vec::with_capacity(256),
                 requests: 0,
                 origin: None,
                 ending: None,
@@ -195,7 +195,7 @@ impl Run<'_, '_, '_, '_> {
     fn run(&mut self, mut scripts: usize) -> Result<(), Break> {
         let input = self.input;
         let bytes = |range| input.get(range).unwrap_or_default();
-        let (timestamp_ms, seed, mut parts) = Parts::of_entry(input, Vec::new())?;
+        let (timestamp_ms, seed, mut parts) = Parts::of_entry(input, Vec::with_capacity(64))?;
         let index = self.calls.borrow().keyspace.applied() + 1;
         self.calls.borrow_mut().keyspace.begin(Moment { index, timestamp_ms, seed });
         let mut start = parts.position();
@@ -208,7 +208,8 @@ impl Run<'_, '_, '_, '_> {
             if self.inputs.is_given_up.load(Ordering::Relaxed) {
                 return Err(EngineError::from(Deferral::Cancelled).into());
             }
-            if parts.read_ahead() {
+            // The keys of a lone script are few, and it may not even use them.
+            if commands > 1 && parts.read_ahead() {
                 self.calls.borrow().keyspace.expect(parts.upcoming());
             }
             let name_end = parts.position();

@@ -14,7 +14,6 @@ use bytes::Bytes;
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{Group, Index, Term};
 use quorate_env::Mono;
-use quorate_script::Interpreter;
 
 use crate::apply::error::ApplyError;
 use crate::apply::prefetch::fetch_named;
@@ -26,7 +25,7 @@ use crate::propose::free_space::{self, FreeSpace};
 use crate::propose::trial::Blocked;
 use crate::propose::trial::{self, Inputs, Made};
 use crate::scripts::node::ScriptNode;
-use crate::scripts::{Scripts, limits};
+use crate::scripts::{Scripts, limited, limits};
 use crate::write::batch::{Taken, Writes};
 
 /// How often members are told that their batches wait for a script.
@@ -113,8 +112,7 @@ impl Scripts {
         let (format, Local { env, machine, .. }) = (on.format(), &mut *on);
         let time_us = env.clock.wall_us().max(self.time_us.get());
         self.time_us.set(time_us);
-        let lua = self.lua.get_or_insert_with(|| Interpreter::new(limits));
-        lua.set_limits(limits);
+        let lua = limited(&mut self.lua, limits);
         let inputs = Inputs {
             loop_since: Some((&*env.clock, env.clock.now())),
             killed: &AtomicBool::new(false),
@@ -132,6 +130,7 @@ impl Scripts {
             self.try_elsewhere(on, taken, plan);
             return None;
         }
+        machine.tried_on_loop = last.0.next();
         Some(Outcome { taken, made: made.map(Some) })
     }
 
@@ -156,6 +155,7 @@ impl Scripts {
     /// Starts the trial again on the lane.
     fn try_elsewhere(&mut self, on: &Local, taken: Taken, plan: Plan) {
         let count = taken.scripts();
+        self.on_lane += u64::from(count > 0);
         let Trying { number, killed, is_given_up, .. } = self.begin(on, taken, None);
         let (number, asked, dropped) = (*number, Arc::clone(killed), Arc::clone(is_given_up));
         let (dry_run, format) = (on.keyspace().dry_run(), on.format());
@@ -178,8 +178,9 @@ impl Scripts {
                 node: &node,
             };
             let (made, fetched) = dry_run.run(|keyspace| {
-                let mut lua = Interpreter::new(limits);
-                trial::make_entry(keyspace, &mut lua, &bytes, count, &inputs)
+                node.shared.lane_lua.with(|lua| {
+                    trial::make_entry(keyspace, limited(lua, limits), &bytes, count, &inputs)
+                })
             });
             Job::Tried { number, made: Box::new(made), fetched }
         });

@@ -100,6 +100,8 @@ pub(crate) struct DeferredReads {
     long: Option<u64>,
     /// How many reads have had to wait for the disk.
     pub(crate) cold: u64,
+    /// Reads with scripts that have gone to their lane.
+    pub(crate) with_scripts: u64,
 }
 
 impl DeferredReads {
@@ -117,6 +119,7 @@ impl DeferredReads {
         waiter.leave_for_lane();
         self.cold += u64::from(cause == Deferral::NotInMemory);
         if let Some(scripts) = scripts {
+            self.with_scripts += 1;
             let batch = ReadBatch::of(waiter, part, since);
             return self.start(on, Route::Scripts(Box::new(scripts)), batch, now_ms, None);
         }
@@ -310,7 +313,7 @@ fn answer(
         let read = |db, spec, args: Args<'_>| frozen.read(budget, now_ms, db, spec, args);
         let outcome = if let Route::Scripts(scripts) = &mut route {
             let state = ReadState { read: &read, code: frozen.code(), budget, on_loop: None };
-            scripts.run(&mut None, &state, (&part, &parts))
+            scripts.run_on_lane(&state, (&part, &parts))
         } else {
             outcome_of(&part, budget, |one| read(one.db, one.spec, parts.args(one)))
         };

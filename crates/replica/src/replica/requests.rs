@@ -120,6 +120,7 @@ impl Replica {
 
     /// The client of this pipeline has gone.
     pub fn session_left(&mut self, pipeline: &Pipeline) {
+        self.clients = self.clients.saturating_sub(1);
         self.tickets.session_left(&mut self.local, pipeline);
     }
 
@@ -162,6 +163,12 @@ impl Replica {
     pub fn open_session(&self) -> Pipeline {
         let owned = if self.keyspace().may_be_cold() { Owned::All } else { Owned::Remade };
         Pipeline::weighing(self.reads.untaken.clone(), owned)
+    }
+
+    /// As [`Replica::open_session`], for a client. [`Replica::session_left`] must follow.
+    pub fn open_for_client(&mut self) -> Pipeline {
+        self.clients += 1;
+        self.open_session()
     }
 
     /// Changes this node's own limit.

@@ -19,9 +19,9 @@ pub(crate) const ENTRY_RECORDS: u64 = 128 * 1024;
 /// All scripts of an entry, or all reading scripts of a turn, may spend this much.
 pub(crate) const RECORDS_MAX: u64 = 2 * ENTRY_RECORDS;
 
-/// The same two limits by the clock, for work that is slower than it counts. They are far below the
-/// time after which others miss a leader.
-const SCRIPT_TIME_MAX: Duration = Duration::from_millis(5);
+/// A limit by the clock, for work that is slower than it counts. It is far below the time after
+/// which others miss a leader. A shorter one would move scripts to a lane only because the thread
+/// had to wait for a processor.
 pub(crate) const TIME_MAX: Duration = Duration::from_millis(50);
 
 /// The budget of one script on the loop.
@@ -37,8 +37,7 @@ impl<'a> ScriptBudget<'a> {
     /// For a script that begins now. The first one of its entry or its reads began at `since`.
     pub(crate) fn new(keyspace: &Keyspace, (clock, since): (&'a dyn Clock, Mono)) -> Self {
         let records_max = (keyspace.spent().records + SCRIPT_RECORDS_MAX).min(RECORDS_MAX);
-        let until = (clock.now() + SCRIPT_TIME_MAX).min(since + TIME_MAX);
-        Self { clock, records_max, until, was_asked: false }
+        Self { clock, records_max, until: since + TIME_MAX, was_asked: false }
     }
 
     /// Counts a call, and the commands before it.

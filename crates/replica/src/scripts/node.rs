@@ -15,6 +15,7 @@ use quorate_script::{CompiledLibraries, Flags, Halt, QUESTION_STEPS};
 use crate::listeners::{Inquirer, Listeners};
 use crate::local::Local;
 use crate::scripts::code::{Code, Wanted};
+use crate::scripts::lane_lua::LaneLua;
 use crate::scripts::running_functions::RunningFunctions;
 
 /// What the loop and the lanes of a node have in common for scripts.
@@ -23,6 +24,7 @@ pub(crate) struct Shared {
     pub(crate) counts: CallCounts,
     pub(crate) libraries: CompiledLibraries,
     pub(crate) running: RunningFunctions,
+    pub(crate) lane_lua: LaneLua,
 }
 
 /// The calls of each command by scripts, and how many have failed. Lanes count, too.
@@ -91,7 +93,7 @@ impl ScriptNode {
             used_bytes: 0,
             max_bytes: u64::MAX,
             policy: quorate_api::EvictionPolicy::NoEviction,
-            calls: RefCell::default(),
+            calls: RefCell::new(Vec::with_capacity(16)),
             shared,
         }
     }

@@ -19,7 +19,7 @@ use crate::scripts::budget::{RECORDS_MAX, ScriptBudget, TIME_MAX};
 use crate::scripts::code::{Wanted, reply_to};
 use crate::scripts::context::{Called, ScriptContext};
 use crate::scripts::node::ScriptNode;
-use crate::scripts::{Scripts, limits};
+use crate::scripts::{Scripts, limited, limits};
 
 /// The state that a read with scripts sees.
 pub(crate) struct ReadState<'a> {
@@ -81,8 +81,17 @@ impl Scripts {
 }
 
 impl ScriptRead {
+    /// Executes `part` with the VM of this lane.
+    pub(crate) fn run_on_lane(
+        &mut self,
+        state: &ReadState<'_>,
+        part: (&Part, &Parts<'_>),
+    ) -> Result<Read, EngineError> {
+        self.node.shared.lane_lua.clone().with(|lua| self.run(lua, state, part))
+    }
+
     /// Executes `part`. `lua` is made for the first script.
-    pub(crate) fn run(
+    fn run(
         &mut self,
         lua: &mut Option<Interpreter>,
         state: &ReadState<'_>,
@@ -120,8 +129,7 @@ impl ScriptRead {
         let (node, killed, seed) = (&self.node, self.killed.as_deref(), self.seed);
         self.seed = seed.wrapping_add(1);
         let caller = Caller { state, node, around, budget, killed, seed, why: None };
-        let lua = lua.get_or_insert_with(|| Interpreter::new(self.limits));
-        lua.set_limits(self.limits);
+        let lua = limited(lua, self.limits);
         let library = |function: &_| state.code.library_of(function);
         let (ran, caller) = lua.session(|lua| code.run(lua, invocation, library, (node, caller)));
         ran.map(Read::Reply)

@@ -1,22 +1,26 @@
-//! Appends for followers that no commit waits for are sent in bundles.
+//! Appends for followers that no commit waits for are sent in bundles (`docs/decisions/0061`).
 //!
 //! A follower pays for each append with a sync and several wake-ups, and hardly more for several
-//! that arrive together. So a spare follower gets appends at most once per [`BUNDLE_TIME`]. Raft
-//! allows any delay. If a prompt follower stalls, the next bundle commits what waits, and its
-//! receiver is the prompt one from then on.
+//! that arrive together. So a spare follower gets its appends with the next heartbeat. Raft allows
+//! any delay. If a prompt follower stalls, the bundle goes after [`OVERDUE`] and commits what
+//! waits. Its receiver is the prompt one from then on.
 
 use std::collections::BTreeMap;
 use std::task::Context;
 use std::time::Duration;
 
-use quorate_consensus::NodeId;
+use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::{Index, NodeId};
 use quorate_env::Mono;
 use quorate_env::clock::{Clock, Sleep};
 
-/// The longest that an append is held back.
-const BUNDLE_TIME: Duration = Duration::from_millis(4);
-/// The most appends of a bundle. Far fewer than may be unanswered, or Raft would stop sending.
-const BUNDLE_APPENDS: usize = 16;
+/// A commit is overdue so long after the leader's own disk has the entry. Counted from the
+/// proposal, each one would be overdue on a slow disk.
+const OVERDUE: Duration = Duration::from_millis(4);
+/// Each read round is a heartbeat, too. Heartbeats take a bundle along at most this often.
+const HEARTBEAT_PAUSE: Duration = Duration::from_millis(4);
+/// The most appends of a bundle. Half of those that may be unanswered, or Raft would stop sending.
+const BUNDLE_APPENDS: usize = 32;
 /// A bundle with this many bytes goes at once: its sync is a small part of its cost.
 const BUNDLE_BYTES: usize = 128 * 1024;
 /// For how long a follower gets no bundles after one of its clients needed the leader. Such clients
@@ -26,20 +30,21 @@ const HURRY_TIME: Duration = Duration::from_secs(1);
 /// The appends that are held back, by follower.
 pub(crate) struct Bundles<T> {
     followers: BTreeMap<NodeId, Bundle<T>>,
+    /// Ends when the commit of this entry is overdue.
+    timer: Option<(Index, Sleep)>,
 }
 
 struct Bundle<T> {
     appends: Vec<T>,
     bytes: usize,
-    /// When the next bundle may go.
-    due: Mono,
-    timer: Option<Sleep>,
+    /// When the last bundle went.
+    sent_at: Mono,
     hurried_until: Mono,
 }
 
 impl<T> Bundles<T> {
     pub(crate) fn new() -> Self {
-        Self { followers: BTreeMap::new() }
+        Self { followers: BTreeMap::new(), timer: None }
     }
 
     /// Adds an append for `to`; `waiting_bytes` is its size if it may wait. Moves what must go now
@@ -56,8 +61,33 @@ impl<T> Bundles<T> {
         bundle.appends.push(append);
         bundle.bytes += waiting_bytes.unwrap_or(BUNDLE_BYTES);
         let is_full = bundle.bytes >= BUNDLE_BYTES || bundle.appends.len() >= BUNDLE_APPENDS;
-        if is_full || now >= bundle.due || now < bundle.hurried_until {
+        if is_full || now < bundle.hurried_until {
             bundle.release(now, out);
+        }
+    }
+
+    /// A heartbeat wakes `node` anyway: moves its bundle to `out`.
+    pub(crate) fn heartbeat(&mut self, node: NodeId, clock: &dyn Clock, out: &mut Vec<T>) {
+        let Some(bundle) = self.followers.get_mut(&node).filter(|it| !it.appends.is_empty()) else {
+            return;
+        };
+        let now = clock.now();
+        if now >= bundle.sent_at + HEARTBEAT_PAUSE {
+            bundle.release(now, out);
+        }
+    }
+
+    /// Moves the bundles of the followers that are `wanted` to `out`.
+    pub(crate) fn release(
+        &mut self,
+        wanted: impl Fn(NodeId) -> bool,
+        clock: &dyn Clock,
+        out: &mut Vec<T>,
+    ) {
+        for (node, bundle) in &mut self.followers {
+            if !bundle.appends.is_empty() && wanted(*node) {
+                bundle.release(clock.now(), out);
+            }
         }
     }
 
@@ -68,25 +98,35 @@ impl<T> Bundles<T> {
         bundle.release(now, out);
     }
 
-    /// Moves the bundles whose time is over to `out`; `cx` is woken for the others.
-    pub(crate) fn poll(&mut self, clock: &dyn Clock, cx: &mut Context<'_>, out: &mut Vec<T>) {
-        for bundle in self.followers.values_mut().filter(|bundle| !bundle.appends.is_empty()) {
-            let timer = bundle.timer.get_or_insert_with(|| clock.sleep_until(bundle.due));
-            if timer.as_mut().poll(cx).is_ready() {
-                bundle.release(clock.now(), out);
-            }
+    /// Moves all bundles to `out` if a commit is overdue; `cx` is woken when one will be. `own` is
+    /// the last entry on the leader's disk.
+    pub(crate) fn poll(
+        &mut self,
+        (commit, own): (Index, Index),
+        clock: &dyn Clock,
+        cx: &mut Context<'_>,
+        out: &mut Vec<T>,
+    ) {
+        self.timer.take_if(|(awaited, _)| *awaited <= commit);
+        if own <= commit || self.followers.values().all(|bundle| bundle.appends.is_empty()) {
+            return;
+        }
+        let (_, timer) = self.timer.get_or_insert_with(|| (own, clock.sleep(OVERDUE)));
+        if !planted::is(Planted::OverdueBundleWaits) && timer.as_mut().poll(cx).is_ready() {
+            self.timer = None;
+            self.release(|_| true, clock, out);
         }
     }
 
     /// The link to `node` is down. Moves all bundles to `out`: commits may need them now.
-    pub(crate) fn lose(&mut self, node: NodeId, now: Mono, out: &mut Vec<T>) {
-        self.followers.values_mut().for_each(|bundle| bundle.release(now, out));
+    pub(crate) fn lose(&mut self, node: NodeId, clock: &dyn Clock, out: &mut Vec<T>) {
+        self.release(|_| true, clock, out);
         self.followers.remove(&node);
     }
 
     fn of(&mut self, node: NodeId) -> &mut Bundle<T> {
-        let (due, hurried_until) = Default::default();
-        let empty = Bundle { appends: Vec::new(), bytes: 0, due, timer: None, hurried_until };
+        let (sent_at, hurried_until) = Default::default();
+        let empty = Bundle { appends: Vec::new(), bytes: 0, sent_at, hurried_until };
         self.followers.entry(node).or_insert(empty)
     }
 }
@@ -94,7 +134,7 @@ impl<T> Bundles<T> {
 impl<T> Bundle<T> {
     fn release(&mut self, now: Mono, out: &mut Vec<T>) {
         out.append(&mut self.appends);
-        (self.bytes, self.due, self.timer) = (0, now + BUNDLE_TIME, None);
+        (self.bytes, self.sent_at) = (0, now);
     }
 }
 
@@ -107,66 +147,86 @@ mod tests {
     const SPARE: NodeId = NodeId(3);
     const START: Mono = Mono(Duration::from_secs(5));
 
-    /// A clock whose timers are all due.
-    struct Late;
+    /// A clock that stands still, so long after the start. Its timers are all due.
+    struct At(Duration);
 
-    impl Clock for Late {
+    impl Clock for At {
         fn now(&self) -> Mono {
-            START + BUNDLE_TIME
+            START + self.0
         }
         fn wall_ms(&self) -> u64 {
             0
         }
-        fn sleep_until(&self, at: Mono) -> Sleep {
-            assert_eq!(at, self.now());
+        fn sleep_until(&self, _: Mono) -> Sleep {
             Box::pin(std::future::ready(()))
         }
     }
 
-    /// Append 1 has gone, 2 and 3 are held back.
-    fn holding() -> (Bundles<usize>, Vec<usize>) {
-        let (mut bundles, mut out) = (Bundles::new(), Vec::new());
-        (1..=3).for_each(|append| bundles.add(SPARE, append, Some(10), START, &mut out));
-        assert_eq!(out, [1], "the first append after a pause goes at once");
-        (bundles, out)
+    /// Adds the append of entry `index`.
+    fn add((bundles, out): &mut (Bundles<u64>, Vec<u64>), index: u64, bytes: Option<usize>) {
+        bundles.add(SPARE, index, bytes, START, out);
+    }
+
+    /// Appends 1 to 3 are held back.
+    fn holding() -> (Bundles<u64>, Vec<u64>) {
+        let mut both = (Bundles::new(), Vec::new());
+        (1..=3).for_each(|index| add(&mut both, index, Some(10)));
+        assert!(both.1.is_empty());
+        both
     }
 
     #[test]
-    fn the_last_bundle_goes_when_its_time_is_over() {
-        let (mut bundles, mut out) = holding();
-        bundles.poll(&Late, &mut Context::from_waker(Waker::noop()), &mut out);
-        assert_eq!(out, [1, 2, 3]);
+    fn a_bundle_goes_when_a_commit_has_waited_for_followers_for_too_long() {
+        let goes = |commit, own| {
+            let ((mut bundles, mut out), cx) = (holding(), &mut Context::from_waker(Waker::noop()));
+            bundles.poll((Index(commit), Index(own)), &At(OVERDUE), cx, &mut out);
+            out == [1, 2, 3]
+        };
+        assert!(goes(2, 3));
+        assert!(!goes(3, 3), "all are committed");
+        assert!(!goes(2, 2), "the leader's own disk is late");
+    }
+
+    #[test]
+    fn a_heartbeat_takes_the_bundle_along_unless_one_has_just_gone() {
+        let mut both = holding();
+        both.0.heartbeat(SPARE, &At(Duration::ZERO), &mut both.1);
+        add(&mut both, 4, Some(10));
+        both.0.heartbeat(SPARE, &At(HEARTBEAT_PAUSE / 2), &mut both.1);
+        assert_eq!(both.1, [1, 2, 3]);
+        both.0.heartbeat(SPARE, &At(HEARTBEAT_PAUSE), &mut both.1);
+        assert_eq!(both.1, [1, 2, 3, 4]);
     }
 
     #[test]
     fn an_urgent_or_large_append_takes_those_before_it_along() {
-        for waiting_bytes in [None, Some(BUNDLE_BYTES)] {
-            let (mut bundles, mut out) = holding();
-            bundles.add(SPARE, 4, waiting_bytes, START, &mut out);
-            assert_eq!(out, [1, 2, 3, 4]);
+        for bytes in [None, Some(BUNDLE_BYTES)] {
+            let mut both = holding();
+            add(&mut both, 4, bytes);
+            assert_eq!(both.1, [1, 2, 3, 4]);
         }
     }
 
     #[test]
     fn a_bundle_has_a_limited_number_of_appends() {
-        let (mut bundles, mut out) = holding();
-        (0..BUNDLE_APPENDS).for_each(|append| bundles.add(SPARE, append, Some(0), START, &mut out));
-        assert_eq!(out.len(), 1 + BUNDLE_APPENDS);
+        let mut both = holding();
+        (4..=BUNDLE_APPENDS as u64 + 1).for_each(|index| add(&mut both, index, Some(0)));
+        assert_eq!(both.1.len(), BUNDLE_APPENDS);
     }
 
     #[test]
     fn a_follower_with_clients_gets_every_append_at_once() {
-        let (mut bundles, mut out) = holding();
-        bundles.hurry(SPARE, START, &mut out);
-        assert_eq!(out, [1, 2, 3]);
-        bundles.add(SPARE, 4, Some(10), START, &mut out);
-        assert_eq!(out, [1, 2, 3, 4]);
+        let mut both = holding();
+        both.0.hurry(SPARE, START, &mut both.1);
+        assert_eq!(both.1, [1, 2, 3]);
+        add(&mut both, 4, Some(10));
+        assert_eq!(both.1, [1, 2, 3, 4]);
     }
 
     #[test]
     fn nothing_is_held_back_when_the_prompt_follower_is_lost() {
         let (mut bundles, mut out) = holding();
-        bundles.lose(NodeId(2), START, &mut out);
+        bundles.lose(NodeId(2), &At(Duration::ZERO), &mut out);
         assert_eq!(out, [1, 2, 3]);
     }
 }

@@ -11,12 +11,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use mlua::chunk::ChunkMode;
-use mlua::{Function, RegistryKey, Table, Value};
+use mlua::{Function, Table, Value};
 use quorate_api::functions::{self, Definition, Library};
 use quorate_api::limits::LIBRARIES_BYTES_MAX;
 use quorate_api::{Reply, ReplyError};
 
-use super::{Failed, START_STEPS, Session, Vm, is_no_memory};
+use super::{BYTECODE_STEPS, Failed, Kept, START_STEPS, Session, Vm, is_no_memory};
 use crate::bytecode::{self, Findings};
 use crate::cache::Cache;
 use crate::failure;
@@ -29,8 +29,6 @@ use crate::shebang::refusal;
 
 /// The work that the top level of a library may take. Redis gives it half a second.
 const LOAD_STEPS_MAX: usize = 500_000_000;
-/// Reading or writing a byte of bytecode. That can't be halted, so it is charged before.
-const BYTECODE_STEPS: usize = 2;
 
 /// A compiled library, outside of any VM.
 struct Compiled {
@@ -39,7 +37,7 @@ struct Compiled {
 }
 
 /// The compiled libraries that the VMs of a node share, by the SHA-1 of their code. A large library
-/// takes too long to compile on the loop, and a lane has a new VM for each job.
+/// takes too long to compile on the loop, so the loop takes what a lane has compiled.
 #[derive(Clone, Default)]
 pub struct CompiledLibraries(Arc<Mutex<Cache<Arc<Compiled>>>>);
 
@@ -53,14 +51,6 @@ impl fmt::Debug for CompiledLibraries {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("CompiledLibraries").finish_non_exhaustive()
     }
-}
-
-/// A library in a VM.
-pub(super) struct Kept {
-    /// The table of its callbacks if they keep no state, or else its chunk.
-    value: RegistryKey,
-    /// None of its strings or tables is much larger.
-    largest_bytes: usize,
 }
 
 /// A function to call.

@@ -54,11 +54,13 @@ pub(crate) struct Life {
     pub(crate) host: HostId,
     pub(crate) incarnation: u64,
     dead: AtomicBool,
+    /// Its tasks wait for a job that one of them runs.
+    pub(crate) is_blocked: AtomicBool,
 }
 
 impl Life {
     pub(crate) fn new(host: HostId, incarnation: u64) -> Self {
-        Self { host, incarnation, dead: AtomicBool::new(false) }
+        Self { host, incarnation, dead: AtomicBool::new(false), is_blocked: AtomicBool::new(false) }
     }
 
     pub(crate) fn is_dead(&self) -> bool {

@@ -4,6 +4,7 @@
 //! list of this thread, until the executor takes it after the poll, on the same thread.
 
 use std::cell::RefCell;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -85,6 +86,17 @@ impl Lane for SimLane {
         if !was_busy {
             self.shared.schedule_job(&self.queue);
         }
+    }
+
+    /// The job takes as long as on the lane, and no task of its process runs meanwhile.
+    fn run_here(&self, job: Job) {
+        let life = Arc::clone(&self.queue.life);
+        life.is_blocked.store(true, Ordering::Relaxed);
+        self.shared.count(&format!("on the loop: {}", self.queue.name));
+        self.submit(Box::new(move || {
+            job();
+            life.is_blocked.store(false, Ordering::Relaxed);
+        }));
     }
 }
 

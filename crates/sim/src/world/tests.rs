@@ -182,7 +182,7 @@ fn lane_of_a_host_that_wakes_up_early_goes_on() {
     world.start(host, |env| {
         Box::pin(async move {
             let lane = env.tasks.lane("work");
-            lane.submit(Box::new(move || seen.store(true, std::sync::atomic::Ordering::Relaxed)));
+            lane.submit(Box::new(move || seen.store(true, Ordering::Relaxed)));
             std::future::pending::<()>().await;
         })
     });
@@ -190,10 +190,10 @@ fn lane_of_a_host_that_wakes_up_early_goes_on() {
     world.pause(host, Duration::from_secs(3_600), Pause::Process);
     world.pause(host, ms(100), Pause::Process);
     world.run_for(ms(500));
-    assert!(!done.load(std::sync::atomic::Ordering::Relaxed), "the longer pause lasts");
+    assert!(!done.load(Ordering::Relaxed), "the longer pause lasts");
     world.resume(host);
     world.run_for(ms(1));
-    assert!(done.load(std::sync::atomic::Ordering::Relaxed));
+    assert!(done.load(Ordering::Relaxed));
 }
 
 #[test]

@@ -38,6 +38,7 @@ mod scrub;
 mod sim;
 mod slow_disk;
 mod snapshots;
+mod spare;
 mod staging;
 mod succession;
 mod turns;

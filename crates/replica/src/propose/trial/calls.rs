@@ -59,7 +59,7 @@ impl<'t> Calls<'t> {
     pub(super) fn new(keyspace: &'t mut Keyspace, memory: u64) -> Self {
         Self {
             keyspace,
-            out: Vec::new(),
+            out: Vec::with_capacity(1024),
             count: 0,
             args: 0,
             has_written: false,
@@ -69,7 +69,7 @@ impl<'t> Calls<'t> {
             published_bytes: 0,
             messages: Vec::new(),
             last_script: None,
-            spans: Vec::new(),
+            spans: Vec::with_capacity(16),
             draws: 0,
         }
     }

@@ -1,0 +1,51 @@
+//! The Lua VMs of lanes. A new one would compile its scripts again, which costs more than most of
+//! them do.
+//!
+//! A VM can't move between threads, so each thread keeps its own. Each replica has another one
+//! there: the simulator runs all nodes on one thread, and a run must not depend on earlier ones.
+
+use std::cell::RefCell;
+use std::sync::{Arc, Weak};
+
+use quorate_script::Interpreter;
+
+thread_local! {
+    static KEPT: RefCell<Vec<(Weak<()>, Option<Interpreter>)>> = const { RefCell::new(Vec::new()) };
+}
+
+/// Names the VMs of one replica. Clones name the same ones.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LaneLua(Arc<()>);
+
+impl LaneLua {
+    /// Lends `work` the VM of this thread, or the place for one.
+    pub(crate) fn with<T>(&self, work: impl FnOnce(&mut Option<Interpreter>) -> T) -> T {
+        let owner = Arc::downgrade(&self.0);
+        let mut lua = KEPT.with_borrow_mut(|kept| {
+            kept.retain(|(other, _)| other.strong_count() > 0);
+            let at = kept.iter().position(|(other, _)| other.ptr_eq(&owner))?;
+            kept.swap_remove(at).1
+        });
+        let result = work(&mut lua);
+        KEPT.with_borrow_mut(|kept| kept.push((owner, lua)));
+        result
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_script::Limits;
+
+    use super::*;
+
+    #[test]
+    fn a_thread_keeps_one_vm_for_each_replica_while_that_exists() {
+        let (one, other) = (LaneLua::default(), LaneLua::default());
+        one.with(|lua| *lua = Some(Interpreter::new(Limits::default())));
+        assert!(other.with(|lua| lua.is_none()));
+        assert!(one.with(|lua| lua.is_some()));
+        drop(one);
+        other.with(|_| ());
+        assert_eq!(KEPT.with_borrow(Vec::len), 1);
+    }
+}

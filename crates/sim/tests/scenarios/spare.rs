@@ -1,0 +1,112 @@
+//! The follower that no commit waits for gets its entries late, and the other one writes them on
+//! its loop. Neither may cost a client more than a moment.
+
+use std::time::Duration;
+
+use quorate_sim::resp::Frame;
+use quorate_sim::world::Pause;
+
+use crate::sim::{Sim, ok};
+
+const HEARTBEAT: Duration = Duration::from_millis(90);
+
+/// One client at the leader, which pauses after each reply.
+fn write_alone(sim: &mut Sim, leader: u64, count: u64) {
+    for _ in 0..count {
+        assert_eq!(sim.ask(leader, &["SET", "k", "v"]).0, ok());
+        sim.run_for(Duration::from_millis(5));
+    }
+}
+
+/// Three members after some writes: the leader, and the followers.
+fn busy(seed: u64) -> (Sim, u64, [u64; 2]) {
+    let mut sim = Sim::new(seed, 3);
+    sim.run_for(Duration::from_secs(3));
+    let leader = sim.leader().unwrap();
+    write_alone(&mut sim, leader, 40);
+    (sim, leader, [leader % 3 + 1, (leader + 1) % 3 + 1])
+}
+
+#[test]
+fn a_lone_write_takes_two_syncs_and_the_third_copy_follows_with_the_heartbeat() {
+    let (mut sim, leader, followers) = busy(1);
+    let syncs = |sim: &Sim| sim.statuses().iter().map(|status| status.fsyncs).sum::<u64>();
+    let before = syncs(&sim);
+    write_alone(&mut sim, leader, 200);
+    assert!(syncs(&sim) - before <= 470, "{} syncs", syncs(&sim) - before);
+    let applied = sim.status(leader).applied;
+    sim.run_for(HEARTBEAT + Duration::from_millis(25));
+    assert!(followers.iter().all(|follower| sim.status(*follower).applied >= applied));
+}
+
+/// The median time of a write for which the prompt follower has just stopped.
+fn write_without_the_prompt_follower() -> Duration {
+    let (mut sim, leader, followers) = busy(2);
+    // After a pause of one, the other is the prompt one.
+    let times = followers.iter().cycle().take(11).map(|follower| {
+        sim.world.pause(sim.host(*follower), 2 * HEARTBEAT, Pause::Process);
+        let (reply, took) = sim.ask(leader, &["SET", "k", "v"]);
+        assert_eq!(reply, ok());
+        sim.run_for(2 * HEARTBEAT);
+        write_alone(&mut sim, leader, 3);
+        took
+    });
+    let mut times = Vec::from_iter(times);
+    times.sort_unstable();
+    times[times.len() / 2]
+}
+
+const MOMENT: Duration = Duration::from_millis(12);
+
+#[test]
+fn a_commit_does_not_wait_for_a_heartbeat_when_the_prompt_follower_stops() {
+    let took = write_without_the_prompt_follower();
+    assert!(took < MOMENT, "{took:?}");
+}
+
+#[test]
+fn wait_and_a_change_of_users_do_not_wait_for_a_heartbeat() {
+    let (mut sim, leader, _) = busy(3);
+    let pipelines: [&[&[&str]]; 2] =
+        [&[&["SET", "k", "v"], &["WAIT", "2", "0"]], &[&["ACL", "SETUSER", "someone", "on"]]];
+    for commands in pipelines {
+        let mut times = [0, 1, 2, 3, 4, 5, 6].map(|nth| {
+            // Until no follower counts as one with clients.
+            sim.run_for(Duration::from_millis(1200 + 13 * nth));
+            write_alone(&mut sim, leader, 3);
+            let asked = sim.begin(leader, commands);
+            sim.answers(asked).pop().unwrap().1
+        });
+        times.sort_unstable();
+        assert!(times[3] < MOMENT, "{commands:?}: {times:?}");
+    }
+}
+
+/// True if the leader stays, and answers a read, while all disks hang for seconds.
+fn reads_go_on_while_all_disks_hang(seed: u64) -> bool {
+    let (mut sim, leader, _) = busy(seed);
+    let term = sim.status(leader).term;
+    (1..=3).for_each(|node| sim.world.disk(sim.host(node)).slow(200_000));
+    let _write = sim.begin(leader, &[&["SET", "other", "v"]]);
+    sim.run_for(Duration::from_secs(2));
+    let read = sim.begin(leader, &[&["GET", "k"]]);
+    sim.run_for(Duration::from_millis(200));
+    read.so_far() == [Frame::Bulk("v".to_owned())] && sim.status(leader).term == term
+}
+
+#[test]
+fn the_leader_stays_and_answers_reads_while_all_disks_hang() {
+    (1..6).for_each(|seed| assert!(reads_go_on_while_all_disks_hang(seed), "seed {seed}"));
+}
+
+#[cfg(feature = "planted-bugs")]
+#[test]
+fn a_bundle_that_waits_and_a_spare_follower_that_blocks_are_found() {
+    use quorate_consensus::planted::{Planted, plant};
+
+    plant(Some(Planted::OverdueBundleWaits));
+    assert!(write_without_the_prompt_follower() >= MOMENT);
+    plant(Some(Planted::SpareWritesOnLoop));
+    assert!(!(1..6).all(reads_go_on_while_all_disks_hang));
+    plant(None);
+}
