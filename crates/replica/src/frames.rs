@@ -72,6 +72,10 @@ pub enum Frame {
     Pong { sent_ns: u64 },
     /// The receiver of a snapshot is at work on it. With a `refusal`: why it will not take it.
     Transfer { transfer: u64, refusal: String },
+    /// The sender of a snapshot asks how far it has got, because the link has broken.
+    TransferAsk { transfer: u64 },
+    /// The answer: so many bytes have arrived.
+    TransferAt { transfer: u64, offset: u64 },
     /// From the leader: which members don't catch up, and why. Empty when all do again.
     Behind { text: String },
 }
@@ -175,6 +179,8 @@ impl Frame {
             Self::Watching => head(28, &[]),
             Self::Transfer { transfer, .. } => head(40, &[*transfer]),
             Self::Behind { .. } => head(41, &[]),
+            Self::TransferAsk { transfer } => head(42, &[*transfer]),
+            Self::TransferAt { transfer, offset } => head(43, &[*transfer, *offset]),
         }
         match self {
             Self::Forward { parts: rest, .. }
@@ -263,6 +269,8 @@ impl Frame {
             },
             40 => Self::Transfer { transfer: reader.varint()?, refusal: reader.text()? },
             41 => Self::Behind { text: reader.text()? },
+            42 => Self::TransferAsk { transfer: reader.varint()? },
+            43 => Self::TransferAt { transfer: reader.varint()?, offset: reader.varint()? },
             other => return Err(DecodeError::Tag(other.into())),
         };
         Ok((group, frame))
@@ -317,6 +325,8 @@ mod tests {
             Frame::Watching,
             Frame::Transfer { transfer: 1 << 60, refusal: "no space".to_owned() },
             Frame::Behind { text: String::new() },
+            Frame::TransferAsk { transfer: 1 << 60 },
+            Frame::TransferAt { transfer: 1 << 60, offset: 1 << 40 },
             Frame::TimestampRequest { timestamp_ms: 1 << 40 },
             Frame::Removed,
             Frame::Tickets { message: TicketMessage::Ask },

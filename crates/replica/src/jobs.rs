@@ -39,6 +39,12 @@ pub(crate) enum Job {
     Checked(Index, Result<(), SnapshotError>),
     /// A piece is on the disk, or was dropped: its payload had this many bytes.
     PieceTaken(usize),
+    /// How many bytes of a snapshot have arrived, for its sender.
+    TransferAt {
+        to: NodeId,
+        transfer: u64,
+        offset: u64,
+    },
     /// The transfer of a snapshot has ended.
     Received {
         from: NodeId,

@@ -2,8 +2,10 @@
 
 use quorate_consensus::Fetch;
 use quorate_consensus::log::{LogEntry, LogError};
+use quorate_consensus::peers::LinkKind;
 
 use crate::effects::{Effect, Stop};
+use crate::frames::Frame;
 use crate::jobs::{Job, Report};
 use crate::replica::Replica;
 
@@ -64,6 +66,9 @@ impl Replica {
             }
             Job::LogScrubbed(read) => scrub.log_scrubbed(on, durability, read),
             Job::PieceTaken(bytes) => on.effects.push(Effect::PieceTaken(bytes)),
+            Job::TransferAt { to, transfer, offset } => {
+                on.send_frame(to, LinkKind::Control, &Frame::TransferAt { transfer, offset });
+            }
             Job::Fetched(fetch, read) => self.fetched(fetch, read)?,
         }
         Ok(())

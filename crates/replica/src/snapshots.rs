@@ -12,6 +12,7 @@ mod planted;
 pub(crate) mod receiving;
 pub(crate) mod sending;
 pub(crate) mod source;
+mod window;
 
 use quorate_consensus::snapshot::{PieceSource, SnapshotStore};
 use quorate_consensus::{Body, Committed, Index, SnapshotMark};

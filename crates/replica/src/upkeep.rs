@@ -173,6 +173,10 @@ impl Replica {
             Frame::Transfer { transfer, refusal } => {
                 self.sender.reported(on, from, transfer, refusal);
             }
+            Frame::TransferAsk { transfer } => self.receiver.asked(on, from, transfer),
+            Frame::TransferAt { transfer, offset } => {
+                self.sender.resume(on, (from, transfer), offset)
+            }
             Frame::Behind { text } => self.catching_up.heard(on, from, text),
             Frame::Health { .. }
             | Frame::Ping { .. }

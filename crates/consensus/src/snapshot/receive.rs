@@ -51,8 +51,8 @@ impl<S> Default for Receiver<S> {
 
 impl<S: Sink> Receiver<S> {
     /// Gives a piece to its transfer's sink, which `open` makes for a first one. Returns the sink
-    /// after the last piece. A piece out of order is ignored: one was lost, and the sender starts
-    /// again.
+    /// after the last piece. A piece out of order is ignored: one was lost, and the sender goes
+    /// back.
     ///
     /// # Errors
     /// The sink failed, and is dropped.
@@ -78,6 +78,12 @@ impl<S: Sink> Receiver<S> {
         }
         self.incoming = Some((Next { offset: offset + piece.bytes.len() as u64, ..this }, sink));
         Ok(None)
+    }
+
+    /// How many bytes of this transfer have arrived; 0 if it is not the present one.
+    pub fn offset_of(&self, from: NodeId, transfer: u64) -> u64 {
+        let next = self.incoming.as_ref().map(|(next, _)| next);
+        next.filter(|it| (it.from, it.transfer) == (from, transfer)).map_or(0, |it| it.offset)
     }
 
     /// Drops what has arrived of the present transfer.

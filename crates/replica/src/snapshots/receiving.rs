@@ -116,6 +116,19 @@ impl SnapshotReceiver {
         true
     }
 
+    /// The sender asks how far `transfer` has got.
+    pub(crate) fn asked(&self, on: &Local, from: NodeId, transfer: u64) {
+        // Pieces still wait for the lane. The sender asks again.
+        if Arc::strong_count(&self.receiver) > 1 {
+            return;
+        }
+        let receiver = Arc::clone(&self.receiver);
+        on.jobs.run(&*on.lanes.snapshot_receive, move || {
+            let offset = lock(&receiver).offset_of(from, transfer);
+            Job::TransferAt { to: from, transfer, offset }
+        });
+    }
+
     /// On each tick: tells the sender that the work goes on, because a large state takes long to
     /// restore. Gives back the space of a snapshot whose sender has gone: the next leader may have
     /// the entries, and send no other one.

@@ -12,10 +12,12 @@ use quorate_engine::EngineError;
 use quorate_env::Mono;
 
 use crate::effects::Stop;
+use crate::frames::Frame;
 use crate::jobs::Job;
 use crate::local::Local;
 use crate::scrub::Scrub;
 use crate::snapshots::source::{ReadPiece, Source, Unreadable};
+use crate::snapshots::window::Window;
 use crate::snapshots::{Durability, show_bytes};
 
 /// A transfer has failed if no piece is sent for so long, and the receiver does not say that it is
@@ -24,6 +26,11 @@ const TRANSFER_TIME: Duration = Duration::from_secs(60);
 /// The pause before the next snapshot for a member that has refused one.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
 
+/// From this cluster format on, a receiver says how far it has got.
+const RESUME_FORMAT: u64 = 4;
+/// After a broken link, the receiver is asked this often until it answers.
+const ASKED_EVERY: Duration = Duration::from_millis(500);
+
 /// A snapshot on its way to a member.
 struct Sending {
     to: NodeId,
@@ -31,17 +38,45 @@ struct Sending {
     transfer: u64,
     source: Arc<Mutex<Source>>,
     reading: bool,
-    all_sent: bool,
-    sent_bytes: u64,
+    is_all_read: bool,
+    window: Window,
+    /// The link has broken: when to ask the receiver how far it has got.
+    asks_at: Option<Mono>,
+    /// Its last answer.
+    resumed_from: u64,
     progressed_at: Mono,
     /// Why the receiver is about to refuse it.
     refusal: Option<String>,
 }
 
+impl Sending {
+    /// Sends the pieces that were read, while the link takes them.
+    fn send_pieces(&mut self, on: &Local) {
+        let (to, index, transfer) = (self.to, self.mark.index, self.transfer);
+        while self.asks_at.is_none()
+            && !on.links.is_busy(to)
+            && let Some(&ReadPiece { offset, ref bytes, total_bytes }) = self.window.take_unsent()
+        {
+            let (group, term, bytes) = (on.id, on.term(), bytes.clone());
+            let piece = Piece { group, term, index, transfer, offset, total_bytes, bytes };
+            if !on.links.send(to, LinkKind::Bulk, FrameKind::Snapshot, &|out| piece.encode(out)) {
+                self.asks_at = Some(on.now());
+            }
+        }
+    }
+
+    /// True when it can't go on.
+    fn has_failed(&self, on: &Local) -> bool {
+        let can_resume = on.format() >= RESUME_FORMAT && on.members().get(self.to).is_some();
+        on.now().since(self.progressed_at) > TRANSFER_TIME
+            || (self.asks_at.is_some() && !can_resume)
+    }
+}
+
 /// What has gone wrong since a member last got a snapshot or had caught up.
 #[derive(Default)]
 pub(super) struct Failure {
-    /// `None` after one broken link, which needs no operator.
+    /// `None` after one transfer that has broken off, which needs no operator.
     pub(super) why: Option<String>,
 }
 
@@ -69,8 +104,8 @@ impl SnapshotSender {
 
     /// The bytes that were sent to `node`, while more are to follow.
     pub(super) fn sent_bytes(&self, node: NodeId) -> Option<u64> {
-        let sending = self.sending.iter().find(|it| it.to == node && !it.all_sent)?;
-        Some(sending.sent_bytes)
+        let sending = self.sending.iter().find(|it| it.to == node && !it.is_all_read)?;
+        Some(sending.window.end())
     }
 
     /// Ends the transfer to `to`, if there is one. The next one begins after a pause.
@@ -88,10 +123,16 @@ impl SnapshotSender {
     /// Raft would send the next snapshot at once, and a full disk would still be full.
     pub(crate) fn on_tick(&mut self, on: &mut Local) {
         let now = on.now();
-        while let Some(stuck) =
-            self.sending.iter().find(|it| now.since(it.progressed_at) > TRANSFER_TIME)
-        {
-            self.link_down(on, stuck.to);
+        while let Some(failed) = self.sending.iter().find(|it| it.has_failed(on)) {
+            self.break_off(on, failed.to);
+        }
+        for Sending { to, transfer, asks_at, .. } in &mut self.sending {
+            // On the link of the pieces, so that the answer counts all that have arrived.
+            if asks_at.is_some_and(|at| at <= now)
+                && on.send_frame(*to, LinkKind::Bulk, &Frame::TransferAsk { transfer: *transfer })
+            {
+                *asks_at = Some(now + ASKED_EVERY);
+            }
         }
         let due = |(_, at): &mut (NodeId, Mono)| *at <= now;
         for (node, _) in self.refused.extract_if(.., due) {
@@ -145,18 +186,22 @@ impl SnapshotSender {
             transfer,
             source: Arc::new(Mutex::new(source)),
             reading: false,
-            all_sent: false,
-            sent_bytes: 0,
+            is_all_read: false,
+            window: Window::default(),
+            asks_at: None,
+            resumed_from: 0,
             progressed_at: now,
             refusal: None,
         });
     }
 
-    /// Reads the next pieces for links that have space.
+    /// Sends and reads the next pieces for links that have space.
     pub(crate) fn feed(&mut self, on: &Local) -> bool {
         let mut any = false;
         for sending in &mut self.sending {
-            if sending.reading || sending.all_sent || on.links.is_busy(sending.to) {
+            sending.send_pieces(on);
+            let waits = sending.asks_at.is_some() || !sending.window.is_all_sent();
+            if waits || sending.reading || sending.is_all_read {
                 continue;
             }
             sending.reading = true;
@@ -178,25 +223,15 @@ impl SnapshotSender {
         transfer: u64,
         piece: Result<Option<ReadPiece>, Unreadable>,
     ) {
-        let (now, term) = (on.now(), on.term());
         let Some(sending) = self.sending.iter_mut().find(|one| one.transfer == transfer) else {
             return;
         };
         sending.reading = false;
-        sending.progressed_at = now;
+        sending.progressed_at = on.now();
         let to = sending.to;
-        let sent = match piece {
-            Ok(None) => {
-                sending.all_sent = true;
-                true
-            }
-            Ok(Some(ReadPiece { offset, bytes, total_bytes })) => {
-                let index = sending.mark.index;
-                sending.sent_bytes += bytes.len() as u64;
-                let piece =
-                    Piece { group: on.id, term, index, transfer, offset, total_bytes, bytes };
-                on.links.send(to, LinkKind::Bulk, FrameKind::Snapshot, &|out| piece.encode(out))
-            }
+        match piece {
+            Ok(None) => sending.is_all_read = true,
+            Ok(Some(piece)) => sending.window.push(piece),
             Err(error) => {
                 // Without a pause, the pieces up to here would be sent again and again.
                 let why =
@@ -209,22 +244,40 @@ impl SnapshotSender {
                     Unreadable::State(_) => {}
                     Unreadable::File(_) => durability.check(on),
                 }
-                return;
             }
-        };
-        if !sent {
-            self.link_down(on, to);
         }
     }
 
-    /// A transfer to `node` has failed.
-    pub(crate) fn link_down(&mut self, on: &mut Local, node: NodeId) {
+    /// The link to `node` has broken. A transfer waits until its receiver says how far it has got.
+    pub(crate) fn link_down(&mut self, on: &Local, node: NodeId) {
+        for sending in self.sending.iter_mut().filter(|it| it.to == node) {
+            sending.asks_at = Some(on.now());
+        }
+    }
+
+    /// The receiver has the bytes of `transfer` up to `offset`; none if it has restarted.
+    pub(crate) fn resume(&mut self, on: &mut Local, (from, transfer): (NodeId, u64), offset: u64) {
+        let waits =
+            |it: &&mut Sending| (it.to, it.transfer) == (from, transfer) && it.asks_at.is_some();
+        let Some(sending) = self.sending.iter_mut().find(waits) else { return };
+        if offset == 0 || !sending.window.rewind(offset) {
+            return self.break_off(on, from);
+        }
+        tracing::info!(to = from.0, offset, "a snapshot resumes");
+        sending.asks_at = None;
+        if std::mem::replace(&mut sending.resumed_from, offset) < offset {
+            sending.progressed_at = on.now();
+        }
+    }
+
+    /// The transfer to `node` has failed. Raft begins another.
+    fn break_off(&mut self, on: &mut Local, node: NodeId) {
         let Some(broken) = self.sending.extract_if(.., |it| it.to == node).next() else { return };
         let again = |failure: &mut Failure| {
             failure.why = Some(format!(
                 "its snapshot has broken off again, after {}. Look at the link, and whether it \
                  restarts for lack of memory",
-                show_bytes(broken.sent_bytes)
+                show_bytes(broken.window.end())
             ));
         };
         self.failures.entry(node).and_modify(again).or_default();

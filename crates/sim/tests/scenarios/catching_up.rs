@@ -199,10 +199,37 @@ fn every_node_says_that_snapshots_break_off_but_not_after_the_first() {
         sim.until("a snapshot is sent", |sim| sim.status(1).snapshots_sent == sent);
         sim.run_for(Duration::from_secs(2));
         assert_eq!(sim.status(1).not_catching_up, None);
-        sim.world.wire().break_between(sim.host(1), sim.host(2));
+        sim.stop(2, Kill::Process);
+        sim.start(2);
     }
-    sim.until("all say why", |sim| all_say(sim, "broken off again"));
+    sim.until("all say why", |sim| sim.statuses().len() == 2 && all_say(sim, "broken off again"));
     recovers(&mut sim);
+}
+
+/// The snapshot takes 16 seconds of the link, which never lasts longer than four.
+#[test]
+fn a_snapshot_resumes_after_a_link_that_breaks_or_is_cut_for_a_while() {
+    for engine in ENGINES {
+        let mut sim = alone(engine, 2, 4 * MIB, |_, _| ());
+        sim.start(2);
+        for round in 0.. {
+            sim.run_for(Duration::from_millis(3500));
+            if sim.status(2).snapshots_installed == 1 {
+                assert!(round > 3, "{engine:?}");
+                break;
+            }
+            assert!(round < 12, "{engine:?}: {:?}", sim.status(2).snapshot_arriving);
+            if round % 3 == 1 {
+                sim.cut_both_ways(1, 2);
+                sim.run_for(Duration::from_secs(10));
+                sim.heal_both_ways(1, 2);
+            }
+            sim.world.wire().break_between(sim.host(1), sim.host(2));
+        }
+        sim.until("it votes", |sim| all_keep_up(sim, 2));
+        let [leader, new] = [1, 2].map(|number| sim.status(number));
+        assert_eq!((leader.snapshots_sent, leader.digest), (1, new.digest), "{engine:?}");
+    }
 }
 
 /// It answers heartbeats, but its disk is full.

@@ -1,0 +1,72 @@
+//! The last pieces of a transfer. A link that breaks loses those that were on their way, and a view
+//! can't be read again from the middle.
+
+use std::collections::VecDeque;
+
+use super::source::ReadPiece;
+
+/// Enough for the queue of a link and the socket buffers at both ends, with Linux' usual limits.
+const PIECES_MAX: usize = 64;
+
+#[derive(Default)]
+pub(super) struct Window {
+    pieces: VecDeque<ReadPiece>,
+    /// How many of them were sent.
+    sent: usize,
+}
+
+impl Window {
+    /// Adds the piece after the last one.
+    pub(super) fn push(&mut self, piece: ReadPiece) {
+        if self.pieces.len() >= PIECES_MAX && self.sent > 0 {
+            self.pieces.pop_front();
+            self.sent -= 1;
+        }
+        self.pieces.push_back(piece);
+    }
+
+    /// The next piece to send, which counts as sent from now on.
+    pub(super) fn take_unsent(&mut self) -> Option<&ReadPiece> {
+        let piece = self.pieces.get(self.sent)?;
+        self.sent += 1;
+        Some(piece)
+    }
+
+    pub(super) fn is_all_sent(&self) -> bool {
+        self.sent == self.pieces.len()
+    }
+
+    /// The offset after the last piece that was read.
+    pub(super) fn end(&self) -> u64 {
+        self.pieces.back().map_or(0, |last| last.offset + last.bytes.len() as u64)
+    }
+
+    /// Everything from `offset` on is sent again. False if that is no longer here.
+    pub(super) fn rewind(&mut self, offset: u64) -> bool {
+        let offsets = self.pieces.iter().map(|piece| piece.offset);
+        let found = offsets.chain([self.end()]).position(|start| start == offset);
+        self.sent = found.unwrap_or(self.sent);
+        found.is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn it_goes_back_only_to_the_start_of_a_piece_that_it_still_has() {
+        let mut window = Window::default();
+        for offset in (0..200).step_by(2) {
+            window.push(ReadPiece { offset, bytes: "ab".into(), total_bytes: u64::MAX });
+            assert_eq!(window.take_unsent().map(|piece| piece.offset), Some(offset));
+        }
+        let oldest = 200 - 2 * PIECES_MAX as u64;
+        for wrong in [oldest - 2, oldest + 1, 202] {
+            assert!(!window.rewind(wrong) && window.is_all_sent(), "{wrong}");
+        }
+        assert!(window.rewind(oldest));
+        assert_eq!(std::iter::from_fn(|| window.take_unsent().map(drop)).count(), PIECES_MAX);
+        assert!(window.rewind(200) && window.is_all_sent());
+    }
+}
