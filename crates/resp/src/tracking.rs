@@ -72,7 +72,7 @@ pub(crate) struct Tracking {
     pub(crate) caching: Caching,
 }
 
-/// A read that was entered, and is submitted next.
+/// A read whose keys are registered for invalidation, and which is about to be submitted.
 #[must_use = "its reply must be awaited with `Session::await_tracked`"]
 pub(crate) struct TrackedRead(Rc<Invalidations>);
 

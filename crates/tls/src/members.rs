@@ -141,7 +141,7 @@ impl Cipher for Members {
                 Shown::Certificate => Arc::clone(&roles.to_certificate),
             };
             let name = ServerName::try_from(NAME).map_err(io::Error::other)?;
-            // This already creates keys.
+            // Creating the connection generates keys, so it runs on the lane, off the loop.
             let tls = handshakes.run(Turn::First, || ClientConnection::new(config, name)).await;
             encrypted(shake(&handshakes, stream, tls.map_err(failed)?).await?)
         })

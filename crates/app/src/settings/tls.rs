@@ -121,8 +121,8 @@ fn files(layers: &Layers, name: &str) -> Result<Vec<String>, Failure> {
 /// The files can't be used.
 pub(crate) fn env(layers: &Layers) -> Result<Env, Failure> {
     let env = quorate::env::real::env();
-    // The environment may have a node's own settings: several certificates, and another word
-    // instead of true or false.
+    // The environment variables may have been set for a node. So accept a list of files (the first
+    // is used), and `off`, `allow` or `require` as well as true or false.
     let file = |name| files(layers, name).map(|files| files.into_iter().next().map(PathBuf::from));
     let is_on = layers.parse("tls", |text| match text {
         "off" => Ok(false),

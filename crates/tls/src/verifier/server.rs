@@ -24,8 +24,8 @@ pub(crate) struct Server {
 
 impl Server {
     fn has_name(&self, certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> bool {
-        // The name constraints of CAs do not cover common names. So such a name counts only
-        // where there can be none.
+        // A common name would bypass a CA's name constraints. So accept one only if a trusted CA
+        // signed the certificate directly, and neither of the two has name constraints.
         let is_common = |fields: Fields<'_>| {
             names::common(&fields).is_some_and(|common| is_named(common, &name.to_str()))
                 && self.trust.check_signed_directly(&fields).is_ok()
