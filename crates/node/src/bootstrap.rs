@@ -39,7 +39,7 @@ use crate::node::Node;
 use crate::registration::Registration;
 use crate::start::bootstrap_cluster;
 
-/// Between two looks around.
+/// The pause between two rounds of probing the other nodes.
 const PAUSE: Duration = Duration::from_millis(300);
 
 /// A node that takes part.
@@ -62,11 +62,11 @@ struct Plan {
 enum Step {
     /// Looks again later; the text says what it waits for.
     Wait(String),
-    /// Asks there to be added.
+    /// Asks the member at this address to add this node.
     Join(String),
     /// Pledges to this plan's cluster.
     Pledge(ClusterId),
-    /// Starts as a member of it.
+    /// Starts as a member of this plan's cluster.
     Start(Plan),
 }
 
@@ -116,7 +116,7 @@ impl Plan {
         (1..).map(NodeId).zip(&self.initial_members)
     }
 
-    /// The same for all initial members: without addresses.
+    /// The first table of members. It has no addresses, so that all initial members build the same.
     fn members(&self) -> Vec<(NodeId, Member)> {
         let row = |initial_member: &InitialMember| Member {
             name: initial_member.name.clone(),

@@ -15,18 +15,20 @@ use crate::local::LocalNode;
 
 /// Without a setting, history may take this fraction of the memory limit.
 const MEMORY_SHARE: u64 = 4;
-/// The same in bytes, if there is no memory limit.
+/// The default limit of the history in bytes, if there is no memory limit either.
 const DEFAULT_BYTES: u64 = 1024 * 1024 * 1024;
-/// History leaves this fraction of the memory limit free, so it goes before a write is refused.
+/// History leaves this fraction of the memory limit free, so that it is compacted before a write
+/// has to be refused.
 const SPARE_SHARE: u64 = 16;
-/// Of a small limit it leaves so much, or as much as its own share: writes go on while history is
-/// removed, and they are no slower there.
+/// Under a small limit, history leaves this many bytes free instead, but no more than its own
+/// share. Writes go on while history is removed, and a small limit does not make them slower.
 const SPARE_BYTES_MIN: u64 = 16 * 1024 * 1024;
-/// Other data may be nearer to the limit than that. History then keeps this fraction of the limit,
-/// or half of what is free, because without any no watch and no paged list outlasts a write.
+/// Other data may already fill the space that should stay free. History then still keeps this
+/// fraction of the limit, or half of what is free if that is less. With no history at all, every
+/// write would break watches and paged lists.
 const FLOOR_SHARE: u64 = 64;
-/// Changes stay at least so long if only the setting for the size is against them. A watcher on a
-/// follower needs that time for a large revision.
+/// Changes are kept at least this long when only the size setting calls for compacting them. A
+/// watcher on a follower needs that time to read a large revision.
 const GRACE: Duration = Duration::from_secs(2);
 /// History takes at most this fraction of the space that the disk has for it.
 const DISK_SHARE: u64 = 4;
@@ -35,7 +37,7 @@ const SLACK_SHARE: u64 = 8;
 /// The changes of the last revision stay even when space is short, unless they are larger than
 /// this. Clients often start a watch at the revision that they have just read.
 const LAST_REVISION_BYTES: u64 = 64 * 1024;
-/// The age is checked so often in the time for which history is kept.
+/// How many times the history's age is checked within `history_time`.
 const CHECKS: u32 = 60;
 
 /// Why history is given up.
@@ -51,7 +53,7 @@ const CAUSES: [(Cause, &str); 3] =
 
 /// A compaction is a read that finds the revision, then a write.
 enum Stage {
-    /// It may go up to this revision.
+    /// The read is under way. The compaction may go up to this revision at most.
     Finding(i64),
     Compacting,
 }
@@ -61,7 +63,8 @@ pub(crate) struct Compaction {
     errand: Errand<(Cause, Stage)>,
     /// The revision at the last tick. Later changes stay: watchers may not have read them yet.
     settled: i64,
-    /// A revision that is older than [`GRACE`]; and the next one, with the time when it will be.
+    /// A revision that is older than [`GRACE`]. `aging` is the next such revision, and when it will
+    /// be old enough.
     aged: i64,
     aging: (i64, Mono),
     check_age_at: Mono,
@@ -109,7 +112,8 @@ impl Sizes {
 }
 
 impl Compaction {
-    /// Takes an answer at once, because writes go on meanwhile. True if another turn is needed.
+    /// Handles the answer to the pending command without waiting for a tick, because writes go on
+    /// meanwhile. Returns true if another turn is needed.
     #[inline]
     pub(crate) fn end_turn(&mut self, replica: &mut Replica) -> bool {
         if self.errand.is_idle() {
@@ -120,14 +124,15 @@ impl Compaction {
         !self.errand.is_idle()
     }
 
-    /// History exists only in a cluster whose format knows these commands, so that needs no check.
+    /// Starts a compaction if one is due. The cluster format needs no check: history exists only
+    /// where the format knows these commands.
     pub(crate) fn on_tick(&mut self, local: &LocalNode, replica: &mut Replica, free: Option<u64>) {
         let state = replica.keyspace().versioned();
         let settled = std::mem::replace(&mut self.settled, state.revision);
         if local.now() >= self.aging.1 {
             (self.aged, self.aging) = (self.aging.0, (state.revision, local.now() + GRACE));
         }
-        // The size counts compacted history until it is removed.
+        // Wait for the cleaning to end: the size includes compacted history until it is removed.
         let is_clear = self.errand.is_idle() && !state.is_cleaning && !state.is_importing;
         if !is_clear || state.history_bytes == 0 || !replica.is_leading() {
             return;
@@ -149,7 +154,8 @@ impl Compaction {
             return;
         }
         let (cause, limits, newest) = match (sizes.excess(), self.cutoff_ms) {
-            // In a cache, history that waited would have keys evicted.
+            // A cache skips the grace time, because keys would be evicted to make space for
+            // history.
             (Some((Cause::Size, bytes)), _) if !evicts => (Cause::Size, [0, bytes], self.aged),
             (Some((cause, bytes)), _) => (cause, [0, bytes], settled),
             (None, Some(cutoff_ms)) => (Cause::Time, [cutoff_ms, 0], settled),
@@ -163,7 +169,8 @@ impl Compaction {
         self.errand.begin(replica, &find, (cause, Stage::Finding(newest)));
     }
 
-    /// After a failure, a later tick begins again.
+    /// Continues a compaction with the answer to its last command. After a failure, a later tick
+    /// starts over.
     fn go_on(&mut self, replica: &mut Replica, answer: &Answer, cause: Cause, stage: &Stage) {
         match (stage, answer) {
             (Stage::Finding(settled), Ok(Reply::Int(found))) => {

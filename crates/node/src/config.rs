@@ -84,11 +84,11 @@ pub struct Config {
     pub pace: Pace,
     /// Writes that grow the data are refused when the engine holds more.
     pub max_memory_bytes: u64,
-    /// What is evicted beyond the limit; the same on every member. The cluster takes it over from a
-    /// leader whose setting differs from the last one's.
+    /// What is evicted beyond the limit; the same on every member. The cluster adopts a leader's
+    /// setting if it differs from the previous leader's.
     pub eviction_policy: EvictionPolicy,
     /// A snapshot is made when the log since the last one is larger than this, and larger than the
-    /// data. Data that are larger than this get one sooner while writes are few.
+    /// data. If the data is larger than this, a snapshot is made sooner while writes are few.
     pub snapshot_log_bytes: u64,
     /// Entries that stay in the log after a snapshot, so that a member which lags a little needs no
     /// snapshot. They take at most a quarter of `snapshot_log_bytes`, or 1 MiB if that is more.
@@ -101,20 +101,20 @@ pub struct Config {
     pub patience: std::time::Duration,
     /// When a script has run for so long, the writes that wait for it are refused. Zero: never.
     pub busy_reply_threshold: std::time::Duration,
-    /// While this node leads, it compacts the history of versioned keys that is older.
+    /// While this node leads, it compacts the history of versioned keys that is older than this.
     pub history_time: std::time::Duration,
-    /// Likewise when the history is larger. `None`: a quarter of the cluster's memory limit, or
-    /// 1 GiB if there is none.
+    /// While this node leads, it compacts the history when it is larger than this. `None`: a
+    /// quarter of the cluster's memory limit, or 1 GiB if there is none.
     pub history_bytes: Option<u64>,
     /// How often a quiet watcher hears of progress, if it has asked for that.
     pub watch_progress_interval: std::time::Duration,
     /// `host:port` at which a server answers health checks and `/metrics`, without TLS or a login.
     pub metrics_addr: Option<String>,
-    /// The schedule of backups that its status reports on. The node itself makes none by it: that
-    /// is done by `quorate serve`.
+    /// The backup schedule, which the node uses only for its status. `quorate serve` makes the
+    /// backups.
     pub backups: Option<Schedule>,
-    /// Whoever makes those backups sets this while they go to the volume of `data_dir`. The node
-    /// does not look itself, because a directory on another machine may hang.
+    /// Set by whoever makes the scheduled backups, while they go to the volume of `data_dir`. The
+    /// node does not check this itself, because a directory on another machine may hang.
     pub backups_on_data_volume: Arc<AtomicBool>,
     /// Threads for the sockets and the TLS of Redis clients. With 0, the node's thread does that.
     pub io_threads: usize,

@@ -35,7 +35,7 @@ impl<T> Errand<T> {
         self.0 = Some((session, note));
     }
 
-    /// The answer, if it is there. No waker is needed, because the loop itself gives it.
+    /// The answer, if it has arrived. No waker is needed, because the loop itself produces answers.
     pub(crate) fn take(&mut self, replica: &mut Replica) -> Option<(Answer, T)> {
         let mut cx = Context::from_waker(Waker::noop());
         let Poll::Ready((answer, load)) = self.0.as_ref()?.0.poll_weighed(&mut cx) else {

@@ -72,7 +72,7 @@ impl Events {
     fn read(&mut self, after: Option<EventPlace>, asker: oneshot::Sender<Outcome>, now: Mono) {
         let Some(place) = after else {
             let reply = AdminReply::Events { place: self.place(), events: Vec::new() };
-            // It may have gone.
+            // The reader may have gone.
             return drop(asker.send(Ok(reply)));
         };
         if self.readers.len() >= READERS_MAX {
@@ -91,7 +91,7 @@ impl Events {
                 self.readers.push(reader);
             } else {
                 let reply = AdminReply::Events { place: self.place(), events };
-                // It may have gone.
+                // The reader may have gone.
                 drop(reader.asker.send(Ok(reply)));
             }
         }
@@ -162,7 +162,7 @@ impl Events {
         self.tell(local, EventKind::LeaderChanged, Index(0), &name.unwrap_or_default(), text);
     }
 
-    /// A reader of events.
+    /// Registers a reader of events, unless the node is shutting down.
     pub(crate) fn read_events(
         &mut self,
         local: &LocalNode,

@@ -16,9 +16,9 @@ use quorate_env::{Disk, Rng};
 
 const MAGIC: &[u8; 8] = b"QUORNODE";
 const FORMAT: u8 = 3;
-/// The format for a node that was not removed, so that older versions can read it.
+/// The format written for a node that was not removed, so that older versions can read it.
 const FORMAT_OF_MEMBERS: u8 = 2;
-/// Without a pledge and without the kind of engine, which was memory.
+/// The first format. It has no pledge and no kind of engine; the engine is then the memory one.
 const FORMAT_OF_MEMORY: u8 = 1;
 /// Numbers of the engines.
 const MEMORY: u8 = 1;
@@ -140,9 +140,9 @@ pub enum IdentityError {
     OtherName {
         /// The directory.
         dir: String,
-        /// Its node.
+        /// The name of the directory's node.
         found: String,
-        /// The engine that was asked for.
+        /// The name that was asked for.
         asked: String,
     },
 }
@@ -273,7 +273,8 @@ pub fn open(
     let files = disk.list(dir).map_err(failed)?;
     let known = files.iter().any(|file| file == FILE);
     let ours = |file: &String| file == LOCK || file == "lost+found/" || file.ends_with(".tmp");
-    // Order matters: advice to use an empty directory could make an operator delete a node's data.
+    // Check for a log first: the advice to use an empty directory could make an operator delete a
+    // node's data.
     let has_log = disk.exists(&dir.join("log").join("manifest")).map_err(failed)?;
     let lost = |what: &str| IdentityError::Damaged { dir: text.clone(), what: what.to_owned() };
     if !known && has_log {
@@ -316,7 +317,8 @@ pub fn open(
         };
         IdentityError::Damaged { dir: text.clone(), what }
     })?;
-    // It has promised nothing. The new instance keeps it from being taken for the old name.
+    // A node that has only waited has promised nothing, so it may change its name or engine. It
+    // gets a new instance, so that nobody mistakes it for the old node.
     let has_only_waited = identity.cluster.0 == 0 && identity.pledge.0 == 0 && !identity.removed;
     if has_only_waited && (identity.name != name || identity.engine != engine) {
         return Ok((begin()?, lock));

@@ -32,7 +32,7 @@ pub(crate) fn at_first(entrance: &JoinMode) -> String {
 }
 
 impl JoinStatus {
-    /// It waits for what `text` says.
+    /// Sets the join status to `text`, and logs it if it has changed.
     pub(crate) fn waits(&mut self, replica: &mut Replica, text: String) {
         if replica.waits_for() != text {
             tracing::info!("waiting: {text}");

@@ -93,8 +93,8 @@ pub(crate) async fn join(node: Node) {
     }
 }
 
-/// Looks at the seeds for members that have moved: all of them may have restarted with new
-/// addresses at once. And for other clusters, until every seed is known to be in this one.
+/// Probes the seeds for members that have moved, since all of them may have restarted with new
+/// addresses at once. Also probes for other clusters, until every seed is known to be in this one.
 pub(crate) async fn seek(node: Node) {
     let (env, seeds) = {
         let driver = node.driver.borrow();
@@ -133,8 +133,8 @@ pub(crate) async fn seek(node: Node) {
     }
 }
 
-/// A node that is alone serves nobody before it has looked. So it asks several seeds at a time:
-/// each machine that is off takes seconds.
+/// The first probe of the seeds. A node that is alone serves nobody until it ends, so several seeds
+/// are asked at a time: each machine that is off takes seconds.
 async fn look_first(node: &Node, env: &Env, seeds: &[String]) {
     let addrs = all_addrs(env, seeds).await;
     for some in addrs.chunks(MEMBERS_MAX) {
@@ -173,8 +173,9 @@ async fn look_at(node: &Node, addr: &str) -> bool {
         (info.cluster == local.identity.cluster, is_lost)
     });
     if is_lost {
-        // That member tells the leader our address; without a leader we ask again. We may also
-        // learn here that we were removed, if all members that we knew have gone.
+        // Ask to be added, so that the member tells the leader our address. If there is no leader,
+        // we ask again later. If all members that we knew have gone, this is also how we learn that
+        // we were removed.
         drop(ask_to_be_added(node, addr).await);
     }
     is_ours

@@ -25,12 +25,13 @@ pub(crate) struct LeaseClock {
     /// The applied clock, and when this node first saw it as the leader.
     seen: Option<(u64, Mono)>,
     step: Errand<()>,
-    /// The last step has ended leases. One step ends only so many, so more may be due.
+    /// The last step has ended leases. A step ends a limited number, so more may be due.
     may_have_more: bool,
 }
 
 impl LeaseClock {
-    /// Takes the answer to a step at once. If the next tick did, the clock would lose that time.
+    /// Takes the answer to a step at once. Waiting for the next tick would make the lease clock
+    /// lose the time in between.
     #[inline]
     pub(crate) fn end_turn(&mut self, replica: &mut Replica) {
         // After a failure the next tick tries again.
@@ -53,15 +54,17 @@ impl LeaseClock {
         }
     }
 
-    /// Leases exist only in a cluster whose format knows the step, so that needs no check.
+    /// Proposes a step if one is due. The cluster format needs no check: leases exist only where
+    /// the format knows VKV.TICK.
     pub(crate) fn on_tick(&mut self, replica: &mut Replica, tick: Duration) {
         self.look(replica);
         let Some((clock_ms, seen_at)) = self.seen.filter(|_| self.step.is_idle()) else { return };
         let passed = replica.now().since(seen_at);
-        // Without a shorter step, a lease would last until the next whole one.
+        // Step early when a lease is due, or it would live until the next full step.
         let left_ms = replica.keyspace().versioned().first_deadline_ms.saturating_sub(clock_ms);
         let ends_a_lease = left_ms > 0 && sure(passed) >= Duration::from_millis(left_ms);
-        // A step counts only so much, so one that waited for the next tick would lose time.
+        // A step is capped at `STEP`, so take it now if the next tick would exceed that and lose
+        // time.
         if ends_a_lease || sure(passed + tick) > STEP {
             self.step.begin(replica, &step(clock_ms, passed), ());
         } else if self.may_have_more {
@@ -70,7 +73,8 @@ impl LeaseClock {
     }
 }
 
-/// Less than has `passed` here, because a holder's clock may be slower than this node's.
+/// Reduces `passed` by the bound on clock drift, because a lease holder's clock may be slower than
+/// this node's.
 fn sure(passed: Duration) -> Duration {
     passed * 100 / (100 + RATE_BOUND_PERCENT)
 }

@@ -21,7 +21,7 @@ use crate::start_error::StartError;
 /// Chunks that are read at a time. Loading them takes about as long as a turn of the node.
 const CHUNKS: usize = 4;
 
-/// As [`open::read`], and does not block.
+/// As [`open::read`], but without blocking the thread.
 pub(crate) async fn read(env: &Env, config: Config) -> Result<Opened, StartError> {
     let lane = env.tasks.lane("start");
     let look = |config, damage| {
@@ -62,7 +62,7 @@ async fn load(
     }
 }
 
-/// Fewer than [`CHUNKS`] if the file has ended.
+/// Reads the next [`CHUNKS`] chunks, or fewer if the file ends.
 fn read_chunks(mut file: SnapshotReader) -> Result<(SnapshotReader, Vec<Bytes>), SnapshotError> {
     let chunks = std::iter::from_fn(|| file.next_chunk().transpose()).take(CHUNKS);
     chunks.collect::<Result<_, _>>().map(|chunks| (file, chunks))
@@ -79,7 +79,7 @@ fn run<T: Send + 'static, J: FnOnce() -> T + Send + 'static>(
     async { result.await.map_err(|_| io::Error::other("reading the data back has panicked")) }
 }
 
-/// Health checks and signals are answered on this thread.
+/// Yields once, because this thread also answers health checks and signals.
 async fn let_others_run(env: &Env) {
     let mut has_waited = false;
     poll_fn(|cx| {

@@ -149,7 +149,7 @@ impl Membership {
         replica.await_entries(self.first_pending());
     }
 
-    /// A change of members is applied.
+    /// Acts on a change of members that was just applied.
     pub(crate) fn members_changed(
         &mut self,
         local: &mut LocalNode,
@@ -167,7 +167,7 @@ impl Membership {
         local.stop_unless_format_known(replica)
     }
 
-    /// A snapshot's table is in force.
+    /// Acts on the table of members from a snapshot that was just installed.
     pub(crate) fn snapshot_changed_members(
         &mut self,
         local: &mut LocalNode,
@@ -186,9 +186,9 @@ impl Membership {
         registration.remember_peers(local, replica);
     }
 
-    /// True when `node` has left for good. In a joint configuration it still has a vote. It must
-    /// keep running, and be listened to, until the others durably know that this configuration has
-    /// ended.
+    /// True when `node` has left for good. In a joint configuration it still has a vote, so it must
+    /// keep running, and be listened to, until the others durably know that the joint configuration
+    /// has ended.
     pub(crate) fn is_gone(&self, replica: &Replica, node: NodeId) -> bool {
         replica.members().has_left(node)
             && !replica.configuration().is_voter(node)
@@ -240,8 +240,8 @@ impl Membership {
         let own = replica.node();
         let leads = replica.is_elected();
         if leads && !replica.configuration().is_voter(own) {
-            // This node was elected before it knew that it has lost its vote. Raft would let it
-            // lead.
+            // This node was elected before it knew that it had lost its vote. Raft would let it go
+            // on leading, so hand over.
             gossip.hand_over(replica);
         } else if replica.is_leading() {
             self.next_change(local, replica, gossip);

@@ -320,13 +320,14 @@ impl Api for Node {
         session.submit(read.as_call());
         Box::pin(async move {
             poll_fn(|cx| session.poll_answer(cx)).await?;
-            // A follower with a full disk lets the leader answer its reads.
+            // A follower with a full disk lets the leader answer its reads, so it may still be
+            // behind.
             if member.status().applied < session.seen_index() {
                 return Err(Error::not_applied(
                     "this node is behind, and can't confirm a login: ask another node",
                 ));
             }
-            // Asking for the roster brings it up to date.
+            // Called for its side effect: asking for the roster brings it up to date.
             drop(member.roster());
             Ok(())
         })

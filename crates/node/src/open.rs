@@ -64,10 +64,11 @@ pub(crate) struct Opened {
     resident_bytes: Option<u64>,
 }
 
-/// What has come of loading a snapshot.
+/// The result of loading a snapshot.
 pub(crate) enum Loaded {
     Whole(Box<Opened>),
-    /// The directory is closed, and must be opened again with this damage.
+    /// The snapshot is damaged. The directory is closed, and must be opened again with this text as
+    /// `damage`.
     Damaged(Box<Config>, String),
 }
 
@@ -77,7 +78,7 @@ impl Opened {
         self.found.unread.take()
     }
 
-    /// Takes the result of loading it.
+    /// Takes the result of loading the snapshot.
     pub(crate) fn with_snapshot(
         mut self,
         restored: Result<Restored, SnapshotError>,
@@ -109,8 +110,8 @@ pub(crate) fn read(env: &Env, config: Config) -> Result<Opened, StartError> {
     }
 }
 
-/// As [`read`], without the content of a snapshot. With `damage`, which an earlier attempt has
-/// found there, the state is set aside and no snapshot is left.
+/// As [`read`], but does not load a snapshot's content. If `damage` describes what an earlier
+/// attempt found in the snapshot, the state is set aside and no snapshot is left to load.
 pub(crate) fn look(
     env: &Env,
     config: Config,
@@ -255,8 +256,8 @@ fn open_log(
     }
     let opened = Log::open(env, &config.data_dir.join("log"), settings);
     if opened.is_err() && is_ahead {
-        // Order matters: the engine may be moved aside next, and must be closed by then. Its own
-        // errors will be found again.
+        // Wait for the engine to open, and close it: its files may be moved aside next. Its errors
+        // can be ignored here, because they will be found again.
         drop(config.cellar.open(&engine));
     }
     opened
@@ -326,8 +327,8 @@ fn set_aside(env: &Env, dir: &Path, identity: &mut Identity, what: &str) -> Resu
         what,
         "damage found; this node gives up its vote and fetches its state from its peers"
     );
-    // Order matters: a crash from here on finds a node without a number, never one with a number
-    // and an empty log.
+    // Save the identity before moving the files. After a crash the node then has no number, rather
+    // than a number and an empty log.
     if identity.node.0 != 0 {
         identity.lost_node = identity.node;
         identity.node = NodeId(0);

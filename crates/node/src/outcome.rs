@@ -9,13 +9,15 @@ use tokio::sync::oneshot;
 /// The outcome of an administrative request.
 pub(crate) type Outcome = Result<AdminReply, Error>;
 
-/// Administrative requests take an entry through the log, or wait for an election.
+/// How long an administrative request may take: it takes an entry through the log, or waits for an
+/// election.
 const PATIENCE: Duration = Duration::from_secs(15);
 /// How long a handover is tried.
 const HANDOVER_TIME: Duration = Duration::from_secs(5);
 
-/// How long a handover is tried with these ticks. A caller that is told that it has failed must not
-/// see it happen afterwards, and Raft goes on with an attempt for an election timeout.
+/// How long a handover is tried at this pace. It outlasts Raft's attempt, which goes on for an
+/// election timeout, so that a caller who is told of a failure does not see the handover happen
+/// afterwards.
 pub(crate) fn handover_time(pace: Pace) -> Duration {
     pace.outlasting_election(HANDOVER_TIME)
 }
@@ -39,11 +41,11 @@ pub(crate) const NAMES_ARE_FOR_LIFE: &str = "names are never given twice";
 /// The beginning of the answer to a node that has the name of a present member.
 pub(crate) const NAME_IS_TAKEN: &str = "a member is called";
 
-/// The answer of a node without a cluster to a member that looks for another one at its address.
+/// The answer of a node without a cluster to a member that expects another node at this address.
 pub(crate) const NOT_THAT_NODE: &str =
     "this node is in no cluster yet, and is not the node you look for";
 
-/// The beginning of the same answer from a member.
+/// The beginning of a member's answer to a caller that expects another member at this address.
 pub(crate) const ANOTHER_MEMBER: &str = "this is node";
 
 pub(crate) const ENDING: &str = "this node is shutting down";

@@ -53,7 +53,8 @@ impl Hub {
     ) {
         let new = &news.newcomers;
         let known = members.filter(|node| !new.contains_key(node));
-        // The first part of a list replaces everything. Later parts lack changes to earlier ones.
+        // Newcomers that already have a part of the list also need the changes, which later parts
+        // don't repeat. The others don't, because the first part replaces everything.
         let begun = new.iter().filter(|(_, (is_first, _))| !is_first).map(|(node, _)| *node);
         let changes = known.chain(begun).map(|node| (node, false, &news.changes));
         let lists = new.iter().map(|(node, (is_first, counts))| (*node, *is_first, counts));
@@ -90,7 +91,8 @@ impl Hub {
         cx: &Context<'_>,
     ) {
         self.mute();
-        // Order matters: a member's subscription counts before its next message is seen.
+        // Take reports first, so that a member's subscription counts before its next message is
+        // seen.
         let has_more = self.take_reports()
             | self.hand_out(&spread(replica, formats), &mut Context::from_waker(cx.waker()))
             | self.remove_leaving();
@@ -116,7 +118,7 @@ impl Hub {
     }
 }
 
-/// What sends a message to the other members.
+/// Returns a function that sends a message to the other members.
 fn spread(replica: &Replica, formats: &MemberFormats) -> impl Fn(&Message, &mut Losses) {
     move |message, losses| {
         let frame = Frame::Publish { message: message.clone() };

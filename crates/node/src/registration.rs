@@ -21,16 +21,16 @@ use crate::membership::addresses::AddressBook;
 use crate::outcome::NOT_THAT_NODE;
 use crate::start::start_group;
 
-/// After a failure (a full disk) the next attempt waits.
+/// How long to wait after a failed save (a full disk) before the next attempt.
 const RETRY: Duration = Duration::from_secs(5);
 
 /// How long a removed node keeps running.
 pub(crate) const LINGER: Duration = Duration::from_secs(1);
 
-/// How long it tries to save its removal, if the disk is full or slow.
+/// How long a removed node tries to save its removal, if the disk is full or slow.
 const REMOVAL_SAVE_MAX: Duration = Duration::from_secs(15);
 
-/// Resolves when this node is a member, or why it is not.
+/// Resolves when this node has become a member, or with the reason why it could not.
 pub(crate) type Registered = oneshot::Receiver<Result<(), String>>;
 
 /// Saves that are under way.
@@ -168,7 +168,7 @@ impl Registration {
                     cluster = %identity.cluster, node = identity.node.0,
                     "added to the cluster"
                 );
-                // It may have heard meanwhile that it was removed.
+                // Keep `removed`: the node may have heard of its removal during the save.
                 let removed = local.identity.removed;
                 local.assume(replica, Identity { removed, ..identity });
                 start_group(local, replica, addresses, local.now()).map_err(|stop| stop.0)

@@ -32,7 +32,8 @@ struct DeferredRequest {
     request: AdminRequest,
     asker: oneshot::Sender<Outcome>,
     since: Mono,
-    /// Raft gives a handover up after an election timeout.
+    /// When the handover was last tried. Raft gives up after an election timeout, so it is
+    /// repeated.
     tried_at: Option<Mono>,
 }
 
@@ -93,7 +94,7 @@ impl Requests {
         request: AdminRequest,
         asker: oneshot::Sender<Outcome>,
     ) {
-        // Scripts that read are executed here.
+        // Read-only scripts run on the client's node, so try to kill them here first.
         if request == AdminRequest::KillScript && replica.kill_reading_scripts() {
             return give(asker, Ok(AdminReply::Done));
         }
@@ -132,7 +133,7 @@ impl Requests {
     ) {
         let (asker, answer) = oneshot::channel();
         let leads = replica.is_elected();
-        // The leader asks every member for the scripts that read.
+        // The leader passes SCRIPT KILL to every member, because read-only scripts can run on any.
         if request == AdminRequest::KillScript && replica.kill_reading_scripts() {
             give(asker, Ok(AdminReply::Done));
         } else if leads && !replica.is_leading() && request != AdminRequest::ClusterStatus {
@@ -175,7 +176,8 @@ impl Requests {
             }
             AdminRequest::KillScript => return self.kill_elsewhere(local, replica, asker),
             AdminRequest::ClusterStatus => {
-                // WAIT on a follower asks for the status until enough members have its write.
+                // WAIT on a follower polls the status until enough members have its write, so send
+                // the appends that are held back.
                 replica.send_all_bundles();
                 let status = status(local, replica, &membership.addresses, health);
                 Action::Answer(Ok(AdminReply::Status(Box::new(status))))
@@ -195,8 +197,8 @@ impl Requests {
         }
     }
 
-    /// A leader hands over before it gives its own vote up: its successor carries that out, and
-    /// nobody waits for an election.
+    /// Defers a request that takes the leader's own vote away, and hands over. The successor
+    /// carries the request out, so nobody has to wait for an election.
     fn hand_over_first(
         &mut self,
         local: &LocalNode,

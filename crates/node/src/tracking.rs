@@ -31,7 +31,7 @@ pub(crate) type ClientId = u64;
 
 /// The most lookups and deliveries for the changes of one turn of the loop.
 const STEPS_MAX: usize = 256 * 1024;
-/// The most keys of one read that are entered. The reply to a larger one is not tracked.
+/// The most keys of one read that are tracked. A larger read invalidates the client's whole cache.
 const READ_KEYS_MAX: usize = 8 * 1024;
 /// The most keys that one tick evicts after the limit was lowered.
 const EVICTED_MAX: usize = 4 * 1024;
@@ -60,7 +60,8 @@ impl Steps {
 #[derive(Clone, Copy, Default)]
 struct Turn {
     steps: Steps,
-    /// Connections run between turns, so nothing is left to invalidate until this one ends.
+    /// All caches were invalidated in this turn. Connections run only between turns, so later
+    /// changes in this turn have nothing to invalidate.
     has_invalidated_all: bool,
 }
 
@@ -96,7 +97,7 @@ impl Tracking {
         self.last_id
     }
 
-    /// Its keys stay in the table until they change or are evicted.
+    /// Removes a client. Its keys stay in the table until they change or are evicted.
     fn leave(&mut self, id: ClientId) {
         if let Some(client) = self.clients.remove(&id) {
             self.prefixes.remove(id, &client.prefixes);
@@ -128,7 +129,8 @@ impl Tracking {
         if self.is_behind {
             return client.queue.push(keys.iter().copied().map(Bytes::copy_from_slice).collect());
         }
-        // A read makes space for itself. The ticks do the rest, if the limit was lowered.
+        // A read evicts only as much as it adds. If the limit was lowered, the ticks evict the
+        // rest.
         let before = self.table.size();
         keys.iter().for_each(|key| self.table.add(key, id, |id| self.clients.contains_key(&id)));
         while self.table.is_over_limit(before) {
@@ -168,7 +170,8 @@ impl Tracking {
             let Change::Key { revision, key: (_, key), kind } = change else { continue };
             let author = match kind {
                 KeyChange::Event(_) => continue,
-                // The command has only noticed it.
+                // An expiry has no author: the command only noticed it, so its client must be told
+                // too.
                 KeyChange::Expired => None,
                 KeyChange::Written | KeyChange::Removed | KeyChange::Groups => {
                     changed.author_of(*revision)
@@ -186,7 +189,7 @@ impl Tracking {
         Ok(())
     }
 
-    /// Connections run next.
+    /// Resets what this turn has counted, because connections run next.
     pub(crate) fn end_turn(&mut self) {
         self.turn = Turn::default();
     }

@@ -31,7 +31,7 @@ use self::table::{Barrier, Revisions, STEPS_MAX, Table};
 use crate::errand::{Errand, call};
 use crate::local::LocalNode;
 
-/// What the read for a barrier finds out.
+/// What a barrier's read is for: catching up with the cluster format, or learning the revision.
 enum Asked {
     Format,
     Revision,
@@ -44,7 +44,8 @@ pub(crate) struct Watchers {
     recent: Reader,
     /// Reads for watchers that are behind.
     passes: Reader,
-    /// Streams take a page between two turns. More passes in one turn would push it out unread.
+    /// A pass has ended in this turn, so no other may begin. Streams take pages only between turns,
+    /// and more passes could push this page out of the cache unread.
     has_passed: bool,
     barrier: Errand<(Barrier, Asked)>,
     /// A barrier whose read has failed. The next tick repeats it.
@@ -130,9 +131,10 @@ impl Watchers {
         }
         match self.barrier.take(replica) {
             None => {}
-            // Without a leader, the streams hear of the outage.
+            // The next tick retries. If there is no leader, the streams learn that from `outage`.
             Some((Err(_), (barrier, _))) => self.failed = Some(barrier),
-            // With a full disk the leader has answered, and this node still knows no format.
+            // This node's disk is full, so the leader answered, and the format is still unknown
+            // here.
             Some((Ok(_), (barrier, Asked::Format))) if !replica.has_state() => {
                 self.failed = Some(barrier);
             }
@@ -148,7 +150,8 @@ impl Watchers {
         if command::spec(CommandId::VkvRange).format <= replica.format() {
             return self.ask_for_revision(replica, barrier);
         }
-        // The read would be refused, but a new member may only be behind the cluster's format.
+        // VKV.RANGE would be refused in this format. But a new member may just not have applied the
+        // cluster's format yet, so catch up with DBSIZE first.
         self.barrier.begin(replica, &call(CommandId::Dbsize, &[]), (barrier, Asked::Format));
     }
 

@@ -29,13 +29,14 @@ use crate::store::Store;
 
 /// The most leases that one step of the clock ends. The others end with the next steps.
 const ENDED_MAX: usize = 1024;
-/// Nor does a step begin with another lease once it has deleted this much.
+/// A step starts on no further lease once it has deleted this many bytes.
 const ENDED_BYTES_MAX: usize = LEASE_END_BYTES_MAX / 4;
-/// What deleting a key counts as, besides its name and its record.
+/// The bytes that a deleted key counts for, besides its name and its record.
 const KEY_BYTES: usize = 512;
 /// The most work for matching the keys of a lease with the patterns of WITHIN.
 const MATCH_STEPS_MAX: usize = 1 << 23;
-/// A renewal looks at so many keys of its lease. It must stay cheap however many there are.
+/// The most keys of a lease whose permissions a renewal checks. A renewal must stay cheap however
+/// many keys there are.
 const RENEWED_KEYS_CHECKED: usize = 128;
 /// The TTL of a lease that has ended, but has more keys than one step deletes. Nobody can renew it.
 const ENDING: i64 = 0;
@@ -78,8 +79,8 @@ pub(super) fn granted(seconds: i64) -> Result<i64, Refusal> {
     Ok(seconds.max(LEASE_SECONDS_MIN))
 }
 
-/// Starts the time of a lease, in place of `old`. The next step of the clock may cover time before
-/// this moment, so it gets one step more.
+/// Sets a lease's deadline, replacing that of `old`. The lease gets one step more than its TTL,
+/// because the next step of the clock may cover time from before this call.
 pub(super) fn start(
     store: &mut Store,
     state: &mut State,
@@ -164,7 +165,7 @@ pub(super) fn revoke(
     Ok(Header { revision: writer.state.revision }.into_reply())
 }
 
-/// Visits the keys of a lease. With `within`, each must be among these.
+/// Visits the keys of a lease. With `within`, a key outside its ranges and patterns is denied.
 fn visit_keys(
     reader: &dyn Reader,
     id: i64,
@@ -196,8 +197,9 @@ fn visit_keys(
     })
 }
 
-/// The keys of a lease and their size, up to the one that exceeds [`LEASE_END_BYTES_MAX`]. The disk
-/// engine holds all that an entry deletes in memory, and a lease can be larger than that.
+/// The keys of a lease and their size, ending with the key that takes the size beyond
+/// [`LEASE_END_BYTES_MAX`]. The disk engine holds all that an entry deletes in memory, and a whole
+/// lease may not fit.
 fn first_keys(
     writer: &Writer<'_>,
     id: i64,
@@ -239,8 +241,8 @@ fn end(
     delete(writer, keys)
 }
 
-/// The clock after VKV.TICK. A step names the time to go to, so one that a former leader has
-/// proposed adds nothing to those of the new one.
+/// The clock after VKV.TICK. A step names the time to go to, not a duration, so a step from a
+/// former leader does not count the same time again.
 pub(super) fn clock_after(clock_ms: i64, args: Args<'_>) -> i64 {
     number::parse(args.at(1)).unwrap_or(0).clamp(clock_ms, clock_ms + LEASE_STEP_MS_MAX)
 }
@@ -252,7 +254,7 @@ pub(super) fn tick(writer: &mut Writer<'_>, args: Args<'_>) -> Outcome {
     if clock_ms < writer.state.first_deadline_ms {
         return Ok(Reply::Int(0));
     }
-    // Starting here passes no deleted records on a disk.
+    // Start at the first deadline, so that the disk engine need not skip earlier, deleted records.
     let from = layout::deadline(writer.state.first_deadline_ms, 0);
     let (mut due, mut next_ms) = (Vec::new(), i64::MAX);
     let bounds = [from.as_slice(), &KeyBuf::new(DEADLINES).end()];

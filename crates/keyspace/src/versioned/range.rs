@@ -13,7 +13,7 @@ pub(super) fn read(view: &View<'_>, request: &RangeRequest) -> Result<RangeRespo
     read_at(view, request, view.revision(request.revision)?)
 }
 
-/// The same for a `revision` that was checked.
+/// Answers `request` at a `revision` that the caller has already checked.
 pub(super) fn read_at(
     view: &View<'_>,
     request: &RangeRequest,
@@ -44,8 +44,8 @@ pub(super) fn read_at(
     Ok(RangeResponse { kvs, ..response })
 }
 
-/// The keys that can be in the response, and at least one more if there is any. Also the count, if
-/// the whole range was walked.
+/// Collects the keys that can be in the response, plus at least one more if any is left, to tell
+/// whether there are more. Also returns the count, if the whole range was walked.
 fn collect(
     view: &View<'_>,
     request: &RangeRequest,
@@ -71,7 +71,7 @@ fn collect(
         } else {
             head.key_value(key, Bytes::new())
         };
-        // Later keys replace earlier ones, and may be larger. The most that is held at once counts.
+        // When sorting, later keys replace earlier ones and may be larger, so count the peak size.
         if kvs.len() < limit || !takes_first {
             held_bytes += size_of_key(&kv);
             (view.keep)(held_bytes.saturating_sub(counted_bytes))?;
@@ -105,7 +105,7 @@ fn passes_filters(request: &RangeRequest, head: &Head) -> bool {
         && is_within(head.create_revision, request.min_create_revision, request.max_create_revision)
 }
 
-/// A stable sort. Keys are walked in their order, so they need none.
+/// A stable sort. Sorting by key does nothing, because the walk already gave that order.
 fn sort(kvs: &mut [KeyValue], request: &RangeRequest) {
     let compare: fn(&KeyValue, &KeyValue) -> _ = match request.sort_target {
         SortTarget::Key => return,

@@ -18,7 +18,7 @@ use crate::store::Store;
 
 /// The memory for a key of a range that is returned or deleted, besides its bytes.
 const KEY_BYTES: usize = 512;
-/// The memory of a larger range is left to a trial.
+/// The most keys of a range that are measured here. A trial measures larger ranges.
 const KEYS_MAX: usize = 64;
 
 /// Calls `need` with the records that the arguments name.
@@ -57,13 +57,13 @@ pub(crate) fn reads_unnamed_records(store: &Store, id: Id, args: Args<'_>) -> bo
             let footprint = Footprint::of(id, args);
             footprint.has_history || footprint.ranges.iter().any(|it| !it.range.is_single())
         }
-        // What is left of the family are reads within an entry.
+        // The remaining versioned commands are reads within an entry.
         _ => command::spec(id).family == Family::Versioned,
     }
 }
 
-/// The most memory that the command takes besides its arguments. Leases and imports name no
-/// ranges, so they end however full the memory is.
+/// The most memory that the command takes besides its arguments. Commands for leases and imports
+/// name no ranges, so a lease or an import can end however full the memory is.
 pub(crate) fn memory_bound(store: &Store, id: Id, args: Args<'_>) -> u64 {
     let footprint = Footprint::of(id, args);
     let bound = |range: &KeyRange| bytes_in_memory(store, range).unwrap_or(u64::MAX);

@@ -46,7 +46,8 @@ impl<'a> Path<'a> {
         })
     }
 
-    /// The response, from those to the operations that [`Path::each`] visits.
+    /// Builds the response from `of_ops`, the responses to the operations that [`Path::each`]
+    /// visits.
     fn response(
         &self,
         revision: i64,
@@ -60,7 +61,7 @@ impl<'a> Path<'a> {
         TxnResponse { revision, succeeded: self.succeeded, responses: responses.collect() }
     }
 
-    /// Refuses what can't be executed. The puts come first, as in etcd.
+    /// Refuses what can't be executed. Puts are checked before reads, as in etcd.
     fn check(&self, view: &View<'_>) -> Result<(), Stop> {
         let mut deleted = Vec::new();
         self.each(&mut |op| match op {
@@ -75,7 +76,7 @@ impl<'a> Path<'a> {
             _ => Ok(()),
         })?;
         self.each(&mut |op| match op {
-            // Only in a transaction does etcd take a negative revision for a compacted one.
+            // etcd treats a negative revision as compacted, but only inside a transaction.
             Op::Range(read) if read.revision < 0 && read.revision < view.state.compacted => {
                 Err(view.compacted().into())
             }
@@ -190,7 +191,7 @@ fn unless_too_large<T>(writer: &Writer<'_>, result: Result<T, Stop>) -> Result<O
 }
 
 fn read_within(writer: &Writer<'_>, request: &RangeRequest) -> Result<Option<RangeResponse>, Stop> {
-    // It was checked before the first write, and must not be refused after it.
+    // The revision was checked before the first write. Don't check again: writes can't be undone.
     let revision = if request.revision > 0 { request.revision } else { writer.state.revision };
     unless_too_large(writer, writer.look(|view| range::read_at(view, request, revision)))
 }

@@ -14,7 +14,7 @@ use crate::context::stop::Stop;
 use crate::layout::space::KeyBuf;
 use crate::layout::versioned_state::State;
 
-/// The keys that the first and the largest step of a walk through an old revision take.
+/// How many keys the first and the largest window hold in a walk through an old revision.
 const WINDOW_MIN: usize = 16;
 const WINDOW_MAX: usize = 256;
 /// After this many records in the history of one key, a walk jumps over the rest.
@@ -39,7 +39,7 @@ pub(super) fn continue_if(condition: bool) -> ControlFlow<()> {
     if condition { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
 }
 
-/// Visits the records between `bounds`; true if the visitor has ended that.
+/// Visits the records from `from` up to `to`. Returns true if the visitor stopped the walk.
 pub(super) fn visit(
     reader: &dyn Reader,
     [from, to]: [&[u8]; 2],
@@ -208,7 +208,7 @@ impl View<'_> {
         let [mut from, mut to] = span.past().map(|bound| bound.as_slice().to_vec());
         let mut replaced = Window::new();
         loop {
-            // The key whose records are being passed, and how many were.
+            // The key whose history is being walked, and how many of its records were seen.
             let (mut prefix, mut run) = (Vec::new(), 0);
             visit(self.reader, [&from, &to], order, &mut |record_key, record| {
                 let (of_key, changed) = layout::parts_of_past(record_key)?;

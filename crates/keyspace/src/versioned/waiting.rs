@@ -9,7 +9,7 @@ use crate::context::patience::Patience;
 /// In the stream of changes, this database and key stand for all versioned keys.
 pub const VERSIONED_KEYS: (u8, &[u8]) = (u8::MAX, b"");
 
-/// How far such a read has come.
+/// The progress of a waiting VKV.CHANGES.
 #[derive(Debug)]
 pub(crate) struct AwaitedChanges {
     /// How long it waits.
@@ -32,7 +32,8 @@ impl AwaitedChanges {
         self.request.args()
     }
 
-    /// Goes on after a reply without events; false for any other reply, which is the answer.
+    /// If `reply` has no events, moves the next read past it and returns true. Returns false for
+    /// any other reply, which is then the client's answer.
     pub(crate) fn pass(&mut self, reply: &Reply) -> bool {
         let Reply::Map(fields) = reply else { return false };
         let is_empty =
@@ -50,7 +51,7 @@ impl AwaitedChanges {
         self.request.start_revision <= self.revision
     }
 
-    /// The answer when the time is over. It tells the client where to go on.
+    /// The answer when the wait times out. It tells the client at which revision to continue.
     pub(crate) fn nothing(&self) -> Reply {
         let (revision, next_revision) = (self.revision, self.request.start_revision);
         ChangesResponse { revision, next_revision, events: Vec::new() }.into_reply()

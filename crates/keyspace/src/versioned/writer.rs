@@ -18,7 +18,7 @@ use crate::layout::versioned_state::State;
 use crate::store::Store;
 use crate::store::changes::KeyChange;
 
-/// What a change adds to the size of the history besides its key, twice, and the replaced record.
+/// The bytes that a change adds to the history's size, on top of its records and twice its key.
 const CHANGE_BYTES: usize = 96;
 
 /// A change whose record is written when its revision ends.
@@ -48,7 +48,7 @@ impl Doomed {
 /// before it changes anything.
 pub(super) struct Writer<'a> {
     pub(super) store: &'a mut Store,
-    /// Its revision is already that of the pending changes.
+    /// Its revision is already the one that the pending changes will have.
     pub(super) state: State,
     /// A random number, the same on every replica.
     pub(super) random: u64,
@@ -152,7 +152,8 @@ impl<'a> Writer<'a> {
         let Doomed { key, head, record_bytes: mut replaced_bytes } = doomed;
         let (revision, present) = (self.begin_change(), layout::present(&key));
         if head.mod_revision == revision {
-            // The value of this revision's own put would be nowhere for its event.
+            // This revision also put the key. Keep that value with the put, or its event would lose
+            // it.
             let record = self.get(&key)?.map(Found::into_bytes).unwrap_or_default();
             if let Some(put) = self.pending.iter_mut().rfind(|change| change.key == key) {
                 put.record = record;

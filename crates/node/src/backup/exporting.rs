@@ -10,7 +10,8 @@ use quorate_keyspace::{RdbError, RdbFile};
 use super::making::{Failed, Pieces, barrier, stream};
 use crate::node::Node;
 
-/// Each holds a frozen state, and thereby all values that are overwritten meanwhile.
+/// The most exports at a time. Each holds a frozen state, which keeps alive all values that are
+/// overwritten meanwhile.
 const EXPORTS_MAX: usize = 4;
 const PIECE_BYTES: usize = 256 * 1024;
 
@@ -22,7 +23,7 @@ struct Exporting {
 
 enum Stage {
     Writing,
-    /// The file has got its last bytes, which tell this reason.
+    /// The export has failed for this reason. The file's last bytes, which state it, are written.
     BrokenOff(String),
     Complete,
 }

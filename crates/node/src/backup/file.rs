@@ -51,7 +51,7 @@ pub struct Header {
     pub group: u64,
     /// The last entry that is in it.
     pub index: Index,
-    /// That one's term.
+    /// The term of that entry.
     pub term: Term,
     /// The leader's clock at the last entry that carried it, Unix milliseconds.
     pub timestamp_ms: u64,
@@ -65,16 +65,16 @@ pub enum BackupError {
     /// It can't be read.
     #[error("can't read the backup: {0}")]
     Io(#[from] io::Error),
-    /// It is something else.
+    /// The file is not a Quorate backup.
     #[error("this is no backup of Quorate")]
     Foreign,
     /// Made by a newer version, or of a kind that this one does not know.
     #[error("the backup has {0}, which this version does not know; use the version that made it")]
     Version(String),
-    /// It is not as it was made.
+    /// The file has changed since it was made.
     #[error("the backup is damaged: {0}; nothing of it can be trusted")]
     Damage(String),
-    /// It ends before its end.
+    /// The file is truncated.
     #[error("the backup is not whole: it ends early")]
     Short,
 }
@@ -93,7 +93,7 @@ impl Header {
             self.index.0,
             self.term.0,
             self.timestamp_ms,
-            // The base of an increment.
+            // The base index, which only an incremental backup has.
             0,
             self.taken_ms,
         ] {
@@ -152,7 +152,7 @@ pub(super) struct Packer {
 }
 
 impl Packer {
-    /// A packer, and the file's beginning.
+    /// Returns a packer and the encoded header, with which the file begins.
     pub(super) fn new(header: &Header) -> io::Result<(Self, Vec<u8>)> {
         let zstd = zstd::bulk::Compressor::new(LEVEL)?;
         Ok((Self { blocks: 0, raw_bytes: 0, hash: Xxh3::new(), zstd }, header.encode()))
@@ -322,7 +322,7 @@ impl<'a> Unpacker<'a> {
         let padding = self.file_bytes.next_multiple_of(ETCD_SECTOR_BYTES) - self.file_bytes;
         let mut rest = Vec::new();
         let found = self.input.take(padding + ETCD_DIGEST_BYTES + 1).read_to_end(&mut rest)? as u64;
-        // Our own checksums have covered all data, so the digest could tell nothing more.
+        // etcd's digest is not verified: our own checksums have already covered all data.
         let zeros = rest.iter().take_while(|byte| **byte == 0).count() as u64;
         if found > 0 && (found != padding + ETCD_DIGEST_BYTES || zeros < padding) {
             return Err(damage("there are bytes behind its end"));

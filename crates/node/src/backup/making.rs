@@ -20,7 +20,7 @@ use crate::config::GROUP;
 use crate::driver::Driver;
 use crate::node::Node;
 
-/// Pieces that wait to be taken.
+/// The most pieces that are queued for the reader.
 const PIECES_MAX: usize = 2;
 /// How often the memory is checked while the reader takes nothing. Writes wait longer for space.
 const CHECKED_EVERY: Duration = Duration::from_millis(100);
@@ -43,10 +43,10 @@ pub(super) enum Failed {
 
 /// A file that is made of a frozen state.
 pub(super) trait Pieces: Send + 'static {
-    /// For the log.
+    /// What log messages call this kind of file.
     const NAME: &str;
 
-    /// True if it ends when its frozen state takes too much memory.
+    /// True if the file is aborted when its frozen state takes too much memory.
     fn gives_way(_: &Replica) -> bool {
         true
     }
@@ -62,7 +62,8 @@ pub(super) trait Pieces: Send + 'static {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reader {
     Client,
-    /// Its backup may still fail after the last piece. Only the record says that it is good.
+    /// A scheduled backup may still fail after the last piece, so it counts as good only once its
+    /// success is recorded.
     Schedule,
 }
 
@@ -80,8 +81,9 @@ struct Making {
 impl Pieces for Making {
     const NAME: &str = "backup";
 
-    /// Otherwise the leader refuses writes until the backup is complete, which a cache must not do.
-    /// A follower can't refuse writes, so nothing else would limit its memory.
+    /// A leader that does not evict keeps the backup going, and refuses writes until it is
+    /// complete. A cache must not refuse writes and a follower can't, so these abort the backup
+    /// instead.
     fn gives_way(replica: &Replica) -> bool {
         !replica.is_leading() || replica.keyspace().eviction_policy().evicts()
     }
@@ -141,7 +143,7 @@ pub(crate) async fn back_up(
     Ok(stream(node, header.index.0, making, Some(beginning.into())))
 }
 
-/// Makes the pieces of the state at `index` as they are taken.
+/// Streams the state at `index`, making the pieces as fast as the reader takes them.
 pub(super) fn stream<P: Pieces>(node: Node, index: u64, making: P, first: Option<Bytes>) -> Backup {
     let (sender, pieces) = mpsc::channel(PIECES_MAX);
     let tasks = std::sync::Arc::clone(&node.driver.borrow().local.env.tasks);
@@ -152,7 +154,8 @@ pub(super) fn stream<P: Pieces>(node: Node, index: u64, making: P, first: Option
 
 /// A dummy read. When it is answered, this node's state is recent enough.
 pub(super) async fn barrier(node: &Node, consistency: Consistency) -> Result<(), Error> {
-    // A read of one key may be answered before entries about other keys are applied.
+    // Use DBSIZE, because a read of one key may be answered before entries about other keys are
+    // applied.
     let call = OwnedCall::new(["DBSIZE"]).ok_or_else(|| Error::not_applied("no such command"))?;
     let mut session = node.open();
     session.submit(OwnedCall { consistency, ..call }.as_call());
@@ -202,15 +205,15 @@ async fn pump<P: Pieces>(
             Err(failed) => break Some(failed),
         }
     };
-    // Freeing a view of a state that has changed since takes time: not on this thread.
+    // Drop the view on the lane: freeing it takes time if the state has changed since.
     on_lane(&node, Box::new(move || drop(making)));
     if let Some(failed) = failed {
         drop(taker.send(Err(noted::<P>(&node, &failed))).await);
     }
 }
 
-/// Waits until the reader has space for `bytes`, unless it goes away or its state takes too much
-/// memory.
+/// Sends `bytes` once the reader has space for them. Breaks if the reader goes away, or if the
+/// frozen state takes too much memory.
 async fn hand_over<P: Pieces>(
     node: &Node,
     taker: &mpsc::Sender<Result<Bytes, Error>>,
@@ -240,7 +243,7 @@ fn noted<P: Pieces>(node: &Node, failed: &Failed) -> Error {
     Error::not_applied(failed.to_string())
 }
 
-/// Most nodes never make a backup: the lane begins with the first.
+/// Runs `job` on the backup lane, which starts on first use because most nodes never need it.
 fn on_lane(node: &Node, job: Job) {
     let driver = &mut *node.driver.borrow_mut();
     let tasks = std::sync::Arc::clone(&driver.local.env.tasks);

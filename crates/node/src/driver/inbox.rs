@@ -41,7 +41,8 @@ impl Driver {
             }
             self.handle_effects()?;
         }
-        // The inbox keeps our waker only when it is empty.
+        // Poll to register our waker. The inbox keeps it only while empty, so go on if more
+        // arrived.
         any |= self.inbox.poll_ready(cx).is_ready();
         Ok(any)
     }
@@ -104,7 +105,8 @@ impl Driver {
                 }
             }
             Frame::AdminAnswer { number, answer } => self.requests.answered(number, answer),
-            // A member of an earlier release lets its clients publish anywhere.
+            // Drop messages to reserved topics: a member of an earlier release does not refuse
+            // them.
             Frame::Publish { message } if message.topic.check_publishing().is_err() => {}
             Frame::Publish { message } => self.channels.published(message),
             Frame::Subscriptions { is_first, counts } => {

@@ -246,7 +246,7 @@ impl Driver {
                 Poll::Ready(Some(Finished::VerdictNoted(noted))) => {
                     self.replica.verdict_noted(noted);
                 }
-                // Nobody needs it any more.
+                // The node has stopped, so the results of other jobs are not needed.
                 Poll::Ready(Some(_)) => {}
                 Poll::Ready(None) => return false,
                 Poll::Pending if tick.as_mut().poll(cx).is_pending() => return true,

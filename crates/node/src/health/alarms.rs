@@ -20,16 +20,19 @@ use crate::health::isolation::Isolation;
 use crate::local::LocalNode;
 use crate::status::backup_status;
 
-/// The pause between two looks.
+/// The pause between two checks for causes of alarms.
 const PERIOD: Duration = Duration::from_millis(250);
-/// What also happens for a moment in a healthy cluster, such as an election, must last so long.
+/// A cause that also occurs briefly in a healthy cluster, such as an election, must last this long
+/// to raise its alarm.
 const RAISED_AFTER: Duration = Duration::from_secs(2);
-/// A store at its limit takes a write whenever a key has gone. Its alarm stays so long.
+/// How long the alarm for full memory or a full disk outlasts its cause. A store at its limit
+/// accepts a write whenever a key has gone, so the alarm would flicker.
 const HELD_FOR: Duration = Duration::from_secs(3);
-/// The end of an alarm that has come back within this time is logged only after this time.
+/// If an alarm comes back within this time, its next end is logged only once it has been gone this
+/// long. This keeps a flickering alarm from flooding the log.
 const LOG_QUIET: Duration = Duration::from_secs(60);
 
-/// Turns the looks at one cause into an alarm that does not flicker.
+/// Turns the repeated checks of one cause into an alarm that does not flicker.
 #[derive(Clone, Copy, Debug, Default)]
 struct Debounce {
     since: Option<Mono>,
@@ -89,14 +92,15 @@ pub(crate) struct Alarms {
 fn look(local: &LocalNode, replica: &Replica, isolation: &Isolation) -> AlarmKinds {
     let mut seen = replica.refusals();
     if replica.is_loading() {
-        // Its state is an old one. But its disk may keep it from getting on.
+        // A loading replica's state is old, so report only disk trouble, which may block the
+        // loading.
         let mut of_disk = AlarmKinds::default();
         for kind in [AlarmKind::DiskFull, AlarmKind::DiskStalled] {
             of_disk.add_if(kind, seen.has(kind));
         }
         return of_disk;
     }
-    // A node that serves nobody counts as cut off, although it may lead.
+    // A node that serves no clients counts as cut off even if it leads, so don't raise `NoLeader`.
     let lacks_leader = isolation.is_cut_off() && !seen.has(AlarmKind::NotServing);
     seen.add_if(AlarmKind::NoLeader, lacks_leader);
     seen.add_if(AlarmKind::NotCatchingUp, replica.not_catching_up().is_some());
@@ -109,8 +113,8 @@ fn look(local: &LocalNode, replica: &Replica, isolation: &Isolation) -> AlarmKin
     seen
 }
 
-/// True if the log or the leader tells this node of the cause. Then what another member says does
-/// not count: it may be behind.
+/// True if this node learns of the cause from the log or the leader. Other members' reports of it
+/// are then ignored, because those members may be behind.
 fn is_known_here(kind: AlarmKind, local: &LocalNode) -> bool {
     match kind {
         AlarmKind::Importing | AlarmKind::RaisedByHand | AlarmKind::NotCatchingUp => true,
@@ -119,7 +123,7 @@ fn is_known_here(kind: AlarmKind, local: &LocalNode) -> bool {
     }
 }
 
-/// Whose clients it concerns that the members `raisers` have raised `kind`.
+/// Whose clients are affected when the members `raisers` have raised `kind`.
 fn scope(kind: AlarmKind, raisers: &[NodeId], replica: &Replica) -> AlarmScope {
     let (own, voters) = (replica.node(), &replica.configuration().voters);
     let is_fit =
@@ -141,7 +145,7 @@ fn scope(kind: AlarmKind, raisers: &[NodeId], replica: &Replica) -> AlarmScope {
 }
 
 impl Alarms {
-    /// Those of this node and of the members that it hears.
+    /// The alarms of this node and of the members that it hears.
     pub(crate) fn raised(&self) -> &[Alarm] {
         &self.raised
     }
@@ -155,7 +159,7 @@ impl Alarms {
         isolation: &Isolation,
     ) {
         let now = replica.now();
-        // A node in no cluster says what it waits for.
+        // A node in no cluster raises no alarms: its join status says what it waits for.
         if now < self.next || replica.group().is_none() {
             return;
         }

@@ -63,7 +63,7 @@ pub(crate) struct DiskWatch {
     for_disk_at: Option<Mono>,
     /// Since when this node's disk is too slow to lead.
     slow_since: Option<Mono>,
-    /// When the last event about it was sent.
+    /// When the last event about the slow disk was sent.
     told_at: Option<Mono>,
     worst: WorstDelay,
 }
@@ -73,7 +73,7 @@ fn disk_delay(replica: &Replica) -> Duration {
     if replica.lacks_space() || replica.is_short_of_space() {
         NO_SPACE
     } else {
-        // A machine that was suspended in the middle of a write has no full disk.
+        // Cap the delay, or a machine that was suspended during a write would report a full disk.
         replica.log_delay().min(HAD_NO_SPACE / 2)
     }
 }

@@ -36,8 +36,8 @@ impl FailureDetector {
         self.0.contains_key(&node)
     }
 
-    /// On each tick: notes which members are unreachable, and for how long. True if these are
-    /// others than before.
+    /// On each tick: notes which members are unreachable, and for how long. Returns true if a
+    /// member has become unreachable, or reachable again.
     pub(crate) fn check_members(
         &mut self,
         local: &LocalNode,

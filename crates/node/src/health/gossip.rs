@@ -32,8 +32,8 @@ const CLOCK_BOUND_MS: u64 = 5_000;
 /// A member's report about itself.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct HealthReport {
-    /// Its wall clock then. It is compared with ours as of now, so that a jump of ours shows at
-    /// once.
+    /// The member's wall clock when it sent the report. It is extrapolated to the present before it
+    /// is compared with ours, so that a jump of our clock shows at once.
     pub(crate) wall_ms: u64,
     pub(crate) max_memory_bytes: u64,
     /// Its clock makes it a bad leader.
@@ -47,7 +47,7 @@ pub(crate) struct HealthReport {
 /// The last report of a member.
 #[derive(Debug)]
 struct LastReport {
-    /// By the clock that counts sleep.
+    /// When the report arrived, by the clock that keeps counting while the machine sleeps.
     at: Mono,
     told: HealthReport,
 }
@@ -68,9 +68,9 @@ enum Clocks {
     Unknown,
     /// The known clocks disagree, and one more is needed to decide.
     Doubtful,
-    /// Those of a majority are near ours; or all are known, and there is no majority.
+    /// A majority's clocks are near ours; or all clocks are known, and neither side has a majority.
     Near,
-    /// Those of a majority are far from ours.
+    /// A majority's clocks are far from ours.
     Far,
 }
 
@@ -98,7 +98,7 @@ pub(crate) struct Gossip {
     heard: BTreeMap<NodeId, LastReport>,
     next: Mono,
     clocks: Clocks,
-    /// Those that this node has raised.
+    /// The alarms that this node has raised.
     alarms: AlarmKinds,
 }
 
@@ -112,14 +112,14 @@ impl Gossip {
         self.next = now;
     }
 
-    /// This node's reports have these alarms from now on.
+    /// Sets the alarms in this node's reports. A change is reported at once.
     pub(crate) fn tell_alarms(&mut self, alarms: AlarmKinds, now: Mono) {
         if std::mem::replace(&mut self.alarms, alarms) != alarms {
             self.hurry(now);
         }
     }
 
-    /// The other members that have raised `kind`. What a silent one said last does not count.
+    /// The other members that have raised `kind`. A silent member's last report does not count.
     pub(crate) fn raisers(&self, kind: AlarmKind, replica: &Replica) -> Vec<NodeId> {
         let has_raised = |(node, heard): &(&NodeId, &LastReport)| {
             AlarmKinds(heard.told.alarms).has(kind)
@@ -153,7 +153,7 @@ impl Gossip {
         self.heard.values().map(|heard| heard.told.max_memory_bytes).min().unwrap_or(own).min(own)
     }
 
-    /// The members that have that limit.
+    /// The members whose memory limit is the smallest.
     pub(crate) fn with_smallest_memory(&self, replica: &Replica) -> Vec<NodeId> {
         let own = replica.own_memory_limit();
         let smallest = self.smallest_memory(own);
@@ -162,7 +162,7 @@ impl Gossip {
         all.filter(|(_, bytes)| *bytes == smallest).map(|(node, _)| node).collect()
     }
 
-    /// True when `node` said of itself that its clock or disk makes it a bad leader.
+    /// True when `node` has reported that its clock makes it a bad leader.
     pub(crate) fn is_lagging(&self, node: NodeId) -> bool {
         self.heard.get(&node).is_some_and(|heard| heard.told.lagging)
     }
@@ -208,8 +208,9 @@ impl Gossip {
             alarms: self.alarms.0,
         };
         let members = configuration.members();
-        // A node that is new or behind does not know all members. But these can't ask for votes
-        // without its clock, and it learns of them only from a leader.
+        // Also report to senders that are not in our configuration. A node that is new or behind
+        // learns of them only from a leader, and they can't ask for votes without knowing its
+        // clock.
         let unlisted = self.heard.extract_if(.., |node, _| !members.contains(node));
         let unlisted: Vec<_> = unlisted.map(|(node, _)| node).collect();
         self.update_replica(replica);

@@ -10,8 +10,8 @@ use crate::topology::catching_up::CatchingUp;
 /// A node is cut off after this many election timeouts without a leader. A change of leaders with a
 /// split vote takes less, and must not cost the clients their connections.
 const CUT_OFF_TIMEOUTS: u32 = 3;
-/// While that lasts, front-ends look again after so many. Subscribers that have come back lose
-/// their connections each time, so it must not be often.
+/// While the node is cut off, front-ends are told again after this many election timeouts.
+/// Subscribers that have reconnected lose their connections each time, so it must be rare.
 const REPEAT_TIMEOUTS: u32 = 16;
 
 #[derive(Debug, Default)]
@@ -47,7 +47,8 @@ impl Isolation {
         self.changes.subscribe()
     }
 
-    /// Members have come or gone, have moved, or can or can't be reached.
+    /// Tells the front-ends that a member was added, removed or moved, or that its reachability has
+    /// changed.
     pub(crate) fn members_changed(&self) {
         self.changes.send_replace(());
     }
@@ -84,7 +85,7 @@ impl Isolation {
         if !beyond.is_some_and(|beyond| beyond.is_multiple_of(ticks(REPEAT_TIMEOUTS))) {
             return;
         }
-        // A node that has never had a leader says elsewhere what it waits for.
+        // Don't warn if the node has never had a leader: it reports elsewhere what it waits for.
         if !std::mem::replace(&mut self.is_cut_off, true) && self.last_leader.is_some() {
             tracing::warn!("cut off from the majority: Redis clients are sent to other nodes");
         }

@@ -12,7 +12,8 @@ use quorate_replica::Replica;
 use quorate_replica::frames::Frame;
 
 const PERIOD: Duration = Duration::from_secs(1);
-/// Members of earlier releases would log each ping as a malformed frame.
+/// The cluster format from which pings are sent. Members of earlier releases would log each ping as
+/// a malformed frame.
 const PING_FORMAT: u64 = 3;
 
 #[derive(Debug, Default)]

@@ -25,7 +25,7 @@ use quorate_replica::Replica;
 use crate::config::JoinMode;
 use crate::local::LocalNode;
 
-/// How many nodes of other clusters a message names. A name may stand for many addresses.
+/// The most nodes of other clusters that a message names. One seed may resolve to many addresses.
 const NAMED_MAX: usize = 4;
 
 /// How long a caller is reported. A member that misses another one calls every few seconds.
@@ -49,7 +49,8 @@ enum Cause {
 pub(crate) struct Split {
     /// The cluster and the name of the nodes that are in other clusters, by address.
     others: BTreeMap<String, (ClusterId, String)>,
-    /// The same for those that have called this node as one of theirs, and when they last did.
+    /// The nodes of other clusters that have called this node as one of their members, by address,
+    /// and when they last did.
     callers: BTreeMap<String, ((ClusterId, String), Mono)>,
     /// The node was started alone, and has not looked at its seeds since.
     must_look: bool,
@@ -81,7 +82,8 @@ impl Split {
         }
     }
 
-    /// The node that `info` describes takes this one for a member of its cluster.
+    /// Records a handshake from the node that `info` describes, if it is in another cluster and
+    /// this node is alone.
     pub(crate) fn was_called(&mut self, local: &LocalNode, replica: &Replica, info: &NodeInfo) {
         let (own, addr) = (local.identity.cluster, &info.peer_addr);
         if info.cluster.0 == 0 || info.cluster == own {
@@ -103,8 +105,8 @@ impl Split {
         }
     }
 
-    /// Nobody has answered at the seed `addr`. A node that is alone remembers what was there: the
-    /// other cluster may only be cut off, and go on.
+    /// Notes that nobody answered at the seed `addr`. A node that is alone remembers what it found
+    /// there before, because the other cluster may only be cut off and still be serving.
     pub(crate) fn was_silent(&mut self, replica: &Replica, addr: &str) {
         if !is_alone(replica) {
             self.others.remove(addr);
@@ -117,7 +119,8 @@ impl Split {
         self.must_look = false;
     }
 
-    /// True while findings must be kept up to date, or the service of clients depends on them.
+    /// True while the seeds must be probed: to keep the known other clusters up to date, or because
+    /// this node is alone and the result decides whether it serves clients.
     pub(crate) fn needs_a_look(&self, replica: &Replica) -> bool {
         !self.others.is_empty() || is_alone(replica)
     }
@@ -162,7 +165,7 @@ impl Split {
             self.cause = cause;
             replica.close_to_clients(cause.map(explain));
         }
-        // Only a leader knows that its table is the last one.
+        // Log only as the leader: any other node's table of members may be out of date.
         if let Some(cause @ (Cause::Expects(_) | Cause::OtherCluster)) = cause
             && replica.is_leading()
             && !std::mem::replace(&mut self.is_cause_logged, true)

@@ -51,7 +51,7 @@ impl AddressBook {
     /// Remembers where the nodes are that may become initial members.
     pub(crate) fn note_initial_members(&mut self, initial_members: &[&NodeInfo]) {
         if self.initial_members.len() >= MEMBERS_MAX {
-            // A node that loses its disk again and again comes with a new instance each time.
+            // Bound the map: a node that keeps losing its disk comes with a new instance each time.
             self.initial_members.clear();
         }
         for info in initial_members {
@@ -60,7 +60,7 @@ impl AddressBook {
         }
     }
 
-    /// `node` is where the table says.
+    /// Forgets a move of `node`, because it is at the address in the table again.
     pub(crate) fn came_back(&mut self, node: NodeId) {
         self.moved.remove(&node);
     }
@@ -102,8 +102,8 @@ impl AddressBook {
         replica.members().get(node).map(|member| self.place(node, member))
     }
 
-    /// The client and peer addresses of a member. If the table has none for an initial member yet,
-    /// those that the initial member gave.
+    /// The client and peer addresses of a member. For an initial member that has none in the table
+    /// yet, these are the addresses that it gave itself.
     pub(crate) fn addrs(
         &self,
         local: &LocalNode,
@@ -129,8 +129,8 @@ impl AddressBook {
         replica.group().is_some() && others.any(|(node, ..)| !replica.is_reachable(node))
     }
 
-    /// An authenticated member gives its address. We use it if the address in the table fails,
-    /// because the table can't be corrected without a majority.
+    /// Notes the address that an authenticated member gives. We use it if the address in the table
+    /// fails, because the table can't be corrected without a majority.
     pub(crate) fn found(&mut self, local: &LocalNode, replica: &Replica, info: &NodeInfo) {
         if info.cluster != local.identity.cluster || info.peer_addr.is_empty() {
             return;
@@ -214,7 +214,8 @@ impl AddressBook {
         Some(Change { steps: vec![step], context: Note::Put(node, member).encode() })
     }
 
-    /// A member that is not in our table yet (the table may be behind) must get answers, too.
+    /// Links to a member that is not in our table yet. The table may be behind, and that member
+    /// needs answers too.
     pub(crate) fn note_unlisted(&mut self, replica: &Replica, info: &NodeInfo) {
         if replica.members().get(info.node).is_none() {
             let met = (info.instance, info.peer_addr.clone());

@@ -43,7 +43,7 @@ fn takes_a_vote(before: &Configuration, after: &Configuration) -> bool {
 }
 
 impl Membership {
-    /// A change of members is applied.
+    /// Notes an applied change of members as unconfirmed, if it took a vote away.
     pub(crate) fn note_departure(&mut self, replica: &Replica, before: &Configuration) {
         if takes_a_vote(before, replica.configuration()) {
             let departure = &mut self.departure;
@@ -51,8 +51,8 @@ impl Membership {
         }
     }
 
-    /// The state was loaded from the disk or a snapshot, and ends in `term`. A removal in it is
-    /// committed, but may not be confirmed.
+    /// Call this after loading a state that ends in `term` from the disk or a snapshot. A removal
+    /// in that state is committed, but is treated as unconfirmed because it may be.
     pub(crate) fn doubt_departures(&mut self, replica: &Replica, term: Term) {
         if replica.members().has_leavers() {
             let departure = &mut self.departure;

@@ -41,8 +41,8 @@ impl Membership {
         if replica.node().0 == 0 {
             return registration.become_member(local, hello).map(Decision::Wait);
         }
-        // Order matters: all members that it knew may have been replaced at their addresses. Then
-        // it can learn of its removal only here.
+        // Check for removal before checking whom the caller wants. All members that it knew may
+        // have been replaced at their addresses, and then it can learn of its removal only here.
         if self.is_gone(replica, info.node) {
             return Err(REMOVED.to_owned());
         }

@@ -14,7 +14,7 @@ use crate::membership::addresses::member_of;
 use crate::membership::formats::check_format;
 use crate::outcome::{NAME_IS_TAKEN, NAMES_ARE_FOR_LIFE, Outcome, REMOVED, give, refused};
 
-/// As the member to be replaced: the one with the name and the address of the node that asks. A
+/// A value of `replaces` that means the member with the name and the address of the asking node. A
 /// node with an empty directory does not know that member's number.
 pub(crate) const OF_ITS_NAME: NodeId = NodeId(u64::MAX);
 
@@ -38,12 +38,13 @@ impl Membership {
             namesake.filter(|(_, member)| member.instance == info.instance || !has_left)
         {
             let same = member.instance == info.instance;
-            // A copy of its directory, which may be damaged since it was made while the node was
-            // running.
+            // Refuse a second process on a copy of the member's directory. The copy may be damaged,
+            // because it was made while the node was running.
             if same && let Err(why) = self.processes.check_duplicate(node, info) {
                 return give(asker, Err(Error::not_applied(why)));
             }
-            // It has lost entries that it acknowledged under its old number.
+            // The node has lost entries that it acknowledged under its old number, so it gets a new
+            // one.
             if same && info.lost_node == node {
                 let desired_role = member.desired_role;
                 return self.replace(replica, node, info, desired_role, asker);
@@ -51,7 +52,8 @@ impl Membership {
             if same && info.replaces.0 != 0 && info.replaces != OF_ITS_NAME {
                 return self.name_successor(replica, node, info, asker);
             }
-            // It asks again because the first answer was lost, or because it has a new address.
+            // The node asks again because the first answer was lost, or because it has a new
+            // address.
             if same {
                 if *member != member_of(info, member.desired_role) {
                     self.addresses.moved(info);
@@ -64,7 +66,7 @@ impl Membership {
                 Err(outcome) => give(asker, outcome),
             };
         }
-        // It has lost its log and wants to come back, but has missed its removal.
+        // The node has lost its log and wants to come back, but has missed its removal.
         let is_known = namesake.is_some() || members.name_was_used(&info.name);
         if is_known && members.has_left(info.lost_node) {
             return give(asker, refused(REMOVED));
@@ -180,7 +182,7 @@ impl Membership {
                 )),
             );
         };
-        // It asks again because the first answer was lost.
+        // The request is being repeated because the first answer was lost.
         if row.desired_role == DesiredRole::Replaces(old) {
             return give(asker, Ok(AdminReply::Done));
         }
@@ -277,7 +279,7 @@ fn desired_role_of(replica: &Replica, info: &NodeInfo) -> Result<DesiredRole, St
     check_no_successor(replica, old, member).map(|()| DesiredRole::Replaces(old))
 }
 
-/// Two successors of one member would both get a vote.
+/// Checks that `old` has no successor yet. Two successors of one member would both get a vote.
 fn check_no_successor(replica: &Replica, old: NodeId, member: &Member) -> Result<(), String> {
     match replica
         .members()

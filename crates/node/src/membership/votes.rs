@@ -41,7 +41,8 @@ fn missing_for_majority(replica: &Replica, configuration: &Configuration) -> Vec
     let progress = replica.group().map(Group::progress).unwrap_or_default();
     // `active` can be an election timeout old, but a broken link is known at once.
     let linked = |voter| voter == replica.node() || replica.is_reachable(voter);
-    // A new leader has heard only from a majority. The others have had no time to answer.
+    // A new leader has heard only from a majority. The others have had no time to answer, so a link
+    // is enough to count them.
     let is_new = replica.group().is_some_and(Group::leads_newly);
     let has_answered = |voter| progress.iter().any(|p| p.node == voter && p.active);
     let is_there = |voter| linked(voter) && (is_new || has_answered(voter));
@@ -104,7 +105,8 @@ fn succession(
         return has_space.then(|| Change { steps: vec![MemberChange::Promote(new)], context });
     }
     if configuration.voters == [old] {
-        // The only voter can hand over only to `new`: see [`finish_replacement`].
+        // A sole voter has nobody to hand over to, so promote `new` first. [`finish_replacement`]
+        // then removes `old`.
         return Some(Change {
             steps: vec![MemberChange::Promote(new)],
             context: Note::None.encode(),
@@ -117,7 +119,7 @@ fn succession(
         return None;
     }
     if old == replica.node() {
-        // The next leader carries it out.
+        // A leader does not remove itself: hand over, and the next leader makes the change.
         gossip.hand_over(replica);
         return None;
     }

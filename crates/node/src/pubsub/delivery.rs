@@ -1,8 +1,9 @@
 //! Takes messages to the mailboxes of this node, and answers inquiries, with a bounded amount of
 //! work between two turns of the loop.
 //!
-//! A message that finds the work used up waits in a queue. One whose search alone is long waits
-//! there for a lane. Later messages wait behind it, so that the order holds.
+//! Once the turn's steps are used up, a message waits in a queue. A message whose search is too
+//! long for the loop waits there while a lane searches. Later messages wait behind it, so that the
+//! order holds.
 
 use std::collections::VecDeque;
 use std::ops::Bound;
@@ -22,14 +23,15 @@ use super::directory::{Directory, Found, Spend, lookup_steps, number};
 use super::hub::{Hub, State};
 use super::losses::Losses;
 
-/// The steps between two turns: for this node's messages, for those of others, and for inquiries.
-/// Each has its own, so that none starves another. Then other tasks run, and subscribers read.
+/// The steps allowed between two turns. This node's messages, other members' messages and inquiries
+/// each get this many, so that none starves another. When they are used up, other tasks run, and
+/// subscribers read.
 pub(super) const TURN_STEPS: usize = 1024 * 1024;
-/// A longer search starts anew on the lane.
+/// The most steps of a search on the loop. A longer search starts anew on the lane.
 pub(super) const SEARCH_STEPS_MAX: usize = TURN_STEPS / 4;
-/// Putting a message into a mailbox, or onto the links.
+/// The steps for putting a message into a mailbox, or onto the links.
 const COPY_STEPS: usize = 256;
-/// Looking at a mailbox, in the search for the slowest subscriber.
+/// The steps for looking at a mailbox, in the search for the slowest subscriber.
 const MAILBOX_STEPS: usize = 16;
 
 fn allowed(steps: usize) -> usize {
@@ -43,7 +45,8 @@ pub(super) type Spread<'a> = &'a dyn Fn(&Message, &mut Losses);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Origin {
     Here,
-    /// On another member; or it tells of a key, which each member does for itself.
+    /// On another member. Keyspace notifications count as such too, because each member makes its
+    /// own and must not send them on.
     Elsewhere,
 }
 
@@ -57,11 +60,11 @@ enum Stage {
 #[derive(Debug)]
 struct Copying {
     found: Found,
-    /// Made for the first subscriber.
+    /// The message that all subscribers share. It is made when the first one gets it.
     shared: Option<Rc<Message>>,
-    /// The topics that are done: the channel, then the patterns.
+    /// How many topics are done. The channel comes first, then the patterns.
     topics: usize,
-    /// The last subscriber of the next topic that has the message.
+    /// The last subscriber of the current topic that has got the message.
     subscriber: u64,
 }
 
@@ -71,7 +74,7 @@ struct Post {
     message: Message,
     origin: Origin,
     stage: Stage,
-    /// Hears the number of subscribers.
+    /// Tells the publisher the number of subscribers.
     publisher: Option<oneshot::Sender<usize>>,
 }
 
@@ -109,7 +112,7 @@ impl State {
         }
     }
 
-    /// Has the lane search, for as long as somebody waits for the result.
+    /// Queues `search` for the lane. The search gives up once nobody waits for its result.
     fn search_elsewhere<T: Send + 'static>(
         &mut self,
         search: impl FnOnce(Spend<'_>) -> Option<T> + Send + 'static,
@@ -230,7 +233,7 @@ impl Hub {
         let mut state = self.0.borrow_mut();
         let mut post = Post { message, origin: Origin::Here, stage: Stage::New, publisher: None };
         if state.published.posts.is_empty() {
-            // The loop polls again with its own waker.
+            // A no-op waker is enough: if the message has to wait, the loop polls it again.
             let (mut steps, mut cx) = (state.published.steps, Context::from_waker(Waker::noop()));
             let delivered = state.advance(&mut post, &mut steps, spread, &mut cx);
             state.published.steps = steps;
@@ -249,7 +252,7 @@ impl Hub {
         Told::Later(Box::pin(async move { count.await.map(number).map_err(stopped) }))
     }
 
-    /// Another member has published a message.
+    /// Queues a message for this node's subscribers only, or drops it if the queue is full.
     pub(super) fn arrive(&self, message: Message) {
         let mut state = self.0.borrow_mut();
         if !state.arrived.has_space(&message) {

@@ -12,15 +12,15 @@ use super::table::{Row, Table};
 
 /// Finding a topic in a table, besides comparing its name. A step is about a nanosecond.
 pub(super) const LOOKUP_STEPS: usize = 256;
-/// Looking at a row.
+/// The steps for looking at a row.
 const ROW_STEPS: usize = 64;
-/// The steps for one of [`glob::Pattern::cost`].
+/// The steps for one unit of [`glob::Pattern::cost`].
 const GLOB_STEPS: usize = 4;
 
-/// Hears of work before it is done; `None` gives the search up.
+/// Is called with the number of steps before they are done. Returning `None` aborts the search.
 pub(super) type Spend<'a> = &'a mut dyn FnMut(usize) -> Option<()>;
 
-/// A copy costs as much as the number of members.
+/// The subscriptions of all members. Cloning takes time only in proportion to their number.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Directory {
     pub(super) own: Table,
@@ -47,8 +47,8 @@ fn matches(pattern: &glob::Pattern<'_>, name: &[u8], spend: Spend<'_>) -> Option
     Some(pattern.matches(name))
 }
 
-/// Shows the rows of `table` that hear a message to `topic`. Only patterns whose prefixes begin the
-/// channel's name are tried.
+/// Counts the subscribers in `table` that hear a message to `topic`, and calls `show` with each
+/// matching pattern. Only patterns whose prefixes begin the channel's name are tried.
 fn hearing(
     table: &Table,
     topic: &Topic,
@@ -65,7 +65,8 @@ fn hearing(
         spend(2 * lookup_steps(name))?;
         let common = name.iter().zip(prefix).take_while(|(one, other)| one == other).count();
         if common < prefix.len() {
-            // No longer prefix of the name lies between the two.
+            // No pattern has a prefix of the name that is longer than the common part, so skip to
+            // it.
             rest = name.get(..common);
             continue;
         }
@@ -82,7 +83,7 @@ fn hearing(
 }
 
 impl Directory {
-    /// The same without the other members.
+    /// A copy with only this node's subscriptions.
     pub(super) fn only_own(&self) -> Self {
         Self { own: self.own.clone(), ..Self::default() }
     }

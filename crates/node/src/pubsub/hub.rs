@@ -24,8 +24,8 @@ use super::table::Table;
 const SUBSCRIPTION_BYTES: usize = 256;
 /// Subscriptions of closed connections that are removed at once.
 const STRUCK_MAX: usize = 512;
-/// Topics in one turn: those that change here before subscribers are asked to wait, those that are
-/// listed for a member, and those that are taken from the reports of members.
+/// The most topics that one turn handles. It limits the changes here before subscribers are asked
+/// to wait, the list sent to a member, and what is taken from the reports of members.
 pub(super) const TURN_TOPICS: usize = 1024;
 /// Looking at so many letters in a mailbox takes as long as changing a topic.
 const LETTERS_PER_TOPIC: usize = 16;
@@ -149,8 +149,8 @@ impl Listeners for Hub {
 }
 
 impl Hub {
-    /// Removes as many subscriptions of closed connections and of other members as one turn may;
-    /// true when more are left.
+    /// Removes as many subscriptions of closed connections and of other members as one turn allows.
+    /// Returns true if more are left.
     pub(super) fn remove_leaving(&self) -> bool {
         const FREED_CHUNKS: usize = 64;
         let mut state = self.0.borrow_mut();
@@ -169,8 +169,8 @@ impl Hub {
         !state.leaving.is_empty() || !state.outdated.is_empty()
     }
 
-    /// The caller is the loop. Woken at once by its own work, it would go on before any socket is
-    /// read. [`Hub::news`] ends this.
+    /// Keeps the loop's own work from waking it, or it would run again before any socket is read.
+    /// Only the loop calls this. [`Hub::news`] sets the waker again.
     pub(super) fn mute(&self) {
         self.0.borrow_mut().waker = None;
     }
@@ -240,7 +240,7 @@ impl Hub {
         self.0.borrow_mut().losses.tell(now);
     }
 
-    /// A member can't be reached.
+    /// Stops counting the subscribers of a member that can't be reached.
     pub(crate) fn miss(&self, node: NodeId) {
         self.0.borrow_mut().directory.absent.insert(node);
     }
@@ -257,7 +257,8 @@ impl Hub {
         gone.into_iter().for_each(|node| state.forget(node));
     }
 
-    /// What was not sent yet. `waker` is woken when there are more changes.
+    /// Takes the changes and topic lists that are not sent yet. `waker` is woken on the next
+    /// change.
     pub(super) fn news(&self, waker: &Waker) -> News {
         let State { waker: kept, directory, changed, changes, newcomers, .. } =
             &mut *self.0.borrow_mut();

@@ -85,7 +85,7 @@ impl UnreadBytes {
     }
 }
 
-/// One subscriber's.
+/// One subscriber's mailbox.
 #[derive(Debug)]
 pub(super) struct SubscriberQueue {
     letters: RefCell<VecDeque<Delivery>>,

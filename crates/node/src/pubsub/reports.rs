@@ -1,4 +1,4 @@
-//! What other members report about their subscribers, taken in a bounded piece in each turn.
+//! What other members report about their subscribers. Each turn processes a bounded amount of it.
 
 use std::collections::VecDeque;
 
@@ -31,7 +31,7 @@ pub(super) struct Reports {
 }
 
 impl Reports {
-    /// Drops the reports of other members than these.
+    /// Drops the reports of members for which `is_kept` is false.
     pub(super) fn keep(&mut self, is_kept: impl Fn(NodeId) -> bool) {
         self.waiting.retain(|report| is_kept(report.from));
         self.bytes = self.waiting.iter().map(|report| report.bytes).sum();
@@ -67,12 +67,12 @@ impl State {
 }
 
 impl Hub {
-    /// A member tells how many subscribers it has.
+    /// Queues a member's report of how many subscribers its topics have.
     pub(crate) fn subscriptions_told(&self, from: NodeId, is_first: bool, counts: Bytes) {
         let mut state = self.0.borrow_mut();
         let bytes = counts.len() + REPORT_BYTES;
-        // No report may be lost. If they keep coming faster than they are taken, each new one pays
-        // for as many bytes as it brings.
+        // No report may be dropped. So if the queue is full, process old reports now until the new
+        // one fits.
         while state.reports.bytes + bytes > SUBSCRIPTION_BYTES_MAX && state.take_count() {}
         state.reports.bytes += bytes;
         let report = Report { from, is_first, counts: Reader::new(counts), bytes };

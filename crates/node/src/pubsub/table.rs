@@ -6,7 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_api::{Topic, TopicKind, glob};
 
-/// Rows that are copied when one of them changes while another thread has the table.
+/// The most rows in a chunk. A whole chunk is copied when one of its rows changes while another
+/// thread has the table.
 const CHUNK_ROWS_MAX: usize = 128;
 
 /// A topic that has subscribers.
@@ -26,7 +27,7 @@ fn key(kind: TopicKind, name: &[u8]) -> Key<'_> {
 }
 
 impl Row {
-    /// How every channel begins that the topic stands for.
+    /// The literal prefix of every channel that the topic matches.
     pub(super) fn prefix(&self) -> &[u8] {
         self.topic.name.get(..self.prefix_bytes).unwrap_or_default()
     }
@@ -49,8 +50,8 @@ impl Table {
         self.0.is_empty()
     }
 
-    /// The chunk and the place in it after the rows that are `is_before`. It is the end of a chunk
-    /// rather than the start of the next.
+    /// The position (chunk, row) just after the rows for which `is_before` holds. At a boundary it
+    /// is the end of a chunk rather than the start of the next.
     fn place(&self, is_before: impl Fn(&Row) -> bool) -> (usize, usize) {
         let chunk = self.0.partition_point(|rows| rows.first().is_some_and(&is_before));
         let chunk = chunk.saturating_sub(1);
@@ -80,7 +81,8 @@ impl Table {
         self.rows_from(self.place(|row| Some(row.key()) <= key))
     }
 
-    /// The rows of a kind whose prefixes begin with `start`. Those with no more come first.
+    /// The rows of a kind whose prefixes begin with `start`. Those whose prefix equals it come
+    /// first.
     pub(super) fn starting(&self, kind: TopicKind, start: &[u8]) -> impl Iterator<Item = &Row> {
         let rows = self.rows_from(self.place(|row| (row.topic.kind, row.prefix()) < (kind, start)));
         rows.take_while(move |row| row.topic.kind == kind && row.prefix().starts_with(start))

@@ -49,7 +49,7 @@ pub(crate) fn encode_request(request: &AdminRequest) -> Bytes {
         }
         AdminRequest::ClusterStatus => out.push(3),
         AdminRequest::KillScript => out.push(6),
-        // Carried out by the node that was asked.
+        // These are carried out by the node that was asked, and never sent.
         AdminRequest::Join { .. }
         | AdminRequest::Events { .. }
         | AdminRequest::ReadLog { .. }
@@ -194,7 +194,7 @@ fn read_status(reader: &mut Reader) -> Result<Status, DecodeError> {
             peer_addr: reader.text()?,
             voter: reader.bool()?,
             leader: reader.bool()?,
-            // Each node judges that for its own clients.
+            // Not sent: each node judges this for its own clients.
             is_catching_up: false,
             alive: reader.bool()?,
             wish: if reader.bool()? { Wish::StaysLearner } else { Wish::Vote },

@@ -1,4 +1,5 @@
-//! SCRIPT KILL of a script that only reads. It runs on the node of its client, which may be any.
+//! SCRIPT KILL of a script that only reads. Such a script runs on its client's node, which may be
+//! any member.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -16,8 +17,8 @@ use crate::local::LocalNode;
 use crate::outcome::{Outcome, give, refused};
 
 impl Requests {
-    /// The leader runs no script, and passes the request to all other members. These end theirs and
-    /// pass nothing on. A member of 0.2.0 only answers that it does not lead.
+    /// Called when the leader runs no script: passes the request to all other members. They kill
+    /// their scripts and pass nothing on. A member of 0.2.0 only answers that it does not lead.
     pub(super) fn kill_elsewhere(
         &mut self,
         local: &LocalNode,

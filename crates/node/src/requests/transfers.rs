@@ -17,7 +17,8 @@ struct Transfer {
     of: Term,
     asker: oneshot::Sender<Outcome>,
     since: Mono,
-    /// Raft gives an attempt up after an election timeout.
+    /// When the transfer was last tried. Raft gives up after an election timeout, so it is
+    /// repeated.
     tried_at: Option<Mono>,
 }
 

@@ -1,8 +1,8 @@
 //! Which members are too far behind to be offered to clients as replicas (`docs/decisions/0055`).
 //!
 //! A node names a committed entry to each member, which answers when it has applied it. The time
-//! until then is how far the member is behind. Entries would be no measure: one may be a gigabyte.
-//! A node judges itself by the entries that the leader names.
+//! until then is how far the member is behind. Counting entries would not do, because one may be a
+//! gigabyte. A node judges itself by the entries that the leader names.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,8 @@ use quorate_replica::frames::Frame;
 
 /// A member has caught up when it applies an entry within so many election timeouts.
 const NEAR_TIMEOUTS: u32 = 3;
-/// It has fallen behind when it takes so many. The gap keeps a busy member from coming and going.
+/// A member has fallen behind when it takes this many election timeouts. The gap to `NEAR_TIMEOUTS`
+/// keeps a busy member from flapping.
 const FAR_TIMEOUTS: u32 = 14;
 /// The cluster format from which all members answer [`Frame::UsersAsk`].
 const ASK_FORMAT: u64 = 2;
@@ -23,7 +24,7 @@ const ASK_FORMAT: u64 = 2;
 struct Probe {
     index: Index,
     is_awaited: bool,
-    /// Since `index` was named.
+    /// Ticks since `index` was named.
     ticks: u32,
     is_current: bool,
 }
@@ -71,12 +72,12 @@ impl CatchingUp {
             && !probe.is_some_and(|probe| probe.is_current)
     }
 
-    /// A member wants to hear when this node has applied the entry at `index`.
+    /// Notes that member `from` wants to hear when this node has applied the entry at `index`.
     pub(crate) fn asked(&mut self, from: NodeId, index: Index) {
         self.named.insert(from, index);
     }
 
-    /// A member has applied it.
+    /// Notes that member `from` has applied the entry at `index`.
     pub(crate) fn answered(&mut self, from: NodeId, index: Index) {
         if let Some(probe) = self.others.get_mut(&from) {
             probe.applied(index, self.timeout_ticks);
@@ -95,7 +96,7 @@ impl CatchingUp {
         self.named.clear();
     }
 
-    /// On each tick. True if other members are catching up than before.
+    /// On each tick. Returns true if the set of members that have caught up has changed.
     pub(crate) fn on_tick(&mut self, replica: &Replica, timeout_ticks: u32) -> bool {
         self.timeout_ticks = timeout_ticks;
         let members = || replica.members().iter().map(|(node, _)| node);
@@ -112,7 +113,8 @@ impl CatchingUp {
         std::mem::replace(&mut self.current, current) != self.current
     }
 
-    /// An entry that was committed lately. This node's own commit index is none while it is behind.
+    /// An entry that was committed lately. This node's own commit index won't do while it is
+    /// behind.
     fn committed(&mut self, replica: &Replica) -> Option<Index> {
         let (own, leader) = (replica.group()?.commit(), replica.leader()?);
         self.led_ticks = self.led_ticks.saturating_add(1);
@@ -128,7 +130,8 @@ impl CatchingUp {
     fn judge_itself(&mut self, replica: &Replica, committed: Option<Index>) {
         let own = &mut self.own;
         own.on_tick(self.timeout_ticks);
-        // After an entry that was late, the leader names a later one, unless there is none.
+        // If an entry was applied late, wait for the leader to name a later one. If none comes for
+        // a while, there is none, so probe with the same index again.
         let is_last = !own.is_current && own.ticks / NEAR_TIMEOUTS >= self.timeout_ticks;
         if let Some(index) = committed.filter(|it| !own.is_awaited && (*it > own.index || is_last))
         {
@@ -147,7 +150,7 @@ impl CatchingUp {
         if !probe.is_awaited && (is_due || !probe.is_current) {
             probe.begin(index);
         }
-        // The answer is lost if the member's link to this node is not up yet.
+        // Repeat the question: the answer is lost if the member's link to this node is not up yet.
         if probe.is_awaited && probe.ticks.is_multiple_of(self.timeout_ticks) {
             replica.send_frame(node, LinkKind::Control, &Frame::UsersAsk { index: probe.index });
         }

@@ -16,17 +16,18 @@ const PROOF_TIMEOUTS: u32 = 3;
 /// So many reads are made in one election timeout.
 const READS_PER_TIMEOUT: u32 = 2;
 
-/// Its times count while the machine sleeps.
+/// The proof that this node is up to date. Its clock keeps counting while the machine sleeps.
 pub(super) struct Freshness {
     session: Pipeline,
     /// When the latest read began.
     asked_at: Mono,
-    /// When the latest read began that has succeeded.
+    /// When the latest successful read began.
     proven_at: Mono,
 }
 
 impl Freshness {
-    /// Nothing is cached yet, so the first proof has the usual time.
+    /// Starts out as proven, because nothing is cached yet. The first read then gets the usual
+    /// time.
     pub(super) fn new(replica: &Replica) -> Self {
         let now = replica.boottime();
         Self { session: replica.open_session(), asked_at: now, proven_at: now }
@@ -36,14 +37,14 @@ impl Freshness {
     pub(super) fn holds(&mut self, replica: &mut Replica) -> bool {
         let (now, timeout) = (replica.boottime(), replica.election_timeout());
         let answer = self.session.poll_weighed(&mut Context::from_waker(Waker::noop()));
-        // A follower with a full disk lets the leader answer its reads.
+        // A follower with a full disk lets the leader answer its reads, which proves nothing here.
         if matches!(answer, Poll::Ready((Ok(_), _))) && self.session.seen() <= replica.applied().0 {
             self.proven_at = self.asked_at;
         }
         if self.session.outstanding() == 0
             && now.since(self.asked_at) >= timeout / READS_PER_TIMEOUT
         {
-            // It names no key, so it can't overtake a long entry.
+            // DBSIZE names no key, so it can't overtake a long entry that is still being applied.
             let read = OwnedCall::new(["DBSIZE"]).expect("a command of the table");
             self.asked_at = now;
             replica.submit(&self.session, &read.as_call());

@@ -25,7 +25,7 @@ pub(super) struct Table {
     name_bytes: usize,
     /// The key that was evicted last. Eviction goes round, so that no key is always the first.
     hand: Bytes,
-    /// 0: only memory limits them.
+    /// The most keys in the table. With 0, only memory limits them.
     pub(super) keys_max: usize,
 }
 
@@ -61,7 +61,7 @@ impl Table {
             || bytes > TRACKED_BYTES_MAX.max(allowed.bytes)
     }
 
-    /// Adds a reader of `key`. Before a list grows, it loses those for which `is_there` is false.
+    /// Adds a reader of `key`. Before a full list grows, readers that fail `is_there` are removed.
     pub(super) fn add(&mut self, key: &[u8], id: ClientId, is_there: impl Fn(ClientId) -> bool) {
         let Some(readers) = self.readers.get_mut(key) else {
             return self.insert(Bytes::copy_from_slice(key), id);
@@ -72,7 +72,7 @@ impl Table {
         self.items -= readers.len();
         if readers.len() == readers.capacity() {
             readers.retain(|id| is_there(*id));
-            // Without free places, each new reader would go through the whole list again.
+            // Leave spare capacity, or each new reader would scan the whole list again.
             readers.reserve(readers.len());
         }
         readers.insert(readers.partition_point(|other| *other < id), id);

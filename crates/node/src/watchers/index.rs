@@ -73,8 +73,8 @@ impl<T: Copy> Index<T> {
     pub(super) fn find(&self, key: &[u8]) -> Option<T> {
         let mut node = self.0.as_ref()?;
         while !node.interval.contains(key) {
-            // If an interval on the left ends above the key and does not contain it, it starts
-            // above it, and so does everything on the right.
+            // Go left if an interval there ends above the key. If that interval does not contain
+            // the key, it starts above it, and so does everything on the right.
             let left = node.left.as_ref().filter(|left| left.furthest.end.is_above(key));
             node = left.or(node.right.as_ref())?;
         }

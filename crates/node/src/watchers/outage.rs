@@ -1,5 +1,5 @@
-//! Notices when this node has stopped following a leader, so that its watchers' silence means
-//! nothing.
+//! Notices when this node has stopped following a leader. Its watchers can then no longer take
+//! silence to mean that nothing has changed.
 
 use std::time::Duration;
 
@@ -7,13 +7,15 @@ use quorate_consensus::Pace;
 use quorate_env::Mono;
 use quorate_replica::Replica;
 
-/// etcd's Go client ends a watch for good when it hears "no leader", so an election must not count.
+/// How long the leader may be silent before that is an outage. An election must not count, because
+/// etcd's Go client ends a watch for good when it hears "no leader".
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
 pub(super) struct Outage {
     heard_at: Option<Mono>,
-    /// It counts ticks, so that a pause of this process is not blamed on the leader.
+    /// How long the leader has been silent. It is counted in ticks, so that a pause of this process
+    /// is not blamed on the leader.
     silence: Duration,
     /// The outages so far.
     count: u64,

@@ -72,8 +72,8 @@ impl Page {
         (self.from..=self.through).contains(&revision) && self.interval.covers(interval)
     }
 
-    /// Its events within `interval` from `revision` on, in their order, and how many events finding
-    /// them all takes.
+    /// The page's events within `interval` from `revision` on, in order, and how many events must
+    /// be looked at to find them all.
     pub(super) fn matches<'a>(
         &'a self,
         interval: &'a Interval,
@@ -85,7 +85,8 @@ impl Page {
         let high = self.by_key.partition_point(|at| interval.end.is_above(key(at)));
         let within = self.by_key.get(low..high).unwrap_or_default();
         let (mut found, mut rest) = (Vec::new(), first..self.events.len());
-        // Sorting costs several times as much for an event as looking at it.
+        // Use the index only if it rules out most events: sorting an event costs several times as
+        // much as looking at it.
         if !self.by_key.is_empty() && within.len() < rest.len() / 8 {
             found.extend(within.iter().filter(|at| **at >= first));
             found.sort_unstable();

@@ -18,7 +18,7 @@ const PAGE_EVENTS: i64 = 512;
 /// A reply with more events has a very large revision, and is turned into a page on a lane.
 const LOOP_EVENTS_MAX: usize = 2048;
 
-/// The node has refused to read this.
+/// A read of the history that the node has refused.
 pub(super) struct Refused {
     pub(super) interval: Interval,
     pub(super) from: i64,
