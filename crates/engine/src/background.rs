@@ -4,8 +4,9 @@
 use crate::engine::EngineError;
 use crate::work::{Fetch, Fetched, Prefetch, Work};
 
-/// Which keys are mostly read together: those of one `space`, which is their first byte, that agree
-/// in the number in their next eight bytes, big endian. New ranges should get rising numbers.
+/// Defines ranges of keys that are mostly read together. The keys of a range share their first
+/// byte, `space`, and the big-endian number in their next eight bytes. New ranges should get rising
+/// numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Grouping {
     /// The first byte, which is below 255.
@@ -74,8 +75,7 @@ pub trait Background {
         true
     }
 
-    /// The batch is written for which [`Background::hold`] was called, so the held records may be
-    /// dropped.
+    /// Drops the records kept by [`Background::hold`]. Call it once their batch is written.
     fn release(&mut self) {}
 
     /// Work that waits for a device, to be done on another thread; call this until it returns
@@ -100,7 +100,8 @@ pub trait Background {
         true
     }
 
-    /// Has everything applied so far made durable soon, and tries again what failed on a full disk.
+    /// Asks the engine to make everything applied so far durable soon, and to retry work that
+    /// failed on a full disk.
     fn checkpoint(&mut self) {}
 
     /// Tells the engine whether the disk is nearly full. While it is, deleted data free their space

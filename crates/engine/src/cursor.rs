@@ -30,7 +30,7 @@ impl<'a> Cursor<'a> {
         Self { layer, way, from, to, ahead: VecDeque::new(), take: FIRST_TAKE, ended: false }
     }
 
-    /// Has the next record ready, if there is one.
+    /// Makes sure that `ahead` holds the next record, if there is one.
     pub(crate) fn fill(&mut self) -> Result<(), EngineError> {
         if !self.ahead.is_empty() || self.ended {
             return Ok(());
@@ -43,7 +43,8 @@ impl<'a> Cursor<'a> {
         self.ended = self.ahead.len() < self.take;
         self.take = (self.take * 4).min(TAKE_MAX);
         if let Some((last, _)) = self.ahead.back() {
-            // As an upper bound, the empty key would mean that there is none.
+            // A backward visit must end at the empty key: as an upper bound it means "no bound", so
+            // the visit would start over.
             self.ended |= self.way == Way::Back && last.is_empty();
             self.way.pass(last, &mut self.from, &mut self.to);
         }

@@ -83,7 +83,7 @@ static ENGINES: AtomicU64 = AtomicU64::new(0);
 const EXPECTED: usize = 16;
 
 /// The overlay is flushed when it takes this many times the flush size of memory, however small its
-/// records are. What is left up to [`WAITING_MAX`] is for writes during the flush.
+/// records are. The margin up to [`WAITING_MAX`] is for writes during the flush.
 const GROWN_MAX: u64 = 2;
 const _: () = assert!(GROWN_MAX < WAITING_MAX);
 
@@ -95,12 +95,14 @@ fn weight(overlay: &EngineStats) -> u64 {
     overlay.payload_bytes + overlay.records * OVERHEAD_BYTES
 }
 
-/// See the file's head.
+/// An engine that keeps its records in sorted tables on disk, with caches and the writes that are
+/// not durable yet in memory.
 pub struct DiskEngine {
     resident: Resident,
     base: Arc<Base>,
     options: DiskOptions,
-    /// What earlier overlays have left to free, as long as a view may still add to it.
+    /// The memory of dropped overlays that is still to be freed. Each queue stays here as long as a
+    /// view may add to it.
     garbage: Vec<Reclaim>,
     applied: u64,
     durable: u64,
@@ -181,10 +183,10 @@ impl DiskEngine {
         self.resident.layers().map(|layer| weight(&layer.stats())).sum()
     }
 
-    /// True when the overlay should be flushed: its records fill a table, or it takes most of its
-    /// memory. Many small records do the second long before the first. Without the second
-    /// condition, memory could be full ([`Background::has_space`]) with no flush under way to free
-    /// some.
+    /// True when the overlay should be flushed: its records fill a table, or it uses most of the
+    /// memory allowed for it. Many small records reach the memory limit long before they fill a
+    /// table. Without that limit, memory could be full ([`Background::has_space`]) with no flush
+    /// under way to free some.
     fn has_grown(&self) -> bool {
         let recent = self.resident.recent.stats();
         let flush_bytes = self.options.flush_bytes;
@@ -219,9 +221,9 @@ impl DiskEngine {
         missing
     }
 
-    /// Removes from `missing` the keys that are only replaced and that certainly don't exist, as
-    /// the filters in memory show for most new keys. They are marked as absent. True when another
-    /// key lost its mark for one of them.
+    /// Removes from `missing` the keys that the batch only replaces and that certainly don't exist,
+    /// and marks them as absent. The filters in memory prove this for most new keys. Returns true
+    /// if a new mark has evicted another key's mark.
     fn mark_absent(&mut self, missing: &mut Vec<Prefetch>) -> bool {
         // The marks don't know yet what an open batch has done.
         if missing.is_empty() || self.in_batch {
@@ -293,7 +295,8 @@ impl DiskEngine {
         self.waited_reads.set(self.waited_reads.get() + u64::from(!self.is_away.get()));
     }
 
-    /// The overlay, with the value of `key` in it, for changing that in place.
+    /// Brings the value of `key` into the overlay, and returns the overlay so that the caller can
+    /// change the value in place.
     fn overlay_with(&mut self, key: &[u8]) -> Result<&mut MemoryEngine, EngineError> {
         self.check_failed()?;
         let is_recent = self.resident.recent.get(key)?.is_some_and(|value| !is_gone(&value));
@@ -303,7 +306,7 @@ impl DiskEngine {
         }
         self.in_batch = true;
         // Order matters: the cache must not own the value too, or it could not be changed in place.
-        // The overlay finds it as well.
+        // Lookups still find the value in the overlay.
         self.resident.cache.forget(key);
         self.resident.ranges.forget(key);
         self.resident.marks.change(key);
@@ -397,7 +400,8 @@ impl Engine for DiskEngine {
             if self.resident.ranges.of_key(key).is_none() {
                 self.resident.cache.admit(key.into(), None);
             }
-            // Nothing in the overlay will hide its mark, and the cache may forget it at any time.
+            // Correct the key's mark now: no tombstone will hide the old mark, and the cache may
+            // forget at any time that the key is absent.
             self.resident.marks.turn_absent(key);
             return self.resident.recent.delete(key);
         }
@@ -413,7 +417,8 @@ impl Engine for DiskEngine {
         self.resident.recent.release_savepoint();
     }
 
-    /// A batch changes no records but those of the overlay. All else forgets the keys.
+    /// Only the overlay's records need restoring. The caches, marks and gaps just forget what they
+    /// know about the changed keys.
     fn roll_back(&mut self) {
         let Resident { recent, cache, ranges, marks, gaps, .. } = &mut self.resident;
         recent.roll_back_telling(|key| {
@@ -488,7 +493,7 @@ impl Engine for DiskEngine {
 
     fn maintain(&mut self, budget: usize) -> bool {
         let more = self.resident.recent.maintain(budget);
-        // Nearly always a worker thread has taken that over already (`leave_work`).
+        // This is a fallback: nearly always a worker thread frees the garbage first (`leave_work`).
         let Some(at) = self.garbage.iter().position(Reclaim::is_alone) else { return more };
         if self.garbage.get(at).is_some_and(|garbage| !garbage.work(budget)) {
             self.garbage.swap_remove(at);
@@ -574,7 +579,7 @@ impl Background for DiskEngine {
     fn fetch(&mut self, needs: &[Prefetch]) -> Option<Fetch> {
         let mut missing = self.missing(needs);
         if self.mark_absent(&mut missing) {
-            // Marking a key as absent may have removed a mark that another one of these needs.
+            // Check again: a new mark may have evicted the mark of another key in `needs`.
             missing = self.missing(needs);
         }
         let mut missing: Vec<_> = missing.into_iter().map(|need| need.key).collect();
@@ -620,8 +625,8 @@ impl Background for DiskEngine {
 
     fn admit(&mut self, mut fetched: Fetched) {
         self.resident.learn_from(&mut fetched);
-        // Invariant of the cache: writes since the read are in the overlay, unless a flush has
-        // ended meanwhile.
+        // The cache must not take stale records. Writes since the read can be found in the overlay,
+        // but only if no flush has ended meanwhile.
         if fetched.epoch != self.epoch {
             return;
         }

@@ -57,8 +57,8 @@ impl From<Deferral> for EngineError {
 /// Receives records in order; `Break` ends the visit.
 pub type Visitor<'a> = &'a mut dyn FnMut(&[u8], &Found<'_>) -> ControlFlow<()>;
 
-/// Is told of each step of a count, which is about as much work as visiting a record. An error ends
-/// the count.
+/// Called for each step of a count; a step is about as much work as visiting a record. An error
+/// ends the count.
 pub type Step<'a> = &'a mut dyn FnMut() -> Result<(), EngineError>;
 
 /// A value that was found: borrowed from an engine that has it in memory, or owned when it had to
@@ -68,14 +68,14 @@ pub type Step<'a> = &'a mut dyn FnMut() -> Result<(), EngineError>;
 /// a GET another cache miss.
 #[derive(Debug)]
 pub enum Found<'a> {
-    /// The engine's own, and small: to keep it, copy it.
+    /// A small value borrowed from the engine. Keeping it takes a copy.
     Small(&'a [u8]),
-    /// The engine's own: to keep it, share it.
+    /// A value borrowed from the engine. It can be kept without a copy, by cloning the `Bytes`.
     Lent(&'a Bytes),
     /// Read for the caller.
     Given(Bytes),
-    /// A long one that a trial has changed. To see it as one slice copies it, so a reader of a few
-    /// bytes uses [`Found::len`], [`Found::front`] and [`Found::part`].
+    /// A long value that a trial has changed. Reading it as one slice copies it, so a reader of a
+    /// few bytes uses [`Found::len`], [`Found::front`] and [`Found::part`].
     Patched(Arc<Patched>),
 }
 
@@ -89,7 +89,7 @@ impl Found<'_> {
         }
     }
 
-    /// The same in a form that stays valid when the engine changes. Copies a small one.
+    /// The value in a form that stays valid when the engine changes. Copies a small one.
     #[must_use]
     pub fn into_owned(self) -> Found<'static> {
         match self {
@@ -197,7 +197,8 @@ pub trait Reader {
     /// at a time.
     fn expect(&self, _keys: &[&[u8]]) {}
 
-    /// The same for calls of [`Reader::nth`], each with its `from` and `before`.
+    /// A hint that [`Reader::nth`] will be called next with each of these pairs of `from` and
+    /// `before`.
     fn expect_nth(&self, _places: &[(&[u8], usize)]) {}
 
     /// Visits the records with `from <= key < to` in ascending byte order (`to` empty: to the end).
@@ -215,8 +216,8 @@ pub trait Reader {
     /// As [`Reader::visit`].
     fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError>;
 
-    /// The record after `before` others, among those with `from <= key < to` (`to` empty: to the
-    /// end). An engine may pass the others without looking at them.
+    /// Skips `before` records among those with `from <= key < to` (`to` empty: to the end), and
+    /// returns the next one. An engine may skip records without looking at them.
     ///
     /// # Errors
     /// As [`Reader::visit`].
@@ -269,7 +270,7 @@ pub trait Reader {
     }
 }
 
-/// Counts what `visit` shows, a record in each step.
+/// Counts the records that `visit` shows, and calls `step` once for each.
 pub(crate) fn count_visited(
     step: Step<'_>,
     visit: impl FnOnce(Visitor<'_>) -> Result<(), EngineError>,
@@ -317,7 +318,8 @@ pub struct EngineStats {
     /// The part of `memory_bytes` that nobody uses any more and that [`Engine::maintain`] will
     /// free. 0 while a view may use it.
     pub waiting_bytes: u64,
-    /// The same part while a view may use it; otherwise 0.
+    /// The part of `memory_bytes` that has left the live state but can't be freed yet, because a
+    /// view may use it. 0 without views.
     pub held_bytes: u64,
     /// Views that are alive.
     pub views: u64,
@@ -421,13 +423,14 @@ pub trait Engine: Reader + Send {
     fn delete_all(&mut self, keys: &[&[u8]]) -> Result<(), EngineError> {
         keys.iter().try_for_each(|key| self.delete(key))
     }
-    /// Lets the next batch be rolled back, until [`Engine::release_savepoint`]. False for an engine
-    /// that can't; entries whose work depends on the data is then applied on a lane. Called
-    /// between batches.
+    /// Lets the next batch be rolled back, until [`Engine::release_savepoint`]. Returns false if
+    /// the engine can't roll back; entries whose work depends on the data are then applied on a
+    /// lane. Called between batches.
     fn set_savepoint(&mut self) -> bool {
         false
     }
-    /// The open batch stays. Called before [`Engine::write`].
+    /// Keeps the changes of the open batch, which can no longer be rolled back. Called before
+    /// [`Engine::write`].
     fn release_savepoint(&mut self) {}
     /// Takes back all changes since [`Engine::set_savepoint`], which has returned true.
     ///
@@ -449,15 +452,16 @@ pub trait Engine: Reader + Send {
     fn durable_applied(&self) -> u64;
     /// Takes a frozen view, O(1).
     fn view(&self) -> Box<dyn View>;
-    /// The same with the changes of the open batch so far, for a read that has its place there. The
-    /// batch must not be rolled back while the view is in use. `None` for an engine that can't.
+    /// Takes a frozen view that includes the open batch so far, for a read that is ordered within
+    /// the batch. The batch must not be rolled back while the view is in use. `None` if the engine
+    /// does not support this.
     fn view_within_batch(&self) -> Option<Box<dyn View>> {
         None
     }
-    /// The same state for reading and for more views, while the engine itself is on another thread
-    /// to apply a long batch; O(1). `None` for an engine that does not support it. The read-only
-    /// copy only answers reads: it has no work to do, and ignores records that it is given. Call
-    /// [`Background::settle`] when the engine is back.
+    /// A copy of the present state that serves reads and views while the engine itself applies a
+    /// long batch on another thread; O(1). `None` for an engine that does not support it. The
+    /// read-only copy only answers reads: it has no work to do, and ignores records that it is
+    /// given. Call [`Background::settle`] when the engine is back.
     ///
     /// Must: never show anything of that batch.
     fn read_only_copy(&self) -> Option<Box<dyn Engine>> {

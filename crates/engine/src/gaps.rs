@@ -4,8 +4,8 @@
 //! A deleted record leaves a tombstone: on disk until the last level of the tree is rewritten, in a
 //! trial until it ends. A visit passes each tombstone to find the next record. Housekeeping takes
 //! the first expired keys of a range over and over, and users do the same with a queue. Each time
-//! they would pass everything that was taken before, so the cost would grow with the square. So a
-//! visit that has passed many tombstones remembers the gap, and the next visit skips it.
+//! they would pass everything that was taken before, so the cost would grow quadratically. Instead,
+//! a visit that has passed many tombstones remembers the gap, and the next visit skips it.
 //!
 //! Gaps are known to one process only, are found again after a restart, and change no answer.
 //! Invariant: no record is in a known gap, because a put splits the gap that it falls into. A
@@ -44,7 +44,7 @@ pub(crate) struct Gap {
 pub(crate) struct FoundGaps {
     /// In order.
     gaps: Vec<Gap>,
-    /// The position among the noted keys when the view was taken.
+    /// The end of the noted keys when the view was taken. Keys after it may fall into these gaps.
     since: u64,
     noting: Arc<AtomicU64>,
 }
@@ -56,11 +56,11 @@ pub(crate) struct Gaps {
     known: Arc<Vec<Gap>>,
     noted: Noted,
     /// How many deleted records all visits have passed. Every view that may still report a gap
-    /// holds a clone, too.
+    /// holds a clone, so the reference count tells whether puts must be noted.
     passed: Arc<AtomicU64>,
 }
 
-/// Keys that were put since the oldest view was taken that may still report gaps.
+/// The keys that were put while views that may still report gaps are alive.
 #[derive(Debug, Default)]
 struct Noted {
     /// How many bytes were noted before those in `keys`.
@@ -249,7 +249,7 @@ impl Known {
         Ok(trail.found)
     }
 
-    /// The message from a view that has found `gaps`.
+    /// Wraps the `gaps` that a view has found, for reporting them to the engine.
     pub(crate) fn found(&self, gaps: Vec<Gap>) -> FoundGaps {
         FoundGaps { gaps, since: self.since, noting: Arc::clone(&self.passed) }
     }

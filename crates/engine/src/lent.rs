@@ -23,8 +23,9 @@ impl Lender {
     }
 }
 
-/// An engine whose changes are taken back when the trial ends. Never waits for a device: records
-/// that only the device has return [`EngineError::Deferred`].
+/// An engine that a trial reads as if it were a view. Dropping it returns the engine to its
+/// `Lender`. Never waits for a device: records that only the device has return
+/// [`EngineError::Deferred`].
 pub struct Lent {
     /// `None` only while being dropped.
     engine: Option<Box<dyn Engine>>,

@@ -286,7 +286,8 @@ impl Engine for MemoryEngine {
     }
 
     fn defragment(&mut self, from: &[u8], bytes: usize) -> Option<Vec<u8>> {
-        // Records that a view holds would then be in memory twice.
+        // Wait while a view or the reclaim queue holds nodes: moving shared records would put them
+        // in memory twice.
         if Arc::strong_count(&self.views) > 1 || self.tree.reclaim().holds_nodes() {
             return Some(from.to_vec());
         }

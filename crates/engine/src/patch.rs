@@ -1,4 +1,4 @@
-//! Changes of a few bytes in a long value, which must not cost as much as the value is long.
+//! Changes of a few bytes in a long value, whose cost must not grow with the value's length.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -66,7 +66,7 @@ impl Patched {
         patched
     }
 
-    /// The same for a `base` that nobody else holds.
+    /// As `new`, for a `base` that nobody else holds, so that its memory is counted here.
     pub(crate) fn owning(base: Bytes) -> Self {
         Self { owns_base: true, ..Self::new(base) }
     }

@@ -20,7 +20,7 @@ use crate::work::Fetched;
 /// Writes of one trial, over a frozen state.
 pub struct Scratch {
     view: Box<dyn View>,
-    /// With tombstones.
+    /// The trial's writes. A deleted key has a tombstone here.
     written: MemoryEngine,
     /// Values that were changed in part. `written` has an empty value for each of them.
     patched: BTreeMap<Vec<u8>, Arc<Patched>>,
@@ -96,7 +96,8 @@ impl Scratch {
         }
     }
 
-    /// The layer of writes, after everything else has been told that `key` is put there.
+    /// Returns the layer of writes for a put of `key`, after dropping the key's patches and taking
+    /// it out of its gap.
     fn layer_for(&mut self, key: &[u8]) -> &mut MemoryEngine {
         self.patched.remove(key);
         self.gaps.get_mut().put(key);
@@ -133,7 +134,8 @@ impl Scratch {
         let found = known.visit_around(way, (from, to), |from, to, trail| {
             self.visit_both((from, to), trail, visitor)
         })?;
-        // Order matters: gaps that are shared would be copied.
+        // Order matters: while `known` shares the list of gaps, `learn` would have to copy the
+        // list.
         drop(known);
         self.gaps.borrow_mut().learn(found);
         Ok(())

@@ -96,7 +96,7 @@ pub struct FetchedRange {
 }
 
 /// Records whose keys share one allocation. One thread reads thousands of them and another one
-/// drops them, which is slow for both if each has its own.
+/// drops them, which would be slow for both threads with an allocation per key.
 #[derive(Debug, Default)]
 pub(crate) struct Records {
     keys: Vec<u8>,

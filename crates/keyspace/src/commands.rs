@@ -140,8 +140,8 @@ fn no_such(name: &str) -> Reply {
     Reply::err(format!("command '{}' does not work on keys", name.to_lowercase()))
 }
 
-/// ATTEMPT.REFUSED text: the leader has put it in the place of a command that waits, and that needs
-/// more memory than is free.
+/// ATTEMPT.REFUSED text: answers with an `OOM` error. The leader logs this in place of a blocked
+/// command that needs more memory than is free.
 fn refused_attempt(args: Args<'_>) -> Reply {
     Reply::error(ErrorCode::Oom, String::from_utf8_lossy(args.at(1)).into_owned())
 }

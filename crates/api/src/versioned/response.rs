@@ -8,7 +8,7 @@ use crate::Reply;
 pub trait Response: Sized {
     /// Its reply.
     fn into_reply(self) -> Reply;
-    /// The reverse; `None` for a reply of another shape.
+    /// Parses a reply into the response; `None` for a reply of another shape.
     fn from_reply(reply: Reply) -> Option<Self>;
 }
 
@@ -50,7 +50,7 @@ pub struct Event {
 }
 
 impl Event {
-    /// About what it costs to encode, as [`Reply::weight`] counts.
+    /// The approximate cost of encoding the event, in the units of [`Reply::weight`].
     pub fn weight(&self) -> usize {
         const FIELDS_BYTES: usize = 384;
         let kvs = [&self.kv].into_iter().chain(&self.prev_kv);
@@ -118,7 +118,7 @@ response! {
     DeleteRangeResponse {
         /// How many keys were deleted.
         deleted: i64,
-        /// These keys, if they were asked for.
+        /// The deleted keys, if they were asked for.
         prev_kvs: Vec<KeyValue>,
     }
 }
@@ -138,7 +138,7 @@ response! {
     LeaseResponse {
         /// The lease.
         id: i64,
-        /// Its seconds; 0 if the lease to be kept alive does not exist.
+        /// The lease's TTL in seconds; 0 if the lease to be kept alive does not exist.
         ttl: i64,
     }
 }
@@ -318,7 +318,7 @@ fn items<const N: usize>(reply: Reply) -> Option<[Reply; N]> {
     items.try_into().ok()
 }
 
-/// The pairs of a map, which RESP2 has made a flat list.
+/// The pairs of a map. A flat list is accepted too, because RESP2 sends maps that way.
 fn pairs(reply: Reply) -> Option<Vec<(Reply, Reply)>> {
     match reply {
         Reply::Map(pairs) => Some(pairs),

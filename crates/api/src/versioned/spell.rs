@@ -202,7 +202,8 @@ impl ImportStep {
 }
 
 impl Txn {
-    /// Without a put it needs no free space, and without any write it is a read.
+    /// The command id for this transaction. A transaction without a put needs no free space, and
+    /// one without any write is a read.
     pub(crate) fn asked_for(&self) -> CommandId {
         if self.any(&mut |op| matches!(op, Op::Put(_))) {
             CommandId::VkvTxn

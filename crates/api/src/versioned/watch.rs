@@ -3,7 +3,8 @@
 //! A watcher is a range and the next revision that it needs. Nothing is queued for it: events are
 //! looked up when its stream is polled, so a consumer that does not poll costs nothing.
 //!
-//! A front-end checks the rights first: who may run `VKV.CHANGES` on a range may watch it.
+//! A front-end checks the user's rights first: whoever may run `VKV.CHANGES` on a range may watch
+//! it.
 
 mod remote;
 
@@ -50,7 +51,7 @@ impl WatchRequest {
         }
     }
 
-    /// The same from `revision` on.
+    /// This request, with `revision` as its start revision.
     #[must_use]
     pub fn starting_at(self, revision: i64) -> Self {
         Self { start_revision: Some(revision), ..self }
@@ -73,14 +74,15 @@ pub enum Notice {
         id: WatchId,
         /// The watcher has now been sent everything up to this revision, and nothing beyond it.
         revision: i64,
-        /// They are shared with other watchers.
+        /// The events, which are shared with other watchers.
         events: Vec<Arc<Event>>,
     },
-    /// Everything up to `revision` has been sent, and nothing beyond it. It is never below the
-    /// start revision of a watcher that it is about. A quiet watcher that has not asked for it gets
-    /// it, too, a few times within the time for which history is kept.
+    /// Everything up to `revision` has been sent, and nothing beyond it. `revision` is never below
+    /// the start revision of a watcher that the notice covers. A quiet watcher gets this notice
+    /// even without asking, a few times within the period for which history is kept.
     Progress {
-        /// The watcher; `None` answers [`WatchStream::request_progress`], and is about all.
+        /// The watcher. `None` is the answer to [`WatchStream::request_progress`], and covers all
+        /// watchers of the stream.
         id: Option<WatchId>,
         /// The revision.
         revision: i64,
@@ -100,7 +102,8 @@ pub enum Notice {
         reason: String,
     },
     /// This node has had no leader for three seconds, or can't store what the leader sends, so
-    /// another node may know of later changes. It is said once for each outage. The stream goes on.
+    /// another node may know of later changes. The notice comes once per outage. The stream goes
+    /// on.
     NoLeader,
     /// The stream has ended: the node stops, or the user's rights have changed. Every later poll
     /// says the same.
@@ -127,8 +130,8 @@ pub enum WatchRefusal {
 
 /// Any number of watchers with one consumer. Dropping it cancels them.
 ///
-/// Must: give each watcher every change of its range once, in order, in whole revisions; keep
-/// nothing for a watcher that grows while the stream is not polled.
+/// Must: give each watcher every change of its range once, in order, in whole revisions; hold no
+/// memory per watcher that grows while the stream is not polled.
 pub trait WatchStream {
     /// Adds a watcher under `id`, or else under the next free number, counted from 0. The stream
     /// is woken when it has something to say.
@@ -140,10 +143,11 @@ pub trait WatchStream {
         id: Option<WatchId>,
         request: WatchRequest,
     ) -> Result<WatchId, WatchRefusal>;
-    /// Removes a watcher, of which nothing more is said; false if there is none.
+    /// Removes a watcher, which gets no further notices. Returns false if there is no such watcher.
     fn cancel(&mut self, id: WatchId) -> bool;
-    /// Asks for a [`Notice::Progress`] that is at least this node's current revision. It comes when
-    /// all watchers have been sent so much. Requests that wait together get one answer.
+    /// Asks for a [`Notice::Progress`] for at least this node's current revision. The notice comes
+    /// once all watchers have caught up to that revision. Requests that wait together get one
+    /// answer.
     fn request_progress(&mut self);
     /// The next notice. Call it only when there is room to pass one on.
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Notice>;

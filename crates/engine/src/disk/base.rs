@@ -36,21 +36,23 @@ use crate::point::{self, Moment};
 /// Values of at least this length are stored outside of the tree's tables, so that compaction does
 /// not rewrite them.
 const SEPARATED_BYTES: u32 = 1024;
-/// Runs merged into the first level at a time. Half as many would rewrite it twice as often.
+/// How many runs of the first level are merged into the second at a time. Half as many would
+/// rewrite the second level twice as often.
 const RUNS_MERGED: u8 = 16;
 /// With this many sorted runs, compaction has fallen behind the flushes.
 pub(super) const RUNS_BEHIND: u64 = 22;
 /// From this many sorted runs on, flushes wait for compaction.
 pub(super) const RUNS_MAX: u64 = 32;
-/// The same limit while all tables are merged, which may take long.
+/// The number of sorted runs at which flushes wait during a merge of all tables. It is higher,
+/// because such a merge may take long.
 const RUNS_BESIDE_MERGE_MAX: u64 = 3 * RUNS_MAX;
 
-/// For which levels the filters and indexes always stay in memory; the last value is for all lower
-/// levels. Every lookup asks the filters of the first two. These levels are small: [`RUNS_MAX`]
-/// flushes and [`RUNS_MERGED`] tables. Their filters are in memory a second time, see
-/// [`super::filter`]. (When the tree writes a table, it goes by the table's place; when it opens
-/// one, by the level's number. There the second level has another number, so its indexes come into
-/// the cache only as they are used.)
+/// Whether a level's filters and indexes always stay in memory, by level; the last value is for all
+/// lower levels. Every lookup asks the filters of the first two. These levels are small:
+/// [`RUNS_MAX`] flushes and [`RUNS_MERGED`] tables. Their filters are in memory a second time, see
+/// [`super::filter`]. (The tree picks the value by a level's position when it writes a table, but
+/// by the level's number when it opens one. The two differ for the second level, so after opening,
+/// its indexes enter the cache only as they are used.)
 const PINNED: [bool; 3] = [true, true, false];
 
 /// Bits of the filters for each record. A new key is known to be new without the device when the
@@ -60,8 +62,8 @@ const PINNED: [bool; 3] = [true, true, false];
 /// their filters may be wrong once in 120 times.
 const FILTER_BITS: [f32; 3] = [16.0, 16.0, 10.0];
 
-/// For how many records of a flush, and of the overlay at rest, we look up what they replace. Each
-/// lookup may read the device.
+/// Sample sizes for estimating what a flush replaces: the first for a real flush, the second for
+/// the overlay of an engine at rest. Each lookup may read the device.
 const LOOKED_UP: u64 = 256;
 const LOOKED_UP_AT_REST: u64 = 4096;
 
@@ -108,8 +110,9 @@ impl std::fmt::Debug for Base {
 pub(super) fn told(error: lsm_tree::Error) -> EngineError {
     use std::io::ErrorKind;
     match error {
-        // The tree syncs a file before it names it. So a file that is missing or ends early was
-        // whole once: that is damage. So is a position that no file can have.
+        // The tree syncs a file before it names it. A file that is missing or ends early was
+        // therefore complete once, and has been damaged since. An impossible file position is
+        // damage, too.
         lsm_tree::Error::Io(error)
             if matches!(
                 error.kind(),
@@ -207,7 +210,7 @@ impl Base {
     }
 
     /// Closes the tree and opens it again, which removes what a flush or a compaction has left half
-    /// written. False, and nothing is done, while somebody reads an earlier state. Must not be
+    /// written. Returns false and does nothing while somebody reads an earlier state. Must not be
     /// called while other work on the tree is under way.
     pub(super) fn reopen(&self) -> Result<bool, EngineError> {
         // Order matters: callers that come meanwhile wait at this lock, and find the tree open.
@@ -248,7 +251,7 @@ impl Base {
         self.replaced.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// True when nobody reads earlier tables any more.
+    /// Drops the earlier tables that nobody reads any more, and returns true if none are left.
     fn is_alone_with_its_tables(&self) -> bool {
         forget_unused(&mut self.replaced())
     }
@@ -448,7 +451,7 @@ impl Base {
             self.waste().look(tree);
             let is_worth_it =
                 |more| self.waste().is_worth_a_merge(tree, (step.pace, step.flush_bytes), more);
-            // Other programs write to the disk, too.
+            // Leave a margin of free space, because other programs write to the disk, too.
             let has_space =
                 self.waste().merge_bytes(tree) < self.free.load(Ordering::Relaxed) / 4 * 3;
             let wants_merge =
@@ -559,7 +562,7 @@ pub(super) struct Compacted {
 pub(super) struct Figures {
     /// Bytes of its files.
     pub(super) bytes: u64,
-    /// Those of them in the files of separated values.
+    /// The part of `bytes` that is in the files of separated values.
     pub(super) long_value_bytes: u64,
     /// Records, including tombstones and overwritten ones.
     pub(super) records: u64,

@@ -73,14 +73,14 @@ impl<'a> Below<'a> {
         Self { pin, way, from, to, held, rest, range: None, passed: 0, seen: None }
     }
 
-    /// Remembers the records that it returns from now on, up to the first beyond `bytes_max`. A
-    /// visit may pass more than the memory holds.
+    /// Remembers the records returned from now on, and stops after the first one that exceeds
+    /// `bytes_max` in total. Without a limit, a long visit could fill the memory.
     pub(super) fn remember(&mut self, bytes_max: usize) {
         self.seen = Some(VisitedRecords { bytes_left: Some(bytes_max), ..Default::default() });
     }
 
-    /// The records that it has returned, up to the first that `fits` refuses, and the range in
-    /// which they are complete.
+    /// The remembered records before the first one that `fits` refuses, and the range of keys that
+    /// they cover completely.
     pub(super) fn into_seen(
         self,
         mut fits: impl FnMut(&[u8], &[u8]) -> bool,

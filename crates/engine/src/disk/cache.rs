@@ -16,7 +16,7 @@ const OVERHEAD_BYTES: u64 = 160;
 /// Space is allocated at the start for records of this size, so that the tables never grow in the
 /// middle of a command.
 const EXPECTED_BYTES: u64 = 384;
-/// A record may take at most one part in this many of the cache.
+/// A record may take at most the cache's size divided by this.
 const SHARE: u64 = 16;
 /// A value this short is copied: it may be a slice of a block of the tree, and would keep the whole
 /// block alive.

@@ -48,9 +48,9 @@ impl DiskOptions {
         Self { cache_bytes, flush_bytes }
     }
 
-    /// A table is synced in one go, so it should not be much larger than what a flush writes. But
-    /// the first level is as large as the number of runs merged into it times this size, and the
-    /// larger it is, the less often the next level is rewritten.
+    /// The target size of a table. A table is synced in one go, so it should not be much larger
+    /// than what a flush writes. But larger tables make the second level larger (this size times
+    /// the number of runs merged into it), so that the level below is rewritten less often.
     pub(super) fn table_bytes(self) -> u64 {
         (4 * self.flush_bytes).max(TABLE_BYTES_MIN)
     }
@@ -82,7 +82,7 @@ impl DiskOptions {
         self.cache_bytes / 16
     }
 
-    /// The blocks get the rest: the system's page cache helps them out.
+    /// The share of the block cache: the rest. The system's page cache keeps blocks, too.
     fn block_cache_bytes(self) -> u64 {
         let records = self.record_cache_bytes() + self.range_cache_bytes();
         self.cache_bytes - records - self.marks_bytes() - self.filter_bytes()
@@ -213,7 +213,7 @@ impl EngineFactory for DiskFactory {
     fn open_ahead(&self, dir: &Path) {
         let (opener, begun) = (self.opener(), dir.to_owned());
         let thread = std::thread::Builder::new().name("engine-open".to_owned());
-        // Without a thread, the directory is opened when it is asked for.
+        // If no thread can be started, `open` does the work when it is called.
         if let Ok(thread) = thread.spawn(move || opener.open(&begun)) {
             let mut ahead = self.ahead.lock().unwrap_or_else(PoisonError::into_inner);
             *ahead = Some((dir.to_owned(), thread));
@@ -239,7 +239,7 @@ impl EngineFactory for DiskFactory {
     fn claim_files(&self, files: usize) -> usize {
         let of_a_tree = (files / 8).clamp(FILES_MIN, FILES_MAX);
         self.files_max.store(of_a_tree, Ordering::Relaxed);
-        // A received state is open beside the one that it replaces.
+        // Count two trees, because a received state is open beside the one that it replaces.
         2 * of_a_tree + FILES_OF_WORK
     }
 }

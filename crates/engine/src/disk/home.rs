@@ -112,9 +112,9 @@ impl Home {
     }
 
     /// A copy of the complete state `number` in a directory of its own, for callers that must not
-    /// change a byte of the original: opening a tree removes files from it. The tables are links,
-    /// because nobody ever writes to them again. Everything written to the copy is lost when it is
-    /// dropped.
+    /// change a byte of the original: opening a tree removes files from it. The tables are linked
+    /// instead of copied, which is safe because they never change. Everything written to the copy
+    /// is lost when it is dropped.
     ///
     /// # Errors
     /// As [`Home::of_whole`].
@@ -153,10 +153,10 @@ impl Home {
         self.dir.join(format!("state-{}", self.number))
     }
 
-    /// Gives each file in the state's directories a second name, until [`Home::let_go`]. Opening a
+    /// Gives each file in the state's directories a hard link, until [`Home::let_go`]. Opening a
     /// tree removes files that a compaction has read or half written. After a load these can be
-    /// gigabytes, and the start would wait for that. With a second name, only the first name is
-    /// removed.
+    /// gigabytes, and the start would wait while their space is freed. With the link, opening
+    /// removes only a name, which is quick.
     pub(super) fn keep_until_later(&self) {
         if self.within.is_none() {
             // Where this is not possible, opening just takes longer.
@@ -186,7 +186,7 @@ impl Home {
         Ok(())
     }
 
-    /// Removes the second names from [`Home::keep_until_later`], also those of an earlier start.
+    /// Removes the hard links made by [`Home::keep_until_later`], also those of an earlier start.
     /// Waits for the device.
     pub(super) fn let_go(&self) -> io::Result<()> {
         match fs::remove_dir_all(self.path().join(LEAVING)) {
@@ -235,7 +235,7 @@ impl Home {
         Ok(())
     }
 
-    /// Has the state removed with its last user.
+    /// Schedules the state's files for removal when its last user is dropped.
     pub(super) fn retire(&self) {
         self.kept.store(false, Ordering::Release);
     }
@@ -258,8 +258,8 @@ impl Home {
         Ok(())
     }
 
-    /// Notes durably that the states in this directory must not be used again. The next start sees
-    /// this, because a running node can only stop.
+    /// Notes durably that the states in this directory must not be used again. A running node can
+    /// only stop, so it is the next start that acts on the note.
     pub(super) fn note_damage(&self, what: &str) {
         // If even that fails, a read after the restart meets the damage again.
         let noted = fs::write(self.dir.join(DAMAGED), what).and_then(|()| sync_dir(&self.dir));

@@ -1,8 +1,9 @@
 //! All that the engine uses of `lsm-tree` beyond its documented interface: hidden modules and
 //! methods, and the layout of its files.
 //!
-//! These may change with any release, so the version is pinned (`docs/decisions/0043`). To take
-//! another version, read its changes against this module. A test keeps such uses out of the others.
+//! These may change with any release, so the version is pinned (`docs/decisions/0043`). Before an
+//! upgrade, check the new version's changes against this module. A test keeps such uses out of
+//! other modules.
 
 mod filter;
 pub(super) mod separated;
@@ -46,7 +47,7 @@ pub(super) fn separated_bytes(tree: &AnyTree) -> u64 {
     tree.current_version().blob_files.on_disk_size()
 }
 
-/// The value files in which merges have found unused values, each with the bytes of those.
+/// The value files in which merges have found unused values, each with its unused bytes.
 pub(super) fn stale_files(tree: &AnyTree) -> Vec<(BlobFile, u64)> {
     let version = tree.current_version();
     let stale = |file: &BlobFile| {

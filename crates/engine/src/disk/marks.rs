@@ -11,9 +11,9 @@
 //! Invariant: a mark describes the last put of its key, or the key was found absent and nothing was
 //! put since. Every put and delete passes here. The changes of the open batch are taken in when it
 //! ends, so that the batch never removes a mark that it is about to need. Until then the overlay,
-//! which is asked first, decides about their keys; one that leaves it without a tombstone needs
-//! [`Marks::turn_absent`]. Between batches, a caller that marks an absent key is told when another
-//! key has lost its mark for it.
+//! which is asked first, answers for their keys; a key that is removed from the overlay without a
+//! tombstone needs [`Marks::turn_absent`]. Between batches, a caller that marks an absent key is
+//! told when another key has lost its mark for it.
 
 use std::hash::{BuildHasher, RandomState};
 
@@ -35,9 +35,9 @@ const TOGETHER: usize = 16;
 /// Memory for this many changes is kept after a batch.
 const CHANGES_KEPT: usize = 4096;
 
-/// The first words of a bucket have one bit per key, except for the second: (1) keys that were
-/// marked again since the clock hand passed; (2) the clock hand; (3) keys that are absent; (4) not
-/// used. Then come the first words of all keys' tags, their second words, and so on.
+/// A bucket begins with four words: (1) a bit for each key that was marked again since the clock
+/// hand passed; (2) the clock hand; (3) a bit for each key that is absent; (4) not used. Then come
+/// the first words of all keys' tags, their second words, and so on.
 type Bucket = [u16; WORDS];
 /// The first word is never 0, because that means a free place.
 type Tag = [u16; TAG_WORDS];
@@ -65,7 +65,7 @@ struct Change {
     plain: bool,
 }
 
-/// See the file's head.
+/// A hash table of fixed size with the marks of keys. In a full bucket, a new mark evicts another.
 pub(super) struct Marks {
     words: Vec<u16>,
     /// Where the first bucket is, so that each bucket fills two cache lines and does not touch a
@@ -76,7 +76,7 @@ pub(super) struct Marks {
     /// First bytes of all keys that were ever marked. Keys with another first byte need no lookup.
     spaces: [bool; 256],
     changes: Vec<Change>,
-    /// The last of `changes` is the last put or delete.
+    /// True if the most recent put or delete was noted, as the last element of `changes`.
     last_is_noted: bool,
     /// How many keys were put into a free place so far.
     placed: u64,
@@ -231,7 +231,7 @@ impl Marks {
     }
 
     /// Marks `key` as absent. Only between batches, because the changes of an open one are not
-    /// known here. True when another key has lost its mark for it.
+    /// known here. Returns true if this has evicted another key's mark.
     pub(super) fn mark_absent(&mut self, key: &[u8]) -> bool {
         assert!(self.changes.is_empty(), "what is absent is found out between batches");
         let Identity { bucket, tag } = self.identity(key);
@@ -321,7 +321,7 @@ impl Marks {
         self.last_is_noted = false;
     }
 
-    /// Bytes of the table that were ever used, at most.
+    /// An upper bound for the bytes of the table that were ever touched, and so take memory.
     pub(super) fn bytes(&self) -> u64 {
         let all = (self.words.len() * size_of::<u16>()) as u64;
         all.min(self.placed.saturating_mul(PAGE_BYTES))

@@ -11,7 +11,8 @@ use crate::engine::{EngineError, Found, Reader, Visitor};
 use crate::gaps::Trail;
 use crate::way::Way;
 
-/// Takes the next record in memory out of `cursors`, the newest first.
+/// Takes the next record out of `cursors`, which are ordered newest first. Older records of the
+/// same key are dropped.
 fn take_next(cursors: &mut [Cursor<'_>], way: Way) -> Option<(Vec<u8>, Bytes)> {
     let keys = cursors.iter().enumerate().filter_map(|(at, cursor)| Some((cursor.peek()?, at)));
     // For equal keys this takes the first cursor, which is the newest layer.

@@ -26,7 +26,8 @@ impl Pin {
         Self { base, tables, needs_value: |_| true }
     }
 
-    /// The same state, whose ranges have empty values. Only the rest of a long key is still read.
+    /// A pin of the same state whose ranges return empty values. Long keys are the exception: their
+    /// values are read, because they hold the rest of the key.
     pub(super) fn without_values(&self) -> Self {
         let mut pin = self.clone();
         pin.needs_value = wire::is_long;
@@ -100,7 +101,7 @@ pub(super) struct Range<'a> {
     from: Vec<u8>,
     to: Vec<u8>,
     ahead: Option<Record>,
-    /// Long keys with the same head; the first one is the last element.
+    /// Long keys with the same head, in reverse order so that `pop` returns the next one.
     long: Vec<Record>,
     passed: u64,
 }
@@ -111,7 +112,8 @@ impl Range<'_> {
         std::mem::take(&mut self.passed)
     }
 
-    /// The next record. The first one found may be behind `limit`.
+    /// The next record, even if it lies beyond `limit`: the limit only stops the passing of deleted
+    /// records.
     pub(super) fn next(&mut self, limit: Option<&[u8]>) -> Result<Next, EngineError> {
         loop {
             let next = match self.long.pop() {

@@ -6,7 +6,8 @@
 //! loaded on another thread once its misses have cost about as much as loading it does.
 //!
 //! Invariant: a range that is here has exactly the present records. Every put and delete passes
-//! here, and those during a load are kept until it has ended.
+//! here. Those that arrive during a load are kept, and applied to the loaded range when the load
+//! ends.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -20,17 +21,18 @@ use crate::way::Way;
 
 /// Memory that a record takes besides its bytes: its slot, and two allocations.
 const RECORD_BYTES: u64 = 128;
-/// The same for a range. It is counted high, which limits the work of choosing those to drop.
+/// Memory counted for each range besides its records. It is set high to limit the number of ranges,
+/// and so the work of choosing which to drop.
 const RANGE_BYTES: u64 = 2048;
-/// A range may take at most one part in this many of the cache.
+/// A range may take at most the cache's size divided by this.
 const SHARE: u64 = 4;
-/// A full cache drops this fraction of its bytes at once.
+/// A full cache drops ranges until its size divided by this is free.
 const DROPPED_SHARE: u64 = 8;
 /// A value this short is copied: it may be a slice of a block of the tree, and would keep the whole
 /// block alive.
 const COPIED_BYTES: usize = 4096;
-/// A range is first loaded after this many misses. If it turns out to be too large for those, it
-/// needs this many times more.
+/// A range is first loaded after this many misses. If it turns out too large for that count, the
+/// next try waits until the count has grown by this factor.
 const MISSES_MIN: u64 = 4;
 /// One miss costs about as much as loading so many bytes.
 const BYTES_PER_MISS: u64 = 16 * 1024;
@@ -96,7 +98,7 @@ pub(super) struct Load {
 pub(super) type Loaded = Vec<(u64, Range)>;
 
 impl Load {
-    /// Reads the ranges from `state`, which is that at the start of the load.
+    /// Reads the ranges from `state`, which must be the state at the start of the load.
     pub(super) fn run(&self, state: &dyn Reader) -> Result<Loaded, EngineError> {
         let mut loaded = Vec::new();
         for &(number, bytes_max) in &self.wanted {
@@ -129,16 +131,17 @@ pub(super) struct RangeCache {
     bytes: u64,
     /// No range after this one has a record.
     last: Option<u64>,
-    /// Stands for each of those.
+    /// Stands in for every range after `last`.
     empty: Range,
     reads: Cell<u64>,
     missed: RefCell<BTreeMap<u64, Missed>>,
     /// The ranges to load next.
     due: RefCell<Vec<(u64, u64)>>,
-    /// The load under way. A range that leaves it is not taken in.
+    /// The ranges being loaded, with their changes since. If a range is removed from this map, its
+    /// loaded records are discarded.
     loading: Option<BTreeMap<u64, Changes>>,
     loading_bytes: u64,
-    /// What another thread is to free.
+    /// Dropped ranges, for another thread to free.
     dropped: Vec<Range>,
 }
 
@@ -148,7 +151,7 @@ impl RangeCache {
         Self { bytes_max, ..Self::default() }
     }
 
-    /// Starts anew on a state whose `last` key of the grouping's space is this.
+    /// Empties the cache for a new state. `last` is that state's last key in the grouping's space.
     pub(super) fn begin(&mut self, grouping: Option<Grouping>, last: Option<&[u8]>) {
         let mut dropped = std::mem::take(&mut self.dropped);
         dropped.extend(std::mem::take(&mut self.ranges).into_values());
@@ -176,7 +179,8 @@ impl RangeCache {
     #[inline]
     pub(super) fn of_key(&self, key: &[u8]) -> Option<&Range> {
         let number = self.number_of(key)?;
-        // A trial reads a new range that only its own layer has.
+        // Ranges after `last` are known to be empty. A trial asks for one when it reads a new range
+        // that exists only in its own layer.
         if self.last < Some(number) {
             return Some(&self.empty);
         }
@@ -191,7 +195,8 @@ impl RangeCache {
         self.grouping?.is_one_range(from, to).then(|| self.of_key(from))?
     }
 
-    /// The device was needed for `key`, or for a visit from there on.
+    /// Counts a miss: the device was needed for `key`, or for a visit from there on. Enough misses
+    /// schedule a load of the range.
     pub(super) fn miss(&self, key: &[u8]) {
         let Some(number) = self
             .number_of(key)
@@ -215,7 +220,7 @@ impl RangeCache {
         }
     }
 
-    /// `key` gets what `value` returns, or is removed.
+    /// Sets `key` to what `value` returns, or removes it if that is `None`.
     #[inline]
     pub(super) fn change(&mut self, key: &[u8], value: impl FnOnce() -> Option<Bytes>) {
         if let Some(number) = self.number_of(key) {
@@ -242,7 +247,8 @@ impl RangeCache {
             let value = value();
             self.loading_bytes += weight(key, value.as_deref().unwrap_or_default());
             changes.push((key.into(), value));
-            // They would be applied in one step of the owner's thread.
+            // Abandon the load if too many changes pile up: applying them all at its end would
+            // stall the engine's thread.
             if self.loading_bytes > self.bytes_max / SHARE / SHARE {
                 self.missed.get_mut().retain(|number, _| !loading.contains_key(number));
                 loading.clear();
@@ -251,7 +257,8 @@ impl RangeCache {
         }
     }
 
-    /// `key` changes in a way that is not told: its range must go.
+    /// Drops the cached range of `key`, and any load of it. Call this when `key` changes without a
+    /// put or delete (an edit in place, a rollback), or the range would serve old data.
     pub(super) fn forget(&mut self, key: &[u8]) {
         if let Some(number) = self.number_of(key) {
             self.last = self.last.max(Some(number));
@@ -290,7 +297,7 @@ impl RangeCache {
         }
     }
 
-    /// Ranges that are no longer here. Freeing them takes long.
+    /// Takes the dropped ranges, so that another thread can free them, which takes long.
     pub(super) fn take_dropped(&mut self) -> Option<Vec<Range>> {
         (!self.dropped.is_empty()).then(|| std::mem::take(&mut self.dropped))
     }

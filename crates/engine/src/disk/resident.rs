@@ -23,7 +23,7 @@ pub(super) struct Resident {
     pub(super) flushing: Option<MemoryEngine>,
     pub(super) held: HeldRecords,
     pub(super) base_is_empty: Cell<bool>,
-    /// Ranges without records, neither in these layers nor in the tree.
+    /// Ranges that have no records in these layers or in the tree.
     pub(super) gaps: RefCell<Gaps>,
 }
 
@@ -139,8 +139,7 @@ impl Resident {
         need.only_replaced && self.marks.of(&need.key).is_some()
     }
 
-    /// True when the record of `key` is known, or that there is none, without a search of the
-    /// overlays.
+    /// True when the record of `key`, or its absence, is known without a search of the overlays.
     pub(super) fn knows_at_once(&self, key: &[u8]) -> bool {
         self.base_is_empty.get()
             || self.ranges.of_key(key).is_some()

@@ -54,14 +54,14 @@ pub(super) enum Reopening {
     Later,
 }
 
-/// What [`crate::Background::tidy`] keeps, which is called once a second.
+/// The state kept between calls of [`crate::Background::tidy`], which come once a second.
 #[derive(Debug, Default)]
 pub(super) struct Clock {
     /// Calls since the last flush that began because the overlay was full.
     quiet: u32,
-    /// The applied index up to which it is known how much the next flush would free.
+    /// The applied index at the last estimate of how much a flush would free.
     looked_up_to: u64,
-    /// The tombstones that visits had passed when all were last purged.
+    /// The count of tombstones passed by visits, as of the last purge.
     passed_at_purge: u64,
 }
 
@@ -71,8 +71,8 @@ const PASSED_PER_RECORD: u64 = 16;
 /// The fixed cost of a flush and a merge, in records.
 const PURGE_RECORDS: u64 = 16 * 1024;
 
-/// After this many calls without such a flush, the engine is at rest and also merges tables for a
-/// small gain. It checks for one every time this many calls have passed.
+/// After this many calls of `tidy` without a flush of a full overlay, the engine is at rest and
+/// merges tables even for a small gain. It looks for such a gain at this interval, too.
 const QUIET: u32 = 10;
 
 /// Whether the disk has space.
@@ -151,8 +151,9 @@ impl DiskEngine {
         self.base.note_free(free_bytes);
         self.clock.quiet = self.clock.quiet.saturating_add(1);
         self.wanted.compaction |= self.clock.quiet.is_multiple_of(QUIET);
-        // Not as soon as it has caught up: a step keeps the priority with which it began, and the
-        // next one that starves may hold up flushes.
+        // Compaction stays urgent until the engine is at rest, even if it has caught up. A step
+        // keeps the priority with which it began, so one that starts at low priority and starves
+        // could hold up flushes.
         self.wanted.is_urgent &= self.clock.quiet < QUIET || self.figures.runs >= RUNS_BEHIND;
         let stats = self.stats();
         let passed = stats.passed_records.saturating_sub(self.clock.passed_at_purge);
@@ -214,12 +215,14 @@ impl DiskEngine {
         self.wanted.compaction = true;
     }
 
-    /// A full disk is not an error: the records stay in memory.
+    /// Updates the disk's state from the result of some work. A full disk becomes `Ok(false)`
+    /// instead of an error, because the records stay in memory.
     fn judge(&mut self, result: Result<bool, EngineError>) -> Result<bool, EngineError> {
         match result {
             Ok(done) => {
-                // Success of other work does not show that the failed work would now find space.
-                // Nor does a step that did nothing, while a flush waits.
+                // `full` stays set while failed work waits for its retry, because other work's
+                // success does not show that it would find space. Nor does a step that did nothing
+                // while a flush is pending.
                 if done || self.resident.flushing.is_none() {
                     self.space.full = self.space.waits;
                 }
@@ -301,8 +304,8 @@ impl DiskEngine {
         if self.wanted.reopening == Reopening::Later {
             self.wanted.reopening = Reopening::Now;
         }
-        // A compaction that found the disk full has ended. Without another one, no flush begins
-        // when there are many sorted runs.
+        // Restart compaction, which has stopped if it found the disk full. Otherwise, with many
+        // sorted runs, flushes would wait for it forever.
         self.wanted.compaction |= self.space.full;
         self.space.waits = false;
     }

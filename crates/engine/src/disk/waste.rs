@@ -24,8 +24,8 @@ pub(super) enum Pace {
     Rest,
 }
 
-/// All tables are merged when the waste is at least one part in this many of the rest: one half
-/// while busy, a quarter at rest.
+/// Merging all tables must free at least the live bytes divided by this: one half while busy, a
+/// quarter at rest.
 const BUSY_PART: u64 = 2;
 const REST_PART: u64 = 4;
 /// A smaller waste is ignored while busy. The first limit is for trees that consist mostly of
@@ -33,14 +33,13 @@ const REST_PART: u64 = 4;
 /// are enough runs.
 const BUSY_BYTES: u64 = 32 * 1024 * 1024;
 const BUSY_RECORD_BYTES: u64 = 256 * 1024 * 1024;
-/// The same limits at rest, as a number of flushes: a slow writer is at rest between any two
-/// flushes.
+/// The smallest waste worth a merge at rest, for the same two kinds of trees. It is counted in
+/// flush sizes, because a slow writer is at rest between any two flushes.
 const REST_FLUSHES: u64 = 1;
 const REST_RECORD_FLUSHES: u64 = 4;
-/// Merging all tables is cheap when they are smaller than one part in this many of the separated
-/// values.
+/// Merging all tables is cheap when they are smaller than the separated values divided by this.
 const CHEAP_PART: u64 = 8;
-/// The tree rewrites a value file when one part in this many of it is unused.
+/// The tree rewrites a value file when its unused bytes reach its size divided by this.
 const STALE_PART: u64 = 4;
 
 /// How much space can be freed.
@@ -48,8 +47,8 @@ const STALE_PART: u64 = 4;
 pub(super) struct Waste {
     /// An estimate of the bytes that flushes have replaced or deleted since all tables were merged.
     pub(super) suspected: u64,
-    /// Value files with enough unused bytes to be removed or rewritten, and how many, as of the
-    /// last merge.
+    /// Value files with enough unused bytes to be removed or rewritten, each with its unused bytes,
+    /// as of the last merge.
     known: BTreeMap<u64, u64>,
     /// The part of `known` that the last merge of all tables did not free, for whatever reason. It
     /// does not justify another merge.

@@ -68,7 +68,7 @@ pub(super) fn tree_from(key: &[u8]) -> Vec<u8> {
 }
 
 /// Where a visit up to `key` (excluded; empty: no end) ends in the tree. For a long key, that is
-/// behind all keys with its head. The visitor leaves out what is too much.
+/// behind all keys with its head. The caller skips those that are outside of the range.
 pub(super) fn tree_to(key: &[u8]) -> Vec<u8> {
     if key.is_empty() {
         return vec![RECORD + 1];

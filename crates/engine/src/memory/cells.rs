@@ -101,7 +101,7 @@ impl Cells {
             let head = self.head(at);
             if head == wanted { self.suffix(at) < suffix } else { head < wanted }
         };
-        // No branch depends on the order, because nobody could predict it.
+        // A binary search without branches, because the processor could not predict them.
         let (mut low, mut size) = (0, self.len());
         while size > 1 {
             let middle = low + size / 2;
@@ -111,7 +111,8 @@ impl Cells {
         low + usize::from(is_below(low))
     }
 
-    /// True when their first bytes show that `key` is between the keys at `at - 1` and `at`.
+    /// True when the first bytes of the keys are enough to show that `key` lies between the keys at
+    /// `at - 1` and `at`.
     #[inline]
     pub(super) fn is_before(&self, at: usize, key: &[u8]) -> bool {
         let Some(prefix) = key.get(..self.start(0)) else { return false };
@@ -209,7 +210,7 @@ impl Cells {
         self.len -= 1;
     }
 
-    /// Gives off the cells from `cut` on.
+    /// Removes and returns the cells from `cut` on.
     pub(super) fn split_off(&mut self, cut: usize) -> Self {
         let upper = self.part(cut..self.len());
         *self = self.part(0..cut);
@@ -275,13 +276,14 @@ impl Cells {
             }
             Ordering::Less => {
                 self.bytes.drain(end..old_end);
-                // Not at each removal, since the next insertion may need the space.
+                // Shrink only when much is unused, since the next insertion may need the space.
                 if self.bytes.capacity() > 2 * capacity_for(total) {
                     self.bytes.shrink_to(capacity_for(total));
                 }
             }
         }
-        // A loop over all places has a fixed length, and becomes a few vector instructions.
+        // Loop over all places, not only those that move: with a fixed length, the loop compiles to
+        // a few vector instructions.
         let (shift, first) = (offset(total).wrapping_sub(offset(old_total)), offset(at));
         for (start, nth) in self.starts[1..].iter_mut().zip(0..) {
             *start = start.wrapping_add(if nth >= first { shift } else { 0 });
@@ -294,7 +296,8 @@ impl Cells {
         if moved.is_empty() {
             return;
         }
-        // The first cell stays where it is: the bytes are in front of it already.
+        // The first cell stays where it is: the bytes cut from the prefix are already in front of
+        // it.
         let mut old_end = self.bytes.len();
         let total = old_end + (len - 1) * moved.len();
         self.reserve(total);

@@ -10,7 +10,8 @@ use super::node::{Books, Node, SharedNode, own};
 pub(super) struct Step {
     /// How many more bytes it may copy.
     bytes_left: usize,
-    /// Freed only at the end, or each copy would take the place that the last original has left.
+    /// The nodes that were copied. They are freed only at the end of the step, or each copy would
+    /// be allocated in the hole that the previous original has left.
     originals: Vec<SharedNode>,
 }
 
@@ -19,8 +20,9 @@ impl Step {
         Self { bytes_left: bytes, originals: Vec::new() }
     }
 
-    /// Moves the leaves below `node`, from that of `from` on. Returns where the next step begins,
-    /// if some are left. Nobody else may hold a node: the figures would not count its copy.
+    /// Moves the leaves below `node`, starting with the leaf of `from`. Returns the key at which
+    /// the next step begins, if leaves are left. No node may be shared, because the figures would
+    /// not count its copy.
     pub(super) fn run(
         &mut self,
         node: &mut SharedNode,

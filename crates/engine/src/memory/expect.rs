@@ -20,7 +20,7 @@ use super::sizes::LEAF_MAX;
 
 /// Lookups under way at once: about as many as a core can have cache misses.
 const WIDTH: usize = 16;
-/// Long runs of lines are asked for this many lookups before they are used.
+/// Long runs of cache lines are prefetched this many lookups before they are used.
 const LEAD: usize = 3;
 
 /// One lookup on its way.
@@ -42,14 +42,15 @@ impl<'a> Way<'a> {
         self.node.as_leaf()
     }
 
-    /// The separators around a leaf prove that a path is right for a key that is not there.
+    /// Prefetches the separators around the leaf. The lookup of a missing key reads them to verify
+    /// its remembered path.
     fn prefetch_bounds(&self) {
         if let Some((parent, at)) = self.parent {
             parent.bounds(at).into_iter().flatten().for_each(|key| Region::of(key).prefetch());
         }
     }
 
-    /// The leaves after its own, as far as they have the same parent.
+    /// The leaves after this lookup's leaf that have the same parent.
     fn neighbours(&self) -> impl Iterator<Item = &'a SharedNode> + use<'a> {
         self.parent.into_iter().flat_map(|(parent, at)| parent.children(at + 1))
     }
@@ -185,7 +186,8 @@ fn descend(ways: &mut [Way<'_>], level: u32) {
             way.path.set(level, at);
             (way.node, way.parent) = (inner.child(at), Some((inner, at)));
             way.node.prefetch();
-            // A load must wait for its line, and so keeps the loop from asking for too many.
+            // A real load waits for its cache line, which keeps this loop from issuing more
+            // prefetches than the processor can track.
             black_box(way.leaf().is_some());
         }
     }

@@ -65,7 +65,8 @@ impl Fingerprints {
     pub(super) fn find(&self, print: u8, is_it: impl Fn(usize) -> bool) -> Option<usize> {
         let wanted = u64::from(print) * LOW_BITS;
         let (words, _) = self.0.as_chunks::<8>();
-        // All words first: a branch for each one could not be predicted.
+        // Collect the matches of all words before checking any, because a branch per word could not
+        // be predicted.
         let mut hits = 0;
         for (nth, word) in words.iter().enumerate() {
             // Bytes that are zero here match. The subtraction may borrow into the byte above a

@@ -105,7 +105,7 @@ impl Heads {
         self.set_within(separators, 0);
     }
 
-    /// Adds the head of the separator at `at`, which is new. Mostly the others stay as they are.
+    /// Adds the head of the new separator at `at`. Usually the other heads need not be recomputed.
     pub(super) fn insert(&mut self, separators: &[Key], at: usize) {
         let new = separators.get(at).map_or(0, |key| head(key.as_slice(), self.common));
         let mut neighbours = self.heads().iter().skip(at.saturating_sub(1)).take(2);
@@ -117,8 +117,8 @@ impl Heads {
         self.len += 1;
     }
 
-    /// Sets the heads, at `depth` runs. The depth is limited because somebody could choose keys
-    /// that nest as many runs as there are separators.
+    /// Sets the heads of separators that are nested in `depth` runs. The depth is limited because
+    /// somebody could choose keys that nest as many runs as there are separators.
     fn set_within(&mut self, separators: &[Key], depth: usize) {
         self.common = common_bytes(separators);
         self.len = separators.len();
@@ -140,8 +140,8 @@ impl Heads {
         }
         let (start, end) = (longest.start, longest.end);
         let separators = separators.get(longest).filter(|run| run.len() > BLOCK)?;
-        // Otherwise the separators differ only in zeros at their ends, and heads of their own would
-        // be equal again.
+        // If the separators differ only in trailing zeros, a run would not help: its heads would be
+        // equal again.
         if common_bytes(separators) < self.common + size_of::<u64>() {
             return None;
         }
@@ -160,13 +160,13 @@ impl Heads {
         self.run.clone_from(&other.run);
     }
 
-    /// How many of `separators` are not above `probe`. These must be their heads.
+    /// How many of `separators` are not above `probe`. `self` must hold the heads of `separators`.
     pub(super) fn rank(&self, separators: &[Key], probe: &Probe<'_>) -> usize {
         self.spot(separators, probe).rank(probe)
     }
 
-    /// Where `probe` belongs among `separators`, as far as the tops tell. These must be their
-    /// heads.
+    /// Where `probe` belongs among `separators`, as far as the tops tell. `self` must hold the
+    /// heads of `separators`.
     #[inline]
     pub(super) fn spot<'a>(&'a self, separators: &'a [Key], probe: &Probe<'_>) -> Spot<'a> {
         let (mut heads, mut separators, mut before) = (self, separators, 0);
@@ -254,7 +254,7 @@ impl Spot<'_> {
         }
     }
 
-    /// How many separators are not above `probe`, to which this spot belongs.
+    /// How many separators are not above `probe`. The spot must have been found for the same probe.
     #[inline]
     pub(super) fn rank(&self, probe: &Probe<'_>) -> usize {
         let (heads, separators, before, block, wanted) = match *self {
@@ -307,8 +307,8 @@ fn common_bytes(separators: &[Key]) -> usize {
     first.as_slice().iter().zip(last.as_slice()).take_while(|(a, b)| a == b).count()
 }
 
-/// The block to which `wanted` belongs. A binary search without branches, because nobody could
-/// predict them.
+/// The block to which `wanted` belongs. A binary search without branches, because the processor
+/// could not predict them.
 #[inline]
 fn block_of(tops: &[u64; BLOCKS], wanted: u64) -> usize {
     let mut at = 0;

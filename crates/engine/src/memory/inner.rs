@@ -80,7 +80,8 @@ impl Inner {
         self.heads.prefetch();
     }
 
-    /// About where `probe` belongs. Prefetches what tells it exactly, and the children there.
+    /// Roughly where `probe` belongs. Prefetches the heads that give the exact place, and the
+    /// pointers to the children there.
     #[inline]
     pub(super) fn spot(&self, probe: &Probe<'_>) -> Spot<'_> {
         let spot = self.heads.spot(&self.separators, probe);

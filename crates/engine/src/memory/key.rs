@@ -68,7 +68,8 @@ impl Key {
 /// A padded key as numbers that compare like it.
 pub(super) type Words = [u64; 4];
 
-/// Written out, because whether `zip` is inlined depends on how the compiler divides the crate.
+/// Compares word by word. The loop is written out, because whether `zip` is inlined depends on how
+/// the compiler divides the crate.
 #[inline]
 pub(super) fn compare_words(one: Words, other: Words) -> Ordering {
     if one[0] != other[0] {
@@ -88,7 +89,7 @@ pub(super) struct Probe<'a> {
     bytes: &'a [u8],
     /// Its first bytes, eight to a number.
     eights: [u64; 4],
-    /// The same as numbers that compare like a padded key.
+    /// The first bytes again, as numbers that compare like a padded key.
     words: Words,
     hash: u64,
 }
@@ -122,7 +123,7 @@ impl<'a> Probe<'a> {
     /// are zeros.
     #[inline]
     pub(super) fn head(&self, at: usize) -> u64 {
-        // Computed from the numbers. Loading eight bytes that two recent stores have written would
+        // Shift the result out of `eights`. A load of eight bytes that span two recent stores would
         // have to wait for both stores.
         match self.eights.get(at / 8..) {
             Some([high, low, ..]) if at <= INLINE_BYTES_MAX - 8 => {

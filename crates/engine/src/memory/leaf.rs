@@ -17,8 +17,8 @@ const LEAF_MIN: usize = LEAF_MAX / 4;
 /// Two leaves are merged if they have at most this many records together; otherwise they share them
 /// evenly.
 const LEAF_MERGED_MAX: usize = LEAF_MAX * 3 / 4;
-/// A leaf with more bytes of cells is split although it has places left, because each insertion
-/// moves them. Members of sets are keys here, and may have megabytes.
+/// A leaf whose cells take more bytes than this is split even if it has places left, because each
+/// insertion moves cells. Members of sets are keys here, and may have megabytes.
 const CELLS_BYTES_MAX: usize = 32 * 1024;
 /// After this many insertions, each right behind the one before, keys are taken to arrive in order.
 const RUN_MIN: u8 = 8;
@@ -39,7 +39,7 @@ pub(super) struct Leaf {
     run_at: u8,
     /// How many insertions in a row went there.
     run: u8,
-    /// How many insertions in a row went right before the one before them.
+    /// How many insertions in a row were in descending order, each right before the previous one.
     descent: u8,
 }
 
@@ -101,7 +101,7 @@ impl Leaf {
         self.values.get(at).into_iter().for_each(|value| Region::of(value).prefetch());
     }
 
-    /// What a change of the record at `at` will touch besides.
+    /// The memory that a change of the record at `at` will touch, besides its cell.
     #[inline]
     pub(super) fn lines_of_change(&self, at: usize) -> Option<Region> {
         // A record without a value is part of an index: it is not overwritten, only removed.
@@ -226,7 +226,8 @@ impl Leaf {
         *self = Self::new();
     }
 
-    /// Takes the record at `at` out of the books. `apart` is its value, if that is in no cell.
+    /// Subtracts the record at `at` from the tree's figures. `apart` is its value, if that is
+    /// stored outside of the cell.
     #[inline]
     fn write_off(&self, at: usize, apart: Option<Value>, books: &mut Books) {
         let cells = &self.cells;

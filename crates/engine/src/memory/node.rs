@@ -8,9 +8,9 @@ use super::prefetch::Region;
 use super::reclaim::Reclaim;
 use super::value::Value;
 
-/// A node with a count of its owners. It has no weak references, so a plain load tells whether
-/// there is only one owner. The standard library's `Arc` locks the count for that, and a locked
-/// operation waits for all stores before it, here those to cold cache lines of the last value.
+/// A reference-counted node. This `Arc` has no weak references, so a plain load tells whether there
+/// is only one owner. The standard library's `Arc` needs a locked operation for that, which waits
+/// for all earlier stores, including slow ones to the cold cache lines of the last value.
 pub(super) type SharedNode = triomphe::Arc<Node>;
 
 /// A node of the tree.
@@ -58,8 +58,8 @@ impl Node {
 /// queue holds it too, it is replaced by a copy first.
 #[inline]
 pub(super) fn own<'a>(node: &'a mut SharedNode, books: &mut Books) -> &'a mut Node {
-    // If a view is dropped between the two lines, the copy is needless but harmless. The count
-    // can't grow: nobody else has an owner to clone.
+    // If a view is dropped right after this check, the copy is needless but harmless. A unique node
+    // can't become shared meanwhile: nobody else has a reference to clone.
     if !node.is_unique() {
         replace_by_copy(node, books);
     }
@@ -77,7 +77,7 @@ fn replace_by_copy(node: &mut SharedNode, books: &mut Books) {
 pub(super) struct Books {
     /// What the live tree holds.
     pub(super) live: Ledger,
-    /// Nodes and values that it has dropped.
+    /// Nodes and values that the live tree has dropped.
     pub(super) reclaim: Reclaim,
 }
 

@@ -16,7 +16,8 @@ use super::fingerprint::hash_of;
 const LEVELS_MAX: u32 = 7;
 /// How many paths are remembered. Keys that are expected together rarely share a place.
 const PATHS: usize = 1024;
-/// The same while a tree has few records. Each trial makes such a tree.
+/// How many paths are remembered while a tree has few records. The table starts small because each
+/// trial creates such a tree.
 const FIRST_PATHS: usize = 32;
 const FEW_RECORDS: u64 = 64;
 /// Keys that agree in this many bytes are of one run: records of one kind in one collection.
@@ -42,7 +43,7 @@ impl Path {
         path
     }
 
-    /// The same path from one level higher, where it takes the place `at`.
+    /// This path with one more level in front: the place `at` in the parent node.
     #[inline]
     pub(super) fn below(self, at: usize) -> Self {
         Self(self.0 << 8 | at as u64)
@@ -57,8 +58,9 @@ impl Path {
     }
 }
 
-/// The hash under which the finger of `key` is remembered: the path to the leaf that was used last
-/// for its run. It is that of the run's common bytes, so a hint about those sets the finger.
+/// The hash under which the finger of `key` is remembered. A finger is the path to the leaf that
+/// was last used for the key's run. The hash is that of the run's common bytes, so passing these
+/// bytes to `expect` sets the finger.
 #[inline]
 pub(super) fn finger_hash(key: &[u8]) -> u64 {
     key.first_chunk::<RUN_BYTES>().map_or(0, |run| hash_of(run))
@@ -83,7 +85,7 @@ impl Paths {
         Self { by_key: vec![Cell::default(); count].into(), last: Cell::default() }
     }
 
-    /// The tree has grown to this many records.
+    /// Enlarges the table, which forgets all paths, once the tree has more than a few `records`.
     #[inline]
     pub(super) fn fit(&mut self, records: u64) {
         if self.by_key.len() < PATHS && records > FEW_RECORDS {

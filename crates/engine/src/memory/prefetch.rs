@@ -7,12 +7,14 @@ use std::cell::Cell;
 
 /// Bytes of a cache line.
 const LINE_BYTES: usize = 64;
-/// Beyond this, the processor sees by itself that bytes are read in order.
+/// The most bytes that are prefetched for one item. Beyond this, the processor detects the
+/// sequential read by itself.
 const BYTES_MAX: usize = 1024;
 /// Enough for two lookups for each of the commands that are expected together.
 const QUEUED_MAX: usize = 64;
 
-/// Some memory. It may have been freed since, because a prefetch never faults.
+/// A range of memory to prefetch. It is harmless if the memory has been freed since, because a
+/// prefetch never faults.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Region {
     address: usize,
@@ -20,13 +22,13 @@ pub(super) struct Region {
 }
 
 impl Region {
-    /// That of `item`.
+    /// The memory of `item`.
     #[inline]
     pub(super) fn of<T: ?Sized>(item: &T) -> Self {
         Self { address: std::ptr::from_ref(item).addr(), bytes: size_of_val(item).min(BYTES_MAX) }
     }
 
-    /// That of an `item` in an `Arc`, with the count in front of it.
+    /// The memory of an `item` in an `Arc`, including the reference count in front of it.
     #[inline]
     pub(super) fn counted<T: ?Sized>(item: &T) -> Self {
         let Self { address, bytes } = Self::of(item);
@@ -43,7 +45,7 @@ impl Region {
             line(at);
             at += LINE_BYTES;
         }
-        // Bytes that don't begin with a line reach into one more.
+        // A region that does not start on a cache line boundary may reach into one more line.
         line(self.bytes.saturating_sub(1));
     }
 }

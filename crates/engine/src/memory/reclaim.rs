@@ -6,7 +6,7 @@
 //! it child by child and value by value.
 //!
 //! Invariant: every owner of a node gives it up through [`Reclaim::release`]. With [`last_owner`],
-//! exactly one of them notices that it was the last, on whatever threads they are.
+//! exactly one owner notices that it was the last, even if the owners are on different threads.
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -101,8 +101,8 @@ impl Reclaim {
         self.0.node_bytes.load(Ordering::Relaxed) + values
     }
 
-    /// The most nodes that may wait to be freed. While the queue has any, nodes that a view still
-    /// holds are counted, too.
+    /// An upper bound for the nodes that wait to be freed: unless the queue is empty, it includes
+    /// nodes that a view still holds.
     pub(crate) fn waiting(&self) -> u64 {
         if self.ownerless().is_empty() { 0 } else { self.0.nodes.load(Ordering::Relaxed) }
     }
@@ -114,7 +114,8 @@ impl Reclaim {
     /// Many calls with a small budget (64) are better than few with a large one: the system's
     /// allocator then makes shorter pauses.
     pub(crate) fn work(&self, budget: usize) -> bool {
-        // Taken out of the lock meanwhile, so that a view dropped on another thread need not wait.
+        // Work on the list outside of the lock, so that a view dropped on another thread need not
+        // wait.
         let mut stack = std::mem::take(&mut *self.ownerless());
         if stack.is_empty() {
             return false;

@@ -1,12 +1,12 @@
 //! The value of a deleted record, in an engine that lies over another state.
 //!
-//! In a leaf it is a flag, so that deleting allocates nothing. Outside it is told from any other
-//! value by its address.
+//! In a leaf it is a flag, so that deleting allocates nothing. Outside of a leaf, its address
+//! distinguishes it from any other value.
 
 use bytes::Bytes;
 
 static BYTE: [u8; 1] = [0];
-/// Readers get it as `Bytes`, because a clone of these has the same address.
+/// The tombstone as readers get it. It is a `Bytes`, because a clone of that keeps the address.
 pub(super) static GONE: Bytes = Bytes::from_static(&BYTE);
 
 /// True for the value that [`super::MemoryEngine::put_tombstone`] writes.

@@ -23,7 +23,7 @@ pub(super) struct Tree {
     root: SharedNode,
     books: Books,
     paths: Paths,
-    /// Each operation takes one step.
+    /// Pending prefetches. Each get, put and remove issues the next one.
     prefetches: Queue,
 }
 
@@ -99,7 +99,8 @@ impl Tree {
         (key, self.find_leaf(&probe, self.paths.find(probe.hash())).path)
     }
 
-    /// The record at which a visit ends is often changed next.
+    /// Remembers the path to the record at which a visit has ended, because that record is often
+    /// changed next.
     fn remember(&self, ended: Ended) {
         ended.into_iter().for_each(|(hash, path)| self.paths.set(hash, path));
     }
@@ -215,8 +216,9 @@ impl Tree {
         }
     }
 
-    /// Removes those of `keys` that are there. Neighbours in a leaf go together, so that it is not
-    /// refilled from the next one, whose records are about to go as well.
+    /// Removes those of `keys` that are there. Neighbours in a leaf are removed in one step, so
+    /// that the leaf is not refilled from the next leaf, whose records are about to be removed as
+    /// well.
     pub(super) fn remove_all(&mut self, mut keys: &[&[u8]]) {
         while let [first, others @ ..] = keys {
             let Located { leaf, at, path } = self.locate(&Probe::new(first), None);
@@ -302,7 +304,7 @@ struct Reached<'a> {
     level: u32,
 }
 
-/// The same, with the place of the key.
+/// The leaf to which a key belongs, and the key's place in it.
 struct Located<'a> {
     leaf: &'a Leaf,
     /// `None` if the key is not there.
@@ -360,13 +362,13 @@ fn end_of(root: &Node, mut path: Path) -> Option<(&Leaf, usize)> {
     }
 }
 
-/// The same, if `key` is there.
+/// The leaf and the place at the end of `path`, if `key` is in that place.
 #[inline]
 fn follow<'a>(root: &'a Node, path: Path, key: &[u8]) -> Option<(&'a Leaf, usize)> {
     end_of(root, path).filter(|(leaf, at)| leaf.cells().is_at(*at, key))
 }
 
-/// The same for a change, if nobody else holds a node on the path.
+/// As `follow`, but for changing the leaf. `None` if a node on the path is shared.
 #[inline]
 fn follow_sole<'a>(
     root: &'a mut SharedNode,

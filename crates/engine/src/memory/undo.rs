@@ -26,20 +26,21 @@ struct Step {
     before: Before,
 }
 
-/// What a key had.
+/// What a key held before a step changed it.
 #[derive(Debug)]
 enum Before {
     Nothing,
     Tombstone,
-    /// The bytes of the step.
+    /// A small value, which is copied into the step's bytes.
     Copied,
     Shared(Bytes),
-    /// A value of `len` bytes, with the bytes of the step from `offset` on.
+    /// A value of `len` bytes that was patched at `offset`. The step's bytes are the overwritten
+    /// part.
     Part {
         offset: usize,
         len: usize,
     },
-    /// The value that the key in the bytes of the step has got from it.
+    /// The value was moved to another key. The step's bytes are that key.
     Renamed,
 }
 
@@ -75,7 +76,8 @@ impl UndoLog {
         }
     }
 
-    /// `key` is about to be patched. Holding on to its value would make the patch copy it.
+    /// Saves the bytes of `key` that `patches` are about to overwrite. Holding on to the whole
+    /// value would force the patch to copy it.
     pub(super) fn note_patches(&mut self, tree: &Tree, key: &[u8], patches: &[Patch<'_>]) {
         if !self.is_on {
             return;
@@ -89,8 +91,8 @@ impl UndoLog {
         }
     }
 
-    /// The value of `from` is about to move to `to`. Holding on to it would make the next patch
-    /// copy it.
+    /// Notes that the value of `from` is about to move to `to`. The log does not hold on to the
+    /// value, which would force the next patch to copy it.
     pub(super) fn note_rename(&mut self, tree: &Tree, from: &[u8], to: &[u8]) {
         if self.is_on {
             self.note_record(tree, to);

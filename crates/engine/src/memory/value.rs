@@ -9,7 +9,7 @@ use super::sizes::{ALLOCATION_BYTES, CELL_VALUE_BYTES_MAX, allocated};
 use crate::engine::Found;
 
 /// Longer values are kept as they were given. Copying up to this many bytes costs less than sharing
-/// them through `Bytes`. That takes one more allocation, which is in a cache line of its own and
+/// them through `Bytes`. Sharing takes one more allocation, which is in a cache line of its own and
 /// must be read before every change.
 pub(super) const SMALL_BYTES_MAX: usize = 1280;
 
@@ -91,7 +91,7 @@ impl Value {
         }
     }
 
-    /// What a use of it touches first.
+    /// The memory that a read or write of the value touches first.
     #[inline]
     pub(super) fn lines(&self) -> Region {
         match self {

@@ -4,7 +4,7 @@
 use super::sizes::LEAF_MAX;
 use super::value::{MOVED_BYTES_MAX, Value};
 
-/// Values for which an array makes space at a time. With few sizes, the allocator can reuse for one
+/// The array grows by this many values at a time. With few sizes, the allocator can reuse for one
 /// leaf what another one has freed.
 const GROWTH: usize = 8;
 
@@ -57,12 +57,12 @@ impl Values {
         None
     }
 
-    /// Gives off the value of record `at`, if it is here. The record stays.
+    /// Removes and returns the value of record `at`, if it is here. The record stays.
     #[inline]
     pub(super) fn take(&mut self, at: usize) -> Option<Value> {
         let value = self.has(at).then(|| self.array.remove(self.before(at)))?;
         self.places &= !(1 << at);
-        // Not at each removal, since the next insertion may need the space.
+        // Shrink only when much is unused, since the next insertion may need the space.
         if self.array.capacity() > self.array.len() + 2 * GROWTH {
             self.array.shrink_to(capacity_for(self.array.len()));
         }
@@ -74,7 +74,7 @@ impl Values {
         self.array.pop()
     }
 
-    /// Gives off those of the records from `cut` on.
+    /// Removes and returns the values of the records from `cut` on.
     pub(super) fn split_off(&mut self, cut: usize) -> Self {
         let kept = self.before(cut);
         let mut array = Vec::with_capacity(capacity_for(self.array.len() - kept));
@@ -85,7 +85,8 @@ impl Values {
         upper
     }
 
-    /// Takes over those of the right neighbour; this leaf has `len` records before that.
+    /// Appends the values of the right neighbour. `len` is this leaf's number of records before
+    /// that.
     pub(super) fn append(&mut self, len: usize, mut right: Self) {
         let capacity = capacity_for(self.array.len() + right.array.len());
         self.array.reserve_exact(capacity - self.array.len());

@@ -55,13 +55,13 @@ pub(super) fn count(
     }
 }
 
-/// The place of the child that `start` leads to, which is one level lower afterwards.
+/// Returns the place of the child that `start` leads to, and advances `start` by one level.
 #[inline]
 fn descend(start: &mut Option<Start<'_>>) -> Option<usize> {
     start.as_mut().map(|(_, path)| path.next_place())
 }
 
-/// The end of a visit, as seen from the parent of the child at `at`.
+/// Prepends the child's place `at` to the path of the record at which a visit has ended.
 #[inline]
 fn ended_below(flow: ControlFlow<Ended>, at: usize) -> ControlFlow<Ended> {
     flow.map_break(|ended| ended.map(|(hash, path)| (hash, path.below(at))))

@@ -74,14 +74,14 @@ fn only_replaces(command: Id, args: Args<'_>) -> bool {
     }
 }
 
-/// True when the keys of a write are known without the disk afterwards, if everything that it reads
-/// was read ahead. If this is wrongly true, the main loop may have to wait. If it is wrongly false,
-/// a record is read for nothing.
+/// True if the keys of this write can be read without the disk afterwards, provided that its read
+/// set was prefetched. If this is wrongly true, the main loop may have to wait. If it is wrongly
+/// false, a record is read for nothing.
 pub fn leaves_keys_known(command: Id, args: Args<'_>) -> bool {
     match command {
         Id::Setex | Id::Psetex | Id::Mset | Id::KvPut => true,
         Id::Set if set::is_unconditional(args) => true,
-        // Its destination may be in another database.
+        // The destination of these commands may be in another database.
         Id::Copy | Id::StagePublish => false,
         _ => !only_replaces(command, args),
     }
@@ -100,7 +100,7 @@ pub fn reads_elements(command: Id) -> bool {
     }
 }
 
-/// True for a write that makes a value anew from the old one and a few bytes.
+/// True for a write that builds a new value from the old one and a few bytes.
 #[inline]
 pub fn remakes_value(command: Id) -> bool {
     matches!(command, Id::Append | Id::Setrange | Id::Setbit | Id::Bitfield)
@@ -116,8 +116,8 @@ pub fn reads_only_named_keys(spec: &Spec, args: Args<'_>) -> bool {
 
 /// True for a read whose answer stays the same while the keys that it names do.
 pub fn depends_only_on_its_keys(spec: &Spec, args: Args<'_>) -> bool {
-    // WATCH learns the revision of the whole state, and an old one could abort its transaction
-    // without need.
+    // WATCH reads the revision of the whole state, and an outdated revision could abort its
+    // transaction needlessly.
     reads_only_named_keys(spec, args) && !matches!(spec.id, Id::Dbsize | Id::Revisions)
 }
 
@@ -128,13 +128,15 @@ pub fn written_keys(spec: &Spec, args: Args<'_>, mut visit: impl FnMut(&[u8])) -
         spec.id,
         Id::ScriptKeep | Id::ScriptUsed | Id::StageBegin | Id::StagePut | Id::StageDrop
     );
-    // No read of versioned keys depends only on its keys, and no other read sees them.
+    // Writes to versioned keys need not be reported: reads of those keys never count as depending
+    // only on their keys, and no other read sees them.
     if !spec.is_write() || is_unseen || spec.family == Family::Versioned {
         return true;
     }
     let mut any = false;
     for (nth, at) in spec.key_positions(args).enumerate() {
-        // Only sources beside a destination stay as they are: Redis calls XREADGROUP's key RO, too.
+        // Trust the RO flag only for a source beside a destination. Redis also flags XREADGROUP's
+        // key as RO, although the command changes it.
         let used = spec.uses.get(nth).or(spec.uses.last()).filter(|_| spec.uses.len() > 1);
         if !used.is_some_and(|used| used.starts_with("RO")) {
             visit(args.at(at));

@@ -30,7 +30,7 @@ pub(crate) struct Applying<'a> {
     pub(crate) seed: u64,
 }
 
-/// How long a string lives that is set.
+/// The lifetime of a string that is being set.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Lifetime {
     Endless,
@@ -46,8 +46,8 @@ impl Applying<'_> {
         chance::seed_of_write(self.seed, self.revision)
     }
 
-    /// What has a deadline up to this time has expired: [`Applying::now_ms`], unless an import
-    /// holds expiry back.
+    /// The time against which deadlines are checked: a deadline at or before it has expired. It is
+    /// [`Applying::now_ms`], unless an import holds expiry back.
     #[inline]
     pub(crate) fn expiry_clock(&self) -> u64 {
         self.store.system.databases.get().expiry_clock(self.now_ms)

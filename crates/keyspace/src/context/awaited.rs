@@ -7,7 +7,7 @@ use crate::context::patience::Patience;
 pub struct BlockedOn {
     /// How long.
     pub patience: Patience,
-    /// What must come to one of its keys.
+    /// What must arrive at one of the command's keys.
     pub kind: AwaitedKind,
     /// How much of it the command takes at most.
     pub most: u64,
@@ -22,6 +22,7 @@ pub enum AwaitedKind {
     Members,
     /// Entries of a stream that are new to this group.
     Entries(Box<[u8]>),
-    /// The same, or pending entries that have been idle for so many milliseconds.
+    /// Entries that are new to this group, or pending entries that have been idle for this many
+    /// milliseconds.
     EntriesOrIdle(Box<[u8]>, u64),
 }

@@ -1,10 +1,10 @@
 //! Limits the records that a read may visit, so that a read of a million elements does not delay
 //! other clients.
 //!
-//! What a read has to look at is known only when it is under way: it depends on the data, and not
-//! on the arguments. So whoever executes reads where others wait gives them a budget. One that
-//! exceeds it ends with [`Deferral::OverBudget`], and is executed again elsewhere: a read changes
-//! nothing.
+//! How much a read has to look at depends on the data, not on the arguments, so it is known only
+//! once the read is under way. A thread on which others wait therefore gives its reads a budget. A
+//! read that exceeds it ends with [`Deferral::OverBudget`] and is executed again elsewhere, which
+//! is safe because a read changes nothing.
 //!
 //! Where a read may look at any number of records, its reply has a limit of memory instead. A
 //! collection on disk can be larger than the memory, and the limit for replies that clients have
@@ -21,7 +21,7 @@ use quorate_engine::{Deferral, EngineError, Found, Reader};
 use crate::layout::copies::{Copies, ELEMENT_BYTES};
 use crate::store::meter::{Meter, records_in};
 
-/// What every read may look at, however much those before it did.
+/// The records that every read may look at, even if earlier reads have used up the budget.
 const FREE: usize = 64;
 /// Steps of matching a pattern that count as one record.
 const STEPS: usize = 128;
@@ -44,13 +44,14 @@ pub fn reply_too_large() -> Reply {
 /// A number of records for reads that are executed one after the other.
 #[derive(Debug)]
 pub struct Budget {
-    /// One of them may look at so many.
+    /// The most records that a single read may look at.
     each: usize,
-    /// All may that are still to come.
+    /// The records left for all remaining reads together.
     left: Cell<usize>,
-    /// The memory for the reply of one.
+    /// The most memory that the reply of a single read may take.
     reply_bytes: usize,
-    /// False where replies must be those of a cluster format that has left some out of the count.
+    /// False in older cluster formats, which leave some parts of a reply out of the memory count.
+    /// All members must give the same reply, so those parts stay uncounted there.
     counts_all: bool,
 }
 
@@ -83,27 +84,28 @@ impl Budget {
         Self::new(records, usize::MAX)
     }
 
-    /// What a read may look at in any case.
+    /// The smallest budget: only the records that every read may look at.
     #[must_use]
     pub fn least() -> Self {
         Self::new(FREE, 0)
     }
 
-    /// For reads behind which nobody waits that has to be quick. Each reply may take `bytes`.
+    /// For reads that hold up nothing urgent: any number of records, but each reply may take at
+    /// most `bytes` of memory.
     #[must_use]
     pub fn of_memory(bytes: u64) -> Self {
         let reply_bytes = usize::try_from(bytes).unwrap_or(usize::MAX).min(REPLY_BYTES_MAX);
         Self { reply_bytes, ..Self::of_one(usize::MAX) }
     }
 
-    /// The same within an entry or a script. The limit is fixed, because all members must give the
-    /// same reply.
+    /// For reads within an entry or a script: any number of records. The memory limit is fixed,
+    /// because all members must give the same reply.
     #[must_use]
     pub fn of_an_entry() -> Self {
         Self::of_memory(OUTPUT_BYTES_MAX as u64)
     }
 
-    /// The same, in a cluster of `format`.
+    /// As `of_an_entry`, but counts memory by the rules of the cluster format `format`.
     pub(crate) fn in_format(format: u64) -> Self {
         Self { counts_all: format >= COUNTS_ALL_FORMAT, ..Self::of_an_entry() }
     }
@@ -115,12 +117,12 @@ impl Budget {
     }
 }
 
-/// The records, as far as one read may look at them.
+/// A reader that charges one read to its budget, and ends the read when the budget is used up.
 pub(crate) struct Budgeted<'a> {
     reader: &'a dyn Reader,
     budget: &'a Budget,
     meter: &'a Meter,
-    /// It may look at so many more.
+    /// How many more records this read may look at.
     left: Cell<usize>,
     /// Counts the elements of the reply, from `elements_before` on.
     copies: &'a Copies,
@@ -228,7 +230,8 @@ impl Reader for Budgeted<'_> {
         if weight > 0 && self.budget.counts_all {
             self.check_reply()?;
         }
-        // A value that was read from a disk is not shared with the engine.
+        // A value that was read from a disk is a copy, not shared with the engine, so its size is
+        // charged, too.
         let read = if let Some(Found::Given(bytes)) = &found { records_in(bytes.len()) } else { 0 };
         self.spend(1 + weight.max(read)).map(|()| found)
     }

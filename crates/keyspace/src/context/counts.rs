@@ -14,7 +14,7 @@ pub(crate) struct Span {
 
 /// How many counts a node remembers.
 const REMEMBERED_MAX: usize = 256;
-/// Counting is as cheap as remembering for fewer keys.
+/// Smaller counts are not remembered, because counting again is just as cheap.
 pub(crate) const COUNT_MIN: i64 = 256;
 
 /// How many keys a range has at a revision.
@@ -45,7 +45,8 @@ impl Counts {
         }
     }
 
-    /// Of an earlier page of the same list: the nearest one.
+    /// The remembered count for the nearest earlier page of the same list: same revision, same end,
+    /// and a start at or before that of `span`.
     pub(crate) fn earlier_page(&self, span: &Span, revision: i64) -> Option<Count> {
         let fits = |known: &&Count| {
             known.revision == revision && known.span.to == span.to && known.span.from <= span.from
@@ -53,7 +54,8 @@ impl Counts {
         self.all().iter().filter(fits).max_by_key(|known| &known.span.from).cloned()
     }
 
-    /// Of the same range, at the nearest revision that is not before `oldest` or after `newest`.
+    /// The remembered count of the same range at the revision nearest to `revision`, among those
+    /// from `oldest` to `newest`.
     pub(crate) fn other_revision(
         &self,
         span: &Span,

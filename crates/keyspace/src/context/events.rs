@@ -4,8 +4,8 @@
 //! with `close_as`. Three events need no handler: the store says `new` and `expired`, and
 //! [`Applying::remove`] says `del`.
 //!
-//! Each replica tells its own subscribers, so no event is in the log. Which classes are told is one
-//! setting of the whole cluster, a system record.
+//! Each replica tells its own subscribers, so no event is in the log. Which classes of events are
+//! sent is a cluster-wide setting, stored in a system record.
 
 use quorate_api::key_events::Class;
 use quorate_api::{Args, CommandId as Id, KeyEvents, Kind, Reply};
@@ -47,7 +47,7 @@ impl Event {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Replaced {
     Nothing,
-    /// A value of the same type, or of any type while `type_changed` is not told.
+    /// A value of the same type, or of any type while `type_changed` events are off.
     Value,
     OtherType,
 }
@@ -80,7 +80,8 @@ impl Applying<'_> {
         if old.is_none() {
             return Ok(Replaced::Nothing);
         }
-        // A blind write does not know the old type, and a disk would have to be asked for it.
+        // Look up the old type only if `type_changed` events are on: a blind write does not know
+        // it, and the lookup may read the disk.
         let is_other = self.store.tells(Class::TypeChanged)
             && self.store.record(place)?.is_some_and(|old| old.kind() != kind);
         Ok(if is_other { Replaced::OtherType } else { Replaced::Value })
@@ -99,7 +100,8 @@ impl Applying<'_> {
         }
     }
 
-    /// The same for the command `id`, which has stored its result there.
+    /// As `notify_replacing`, with the event of the command `id`, which has stored its result at
+    /// `place`.
     pub(crate) fn notify_result(&mut self, place: &Place<'_>, replaced: Replaced, id: Id) {
         if let Some(event) = Event::of_result(id) {
             self.notify_replacing(place, replaced, event);
@@ -121,7 +123,8 @@ impl Applying<'_> {
 
 /// KEY.EVENTS classes: chooses which events are told.
 pub(crate) fn choose(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
-    // Older members refuse the newer classes, and all must come to the same state.
+    // Refuse classes that are newer than the cluster format. Older members refuse them, and all
+    // members must reach the same state.
     let events = KeyEvents::parse(args.at(1)).filter(|it| it.format() <= on.store.format().max(2));
     let Some(events) = events else { return Ok(Reply::syntax()) };
     if events != on.store.key_events() {

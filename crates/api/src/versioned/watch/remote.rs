@@ -15,7 +15,7 @@ use crate::Error;
 /// before. After its last notice it says [`Notice::Ended`].
 #[derive(Debug)]
 pub struct Watcher {
-    /// It holds one notice, so that a slow consumer leaves the rest in the history.
+    /// The channel holds one notice, so a slow consumer's backlog stays in the history.
     notices: mpsc::Receiver<Notice>,
     progress: mpsc::Sender<()>,
 }
@@ -34,7 +34,8 @@ impl Watcher {
 
     /// Asks for an event that tells up to which revision all changes have been sent.
     pub fn request_progress(&self) {
-        // It fails if a request waits already, or if the watch has ended, which `next` says.
+        // A failure is harmless: either a request is waiting already, or the watch has ended, which
+        // `next` reports.
         self.progress.try_send(()).unwrap_or_default();
     }
 }

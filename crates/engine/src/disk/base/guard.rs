@@ -1,4 +1,4 @@
-//! The tree may panic on wrong bytes: that is damage, too.
+//! Catches the panics that corrupt files can cause in the tree, and reports them as damage.
 
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, Location, catch_unwind};
@@ -25,9 +25,9 @@ pub(super) fn guarded<T>(call: impl FnOnce() -> Result<T, EngineError>) -> Resul
     })
 }
 
-/// True if the panic at `place`, on this thread, will be returned as damage and is none of this
-/// crate's own. A mistake of ours would happen on all members, and they must not all give up their
-/// data for it.
+/// True if the panic at `place`, on this thread, will be returned as damage and does not come from
+/// this crate's own code. A bug of ours would strike all members, and they must not all discard
+/// their data because of it.
 pub(in crate::disk) fn is_damage(place: &Location<'_>) -> bool {
     let ours = file!().trim_end_matches("disk/base/guard.rs");
     IS_GUARDED.get() && !place.file().starts_with(ours)

@@ -15,7 +15,7 @@ use lsm_tree::{CompressionType, Table, UserValue};
 /// 0: a Bloom filter over XXH3); then how many bits it has, and how many of them each key sets.
 const HEAD: [u8; 6] = [b'L', b'S', b'M', 3, 0, 0];
 
-/// See the file's head.
+/// A table's Bloom filter, held in memory with its header already parsed.
 #[derive(Clone)]
 pub(super) struct Filter {
     block: UserValue,
@@ -38,8 +38,8 @@ fn read_block(path: &Path, table: &Table) -> lsm_tree::Result<Option<Block>> {
 }
 
 impl Filter {
-    /// The filter of `table`; `None` when it has none in this form, or can't be read now. The
-    /// second is reported when the table itself is read.
+    /// The filter of `table`; `None` when it has none in this form, or can't be read now. A read
+    /// error is ignored here, and reported when the table itself is read.
     pub(super) fn of(table: &Table) -> Option<Self> {
         let block = read_block(&table.path, table).ok()??.data;
         Self::decode(block)
@@ -82,7 +82,7 @@ impl Filter {
     fn has_bit(&self, hash: u64) -> bool {
         let at = self.place(hash);
         let byte = usize::try_from(at / 8).ok().and_then(|at| self.block.get(BITS_AT + at));
-        // A missing byte excludes nothing.
+        // A missing byte counts as a set bit, so that no key is wrongly ruled out.
         byte.is_none_or(|byte| byte & (0x80 >> (at % 8)) != 0)
     }
 

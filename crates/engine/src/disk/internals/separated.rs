@@ -41,7 +41,7 @@ impl Separated {
         Self { tree: tree.id(), files, cache, open }
     }
 
-    /// True when they were listed from `tree`, and not from one that was open before it.
+    /// True when these files were listed from `tree`, and not from a tree that was open before it.
     pub(super) fn is_of(&self, tree: &AnyTree) -> bool {
         self.tree == tree.id()
     }

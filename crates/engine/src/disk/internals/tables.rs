@@ -21,7 +21,7 @@ use lsm_tree::{
 use super::filter::Filter;
 use super::separated::Separated;
 
-/// How many filters are asked for their first bits side by side.
+/// How many filters get the quick two-bit check together, before any is checked in full.
 const ASKED_FIRST: usize = 64;
 // Each filter has one bit in a word.
 const _: () = assert!(ASKED_FIRST <= u64::BITS as usize);
@@ -29,8 +29,8 @@ const _: () = assert!(ASKED_FIRST <= u64::BITS as usize);
 pub(in crate::disk) struct Tables {
     /// The newest first.
     runs: Vec<Run>,
-    /// The filters of the first level once more, side by side, one for each run; `None` where a run
-    /// has more than one table.
+    /// The first level's filters again, in one array for fast lookups: one for each run, and `None`
+    /// where a run has more than one table.
     first: Vec<Option<Filter>>,
     filter_bytes: u64,
     separated: Separated,
@@ -158,7 +158,7 @@ impl Tables {
         Ok(None)
     }
 
-    /// True when there are none.
+    /// True when there are no tables.
     pub(in crate::disk) fn is_empty(&self) -> bool {
         self.runs.is_empty()
     }
@@ -189,8 +189,8 @@ impl Tables {
     fn tables_that_may_have(&self, key: &[u8], hash: u64) -> impl Iterator<Item = &Table> {
         let is_likely =
             |filter: &Option<Filter>| filter.as_ref().is_none_or(|filter| filter.is_likely(hash));
-        // First all filters of the first level, without branches, so that the processor does not
-        // have to guess.
+        // Check all filters of the first level up front, without branches that the processor could
+        // mispredict.
         let asked = self.first.iter().take(ASKED_FIRST).enumerate();
         let likely = asked
             .fold(u64::MAX, |likely, (at, filter)| likely & !(u64::from(!is_likely(filter)) << at));

@@ -1,4 +1,5 @@
-//! Checks the parts of the tree's files that the tree believes without a checksum, or before it.
+//! Checks the parts of the tree's files that have no checksum, or that the tree trusts before it
+//! verifies their checksum.
 //!
 //! Most of them are counts and lengths, for which the tree reserves memory. A flipped bit there can
 //! ask for more than the machine has. That ends the process, and nobody can catch it.
@@ -31,11 +32,12 @@ const TRAILER_BYTES: u64 = 4 + 1 + 1 + 16 + 8 + 8;
 /// The fields of a section in the contents, without its name.
 const SECTION_BYTES: u64 = 8 + 8 + 2;
 const LINK_BYTES: u64 = 32;
-/// The tree rewrites a value file when a quarter of its values is unused. The file's length, which
-/// is compared here, has the keys, too.
+/// A value file is checked once its unused bytes reach its length divided by this. The tree
+/// rewrites a file when a quarter of its values is unused; the threshold here is lower because the
+/// file's length includes the keys.
 const STALE_PART: u64 = 8;
 
-/// `None` if the file ends before.
+/// Reads `N` bytes at `at`; `None` if the file, which is `len` bytes long, ends too early.
 fn read<const N: usize>(file: &File, at: u64, len: u64) -> io::Result<Option<[u8; N]>> {
     if at.saturating_add(N as u64) > len {
         return Ok(None);
@@ -44,7 +46,7 @@ fn read<const N: usize>(file: &File, at: u64, len: u64) -> io::Result<Option<[u8
     file.read_exact_at(&mut bytes, at).map(|()| Some(bytes))
 }
 
-/// The contents of a file.
+/// The table of contents of a file.
 struct Contents {
     file: File,
     len: u64,
@@ -54,7 +56,8 @@ struct Contents {
 }
 
 impl Contents {
-    /// `None` if the trailer does not lead to contents. The tree notices that by itself.
+    /// `None` if the trailer does not point to a table of contents. The tree detects that damage by
+    /// itself.
     fn find(path: &Path) -> io::Result<Option<Self>> {
         let file = File::open(path)?;
         let len = file.metadata()?.len();
@@ -150,7 +153,7 @@ fn check_values(path: &Path) -> Result<(), EngineError> {
     while left >= HEADER_BYTES as u64 {
         let mut header = [0; HEADER_BYTES];
         reader.read_exact(&mut header)?;
-        // The values end here, or the tree finds that the mark is wrong.
+        // No magic number: either the values end here, or it is damage that the tree detects.
         if !header.starts_with(MAGIC) {
             break;
         }
