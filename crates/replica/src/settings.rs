@@ -22,10 +22,10 @@ pub struct Settings {
     /// Writes that grow the data are refused when the engine holds more. This is the share of
     /// this replica.
     pub max_memory_bytes: u64,
-    /// What is evicted beyond the limit, from when this replica leads.
+    /// Which keys are evicted beyond the memory limit. It takes effect when this replica leads.
     pub eviction_policy: EvictionPolicy,
-    /// A snapshot is made when the log since the last one is larger than this, and larger than the
-    /// data. Data that are larger than this get one sooner while writes are few.
+    /// A snapshot is made when the log since the last one is larger than both this size and the
+    /// data. If the data exceed this size, a snapshot is made sooner while there are few writes.
     pub snapshot_log_bytes: u64,
     /// Entries that stay in the log after a snapshot.
     pub entries_kept: u64,

@@ -31,7 +31,8 @@ use crate::snapshots::sending::SnapshotSender;
 pub use self::disk_share::Measured;
 pub use self::file::{Loading, Restored, note_of, place_of, read, read_telling};
 
-/// The cluster format from which members leave out frames that they don't know without a warning.
+/// From this cluster format on, members ignore unknown frames without a warning, so reports about
+/// snapshots can be sent.
 const REPORTS_FORMAT: u64 = 3;
 
 /// A size for operators, rounded down.
@@ -42,7 +43,8 @@ fn show_bytes(bytes: u64) -> String {
     }
 }
 
-/// The work of the entries since the last snapshot or flush, in records. A start would do it again.
+/// The work of the entries since the last snapshot or flush, in records. A restart would have to
+/// repeat this work.
 #[derive(Default)]
 struct Replay(u64);
 
@@ -62,7 +64,7 @@ pub(crate) enum Durability {
 }
 
 impl Durability {
-    /// The newest file in `store` has so many `bytes`.
+    /// `bytes` is the size of the newest snapshot file in `store`.
     pub(crate) fn new(engine: &dyn Engine, store: SnapshotStore, bytes: u64) -> Self {
         if !engine.is_durable() {
             return Self::Files(SnapshotFiles::new(store, bytes));
@@ -94,7 +96,7 @@ impl Durability {
             .map_err(|error| error.to_string())
     }
 
-    /// Applying `entry` has taken so many `records` of work.
+    /// Notes that `entry` was applied, at a cost of `records` of work.
     #[inline]
     pub(crate) fn entry_applied(&mut self, entry: &Committed, records: u64) {
         match self {
@@ -146,12 +148,13 @@ impl Durability {
         }
     }
 
-    /// Has our own snapshot file read again, if there is one.
+    /// Starts a check of this node's snapshot file for damage, if there is such a file.
     pub(crate) fn check(&mut self, on: &Local) {
         self.files().into_iter().for_each(|files| files.check(on));
     }
 
-    /// The snapshot of `mark`, or one of a later state: Raft is content with either.
+    /// Opens the snapshot of `mark` for sending, or a snapshot of a later state: Raft accepts
+    /// either.
     fn source(&self, on: &Local, mark: SnapshotMark) -> Result<(Source, SnapshotMark), String> {
         if let Self::Files(files) = self {
             let file = PieceSource::open(&files.store, mark.index);

@@ -8,10 +8,11 @@
 //!   applies that entry, and answers
 //! ```
 //!
-//! An element is popped for a client only by an entry that its node will apply while it still has
-//! the client; [`Tickets::let_go`] asserts that. So a leader tries only tickets that were handed in
-//! to itself. A node hands tickets in when it has seen all earlier attempts ([`Tickets::called`]).
-//! It releases a client when no attempt can follow ([`Tickets::forgotten`]).
+//! An element is popped for a client only by an entry that the client's node will apply while the
+//! client still waits there; [`Tickets::let_go`] asserts that. Three rules ensure it. A leader
+//! attempts only tickets that were handed in to that leader. A node hands tickets in only after it
+//! has applied all earlier attempts ([`Tickets::called`]). A node releases a client only when no
+//! attempt can follow ([`Tickets::forgotten`]).
 
 pub(crate) mod clients;
 pub(crate) mod message;
@@ -81,8 +82,8 @@ impl Tickets {
         }
     }
 
-    /// Tells a member, which may be this one; false if the link is down. All ticket messages use
-    /// one link, so they keep their order.
+    /// Sends `message` to a member, which may be this node. Returns false if the link is down. All
+    /// ticket messages use one link, so they keep their order.
     fn say(&mut self, on: &mut Local, to: NodeId, message: TicketMessage) -> bool {
         if to == on.node {
             self.hear(on, to, message);
@@ -91,7 +92,8 @@ impl Tickets {
         on.send_frame(to, LinkKind::Bulk, &Frame::Tickets { message })
     }
 
-    /// The same for a message that makes the member wait for the entry at `index`.
+    /// Like `say`, for a message that makes the member wait for the entry at `index`. The member is
+    /// told as soon as that entry is committed.
     fn say_about(&mut self, on: &mut Local, to: NodeId, index: Index, message: TicketMessage) {
         if self.say(on, to, message) && to != on.node {
             on.links.owe_commit(to, index);
@@ -114,7 +116,8 @@ impl Tickets {
         let Some((patience, bytes, keys)) = blocked_on else {
             return on.answer(waiter, Ok(Reply::NilArray));
         };
-        // Commands that came in together have all passed this check before any of them counted.
+        // Check the limit again: commands that arrived together all passed it before any of them
+        // was counted.
         if let Some(refusal) = self.clients.refusal(bytes, keys) {
             return on.answer(waiter, refusal);
         }
@@ -131,7 +134,8 @@ impl Tickets {
         }
     }
 
-    /// Asks the leader to call for this node's tickets, unless it has, or was asked just now.
+    /// Asks the leader to call for this node's tickets, unless it has called already or was asked a
+    /// moment ago.
     fn ask_for_call(&mut self, on: &mut Local) {
         if self.clients.asks_again(on.now())
             && let Some(leader) = on.leader()
@@ -239,7 +243,7 @@ impl Tickets {
         }
     }
 
-    /// This node ends: its clients go to others.
+    /// This node is shutting down: ends all waits, so that the clients can move to other nodes.
     pub(crate) fn send_clients_away(&mut self, on: &mut Local) {
         for ticket in self.clients.all() {
             self.end_wait(on, ticket, End::Stopping);
@@ -247,7 +251,8 @@ impl Tickets {
         self.clients.followers.ring_all();
     }
 
-    /// Ends a client's wait. If an attempt may be under way, its outcome counts.
+    /// Ends a client's wait. If an attempt may be under way, the client is released only once its
+    /// outcome is known, and gets any element that it found.
     fn end_wait(&mut self, on: &mut Local, ticket: u64, how: End) {
         let now = on.now();
         if !self.clients.end(ticket, how, now) {
@@ -270,7 +275,8 @@ impl Tickets {
         on.wake();
     }
 
-    /// Nothing was removed for a client that no longer waits, and nothing will be.
+    /// Releases a client whose wait has ended. Call this only when nothing was removed for the
+    /// client, and nothing will be.
     fn let_go(&mut self, on: &mut Local, ticket: u64) {
         assert!(
             self.clients.is_final(ticket, on.applied()),
@@ -279,7 +285,7 @@ impl Tickets {
         match self.clients.ending(ticket) {
             Some(End::TimeOut) => self.settle_wait(on, ticket, Ok(Reply::NilArray)),
             Some(End::Stopping) => self.settle_wait(on, ticket, Err(shutting_down())),
-            // Dropped, it answers nobody.
+            // The client has gone, so its waiter is dropped without an answer.
             Some(End::Left) => drop(self.clients.leave(ticket)),
             None => {}
         }
@@ -355,7 +361,8 @@ impl Tickets {
         on.wake();
     }
 
-    /// A node asks for the end of a ticket.
+    /// Drops a ticket whose client no longer waits, and tells its node the index after which no
+    /// attempt follows.
     fn forget_ticket(&mut self, on: &mut Local, from: NodeId, epoch: TicketEpoch, ticket: u64) {
         if !on.is_leading() || !self.queue.is_current(from, epoch) {
             return;
@@ -369,8 +376,9 @@ impl Tickets {
         self.say_about(on, from, index, TicketMessage::Forgotten { ticket, index });
     }
 
-    /// This node leads no more. It alone could attempt for its own clients, so their waits can end
-    /// without a message from the next leader, whom a node that is cut off never hears.
+    /// This node is no longer the leader. Only it could make attempts for its own clients, so their
+    /// waits can end without a message from the next leader, which a partitioned node would never
+    /// get.
     pub(crate) fn stop_leading(&mut self, on: &mut Local) {
         for ticket in self.queue.unattempted(on.node) {
             self.clients.take_back(ticket);
@@ -378,8 +386,8 @@ impl Tickets {
         self.queue.clear(on.machine.keyspace_mut());
     }
 
-    /// On each tick: nothing is removed for the clients of a member that is silent, or that needs a
-    /// snapshot, which would hide the outcome from it. They keep their age.
+    /// On each tick: suspends attempts for the clients of a member that is silent, or that needs a
+    /// snapshot, which would hide the outcome from it. Their tickets keep their place in the queue.
     pub(crate) fn pass_over_silent(&mut self, on: &Local) {
         let group = on.group().filter(|_| !self.queue.waiting.places.is_empty());
         let silent = group.into_iter().flat_map(|group| {

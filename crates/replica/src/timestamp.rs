@@ -34,12 +34,12 @@ pub enum Witness {
     Majority,
     /// There is no other machine.
     Nobody,
-    /// Another machine says that it is wrong, and nobody knows who is right.
+    /// Another machine disagrees with this wall clock, and nobody knows which is right.
     Contradiction,
 }
 
 impl Witness {
-    /// For how long a wall clock must have gone steadily.
+    /// How long a wall clock must have run steadily before it is trusted.
     fn trusts_after(self) -> Duration {
         match self {
             Self::Majority => Duration::from_secs(10 * 60),
@@ -69,8 +69,8 @@ pub(crate) struct TimestampClock {
 }
 
 impl TimestampClock {
-    /// The wall clock shows `wall_ms` and is near those of a majority, or nobody can say that it is
-    /// not.
+    /// Records a reading `wall_ms` of the wall clock that is near the clocks of a majority, or that
+    /// nobody can prove wrong.
     pub(crate) fn found_near(&mut self, wall_ms: u64, now: Mono, witness: Witness) {
         let is_steady = |before: &WallReading| {
             let passed_ms = u64::try_from(now.since(before.at).as_millis()).unwrap_or(u64::MAX);

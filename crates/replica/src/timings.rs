@@ -2,7 +2,7 @@
 
 use quorate_api::Histogram;
 
-/// Each has one duration for an entry, however many commands are in it.
+/// Each histogram gets one duration per entry, however many commands the entry has.
 #[derive(Debug, Default)]
 pub struct Timings {
     /// From proposing or forwarding this node's writes until they are applied here.

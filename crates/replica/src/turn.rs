@@ -1,27 +1,28 @@
 //! The work of one turn of the loop, counted in records (`docs/decisions/0031`).
 //!
-//! Entries, trials and reads each have a budget. So that many of them don't add up, a turn begins
-//! no more of them once it has spent its own.
+//! Entries, trials and reads each have a budget. Many of them could still add up, so a turn has a
+//! budget too, and starts no more of them once that is spent.
 
 use quorate_keyspace::{Budget, Spent};
 
 use crate::entry::LONG_ARGS;
 use crate::local::Local;
 
-/// A turn ends after this much: a few milliseconds of work that nobody expected, or some more of
-/// work that clients have sent.
+/// The budget of a turn. `excess` allows a few milliseconds of work that is out of proportion to
+/// the size of the requests, and `records` allows somewhat more work in total.
 const TURN: Spent = Spent { records: 64 * 1024, excess: 8 * 1024 };
 
-/// The most that a turn can have spent when it ends. It has its own budget and that of an entry or
-/// a trial, and each may be overdrawn by the copy of one value. Pub/sub has its own, too.
+/// The most that a turn can have spent when it ends: its own budget plus that of one entry or
+/// trial, each overdrawn by the copy of one value, plus the budget of pub/sub.
 pub const TURN_MAX: Spent = Spent { records: 2 * 1024 * 1024, excess: 64 * 1024 };
 
 /// Checking, encoding or bounding so many arguments takes as long as reading a record.
 const ARGS_PER_RECORD: usize = 4;
 
 impl Local {
-    /// Counts a step of a write with so many `args` on its way into an entry: it is taken in,
-    /// forwarded, or proposed. The limits of connections and batches keep shorter writes cheap.
+    /// Counts the work of one step (taking in, forwarding or proposing) of a write with `args`
+    /// arguments. Short writes are not counted: the limits of connections and batches keep them
+    /// cheap.
     #[inline]
     pub(crate) fn count_arguments(&self, args: usize) {
         if args > LONG_ARGS {
@@ -51,7 +52,8 @@ impl Local {
         }
     }
 
-    /// The machine is about to be replaced by another, which has counted its own work.
+    /// Moves the machine's count of work into the turn's total. Call this before the machine is
+    /// replaced, or its count would be missing from the turn.
     pub(crate) fn note_spent(&mut self) {
         self.spent_before_swap += self.machine.keyspace_mut().take_spent();
     }

@@ -89,8 +89,8 @@ impl Replica {
         }
     }
 
-    /// When the leader, if one is known, last sent something. A learner knows a leader for ever,
-    /// even one that has died.
+    /// When the leader, if one is known, last sent something. Knowing a leader does not prove that
+    /// it is alive: a learner remembers a dead leader for ever.
     pub fn leader_heard_at(&self) -> Option<Mono> {
         if self.is_elected() {
             return Some(self.now());

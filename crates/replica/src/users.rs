@@ -40,8 +40,8 @@ impl Mark {
             }
             AclVersion::IMPLIED | AclVersion::TRUSTED => Self { acl_version, user: 0 },
             acl_version => {
-                // For repeated requests, `default` must be the same user before and after it gets a
-                // record.
+                // `default` keeps the id 0 when it gets a record, so that a repeated request is
+                // still recognized as coming from the same user.
                 let known =
                     users.of_acl_version(acl_version).filter(|known| known.name != DEFAULT_USER);
                 let user = known.map_or(0, |known| xxh3_64(&known.name));
@@ -111,7 +111,7 @@ impl UserChanges {
         }
     }
 
-    /// A member has applied it.
+    /// A member has applied the entry at `index`.
     pub(crate) fn had(&mut self, from: NodeId, index: Index) {
         for change in self.spreading.iter_mut().filter(|change| change.index <= index) {
             change.missing.remove(&from);

@@ -36,7 +36,7 @@ const GETTABLE: u32 = 6;
 const SETUPVAL: u32 = 8;
 const SETTABLE: u32 = 9;
 const NEWTABLE: u32 = 10;
-/// These two, and all between them, compute a number, a boolean or a string.
+/// The operations from `ADD` to `CONCAT` compute a number, a boolean or a string.
 const ADD: u32 = 12;
 const CONCAT: u32 = 21;
 const LEN: u32 = 20;
@@ -46,7 +46,7 @@ const RETURN: u32 = 30;
 const SETLIST: u32 = 34;
 const CLOSURE: u32 = 36;
 
-/// An operand from here on names a constant.
+/// Operands below this number name a register, and all others a constant.
 const REGISTERS: usize = 256;
 
 /// `B (9 bits) | C (9) | A (8) | operation (6)`.
@@ -81,7 +81,7 @@ impl Instruction {
     }
 }
 
-/// The most that a function, or one inside of it, does with a variable from outside.
+/// The strongest use that a function, or a function nested in it, makes of an upvalue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Use {
     /// It reads fields of the value, or does nothing.
@@ -94,7 +94,7 @@ enum Use {
 /// A compiled function.
 struct Prototype {
     code: Vec<Instruction>,
-    /// For each function inside of it: how that uses each of its upvalues.
+    /// For each nested function: how it uses each of its upvalues.
     inner: Vec<Vec<Use>>,
     upvalues: usize,
 }
@@ -108,7 +108,7 @@ impl Prototype {
             match now.operation() {
                 GETUPVAL if !code.peek()?.looks_into(now.a()) => note(now.b(), Use::Takes)?,
                 SETUPVAL => note(now.b(), Use::Assigns)?,
-                // The next word is a number.
+                // The next word is an operand of `SETLIST`, not an instruction.
                 SETLIST if now.c() == 0 => drop(code.next()),
                 // One instruction follows for each upvalue, and says where it comes from.
                 CLOSURE => {
@@ -173,7 +173,8 @@ fn is_stateless(top: &Prototype) -> Option<bool> {
                 registers.get_mut(now.a()..=now.b())?.fill(Held::Constant);
                 continue;
             }
-            // They return nothing, and no variable lies above a function that is called.
+            // The functions of `redis` return nothing here, and no variable is in a register above
+            // the called function, so those registers can be reset.
             CALL | TAILCALL if held(now.a()) == Held::Redis => {
                 registers.get_mut(now.a()..)?.fill(Held::Constant);
                 continue;
@@ -198,7 +199,8 @@ fn is_stateless(top: &Prototype) -> Option<bool> {
     }))
 }
 
-/// The rest of what Lua's `ldump.c` has written. Numbers are those of this machine.
+/// The unread rest of a dump written by Lua's `ldump.c`. Numbers have this machine's sizes and byte
+/// order.
 struct Dump<'a> {
     rest: &'a [u8],
     constant_bytes: usize,
@@ -236,7 +238,8 @@ impl<'a> Dump<'a> {
         (0..self.number(Self::INT_BYTES)?).map(|_| item(self)).collect()
     }
 
-    /// The compiler limits how deeply functions are nested.
+    /// Reads one function. The recursion is bounded, because the compiler limits how deeply
+    /// functions are nested.
     fn prototype(&mut self) -> Option<Prototype> {
         let (_source, _lines) = (self.string()?, self.take(2 * Self::INT_BYTES)?);
         let (upvalues, _frame) = (self.number(1)?, self.take(3)?);

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-/// Entries of a cache. Applications have some dozens of scripts.
+/// The most entries in a cache. Applications have some dozens of scripts.
 const ENTRIES_MAX: usize = 500;
-/// The memory of their keys and their code, however much a script may use.
+/// The most memory for the keys and code in a cache, however high the memory limit of scripts is.
 const BYTES_MAX: usize = 16 * 1024 * 1024;
 
 struct Entry<T> {
@@ -14,8 +14,8 @@ struct Entry<T> {
 }
 
 pub(crate) struct Cache<T> {
-    /// By the length of their keys, and then by these. The scripts of an application often begin
-    /// with the same kilobytes, which a search would compare again and again.
+    /// Indexed by key length first, and then by key. An application's scripts often begin with the
+    /// same kilobytes, which a search by key alone would compare again and again.
     entries: BTreeMap<usize, BTreeMap<Box<[u8]>, Entry<T>>>,
     count: usize,
     bytes: usize,
@@ -30,7 +30,7 @@ impl<T> Default for Cache<T> {
 }
 
 impl<T> Cache<T> {
-    /// From now on it takes at most `bytes`.
+    /// Limits the cache to `bytes` from now on, and evicts entries to fit.
     pub(crate) fn fit(&mut self, bytes: usize) {
         self.bytes_max = BYTES_MAX.min(bytes);
         self.evict(self.bytes_max, ENTRIES_MAX);

@@ -16,14 +16,14 @@ use crate::run::Run;
 
 /// Space for the arguments of several calls: one allocation instead of one for each argument.
 const BUFFER_BYTES: usize = 2048;
-/// A buffer beyond this is not kept, because it would count for no later script.
+/// A larger buffer is not kept, because it would not count against any later script's memory limit.
 const KEPT_BYTES_MAX: usize = 32 * 1024;
 /// Most calls have fewer arguments.
 const USUAL_ARGS: usize = 16;
 /// The longest text of a number.
 const NUMBER_BYTES_MAX: usize = 32;
 
-/// The way to the host and back, without the command itself.
+/// The cost of a call to the host, without the command itself.
 const COMMAND_STEPS: usize = 600;
 const LOG_STEPS: usize = 10_000;
 
@@ -48,8 +48,8 @@ fn weight(reply: &Reply) -> usize {
 
 /// Connects a running script to its host.
 pub(crate) struct HostBridge<'a, H> {
-    /// The host of the script that is running. It is not borrowed while work is charged, because a
-    /// charge may ask it.
+    /// The host of the running script. It must not be borrowed while work is charged, because a
+    /// charge may call the host.
     pub(crate) host: RefCell<Option<H>>,
     run: &'a Run,
     words: RefCell<Words>,

@@ -66,8 +66,8 @@ pub enum Halt {
     Cold,
     /// The state can't be read or written.
     Engine(String),
-    /// It has met a limit that Redis does not have, such as that of its memory, so its author did
-    /// not expect to be stopped there. This is the error for the client.
+    /// The script hit a limit that Redis does not have, such as the memory limit, so its author did
+    /// not expect it to stop there. Holds the error for the client.
     Exceeded(ReplyError),
 }
 

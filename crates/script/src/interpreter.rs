@@ -24,9 +24,11 @@ use crate::{bytecode, sha1_hex, shebang};
 /// Starting and ending a script, and finding it in the cache.
 const START_STEPS: usize = 2000;
 const COMPARED_BYTES_PER_STEP: usize = 8;
-/// Reading or writing a byte of bytecode. That can't be halted, so it is charged before.
+/// The cost of loading or dumping one byte of bytecode. That work can't be halted, so it is charged
+/// in advance.
 const BYTECODE_STEPS: usize = 2;
-/// Finding the longest constant of a script takes a copy of its code, outside of its limit.
+/// Larger scripts are not searched for their longest constant, because that takes a copy of the
+/// code outside of the script's memory limit.
 const EXAMINED_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The limits of a script.
@@ -53,8 +55,9 @@ struct Vm {
     lua: Lua,
     sandbox: Sandbox,
     fields: Fields,
-    /// By their whole text, so that a hash collision can't mix them up. A `Function` would take a
-    /// place on the stack that mlua needs for the arguments of a call.
+    /// Compiled scripts, keyed by their whole text so that a hash collision can't mix them up. They
+    /// are kept in Lua's registry, because each `Function` would take a slot on the stack that mlua
+    /// needs for the arguments of a call.
     scripts: Cache<Kept>,
     libraries: Cache<Kept>,
     run: Rc<Run>,
@@ -109,8 +112,8 @@ impl Interpreter {
         self.vm.lua.used_memory()
     }
 
-    /// Compiles a script without running it. Errors have the same text as in Redis. Nobody can halt
-    /// it; see [`Session::compile`].
+    /// Compiles a script without running it. Errors have the same text as in Redis. The compilation
+    /// can't be halted; use [`Session::compile`] if it must be.
     pub fn check(&mut self, body: &[u8]) -> Result<(), ReplyError> {
         match self.vm.metered(body, |vm| vm.script(body).map(drop)) {
             Ok(checked) => checked,
@@ -131,8 +134,9 @@ impl Interpreter {
         self.session(|session| session.run(body, keys, args, host).0)
     }
 
-    /// Has `work` run any number of scripts. They share the Lua function that leads to their hosts:
-    /// making and collecting one costs as much as a short script.
+    /// Calls `work` with a session that can run any number of scripts. The scripts share the Lua
+    /// function that calls their host, because creating and collecting such a function costs as
+    /// much as a short script.
     ///
     /// # Panics
     ///
@@ -173,7 +177,7 @@ impl<H: Host> Session<'_, H> {
         self.interpreter.check(body)
     }
 
-    /// As [`Interpreter::check`], but the host is asked meanwhile; also gives the host back.
+    /// As [`Interpreter::check`], but the host can halt the compilation. Also gives the host back.
     pub fn compile(&mut self, body: &[u8], host: H) -> (Result<Result<(), ReplyError>, Halt>, H) {
         self.hosted(body, host, |vm, _| vm.script(body).map(drop))
     }
@@ -211,7 +215,7 @@ impl<H: Host> Session<'_, H> {
 enum Failed {
     /// The error for the client.
     Reply(ReplyError),
-    /// The same, for [`Halt::Exceeded`].
+    /// The error for the client when a limit was exceeded. It becomes [`Halt::Exceeded`].
     Exceeded(ReplyError),
     /// An error from before or after the script's own code.
     Lua(mlua::Error),
@@ -230,7 +234,7 @@ impl Vm {
         let fields = Fields::new(&lua)?;
         run.meter.shrink(&lua);
         let at = Rc::clone(&run);
-        // Coroutines inherit it.
+        // Coroutines inherit a global hook, so their instructions are charged too.
         lua.set_global_hook(
             HookTriggers::new().every_nth_instruction(HOOK_INSTRUCTIONS),
             move |lua, _| at.meter.charge_instructions(lua).map(|()| VmState::Continue),
@@ -285,7 +289,8 @@ impl Vm {
         let code_bytes = allocated.saturating_sub(2 * body.len());
         if allocated <= EXAMINED_BYTES_MAX {
             meter.charge(lua, BYTECODE_STEPS * code_bytes)?;
-            // The size of the whole text would make each instruction count as hundreds.
+            // Bound the largest value by the longest constant. With the size of the whole text as
+            // the bound, each instruction would be charged as hundreds.
             meter.largest_bytes.set(bytecode::examine(&script.dump(true)).constant_bytes);
         }
         let value = lua.create_registry_value(&script)?;
@@ -373,7 +378,8 @@ impl Vm {
     }
 }
 
-/// Lua puts a place in front of the error when it leaves a coroutine.
+/// Checks only the end of `line`, because Lua prefixes an error with its position when the error
+/// leaves a coroutine.
 fn is_no_memory(line: &[u8]) -> bool {
     line.ends_with(NO_MEMORY.as_bytes())
 }

@@ -18,7 +18,7 @@ use crate::meter::{COPIED_BYTES_PER_STEP, TABLE_STEPS, VALUE_STEPS};
 use crate::run::Run;
 use crate::shebang::{Flags, refusal};
 
-/// The first line is copied and split before anything is counted.
+/// The limit for the first line, which is copied and split before any work is charged.
 const FIRST_LINE_BYTES_MAX: usize = 4 * FUNCTION_NAME_BYTES_MAX;
 
 /// The name of the library, and the text for Lua. The text keeps the first newline, so that line
@@ -59,7 +59,7 @@ fn unquoted(word: &str) -> Option<String> {
     Some([before, inside.strip_suffix(quote)?].concat())
 }
 
-/// Redis speaks of libraries also where the name is that of a function.
+/// Checks the name of a library or a function. Redis' error says "Library names" in both cases.
 fn check_name(name: &[u8]) -> Result<(), String> {
     if name.len() > FUNCTION_NAME_BYTES_MAX {
         return Err(format!(

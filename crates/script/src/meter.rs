@@ -16,14 +16,16 @@ use crate::host::Halt;
 /// The work for which one call of `Host::go_on` stands, in steps of about a nanosecond.
 pub const QUESTION_STEPS: usize = 32 * 1024;
 
-/// Instructions between two charges. They are few, because a string can double in four.
+/// Instructions between two charges. The number is small, because four instructions can double a
+/// string.
 pub(crate) const HOOK_INSTRUCTIONS: u32 = 25;
 const INSTRUCTION_STEPS: usize = 6;
-/// An instruction can go through a whole string or table without allocating: it compares, joins
-/// what was joined before, or looks for the next key. Each one is charged a step for so many bytes
-/// of the largest such value.
+/// An instruction can scan a whole string or table without allocating: to compare, to concatenate
+/// to a string that exists already, or to find the next key. So each instruction is charged one
+/// step for every this many bytes of the largest value.
 const LARGEST_BYTES_PER_STEP: usize = 256;
-/// Without a limit to that charge, a script with one huge value would do nothing but ask.
+/// Caps the charge for the largest value, or a script with one huge value would do nothing but ask
+/// the host.
 const LARGEST_STEPS_MAX: usize = 4 * QUESTION_STEPS;
 
 /// A call of a function that is written in Rust.
@@ -42,8 +44,8 @@ const COLLECTOR_STEPS: usize = 2000;
 /// Garbage that a script may leave to later ones.
 const GARBAGE_BYTES_MAX: usize = 512 * 1024;
 
-/// Asking is a call, which fails where Lua's stacks are full. A script that stays there is ended,
-/// because nobody could halt it.
+/// Asking the host is a Lua call, which fails when Lua's stacks are full. After this many failures
+/// in a row the script is ended, because the host could not halt it.
 const UNASKED_MAX: u32 = 16;
 
 /// The first argument of host requests other than `redis.call`. Scripts can't create such a value.
@@ -84,10 +86,10 @@ pub(crate) struct Meter {
     unasked: Cell<u32>,
     /// The VM's memory at the last charge.
     used_bytes: Cell<usize>,
-    /// The same when the script began, and its highest value since.
+    /// The VM's memory when the script began. `peak_bytes` is its highest value since.
     first_bytes: Cell<usize>,
     peak_bytes: Cell<usize>,
-    /// The same at the end of the collector's last cycle.
+    /// The VM's memory at the end of the garbage collector's last cycle.
     live_bytes: Cell<usize>,
     /// The sum of all growth.
     pub(crate) allocated_bytes: Cell<usize>,
@@ -199,7 +201,8 @@ impl Meter {
         Ok(())
     }
 
-    /// Collects all garbage. A cycle that is under way does not see the latest.
+    /// Collects all garbage. A cycle that is under way misses the newest garbage, so a second cycle
+    /// follows it.
     pub(crate) fn collect(&self, lua: &Lua) -> mlua::Result<()> {
         self.charge(lua, 0)?;
         for _ in 0..=usize::from(self.owed_bytes.get().is_some()) {
@@ -209,9 +212,9 @@ impl Meter {
         Ok(())
     }
 
-    /// Runs the collector as Lua would, but it pays for a large allocation at once, and finishes
-    /// its cycle when half of the free memory is gone. Lua itself would fail with its memory full
-    /// of garbage.
+    /// Runs the collector at Lua's usual pace, with two differences: the steps for a large
+    /// allocation are made at once, and the cycle is finished when half of the free memory is gone.
+    /// Otherwise an allocation could fail while the memory is full of garbage.
     fn keep_up(&self, lua: &Lua, used: usize, grown: usize) -> mlua::Result<()> {
         let live = self.live_bytes.get();
         let is_short = used > live.midpoint(self.limit_bytes.get());
@@ -238,7 +241,7 @@ impl Meter {
             self.live_bytes.set(lua.used_memory());
             self.owed_bytes.set(None);
         }
-        // A step is a call, too. Where it fails, a later one makes up for it.
+        // A step is a Lua call, so it fails when the stacks are full. A later step makes up for it.
         self.work(lua, if stepped.is_ok() { COLLECTOR_STEPS } else { QUESTION_STEPS })?;
         Ok(matches!(stepped, Ok(false)))
     }

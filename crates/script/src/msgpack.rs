@@ -17,9 +17,10 @@ const HEAD_BYTES_MAX: usize = 9;
 const PACK_DEPTH_MAX: usize = 16;
 /// The deepest nesting that is unpacked. Each level uses the thread's stack.
 const UNPACK_DEPTH_MAX: usize = 200;
-/// An input of this size is short.
+/// Input up to this size is unpacked without the VM's memory limit, if its worst case fits.
 const SHORT_BYTES: usize = 16 * 1024;
-/// A byte of input makes at most a table, and its place in another that has just doubled.
+/// The worst case for one byte of input: a new table, and its slot in a parent table that has just
+/// doubled.
 const UNPACKED_BYTES_PER_BYTE: usize = 256;
 
 /// The library.

@@ -32,7 +32,7 @@ enum Item {
     Double,
     /// A string of the given length, or of its own length.
     Text,
-    /// With a zero behind it.
+    /// A string that ends with a zero byte.
     Line,
 }
 

@@ -9,7 +9,8 @@ use std::ops::Range;
 const DEPTH_MAX: usize = 200;
 /// As in Lua.
 const CAPTURES_MAX: usize = 32;
-/// Steps that are reported together. A match with fewer costs no more than its call.
+/// Steps are reported in batches of at least this many. A match with fewer steps goes unreported,
+/// since it costs no more than the call itself.
 const REPORTED_STEPS_MIN: usize = 128;
 
 /// Why matching failed.
@@ -286,7 +287,7 @@ impl<'a, E> Matcher<'a, E> {
             Some(b'%') => Ok(p + 2),
             Some(b'[') => {
                 let mut at = p + 1 + usize::from(self.at(p + 1) == Some(b'^'));
-                // A bracket that comes first is one of the set.
+                // A `]` that comes first is a member of the set, and does not close it.
                 loop {
                     self.step(1)?;
                     let byte = self.at(at).ok_or("malformed pattern (missing ']')")?;

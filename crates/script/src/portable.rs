@@ -55,7 +55,7 @@ impl std::fmt::Display for Server {
 }
 
 impl Server {
-    /// Why it would not load `code`, which Quorate has loaded.
+    /// Why this server would not load `code`, which Quorate has loaded. `None` if it would.
     #[must_use]
     pub fn refusal(self, code: &[u8]) -> Option<String> {
         let text = match library::split(code) {
@@ -75,7 +75,7 @@ impl Server {
             Self::Valkey(..) => (true, 7, 2, 4),
         };
         if self >= Self::Valkey(9, 0) {
-            // It takes the code for a string of C.
+            // These releases read the code as a C string, which ends at a zero byte.
             text = text.split(|byte| *byte == 0).next().unwrap_or_default();
         }
         let may_log = self != Self::Valkey(9, 1);

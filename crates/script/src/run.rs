@@ -19,7 +19,7 @@ pub(crate) struct Run {
     /// The error that ended it, and where.
     pub(crate) failure: RefCell<Option<(Vec<u8>, Option<String>)>>,
     pub(crate) json: Rc<Cell<Settings>>,
-    /// During FUNCTION LOAD.
+    /// The functions registered so far. `Some` only during FUNCTION LOAD.
     pub(crate) registered: RefCell<Option<Registered>>,
 }
 

@@ -34,7 +34,8 @@ pub(crate) struct Sandbox {
 }
 
 impl Sandbox {
-    /// `start` and `load` do this themselves, unless a halt ends them.
+    /// Restores the globals after a script. `start` and `load` do this themselves, unless a halt
+    /// ends them.
     pub(crate) fn reset(&self) -> mlua::Result<()> {
         self.view.raw_set("__index", &self.globals)?;
         self.view.raw_set("callbacks", Value::Nil)?;
@@ -132,7 +133,7 @@ fn catching(lua: &Lua, run: &Rc<Run>, native: &Table) -> mlua::Result<()> {
         }
     };
     native.set("plain", lua.create_function(plain)?)?;
-    // For `xpcall` and coroutines, which give the table.
+    // For `xpcall` and coroutines, which give the script an error reply as a table.
     let at = Rc::clone(run);
     let raised = move |lua: &Lua, value: Value| {
         at.meter.charge(lua, ERROR_STEPS)?;

@@ -17,8 +17,8 @@ impl Flags {
     pub const NO_CLUSTER: Self = Self(1 << 3);
     /// Its keys may be in several slots.
     pub const ALLOW_CROSS_SLOT_KEYS: Self = Self(1 << 4);
-    /// It has no such line, like scripts from before Redis 7. Each command is checked when it is
-    /// called.
+    /// The script has no `#!` line, like scripts from before Redis 7. Each command is checked when
+    /// it is called.
     pub const COMPATIBLE: Self = Self(1 << 7);
 
     const NAMES: [(&'static str, Self); 5] = [

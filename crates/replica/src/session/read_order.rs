@@ -1,13 +1,15 @@
 //! Keeps the reads of one session in order when one of them is executed a second time.
 //!
 //! A read that meets a key which has just expired waits for a timestamp, and then sees a newer
-//! state. The later reads of its session must not show an older one. So they wait with it. If it
-//! was on a lane, some of them are answered already. The client can't have those answers, because
-//! answers leave in order: they are taken back, and the reads are executed again.
+//! state. The later reads of its session must not show an older state, so they wait too. If the
+//! waiting read ran on a lane, some later reads may be answered already. The client can't have
+//! received those answers, because answers leave in order, so they are taken back and the reads are
+//! executed again.
 //!
-//! The same holds for a read that is [passed to the leader](crate::read::forwarded_reads): the
-//! later ones of its session wait until it is answered, and then see a state at least as new.
-//! And while a read that mostly runs at once waits at the barrier, later ones wait there, too.
+//! A read that is [passed to the leader](crate::read::forwarded_reads) also holds up the later
+//! reads of its session: they wait until it is answered, and then see a state at least as new.
+//! Likewise, while a read that usually runs at once waits at the barrier, later reads wait there
+//! too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,19 +23,20 @@ struct Answered {
     part: Vec<u8>,
 }
 
-/// The keys are the numbers of the reads.
+/// The reads of one session that affect the order of its other reads, keyed by read number.
 #[derive(Debug, Default)]
 pub(super) struct ReadOrder {
-    /// The timestamp for which each waits.
+    /// The timestamp for which each parked read waits.
     parked: BTreeMap<u64, u64>,
-    /// True if an earlier read was parked since this one left: its result is of no use.
+    /// The reads that are on a lane. The value is true if an earlier read has been parked since,
+    /// which makes the lane's result outdated.
     on_lanes: BTreeMap<u64, bool>,
     answered: BTreeMap<u64, Answered>,
-    /// Those that were queued for the leader, until they are answered by anybody.
+    /// The reads that were queued for the leader, until the leader or this node answers them.
     passed: BTreeSet<u64>,
-    /// The number of the queue in which they wait.
+    /// The number of the queue in which the `passed` reads wait.
     passed_queue: Option<u64>,
-    /// The highest index at which the leader has answered one.
+    /// The highest index at which the leader has answered a read of this session.
     passed_index: u64,
     /// The last read that waits at the barrier, although its kind mostly runs at once.
     detour: Option<u64>,
@@ -45,7 +48,7 @@ impl ReadOrder {
         self.parked.is_empty() && self.on_lanes.is_empty()
     }
 
-    /// Read `number` neither waits nor is on a lane any more.
+    /// Forgets read `number`, which no longer waits and is no longer on a lane.
     #[inline]
     pub(super) fn forget(&mut self, number: u64) {
         self.detour.take_if(|last| *last == number);
@@ -106,14 +109,14 @@ impl Waiter {
         order.passed.insert(self.number);
     }
 
-    /// The queue in which its session's reads wait for the leader, and its place there. A session
-    /// without a queue gets `unused`.
+    /// Returns the queue in which this session's reads wait for the leader, and this read's
+    /// position in it. A session without a queue gets the queue number `unused`.
     pub(crate) fn place_in_queue(&self, unused: u64) -> (u64, u64) {
         let order = &mut self.pipeline.0.borrow_mut().read_order;
         (*order.passed_queue.get_or_insert(unused), self.number)
     }
 
-    /// The leader's answer to this read is true at `index`.
+    /// Notes that the leader has answered this read from its state at `index`.
     pub(crate) fn passed_at(&self, index: u64) {
         let order = &mut self.pipeline.0.borrow_mut().read_order;
         order.passed_index = order.passed_index.max(index);
@@ -159,7 +162,8 @@ impl Waiter {
         let order = &mut state.read_order;
         let later = order.answered.split_off(&self.number);
         order.forget(self.number);
-        // If an earlier read is parked, it has marked them, and none has left since.
+        // If an earlier read is parked, the reads on lanes were marked as outdated then, and no
+        // read has gone to a lane since.
         if order.parked.range(..self.number).next().is_none() {
             order.on_lanes.range_mut(self.number..).for_each(|(_, outdated)| *outdated = true);
         }

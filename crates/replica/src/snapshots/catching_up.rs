@@ -18,19 +18,20 @@ use super::{Durability, REPORTS_FORMAT, show_bytes};
 use crate::frames::Frame;
 use crate::local::{Local, reserve};
 
-/// The log is no longer kept for a member that has taken nothing for so long. A restart or a short
-/// cut takes less.
+/// The log is no longer kept for a member that has made no progress for this long. A restart or a
+/// brief partition takes less time.
 const STALLED_AFTER: Duration = Duration::from_secs(60);
-/// The kept log may take so many quarters of the log's share of the volume. With more, writes would
-/// have to wait for a cut.
+/// The log kept for members may take this many quarters of the log's share of the volume. With
+/// more, writes would have to wait for the log to be cut.
 const KEPT_QUARTERS: u64 = 3;
 /// The log's index has about this much memory for each entry.
 const INDEX_BYTES: u64 = 64;
 /// A member's speed is compared with the writes over at least this time.
 const COMPARED_OVER: Duration = Duration::from_secs(10);
-/// It is too slow when it has lost this much more than it had. Less may be on the way.
+/// A member is too slow when it has fallen this much further behind. A smaller difference may just
+/// be data in transit.
 const LOST_BYTES_MIN: u64 = 4 * 1024 * 1024;
-/// The leader repeats its findings this often, and the others believe them for so long.
+/// The leader repeats its findings every `TOLD_EVERY`, and they expire after `BELIEVED_FOR`.
 const TOLD_EVERY: Duration = Duration::from_secs(1);
 const BELIEVED_FOR: Duration = Duration::from_secs(5);
 
@@ -49,7 +50,7 @@ struct Sample {
 #[derive(Debug, Default)]
 struct Member {
     needs_after: Index,
-    /// When it last took something, or lacked nothing.
+    /// When the member last made progress, had the whole log, or was away.
     moved_at: Mono,
     /// It has begun to catch up, so the log is also kept while it is silent.
     is_catching_up: bool,
@@ -139,8 +140,8 @@ impl CatchingUp {
 }
 
 impl Member {
-    /// Notices that entries were cut which it was about to get. A snapshot that they should have
-    /// followed is of no use any more.
+    /// Notices that entries which the member was about to get have been cut from the log. A
+    /// snapshot on its way to the member is then given up, because the entries after it are gone.
     fn note_lost_log(
         &self,
         on: &Local,
@@ -171,7 +172,7 @@ impl Member {
         self.needs_after = needs_after;
         let is_stalled = now.since(self.moved_at) >= STALLED_AFTER;
         self.is_catching_up = !has_caught_up && (has_moved || (self.is_catching_up && !is_stalled));
-        // The time for a member that was away begins when it is back.
+        // The stall timeout of a member that was away starts when it is back.
         let is_there = active && on.is_reachable(node);
         let is_away = !is_there && !self.is_catching_up;
         if has_moved || is_away || progress.matched == group.last().0 {
@@ -187,7 +188,8 @@ impl Member {
             let (last, lacked_bytes) = (group.last().0, group.log_bytes_since(needs_after));
             let sample =
                 Sample { at: now, last, lacked_bytes, sent_bytes: sender.sent_bytes(node) };
-            // It can take no log while it installs its snapshot, however fast it is.
+            // A member accepts no entries while it installs its snapshot, so that time says nothing
+            // about its speed.
             let installs = progress.snapshot && sample.sent_bytes.is_none();
             self.compare_speed(group, Some(sample).filter(|_| !installs));
         } else {
@@ -195,7 +197,8 @@ impl Member {
         }
     }
 
-    /// Compares what it has taken since an earlier sample with what was written.
+    /// Compares the bytes that the member has received since an earlier sample with the bytes
+    /// written to the log meanwhile, and sets `too_slow`.
     fn compare_speed(&mut self, group: &Group, sample: Option<Sample>) {
         let pair = self.since.zip(sample);
         let is_alike = |(then, now): &(Sample, Sample)| {
@@ -213,7 +216,7 @@ impl Member {
         let written = group.log_bytes_since(then.last);
         let sent = now.sent_bytes.unwrap_or(0) - then.sent_bytes.unwrap_or(0);
         let taken = (then.lacked_bytes + written + sent).saturating_sub(now.lacked_bytes);
-        // One that has all that was there then is little behind.
+        // A member that has the whole log as of the earlier sample is not far behind.
         if taken >= written || self.needs_after >= then.last {
             (self.since, self.too_slow) = (sample, None);
         } else if written - taken >= LOST_BYTES_MIN {

@@ -26,8 +26,8 @@ pub(super) const RETRY: Duration = Duration::from_secs(5);
 const TOLD_EVERY: Duration = Duration::from_secs(60);
 /// This fraction of the volume is left for directories and the file system's metadata.
 const SPARED_PART: u64 = 64;
-/// A log has at least this many of its smallest segments: one in use, one spare, and what a
-/// snapshot under way will cut.
+/// The log needs space for at least this many segments of the smallest size: one in use, one spare,
+/// and those that a snapshot under way will cut.
 const SEGMENTS_MIN: u64 = 6;
 /// The log gets at least this fraction of the state's size. A smaller log would cause a snapshot
 /// every few writes.
@@ -42,8 +42,8 @@ const HEAD_BYTES: u64 = 64 * 1024;
 const RECORD_BYTES: u64 = 9;
 /// Checksums take at most this fraction of a snapshot.
 const SUMS_PART: u64 = 8 * 1024;
-/// The space that a disk engine needs: to flush its memory, and a fraction of its files to merge
-/// them. It reclaims dead data by merging all files.
+/// A disk engine needs `FLUSHES_BYTES` to flush its memory, and the size of its files divided by
+/// `MERGED_PART` to merge them. It reclaims dead data by merging all files.
 const FLUSHES_BYTES: u64 = 64 * 1024 * 1024;
 const MERGED_PART: u64 = 2;
 
@@ -61,13 +61,14 @@ pub(super) struct State {
 }
 
 impl State {
-    /// Of a state that is written as snapshots. The newest has `last` bytes.
+    /// The space needed by a state that is saved as snapshot files. The newest file has `last`
+    /// bytes.
     pub(super) fn in_files(stats: &EngineStats, last: u64, log_min: u64) -> Self {
         let next = snapshot_bytes(stats);
         Self { next, last, then: next, log_min: log_min.max(next / LOG_PART_MIN) }
     }
 
-    /// Of a state that its engine flushes.
+    /// The space needed by a state that its engine flushes.
     pub(super) fn in_engine(stats: &EngineStats, volume: u64, log_min: u64) -> Self {
         let next = stats.disk_bytes / MERGED_PART + FLUSHES_BYTES.min(volume / 8);
         Self { next, last: stats.disk_bytes, then: 0, log_min }
@@ -78,14 +79,15 @@ impl State {
             let taken = self.next.saturating_add(last).saturating_add(volume / SPARED_PART);
             volume.saturating_sub(taken)
         };
-        // The next one becomes the last.
+        // The next snapshot will replace the last one, so the log must fit beside the larger of
+        // them.
         let is_short = left(self.last.max(self.then)) < self.log_min;
         Division { log_bytes: left(self.last), is_short }
     }
 }
 
-/// Half the time for which a removed file may still take space. Some file systems free it only with
-/// their next commit.
+/// Some file systems free a removed file only with their next commit. So a measurement of the
+/// available space counts for between this long and twice this long.
 const FREED_WITHIN: Duration = Duration::from_secs(20);
 
 /// The space for log and snapshots, as it was found.
@@ -140,7 +142,7 @@ pub(crate) struct DiskShare {
     pub(super) free: Option<u64>,
     told_at: Option<Mono>,
     division: Option<Division>,
-    /// The bytes of all applied entries when it was made.
+    /// The total bytes of applied entries when `division` was computed.
     divided_at_bytes: u64,
     /// Since when a disk engine, with its dead data, takes too much space.
     spares_since: Option<Mono>,
@@ -148,20 +150,20 @@ pub(crate) struct DiskShare {
     /// Since when the log is full, with no cut under way.
     pub(super) uncut_since: Option<Mono>,
     pub(super) is_stuck: bool,
-    /// When the log was last cut at any price.
+    /// When a snapshot that frees little was last forced, so that the log could be cut.
     pub(super) forced_at: Option<Mono>,
     /// When the leader's snapshot was last refused because there was no space for it.
     pub(super) no_space_at: Option<Mono>,
     /// Members need the log after this entry: see [`super::catching_up`].
     pub(super) kept_after: Option<Index>,
-    /// The last cut has left more than usual for them.
+    /// The last cut kept more of the log than usual, because of `kept_after`.
     is_cut_short: bool,
     /// Members that report a full disk.
     pub(crate) full_members: BTreeSet<NodeId>,
 }
 
 impl DiskShare {
-    /// As it was found at the start.
+    /// Starts from the space that was measured at startup.
     pub(crate) fn new(measured: Measured, engine_bytes: u64, now: Mono) -> Self {
         let mut disk_share = Self::default();
         disk_share.note(measured, engine_bytes, now);
@@ -288,7 +290,8 @@ impl Local {
     }
 
     /// Drops the entries up to `durable` that were kept for members and are no longer needed. If
-    /// the log is full, or a snapshot needs its space, it drops them all.
+    /// the log is full, or the leader's snapshot needs the space, all entries up to `durable` are
+    /// dropped.
     pub(crate) fn cut_what_is_kept(&mut self, durable: Index) -> Result<(), Stop> {
         let ends = self.log.borrow().is_disk_full()
             || self.log.borrow().is_limited()
@@ -323,7 +326,8 @@ impl Local {
         Some(SnapshotMark { index, term: self.group()?.term_at(index)?, configuration })
     }
 
-    /// Tells Raft of a state that can be sent; false if it knows one that is as new.
+    /// Tells Raft of a state that can be sent to members. Returns false if Raft already knows a
+    /// state that is at least as new.
     pub(super) fn offer_to_members(&mut self, mark: &SnapshotMark) -> bool {
         let is_older = |group: &&mut Group| group.snapshot().is_none_or(|it| it.index < mark.index);
         self.group

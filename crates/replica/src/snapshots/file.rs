@@ -1,4 +1,5 @@
-//! A snapshot's file: written, read and checked; and the note beside a sealed state.
+//! Writes, reads and checks snapshot files, and encodes the note that is stored with a sealed
+//! state.
 
 use bytes::Bytes;
 use quorate_consensus::codec::{DecodeError, Reader, put_varint};
@@ -21,7 +22,7 @@ pub struct Restored {
     pub bytes: u64,
 }
 
-/// Writes `view` as the snapshot `mark`; its size.
+/// Writes `view` as the snapshot `mark`, and returns the size of the file.
 pub(crate) fn write(
     store: &SnapshotStore,
     mark: &SnapshotMark,
@@ -57,7 +58,7 @@ pub(super) fn check(store: &SnapshotStore, index: Index) -> Result<(), SnapshotE
         while reader.next_chunk()?.is_some() {}
         Ok(())
     };
-    // A newer one removes it, also while it is read.
+    // A newer snapshot removes this file, even during the read, so an error then means no damage.
     read().or_else(|error| if store.newest()? > Some(index) { Ok(()) } else { Err(error) })
 }
 
@@ -115,7 +116,7 @@ impl Loading {
         self.restore.memory_bytes()
     }
 
-    /// All chunks of `reader` were fed.
+    /// Returns the loaded state. Call this after all chunks of `reader` have been fed.
     ///
     /// # Errors
     /// As [`Loading::feed`].

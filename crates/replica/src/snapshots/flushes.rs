@@ -16,7 +16,7 @@ use crate::snapshots::disk_share::RETRY;
 /// costs much processor time.
 const REPLAYED_SHARE: u64 = 2;
 
-/// A flush for less is not worth its syncs.
+/// Flushing for fewer bytes of log than this is not worth the syncs.
 const REPLAYED_BYTES_MIN: u64 = 1024 * 1024;
 
 /// How often the engine looks for space to give back.

@@ -18,10 +18,10 @@ use crate::snapshots::disk_share::{RETRY, snapshot_bytes};
 /// On a full disk, a snapshot is worth writing if it frees this fraction of its own size.
 const WORTH_PART: u64 = 16;
 
-/// Removing the segments that a cut has left takes a few syncs.
+/// How long a full log may take to get space after a cut: removing segments takes a few syncs.
 const CUT_WITHIN: Duration = Duration::from_millis(500);
 
-/// How often a snapshot is written that frees little.
+/// The shortest pause between forced snapshots, which free little space.
 const FORCED_EVERY: Duration = Duration::from_secs(10);
 
 /// The last attempt to make a snapshot, if it has failed.
@@ -49,13 +49,13 @@ pub(crate) struct SnapshotFiles {
 }
 
 impl SnapshotFiles {
-    /// The newest file in `store` has so many `bytes`.
+    /// `bytes` is the size of the newest snapshot file in `store`.
     pub(super) fn new(store: SnapshotStore, bytes: u64) -> Self {
         let (making, pace, failed, checked_at, damaged, made, replay) = Default::default();
         Self { store, making, pace, failed, checked_at, damaged, bytes, made, replay }
     }
 
-    /// Why the last one could not be made.
+    /// Why the last snapshot could not be made.
     pub(super) fn failure(&self) -> Option<&str> {
         self.failed.as_ref().map(|failed| failed.why.as_str())
     }
@@ -150,7 +150,7 @@ impl SnapshotFiles {
         (self.bytes, self.failed) = (bytes, None);
         self.made += 1;
         self.damaged.take_if(|damaged| *damaged <= mark.index);
-        // One that was installed meanwhile may be newer.
+        // A snapshot that was installed from the leader meanwhile may be newer than this one.
         if on.offer_to_members(mark) {
             on.cut_log(mark.index)?;
         }

@@ -1,4 +1,4 @@
-//! When a large state gets a snapshot before its log has become as large as it is.
+//! Decides when a large state gets an early snapshot, before the log has grown to the state's size.
 //!
 //! A restart replays the log, which takes several times as long per key as loading a snapshot. But
 //! a snapshot of a large state costs too much to make it often beside many writes. So it is made
@@ -15,10 +15,10 @@ const CALM_BYTES: u64 = 1024 * 1024;
 const TIME_PART: u32 = 20;
 /// The log must have this fraction of the state's size, which limits what is written to the disk.
 const STATE_PART: u64 = 16;
-/// And this fraction of the size at which a small state gets its snapshot.
+/// The log must also have this fraction of the size at which a small state gets its snapshot.
 const USUAL_PART: u64 = 4;
 
-/// The sizes that decide.
+/// The sizes that decide whether an early snapshot is due.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sizes {
     /// The log since the last snapshot.
@@ -55,7 +55,7 @@ impl Pace {
         self.began_at = now;
     }
 
-    /// It has ended.
+    /// The snapshot has ended. Early snapshots pause in proportion to the time that it took.
     pub(super) fn end(&mut self, now: Mono) {
         self.rests_until = self.began_at + now.since(self.began_at).saturating_mul(TIME_PART);
     }

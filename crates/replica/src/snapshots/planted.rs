@@ -39,7 +39,7 @@ pub(super) fn overlay(new: &Keyspace, old: &Keyspace) -> Result<Keyspace, Engine
 pub(super) fn misread(read: Keyspace, index: Index) -> Result<Keyspace, EngineError> {
     if planted::is(Planted::SnapshotWithoutIndex) {
         let mut records = records_of(&[&read])?;
-        // The state's own record says it, too, after its format (see FORMAT.md).
+        // The state's own record also holds the index, after the format byte (see FORMAT.md).
         for (_, value) in records.iter_mut().filter(|(key, _)| **key == [0x01, 0x01]) {
             let mut bytes = value.to_vec();
             bytes.splice(1..9, index.0.to_be_bytes());

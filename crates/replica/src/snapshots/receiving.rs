@@ -24,7 +24,8 @@ use crate::local::{Local, reserve};
 use crate::snapshots::receiving::landing::NotTaken;
 use crate::snapshots::{Durability, REPORTS_FORMAT};
 
-/// A transfer without a piece for so long has lost its sender, which gives up earlier.
+/// A transfer is abandoned after this long without a piece. Its sender has a shorter timeout, so it
+/// has given up by then.
 const ABANDONED_AFTER: Duration = Duration::from_secs(90);
 /// The sender hears this often that a long transfer is still worked on.
 const REPORTED_EVERY: Duration = Duration::from_secs(10);
@@ -42,13 +43,13 @@ struct Answer {
     to: NodeId,
     transfer: u64,
     arrived: bool,
-    /// It was not sent, or the link went down after it.
+    /// The answer could not be sent, or the link went down afterwards.
     is_lost: bool,
     /// The end of our log at the time of the answer.
     end: Index,
 }
 
-/// The transfer of the last piece.
+/// The transfer to which the most recent piece belongs.
 struct Incoming {
     from: NodeId,
     transfer: u64,
@@ -79,8 +80,8 @@ impl SnapshotReceiver {
         Self { site, receiver, incoming, arriving, restored, answer, installed: 0 }
     }
 
-    /// A piece from the leader. True when it is on its way to the disk: [`Job::PieceTaken`]
-    /// follows.
+    /// Queues a piece from the leader for the lane. Returns true if it was queued, and then
+    /// [`Job::PieceTaken`] follows.
     pub(crate) fn take_piece(&mut self, on: &Local, from: NodeId, payload: Bytes) -> bool {
         let payload_bytes = payload.len();
         let piece = match Piece::decode(payload) {
@@ -105,7 +106,8 @@ impl SnapshotReceiver {
         on.lanes.snapshot_receive.submit(Box::new(move || {
             let taken = lock(&receiver).take(from, &piece, || site.open());
             drop(piece);
-            // Told at once, so that the next snapshot has space while this one is restored.
+            // Report the piece before restoring, so that pieces of the next snapshot are let in
+            // meanwhile.
             jobs.tell(Job::PieceTaken(payload_bytes));
             let Some(taken) = taken.transpose() else { return };
             let restored = taken.and_then(|(arrival, landing)| {
@@ -130,13 +132,14 @@ impl SnapshotReceiver {
     }
 
     /// On each tick: tells the sender that the work goes on, because a large state takes long to
-    /// restore. Gives back the space of a snapshot whose sender has gone: the next leader may have
-    /// the entries, and send no other one.
+    /// restore. Also frees the space of a partial snapshot whose sender has gone: the next leader
+    /// may send entries instead, so no new snapshot would replace it.
     pub(crate) fn on_tick(&mut self, on: &Local) {
         self.repeat_lost_answer(on);
         let now = on.now();
         let Some(incoming) = &mut self.incoming else { return };
-        // Each job on the lane has the receiver. While they are slow, no further piece is let in.
+        // Each job on the lane holds a reference to the receiver. Slow jobs hold back further
+        // pieces, so the transfer counts as active while there is a job.
         if Arc::strong_count(&self.receiver) > 1 {
             incoming.active_at = now;
         }
@@ -207,8 +210,9 @@ impl SnapshotReceiver {
         self.repeat_lost_answer(on);
     }
 
-    /// Offers a state to raft. Its file is the newest there is, whether raft takes the state or not
-    /// (our log may have caught up meanwhile): it is committed state.
+    /// Offers a received state to Raft, which may decline it because our log has caught up
+    /// meanwhile. Either way its file stays as the newest snapshot, because it holds committed
+    /// state.
     fn offer_restored(&mut self, on: &mut Local, arrival: &Arrival, restored: Box<Restored>) {
         let mark = restored.mark.clone();
         on.offer_to_members(&mark);
@@ -220,7 +224,7 @@ impl SnapshotReceiver {
         give_up(on, if is_taken { self.restored.replace(restored) } else { Some(restored) });
     }
 
-    /// Raft has accepted the snapshot `mark`: its state.
+    /// Returns the state of the snapshot `mark`, which Raft has accepted.
     pub(crate) fn take_accepted(
         &mut self,
         on: &Local,
@@ -238,20 +242,23 @@ impl SnapshotReceiver {
     }
 }
 
-/// Sends a [`Frame::Transfer`]. A new member does not know the cluster's format yet.
+/// Sends a [`Frame::Transfer`] if the cluster format allows it. A new member does not know the
+/// format yet, so it always sends the frame.
 fn report(on: &Local, (to, transfer): (NodeId, u64), refusal: String) {
     if on.members().is_empty() || on.format() >= REPORTS_FORMAT {
         on.send_frame(to, LinkKind::Control, &Frame::Transfer { transfer, refusal });
     }
 }
 
-/// The most memory that a received state may take: as much as writes can make of this node's own.
-/// Beyond it the process would probably be killed, again and again, and nobody would learn why.
+/// The most memory that a received state may take: as much as writes could grow this node's own
+/// state to. With more, the process would probably be killed again and again, and nobody would
+/// learn why.
 fn memory_max(on: &Local) -> u64 {
     memory_max_at(on.own_memory_limit().max(on.keyspace().used_bytes()))
 }
 
-/// Version 0.3 rounds no values up, so what fits into its limit may take a quarter more here.
+/// Version 0.3 does not round the sizes of values up, so a state that fits the limit there may take
+/// a quarter more memory here.
 fn memory_max_at(limit: u64) -> u64 {
     let written = limit.saturating_add(reserve(limit));
     written.saturating_add(written / 4).saturating_add(VALUE_BYTES_MAX as u64)
@@ -261,7 +268,8 @@ fn log_end(on: &Local) -> Index {
     on.group.as_ref().map_or(Index(0), |group| group.last().0)
 }
 
-/// A state that will not be used. (A snapshot file stays: it is the newest there is.)
+/// Discards a received state that will not be used. Its snapshot file stays, because it is the
+/// newest one.
 fn give_up(on: &Local, restored: Option<Box<Restored>>) {
     let Some(mut restored) = restored else { return };
     restored.keyspace.engine_mut().retire();

@@ -42,7 +42,7 @@ struct Sending {
     window: Window,
     /// The link has broken: when to ask the receiver how far it has got.
     asks_at: Option<Mono>,
-    /// Its last answer.
+    /// The offset that the receiver reported at the last resume.
     resumed_from: u64,
     progressed_at: Mono,
     /// Why the receiver is about to refuse it.
@@ -65,7 +65,7 @@ impl Sending {
         }
     }
 
-    /// True when it can't go on.
+    /// True when the transfer has timed out, or its link has broken and it can't be resumed.
     fn has_failed(&self, on: &Local) -> bool {
         let can_resume = on.format() >= RESUME_FORMAT && on.members().get(self.to).is_some();
         on.now().since(self.progressed_at) > TRANSFER_TIME
@@ -76,7 +76,8 @@ impl Sending {
 /// What has gone wrong since a member last got a snapshot or had caught up.
 #[derive(Default)]
 pub(super) struct Failure {
-    /// `None` after one transfer that has broken off, which needs no operator.
+    /// The reason to show to operators. `None` after a single broken transfer, which needs no
+    /// action.
     pub(super) why: Option<String>,
 }
 
@@ -127,7 +128,8 @@ impl SnapshotSender {
             self.break_off(on, failed.to);
         }
         for Sending { to, transfer, asks_at, .. } in &mut self.sending {
-            // On the link of the pieces, so that the answer counts all that have arrived.
+            // Ask on the link that carries the pieces, so that the answer counts all that have
+            // arrived.
             if asks_at.is_some_and(|at| at <= now)
                 && on.send_frame(*to, LinkKind::Bulk, &Frame::TransferAsk { transfer: *transfer })
             {
@@ -174,10 +176,10 @@ impl SnapshotSender {
         self.begun += 1;
         let transfer = on.epoch.wrapping_add(self.begun);
         tracing::info!(to = to.0, index = mark.index.0, "sending snapshot");
-        // An earlier refusal would end this transfer for Raft.
+        // Reporting an earlier refusal now would make Raft think that this transfer has failed.
         self.refused.retain(|(node, _)| *node != to);
         on.group.iter_mut().for_each(|group| group.snapshot_begun(to, mark.index));
-        // The log may be cut before the next tick.
+        // Keep the entries after the snapshot from now on: the log may be cut before the next tick.
         let kept_after = on.disk_share.kept_after.get_or_insert(mark.index);
         *kept_after = mark.index.min(*kept_after);
         self.sending.push(Sending {
@@ -255,7 +257,8 @@ impl SnapshotSender {
         }
     }
 
-    /// The receiver has the bytes of `transfer` up to `offset`; none if it has restarted.
+    /// Resumes `transfer` at `offset`, up to which the receiver has the bytes. An offset of 0, as
+    /// after a restart of the receiver, ends the transfer.
     pub(crate) fn resume(&mut self, on: &mut Local, (from, transfer): (NodeId, u64), offset: u64) {
         let waits =
             |it: &&mut Sending| (it.to, it.transfer) == (from, transfer) && it.asks_at.is_some();
@@ -283,7 +286,7 @@ impl SnapshotSender {
         self.failures.entry(node).and_modify(again).or_default();
         if let Some(group) = &mut on.group {
             group.snapshot_sent(node, false);
-            // All of it may have arrived.
+            // The whole snapshot may have arrived, and skipped the entry that confirms removals.
             on.dispel_doubts();
         }
     }

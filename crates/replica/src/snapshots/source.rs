@@ -63,7 +63,8 @@ impl ViewSource {
     }
 
     pub(super) fn next_piece(&mut self) -> Result<Option<ReadPiece>, Unreadable> {
-        // One byte more than a piece: only the last one knows the length of the whole.
+        // Encode more than one piece ahead, so that the last piece is recognized: only it carries
+        // the total length.
         while !self.over && self.pending.len() <= PIECE_BYTES {
             self.stream.clear();
             let more = self.export.next(PIECE_BYTES, &mut self.stream)?;

@@ -1,5 +1,5 @@
-//! The last pieces of a transfer. A link that breaks loses those that were on their way, and a view
-//! can't be read again from the middle.
+//! Keeps the most recent pieces of a transfer, so that they can be sent again. A broken link loses
+//! the pieces in transit, and a view can't be read again from the middle.
 
 use std::collections::VecDeque;
 
@@ -41,7 +41,8 @@ impl Window {
         self.pieces.back().map_or(0, |last| last.offset + last.bytes.len() as u64)
     }
 
-    /// Everything from `offset` on is sent again. False if that is no longer here.
+    /// Marks everything from `offset` on as unsent. Returns false if the window no longer has the
+    /// piece at `offset`.
     pub(super) fn rewind(&mut self, offset: u64) -> bool {
         let offsets = self.pieces.iter().map(|piece| piece.offset);
         let found = offsets.chain([self.end()]).position(|start| start == offset);

@@ -19,7 +19,7 @@ const ONE_BYTES_MAX: usize = 4 * 1024 * 1024;
 const CLIENT_BYTES: usize = 512;
 /// The memory of each key on the leader besides its name.
 const KEY_BYTES: usize = 256;
-/// The pause between two requests for a call.
+/// The pause before this node asks the leader again to call for its tickets.
 const ASK_PAUSE: Duration = Duration::from_millis(200);
 
 /// The memory of a blocked client, from the bytes and keys of its command.
@@ -45,7 +45,7 @@ pub(super) enum End {
     TimeOut,
     /// It has gone.
     Left,
-    /// The node ends.
+    /// The node is shutting down.
     Stopping,
 }
 
@@ -63,7 +63,7 @@ struct Client {
     waiter: Waiter,
     part: Vec<u8>,
     until: Option<Mono>,
-    /// A leader has heard of it: there may be attempts.
+    /// The ticket was sent to a leader, so there may be attempts for it.
     is_told: bool,
     ending: Option<Ending>,
     _load: Load,
@@ -82,12 +82,12 @@ pub(super) struct Waits<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Clients {
     all: BTreeMap<u64, Client>,
-    /// When the time of each is over.
+    /// The deadline of each wait, with its ticket.
     deadlines: BTreeSet<(Mono, u64)>,
     /// Waits that end when the leader confirms it.
     ending: BTreeSet<u64>,
     pub(super) stage: Stage,
-    /// Those who only read.
+    /// Blocked reads of streams. They remove nothing, so they need no tickets.
     pub(crate) followers: Followers,
     asked_at: Option<Mono>,
     scale: Scale,
@@ -99,7 +99,7 @@ impl Clients {
         self.all.is_empty()
     }
 
-    /// Counts one more that waits, until the load is dropped.
+    /// Counts the memory of one more blocked command, until the returned `Load` is dropped.
     pub(crate) fn put(&self, bytes: usize, keys: usize) -> Load {
         self.scale.put(weight(bytes, keys))
     }
@@ -160,7 +160,7 @@ impl Clients {
         told.is_none_or(|client| confirmed(client).is_some_and(|index| index <= applied))
     }
 
-    /// The command of a ticket that is told to the leader now.
+    /// Marks `ticket` as sent to the leader, and returns its command.
     pub(super) fn tell(&mut self, ticket: u64) -> Option<&[u8]> {
         let client = self.all.get_mut(&ticket)?;
         client.is_told = true;
@@ -174,13 +174,14 @@ impl Clients {
         }
     }
 
-    /// No attempt of earlier leaders can follow. Returns those that no longer wait.
+    /// Marks all tickets as unsent, once no attempt of an earlier leader can follow. Returns the
+    /// tickets whose clients no longer wait.
     pub(super) fn untell(&mut self) -> Vec<u64> {
         self.all.values_mut().for_each(|client| client.is_told = false);
         self.ending.iter().copied().collect()
     }
 
-    /// Those whose time is over.
+    /// Takes the tickets whose deadline has passed.
     pub(super) fn take_overdue(&mut self, now: Mono) -> Vec<u64> {
         let later = self.deadlines.split_off(&(now, u64::MAX));
         let overdue = std::mem::replace(&mut self.deadlines, later);
@@ -226,7 +227,8 @@ impl Clients {
         self.ending.iter().filter(ending).copied().collect()
     }
 
-    /// Those for which no attempt can follow after `applied`.
+    /// The tickets whose end the leader has confirmed, and for which no entry after `applied` can
+    /// hold an attempt.
     pub(super) fn confirmed(&self, applied: Index) -> Vec<u64> {
         self.endings(|ending| ending.confirmed.is_some_and(|index| index <= applied))
     }

@@ -21,11 +21,11 @@ pub(crate) fn is_enough(attempts: Work) -> bool {
     attempts.bytes >= ENTRY_BYTES_TARGET || attempts.is_enough()
 }
 
-/// Pending entries become idle without a write. So the leader looks at those for which a client
-/// waits: this often, and at so many groups in one tick.
+/// Pending stream entries become idle without a write, so the leader polls the consumer groups at
+/// which clients wait: every `IDLE_CHECK_MS`, and at most `IDLE_CHECKS_MAX` groups in one tick.
 const IDLE_CHECK_MS: u64 = 200;
 const IDLE_CHECKS_MAX: usize = 8;
-/// If looking costs too much, it lets a client try this often instead.
+/// If polling a group costs too much, the leader makes an attempt for a client this often instead.
 const IDLE_ATTEMPT_MS: u64 = 1000;
 
 /// The attempts that go into the next entry.
@@ -55,18 +55,19 @@ pub(crate) struct Queue {
     idle_checks: BTreeMap<Place, u64>,
     /// To be attempted with the next entry.
     ready: BTreeSet<u64>,
-    /// The places whose elements have made them ready.
+    /// The places whose elements have made tickets `ready`.
     supplied: BTreeSet<Place>,
-    /// They wait for a trial, because they may not fit into the free space.
+    /// The ready attempts wait for a trial, because they may not fit into the free space.
     pub(crate) needs_trial: bool,
-    /// The last entry has ended where another client could be served. The next one waits until it
-    /// is applied, and then begins with that client.
+    /// The last entry ended although another client could have been served. The next entry waits
+    /// until the last one is applied, and then begins with that client.
     pub(crate) has_left_clients: bool,
-    /// The last entry has refused a client for lack of memory. Waiting writes get the next one, or
-    /// the deletions that would free memory would wait behind one entry for each refused client.
+    /// The last entry refused a client for lack of memory, so the next entry goes to waiting
+    /// writes. Otherwise deletions that would free memory would wait behind one entry for each
+    /// refused client.
     pub(crate) gives_way: bool,
-    /// A client has left during the last trial that had its attempt. The next one carries none, or
-    /// a long script might start again for ever.
+    /// A client left while the last trial carried its attempt, so that trial was discarded. The
+    /// next trial carries no attempts, or a long script might be restarted for ever.
     pub(crate) carries_none: bool,
     /// The last call that each node has heard.
     epochs: BTreeMap<NodeId, TicketEpoch>,
@@ -74,7 +75,7 @@ pub(crate) struct Queue {
 }
 
 impl Queue {
-    /// Starts anew with the tickets of `node`.
+    /// Drops the tickets of `node`, and returns the epoch under which it must hand them in again.
     pub(crate) fn begin_epoch(
         &mut self,
         node: NodeId,
@@ -102,7 +103,8 @@ impl Queue {
         }
     }
 
-    /// No further attempt is made for the tickets of the `silent` nodes, but again for all others.
+    /// Suspends attempts for the tickets of the `silent` nodes, and resumes them for all other
+    /// nodes.
     pub(crate) fn pass_over(&mut self, silent: Vec<NodeId>) {
         if silent == self.waiting.silent {
             return;
@@ -148,7 +150,7 @@ impl Queue {
             if matches!(kind, AwaitedKind::EntriesOrIdle(..)) {
                 self.idle_checks.entry(place.clone()).or_default();
             }
-            // Something may have come since it looked.
+            // An element may have arrived since the command found nothing.
             self.stirred.insert(place.clone());
         }
         let ticket_of = Ticket {
@@ -200,7 +202,7 @@ impl Queue {
         self.waiting.tickets.get(&ticket).is_some_and(|ticket| ticket.is_attempted)
     }
 
-    /// Keys have changed.
+    /// Marks the changed keys at which commands wait, so that they are checked for new elements.
     pub(crate) fn stir(&mut self, changes: &[Change]) {
         if self.waiting.places.is_empty() {
             return;
@@ -324,7 +326,8 @@ impl Queue {
         attempts.tickets.extend(carried);
     }
 
-    /// The attempt for `ticket` has not fitted behind other parts.
+    /// Makes the next attempt for `ticket` the first part of an entry, because it did not fit
+    /// behind other parts.
     pub(crate) fn let_go_first(&mut self, ticket: u64) {
         Arc::make_mut(&mut self.waiting)
             .tickets
@@ -332,8 +335,8 @@ impl Queue {
             .and_modify(|it| it.goes_first = true);
     }
 
-    /// False if one of their clients was given up since they were taken (its node was then told
-    /// that no attempt follows), or is passed over.
+    /// False if a client of these `attempts` has been given up since they were taken (its node was
+    /// then told that no attempt follows), or is passed over.
     pub(crate) fn still_wants(&self, attempts: &Attempts) -> bool {
         attempts
             .tickets
@@ -341,7 +344,7 @@ impl Queue {
             .all(|ticket| self.waiting.heard(*ticket).is_some_and(|it| it.is_attempted))
     }
 
-    /// They were certainly not proposed.
+    /// Puts `attempts` that were certainly not proposed back into the queue.
     pub(crate) fn give_back(&mut self, attempts: &Attempts) {
         for ticket in &attempts.tickets {
             let Waiting { tickets, silent, .. } = Arc::make_mut(&mut self.waiting);

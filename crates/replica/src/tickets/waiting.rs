@@ -14,11 +14,12 @@ pub(crate) struct Ticket {
     pub(super) node: NodeId,
     pub(crate) part: Vec<u8>,
     pub(super) keys: Vec<Place>,
-    /// How much it takes at most.
+    /// The most elements that the command takes.
     pub(crate) most: u64,
     /// There is an attempt whose outcome is not known.
     pub(super) is_attempted: bool,
-    /// That attempt is not behind a push, so an entry before it may have taken its element.
+    /// The attempt under way does not follow a push in the same entry, so an earlier entry may have
+    /// taken its element.
     pub(super) may_miss: bool,
     /// Its attempt has not fitted behind other parts. The next one is the first part of an entry.
     pub(crate) goes_first: bool,
@@ -39,7 +40,7 @@ impl Waiting {
         self.tickets.get(&ticket).filter(|it| !self.silent.contains(&it.node))
     }
 
-    /// The same, unless it has an attempt under way.
+    /// The ticket with this number, unless it is passed over or has an attempt under way.
     pub(crate) fn free(&self, ticket: u64) -> Option<&Ticket> {
         self.heard(ticket).filter(|it| !it.is_attempted)
     }

@@ -41,7 +41,7 @@ pub(crate) struct Batch {
     pub(crate) since: Mono,
     /// Its place among all batches of this node, wherever they go.
     place: u64,
-    /// Its number when it was sent before; 0: never.
+    /// The number under which the batch was last sent; 0 if it was never sent.
     sent_as: u64,
 }
 
@@ -115,14 +115,15 @@ impl Batch {
 #[derive(Debug)]
 pub(crate) struct Forwarded {
     pub(crate) from: NodeId,
-    /// The number of its first write. The others have the next numbers, so both members know what
-    /// the rest of a batch is called.
+    /// The number of its first write. The other writes are numbered consecutively, so if the batch
+    /// is split, both members know the number of the rest.
     pub(crate) number: u64,
     pub(crate) answers: usize,
     /// How long its longest part may take.
     pub(crate) work: Work,
     pub(crate) parts: Bytes,
-    /// An entry has ended before it. It begins another one, so its first write runs only once more.
+    /// An entry was ended just before this batch. The batch begins a later entry, so that its first
+    /// write runs only once more.
     pub(crate) goes_first: bool,
 }
 
@@ -148,7 +149,7 @@ pub(crate) struct Taken {
 }
 
 impl Taken {
-    /// The same, behind these attempts.
+    /// Puts `attempts` in front of these batches.
     pub(crate) fn behind(self, attempts: Attempts) -> Self {
         Self { attempts, ..self }
     }
@@ -164,7 +165,7 @@ impl Taken {
     }
 
     /// Encodes the entry without timestamp and seed. Attempts come first, because they have waited
-    /// longest. More of them will be `carried`, at this cost.
+    /// longest. `carried` is the cost of the further attempts that the entry will carry.
     pub(crate) fn encode(&self, carried: EntryCost) -> Vec<u8> {
         let (attempts, parts) = (&self.attempts, &self.batch.parts);
         let inbound: usize = self.inbound.iter().map(|one| one.parts.len() + 32).sum();
@@ -183,8 +184,9 @@ impl Taken {
         bytes
     }
 
-    /// The same for an entry whose batches are never given back. A large batch that is alone
-    /// becomes the entry, because fresh memory for a copy costs the loop more than the copying.
+    /// Like `encode`, for an entry whose batches are never given back. If the entry has only one
+    /// large batch, it reuses that batch's buffer: fresh memory costs the loop more than moving the
+    /// bytes.
     pub(crate) fn encode_for_good(&mut self, carried: EntryCost) -> Vec<u8> {
         let is_alone = self.attempts.parts.is_empty() && self.inbound.is_empty();
         if self.batch.parts.len() <= SPARE_BYTES_MAX || !is_alone {
@@ -222,7 +224,7 @@ pub(crate) struct Sent {
     pub(crate) since: Mono,
 }
 
-/// The waiters of a batch that will not answer them.
+/// The waiters of a batch that was refused or lost, so that no applied entry will answer them.
 #[derive(Debug)]
 pub(crate) struct Lost {
     pub(crate) waiters: Vec<Waiter>,
@@ -252,7 +254,8 @@ pub(crate) struct Writes {
     /// The last forward taken from each member: an older one that comes late must not overtake it.
     taken: BTreeMap<NodeId, u64>,
     inbound_bytes: usize,
-    /// The last entry had no space for what members have forwarded: the next one has.
+    /// The last entry had no space for the forwarded batches, so they take priority in the next
+    /// one.
     is_their_turn: bool,
     /// The next entry waits for a trial, because it may not fit into the free space.
     pub(crate) needs_trial: bool,
@@ -265,8 +268,9 @@ pub(crate) struct Writes {
     pub(crate) group_commit: GroupCommit,
     /// When each member last sent a message of Raft.
     pub(crate) heard_at: BTreeMap<NodeId, Mono>,
-    /// The leader of this term has said since the last tick that it leads no more. Sending to it at
-    /// once would repeat that at the speed of the network, until the new term is known.
+    /// The term whose leader has said, since the last tick, that it no longer leads. Forwarding
+    /// pauses, or it would be refused and retried at the speed of the network until the new term is
+    /// known.
     pub(crate) deposed_in: Option<Term>,
     /// How many writes this node has forwarded.
     pub(crate) forwarded: u64,
@@ -281,7 +285,7 @@ pub(crate) enum Side {
     Behind,
 }
 
-/// Reused buffers beyond this are given back.
+/// Buffers larger than this are freed instead of reused.
 const SPARE_BYTES_MAX: usize = 4 * ENTRY_BYTES_TARGET;
 /// The most cold keys of one batch's reads. The entry waits until their values, however large, are
 /// fetched.
@@ -295,7 +299,8 @@ const FORWARDED_SCRIPTS_MAX: usize = 32;
 
 /// The most forwarded bytes in one entry. The first batch is always taken.
 const INBOUND_BYTES_MAX: usize = 6 * 1024 * 1024;
-/// With more, this node's own batch and the first one of a member go into two entries.
+/// If this node's own batch and the first forwarded batch together exceed this size, they go into
+/// separate entries.
 const BOTH_BYTES_MAX: usize = ENTRY_BYTES_MAX - INBOUND_BYTES_MAX;
 const _: () = assert!(COMMAND_BYTES_MAX + ENTRY_BYTES_TARGET < BOTH_BYTES_MAX);
 
@@ -327,8 +332,8 @@ impl Batch {
             || self.placed.as_ref().is_some_and(|placed| placed.is_enough())
     }
 
-    /// True when it has a script, a copy or a very large command: what is most likely to have ended
-    /// a leader that has not answered it.
+    /// True when the batch has a script, a copy or a very large command. If a leader died or hung
+    /// before answering, these are the likeliest causes.
     pub(crate) fn may_harm(&self) -> bool {
         let is_unbounded = |(_, part): (_, Part)| {
             let is_wide = |one: &Command| one.spec.flags.has(Flags::TRIED | Flags::COPIES);
@@ -354,7 +359,8 @@ impl Batch {
     }
 }
 
-/// The most bytes of writes that wait on a node, of its own clients and of other members each.
+/// The most bytes of writes that may wait on a node. The limit applies separately to its own
+/// clients' writes and to those that members have forwarded.
 fn pending_bytes_max(max_memory_bytes: u64) -> usize {
     let share = usize::try_from(max_memory_bytes / 2).unwrap_or(usize::MAX);
     share.clamp(2 * COMMAND_BYTES_MAX, PENDING_BYTES_MAX)
@@ -431,12 +437,12 @@ impl Writes {
             + self.sent.values().map(|sent| sent.batch.waiters.len()).sum::<usize>()
     }
 
-    /// The most that the entries add which are proposed and not applied.
+    /// An upper bound for how much the proposed but unapplied entries will grow the data.
     pub(crate) fn proposed_bytes(&self) -> u64 {
         self.proposed.iter().map(|entry| entry.bounds.growth).fold(0, u64::saturating_add)
     }
 
-    /// True when batches are complete: what comes now goes into a later one.
+    /// True when the oldest unsent batch is closed: new writes go into a later one.
     pub(crate) fn is_sealed(&self) -> bool {
         self.open.len() > 1
     }
@@ -495,7 +501,7 @@ impl Writes {
         lay(&mut batch.waiters, &mut batch.placed, side, waiter, part, wants_keys);
     }
 
-    /// The batch that has left last.
+    /// The waiters and placed reads of the batch that was last proposed or sent.
     fn left_last(&mut self) -> Option<(&mut Vec<Waiter>, &mut Option<Arc<Placed>>)> {
         if let Some(last) = self.proposed.back_mut() {
             return Some((&mut last.waiters, &mut last.placed));
@@ -583,8 +589,8 @@ impl Writes {
         self.sent.insert(number, sent);
     }
 
-    /// Makes the write with this number the first of a sent batch, if it is within one. The leader
-    /// has ended an entry there.
+    /// Splits a sent batch before write `number`, if that write is inside one. The leader has ended
+    /// an entry there.
     fn split_sent(&mut self, number: u64) {
         let Some((first, sent)) = self.sent.range_mut(..number).next_back() else { return };
         let kept = usize::try_from(number - first).unwrap_or(usize::MAX);
@@ -594,13 +600,14 @@ impl Writes {
         }
     }
 
-    /// The batch of the `count` writes from `number` on, which an entry has. The rest of what was
-    /// sent with them goes on waiting, with its placed reads.
+    /// Takes the `count` sent writes from `number` on, which an applied entry holds. The rest of
+    /// their batch goes on waiting, with its placed reads.
     pub(crate) fn take_applied(&mut self, number: u64, count: u64, now: Mono) -> Option<Sent> {
         let (rest, before) = (number.wrapping_add(count), self.sent.len());
         self.split_sent(rest);
         if self.sent.len() > before {
-            // The leader gets on, so neither the rest nor what waits behind it is overdue.
+            // The leader is making progress, so restart the timeouts of the rest and of later
+            // batches.
             self.sent.range_mut(rest..).for_each(|(_, sent)| sent.since = now);
             if planted::is(Planted::RestOfBatchLost) {
                 self.sent.entry(rest).and_modify(|sent| sent.batch.place = 0);
@@ -641,7 +648,8 @@ impl Writes {
 
     /// Accepts each forwarded batch once, in the order of its sender's numbers.
     pub(crate) fn take_in(&mut self, forwarded: Forwarded) -> bool {
-        // The numbers of a member that has restarted are further away.
+        // A number less than this far behind the last one is a duplicate or late. The numbers of a
+        // member that has restarted are further away.
         const NEAR: u64 = 1 << 31;
         let (from, number) = (forwarded.from, forwarded.number);
         if self.taken.get(&from).is_some_and(|last| last.wrapping_sub(number) < NEAR) {
@@ -724,7 +732,8 @@ impl Writes {
     /// Puts back all writes of `taken` after the first `kept`, with which its entry ends.
     pub(crate) fn give_back_after(&mut self, taken: &mut Taken, kept: usize, now: Mono) {
         let own = taken.batch.writes();
-        // New writes join the rest. With its old time they would be overdue when they arrive.
+        // New writes join the rest of the batch. If it kept its old time, they would be overdue on
+        // arrival.
         let batch = Batch { since: now, ..taken.batch.split_off(kept).unwrap_or_default() };
         let (mut left, mut inbound) = (kept.saturating_sub(own), Vec::new());
         for mut one in std::mem::take(&mut taken.inbound) {
@@ -741,7 +750,8 @@ impl Writes {
             first.goes_first = true;
         }
         self.give_back(Taken { batch, inbound, ..Taken::default() });
-        // A batch may need an entry for each write. The other members get their turn between.
+        // A batch may need one entry per write. Move this member's batches to the back, so that
+        // other members get their turn in between.
         let member = taken.inbound.last().map(|one| one.from);
         self.inbound.sort_by_key(|one| Some(one.from) == member);
     }

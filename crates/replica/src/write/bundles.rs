@@ -1,9 +1,10 @@
 //! Appends for followers that no commit waits for are sent in bundles (`docs/decisions/0061`).
 //!
-//! A follower pays for each append with a sync and several wake-ups, and hardly more for several
-//! that arrive together. So a spare follower gets its appends with the next heartbeat. Raft allows
-//! any delay. If a prompt follower stalls, the bundle goes after [`OVERDUE`] and commits what
-//! waits. Its receiver is the prompt one from then on.
+//! Each append costs a follower a sync and several wake-ups, and several that arrive together cost
+//! hardly more than one. So a spare follower, which commits do not wait for, gets its appends with
+//! the next heartbeat. Raft allows any delay. If a prompt follower, which commits do wait for,
+//! stalls, the bundle is sent after [`OVERDUE`] so that the waiting entries commit. The bundle's
+//! receiver is the prompt follower from then on.
 
 use std::collections::BTreeMap;
 use std::task::Context;
@@ -14,8 +15,8 @@ use quorate_consensus::{Index, NodeId};
 use quorate_env::Mono;
 use quorate_env::clock::{Clock, Sleep};
 
-/// A commit is overdue so long after the leader's own disk has the entry. Counted from the
-/// proposal, each one would be overdue on a slow disk.
+/// A commit is overdue this long after the leader's own disk has the entry. If the time counted
+/// from the proposal, every commit would be overdue on a slow disk.
 const OVERDUE: Duration = Duration::from_millis(4);
 /// Each read round is a heartbeat, too. Heartbeats take a bundle along at most this often.
 const HEARTBEAT_PAUSE: Duration = Duration::from_millis(4);

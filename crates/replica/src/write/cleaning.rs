@@ -23,10 +23,10 @@ const SHARE: u32 = 4;
 /// The share when housekeeping has been behind for a while.
 const SHARE_BEHIND: u32 = 2;
 const BEHIND_AFTER: Duration = Duration::from_secs(2);
-/// The share of this much time may be spent at once. Clients' commands still run between the
-/// rounds.
+/// Housekeeping may spend its share of this window in one burst. Clients' commands still run
+/// between the rounds.
 const ROUNDS_WINDOW: Duration = Duration::from_millis(30);
-/// Short, because the loop does nothing else while it frees memory.
+/// The window for freeing memory. It is short, because the loop does nothing else meanwhile.
 const FREEING_WINDOW: Duration = Duration::from_millis(8);
 
 /// The pause between checks for due housekeeping. Each check freezes the overlay, so later writes
@@ -41,24 +41,25 @@ const EXPIRE_MAX: usize = 256;
 const CLEAR_MAX: usize = 512;
 /// The largest round, as a multiple of the first. With slow disks, few rounds must be enough.
 const TIMES_MAX: usize = 4;
-/// The number of garbage records follows the time that a round takes, because reads wait for it.
-/// It grows below this time, and where commits take so long that rounds would not use their share.
+/// Reads wait for a round, so the number of garbage records in it adapts to how long it takes. The
+/// number grows while a round takes less than this, or while commits are so slow that rounds would
+/// not use their share of the time.
 const SHORT_ROUND: Duration = Duration::from_micros(400);
-/// The same on disk, where the time includes reading the records.
+/// `SHORT_ROUND` for a disk engine, where the time includes reading the records.
 const SHORT_ROUND_ON_DISK: Duration = Duration::from_millis(1);
 /// The most garbage in a round, as a multiple of the first round. A disk engine prefetches that
 /// much.
 const CLEAR_TIMES_MAX: usize = 8;
-/// One more key may be removed for each this many bytes that clients write. Every write of an
-/// expiring key is longer.
+/// A round may remove one expired key for every this many bytes that clients write. Every write of
+/// an expiring key is longer, so removal keeps up.
 const WRITTEN_BYTES: usize = 16;
 /// The largest round that goes with clients' writes, as a multiple of the first. It is enough for a
 /// full entry.
 const TIMES_WRITTEN_MAX: usize = ENTRY_BYTES_TARGET / WRITTEN_BYTES / EXPIRE_MAX;
-/// The same on disk, where more keys than that are not read ahead.
+/// `TIMES_WRITTEN_MAX` for a disk engine, which does not read more keys than this ahead.
 const TIMES_WRITTEN_MAX_ON_DISK: usize = 16;
 
-/// A share of the time, for what can wait.
+/// Limits work that can wait to a share of the loop's time.
 #[derive(Debug)]
 pub(crate) struct Allowance {
     window: Duration,
@@ -105,18 +106,18 @@ pub(crate) struct CleanupBatch {
 pub(crate) struct CleanupPace {
     /// A round should begin.
     pub(crate) is_due: bool,
-    /// No lane is asked before this time whether one is due. `None`: one is being asked.
+    /// The earliest time to ask a lane whether a round is due. `None` while a lane is being asked.
     ask_at: Option<Mono>,
     allowance: Allowance,
-    /// The entry that has one, until it is applied.
+    /// The entry that has the round under way, until it is applied.
     under_way: Option<Index>,
     /// When that entry was proposed.
     proposed_at: Mono,
     /// When a lane began to read its records from the disk.
     fetched_since: Option<Mono>,
-    /// The last one has left something.
+    /// The last round has left something to remove.
     more: bool,
-    /// Since when each has left something.
+    /// Since when every round has left something to remove.
     behind_since: Option<Mono>,
     /// The size of the next round, as a multiple of the first.
     times: usize,
@@ -163,12 +164,12 @@ impl CleanupPace {
         self.under_way.is_some() || self.more
     }
 
-    /// True when the last one has left something.
+    /// True when the last round has left something to remove.
     pub(crate) fn have_left_some(&self) -> bool {
         self.more
     }
 
-    /// True when the next one should follow the last one now.
+    /// True when another round should start now, to continue the work of the last one.
     fn go_on(&self, clock: &dyn Clock) -> bool {
         self.more && self.under_way.is_none() && self.allowance.is_left(clock.now())
     }
@@ -178,8 +179,8 @@ impl CleanupPace {
         self.is_due || self.go_on(clock)
     }
 
-    /// On each tick: a leader finds out whether a round is due. So it is when a scrub needs an
-    /// entry.
+    /// On each tick: a leader finds out whether a round is due. A round is also due when a scrub
+    /// needs an entry to start it.
     pub(crate) fn on_tick(&mut self, on: &mut Local) -> Result<(), EngineError> {
         if self.is_due || self.are_on() || !on.is_leading() {
             return Ok(());
@@ -203,7 +204,7 @@ impl CleanupPace {
         Ok(())
     }
 
-    /// The lane has found out.
+    /// Takes the lane's answer to whether a round is due.
     pub(crate) fn told(&mut self, on: &Local, is_due: bool) {
         self.ask_at = Some(if is_due { on.now() } else { on.now() + ASKING_EVERY });
         self.is_due |= is_due && on.is_leading();
@@ -227,7 +228,8 @@ impl CleanupPace {
             records_put.saturating_sub(std::mem::replace(&mut self.records_put, records_put));
         let owed = usize::try_from(added.saturating_mul(2)).unwrap_or(usize::MAX);
         self.owed = if self.more { self.owed.saturating_add(owed) } else { 0 };
-        // An element takes half the bytes of a key, and a sorted set has two records of each.
+        // Allow four garbage records for each expired key: writing an element takes half the bytes
+        // of writing a key, and a sorted set has two records for each element.
         let written = (2 * self.times_written).min(self.times_written_max);
         let for_writes = self.owed.min(CLEAR_MAX * written.max(CLEAR_TIMES_MAX));
         let clear_max = for_writes.max(CLEAR_MAX * self.clear_times);
@@ -235,7 +237,7 @@ impl CleanupPace {
         CleanupBatch { expire_max: EXPIRE_MAX * self.times.max(self.times_written), clear_max }
     }
 
-    /// True when the entry at `index` has the one that is under way.
+    /// True when the entry at `index` has the round that is under way.
     pub(crate) fn are_at(&self, index: Index) -> bool {
         self.under_way == Some(index)
     }
@@ -248,8 +250,8 @@ impl CleanupPace {
         }
     }
 
-    /// The one under way is applied: it `took` this long until `now`, and there is `more` to do or
-    /// not.
+    /// Ends the round under way, which `took` this long to apply and finished at `now`. `more` is
+    /// true if it has left something to remove.
     pub(crate) fn end(&mut self, took: Duration, now: Mono, more: bool) {
         let took = self.fetched_since.map_or(took, |at| now.since(at));
         self.allowance.spend(took, now);
@@ -269,7 +271,7 @@ impl CleanupPace {
         self.clear_times = clear_times.clamp(1, CLEAR_TIMES_MAX);
     }
 
-    /// Nothing is left to do, as far as anybody knows.
+    /// Resets the size of rounds and their share of the time, once no work is known to be left.
     fn be_small(&mut self) {
         (self.times, self.clear_times, self.behind_since) = (1, 1, None);
         self.allowance.share = SHARE;

@@ -28,7 +28,7 @@ use crate::write::own::{own_rights, put_own};
 /// A round goes this fraction below the limit, so that not every write needs one.
 const SLACK_SHARE: u64 = 128;
 const SLACK_BYTES_MAX: u64 = 1024 * 1024;
-/// A size that another member has told is believed for so long.
+/// How long a data size reported by another member stays valid.
 const SIZE_LIFETIME: Duration = Duration::from_secs(1);
 
 /// How far the leader's round of eviction has come. One is under way at a time.
@@ -60,15 +60,15 @@ pub(crate) struct Eviction {
     told: Option<Size>,
     /// Up to this entry, memory was being freed. A size from before it is too high.
     freed_until: Index,
-    /// The limit, and the least that was taken of it when an entry went.
+    /// The memory limit, and the lowest usage at which an entry was proposed under that limit.
     lowest: Option<(u64, u64)>,
-    /// What is taken of the limit now, if the next entry may grow the data.
+    /// The current memory usage, if the next entry may grow the data.
     pub(crate) admits_at: Option<u64>,
     /// Since when writes wait for eviction.
     behind_since: Option<Mono>,
-    /// When they last waited in vain.
+    /// When writes last timed out waiting for eviction.
     failed_at: Option<Mono>,
-    /// Up to when the table of uses knows the time.
+    /// The time up to which the clock of the usage table has been advanced.
     ticked_at: Option<Mono>,
     /// A lane makes a larger table of uses.
     is_growing: bool,
@@ -96,7 +96,8 @@ impl Eviction {
         {
             return None;
         }
-        // A leader that can't tell goes by the members for whose sake there is a limit.
+        // A leader with a disk engine can't tell what eviction would free. It uses the size
+        // reported by the members that keep their data in memory, since the limit exists for them.
         let (applied, now) = (on.applied(), on.now());
         let own =
             on.keyspace().evictable_bytes().map(|bytes| Size { applied, bytes, heard_at: now });
@@ -160,7 +161,7 @@ impl Eviction {
             EvictionStep::None => {}
             _ => return,
         }
-        // The elements of an evicted collection are freed later. Whoever went on meanwhile would
+        // The elements of an evicted collection are freed later. Evicting more before that would
         // evict many times as much as necessary.
         if on.keyspace().has_garbage() || cleanup.have_left_some() {
             self.freed_until = applied.next();
@@ -189,22 +190,23 @@ impl Eviction {
         };
     }
 
-    /// True while writes that grow the data should wait for eviction. If that does not get on, they
-    /// are refused as without it.
+    /// True while writes that grow the data should wait for eviction. If eviction makes no
+    /// progress, they stop waiting and are refused as they would be without eviction.
     fn is_behind(&mut self, on: &Local, writes: &Writes, live_bytes: u64) -> bool {
         let (limit, reserve, now) = (on.memory_limit, reserve(on.memory_limit), on.now());
         // Evicted values stay in memory while a snapshot is made of an older state.
         let held = on.keyspace().engine().stats().held_bytes.saturating_sub(reserve);
         let taken = live_bytes.saturating_add(held).saturating_add(writes.proposed_bytes());
 
-        // Far beyond a limit that was lowered, an entry may go whenever there was progress.
+        // After the limit is lowered, usage may be far above it. An entry may then go whenever
+        // usage has reached a new low.
         let lowest = self.lowest.filter(|(of, _)| *of == limit).unwrap_or((limit, u64::MAX));
         self.lowest = Some(lowest);
         if taken < limit.saturating_add(reserve / 2).max(lowest.1) {
             (self.admits_at, self.behind_since) = (Some(taken), None);
             return false;
         }
-        // Writes wait only while there are some.
+        // Without writes nothing waits, so the timeout must not run.
         if !writes.has_any() {
             self.behind_since = None;
             return false;
@@ -216,7 +218,7 @@ impl Eviction {
         waits
     }
 
-    /// True if writes were refused a moment ago, because eviction did not get on.
+    /// True if writes were refused a moment ago, because eviction made no progress.
     pub(crate) fn has_failed_lately(&self, on: &Local) -> bool {
         self.failed_at.is_some_and(|at| on.now().since(at) < on.settings.patience / 2)
     }
@@ -226,8 +228,9 @@ impl Eviction {
 impl Eviction {
     /// On each tick.
     pub(crate) fn on_tick(&mut self, on: &Local, writes: &mut Writes) {
-        // The leader makes the policy of its own settings that of the cluster, unless the last
-        // leader had the same. So what CONFIG SET has chosen outlasts restarts and elections.
+        // The leader makes the policy in its own settings the cluster's policy, unless the last
+        // leader's settings had the same one. So a policy chosen with CONFIG SET outlasts restarts
+        // and elections.
         if let Some(pairs) = on.keyspace().eviction_to_store(on.settings.eviction_policy) {
             writes.push_setting(on, &mut self.configured_at, CommandId::EvictionSet, &pairs);
         }

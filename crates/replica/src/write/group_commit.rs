@@ -20,7 +20,7 @@ use quorate_env::clock::{Clock, Sleep};
 
 /// The longest that a write waits for others.
 const GATHER_TIME: Duration = Duration::from_millis(3);
-/// One in this many expected clients may be missing.
+/// The wait for answered clients ends when all but one in this many are back.
 const STRAGGLERS: usize = 8;
 /// The most entries that go without waiting, if answered clients never return.
 const UNAWAITED_MAX: u32 = 255;
@@ -31,7 +31,7 @@ pub(crate) struct GroupCommit {
     timer: Option<Sleep>,
     is_over: bool,
     returning: Option<Returning>,
-    /// Entries that will go without a wait for those who were answered.
+    /// How many more entries will go without waiting for answered clients to return.
     unawaited: u32,
     /// The value of `unawaited` after the next wait in vain.
     unawaited_next: u32,
@@ -46,8 +46,8 @@ struct Returning {
 }
 
 impl GroupCommit {
-    /// An entry that was proposed `took` ago is answered. Its clients and the commands that have
-    /// `gathered` will make `expected` commands.
+    /// Notes that an entry was answered, `took` after its proposal. `expected` is the number of
+    /// commands there will be if all its clients write again, including those already gathered.
     pub(crate) fn answered(&mut self, expected: usize, took: Duration, now: Mono) {
         if self.unawaited > 0 {
             self.unawaited -= 1;
@@ -88,7 +88,7 @@ impl GroupCommit {
         !self.is_over
     }
 
-    /// True while those who were answered may come back.
+    /// True while the wait for answered clients to write again has not timed out.
     pub(crate) fn expects_anybody(&self, clock: &dyn Clock) -> bool {
         self.returning.as_ref().is_some_and(|returning| clock.now() < returning.until)
     }

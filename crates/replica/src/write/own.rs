@@ -30,8 +30,8 @@ impl Writes {
         self.push_command(on, waiter, (own_rights(on), 0), id, args.as_args());
     }
 
-    /// A leader makes one of its own settings that of the cluster. `proposed_at` keeps it from
-    /// doing so again while the last write may be on its way.
+    /// On a leader, queues a write that makes one of its own settings the cluster's. `proposed_at`
+    /// prevents a repeat while the last such write may still be on its way.
     pub(crate) fn push_setting(
         &mut self,
         on: &Local,

@@ -112,11 +112,11 @@ pub(crate) type Interposed = (Owner, Arc<Placed>);
 /// Iterates over the placed reads while an entry is applied.
 pub(crate) struct Visit<'a> {
     all: &'a [Interposed],
-    /// Those of the batch whose parts are being applied.
+    /// The placed reads of the batch whose parts are being applied.
     current: Option<(Peekable<Iter<'a, Position>>, Parts<'a>)>,
     /// The last read, if it needs a view.
     wide: Option<&'a [u8]>,
-    /// Writes of it that are applied.
+    /// How many writes of the current batch are applied.
     writes: usize,
 }
 
@@ -142,8 +142,8 @@ impl<'a> Visit<'a> {
         self.writes += 1;
     }
 
-    /// The next read that is here; its arguments are found with [`Visit::args`] until the next
-    /// call.
+    /// The next read that is placed at the current position. [`Visit::args`] finds its arguments
+    /// until the next call.
     pub(crate) fn next(&mut self) -> Result<Option<Part>, EntryError> {
         let Some((places, parts)) = &mut self.current else { return Ok(None) };
         let Some(place) = places.next_if(|place| place.writes <= self.writes) else {
@@ -155,14 +155,15 @@ impl<'a> Visit<'a> {
         Ok(part)
     }
 
-    /// A view of `keyspace` for that read, if it needs one and can have one. It gets none while
-    /// views keep more than `held_bytes_max`: each may keep another version of a large value.
+    /// A view of `keyspace` for the read that `next` last returned, if it needs one and one is
+    /// available. It gets none while views hold more than `held_bytes_max`, because each view may
+    /// hold another version of a large value.
     pub(crate) fn view(&self, keyspace: &Keyspace, held_bytes_max: u64) -> Option<Box<PlacedView>> {
         let part = self.wide.filter(|_| keyspace.engine().stats().held_bytes <= held_bytes_max)?;
         Some(Box::new(PlacedView { view: keyspace.freeze_within()?, part: part.to_vec() }))
     }
 
-    /// The rights under which that read was checked.
+    /// The rights under which the read that `next` last returned was checked.
     pub(crate) fn acl_version(&self) -> AclVersion {
         self.current.as_ref().map_or(AclVersion::IMPLIED, |(_, parts)| parts.acl_version())
     }

@@ -29,7 +29,7 @@ use crate::session::{Load, Pipeline, Waiter};
 use crate::write::batch::Writes;
 use crate::write::own::write_in;
 
-/// How often one step is sent. A change of leaders makes one attempt fail.
+/// The most times that one step is sent. A change of leaders makes one attempt fail.
 const ATTEMPTS_MAX: u32 = 3;
 
 /// A client's command.
@@ -48,7 +48,7 @@ struct Request {
 enum Step {
     Begin,
     Plan,
-    /// The first of the plan's pieces.
+    /// The answer to STAGE.PUT for the first of the plan's remaining pieces.
     Put(Plan),
     Publish(Plan),
 }
@@ -75,8 +75,9 @@ pub(crate) struct Staging {
     build: Option<Box<Build>>,
 }
 
-/// True for a write that is staged, or of whose sources only the disk knows the size. A request
-/// with an idempotency key is not staged: the entry that executes it must store its reply.
+/// True for a write that must be staged, or whose sources must be read from the disk to decide
+/// that. A request with an idempotency key is not staged: the entry that executes it must store its
+/// reply.
 #[inline]
 pub(crate) fn may_be_staged(keyspace: &mut Keyspace, call: &Call<'_>) -> bool {
     let Call { db, spec, args, .. } = *call;
@@ -92,8 +93,8 @@ fn stores_much(keyspace: &Keyspace, db: u8, spec: &'static Spec, args: Args<'_>)
         && keyspace.staged_elements(db, spec, args) > entry::LONG_ARGS as u64
 }
 
-/// The error for a command that is not staged, if its result is too large. Once it is in the log, a
-/// member that is killed for its memory would meet it again at every start.
+/// The error for a command that is not staged, if its result is too large. It must stay out of the
+/// log: a member that ran out of memory applying it would do so again at every restart.
 pub(crate) fn refusal_unstaged(
     on: &Local,
     db: u8,
@@ -192,8 +193,8 @@ impl Staging {
         match (answer, std::mem::replace(&mut build.step, Step::Plan)) {
             (Ok(Reply::Int(object)), Step::Begin) => self.plan(on, build, object.cast_unsigned()),
             (Ok(Reply::Ok), Step::Put(mut plan)) => {
-                // Freeing a large block makes the allocator merge the millions of small ones that
-                // the plan has left in the same arena.
+                // Free the piece off the loop: freeing a large block makes the allocator merge the
+                // millions of small blocks that the plan has left in the same arena.
                 on.free(Box::new(plan.pieces.pop_front()));
                 self.follow_plan(on, writes, build, plan);
             }
@@ -219,7 +220,8 @@ impl Staging {
         error: Error,
     ) {
         let error = match (error, &build.step) {
-            // It must not be repeated: nil would not tell whether the first attempt took effect.
+            // STAGE.PUBLISH must not be repeated: a nil reply would not tell whether the first
+            // attempt took effect.
             (unknown @ Error::Unknown { .. }, Step::Publish(_)) => unknown,
             _ if build.attempts < ATTEMPTS_MAX && on.leader().is_some() => {
                 return self.send_step(on, writes, build);
@@ -295,7 +297,8 @@ impl Staging {
         self.build = Some(build);
     }
 
-    /// By the clock: ends a plan that is of no use any more, and the wait of commands behind it.
+    /// On each tick: gives up a plan whose sources have changed, and executes commands that have
+    /// waited too long without staging.
     pub(crate) fn on_tick(&mut self, on: &mut Local, writes: &mut Writes) {
         let is_useless = |build: &Build| matches!(build.step, Step::Plan) && build.is_outdated(on);
         if self.build.as_deref().is_some_and(is_useless)
@@ -303,7 +306,8 @@ impl Staging {
         {
             build.fall_back(on, writes);
         }
-        // Without a leader, they must not wait for their errors one after the other.
+        // Without a leader, release all waiting commands at once, or each would wait for its error
+        // in turn.
         let (now, is_leaderless) = (on.now(), on.is_leaderless());
         let patience = on.settings.patience.saturating_mul(PATIENCE_TIMES);
         let is_over = |request: &mut Request| is_leaderless || now.since(request.since) > patience;
@@ -347,7 +351,7 @@ impl Build {
         self.object.is_some_and(|at| on.keyspace().has_newer_source(*db, spec, args.as_args(), at))
     }
 
-    /// Executes the command as it is.
+    /// Gives up staging, and executes the command as one entry.
     fn fall_back(self, on: &mut Local, writes: &mut Writes) {
         assert_eq!(self.session.outstanding(), 0, "no STAGE.PUBLISH can still take effect");
         self.give_up(on, writes).push(on, writes);

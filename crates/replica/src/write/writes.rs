@@ -14,7 +14,8 @@ use crate::frames::{Frame, Refusal};
 use crate::local::Local;
 use crate::write::batch::{Batch, Forwarded, Lost, Sent, Writes};
 
-/// Writes that may grow the data get this error first, so that space is left for deletions.
+/// The error for a full disk. Writes that may grow the data get it first, so that space is left for
+/// deletions.
 pub(crate) const FULL: &str = quorate_api::error::DISK_FULL;
 const SILENT: &str = quorate_api::error::LEADER_SILENT;
 const BROKEN: &str = "the way to the leader broke; retry";
@@ -209,8 +210,9 @@ impl Writes {
         let lost = std::iter::from_fn(|| proposed.pop_front_if(|first| first.term < term));
 
         answer_lost(on, lost, &error);
-        // Forwarded batches are still here, and go to the next leader. No later batch was sent
-        // there before (see `insert_sent`), or was applied (see `refuse_overtaken`).
+        // This node still has the batches that it forwarded, and sends them to the next leader.
+        // Their order is safe: no later batch has been sent to that leader (see `insert_sent`) or
+        // applied (see `refuse_overtaken`).
         let mut suspects = Vec::new();
         for (number, sent) in self.take_sent(|sent| sent.term < term) {
             if self.fell_silent_over(on, &sent) && sent.batch.may_harm() {
@@ -222,8 +224,9 @@ impl Writes {
         answer_lost(on, suspects, &Error::not_applied(SILENT));
     }
 
-    /// True if the leader has died or hung while it had this batch. One that hands over sends
-    /// heartbeats to the end, and one that had missed a heartbeat before was not harmed by it.
+    /// True if the leader died or hung while it had this batch. A leader that hands over does not
+    /// count, because it sends heartbeats to the end. Nor does a leader that had already missed a
+    /// heartbeat when the batch was sent: the batch was not the cause.
     fn fell_silent_over(&self, on: &Local, sent: &Sent) -> bool {
         let pace = on.settings.pace;
         self.heard_at.get(&sent.leader).is_some_and(|at| {
@@ -250,7 +253,7 @@ impl Writes {
         let now = on.now();
         let brief = on.patience();
         let mut lost = Vec::new();
-        // Behind a script they wait for longer: see `refuse_if_busy`.
+        // Writes that wait behind a script don't time out here: `refuse_if_busy` limits their wait.
 
         while !is_trying && self.oldest().is_some_and(|since| now.since(since) > brief) {
             lost.extend(self.pop());

@@ -92,7 +92,8 @@ impl<H: Host> Session<'_, H> {
             let callbacks = vm.callbacks(callee, code, call)?;
             let callback =
                 callbacks.raw_get::<Option<Function>>(vm.lua.create_string(callee.name)?)?;
-            // The library may choose its functions by the version that `redis` tells it.
+            // The function may be missing: a library can register different functions depending on
+            // the version that `redis` reports.
             let callback = callback.ok_or_else(|| Failed::Reply(functions::not_found()))?;
             let name = || String::from_utf8_lossy(callee.name).into_owned();
             vm.execute(name, [&vm.sandbox.call, &callback, call], keys, args)
@@ -122,7 +123,8 @@ impl Vm {
         Ok(Library { name, sha, code: code.clone(), functions })
     }
 
-    /// What the top level registers, if it ends in time.
+    /// Runs the top level and returns the functions that it registers. Fails if it takes more than
+    /// `LOAD_STEPS_MAX`.
     fn definitions(&self, chunk: &Function, call: &Function) -> Result<Vec<Definition>, Failed> {
         let meter = &self.run.meter;
         self.run.registered.replace(Some(Registered::default()));
@@ -167,7 +169,8 @@ impl Vm {
         self.callbacks_of(value, call)
     }
 
-    /// The same, from what is kept of the library.
+    /// The callbacks of a cached library: the `kept` table itself, or the result of running the
+    /// `kept` chunk again.
     fn callbacks_of(&self, kept: Value, call: &Function) -> Result<Table, Failed> {
         match kept {
             Value::Table(callbacks) => Ok(callbacks),
@@ -204,16 +207,18 @@ impl Vm {
     fn chunk(&self, compiled: &Compiled) -> mlua::Result<Function> {
         let (lua, meter) = (&self.lua, &self.run.meter);
         meter.charge(lua, BYTECODE_STEPS * compiled.bytecode.len())?;
-        // Lua trusts bytecode. This has come from its own compiler, in this process.
+        // Lua does not verify bytecode. This bytecode is safe, because Lua's own compiler made it
+        // in this process.
         let read = || lua.load(&compiled.bytecode).set_mode(ChunkMode::Binary).into_function();
         let chunk = limited(lua, meter.limit_bytes.get(), read)?;
         meter.charge(lua, 0)?;
-        // The size of the whole library would make each of its instructions count as hundreds.
+        // Bound the largest value by the longest constant. With the size of the whole library as
+        // the bound, each instruction would be charged as hundreds.
         meter.largest_bytes.set(compiled.findings.constant_bytes);
         Ok(chunk)
     }
 
-    /// Returns the callbacks that it has registered, by their names.
+    /// Runs the top level of a library, and returns the callbacks that it has registered, by name.
     fn run_top_level(&self, chunk: &Function, call: &Function) -> Result<Table, Failed> {
         let is_load = self.run.registered.borrow().is_some();
         let load = || self.sandbox.load.call((chunk, call, is_load));

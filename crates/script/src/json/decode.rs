@@ -39,7 +39,7 @@ enum Token {
 }
 
 impl Token {
-    /// As errors call it.
+    /// The token's name in error messages.
     fn name(&self) -> &'static str {
         match self {
             Self::ObjectBegin => "T_OBJ_BEGIN",

@@ -229,7 +229,7 @@ enum Open {
         position: u64,
         length: u64,
     },
-    /// With the key that was written last.
+    /// An object, with the key that was written last.
     Object {
         table: Table,
         key: Value,

@@ -30,7 +30,7 @@ pub(crate) enum Landing {
     State(Box<(PieceReader, Loading)>),
 }
 
-/// A file that is removed unless it gets its name.
+/// A temporary file that is removed on drop, unless it has been published under its final name.
 pub(crate) struct Temporary {
     store: SnapshotStore,
     path: PathBuf,
@@ -72,7 +72,7 @@ impl Sink for Landing {
 }
 
 impl Site {
-    /// For a first piece.
+    /// Creates the destination of a transfer when its first piece arrives.
     pub(super) fn open(&self) -> Result<Landing, NotTaken> {
         let Self { store, factory, engine_dir, is_durable } = self;
         if *is_durable {
@@ -103,8 +103,9 @@ impl Site {
         Ok(loading.finish(&reader)?)
     }
 
-    /// After the last piece: checks that this is the state at `index`, and makes it durable, as a
-    /// file with its name or as a sealed state. One in memory may take `memory_max` bytes.
+    /// After the last piece: checks that this is the state at `index`, and makes it durable by
+    /// publishing the file or sealing the engine. A state that is loaded into memory may take at
+    /// most `memory_max` bytes.
     pub(super) fn finish(
         &self,
         landing: Landing,
