@@ -37,7 +37,7 @@ impl From<Refusal> for Stop {
     }
 }
 
-/// Carries out a write; `None` for a command that is none.
+/// Executes a write of versioned keys; `None` for any other command.
 pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     let command: fn(&mut Writer<'_>, Args<'_>) -> Outcome = match id {
         Id::VkvPut => |writer, args| txn::put(writer, &parse::put(args)?),
@@ -76,7 +76,7 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
     })
 }
 
-/// Carries out a read; `None` for a command that is none.
+/// Executes a read of versioned keys; `None` for any other command.
 pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     let command: &dyn Fn(&View<'_>) -> Outcome = match id {
         Id::VkvRange => &|view| Ok(range::read(view, &parse::range(args)?)?.into_reply()),

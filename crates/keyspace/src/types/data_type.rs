@@ -21,17 +21,19 @@ type FamilyRead = fn(&Reading<'_>, CommandId, Args<'_>) -> Option<Outcome>;
 
 /// One type. No field has a default, so a new type can't be forgotten by a generic command.
 pub(crate) struct DataType {
-    /// Runs the reads of the type's family, among them [`Kind::length_command`]. `None` if the
-    /// length is that of the payload.
+    /// Runs the read commands of this type, including [`Kind::length_command`]. `None` if a value's
+    /// length is simply the length of its payload.
     pub(crate) read: Option<FamilyRead>,
     /// What OBJECT ENCODING answers.
     pub(crate) encoding: fn(&Record<'_>) -> &'static str,
-    /// The records that a large value with this object id has besides those of its elements.
+    /// The records, other than its elements, that a large value with this object id has.
     pub(crate) records_beside: fn(&dyn Reader, &Record<'_>, u64) -> Read<Tags>,
-    /// The reply of KV.CONTENT, from which DUMP is made. A new type answers as a stream does.
+    /// Builds the reply of KV.CONTENT, from which DUMP is made. A new type should answer in the
+    /// same form as a stream.
     pub(crate) content: fn(&Reading<'_>, &Record<'_>) -> Outcome,
     pub(crate) rdb: rdb::Kind,
-    /// The number of elements in an RDB file; `None` if only its pieces can tell their outline.
+    /// The number of elements that the value has in an RDB file; `None` if its outline is known
+    /// only after reading its pieces.
     pub(crate) rdb_elements: fn(&dyn Reader, &Record<'_>) -> Read<Option<u64>>,
     /// The next piece, which may be empty; `None` after the last.
     pub(crate) next_piece: fn(&mut Cursor, &dyn Reader, &Record<'_>) -> Read<Option<Piece>>,
@@ -57,8 +59,8 @@ impl DataType {
     }
 }
 
-/// What STRLEN, HLEN and their like answer for `key`, or `None` if that is the length of its
-/// payload. It counts as no hit.
+/// The reply of STRLEN, HLEN or the like for `key`, or `None` if the length is simply that of the
+/// payload. The lookup does not count as a keyspace hit.
 pub(crate) fn length(on: &Reading<'_>, kind: Kind, key: &[u8]) -> Option<Outcome> {
     let read = DataType::of(kind).read?;
     let (args, hits) = (OwnedArgs::new([&b""[..], key]), on.met.hits.get());

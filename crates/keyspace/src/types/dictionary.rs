@@ -66,14 +66,14 @@ impl Spread {
         decoded.ok_or_else(|| damaged("large collection"))
     }
 
-    /// The record of the element called `name`.
+    /// The key of the record of the element called `name`.
     pub(crate) fn key(&self, name: &[u8]) -> KeyBuf {
         let mut key = self.from(hash(name));
         key.push(name);
         key
     }
 
-    /// The key from which on elements have names with this hash.
+    /// The key prefix of the elements whose names have this hash.
     pub(super) fn from(&self, hash: u32) -> KeyBuf {
         let mut key = space::sub(self.object, &[BY_NAME]);
         key.push(&hash.to_be_bytes());
@@ -86,7 +86,8 @@ impl Spread {
         hash.checked_add(1).map_or_else(end, |next| self.from(next))
     }
 
-    /// The element after `before` others, among those whose names have hashes in this range.
+    /// Skips `before` elements and returns the next, among those whose name hashes are in this
+    /// range.
     pub(crate) fn nth(
         &self,
         reader: &dyn Reader,
@@ -203,8 +204,8 @@ impl<'a> Dictionary<'a> {
         take: &mut dyn FnMut(&[u8], &Found<'_>),
     ) -> Result<u64, EngineError> {
         let Form::Spread(spread) = &self.form else {
-            // Few elements are returned all at once. A cursor would not be valid any more after
-            // they have moved to records of their own.
+            // A packed collection is returned all at once. A cursor into it would become invalid if
+            // the elements moved to records of their own.
             self.visit(&mut |name, value| {
                 take(name, value);
                 ControlFlow::Continue(())
@@ -238,5 +239,5 @@ pub(crate) fn reply(value: &Found<'_>, copies: &Copies) -> Reply {
     Reply::Bulk(copies.keep(value))
 }
 
-/// A name and its value, in a form that stays valid.
+/// An owned copy of an element's name and value.
 pub(crate) type Element = (Vec<u8>, Bytes);

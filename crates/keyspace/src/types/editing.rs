@@ -32,7 +32,8 @@ pub(crate) struct Editing<'k> {
     head: Head,
     pub(super) form: Form,
     changed: bool,
-    /// Fields of this hash were removed because their time had come.
+    /// True if the command has removed expired fields from this hash. Closing then emits
+    /// `hexpired`.
     has_lost_fields: bool,
 }
 
@@ -43,8 +44,8 @@ pub(super) enum Form {
 }
 
 impl<'k> Editing<'k> {
-    /// The collection at `key`, which must have this type. It is empty if there is none, and the
-    /// WRONGTYPE error for another type.
+    /// Opens the collection at `key`. A missing key gives an empty collection, and a key of another
+    /// type gives the WRONGTYPE error.
     pub(crate) fn open(on: &mut Applying<'_>, key: &'k [u8], kind: Kind) -> Result<Self, Stop> {
         let place = on.place(key);
         let mut bytes = on.store.take_elements();
@@ -70,7 +71,7 @@ impl<'k> Editing<'k> {
         Self::with(on, place, old, kind, Vec::new())
     }
 
-    /// The same, with this memory for its elements.
+    /// Like `new`, but reuses the buffer `bytes` for the elements.
     fn with(
         on: &Applying<'_>,
         place: Place<'k>,
@@ -110,7 +111,7 @@ impl<'k> Editing<'k> {
         self.head.fields_expire_ms
     }
 
-    /// Changes that time.
+    /// Sets when the first field of this hash expires.
     pub(crate) fn fields_expire_at(&mut self, expire_ms: Option<u64>) {
         self.head.fields_expire_ms = expire_ms;
         self.changed = true;
@@ -167,8 +168,8 @@ impl<'k> Editing<'k> {
         }
     }
 
-    /// A hint for a command with many elements that has come to its `nth`. `names` are those from
-    /// there on.
+    /// Every few elements, tells the engine which records the command will read next. The command
+    /// has reached its `nth` element, and `names` are the elements from there on.
     #[inline]
     pub(crate) fn expect(
         &self,
@@ -246,8 +247,9 @@ impl<'k> Editing<'k> {
         Ok(true)
     }
 
-    /// Adds members with different names to an empty collection; `value` is made of their scores.
-    /// Few keep their order. Many are written in the order of their records, which is much faster.
+    /// Adds members with distinct names to an empty collection; `value` turns a score into a value.
+    /// A small collection keeps the members' order. A large one is written in the order of its
+    /// records, which is much faster.
     pub(crate) fn fill<V: AsRef<[u8]>>(
         &mut self,
         on: &mut Applying<'_>,
@@ -300,7 +302,7 @@ impl<'k> Editing<'k> {
         Ok(true)
     }
 
-    /// The same for an element that has just been found.
+    /// Like `remove`, but skips the lookup: the caller has just found the element.
     pub(crate) fn remove_found(
         &mut self,
         on: &mut Applying<'_>,
@@ -313,8 +315,8 @@ impl<'k> Editing<'k> {
         Ok(())
     }
 
-    /// Moves the elements to records of their own if they would not fit into one record any more:
-    /// with one more element, or with one that replaces `freed` bytes.
+    /// Moves the elements to records of their own if writing `name` and `value` would overfill the
+    /// key's record. The write adds `added` elements and replaces `freed` bytes.
     fn make_space(
         &mut self,
         on: &mut Applying<'_>,
@@ -347,7 +349,8 @@ impl<'k> Editing<'k> {
         Ok(spread)
     }
 
-    /// Notes the size of a new element.
+    /// Marks the collection as changed by an element of `bytes` bytes. If Redis would now give up
+    /// its compact form, the encoding changes too.
     pub(super) fn note_size(&mut self, bytes: usize) {
         self.changed = true;
         if bytes > COMPACT_BYTES_MAX || self.len() > compact_elements_max(&self.head) {
@@ -361,14 +364,14 @@ impl<'k> Editing<'k> {
         self.close_with(on, &[])
     }
 
-    /// The same, with `event` if anything has changed.
+    /// Like `close`, and emits `event` if anything has changed.
     #[inline]
     pub(crate) fn close_as(self, on: &mut Applying<'_>, event: Event) -> Result<(), EngineError> {
         self.close_with(on, &[Some(event)])
     }
 
-    /// The same for a new collection that is the result of the command `id`. An empty result only
-    /// deletes the old key.
+    /// Like `close`, for a new collection that is the result of the command `id`. An empty result
+    /// only deletes the old key.
     pub(crate) fn close_result(
         self,
         on: &mut Applying<'_>,
@@ -384,7 +387,7 @@ impl<'k> Editing<'k> {
         Ok(())
     }
 
-    /// The same, with those of `events` that are given.
+    /// Like `close`, and emits each of `events` that is `Some` if anything has changed.
     pub(crate) fn close_with(
         self,
         on: &mut Applying<'_>,

@@ -1,7 +1,7 @@
 //! The members of a result while it is computed, each with a score.
 //!
-//! They are in two allocations. One for each member would take twice the memory, and the allocator
-//! could not give it back to the system afterwards.
+//! All members share two allocations. One allocation per member would take twice the memory, and
+//! the allocator could not give it back to the system afterwards.
 
 use quorate_api::{ErrorCode, Reply};
 
@@ -50,19 +50,20 @@ impl Applying<'_> {
 }
 
 impl Reading<'_> {
-    /// No members yet. The reply that is made of them takes the larger part of the memory.
+    /// Space for the members of a result. It gets only part of the reply's budget, because the
+    /// reply that is built from them takes more memory than they do.
     pub(crate) fn gather(&self) -> Gathered {
         Gathered::within(self.budgeted.reply_bytes() / 3)
     }
 }
 
 impl Gathered {
-    /// No members. Beyond `bytes_max`, more are dropped and [`Gathered::whole`] fails.
+    /// An empty result. Members beyond `bytes_max` are dropped, and then [`Gathered::whole`] fails.
     pub(crate) fn within(bytes_max: usize) -> Self {
         Self { names: Vec::new(), members: Vec::new(), bytes_max, is_over: false, different: 0 }
     }
 
-    /// Itself, if no member was dropped.
+    /// Returns the result, or the OOM error if any member was dropped.
     pub(crate) fn whole(self) -> Result<Self, Stop> {
         if self.is_over { Err(too_large().into()) } else { Ok(self) }
     }
@@ -87,8 +88,8 @@ impl Gathered {
         self.members.iter().map(|member| (member.name(&self.names), member.score))
     }
 
-    /// A set of a union is added. Unites from time to time, so that the memory follows the size of
-    /// the result and not the number of sets.
+    /// Call this after adding each set of a union. It merges duplicates from time to time, so that
+    /// memory grows with the size of the result and not with the number of sets.
     pub(crate) fn end_set(&mut self, join: impl Fn(f64, f64) -> f64) {
         if self.different == 0 {
             self.different = self.len();
@@ -97,8 +98,8 @@ impl Gathered {
         }
     }
 
-    /// Makes one member of those with the same name, at the place of the first. `join` gets their
-    /// scores in the order in which they were added, because sums of doubles depend on it.
+    /// Merges members with the same name into the first of them. `join` gets their scores in the
+    /// order in which they were added, because sums of doubles depend on the order.
     pub(crate) fn unite(&mut self, join: impl Fn(f64, f64) -> f64) {
         if self.len() == self.different {
             return;

@@ -1,4 +1,4 @@
-//! How many different elements there were, about: PFADD, PFCOUNT, PFMERGE.
+//! Approximate counts of distinct elements: PFADD, PFCOUNT, PFMERGE.
 //!
 //! A sketch is a string in Redis' own form, so that it can be dumped there and restored here.
 
@@ -21,7 +21,7 @@ use crate::store::Place;
 use crate::store::event::Event;
 use sketch::{Registers, Sketch};
 
-/// Going through the registers of a sketch takes as long as reading so many records.
+/// Merging the registers of one sketch takes about as long as reading this many records.
 const MERGE_RECORDS: u64 = 56;
 
 /// Carries out a write; `None` for a command that is not about sketches.
@@ -38,7 +38,7 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> 
     (id == Id::Pfcount).then(|| pfcount(on, args))
 }
 
-/// The sketch that a string is, or the error for what is none.
+/// Parses a string as a sketch, or returns the WRONGTYPE error if it is not one.
 fn sketch<'a>(record: &'a Record<'_>) -> Result<Sketch<'a>, Stop> {
     let refusal = "Key is not a valid HyperLogLog string value.";
     Sketch::parse(record.payload())
@@ -73,7 +73,7 @@ fn pfadd(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     Ok(Reply::Int(1))
 }
 
-/// The keys behind the command's name. To see one again tells nothing new, and takes as long.
+/// The command's keys, without repeats. Merging a sketch again would cost time and change nothing.
 fn distinct(args: Args<'_>) -> impl Iterator<Item = &[u8]> {
     let mut seen = BTreeSet::new();
     args.iter_from(1).filter(move |key| seen.insert(*key))

@@ -84,7 +84,7 @@ fn negatable(text: &[u8]) -> Result<i64, Stop> {
     Ok(number)
 }
 
-/// The place of an index, which may count from the end, if there is such an element.
+/// Turns an index, which counts from the end if negative, into a place; `None` if out of range.
 fn place_of(index: i64, count: u64) -> Option<u64> {
     let place = match u64::try_from(index) {
         Ok(place) => place,

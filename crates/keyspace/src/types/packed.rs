@@ -16,7 +16,8 @@ use crate::layout::space::damaged;
 
 /// If a collection has more elements, they have records of their own.
 pub(crate) const ELEMENTS_MAX: usize = 128;
-/// The same if it has more bytes. This is also the largest value that can be overwritten in place.
+/// If a collection has more bytes, its elements have records of their own. This is also the largest
+/// value that can be overwritten in place.
 pub(crate) const BYTES_MAX: usize = COPY_BYTES_MAX;
 
 /// From this length on, two bytes are needed. The second one has the higher bits.
@@ -38,7 +39,7 @@ impl Element<'_> {
     }
 }
 
-/// How many bytes another element needs.
+/// How many bytes an element with this name and value takes when packed.
 pub(crate) fn weight(name: &[u8], value: &[u8]) -> usize {
     let prefix = |bytes: &[u8]| if bytes.len() < LONG { 1 } else { 2 };
     prefix(name) + name.len() + prefix(value) + value.len()

@@ -20,7 +20,7 @@ pub(crate) struct Cursor {
     pub(super) now_ms: u64,
 }
 
-/// The outline of a value, if the record of its key tells it.
+/// The outline of a value; `None` if it is known only after reading the value's pieces.
 pub(crate) fn outline(
     reader: &dyn Reader,
     record: &Record<'_>,
@@ -42,7 +42,7 @@ impl Cursor {
     ) -> Result<Option<Piece>, EngineError> {
         while !self.is_over {
             match (DataType::of(record.kind()).next_piece)(self, reader, record)? {
-                // The counters of a stream are a piece without elements.
+                // Skip empty pieces, except a stream's counters, which never have elements.
                 Some(piece) if piece.elements() == 0 && !matches!(piece, Piece::Counters(_)) => {}
                 piece => return Ok(piece),
             }

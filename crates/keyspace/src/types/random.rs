@@ -1,10 +1,11 @@
-//! HRANDFIELD, ZRANDMEMBER, SPOP and similar commands: elements of a collection, each with the same
-//! chance.
+//! Picks elements of a collection uniformly at random, for HRANDFIELD, ZRANDMEMBER, SPOP and
+//! similar commands.
 //!
-//! In a large collection a range of hashes (a "window") is chosen, and a place in it, as if each
-//! window had more elements than most have. If there is no element at that place, both are chosen
-//! again. Windows begin anywhere, so each element is in equally many. It loses a chance only where
-//! a window has more elements before it than places: that shifts about a thousandth of all chances.
+//! In a large collection, a draw picks a range of hashes (a "window") and a place in it. A window
+//! has more places than most windows have elements. If the place is empty, both are picked again.
+//! Windows begin anywhere, so each element is in equally many. The only bias comes from windows
+//! with more elements than places, whose last elements can't be picked. That shifts about a
+//! thousandth of the total probability.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -20,8 +21,8 @@ use crate::context::stop::Stop;
 use crate::store::chance::Chance;
 use crate::store::hint::EXPECTED_MAX;
 
-/// How many elements a window has on average. With smaller windows more places must be empty; with
-/// larger ones an engine passes more elements.
+/// How many elements a window has on average. Smaller windows need a larger share of empty places;
+/// larger ones make the engine skip more elements.
 const WINDOW_ELEMENTS: u64 = 64;
 /// The number of places in a window: two standard deviations above the average.
 const WINDOW_PLACES: u64 = 80;
@@ -30,19 +31,21 @@ const FEW: u64 = 256;
 /// After this many places without an element, somebody has probably chosen names with similar
 /// hashes. Then one is chosen by going through all elements.
 const TRIES_MAX: usize = 64;
-/// The cost of choosing one element, measured in elements that are passed.
+/// The cost of drawing one element, in elements that a scan passes in the same time.
 const DRAW_COST: u64 = 128;
-/// The most elements that may be requested if they may be repeated, because the reply has them all.
+/// The most elements that a command may request when repeats are allowed. The limit is needed
+/// because the reply holds them all.
 pub(crate) const REPEATED_MAX: u64 = 1 << 20;
 
 impl Reading<'_> {
-    /// Counts the elements that a command is about to draw from `there`: up to `count` different
-    /// ones, or as many as a negative one says. Drawing need not read a record for each.
+    /// Charges the read's budget for drawing from a collection of `there` elements: up to `count`
+    /// distinct ones, or that many with repeats if `count` is negative. Counting reads would not be
+    /// enough, because a draw need not read a record.
     pub(crate) fn draw(&self, count: Option<i64>, there: u64) -> Result<(), EngineError> {
-        // An element, a copy of a short name, and two replies.
+        // The memory per drawn element: the element, a copy of a short name, and two replies.
         const DRAWN_BYTES: usize = 192;
         let count = match count.unwrap_or(1) {
-            // More are an error.
+            // A larger count is refused later, so it is not charged.
             repeated @ ..0 => repeated.unsigned_abs().min(REPEATED_MAX),
             different => different.unsigned_abs().min(there),
         };
@@ -92,19 +95,21 @@ fn draws(count: u64, chance: &mut Chance) -> impl Iterator<Item = ([u32; 2], u64
     let bound = |hash: u64| u32::try_from(hash).unwrap_or(u32::MAX);
     let tries = if count <= FEW { 0 } else { TRIES_MAX };
     (0..tries).map(move |_| {
-        // Windows reach beyond both ends, or the elements there would be in fewer of them.
+        // Windows may extend past both ends of the hash range. Otherwise elements near the ends
+        // would be in fewer windows, and be drawn less often.
         let last = chance.below(hashes + width - 1);
         ([bound(last.saturating_sub(width - 1)), bound(last)], chance.below(WINDOW_PLACES))
     })
 }
 
-/// Gives a hint about [`one`], for each of these collections with its generator.
+/// Tells the engine which records [`one`] will probably read from each of these collections, given
+/// the random generator that it will use.
 pub(crate) fn expect(reader: &dyn Reader, upcoming: impl Iterator<Item = (Spread, Chance)>) {
     let mut places = Vec::with_capacity(3 * EXPECTED_MAX);
     for (spread, mut chance) in upcoming {
         for ([first, _], before) in draws(spread.count, &mut chance) {
             places.push((spread.from(first), usize::try_from(before).unwrap_or_default()));
-            // Most windows have an element at such a place, and then no other one is tried.
+            // Most windows have an element at a place this low, so later tries are unlikely.
             if before < WINDOW_ELEMENTS {
                 break;
             }
@@ -164,8 +169,8 @@ pub(crate) fn repeated(
     among(different(of, all, chance)?, -count, chance)
 }
 
-/// `count` different elements of these, or, if `count` is negative, that many, each chosen from all
-/// of them.
+/// Draws `count` distinct elements from `elements`. A negative `count` draws that many elements and
+/// allows repeats.
 pub(crate) fn among(
     mut elements: Vec<Element>,
     count: i64,
@@ -189,8 +194,8 @@ pub(crate) fn among(
     within_a_reply((0..wanted).filter_map(|_| nth(chance.below(elements.len() as u64))).map(Ok))
 }
 
-/// Collects repeated elements. Each has a copy of its name, so a small collection could otherwise
-/// fill the memory of every replica.
+/// Collects drawn elements, and fails if their names exceed the limit of a reply. Each repeat
+/// copies its name, so even a small collection could otherwise fill the memory of every replica.
 fn within_a_reply(
     drawn: impl Iterator<Item = Result<Element, EngineError>>,
 ) -> Result<Vec<Element>, Stop> {

@@ -26,7 +26,7 @@ pub(crate) struct Target<'k> {
     pub(crate) expire_ms: Option<u64>,
 }
 
-/// A type, and the elements after it.
+/// The arguments that name a value's type and list its elements.
 #[derive(Clone, Copy)]
 pub(crate) struct Elements<'a> {
     pub(crate) kind: Kind,
@@ -36,7 +36,8 @@ pub(crate) struct Elements<'a> {
 }
 
 impl<'a> Elements<'a> {
-    /// The type is at `at`. Strings are restored by SET.
+    /// Parses the type name in argument `at`; `None` for an unknown type, and for a string, which
+    /// is restored by SET.
     pub(crate) fn of(args: Args<'a>, at: usize) -> Option<Self> {
         let has_times = args.at(at) == HASH_TIMES;
         let is_named = |kind: &Kind| *kind != Kind::String && kind.name().as_bytes() == args.at(at);

@@ -82,12 +82,12 @@ pub(crate) fn reach(reader: &dyn Reader, record: &Record<'_>, args: Args<'_>) ->
         let set = Dictionary::of(reader, record)?;
         Ok::<_, Stop>(change::source(args)?.slice(&set)?.reach(&set)?)
     };
-    // What is wrong with it is answered when it is applied.
+    // Ignore errors here: they are reported when the command is applied.
     reach().unwrap_or_default()
 }
 
-/// The records in the order of a large set that a command will probably remove and add for its
-/// last member, whose record by name has the value `old`.
+/// The keys of the two order records of a large set that a command will probably remove and add for
+/// its last member. `old` is the value of that member's record by name.
 pub(crate) fn places(
     set: &Spread,
     id: Id,

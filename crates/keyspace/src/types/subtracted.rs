@@ -1,7 +1,7 @@
 //! The sets that SDIFF and ZDIFF subtract from their first one.
 //!
-//! To look each member up in each of many small sets would cost the product of both numbers. So the
-//! small sets are read once, and the hashes of their members tell where a lookup is worth it.
+//! Looking each member up in each of many small sets would cost members times sets. So the small
+//! sets are read once, and the hashes of their members tell where a lookup is worth it.
 
 use std::ops::ControlFlow;
 
@@ -9,7 +9,7 @@ use quorate_engine::EngineError;
 
 use super::dictionary::{Dictionary, hash};
 
-/// With no more sets than this, lookups are as cheap.
+/// Up to this many sets, plain lookups are as cheap as collecting hashes.
 const FEW_SETS: usize = 2;
 /// The most hashes that are kept. Members are looked up in the sets that don't fit.
 const HASHES_MAX: u64 = 1 << 20;
@@ -22,7 +22,7 @@ pub(crate) struct Subtracted<'a> {
 }
 
 impl<'a> Subtracted<'a> {
-    /// `sets`, which will be asked about `questions` members.
+    /// Prepares `sets` for looking up `questions` members.
     pub(crate) fn new(sets: Vec<&'a Dictionary<'a>>, questions: u64) -> Result<Self, EngineError> {
         let (mut searched, mut hashes) = (Vec::new(), Vec::new());
         if sets.len() <= FEW_SETS {

@@ -1,5 +1,5 @@
-//! The alarms that operators have raised through etcd's API. While there is one, the versioned keys
-//! take nothing that adds data.
+//! The alarms that operators have raised through etcd's API. While any is raised, writes that add
+//! data to the versioned keys are refused.
 //!
 //! ```text
 //! [01][33] -> member u64 ...
@@ -13,7 +13,7 @@ use crate::context::number;
 use crate::context::stop::Outcome;
 use crate::layout::system_space;
 
-/// The alarm of a member stays when the member is removed.
+/// The limit is above `MEMBERS_MAX`, because an alarm stays when its member is removed.
 const ALARMS_MAX: usize = 2 * MEMBERS_MAX;
 
 /// The members that the stored record names.

@@ -1,7 +1,7 @@
 //! Exact counts of ranges without walking them. Kubernetes needs one with every page of a list.
 //!
-//! The engine counts the present, and the changes since then correct that for an old revision. A
-//! count at a revision never changes, so each node remembers its latest ones.
+//! The engine counts the present keys. For an old revision, that count is corrected by the changes
+//! since then. A count at a revision never changes, so each node remembers its latest counts.
 
 use std::ops::ControlFlow;
 
@@ -19,7 +19,8 @@ impl View<'_> {
     /// How many keys `span` has at `revision`.
     pub(super) fn count(&self, span: &Span, revision: i64) -> Result<i64, Stop> {
         let Some(counts) = self.counts else {
-            // The changes of the command under way are not in the history yet.
+            // Within an entry, the current command's changes are not in the history yet. So the
+            // history can't correct the present count, and an old revision is walked instead.
             return if revision == self.state.revision {
                 self.count_present(span)
             } else {
@@ -48,7 +49,8 @@ impl View<'_> {
                 return Ok(Some(page.keys - passed));
             }
         }
-        // A lane may read an older state than the one in which a count was taken.
+        // A lane may read an older state than the one in which a count was taken, so use only
+        // counts at revisions that this state has.
         let known =
             counts.other_revision(span, revision, [self.state.compacted, self.state.revision]);
         let is_near = |known: &Count| (known.revision - revision).abs() <= known.keys / WALK_COST;
@@ -59,7 +61,8 @@ impl View<'_> {
     fn count_anew(&self, span: &Span, revision: i64) -> Result<i64, Stop> {
         let present = self.count_present(span)?;
         let changes = self.state.revision - revision;
-        // A small range is not worth a long history. It may have been large then, however.
+        // If the range has fewer keys than there are changes to read, walking it is cheaper. The
+        // walk is bounded, because the range may have been large at `revision`.
         if present < changes {
             let walked = self.count_by_walking(span.clone(), revision, changes)?;
             if walked < changes {

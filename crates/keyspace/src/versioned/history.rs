@@ -14,8 +14,8 @@ use crate::context::stop::{Outcome, Stop};
 use crate::layout::space::damaged;
 use crate::store::Store;
 
-/// VKV.CHANGES begins no further revision after looking at so many changes, or keeping so many
-/// bytes. That fits into the budget of a read on the loop.
+/// VKV.CHANGES starts no further revision once it has looked at this many changes, or has kept
+/// `KEPT_BYTES_MAX` bytes. These limits fit the budget of a read on the loop.
 const LOOKED_AT_MAX: usize = 512;
 const KEPT_BYTES_MAX: usize = 1024 * 1024;
 /// The changes that one VKV.HISTORY looks at.
@@ -75,7 +75,7 @@ fn event(
     Ok(Event { kind, kv, prev_kv })
 }
 
-/// `key` before `revision`, which has changed it.
+/// The state of `key` just before `revision` changed it; `None` if it did not exist.
 fn replaced(view: &View<'_>, key: &[u8], revision: i64) -> Result<Option<KeyValue>, EngineError> {
     let record = view.reader.get(layout::past(key, revision).as_slice())?;
     let record = record.ok_or_else(|| damaged("history of a key"))?;
@@ -94,8 +94,9 @@ pub(super) fn compact(writer: &mut Writer<'_>, Compact { revision }: Compact) ->
     Ok(Header { revision: writer.state.revision }.into_reply())
 }
 
-/// VKV.FORGET: a compaction that also gives up the changes of `revision`. After one large deletion
-/// in a full store nothing else frees memory, because no put can make a later revision.
+/// VKV.FORGET: a compaction that also drops the changes of `revision` itself. After one large
+/// deletion in a full store, this is the only way to free memory, because no put can succeed and
+/// create a later revision to compact to.
 pub(super) fn forget(writer: &mut Writer<'_>, Compact { revision }: Compact) -> Outcome {
     if revision > writer.state.revision {
         return Err(Refusal::FutureRevision.into());
@@ -104,16 +105,17 @@ pub(super) fn forget(writer: &mut Writer<'_>, Compact { revision }: Compact) -> 
     Ok(Header { revision: writer.state.revision }.into_reply())
 }
 
-/// VKV.HISTORY `timestamp` `bytes`: the revision to compact to. It is the one that was current at
-/// that time, or a later one if at least so many bytes must go. A revision that was made long ago
-/// may have been current until now, and clients still list or resume at it.
+/// VKV.HISTORY `timestamp` `bytes`: the revision to compact to. That is the revision that was
+/// current at `timestamp`, or a later one if needed to free `bytes`. Age alone is not enough: a
+/// revision made long ago may have been current until now, and clients still list or resume at it.
 ///
-/// It looks at a bounded part, so it may have to be repeated.
+/// One call looks at a limited number of changes, so it may have to be repeated.
 pub(super) fn oldest(view: &View<'_>, args: Args<'_>) -> Outcome {
     let numbers = number::parse_u64(args.at(1)).zip(number::parse_u64(args.at(2)));
     let (before_ms, bytes) = numbers.ok_or_else(Reply::not_an_integer)?;
     let (mut target, mut freed, mut looked_at) = (view.state.compacted.max(0), 0, 0);
-    // The changes of the compacted revision matter only for their bytes, and may be very many.
+    // Skip the changes of the compacted revision unless bytes must be freed: they matter only for
+    // their size, and there may be very many.
     let (first, current) = (target + i64::from(bytes == 0), view.state.revision);
     let [from, to] = [first, current + 1].map(|revision| layout::change(revision, 0));
     visit(view.reader, [from.as_slice(), to.as_slice()], Order::Ascending, &mut |key, record| {

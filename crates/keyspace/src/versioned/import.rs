@@ -1,5 +1,5 @@
-//! VKV.IMPORT: takes the keys of another cluster with their revisions. All other commands are
-//! refused meanwhile, so nobody sees a half of them, and the lease clock stands still.
+//! VKV.IMPORT: loads the keys of another cluster with their revisions. All other commands are
+//! refused meanwhile, so nobody sees a partial import, and the lease clock stands still.
 
 use std::collections::BTreeSet;
 
@@ -15,9 +15,9 @@ use crate::context::stop::{Outcome, Stop};
 use crate::layout::space::{DEADLINES, KeyBuf, LEASE_KEYS, LEASES, PRESENT};
 use crate::store::first_keys;
 
-/// Records that are in hand at a time while an import is discarded.
+/// The most records held in memory at a time while an import is discarded.
 const DISCARDED_MAX: usize = 4096;
-/// Leaves room for all revisions that can follow.
+/// The highest revision that can be imported. It leaves room for all revisions that can follow.
 const REVISION_MAX: i64 = 1 << 62;
 
 /// Executes a step.
@@ -43,7 +43,8 @@ fn begin(writer: &mut Writer<'_>, revision: i64) -> Result<(), Stop> {
     if !(1..=REVISION_MAX).contains(&revision) {
         return Err(Reply::err("the revision of an import must be between 1 and 2^62").into());
     }
-    // No revision may mean two states. At revision 1 every key space is empty.
+    // The revision must move forward, or one number could stand for two states. Revision 1 is
+    // exempt, because every key space is empty there.
     let is_behind = state.revision < revision || state.revision == 1;
     if !is_behind || (!state.is_importing && (state.keys, state.leases) != (0, 0)) {
         return Err(Refusal::NotEmpty.into());

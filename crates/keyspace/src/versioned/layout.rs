@@ -60,7 +60,7 @@ pub(super) fn past(key: &[u8], revision: i64) -> KeyBuf {
     record
 }
 
-/// The [`past_of`] and the revision in the key of such a record.
+/// Splits the key of a `08` record into its [`past_of`] prefix and its revision.
 pub(super) fn parts_of_past(record: &[u8]) -> Result<(&[u8], i64), EngineError> {
     let (prefix, revision) = record.split_last_chunk().ok_or_else(|| damaged("history key"))?;
     Ok((prefix, i64::from_be_bytes(*revision)))
@@ -79,12 +79,13 @@ pub(super) fn key_of_past(prefix: &[u8]) -> Vec<u8> {
     key
 }
 
-/// A change of `revision`.
+/// The key of the change with this `number` in `revision`.
 pub(super) fn change(revision: i64, number: u32) -> KeyBuf {
     key_of(CHANGES, &[&revision.to_be_bytes(), &number.to_be_bytes()])
 }
 
-/// Says that `key` ends with `lease`. With an empty key, the prefix of all its keys.
+/// The key of the record that attaches `key` to `lease`. With an empty `key`, the prefix of all
+/// such records of the lease.
 pub(super) fn lease_key(lease: i64, key: &[u8]) -> KeyBuf {
     key_of(LEASE_KEYS, &[&lease.to_be_bytes(), key])
 }
@@ -133,7 +134,7 @@ pub(super) fn after(key: &[u8]) -> Bytes {
     [key, &[0]].concat().into()
 }
 
-/// The numbers of a key.
+/// The metadata of a key, stored before its value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Head {
     pub(super) create_revision: i64,
@@ -143,7 +144,7 @@ pub(super) struct Head {
 }
 
 impl Head {
-    /// Of a `07` record.
+    /// Decodes the head of a `07` record.
     pub(super) fn of(record: &Found<'_>) -> Result<Self, EngineError> {
         let [create_revision, mod_revision, version, lease] = numbers(record.front())?;
         Ok(Self { create_revision, mod_revision, version, lease })
@@ -184,8 +185,8 @@ pub(super) enum Action {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Change<'a> {
     pub(super) action: Action,
-    /// It is the last one of its revision. So the newest changes can be looked up one by one, which
-    /// the disk engine answers from memory.
+    /// True for the last change of its revision. This lets readers fetch the newest changes one by
+    /// one, without a scan, and the disk engine answers such lookups from memory.
     pub(super) is_last: bool,
     pub(super) timestamp_ms: u64,
     /// What it adds to the size of the history.

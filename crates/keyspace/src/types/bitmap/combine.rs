@@ -12,7 +12,7 @@ use crate::store::event::Event;
 /// From this cluster format on, BITOP knows DIFF, DIFF1, ANDOR and ONE.
 const MORE_OPERATIONS_FORMAT: u64 = 3;
 
-/// What is done with the bits at one place.
+/// How the bits at the same position in each string are combined.
 #[derive(Clone, Copy, PartialEq)]
 enum Operation {
     And,
@@ -29,14 +29,14 @@ enum Operation {
     One,
 }
 
-/// A string, and how often it is named.
+/// A source string, and how many times the command names its key.
 type Source<'a> = (&'a [u8], usize);
 
-/// Joins each byte of `result` with that of `next`, which goes on with zeros.
+/// Combines each byte of `result` with the same byte of `next`, which is padded with zeros.
 fn join(result: &mut [u8], next: &[u8], how: impl Fn(u8, u8) -> u8) {
     let (both, rest) = result.split_at_mut(next.len());
     both.iter_mut().zip(next).for_each(|(byte, next)| *byte = how(*byte, *next));
-    // Most operations leave a byte as it is beside a zero.
+    // Most operations leave a byte unchanged when the other is zero, so they skip the padding.
     if how(u8::MAX, 0) != u8::MAX || how(0, 0) != 0 {
         rest.iter_mut().for_each(|byte| *byte = how(*byte, 0));
     }
@@ -57,7 +57,7 @@ impl Operation {
         named.map(|(_, operation)| operation).ok_or_else(|| Reply::syntax().into())
     }
 
-    /// True when it sets the first string against all others.
+    /// True when the operation combines the first string with the OR of all the others.
     fn singles_out_first(self) -> bool {
         matches!(self, Self::Diff | Self::Diff1 | Self::AndOr)
     }
@@ -77,7 +77,7 @@ impl Operation {
             }
             Self::Or => sources.iter().for_each(|(next, _)| join(result, next, or)),
             Self::Xor => {
-                // Each second time takes back what the one before has done.
+                // XOR with the same string twice cancels out, so only odd counts matter.
                 let odd = sources.iter().filter(|(_, times)| times % 2 == 1);
                 odd.for_each(|(next, _)| join(result, next, |one, other| one ^ other));
             }
@@ -114,12 +114,12 @@ pub(super) fn bitop(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         let text = format!("BITOP {name} must be called with at least two source keys.");
         return Ok(Reply::err(text));
     }
-    // However often a key is named, its string is gone through once: a million times would take an
-    // hour.
+    // Read each string once, however often its key is named. Otherwise a command that repeats one
+    // key could run for a very long time.
     let mut times = BTreeMap::<&[u8], usize>::new();
     args.iter_from(3).for_each(|key| *times.entry(key).or_default() += 1);
     let named = args.iter_from(3).filter_map(|key| Some((key, times.remove(key)?)));
-    // Each is shared with the engine, not copied.
+    // The strings are shared with the engine, not copied.
     let found = named.map(|(key, times)| -> Result<_, Stop> {
         let place = on.place(key);
         Ok((on.find_string(&place)?, times))

@@ -25,7 +25,8 @@ struct Field {
 }
 
 impl Field {
-    /// Reads its type and its offset, which counts fields of this width behind a `#`.
+    /// Parses a field's type and offset. An offset that starts with `#` counts fields of this width
+    /// instead of bits.
     fn parse(kind: &[u8], offset: &[u8]) -> Result<Self, Stop> {
         let refusal = "Invalid bitfield type. Use something like i16 u8. Note that u64 is not \
                        supported but i64 is.";
@@ -51,7 +52,7 @@ impl Field {
         byte_of(self.offset)..byte_of(self.offset + u64::from(self.bits) - 1) + 1
     }
 
-    /// Where its last bit is, counted from the end of [`Field::bytes`].
+    /// How many bits follow the field's last bit within [`Field::bytes`].
     fn shift(&self) -> u32 {
         let behind = (self.offset + u64::from(self.bits)) % 8;
         u32::try_from((8 - behind) % 8).unwrap_or_default()
@@ -61,13 +62,13 @@ impl Field {
         (1 << self.bits) - 1
     }
 
-    /// The number that those bytes hold.
+    /// Extracts the field's value from the bytes that it touches.
     fn get(&self, bytes: impl Iterator<Item = u8>) -> i128 {
         let all = bytes.fold(0, |all: u128, byte| all << 8 | u128::from(byte));
         self.wrapped(((all >> self.shift()) & self.mask()).cast_signed())
     }
 
-    /// Puts the lowest bits of `number` there.
+    /// Writes the lowest bits of `number` into the field. The other bits of `bytes` are kept.
     fn set(&self, bytes: &mut [u8], number: i128) {
         let (mask, shift) = (self.mask(), self.shift());
         let mut new = (number.cast_unsigned() & mask) << shift;
@@ -89,7 +90,7 @@ impl Field {
         }
     }
 
-    /// The number of this width that has the lowest bits of `number`.
+    /// Wraps `number` into the field's range by keeping only its lowest bits.
     fn wrapped(&self, number: i128) -> i128 {
         let bits = number & self.mask().cast_signed();
         if bits > self.bounds().1 { bits - (1 << self.bits) } else { bits }
@@ -112,7 +113,7 @@ impl Overflow {
         named.map(|(_, overflow)| overflow).ok_or_else(refusal)
     }
 
-    /// What is stored in `field` for `number`.
+    /// The value to store in `field` for `number`; `None` if it does not fit and the mode is FAIL.
     fn fit(self, field: &Field, number: i128) -> Option<i128> {
         let (lowest, highest) = field.bounds();
         match self {
@@ -135,7 +136,7 @@ struct Step {
     action: Action,
 }
 
-/// The steps behind the key.
+/// Parses the GET, SET and INCRBY steps after the key.
 fn parse(args: Args<'_>) -> Result<Vec<Step>, Stop> {
     let (mut steps, mut overflow, mut at) = (Vec::new(), Overflow::Wrap, 2);
     while at < args.len() {
@@ -170,7 +171,7 @@ fn written(steps: &[Step]) -> impl Iterator<Item = Range<usize>> {
     steps.iter().filter(|step| !matches!(step.action, Action::Get)).map(|step| step.field.bytes())
 }
 
-/// The bytes of `old` from `range`, which go on with zeros.
+/// The bytes of `old` in `range`, padded with zeros past the end of the string.
 fn part(old: Option<&Record<'_>>, range: Range<usize>) -> impl Iterator<Item = u8> {
     let stored = old.map(|old| old.part(range.clone())).unwrap_or_default();
     (0..range.len()).map(move |at| stored.get(at).copied().unwrap_or_default())
@@ -202,7 +203,7 @@ pub(super) fn bitfield(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
                 continue;
             }
             Action::Set(number, overflow) if field.is_signed => (number.into(), overflow),
-            // Redis takes a negative number for a large one.
+            // Like Redis, an unsigned field reads a negative number as a large positive one.
             Action::Set(number, overflow) => (number.cast_unsigned().into(), overflow),
             Action::Add(number, overflow) => (present + i128::from(number), overflow),
         };
@@ -224,7 +225,7 @@ pub(super) fn bitfield(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     if end > old.as_ref().map_or(0, Record::payload_len) {
         changed.entry(end - 1).or_default();
     }
-    // Without a change there is no new revision: it must not abort those who watch.
+    // If nothing changed, don't write: a new revision would abort transactions that watch the key.
     if !changed.is_empty() {
         let patch = |(offset, byte): (&usize, _)| Patch {
             offset: *offset,

@@ -25,7 +25,7 @@ pub(crate) fn hset(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> Outc
         let (field, value) = (args.at(at), args.at(at + 1));
         hash.expect(on, nth, args.iter_from(at).step_by(2));
         expiry::settle(on, &mut hash, field)?;
-        // A new value does not expire.
+        // Setting a field clears its expiry.
         expiry::forget(on, &mut hash, field)?;
         added += i64::from(!hash.put(on, field, value)?);
     }

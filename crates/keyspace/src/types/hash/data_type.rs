@@ -37,7 +37,7 @@ pub(crate) const TYPE: DataType = DataType {
     restore,
 };
 
-/// Fields that expire come with their time.
+/// The reply of KV.CONTENT. A field that expires is returned with its expiry time.
 fn content(on: &Reading<'_>, record: &Record<'_>) -> Outcome {
     let gone = Gone::of(on, record).all()?;
     let (mut elements, mut failed) = (Vec::new(), None);
@@ -59,7 +59,7 @@ fn content(on: &Reading<'_>, record: &Record<'_>) -> Outcome {
         }
         ControlFlow::Continue(())
     })?;
-    // A hash ends with its last field.
+    // If all fields have expired, the hash no longer exists.
     let content = if elements.is_empty() { Reply::Nil } else { Reply::Map(elements) };
     failed.map_or(Ok(content), |error| Err(error.into()))
 }

@@ -33,7 +33,7 @@ use crate::types::editing::Editing;
 const BY_TIME: u8 = 1;
 const TIMES: u8 = 2;
 
-/// How many bytes come before the field's name in a record by time.
+/// How many bytes come before the field's name in the key of a `BY_TIME` record.
 const FIELD_AT: usize = 22;
 
 fn by_time(object: u64, expire_ms: u64) -> KeyBuf {
@@ -54,13 +54,13 @@ fn time_key(object: u64, field: &[u8]) -> KeyBuf {
     key
 }
 
-/// The tags of the records of times, each with about how many of them this large hash has.
+/// The tags of the expiry records, each with about how many such records this large hash has.
 pub(crate) fn records_beside(
     reader: &dyn Reader,
     record: &Record<'_>,
     object: u64,
 ) -> Result<Vec<(u8, u64)>, EngineError> {
-    /// So many give the number of all to about an eighth.
+    /// A sample of this size estimates the total to within about an eighth.
     const SAMPLES: usize = 64;
     if record.head().fields_expire_ms.is_none() {
         return Ok(Vec::new());
@@ -71,7 +71,7 @@ pub(crate) fn records_beside(
             (seen + 1, key.strip_prefix(all.as_slice()).and_then(|it| Decoder::new(it).u32()));
         if seen < SAMPLES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
-    // They are in the order of hashes, so the last one tells which share of them was seen.
+    // The records are sorted by hash, so the last hash seen tells what share of them was sampled.
     let count = match last {
         Some(hash) if seen == SAMPLES => ((seen as u64) << u32::BITS) / (u64::from(hash) + 1),
         _ => seen as u64,
@@ -91,7 +91,7 @@ pub(crate) fn time(
     found.map(|bytes| time(&bytes)).transpose()
 }
 
-/// The same for a field of a hash that is being changed.
+/// When a field of a hash that is being changed expires, if it does.
 pub(crate) fn time_in(
     on: &Applying<'_>,
     of: &Editing<'_>,
@@ -150,7 +150,7 @@ pub(crate) fn set(
     note_first(on, of, object)
 }
 
-/// Finds the earliest time.
+/// Looks up the earliest expiry time of any field, and stores it in the head of the hash.
 fn note_first(on: &Applying<'_>, of: &mut Editing<'_>, object: u64) -> Result<(), EngineError> {
     let first = on.store.first_of(&space::sub(object, &[BY_TIME]))?;
     of.fields_expire_at(first.map(|(key, _)| time_of_entry(&key)).transpose()?);
@@ -192,7 +192,8 @@ pub(crate) fn remove_due(
         let mut on = Applying { store, copies, db, revision, now_ms, name: "", seed: 0 };
         let wrong = |_: Stop| damaged("index of hashes with fields that expire");
         let mut hash = Editing::open(&mut on, key, Kind::Hash).map_err(wrong)?;
-        // Otherwise the key itself had expired, and was removed together with its index entry.
+        // If the hash is empty here, the key itself had expired: opening it has removed the key and
+        // its index entry.
         if let Some(Spread { object, .. }) = hash.spread() {
             let until = by_time(object, now_ms.saturating_add(1));
             let from = by_time(object, 0);

@@ -37,7 +37,7 @@ struct Options {
     lifetime: Option<Lifetime>,
     /// Whether all fields must exist (FXX), or none (FNX).
     fields_exist: Option<bool>,
-    /// The same for the key (XX, NX), as in Valkey.
+    /// Whether the key must exist (XX) or must not (NX), as in Valkey.
     key_exists: Option<bool>,
     /// The arguments with the fields, and with their values if they are set.
     fields: Range<usize>,
@@ -90,7 +90,7 @@ impl Options {
     }
 }
 
-/// The arguments behind `numfields`, which stands at `at`.
+/// The range of the arguments that `numfields` counts. `numfields` is argument `at`.
 fn fields_behind(args: Args<'_>, at: usize, verb: Verb) -> Result<Range<usize>, Stop> {
     let count = number::parse(args.at(at)).and_then(|count| usize::try_from(count).ok());
     let Some(count @ 1..) = count else { return Err(wrong("invalid number of fields")) };
@@ -103,8 +103,8 @@ fn wrong(text: &str) -> Stop {
     Reply::err(text.to_owned()).into()
 }
 
-/// Gives `field`, which must exist, its lifetime. It is removed if that is over. Returns the event,
-/// unless nothing has changed.
+/// Applies `lifetime` to `field`, which must exist. A deadline that has passed removes the field.
+/// Returns the event to emit, or `None` if nothing has changed.
 fn give(
     on: &mut Applying<'_>,
     hash: &mut Editing<'_>,
@@ -144,14 +144,14 @@ pub(crate) fn hsetex(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         hash.put(on, field, value)?;
         event = give(on, &mut hash, field, lifetime)?;
     }
-    // That a new value does not expire is no event of its own.
+    // Clearing the expiry is part of setting a field, so it emits no `hpersist` event.
     let event = event.filter(|_| lifetime != Lifetime::Persist);
     hash.close_with(on, &[fits.then_some(Event::hash("hset")), event])?;
     Ok(Reply::Int(fits.into()))
 }
 
-/// The value of `field`, which then gets its lifetime; nil if there is none. `event` notes a
-/// change.
+/// Returns the value of `field`, or nil if it is missing, and then applies `lifetime` to it. If
+/// that changes the field, `event` is set to the event to emit.
 fn get_and_give(
     on: &mut Applying<'_>,
     hash: &mut Editing<'_>,
@@ -173,7 +173,7 @@ pub(crate) fn hgetex(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let options = Options::parse(on, args, Verb::Get)?;
     let lifetime = options.lifetime.unwrap_or(Lifetime::Keep);
     let removes = matches!(lifetime, Lifetime::Until(expire_ms) if expire_ms <= on.expiry_clock());
-    // A field that is named again shares its first reply: a million copies would fill the memory.
+    // A repeated field shares its first reply, because a copy per mention could fill the memory.
     let mut known = BTreeMap::<&[u8], Reply>::new();
     let (mut values, mut event) = (Vec::with_capacity(options.fields.len()), None);
     for field in options.fields.map(|at| args.at(at)) {

@@ -139,8 +139,8 @@ pub(crate) fn hscan(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     failed.map_or(Ok(reply), |error| Err(error.into()))
 }
 
-/// Draws `count` fields of `hash` that are not among those that are `gone`; if it is negative, that
-/// many, and each from all fields.
+/// Draws `count` distinct fields of `hash` that are not in `gone`. A negative `count` draws that
+/// many fields and allows repeats.
 fn draw_without(
     on: &Reading<'_>,
     (hash, gone): (&Dictionary<'_>, &BTreeSet<Vec<u8>>),
@@ -157,7 +157,7 @@ fn draw_without(
         left.retain(is_left);
         return random::among(left, count, chance);
     }
-    // More than half of all draws count, so this ends soon.
+    // More than half of the fields have not expired, so this loop ends soon.
     let mut found = Vec::new();
     while let missing @ 1.. = wanted - found.len() as u64 {
         found.extend(random::repeated(hash, missing, chance)?.into_iter().filter(is_left));

@@ -17,17 +17,17 @@ use crate::types::editing::Editing;
 
 /// The reply for a field that does not exist.
 const NO_FIELD: i64 = -2;
-/// ... that does not expire.
+/// The reply for a field that does not expire.
 const NO_TIME: i64 = -1;
-/// ... that was removed, because its time is already over.
+/// The reply for a field that was removed because its new expiry time has already passed.
 const REMOVED: i64 = 2;
 
 /// From this cluster format on, the condition of HEXPIRE may also come last.
 const ANY_ORDER_FORMAT: u64 = 3;
 const NO_FIELDS: &str = "Parameter `numFields` should be greater than 0";
 
-/// `FIELDS numfields field [field ...]`, from argument `at` to the end of the command. `none` is
-/// the error for a number below 1.
+/// Parses `FIELDS numfields field [field ...]`, from argument `at` to the end of the command.
+/// `none` is the error text for a `numfields` below 1.
 pub(super) fn fields<'a>(
     args: Args<'a>,
     at: usize,
@@ -36,7 +36,7 @@ pub(super) fn fields<'a>(
     fields_before(args, at..args.len(), none)
 }
 
-/// The same in a part of the arguments.
+/// Like `fields`, but parses only the given range of the arguments.
 fn fields_before<'a>(
     args: Args<'a>,
     Range { start: at, end }: Range<usize>,

@@ -1,12 +1,13 @@
 //! How many different elements a sketch has seen, by Otmar Ertl's improved estimator (New
 //! cardinality estimation algorithms for HyperLogLog sketches, arXiv:1702.01284, algorithm 6).
 //!
-//! It needs no more than sums, products and square roots, which every machine rounds alike: so all
-//! replicas say the same.
+//! It uses only sums, products and square roots, which every machine rounds alike, so all replicas
+//! compute the same estimate.
 
 use super::sketch::{HASH_BITS, REGISTERS, Registers};
 
-/// What registers say that have seen nothing: a number is the share of them.
+/// The estimator's term for the registers that are still zero. `share` is their fraction of all
+/// registers.
 fn sigma(share: f64) -> f64 {
     let (mut power, mut factor, mut sum) = (share, 1.0, share);
     loop {
@@ -14,14 +15,15 @@ fn sigma(share: f64) -> f64 {
         let before = sum;
         sum += power * factor;
         factor += factor;
-        // It is infinite where all of them have seen nothing.
+        // The sum diverges if all registers are zero.
         if sum.to_bits() == before.to_bits() || sum.is_infinite() {
             return sum;
         }
     }
 }
 
-/// What registers say that can't count any further: a number is the share of the others.
+/// The estimator's term for the registers at the highest value. `share` is the fraction of the
+/// registers that are below it.
 fn tau(share: f64) -> f64 {
     if share <= 0.0 || share >= 1.0 {
         return 0.0;

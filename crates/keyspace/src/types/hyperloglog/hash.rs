@@ -24,11 +24,12 @@ fn murmur(bytes: &[u8]) -> u64 {
     hash ^ (hash >> R)
 }
 
-/// The register of `element`, and where the first one stands among the other bits of its hash.
+/// The register that `element` hashes to, and the position, counted from 1, of the lowest set bit
+/// in the rest of the hash.
 pub(super) fn register(element: &[u8]) -> (usize, u8) {
     let hash = murmur(element);
     let index = usize::try_from(hash % REGISTERS as u64).unwrap_or_default();
-    // A bit behind the last one ends the search.
+    // An extra set bit above the hash bits bounds the count if they are all zero.
     let rest = (hash / REGISTERS as u64) | (1 << HASH_BITS);
     (index, u8::try_from(rest.trailing_zeros() + 1).unwrap_or_default())
 }

@@ -65,7 +65,7 @@ fn set(dense: &mut [u8], index: usize, number: u8) {
     }
 }
 
-/// A sketch in its form.
+/// An encoded sketch, dense or sparse.
 #[derive(Clone, Copy)]
 pub(super) struct Sketch<'a> {
     is_dense: bool,
@@ -73,10 +73,10 @@ pub(super) struct Sketch<'a> {
 }
 
 impl<'a> Sketch<'a> {
-    /// One that has seen nothing.
+    /// A sketch that has seen no elements.
     pub(super) const EMPTY: Self = Sketch { is_dense: false, registers: &[0x7f, 0xff] };
 
-    /// Reads a string; `None` where it is no sketch.
+    /// Parses a string; `None` if it is not a sketch.
     pub(super) fn parse(bytes: &'a [u8]) -> Option<Self> {
         let (head, registers) = bytes.split_at_checked(HEAD_BYTES)?;
         let encoding = *head.strip_prefix(MAGIC)?.first()?;
@@ -85,7 +85,7 @@ impl<'a> Sketch<'a> {
         fits.then_some(Self { is_dense, registers })
     }
 
-    /// The string.
+    /// Encodes the sketch as the string that is stored.
     pub(super) fn to_bytes(self) -> Vec<u8> {
         [head(if self.is_dense { DENSE } else { SPARSE }).as_slice(), self.registers].concat()
     }
@@ -95,7 +95,7 @@ impl<'a> Sketch<'a> {
         self.is_dense
     }
 
-    /// The runs of a sparse one: a number, and how many registers have it.
+    /// The runs of a sparse sketch, each as a value and the number of registers that have it.
     fn runs(&self) -> impl Iterator<Item = (u8, usize)> + use<'a> {
         let mut bytes = self.registers.iter().map(|byte| usize::from(*byte));
         std::iter::from_fn(move || {
@@ -108,9 +108,10 @@ impl<'a> Sketch<'a> {
         })
     }
 
-    /// The sketch after it has seen hashes with these registers; `None` where it stays the same.
+    /// Raises the registers to the values in `seen` (pairs of index and value), and returns the
+    /// encoded sketch; `None` if no register has changed.
     pub(super) fn with(self, mut seen: Vec<(usize, u8)>) -> Result<Option<Vec<u8>>, Stop> {
-        // The highest number of each register comes first, and stays.
+        // Keep only the highest value for each register.
         seen.sort_unstable_by_key(|(index, number)| (*index, u8::MAX - number));
         seen.dedup_by_key(|(index, _)| *index);
         if self.is_dense {
@@ -150,7 +151,7 @@ impl<'a> Sketch<'a> {
     }
 }
 
-/// The error for a sparse sketch with more or fewer registers than there are.
+/// The error for a sparse sketch whose runs do not add up to `REGISTERS`.
 fn damaged() -> Stop {
     Reply::Error(ReplyError::own("INVALIDOBJ Corrupted HLL object detected")).into()
 }
@@ -170,7 +171,7 @@ impl Default for Runs {
 }
 
 impl Runs {
-    /// Adds so many registers with this number.
+    /// Appends `length` registers with the value `number`.
     fn push(&mut self, number: u8, length: usize) {
         if length > 0 && number != self.number {
             self.end_run();
@@ -203,14 +204,14 @@ impl Runs {
         }
     }
 
-    /// The sketch; `None` where this form has no space for it.
+    /// The encoded sketch; `None` if the registers do not fit the sparse encoding.
     fn finish(mut self) -> Option<Vec<u8>> {
         self.end_run();
         (self.fits && self.bytes.len() <= SPARSE_BYTES_MAX).then_some(self.bytes)
     }
 }
 
-/// All registers, in no form.
+/// All registers, decoded to one byte each.
 pub(super) struct Registers(Vec<u8>);
 
 impl Default for Registers {
@@ -254,7 +255,8 @@ impl Registers {
         if rest.is_empty() { Ok(()) } else { Err(damaged()) }
     }
 
-    /// The sketch's string, dense where it must be.
+    /// Encodes the sketch: dense if `is_dense` is set or the registers do not fit the sparse
+    /// encoding.
     pub(super) fn to_bytes(&self, is_dense: bool) -> Vec<u8> {
         let sparse = || {
             let mut runs = Runs::default();

@@ -1,6 +1,6 @@
 //! Writes of lists: LPUSH, RPUSH and their X forms, LPOP, RPOP, LSET, LINSERT, LREM, LTRIM, LMOVE,
-//! RPOPLPUSH, LMPOP, and BLPOP, BRPOP, BLMOVE, BRPOPLPUSH, BLMPOP. If the last ones find no
-//! element, they return nothing, and other code does the waiting.
+//! RPOPLPUSH, LMPOP, and BLPOP, BRPOP, BLMOVE, BRPOPLPUSH, BLMPOP. A blocking command that finds no
+//! element returns nil here; other code does the waiting.
 
 use std::ops::{ControlFlow, Range};
 
@@ -13,8 +13,8 @@ use crate::context::patience::Patience;
 use crate::context::stop::{Outcome, Stop};
 use crate::store::event::Event;
 
-/// From this cluster format on, LREM closes gaps from both ends of a list, and refuses the lowest
-/// number as its count.
+/// From this cluster format on, LREM closes gaps from both ends of a list, and refuses `i64::MIN`
+/// as its count.
 const LREM_FORMAT: u64 = 3;
 
 fn length(count: u64) -> Reply {
@@ -213,7 +213,8 @@ pub(super) fn lmove(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
     let mut destination = Editing::open(on, args.at(2))?;
     let moved = source.pop(on, from)?.unwrap_or_default();
     destination.push(on, to, &moved)?;
-    // The digest depends on this order of writes. Redis tells of the destination first.
+    // The digest depends on the source being written first. Redis emits the destination's event
+    // first, so the events are swapped afterwards.
     let of_source = on.store.changes.mark();
     source.close_as(on, popped(from))?;
     let of_destination = on.store.changes.mark();
@@ -249,7 +250,7 @@ pub(super) fn bmove(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
 /// BLMPOP timeout numkeys key [key ...] LEFT | RIGHT [COUNT count].
 pub(super) fn bmpop(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let patience = Patience::of_seconds(args.at(1));
-    // Order matters: other errors are reported first.
+    // Errors in the other arguments are reported before an invalid timeout.
     if patience.is_err() {
         Popping::parse(2, args)?;
     }
@@ -290,7 +291,7 @@ impl Popping {
     }
 }
 
-/// LMPOP numkeys key [key ...] LEFT | RIGHT [COUNT count]; `first` is the argument with the number.
+/// LMPOP numkeys key [key ...] LEFT | RIGHT [COUNT count]; `first` is the index of numkeys.
 pub(super) fn lmpop(on: &mut Applying<'_>, first: usize, args: Args<'_>) -> Outcome {
     let Popping { keys, end, count } = Popping::parse(first, args)?;
     for key in args.iter_from(first + 1).take(keys) {

@@ -33,7 +33,8 @@ enum Form {
 }
 
 impl<'k> Editing<'k> {
-    /// The list at `key`. It is empty if there is none, and the WRONGTYPE error for another type.
+    /// Opens the list at `key`. A missing key gives an empty list, and a key of another type gives
+    /// the WRONGTYPE error.
     pub(crate) fn open(on: &mut Applying<'_>, key: &'k [u8]) -> Result<Self, Stop> {
         let place = on.place(key);
         let found = on.find_collection(&place, Kind::List, |record| {
@@ -120,7 +121,7 @@ impl<'k> Editing<'k> {
         Ok(value)
     }
 
-    /// The same without reading it. The list must not be empty.
+    /// Removes the element at an end without reading it. The list must not be empty.
     fn discard(&mut self, on: &mut Applying<'_>, end: End) -> Result<(), EngineError> {
         let place = if end == End::Left { 0 } else { self.len() - 1 };
         self.changed = true;
@@ -241,13 +242,13 @@ impl<'k> Editing<'k> {
         self.close_with(on, &[])
     }
 
-    /// The same, with `event` if anything has changed.
+    /// Like `close`, and emits `event` if anything has changed.
     #[inline]
     pub(super) fn close_as(self, on: &mut Applying<'_>, event: Event) -> Result<(), EngineError> {
         self.close_with(on, &[event])
     }
 
-    /// The same with several events.
+    /// Like `close`, and emits all `events` if anything has changed.
     pub(super) fn close_with(
         self,
         on: &mut Applying<'_>,

@@ -92,8 +92,8 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Shows `found` the place of each element that equals `wanted`, among the `count` elements at
-    /// `end`, beginning there.
+    /// Searches up to `count` elements, starting at `end`, and calls `found` with the place of each
+    /// one that equals `wanted`.
     pub(super) fn search(
         &self,
         (end, count): (End, u64),

@@ -66,8 +66,8 @@ fn gather(
     members.whole()
 }
 
-/// Does the operation; a key that does not exist is an empty set. A union shows a member once for
-/// each set that has it.
+/// Passes each member of the result to `take`. A missing key counts as an empty set. A union passes
+/// a member once for each set that has it.
 fn operate(
     reader: &dyn Reader,
     records: &[Option<Record<'_>>],

@@ -19,8 +19,8 @@ pub(crate) fn add(
     to: &mut Editing<'_>,
     member: &[u8],
 ) -> Result<bool, EngineError> {
-    // Order matters: the encoding decides how many members the compact form may have. A member
-    // that exists has had this effect already.
+    // Update the encoding before adding, because it decides how many members the compact form may
+    // have. If the member already exists, the encoding was updated when it was added.
     if number::parse(member).is_none() {
         to.note_text();
     }

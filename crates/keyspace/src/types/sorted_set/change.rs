@@ -247,7 +247,7 @@ pub(super) fn bzpop(on: &mut Applying<'_>, direction: Direction, args: Args<'_>)
 /// BZMPOP timeout numkeys key [key ...] <MIN | MAX> [COUNT count].
 pub(super) fn bzmpop(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let patience = Patience::of_seconds(args.at(1));
-    // Order matters: other errors are reported first.
+    // Errors in the other arguments are reported before an invalid timeout.
     if patience.is_err() {
         Popping::parse(2, args)?;
     }
@@ -284,7 +284,7 @@ impl Popping {
     }
 }
 
-/// ZMPOP numkeys key [key ...] <MIN | MAX> [COUNT count]; `first` is the argument with the number.
+/// ZMPOP numkeys key [key ...] <MIN | MAX> [COUNT count]; `first` is the index of numkeys.
 pub(super) fn zmpop(on: &mut Applying<'_>, first: usize, args: Args<'_>) -> Outcome {
     let Popping { keys, direction, count } = Popping::parse(first, args)?;
     for key in args.iter_from(first + 1).take(keys) {
@@ -332,8 +332,8 @@ pub(super) fn zrangestore(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     store(on, Id::Zrangestore, args.at(1), members.whole()?)
 }
 
-/// Fills a new sorted set. Each member comes before the bytes of its score, as in KV.RESTORE from
-/// argument `first` on.
+/// Restores members into a sorted set. From argument `first` on, each member is followed by its
+/// encoded score, as in KV.RESTORE.
 pub(crate) fn restore(
     on: &mut Applying<'_>,
     collection: Editing<'_>,

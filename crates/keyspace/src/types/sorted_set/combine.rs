@@ -20,7 +20,7 @@ use crate::types::subtracted::Subtracted;
 /// From this cluster format on, AGGREGATE knows COUNT.
 const COUNT_FORMAT: u64 = 3;
 
-/// The members of the result.
+/// Which members the result has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Operation {
     /// The members of any set.
@@ -38,7 +38,7 @@ enum Aggregate {
     Sum,
     Min,
     Max,
-    /// The sum, with 1 in the place of each score.
+    /// The sum, with each score counted as 1.
     Count,
 }
 
@@ -55,7 +55,7 @@ impl Aggregate {
     }
 }
 
-/// The sum of both infinities counts as 0, and so does 0 times an infinity.
+/// Turns NaN into 0. NaN comes from adding opposite infinities, or from 0 times an infinity.
 fn number_or_0(score: f64) -> f64 {
     if score.is_nan() { 0.0 } else { score }
 }
@@ -284,9 +284,9 @@ fn records<'r>(
     .collect()
 }
 
-/// ZUNION, ZINTER numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX>]
-/// [WITHSCORES], ZDIFF numkeys key [key ...] [WITHSCORES], ZINTERCARD numkeys key [key ...] [LIMIT
-/// limit].
+/// ZUNION, ZINTER numkeys key [key ...] [WEIGHTS weight [weight ...]]
+/// [AGGREGATE <SUM | MIN | MAX | COUNT>] [WITHSCORES], ZDIFF numkeys key [key ...] [WITHSCORES],
+/// ZINTERCARD numkeys key [key ...] [LIMIT limit].
 pub(super) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     let command = Command::of(id).filter(|command| !command.stores)?;
     let answer = || {
@@ -311,7 +311,7 @@ pub(super) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> 
 }
 
 /// ZUNIONSTORE, ZINTERSTORE destination numkeys key [key ...] [WEIGHTS weight [weight ...]]
-/// [AGGREGATE <SUM | MIN | MAX>], ZDIFFSTORE destination numkeys key [key ...].
+/// [AGGREGATE <SUM | MIN | MAX | COUNT>], ZDIFFSTORE destination numkeys key [key ...].
 pub(super) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     let command = Command::of(id).filter(|command| command.stores)?;
     let mut answer = || {

@@ -1,4 +1,4 @@
-//! Changes of the [order](super::order) of a large sorted set, which keep its fences right.
+//! Changes the [order](super::order) of a large sorted set, and keeps its fences up to date.
 
 use std::ops::ControlFlow;
 
@@ -19,8 +19,8 @@ const _: () = assert!(CUT_LEN as u64 == STRETCH_MAX / 2);
 
 /// From this cluster format on there are fences above level 0.
 const LEVELS_FORMAT: u64 = 3;
-/// The most fences on the top level, and in a stretch of the level above theirs. Unit tests have
-/// fewer, so that some thousand members make several levels.
+/// The most fences on the top level, and the most that one stretch of a higher level may span. Unit
+/// tests use a lower limit, so that a few thousand members make several levels.
 pub(crate) const FENCES_MAX: u32 = if cfg!(test) { 4 } else { 256 };
 
 /// Adds a member. `set` must already count it.
@@ -56,7 +56,7 @@ fn count_one_more(
     } else {
         known.put(on, fence, count)?;
     }
-    // A set that has grown in an older format gets its levels here.
+    // A set that grew under an older cluster format has no upper levels, and gets them here.
     if count > STRETCH_MAX || set.top_level == 0 {
         divide_above(on, (set, known), place)
     } else {
@@ -109,7 +109,7 @@ fn divide_above(
 /// Gathers neighbouring fences into stretches of the level above.
 #[derive(Default)]
 struct Stretches {
-    /// The place of each, and its members.
+    /// The place where each stretch begins, and its number of members.
     parts: Vec<(Vec<u8>, u64)>,
     fences: u32,
 }
@@ -125,13 +125,13 @@ impl Stretches {
         self.fences += 1;
     }
 
-    /// Empty unless the fences are too many.
+    /// Returns the stretches, or none if there are too few fences to need dividing.
     fn finish(self) -> Vec<(Vec<u8>, u64)> {
         let Self { mut parts, fences } = self;
         if fences <= FENCES_MAX {
             return Vec::new();
         }
-        // A short rest stays with the stretch before it.
+        // Merge a short last stretch into the one before it.
         if let Some((_, rest)) = parts.pop_if(|_| !fences.is_multiple_of(Self::HALF))
             && let Some((_, sum)) = parts.last_mut()
         {
@@ -144,8 +144,8 @@ impl Stretches {
 /// Adds the members of a set without an order yet, sorted by score. The fences of level 0 are the
 /// same as if the members had been added one by one.
 ///
-/// It must read nothing that it has written: a [plan](crate::system::staging) can't, and would
-/// leave the command to one long entry.
+/// This must not read anything that it has written. A [plan](crate::system::staging) can't do that,
+/// so the command would have to be applied as one long entry.
 pub(super) fn fill(
     on: &mut Applying<'_>,
     (set, known): (&mut Spread, &mut KnownFences),
@@ -226,7 +226,7 @@ fn count_one_less(
     (set, known): (&mut Spread, &mut KnownFences),
     (fence, count): &Fence,
 ) -> Result<(), EngineError> {
-    // An empty stretch keeps its fence while one of the level above is at the same place.
+    // An empty stretch keeps its fence as long as the level above has a fence at the same place.
     let (mut kept, mut gone) = (fence_key(set, 0, START), Vec::new());
     for level in (0..=set.top_level).rev() {
         let above;
@@ -276,7 +276,8 @@ pub(super) fn shift(
             if set.top_level == 0 {
                 return count_one_more(on, (set, known), to);
             }
-            // The fence of an empty stretch may have gone with the one above it.
+            // Look the fence up again. If `to` was an empty stretch, its fence may just have been
+            // removed together with the fence above it.
             let to = known.fence_of(on, set, 0, place_in(&new))?;
             return count_one_more(on, (set, known), &to);
         }

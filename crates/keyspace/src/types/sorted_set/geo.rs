@@ -1,4 +1,5 @@
-//! Places on the earth: members of a sorted set whose scores say where they are.
+//! Geospatial commands. A place on the earth is a member of a sorted set whose score encodes its
+//! coordinates.
 
 mod area;
 mod point;
@@ -47,13 +48,13 @@ fn coordinates(point: Point) -> Reply {
     Reply::Array(vec![Reply::Double(point.longitude), Reply::Double(point.latitude)])
 }
 
-/// A distance, in text in RESP3, too.
+/// A distance as a reply. It is a bulk string even in RESP3.
 fn distance(number: f64) -> Reply {
     Reply::Bulk(format!("{number:.4}").into())
 }
 
-/// GEOADD key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]: ZADD with
-/// scores made of places.
+/// GEOADD key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]. It runs as
+/// a ZADD whose scores encode the coordinates.
 fn geoadd(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let is_option = |word: &&[u8]| ["NX", "XX", "CH"].iter().any(|name| is(word, name));
     let options = args.iter_from(2).take_while(is_option).count();

@@ -16,10 +16,11 @@ use crate::types::dictionary::Spread;
 
 /// Fewer searches are not worth a copy.
 const SEARCHES_MIN: u64 = 16;
-/// A fence is as long as a member. If all of them are longer than this, there is no copy.
+/// A fence's key can be as long as a member. If the fences total more bytes than this, no copy is
+/// made.
 const COPY_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Every change of a fence must go through it, or the copy would be wrong.
+/// Looks up and changes fences. Every change must go through this type, or its copy would be stale.
 #[derive(Default)]
 pub(super) struct KnownFences {
     searches: u64,

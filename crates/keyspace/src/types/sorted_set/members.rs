@@ -20,8 +20,8 @@ pub(super) struct Members<'k> {
 }
 
 impl<'k> Members<'k> {
-    /// The members at `key`. There are none if the key does not exist, and the WRONGTYPE error for
-    /// another type.
+    /// Opens the sorted set at `key`. A missing key gives an empty set, and a key of another type
+    /// gives the WRONGTYPE error.
     pub(super) fn open(on: &mut Applying<'_>, key: &'k [u8]) -> Result<Self, Stop> {
         Editing::open(on, key, Kind::Zset).map(Self::of)
     }
@@ -31,7 +31,7 @@ impl<'k> Members<'k> {
         Self { all, fences: KnownFences::default() }
     }
 
-    /// No members yet; they will replace whatever is at `key`.
+    /// An empty sorted set that will replace whatever is at `key`.
     pub(super) fn instead(on: &mut Applying<'_>, key: &'k [u8]) -> Result<Self, EngineError> {
         let place = on.place(key);
         let old = on.find_brief(&place)?;
@@ -119,7 +119,7 @@ impl<'k> Members<'k> {
         }
         let place = (score::ordered(new), member);
         let behind = packed::elements(bytes).find(|other| {
-            // If the score was damaged, looking it up has already failed.
+            // Ignoring the error is safe: a damaged score has already failed its lookup.
             let score = score::decode(other.value).map_or(u64::MAX, score::ordered);
             (score, other.name) > place
         });

@@ -6,11 +6,11 @@
 //! 03 | object u64 | 02 + level | where a stretch begins      -> members in it u64
 //! ```
 //!
-//! A *place* in the order is the part of the key after the tag: a score and a name, or only the
-//! start of these, which comes before all places that start in the same way. Fences divide the
-//! order into stretches. To find a rank, it is enough to add up fences and go through one stretch,
-//! instead of passing half a million members. The first stretch begins at the empty place. Up to
-//! [`STRETCH_MAX`] members there is one stretch, without a fence.
+//! A *place* in the order is the part of the key after the tag: a score and a name, or a prefix of
+//! these, which comes before all places that start with it. Fences divide the order into stretches.
+//! To find a rank, it is enough to add up fences and go through one stretch, instead of passing all
+//! earlier members. The first stretch begins at the empty place. Up to [`STRETCH_MAX`] members
+//! there is one stretch, without a fence.
 //!
 //! Where there are many fences, those of the next level count several stretches together, as the
 //! inner nodes of a B-tree do. Each is at the place of a fence of the level below.
@@ -160,7 +160,8 @@ impl Order<'_> {
         self.count_below(self.levels(), [from, to], to >= END)
     }
 
-    /// Counts with the fences below level `above`. `is_edge`: on those, a stretch ends at `to`.
+    /// Counts the members between two places, using the fences of the levels below `above`.
+    /// `is_edge` is true if, on those levels, a stretch ends exactly at `to`.
     fn count_below(
         &self,
         above: u8,
@@ -248,7 +249,7 @@ impl Order<'_> {
 
     /// How many members are in the stretches between two places. Stops counting at `enough`.
     pub(super) fn fenced(&self, between: [&[u8]; 2], enough: u64) -> Result<u64, EngineError> {
-        // The last stretch may end after the range.
+        // The last stretch is not counted, because it may extend past the range.
         let (mut inside, mut last) = (0, 0);
         self.fences(0, between, Direction::Up, &mut |_, count| {
             inside += std::mem::replace(&mut last, count);

@@ -109,13 +109,13 @@ pub(super) fn zrange(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
     Ok(if request.with_scores { Reply::Map(pairs) } else { Reply::Array(members) })
 }
 
-/// ZSCAN key cursor [MATCH pattern] [COUNT count].
+/// ZSCAN key cursor [MATCH pattern] [COUNT count] [NOSCORES].
 pub(super) fn zscan(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let mut damage = None;
     let reply = scan::elements(on, args, Kind::Zset, &mut |member, value, found| {
         found.push(on.copies.reply(member));
         match value.map(|value| score::decode(value)).transpose() {
-            // This is text in RESP3, too.
+            // The score is a bulk string even in RESP3.
             Ok(score) => found.extend(score.map(|score| Reply::Bulk(double(score).into()))),
             Err(error) => damage = Some(error),
         }

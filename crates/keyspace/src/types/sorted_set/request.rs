@@ -34,8 +34,9 @@ pub(super) enum Bound<'a> {
 }
 
 impl Bound<'_> {
-    /// The place of the first member that is behind it, where scores differ. Redis promises nothing
-    /// then, and takes the names for being in order all the same: often they are.
+    /// Finds the place of the first member after this bound by binary search, for a set whose
+    /// scores differ. Redis promises nothing in that case, but still treats the names as sorted,
+    /// which they often are.
     fn search(self, set: &Dictionary<'_>) -> Result<Vec<u8>, EngineError> {
         let is_passed = |name: &[u8]| match self {
             Self::Lowest => false,
@@ -62,7 +63,7 @@ impl Bound<'_> {
 #[derive(Debug)]
 pub(super) enum Wanted<'a> {
     Ranks(i64, i64),
-    /// Between two numbers that have the order of scores.
+    /// A half-open range of scores, with both limits encoded by `score::ordered`.
     Scores([u64; 2]),
     Names([Bound<'a>; 2]),
 }

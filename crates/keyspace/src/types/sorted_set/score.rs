@@ -1,4 +1,4 @@
-//! Scores: read as Redis reads them, and written so that bytes are in the order of numbers.
+//! Scores: parsed as Redis parses them, and encoded so that their bytes sort in numeric order.
 
 use quorate_api::Reply;
 use quorate_engine::EngineError;
@@ -10,7 +10,8 @@ use crate::layout::space::damaged;
 /// The sign of a double.
 const SIGN: u64 = 1 << 63;
 
-/// A number that is in the order of scores. No score is -0: see [`plain`].
+/// Maps a score to an integer that sorts in the same order. The score must not be -0, which
+/// [`plain`] turns into 0.
 pub(crate) fn ordered(score: f64) -> u64 {
     let bits = score.to_bits();
     if bits & SIGN == 0 { bits | SIGN } else { !bits }
@@ -21,12 +22,12 @@ pub(super) fn disordered(number: u64) -> f64 {
     f64::from_bits(if number & SIGN == 0 { !number } else { number & !SIGN })
 }
 
-/// The same score, but 0 for -0: they are equal, and must come to the same place.
+/// Turns -0 into 0. The two are equal, so they must get the same place in the order.
 pub(crate) fn plain(score: f64) -> f64 {
     if score == 0.0 { 0.0 } else { score }
 }
 
-/// A score that says a place, as a number.
+/// The score of a geo member as an integer, for WITHHASH.
 #[expect(clippy::cast_possible_truncation, reason = "others are as far as a number goes")]
 pub(super) fn whole(score: f64) -> i64 {
     score as i64
@@ -46,11 +47,11 @@ pub(crate) fn decode(value: &[u8]) -> Result<f64, EngineError> {
 /// A number that was read.
 struct Read {
     number: f64,
-    /// No double is near it: it became infinite or 0.
+    /// The number overflowed to infinity or underflowed to 0.
     is_out_of_range: bool,
 }
 
-/// The number in `text`, all of it, as C's `strtod` reads it, but no NaN.
+/// Parses all of `text` as C's `strtod` does, but refuses NaN.
 fn read(text: &[u8]) -> Option<Read> {
     let (is_negative, digits) = match text {
         [b'-', rest @ ..] => (true, rest),
@@ -76,7 +77,7 @@ fn read(text: &[u8]) -> Option<Read> {
     (!number.is_nan()).then_some(Read { number, is_out_of_range })
 }
 
-/// The score in `text`; `None` when it is none.
+/// Parses a score; `None` if `text` is not a valid one.
 pub(super) fn parse(text: &[u8]) -> Option<f64> {
     // Most scores are counters or times. A double holds any 15 digits exactly.
     if (1..=15).contains(&text.len()) && text.iter().all(u8::is_ascii_digit) {
@@ -92,8 +93,8 @@ pub(super) fn parse_or_error(text: &[u8]) -> Result<f64, Stop> {
     parse(text).ok_or_else(|| Reply::err("value is not a valid float").into())
 }
 
-/// Reads with less care, as Redis does it in some places: nothing is 0, blanks may stand in front,
-/// and a zero byte ends it.
+/// Parses leniently, as Redis does in some places: an empty text is 0, leading blanks are skipped,
+/// and a zero byte ends the text.
 fn read_loosely(text: &[u8]) -> Option<Read> {
     let text = text.split(|byte| *byte == 0).next().unwrap_or_default();
     if text.is_empty() {

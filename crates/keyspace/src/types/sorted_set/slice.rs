@@ -13,7 +13,7 @@ use crate::types::packed;
 /// Counting stops here: this is enough to know that a slice is long.
 const MUCH: u64 = 32 * 1024;
 
-/// A member and its score, in a form that stays valid.
+/// An owned copy of a member and its score.
 pub(super) type Member = (Vec<u8>, f64);
 
 /// Some members, and the end from which they are visited.
@@ -47,7 +47,7 @@ impl Slice {
         })
     }
 
-    /// The same until `receive` has enough.
+    /// Like `visit`, but stops when `receive` returns `Break`.
     pub(super) fn visit_until(
         &self,
         set: &Dictionary<'_>,
@@ -135,7 +135,7 @@ impl Slice {
         Ok(inside.saturating_sub(self.skip).min(self.take))
     }
 
-    /// The members, in a form that stays valid.
+    /// Owned copies of the members, with their scores.
     pub(super) fn members(&self, set: &Dictionary<'_>) -> Result<Vec<Member>, EngineError> {
         let mut members = Vec::new();
         self.visit(set, &mut |member, score| members.push((member.to_vec(), score)))?;

@@ -19,7 +19,7 @@ pub(super) fn notify(on: &mut Applying<'_>, key: &[u8], name: &'static str) {
 /// The ID that XADD must give.
 #[derive(Clone, Copy, Debug)]
 enum Wanted {
-    /// `*`: one for the time at which the entry is applied.
+    /// `*`: generate an ID from the timestamp of the log entry.
     Next,
     /// `ms-*`: the next one of this millisecond.
     NextOf(u64),

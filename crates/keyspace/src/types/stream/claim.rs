@@ -25,7 +25,7 @@ struct Claim {
     idle_ms: u64,
     /// The time at which they count as delivered.
     delivered_ms: u64,
-    /// How often they count as delivered, if this is given.
+    /// RETRYCOUNT: the delivery count to set, if given.
     count: Option<u64>,
     /// Only the IDs are returned, and this does not count as a delivery.
     only_ids: bool,
@@ -71,8 +71,8 @@ impl Claim {
         if !is_ripe {
             return Ok(Outcomes::Left);
         }
-        // An entry that was never delivered gets one delivery for being claimed, and one for being
-        // returned.
+        // An entry that was not pending (FORCE) counts one delivery for being claimed, and another
+        // for being returned.
         let before = old.map_or(1, |old| old.count);
         let again = if self.only_ids { before } else { before.saturating_add(1) };
         let count = self.count.unwrap_or(again);

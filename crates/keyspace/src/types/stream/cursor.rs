@@ -16,7 +16,7 @@ use crate::layout::space::damaged;
 pub(crate) struct Cursor {
     next: Next,
     groups: std::vec::IntoIter<(Vec<u8>, Group)>,
-    /// The number of the group that was begun last, and those of its consumers that are not.
+    /// The number of the current group. `consumers` holds its consumers that are not yet begun.
     group: u32,
     consumers: std::vec::IntoIter<Consumer>,
 }
@@ -104,7 +104,8 @@ impl Cursor {
     fn begin_group(&mut self, stream: &View<'_>) -> Option<GroupPart> {
         let (name, Group { number, last, read, pending, .. }) = self.groups.next()?;
         (self.group, self.next) = (number, Next::Pending(StreamId::MIN));
-        // XSETID and ENTRIESREAD can make it larger, and Redis then refuses the whole file.
+        // XSETID and ENTRIESREAD can make `read` exceed the number of entries ever added, and Redis
+        // would then refuse the whole file.
         let read = read.map(|read| read.min(stream.figures.added));
         let group = rdb::Group { name, last: id(last), read, consumers: Vec::new() };
         Some(GroupPart::Head(group, pending))

@@ -45,14 +45,15 @@ pub(super) fn xreadgroup(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let is_new = on.store.format() >= OPTIONS_FORMAT;
     let request = Request::parse(args, on.name, true, is_new)?;
     let (group, consumer) = request.group.unwrap_or_default();
-    // Order matters: if there is any error, nothing is delivered.
+    // Check all keys and IDs first, so that nothing is delivered if any of them is in error.
     let mut first = None;
     for (key, id) in request.keys() {
         let stream = Editing::open(on, key)?;
         let Some(sharing) = group_of(on, &stream, group)? else {
             return Err(no_key_or_group(key, group, " in XREADGROUP with GROUP option"));
         };
-        // The others are opened again, because a key may be named twice.
+        // Keep only the first stream open. The others are opened again below, because a key may be
+        // named twice and would then be stale.
         first.get_or_insert((stream, sharing));
         match id {
             b"$" => return Ok(meaningless('$')),

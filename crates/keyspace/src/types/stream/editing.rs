@@ -32,7 +32,8 @@ enum Form {
 }
 
 impl<'k> Editing<'k> {
-    /// The stream at `key`. It is empty if there is none, and the WRONGTYPE error for another type.
+    /// Opens the stream at `key`. A missing key gives an empty stream, and a key of another type
+    /// gives the WRONGTYPE error.
     pub(crate) fn open(on: &mut Applying<'_>, key: &'k [u8]) -> Result<Self, Stop> {
         let place = on.place(key);
         let mut bytes = on.store.take_elements();
@@ -88,7 +89,7 @@ impl<'k> Editing<'k> {
         self.changed = true;
     }
 
-    /// Its figures, for changing them.
+    /// Marks the stream as changed, and returns its figures for editing.
     pub(super) fn change(&mut self) -> &mut Figures {
         self.changed = true;
         &mut self.figures
@@ -221,7 +222,7 @@ impl<'k> Editing<'k> {
         }
     }
 
-    /// Finds the first entry, which must be in `range`.
+    /// Updates `figures.first` to the stream's first entry, which must be in `range`.
     fn find_first(&mut self, on: &Applying<'_>, range: Range) -> Result<(), EngineError> {
         let mut first = StreamId::MIN;
         self.view(on).visit(range, Order::Forwards, &mut |id, _| {

@@ -11,10 +11,10 @@ use crate::context::reading::Reading;
 use crate::layout::copies::{Copies, ELEMENT_BYTES};
 use crate::layout::space::damaged;
 
-/// So many fields and values take as long as reading a record, and fewer take about as much memory
-/// as is counted for each record anyway.
+/// Replying with this many fields and values takes about as long as reading a record. Fewer are not
+/// counted: their memory is about what is counted for each record anyway.
 const ELEMENTS_PER_RECORD: usize = 8;
-/// A write takes no further entry once its reply has so many fields and values.
+/// A write adds no further stream entry to its reply once that has this many fields and values.
 const RETURNED_MAX: usize = 2 * 1024 * 1024;
 const RETURNED_MAX_FORMAT: u64 = 3;
 
@@ -59,13 +59,14 @@ pub(super) fn replies(on: &Reading<'_>, entries: &[Entry]) -> Result<Reply, Engi
 pub(super) struct Returned(usize);
 
 impl Returned {
-    /// True when the write must leave further entries to the next call. No bound tells before an
-    /// entry is proposed how many fields it will find, and every member builds the reply.
+    /// True when the write must leave further stream entries to the next call. The limit is checked
+    /// here because the number of fields can't be bounded before the command is proposed, and every
+    /// member builds the reply.
     pub(super) fn is_enough(&self, on: &Applying<'_>) -> bool {
         self.0 >= RETURNED_MAX && on.store.format() >= RETURNED_MAX_FORMAT
     }
 
-    /// The entry in the reply of the write.
+    /// Builds the reply for `entry`, and counts its fields against the write's limits.
     pub(super) fn add(&mut self, on: &Applying<'_>, entry: &Entry) -> Result<Reply, EngineError> {
         let (reply, count) = entry.reply(on.copies)?;
         self.0 += count;

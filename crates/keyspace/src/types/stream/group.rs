@@ -181,8 +181,8 @@ impl Groups<'_> {
         with_id(object, OF_CONSUMER, consumer, id)
     }
 
-    /// The records of a removed group that must still be deleted, as the rest of their keys after
-    /// the object id.
+    /// The key prefixes, after the object id, of a removed group's records that must still be
+    /// deleted.
     pub(super) fn leftovers(group: u32, consumers: &[Consumer]) -> Vec<Vec<u8>> {
         let part = |tag: u8, number: u32| [&[tag][..], &number.to_be_bytes()].concat();
         let of_group = [part(NAMES, group), part(PENDING, group)];
@@ -265,7 +265,7 @@ impl Groups<'_> {
         failed.map_or(Ok(found), Err)
     }
 
-    /// The same for one consumer.
+    /// Like `pending_in`, but only the entries of one consumer.
     pub(super) fn pending_of(
         &self,
         group: u32,

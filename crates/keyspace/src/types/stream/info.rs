@@ -29,8 +29,8 @@ const HELP: [&str; 8] = [
     "HELP",
 ];
 
-/// How many entries a node of Redis' tree has. We have no such tree; this is only for reporting its
-/// size.
+/// How many entries a node of Redis' radix tree has. Quorate has no such tree, and uses this only
+/// to report a size for it.
 const NODE: u64 = 100;
 
 /// How many entries of each kind FULL returns by default.
@@ -41,7 +41,8 @@ fn map<const N: usize>(fields: [(&str, Reply); N]) -> Reply {
     Reply::Map(fields.into_iter().map(field).collect())
 }
 
-/// A number of entries that clients may set. As in Redis, very high numbers become negative.
+/// The reply for a counter of entries that clients can set. As in Redis, very high numbers become
+/// negative.
 fn wrapped(number: u64) -> Reply {
     Reply::Int(number.cast_signed())
 }

@@ -165,7 +165,7 @@ fn create(
 
 fn destroy(on: &mut Applying<'_>, mut stream: Editing<'_>, sharing: Sharing<'_>) -> Outcome {
     sharing.destroy(on)?;
-    // Wakes the clients that are blocked on this group.
+    // Rewriting the key's record wakes the clients that are blocked on this group.
     stream.change();
     let key = stream.key();
     stream.close(on)?;

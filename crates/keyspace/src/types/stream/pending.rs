@@ -79,7 +79,7 @@ fn summary(groups: Groups<'_>, group: &Group) -> Outcome {
 
 fn listed(on: &Reading<'_>, groups: Groups<'_>, group: &Group, request: &Request<'_>) -> Outcome {
     let &Request { idle_ms, range, count: most, consumer } = request;
-    // A pending entry, and five replies for it.
+    // The memory per listed entry: the pending entry itself, and five replies.
     const LISTED_BYTES: usize = 320;
     let listed = most.min(usize::try_from(group.pending).unwrap_or(usize::MAX));
     on.budgeted.keep(listed.saturating_mul(LISTED_BYTES))?;

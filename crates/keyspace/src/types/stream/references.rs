@@ -16,12 +16,12 @@ use crate::context::stop::{Outcome, Stop};
 
 /// The reply for an ID without an entry, or one that was not pending.
 const NOT_FOUND: i64 = -1;
-/// ... whose entry is gone now.
+/// The reply for an ID whose entry is gone now.
 const DELETED: i64 = 1;
-/// ... whose entry stays, because a group needs it.
+/// The reply for an ID whose entry stays, because a group needs it.
 const NEEDED: i64 = 2;
 
-/// What happens if an entry is to be removed that a group has not read or not acknowledged.
+/// What happens when a command removes an entry that a group has not read or not acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum References {
     /// KEEPREF: it is removed, and stays pending.
@@ -42,7 +42,7 @@ impl References {
     }
 }
 
-/// All groups of a stream, as they were when this was made.
+/// A snapshot of all groups of a stream. It does not see later changes.
 pub(super) struct Readers<'k> {
     key: &'k [u8],
     object: u64,
@@ -184,7 +184,7 @@ pub(super) fn xackdel(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let reply = |was_pending: bool| match was_pending.then(|| outcomes.next()).flatten() {
         None => Reply::Int(NOT_FOUND),
         Some(NEEDED) => Reply::Int(NEEDED),
-        // Also if the entry was deleted while it was pending.
+        // An entry that was already deleted while pending is reported as deleted, too.
         Some(_) => Reply::Int(DELETED),
     };
     Ok(Reply::Array(were_pending.into_iter().map(reply).collect()))

@@ -1,7 +1,7 @@
 //! XNACK: a consumer gives pending entries back, so that others can claim them at once.
 //!
-//! Each pending entry has a consumer, also in a DUMP. Those that were given back belong to the one
-//! with the empty name, and count as delivered at the time 0.
+//! Every pending entry must have a consumer, even in a DUMP. So entries that were given back belong
+//! to the consumer with the empty name, and count as delivered at time 0.
 
 use quorate_api::{Args, Reply};
 
@@ -22,11 +22,11 @@ const DELIVERIES_MAX: u64 = i64::MAX.unsigned_abs();
 /// What becomes of the number of deliveries.
 #[derive(Clone, Copy)]
 enum Deliveries {
-    /// SILENT: the last one does not count.
+    /// SILENT: the last delivery does not count.
     OneLess,
     /// FAIL.
     Same,
-    /// RETRYCOUNT, and FATAL with the highest number.
+    /// Set the count: to the argument of RETRYCOUNT, or to the maximum for FATAL.
     These(u64),
 }
 
@@ -92,7 +92,7 @@ pub(super) fn xnack(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         if old.is_none() && !(request.force && stream.view(on).has(id)?) {
             continue;
         }
-        // A delivery after FATAL counts on here, but not in Redis.
+        // Cap the count: unlike in Redis, a delivery after FATAL raises it past the maximum.
         let before = old.map_or(0, |old| old.count.min(DELIVERIES_MAX));
         let count = match request.deliveries {
             Deliveries::OneLess => before.saturating_sub(1),

@@ -22,7 +22,7 @@ const FIRST_NUMBER: u32 = 1;
 
 pub(super) struct Sharing<'a> {
     pub(super) object: u64,
-    /// The stream's key; `None` for a new group, whose maker tells of the change.
+    /// The stream's key, for reporting changes; `None` for a new group, whose creator reports it.
     key: Option<&'a [u8]>,
     name: &'a [u8],
     pub(super) group: Group,
@@ -64,7 +64,7 @@ impl<'a> Sharing<'a> {
         Ok(Self { object, key: None, name, group, first: None, others: BTreeMap::new() })
     }
 
-    /// The group for reading.
+    /// A reader for the stream's groups.
     pub(super) fn groups<'r>(&self, on: &'r Applying<'_>) -> Groups<'r> {
         Groups { reader: on.store.engine(), object: self.object }
     }
@@ -138,7 +138,8 @@ impl<'a> Sharing<'a> {
         self.groups(on).pending(self.group.number, id)
     }
 
-    /// Makes `id` pending as `new`; before, it was `old`.
+    /// Records `id` as pending with the state `new`. `old` is its previous state, if it was
+    /// pending.
     pub(super) fn give(
         &mut self,
         on: &mut Applying<'_>,
@@ -256,7 +257,7 @@ pub(super) fn place(on: &mut Applying<'_>, stream: &mut Editing<'_>) -> Result<u
         return Ok(object);
     }
     let object = stream.make_spread(on)?;
-    // Written now, so that no command has to search for it on a disk.
+    // Write the counter of group numbers now, so that no command has to search the disk for it.
     on.store.put_copy(Groups::next_key(object).as_slice(), &FIRST_NUMBER.to_be_bytes())?;
     Ok(object)
 }

@@ -146,7 +146,7 @@ impl Trim {
         let removed = if !self.is_approximate || (too_many == length && length <= limit) {
             too_many
         } else {
-            // Some entries of the first group of a hundred may already be gone.
+            // Remove whole groups of `WHOLE` entries. Part of the first group may already be gone.
             let gone = stream.figures.added.wrapping_sub(length) % WHOLE;
             let whole = gone.saturating_add(too_many.min(limit)) / WHOLE * WHOLE;
             whole.saturating_sub(gone)
@@ -155,8 +155,8 @@ impl Trim {
         Ok(removed)
     }
 
-    /// The same where the groups are asked about each entry. As in Redis, `~` is exact here, up to
-    /// its limit.
+    /// Like `apply`, for DELREF and ACKED, which must check each entry against the groups. As in
+    /// Redis, `~` is exact here, up to its limit.
     fn apply_to_each(
         &self,
         on: &mut Applying<'_>,
@@ -187,7 +187,7 @@ impl Trim {
         })?;
         failed.map_or(Ok(()), Err)?;
         if respects {
-            // From the last one on, so that the stream's first entry is searched only once.
+            // Remove in reverse, so that the stream's new first entry is searched for only once.
             ids.iter().rev().try_for_each(|id| stream.remove(on, *id).map(drop))?;
         } else {
             readers.forget(on, &ids)?;

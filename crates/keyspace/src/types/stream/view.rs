@@ -67,7 +67,7 @@ pub(super) fn decode<'a>(record: &'a Record<'_>) -> Result<(Figures, Form<'a>), 
     decoded.ok_or_else(|| damaged("stream"))
 }
 
-/// The record of an entry.
+/// The key of an entry's record.
 pub(super) fn key(object: u64, id: StreamId) -> KeyBuf {
     let mut key = space::sub(object, &[ENTRIES]);
     key.push(&id.to_bytes());
@@ -112,7 +112,7 @@ impl<'a> View<'a> {
         order: Order,
         visitor: Visitor<'_>,
     ) -> Result<(), EngineError> {
-        // There may be many deleted records before the first entry.
+        // Start at the first entry, because many deleted records may come before it.
         let first = range.first.max(self.figures.first);
         let last = range.last.min(self.figures.last);
         if self.figures.count == 0 || first > last {

@@ -45,8 +45,8 @@ pub(crate) fn first_delivery_ms(
     Ok(None)
 }
 
-/// How many entries are new to `group`, `most` at most. Where there is no such group all who wait
-/// are to hear that: `most`.
+/// How many entries are new to `group`, up to `most`. If the group does not exist, returns `most`,
+/// so that all waiting clients are woken and get the error.
 pub(crate) fn supply(
     on: &Reading<'_>,
     key: &[u8],
@@ -63,7 +63,8 @@ pub(crate) fn supply(
         count += 1;
         if count < most { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     });
-    // As many as could be looked at: the others are for those who are tried next.
+    // If the count was cut short, report the entries seen so far. The rest go to the clients that
+    // are tried next.
     match counted {
         Err(EngineError::Deferred(_)) if count > 0 => Ok(count),
         counted => counted.map(|()| count),

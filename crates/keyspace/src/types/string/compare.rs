@@ -1,4 +1,4 @@
-//! Conditions on a string's value, and the commands that only they make up: DELEX, DELIFEQ, DIGEST.
+//! Conditions on a string's value, and the commands that exist for them: DELEX, DELIFEQ, DIGEST.
 
 use quorate_api::{Args, Kind, Reply};
 use xxhash_rust::xxh3::xxh3_64;
@@ -14,7 +14,7 @@ const COMPARISONS_FORMAT: u64 = 3;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Comparison<'a> {
     with: &'a [u8],
-    /// The value's digest is compared in its place.
+    /// Compare the value's digest instead of the value.
     of_digest: bool,
     wants_equal: bool,
 }
@@ -38,7 +38,7 @@ impl<'a> Comparison<'a> {
         format >= COMPARISONS_FORMAT || (self.wants_equal && !self.of_digest)
     }
 
-    /// True when it holds for `value`. A missing value is equal to nothing.
+    /// True when the condition holds for `value`. A missing value never counts as equal.
     pub(crate) fn holds(&self, value: Option<&[u8]>) -> Result<bool, Stop> {
         let is_equal = match value {
             None => false,
@@ -52,7 +52,7 @@ impl<'a> Comparison<'a> {
     }
 }
 
-/// The same hash as Redis has, because clients compute it themselves.
+/// The digest of a value. It must be the same hash as in Redis, because clients compute it too.
 fn digest_of(value: &[u8]) -> String {
     format!("{:016x}", xxh3_64(value))
 }

@@ -27,7 +27,7 @@ pub(crate) const TYPE: DataType = DataType {
 /// Up to this many bytes a string is "embstr" in Redis.
 const EMBSTR_BYTES_MAX: usize = 44;
 
-/// The number that Redis would store in the place of the string.
+/// The string's value as an integer, if Redis would store it with the `int` encoding.
 pub(crate) fn integer(record: &Record<'_>) -> Option<i64> {
     let counts = record.kind() == Kind::String && record.head().encoding == Encoding::Auto;
     if counts && !record.is_long_string() { number::parse(record.payload()) } else { None }

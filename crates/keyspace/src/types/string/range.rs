@@ -76,12 +76,14 @@ pub(crate) fn put_parts(
     Ok(total)
 }
 
-/// GETRANGE key start end, and its old name SUBSTR: both ends count, negative ones from the end.
+/// GETRANGE key start end, and its old name SUBSTR. Both offsets are inclusive, and negative ones
+/// count from the end.
 pub(crate) fn getrange(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let (start, end) = (number::parse_or_error(args.at(2))?, number::parse_or_error(args.at(3))?);
     let Some(record) = on.find_string(args.at(1))? else { return Ok(Reply::bulk(b"")) };
     let range = clamp(start, end, record.payload_len());
-    // An answer must not keep the memory of a much larger value that may be written over by then.
+    // Copy a small range. A shared slice would keep the whole value in memory, even after the value
+    // is overwritten.
     let is_small = range.len() < record.payload_len() / 2;
     Ok(if is_small {
         on.budgeted.spend_bytes(0, range.len())?;

@@ -9,7 +9,7 @@ pub(super) enum Shape {
     Rectangle { width: f64, height: f64 },
 }
 
-/// See the file's head.
+/// The area that is searched: a shape around a center.
 #[derive(Debug)]
 pub(super) struct Area {
     pub(super) middle: Point,
@@ -19,7 +19,8 @@ pub(super) struct Area {
 /// Half of the map's width at the equator, in metres.
 const HALF_MAP_METERS: f64 = 20_037_726.37;
 
-/// The width of cells of which few cover what reaches so far around `latitude`: as a power of two.
+/// The precision, in bits per coordinate, at which a few cells cover a radius of `meters` at
+/// `latitude`.
 fn steps(mut meters: f64, latitude: f64) -> u32 {
     if meters == 0.0 {
         return STEPS;
@@ -29,7 +30,7 @@ fn steps(mut meters: f64, latitude: f64) -> u32 {
         meters *= 2.0;
         doubled += 1;
     }
-    // Towards the poles the same distance has more degrees.
+    // Near the poles the same distance spans more degrees, so larger cells are needed.
     let polar = u32::from(latitude.abs() > 66.0) + u32::from(latitude.abs() > 80.0);
     doubled.saturating_sub(1 + polar).clamp(1, STEPS)
 }
@@ -51,7 +52,7 @@ impl Area {
         is_inside.then(|| self.middle.meters_to(point))
     }
 
-    /// The lowest and the highest longitude, then the same of the latitude.
+    /// The bounding box: `[[west, east], [south, north]]`, in degrees.
     fn bounds(&self) -> [[f64; 2]; 2] {
         let [width, height] = match self.shape {
             Shape::Circle { radius } => [radius; 2],
@@ -59,7 +60,7 @@ impl Area {
         };
         let Point { longitude, latitude } = self.middle;
         let up = degrees_of(height);
-        // Where the same width has the most degrees.
+        // Use the edge nearer to the pole, where the same width spans the most degrees.
         let polar = if latitude < 0.0 { latitude - up } else { latitude + up };
         let across = degrees_of(width / libm::cos(polar.to_radians()));
         [[longitude - across, longitude + across], [latitude - up, latitude + up]]
@@ -96,10 +97,10 @@ impl Area {
         };
         let mut cells = Vec::new();
         for (x, y) in AROUND.into_iter().filter(is_needed) {
-            // The cell of 180 degrees lies behind the map's last one: only so it is not taken for
-            // the first one.
+            // Don't call `neighbour` for the center: the cell of longitude 180 lies past the map's
+            // last cell, and would wrap around to the first.
             let next = if (x, y) == (0, 0) { cell } else { cell.neighbour(x, y) };
-            // Those of a whole map are each other's neighbours on both sides.
+            // If a few cells span the whole map, the same cell is a neighbour on both sides.
             if !cells.contains(&next) {
                 cells.push(next);
             }

@@ -1,31 +1,32 @@
-//! A place on the earth, and the score that says it.
+//! A place on the earth, and the score that encodes it.
 //!
-//! Longitude and latitude are cut into 2^26 steps each, whose bits take turns: so places that are
-//! near each other mostly have scores that are.
+//! Longitude and latitude are each divided into 2^26 steps, and the bits of the two step numbers
+//! are interleaved. So nearby places mostly have nearby scores.
 //!
-//! Sines come from `libm`, whose results are the same on every machine: what GEOSEARCHSTORE stores
-//! depends on them.
+//! Trigonometry comes from `libm`, whose results are the same on every machine. Otherwise
+//! GEOSEARCHSTORE could store different results on different replicas.
 
 use quorate_api::Reply;
 
 use super::super::score::parse_or_error;
 use crate::context::stop::Stop;
 
-/// Steps of one coordinate in a score, as a power of two.
+/// The number of bits that each coordinate has in a score.
 pub(super) const STEPS: u32 = 26;
 const LONGITUDE_MAX: f64 = 180.0;
 /// Where the square map of the world ends.
 const LATITUDE_MAX: f64 = 85.051_128_78;
 const EARTH_RADIUS_METERS: f64 = 6_372_797.560_856;
 
-/// See the file's head. In degrees.
+/// A place on the earth, in degrees.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Point {
     pub(super) longitude: f64,
     pub(super) latitude: f64,
 }
 
-/// The step among 2^`steps` in which `degrees` are, of a coordinate that goes from -`most` on.
+/// Divides the range from -`most` to `most` into 2^`steps` steps, and returns the one that contains
+/// `degrees`.
 #[expect(clippy::cast_possible_truncation, reason = "at most 2^26")]
 #[expect(clippy::cast_sign_loss, reason = "no coordinate is below the lowest one")]
 fn step(degrees: f64, most: f64, steps: u32) -> u64 {
@@ -58,7 +59,7 @@ fn gather(bits: u64) -> u32 {
     u32::try_from(bits).unwrap_or(u32::MAX)
 }
 
-/// The bits of both steps in turn.
+/// Interleaves the bits of the longitude's and the latitude's step numbers.
 fn interleave(longitude: u64, latitude: u64) -> u64 {
     (spread(longitude) << 1) | spread(latitude)
 }
@@ -66,21 +67,21 @@ fn interleave(longitude: u64, latitude: u64) -> u64 {
 /// A rectangle of the map: one step in each direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Cell {
-    /// The bits of both steps in turn.
+    /// The step numbers of longitude and latitude, with their bits interleaved.
     pub(super) bits: u64,
-    /// Steps of one coordinate, as a power of two.
+    /// The number of bits per coordinate.
     pub(super) steps: u32,
 }
 
 impl Cell {
-    /// The one in which `point` is.
+    /// The cell that contains `point`, with `steps` bits per coordinate.
     pub(super) fn of(point: &Point, steps: u32) -> Self {
         let longitude = step(point.longitude, LONGITUDE_MAX, steps);
         let latitude = step(point.latitude, LATITUDE_MAX, steps);
         Self { bits: interleave(longitude, latitude), steps }
     }
 
-    /// The lowest and the highest longitude, then the same of the latitude.
+    /// The cell's edges: `[[west, east], [south, north]]`, in degrees.
     pub(super) fn bounds(&self) -> [[f64; 2]; 2] {
         let degrees = |step: u32, most: f64| {
             let share = |step: f64| step / f64::from(1_u32 << self.steps);
@@ -90,7 +91,7 @@ impl Cell {
         [degrees(gather(self.bits >> 1), LONGITUDE_MAX), degrees(gather(self.bits), LATITUDE_MAX)]
     }
 
-    /// The cell so many steps to the east and to the north; the map's ends meet.
+    /// The cell `east` steps to the east and `north` steps to the north. The map wraps around.
     pub(super) fn neighbour(&self, east: i64, north: i64) -> Self {
         let last = (1 << self.steps) - 1;
         let moved = |step: u32, by: i64| u64::from(step).wrapping_add_signed(by) & last;
@@ -98,7 +99,7 @@ impl Cell {
         Self { bits: interleave(longitude, moved(gather(self.bits), north)), ..*self }
     }
 
-    /// The scores of all places in it: from the first one up to the second.
+    /// The range of the scores of all places in the cell. The second bound is exclusive.
     pub(super) fn scores(&self) -> [f64; 2] {
         let shift = 2 * (STEPS - self.steps);
         [self.bits, self.bits + 1].map(|bits| exact(bits << shift))
@@ -140,7 +141,7 @@ impl Point {
         }
     }
 
-    /// The geohash of 11 letters that others know, whose latitudes go up to 90 degrees.
+    /// The standard geohash of 11 letters. Unlike a score, it covers latitudes up to 90 degrees.
     pub(super) fn geohash(&self) -> String {
         const LETTERS: &[u8] = b"0123456789bcdefghjkmnpqrstuvwxyz";
         let steps = (step(self.longitude, 180.0, STEPS), step(self.latitude, 90.0, STEPS));
@@ -149,7 +150,7 @@ impl Point {
             let at = (bits >> (2 * STEPS - 5 * nth)) & 0x1f;
             usize::try_from(at).ok().and_then(|at| LETTERS.get(at)).copied().map_or('0', char::from)
         };
-        // There are bits for ten.
+        // There are only enough bits for ten letters, so the eleventh is always `0`.
         (1..=10).map(letter).chain(['0']).collect()
     }
 
@@ -174,7 +175,7 @@ pub(super) fn meters_between(one: f64, other: f64) -> f64 {
     EARTH_RADIUS_METERS * (other.to_radians() - one.to_radians()).abs()
 }
 
-/// How many degrees of a meridian are so long.
+/// Converts a distance along a meridian to degrees of latitude.
 pub(super) fn degrees_of(meters: f64) -> f64 {
     (meters / EARTH_RADIUS_METERS).to_degrees()
 }

@@ -10,7 +10,7 @@ use crate::context::stop::Stop;
 use crate::types::dictionary::Dictionary;
 use crate::types::sorted_set::score;
 
-/// Around what is searched, and how that was said.
+/// The center of the search, given either as coordinates or as a member.
 #[derive(Debug)]
 enum Middle {
     Place(Point),
@@ -18,7 +18,7 @@ enum Middle {
 }
 
 impl Middle {
-    /// Where `member` is. Nothing is searched where there is no set.
+    /// The position of `member`. Without a set nothing is searched, so any point will do.
     fn member(set: Option<&Dictionary<'_>>, member: &[u8]) -> Result<Self, Stop> {
         let nowhere = Point { longitude: 0.0, latitude: 0.0 };
         let found = set.map_or(Ok(Some(nowhere)), |set| locate(set, member))?;
@@ -43,17 +43,17 @@ pub(super) struct Request<'a> {
     pub(super) destination: Option<&'a [u8]>,
     pub(super) middle: Point,
     pub(super) shape: Shape,
-    /// Metres of the unit in which distances are told.
+    /// The length in metres of the unit in which distances are returned.
     pub(super) unit: f64,
     pub(super) order: Order,
-    /// So many members at most ...
+    /// The most members to return (COUNT).
     pub(super) count: Option<usize>,
-    /// ... and any of them, not the nearest ones.
+    /// ANY: stop at the first `count` matches instead of finding the nearest ones.
     pub(super) is_any: bool,
     pub(super) with_distance: bool,
     pub(super) with_score: bool,
     pub(super) with_coordinates: bool,
-    /// The scores of what is stored are distances.
+    /// STOREDIST: the stored scores are distances, not positions.
     pub(super) stores_distance: bool,
 }
 
@@ -171,8 +171,8 @@ impl<'a> Options<'a> {
 }
 
 impl<'a> Request<'a> {
-    /// Reads the arguments of one of these commands, which is about `set`, if there is one. Order
-    /// matters: of several errors, Redis' own is told.
+    /// Parses the arguments of a search in `set`, which is `None` if the key is missing. The order
+    /// of the checks matters: of several errors, the one that Redis reports must come first.
     pub(super) fn parse(
         id: Id,
         args: Args<'a>,
@@ -216,7 +216,7 @@ impl<'a> Request<'a> {
         if options.is_any && options.count.is_none() {
             return Err(Reply::err("the ANY argument requires COUNT argument").into());
         }
-        // So few are the nearest ones, unless any will do.
+        // COUNT without ANY returns the nearest members, so it implies ascending order.
         let nearest = options.count.is_some() && !options.is_any;
         let order = if nearest { Order::NearestFirst } else { Order::Any };
         let [with_distance, with_score, with_coordinates] = options.with;

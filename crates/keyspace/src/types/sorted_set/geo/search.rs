@@ -53,7 +53,8 @@ fn find(set: &Dictionary<'_>, request: &Request<'_>) -> Result<Vec<FoundMember>,
     Ok(found)
 }
 
-/// GEOSEARCH, GEORADIUS_RO, GEORADIUSBYMEMBER_RO, and the others where they store nothing.
+/// GEOSEARCH, GEORADIUS_RO, GEORADIUSBYMEMBER_RO, and GEORADIUS and GEORADIUSBYMEMBER without STORE
+/// or STOREDIST.
 pub(super) fn search(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
     let record = on.find_kind(args.at(1), Kind::Zset)?;
     let set = record.as_ref().map(|record| Dictionary::of(on.reader, record)).transpose()?;
