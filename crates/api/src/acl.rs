@@ -1,8 +1,8 @@
 //! Who may do what: Redis' ACL, as a function of a user's rules and a command's arguments.
 //!
-//! A [`User`] is made of rules, one after the other (`+@read`, `~app:*`), and says of any command
-//! whether it may be executed. Names are no part of it, nor is the question where users are kept:
-//! see `docs/decisions/0025`.
+//! A [`User`] is built by applying rules in order (`+@read`, `~app:*`), and decides whether a
+//! command may be executed. It knows neither its own name nor where users are stored
+//! (`docs/decisions/0025`).
 
 mod allowed;
 mod denied;

@@ -67,8 +67,8 @@ pub enum AdminRequest {
     /// Return the status as the leader sees it, with the progress of all members. If this node does
     /// not lead, it asks the leader.
     ClusterStatus,
-    /// Return the events since then, as this node has seen them. If there are none, it waits a
-    /// while for one.
+    /// Return the events that this node has seen after `after`. If there are none, wait a while for
+    /// one.
     Events {
         /// The last event that the caller knows. `None`: return only the present position, at once,
         /// so that the caller misses nothing from now on.
@@ -95,7 +95,7 @@ pub enum Caution {
     /// No: it is refused, with the reason.
     #[default]
     KeepMajority,
-    /// Yes: then no request may be answered until members come back.
+    /// Yes, even though the cluster may then answer no request until members come back.
     Force,
 }
 

@@ -70,7 +70,7 @@ impl AlarmKind {
         }
     }
 
-    /// True if it is about writes.
+    /// True if the alarm means that writes are refused.
     pub fn refuses_writes(self) -> bool {
         self.affects() == "writes"
     }
@@ -85,7 +85,7 @@ impl AlarmKind {
     }
 }
 
-/// A set of kinds. Those of later versions are ignored.
+/// A set of kinds. Bits for kinds that only later versions know are ignored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AlarmKinds(pub u64);
 
@@ -104,11 +104,11 @@ impl AlarmKinds {
 /// Whose clients an alarm concerns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AlarmScope {
-    /// Those of all members, as far as the reporting node can tell.
+    /// The clients of all members, as far as the reporting node can tell.
     Cluster,
-    /// Those of some members, among them the reporting node.
+    /// The clients of some members, including the reporting node.
     ThisNode,
-    /// Those of other members only.
+    /// Only the clients of other members.
     OtherNodes,
 }
 

@@ -1,6 +1,7 @@
 //! The two interfaces: [`Api`] for a front-end, [`Session`] for one of its connections.
 //!
-//! No method has a default. A relay that forgot one, such as [`Session::act_under`], would compile.
+//! No method has a default implementation. Otherwise a wrapper that forgot to forward one, such as
+//! [`Session::act_under`], would still compile.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -14,13 +15,13 @@ use crate::tracking::{Invalidations, Tracker, TrackingFigures};
 use crate::versioned::watch::WatchStream;
 use crate::{AdminReply, AdminRequest, Call, Consistency, Error, Reply, Status, Transaction};
 
-/// A reply that is a result, or a failure of this node.
+/// The command's reply, which may be an error reply, or a failure of this node.
 pub type Answer = Result<Reply, Error>;
 
 /// An administrative request under way.
 pub type Administering = Pin<Box<dyn Future<Output = Result<AdminReply, Error>>>>;
 
-/// Resolves when this member has every change of users that was answered before.
+/// Resolves when this member has applied every change of users that was acknowledged before.
 pub type CatchingUp = Pin<Box<dyn Future<Output = Result<(), Error>>>>;
 
 /// A member, as a front-end on its thread sees it. Front-ends hold it as `Rc<dyn Api>`.
@@ -38,15 +39,16 @@ pub trait Api {
     fn is_loading(&self) -> bool;
     /// Membership and the like; resolves when it is done, or failed.
     fn administer(&self, request: AdminRequest) -> Administering;
-    /// A backup of the state as it is once `consistency` holds, while the member goes on.
+    /// Starts a backup of the state with the given `consistency`. The member keeps serving
+    /// meanwhile.
     fn back_up(&self, consistency: Consistency) -> Backing;
-    /// A linearizable backup that does not count as sent: it is not verified yet.
+    /// A linearizable backup for the schedule. Unlike a client's, it does not count as sent after
+    /// its last piece, because it still has to be verified.
     fn back_up_on_schedule(&self) -> Backing;
     /// As [`Api::back_up`], for an RDB file. An empty piece follows the last one of a complete
     /// file.
     fn export(&self, export: backup::Export, consistency: Consistency) -> Backing;
-    /// Frees something large where nobody waits for it: a million elements take some ten
-    /// milliseconds.
+    /// Drops a large value in the background, so that requests don't wait while it is freed.
     fn free(&self, garbage: Box<dyn Send>);
     /// The users as this member has applied them.
     fn roster(&self) -> Rc<Roster>;
@@ -66,14 +68,15 @@ pub trait Api {
     /// The revision of the versioned keys that this member has applied; cheap, never waits. It is 0
     /// while the member loads its data.
     fn revision(&self) -> i64;
-    /// Opens a stream of watchers of versioned keys. It ends when the rights of this version do.
+    /// Opens a stream of watchers of versioned keys. The stream ends when the rights of
+    /// `acl_version` are revoked.
     ///
     /// # Errors
     /// The member is loading its data, or has too many streams.
     fn watch(&self, acl_version: AclVersion) -> Result<Box<dyn WatchStream>, Error>;
 }
 
-/// One connection's thread of commands.
+/// One connection's sequence of commands.
 ///
 /// Must: give exactly one answer per submission, in the order of submission; execute a read after
 /// the session's own earlier writes; never copy an argument more than once on the way to the log.
@@ -88,24 +91,24 @@ pub trait Session {
     /// The next answer; `Pending` (and the waker kept) while there is none yet, also when nothing
     /// was submitted.
     fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Answer>;
-    /// Submissions without an answer taken.
+    /// The number of submissions whose answers have not been taken yet.
     fn outstanding(&self) -> usize;
     /// The consistency of reads submitted from now on whose call says [`Consistency::Configured`];
     /// `None` goes back to the node's default.
     fn set_consistency(&mut self, consistency: Option<Consistency>);
-    /// Commands submitted from now on were checked under these rights; before the first call, they
-    /// are nobody's.
+    /// Declares the rights under which later submissions were checked. Until the first call, the
+    /// session is trusted (`AclVersion::TRUSTED`).
     fn act_under(&mut self, acl_version: AclVersion);
     /// The highest log index whose effects this session has seen in an answer.
     fn seen_index(&self) -> u64;
-    /// True while a command has found nothing and waits (BLPOP). Dropping the session ends that,
-    /// and nothing is removed for it any more. Commands after it must not be submitted before its
-    /// answer: they would not wait for it.
+    /// True while a blocking command such as BLPOP waits for data. Dropping the session ends the
+    /// wait, and nothing more is popped for it. Don't submit further commands until it is answered:
+    /// they would overtake it.
     fn is_waiting(&self) -> bool;
-    /// True while something may have been removed for the command that waits, or may still be. Only
-    /// a leader can say that it was not, so [`Session::cut_short`] then needs one.
+    /// True while an element may have been popped for the blocked command, or may still be. Only a
+    /// leader can rule that out, so [`Session::cut_short`] then needs a leader.
     fn may_be_served(&self) -> bool;
-    /// Ends such a wait as if its time were over. The answer comes as any other.
+    /// Ends the wait of a blocked command as if it had timed out. The answer arrives as usual.
     fn cut_short(&mut self);
     /// Begins to track keys for this session's cache. Invalidations go into the queue.
     ///

@@ -1,5 +1,5 @@
-//! A command's arguments: slices of one buffer, so that a command is copied only once on its whole
-//! way.
+//! A command's arguments, as slices of one buffer, so that a command is copied only once on its way
+//! to the log.
 
 use bytes::Bytes;
 

@@ -97,7 +97,7 @@ impl Outcome {
 /// The client that has made a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Actor {
-    /// `resp`, `http` or `tls`.
+    /// `resp`, `http`, `etcd` or `tls`.
     pub protocol: &'static str,
     /// Its `host:port`.
     pub addr: String,
@@ -168,8 +168,8 @@ impl Record {
         record.on(at.map(|at| args.at(at))).with(lacks)
     }
 
-    /// An ACL SETUSER, with `***` in place of passwords and their hashes. The rules must be valid:
-    /// a wrong one may be a password without its sign.
+    /// An ACL SETUSER, with `***` in place of passwords and their hashes. The rules must be valid,
+    /// because an invalid one may be a password without its `>`, and would be logged.
     pub fn of_rules(user: &[u8], rules: impl Iterator<Item: AsRef<[u8]>>) -> Self {
         let hidden = rules.map(|rule| match rule.as_ref() {
             [sign @ (b'>' | b'<' | b'#' | b'!'), ..] => vec![*sign, b'*', b'*', b'*'],
@@ -179,7 +179,7 @@ impl Record {
         Self::new(Subject::Users, "acl|setuser").on([user]).with(rules)
     }
 
-    /// A valid certificate with these names has logged nobody in.
+    /// The record for a valid certificate with these names that did not log anybody in.
     pub fn of_certificate(names: &[String], why: &str) -> Self {
         Self::new(Subject::Login, "certificate").on(names).with(why)
     }
@@ -222,7 +222,7 @@ pub fn printable(bytes: &[u8], bytes_max: usize) -> String {
     let mut text = String::new();
     for chunk in bytes.get(..bytes_max).unwrap_or(bytes).utf8_chunks() {
         for letter in chunk.valid().chars() {
-            // These also end a line, or change the direction of writing.
+            // Besides control characters, escape those that end a line or change text direction.
             if letter.is_control()
                 || matches!(letter, '\\' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
             {
@@ -247,7 +247,7 @@ pub trait Sink: Debug + Send + Sync {
     fn put(&self, record: &Record, outcome: Outcome);
     /// True if writes of data are to be recorded.
     fn wants_writes(&self) -> bool;
-    /// False when so many records wait that administration must stop.
+    /// False when so many records are queued that administrative requests must be refused.
     fn has_space(&self) -> bool;
     /// Its figures.
     fn stats(&self) -> AuditStats;

@@ -46,7 +46,7 @@ impl Target {
     /// All of them.
     pub const ALL: [Self; 4] = [Self::Any, Self::Redis, Self::Redis7, Self::Valkey];
 
-    /// As users write it.
+    /// The target's name, as users write it.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -63,7 +63,7 @@ impl Target {
 pub struct Export {
     /// Who is to load it.
     pub target: Target,
-    /// It has no keys.
+    /// The file holds only the libraries of functions, and no keys.
     pub is_functions_only: bool,
 }
 

@@ -24,7 +24,7 @@ pub enum Consistency {
     },
 }
 
-/// The name of a write, so that sending it again can't repeat it.
+/// Identifies a write, so that it takes effect only once even if it is sent again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Idempotency {
     /// The sender: an HTTP `Idempotency-Key` or the id of an embedded client.
@@ -100,8 +100,8 @@ pub struct Watch {
     pub key: Bytes,
     /// The key's revision when it was watched; 0 when it did not exist.
     pub revision: u64,
-    /// The state in which that was read, as a revision. It is needed for absent keys: if a key was
-    /// created and deleted since then, the transaction must abort, too.
+    /// The revision of the state in which the key was read. Absent keys need it: the transaction
+    /// must also abort if the key was created and deleted since then.
     pub seen: u64,
 }
 
@@ -109,7 +109,8 @@ impl Watch {
     /// [`Watch::seen`] of a watch on the import instead of a key. No state has this revision.
     pub const OF_IMPORT: u64 = u64::MAX;
 
-    /// Aborts a transaction unless `step` is the last one of the import; 0: unless there is none.
+    /// A watch that aborts the transaction unless the import's last step is `step`. With 0, it
+    /// aborts if any import is under way.
     pub fn of_import(step: u64) -> Self {
         Self { db: 0, key: Bytes::new(), revision: step, seen: Self::OF_IMPORT }
     }
@@ -123,6 +124,6 @@ pub struct Transaction {
     /// The queued commands; `consistency` and `idempotency` of each are ignored. A SELECT inside of
     /// the transaction has already been resolved into `db`.
     pub calls: Vec<OwnedCall>,
-    /// For the reply of the whole transaction.
+    /// Makes the transaction as a whole take effect only once.
     pub idempotency: Option<Idempotency>,
 }

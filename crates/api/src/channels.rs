@@ -11,14 +11,14 @@ use bytes::Bytes;
 use crate::limits::CHANNEL_BYTES_MAX;
 use crate::{Answer, Args, Error, KeyEvents, OwnedArgs, Reply, glob};
 
-/// What a name stands for when somebody subscribes to it.
+/// The kind of a subscription's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TopicKind {
     /// One channel.
     Channel,
     /// All channels whose names fit a glob pattern.
     Pattern,
-    /// One channel of the second kind, which patterns do not reach (SSUBSCRIBE).
+    /// One shard channel (SSUBSCRIBE). Patterns don't match these.
     ShardChannel,
 }
 
@@ -32,10 +32,10 @@ pub struct Topic {
 }
 
 impl Topic {
-    /// One that somebody may publish or subscribe to.
+    /// Creates a topic, after checking the length of its name.
     ///
     /// # Errors
-    /// Why nobody may.
+    /// The name is too long.
     pub fn named(kind: TopicKind, name: &[u8]) -> Result<Self, String> {
         if name.len() > CHANNEL_BYTES_MAX {
             return Err(format!("a channel or pattern has at most {CHANNEL_BYTES_MAX} bytes"));
@@ -46,7 +46,7 @@ impl Topic {
     /// Checks that clients may publish here.
     ///
     /// # Errors
-    /// Only the node itself may.
+    /// It is a channel of Sentinel, to which only the node may publish.
     pub fn check_publishing(&self) -> Result<(), String> {
         if self.kind == TopicKind::Channel && SENTINEL_CHANNELS.contains(&&*self.name) {
             return Err(format!(
@@ -68,7 +68,7 @@ pub enum SentinelEvent {
     Down,
     /// It can be reached again.
     Up,
-    /// A member follows that did not before.
+    /// A member has become a follower.
     Replica,
     /// There is a new member.
     Sentinel,
@@ -88,8 +88,8 @@ impl SentinelEvent {
     }
 }
 
-/// The channels of [`SentinelEvent`], and the others of Sentinel on which clients act. Some clients
-/// take their password to whatever address such a message names.
+/// The channels of [`SentinelEvent`], and Sentinel's other channels that clients act on. Only the
+/// node may publish here: some clients send their password to any address in such a message.
 const SENTINEL_CHANNELS: [&[u8]; 9] = [
     b"+switch-master",
     b"+sdown",
@@ -112,7 +112,7 @@ pub struct Message {
 }
 
 impl Message {
-    /// The memory that it takes while it waits: small ones must not be free.
+    /// The memory that it takes while queued. A fixed overhead makes tiny messages count, too.
     #[must_use]
     pub fn weight(&self) -> usize {
         const OWN_BYTES: usize = 128;
@@ -125,11 +125,11 @@ impl Message {
 pub struct Delivery {
     /// The message, shared with all who hear it on this node.
     pub message: Rc<Message>,
-    /// The pattern by which it was found; `None`: the subscriber has named the channel.
+    /// The pattern that matched; `None` if the subscription is to the channel itself.
     pub pattern: Option<Bytes>,
 }
 
-/// Different topics to which somebody has subscribed: one connection, or any on this node.
+/// The numbers of distinct topics that one connection, or all on this node, have subscribed to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TopicCounts {
     /// Channels.
@@ -147,7 +147,7 @@ impl TopicCounts {
         self == Self::default()
     }
 
-    /// Those of one kind.
+    /// The counter for `kind`.
     pub fn of(&mut self, kind: TopicKind) -> &mut usize {
         match kind {
             TopicKind::Channel => &mut self.channels,
@@ -181,7 +181,7 @@ pub enum Inquiry {
 }
 
 impl Inquiry {
-    /// That of a PUBSUB command; `None` if its subcommand or its number of arguments fits none.
+    /// Parses a PUBSUB command; `None` for any other subcommand, or a wrong number of arguments.
     #[must_use]
     pub fn of(args: Args<'_>) -> Option<Self> {
         let is = |word: &str| args.at(1).eq_ignore_ascii_case(word.as_bytes());
@@ -202,7 +202,7 @@ pub type Telling = Pin<Box<dyn Future<Output = Answer>>>;
 
 /// An answer of the [`Channels`].
 pub enum Told {
-    /// It was little work.
+    /// The answer took little work, and is ready.
     Now(Answer),
     /// It takes more turns of the node's loop. The caller should let other tasks run.
     Later(Telling),
@@ -226,7 +226,7 @@ pub trait Channels {
     /// Hands a message to all subscribers of this node, then to the other members. Never blocks.
     /// Returns how many subscribers there are in the cluster, as far as this node has heard.
     ///
-    /// Counting them takes as long as it takes. Front-ends use [`Channels::send`].
+    /// The work of counting them is unbounded, so front-ends use [`Channels::send`].
     fn publish(&self, message: Message) -> usize;
     /// As [`Channels::publish`], with a bounded amount of work. Messages keep the order of the
     /// calls, and are delivered even if nobody awaits the answer. [`Error::Overloaded`] means that
@@ -267,38 +267,37 @@ pub trait Channels {
     fn is_busy(&self) -> bool {
         false
     }
-    /// Somebody new, who has subscribed to nothing.
+    /// Creates a subscriber without subscriptions.
     fn enter(&self) -> Box<dyn Subscriber>;
     /// How many subscribers `topic` has in the cluster.
     fn subscribers(&self, topic: &Topic) -> usize;
     /// Topics that have subscribers in the cluster: all of a kind, or those whose names fit
     /// `pattern`.
     fn topics(&self, kind: TopicKind, pattern: Option<&[u8]>) -> Vec<Bytes>;
-    /// How many there are on this node.
+    /// How many topics have subscribers on this node.
     fn counts(&self) -> TopicCounts;
     /// The keyspace notifications that are published.
     fn key_events(&self) -> KeyEvents;
 }
 
-/// One who hears messages. Dropped, it hears no more.
+/// A receiver of messages. Dropping it ends its subscriptions.
 pub trait Subscriber {
-    /// Subscribes to all of `topics`, or to none. One that it has already is no error.
+    /// Subscribes to all of `topics`, or on error to none. Subscribing twice is not an error.
     ///
     /// # Errors
     /// [`Error::Overloaded`] when the node has no memory for more subscriptions.
     fn subscribe(&mut self, topics: &[Topic]) -> Result<(), Error>;
-    /// Hears no more of `topics`, not even what waits.
+    /// Unsubscribes from `topics`, and discards their queued messages.
     fn unsubscribe(&mut self, topics: &[Topic]);
     /// The next message, in the order of arrival.
     fn take(&mut self) -> Option<Delivery>;
-    /// True when it left too much waiting: it hears nothing any more.
+    /// True if the subscriber let too many messages queue up. It receives nothing from then on.
     fn is_cut_off(&self) -> bool;
-    /// Wakes `waker` at the next message that comes when none waits, and when the subscriber is cut
-    /// off.
+    /// Wakes `waker` when a message arrives in an empty queue, or when the subscriber is cut off.
     fn wake(&self, waker: &Waker);
 }
 
-/// The channels of a member that has none yet, or never (a front-end's test double).
+/// A stand-in for a member that has no channels yet, and for the test doubles of front-ends.
 #[derive(Clone, Copy, Debug)]
 pub struct NoChannels;
 

@@ -33,8 +33,8 @@ pub use cost::Cost;
 pub use id::CommandId;
 pub use spec::{Family, Flags, Keys, Spec, arity_fits};
 
-/// The cluster format from which on the log may hold a command. A new command gets the newest one
-/// that is not released: members of a release stop at a command that they don't know.
+/// The first cluster format whose log may hold a command. Give a new command the newest, unreleased
+/// format, because members of a released version stop at a command that they don't know.
 struct Format(u64);
 
 /// No command has a higher format.
@@ -66,7 +66,7 @@ pub fn all() -> impl Iterator<Item = &'static Spec> {
     FAMILIES.into_iter().flatten().filter(|spec| !spec.flags.has(Flags::INTERNAL))
 }
 
-/// Above the highest number of a command.
+/// An exclusive upper bound for the numbers of commands.
 pub(crate) const NUMBERS: usize = id::COUNT;
 
 /// Buckets of the name index: a power of two well above the number of commands.

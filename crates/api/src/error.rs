@@ -44,7 +44,8 @@ const LOADING: &str = "this node is reading its data back";
 /// Why writes are refused while the leader's disk is full.
 pub const DISK_FULL: &str = "the disk of the leader is full, or too small for more data; \
     delete data, or free space on it: writes then resume by themselves";
-/// What may have killed one leader does not go to the next unless its client sends it again.
+/// Why a request is refused that may have killed the leader. It does not go to the next leader
+/// unless its client sends it again.
 pub const LEADER_SILENT: &str = "the leader went silent while it had this request; retry";
 
 impl Error {

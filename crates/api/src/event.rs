@@ -65,8 +65,8 @@ pub struct Event {
     pub number: u64,
     /// The node's wall clock at that time, in Unix milliseconds.
     pub wall_ms: u64,
-    /// The log entry that caused it; 0 if there was none. Then other nodes may have seen it
-    /// differently.
+    /// The log entry that caused it; 0 if there was none, in which case other nodes may have seen
+    /// the event differently.
     pub index: u64,
     /// The kind of event.
     pub kind: EventKind,

@@ -86,7 +86,7 @@ pub struct EvictionSettings {
     pub policy: EvictionPolicy,
     /// `maxmemory-samples`: so many keys are compared for each one that is evicted.
     pub samples: u32,
-    /// `lfu-log-factor`: the higher it is, the more uses raise a key's counter by one.
+    /// `lfu-log-factor`: the higher it is, the more uses it takes to raise a key's counter by one.
     pub lfu_log_factor: u32,
     /// `lfu-decay-time`: the counter falls by one in so many minutes; 0: never.
     pub lfu_decay_minutes: u32,

@@ -39,7 +39,7 @@ pub enum Kind {
 pub enum Value {
     /// A decimal number.
     Number(String),
-    /// Of a [`Kind::Histogram`].
+    /// The durations of a [`Kind::Histogram`].
     Durations(Histogram),
 }
 
@@ -78,7 +78,7 @@ impl Figures {
         &self.aliases
     }
 
-    /// In the order in which they were begun.
+    /// All figures except the aliases, in the order in which they were begun.
     pub fn all(&self) -> &[Figure] {
         &self.own
     }
@@ -88,7 +88,7 @@ impl Figures {
         self.own.iter().find(|figure| figure.name == name).map_or(&[], |figure| &figure.samples)
     }
 
-    /// The numbers of that figure, each with the value of its first label.
+    /// The numbers of the figure `name`, each with the value of its first label.
     pub fn numbers<T: FromStr>(&self, name: &str) -> impl Iterator<Item = (&str, T)> {
         self.samples(name).iter().filter_map(|(labels, value)| match value {
             Value::Number(number) => Some((first(labels), number.parse().ok()?)),
@@ -96,18 +96,18 @@ impl Figures {
         })
     }
 
-    /// The sum of its whole numbers; `None` if it has none.
+    /// The sum of the whole numbers of the figure `name`; `None` if it has none.
     pub fn sum(&self, name: &str) -> Option<u64> {
         self.numbers(name).map(|(_, number)| number).reduce(u64::saturating_add)
     }
 
-    /// The value of `label` in its first sample.
+    /// The value of `label` in the first sample of the figure `name`.
     pub fn label(&self, name: &str, label: &str) -> Option<&str> {
         let (labels, _) = self.samples(name).first()?;
         labels.iter().find(|(it, _)| *it == label).map(|(_, value)| value.as_str())
     }
 
-    /// Its histograms, each with the value of its first label.
+    /// The histograms of the figure `name`, each with the value of its first label.
     pub fn histograms(&self, name: &str) -> impl Iterator<Item = (&str, &Histogram)> {
         self.samples(name).iter().filter_map(|(labels, value)| match value {
             Value::Durations(histogram) => Some((first(labels), histogram)),

@@ -7,13 +7,13 @@ use bytes::Bytes;
 use crate::limits::LIBRARIES_BYTES_MAX;
 use crate::reply::{ErrorCode, ReplyError};
 
-/// What a library or a function counts as, besides its texts.
+/// The bytes that each library and each function count towards the limit, besides their texts.
 pub const OVERHEAD_BYTES: usize = 256;
 
 /// A library whose top level has run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Library {
-    /// From its first line.
+    /// Its name, from the first line of its code.
     pub name: Bytes,
     /// The SHA-1 of its code, in hexadecimal digits.
     pub sha: [u8; 40],
@@ -26,7 +26,7 @@ pub struct Library {
 /// What a library says of one function.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Definition {
-    /// Callers may write it in any case.
+    /// Its name, which callers may write in any case.
     pub name: Bytes,
     /// For FUNCTION LIST.
     pub description: Option<Bytes>,
@@ -70,7 +70,7 @@ impl Policy {
         }
     }
 
-    /// The reverse, in any case.
+    /// Parses a policy's word, in any case.
     pub fn from_word(word: &[u8]) -> Option<Self> {
         let all = [Self::Append, Self::Replace, Self::Flush];
         all.into_iter().find(|policy| policy.word().eq_ignore_ascii_case(word))
@@ -88,7 +88,7 @@ pub struct Running {
     pub duration: Duration,
 }
 
-/// FCALL of a function that no library has.
+/// The error for an FCALL of a function that no library has.
 pub fn not_found() -> ReplyError {
     ReplyError { code: ErrorCode::Err, message: "Function not found".into() }
 }

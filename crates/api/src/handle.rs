@@ -19,7 +19,7 @@ use crate::{
 pub enum Request {
     /// Execute a command.
     Call(OwnedCall, oneshot::Sender<Answer>),
-    /// The same for somebody who has these rights.
+    /// Execute a command that was checked under these rights.
     CallUnder(AclVersion, OwnedCall, oneshot::Sender<Answer>),
     /// Execute a transaction.
     Transact(Transaction, oneshot::Sender<Answer>),
@@ -252,7 +252,7 @@ where
     }
 }
 
-/// The caller may have gone: then the answer is dropped, as with a closed connection.
+/// Sends the session's answer. If the caller has gone, it is dropped, as for a closed connection.
 async fn answer(mut session: Box<dyn Session>, sender: oneshot::Sender<Answer>) {
     let answer = std::future::poll_fn(|cx| session.poll_answer(cx)).await;
     drop(sender.send(answer));

@@ -3,10 +3,11 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-/// Bits of a duration that are kept below its highest. A percentile is at most a sixteenth too
-/// long.
+/// How many bits below a duration's highest one choose its bucket. So a percentile is too long by
+/// at most a sixteenth.
 const KEPT_BITS: u32 = 4;
-/// Durations from 2^40 ns (18 minutes) on are counted together.
+/// The highest bit that buckets tell apart. Durations of 2^41 ns (37 minutes) or more go into the
+/// last bucket.
 const HIGHEST_BIT_MAX: u32 = 40;
 /// The number of buckets.
 const BUCKETS: usize = ((HIGHEST_BIT_MAX - KEPT_BITS + 2) as usize) << KEPT_BITS;
@@ -61,7 +62,8 @@ impl Histogram {
         self.sum_ns.set(self.sum_ns.get().wrapping_add(other.sum_ns.get()));
     }
 
-    /// What was counted since it was `earlier`; all of it, if it was cleared meanwhile.
+    /// The calls counted since `earlier` was copied from this histogram; all calls, if it was
+    /// cleared meanwhile.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
         let counts = self.counts.iter().zip(&earlier.counts);
@@ -80,7 +82,7 @@ impl Histogram {
         Duration::from_nanos(self.sum_ns.get())
     }
 
-    /// For bounds that double, how many calls took less.
+    /// A series of bounds that double, each with the number of calls that took less.
     pub fn cumulative(&self) -> impl Iterator<Item = (Duration, u64)> {
         let (mut from, mut count) = (0, 0);
         SHOWN_BITS.map(move |bit| {

@@ -10,7 +10,7 @@ const RARE: &[u8] = b"noc";
 /// `A` stands for these.
 const ALL: &[u8] = b"g$lshzxetd";
 
-/// A set of classes, and on which channels they are told.
+/// A set of event classes, and the kinds of channels on which they are published.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KeyEvents(u16);
 
@@ -29,7 +29,7 @@ pub enum Class {
     Hash,
     /// `z`.
     SortedSet,
-    /// `x`: a key's time has come.
+    /// `x`: a key has expired.
     Expired,
     /// `e`: a key was removed to free memory.
     Evicted,
@@ -61,7 +61,7 @@ impl KeyEvents {
         Some(Self(bits))
     }
 
-    /// True when this class, or this kind of channel, is among them.
+    /// True if the class or kind of channel with this letter is in the set.
     #[must_use]
     pub fn has(self, letter: u8) -> bool {
         bit(letter).is_some_and(|bit| self.0 & bit != 0)
@@ -81,7 +81,7 @@ impl KeyEvents {
         self.0 == 0
     }
 
-    /// True when nothing is told to anybody.
+    /// True if nothing is published, because the set has no class or no kind of channel.
     #[must_use]
     pub fn is_silent(self) -> bool {
         !(self.has(b'K') || self.has(b'E')) || self.0 & !0b11 == 0

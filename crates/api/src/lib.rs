@@ -1,8 +1,7 @@
 //! The contract: what a front-end may ask of a node, and what it gets back.
 //!
-//! Nothing here does anything: commands, replies, errors, limits and the command table are data,
-//! and [`Api`] and [`Session`] are the only interfaces between the front-ends (resp, http) and a
-//! member (node).
+//! Commands, replies, errors, limits and the command table are plain data. [`Api`] and [`Session`]
+//! are the only interfaces between the front-ends (resp, http, etcd) and a member (node).
 
 pub mod acl;
 pub mod admin;

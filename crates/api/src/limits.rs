@@ -15,14 +15,14 @@ pub const VALUE_BYTES_MAX: usize = 32 * 1024 * 1024;
 pub const ARGS_MAX: usize = 1024 * 1024;
 /// Bytes of one command with all its arguments, and of a transaction with its watched keys.
 pub const COMMAND_BYTES_MAX: usize = 40 * 1024 * 1024;
-/// Bytes of a command above these limits which are read and thrown away, so that the client hears
-/// of it and the connection goes on: as many as Redis takes for one value.
+/// Bytes of an oversized command that are read and discarded, so that the client gets an error and
+/// keeps its connection. Redis accepts this many for one value.
 pub const REFUSED_BYTES_MAX: usize = 512 * 1024 * 1024;
 /// An inline command's line (as Redis).
 pub const INLINE_BYTES_MAX: usize = 64 * 1024;
 /// Commands of one transaction (MULTI/EXEC).
 pub const TRANSACTION_COMMANDS_MAX: usize = 64 * 1024;
-/// Commands of one log entry: positions must fit beside the index in a revision.
+/// Commands of one log entry. A revision must hold both the entry's index and a command's position.
 pub const ENTRY_COMMANDS_MAX: usize = 1 << 20;
 /// Bytes of one log entry at which a batch is closed; a single larger command makes a larger entry.
 pub const ENTRY_BYTES_TARGET: usize = 1024 * 1024;
@@ -32,26 +32,25 @@ pub const ENTRY_BYTES_MAX: usize = 48 * 1024 * 1024;
 pub const DATABASES: u8 = 16;
 /// Commands of one connection that are decoded but not answered; beyond it the socket is not read.
 pub const PIPELINE_COMMANDS_MAX: usize = 16 * 1024;
-/// Bytes of unsent replies of one connection; beyond it, and where all connections together have
-/// more than [`UNREAD_BYTES_EASY`], its commands wait until the client reads, or shows that it does
-/// not while it writes.
+/// Bytes of unsent replies of one connection. Beyond this, if all connections together also have
+/// more than [`UNREAD_BYTES_EASY`], its commands wait until the client reads, or turns out to read
+/// only after it has written everything.
 pub const OUTPUT_BYTES_PAUSE: usize = 1024 * 1024;
 /// Bytes of one reply, with what is unsent before it; a larger one is refused.
 pub const OUTPUT_BYTES_MAX: usize = 256 * 1024 * 1024;
-/// Bytes of replies which the clients of a node have not read, all together; beyond it: Overloaded.
-/// As many as one reply of the largest size has, since a machine's memory must hold this
-/// beside the data.
+/// Bytes of unread replies of all clients of a node; beyond it: Overloaded. It is no more than the
+/// largest reply, because the machine's memory must hold it besides the data.
 pub const UNREAD_BYTES_MAX: usize = OUTPUT_BYTES_MAX;
-/// As long as clients leave no more than this unread, all together, nobody has to wait for any of
-/// them.
+/// While all clients together leave no more than this unread, no command waits for a client to
+/// read.
 pub const UNREAD_BYTES_EASY: usize = UNREAD_BYTES_MAX / 4;
-/// Milliseconds without a byte taken after which a client that others wait for is not expected to
-/// read before it has written all: a pipeline of most clients is written whole first.
+/// Milliseconds for which a paused client may read nothing. After that it is assumed to read only
+/// when it has written its whole pipeline, as most clients do.
 pub const UNREAD_PAUSE_MS_MAX: u64 = 250;
-/// Bytes of unread replies which a connection may have whatever the others hold.
+/// Bytes of unread replies that a connection may always have, however many the others hold.
 pub const UNREAD_BYTES_FREE: usize = 64 * 1024;
-/// Milliseconds for which a client may take nothing of a large reply while others are refused for
-/// its sake; then it is closed.
+/// Milliseconds for which a client may read nothing of a large reply while others are refused
+/// because of it. Then its connection is closed.
 pub const UNREAD_STALL_MS_MAX: u64 = 30_000;
 /// Bytes of commands which a node holds unfinished, of all connections; beyond it: Overloaded.
 pub const PENDING_BYTES_MAX: usize = 256 * 1024 * 1024;
@@ -65,16 +64,16 @@ pub const VOTERS_MAX: usize = 7;
 pub const MEMBERS_MAX: usize = 32;
 /// Bytes of an HTTP request's headers.
 pub const HTTP_HEADER_BYTES_MAX: usize = 64 * 1024;
-/// Bytes of a refused HTTP request that are read and thrown away, so that its answer is not lost:
-/// as many as the largest request has that would have been taken.
+/// Bytes of a refused HTTP request that are read and discarded, so that its answer is not lost.
+/// This equals the largest request that is accepted.
 pub const HTTP_LINGER_BYTES_MAX: usize = COMMAND_BYTES_MAX;
 /// Calls of etcd's clients that a node serves at a time; a stream of watchers is one.
 pub const ETCD_CALLS_MAX: usize = 64 * 1024;
-/// The same for one connection.
+/// Calls of etcd's API that one connection may have under way.
 pub const ETCD_CONNECTION_CALLS_MAX: usize = 4096;
-/// The same before it has logged in.
+/// Calls of etcd's API that a connection may have under way before it has logged in.
 pub const ETCD_STRANGER_CALLS_MAX: usize = 16;
-/// Bytes of a request of such a client.
+/// Bytes of a request to etcd's API from a client that has not logged in.
 pub const ETCD_STRANGER_BYTES_MAX: usize = 8 * 1024;
 /// Bytes of a request to etcd's API that has no value: enough for two keys in base64.
 pub const ETCD_SMALL_REQUEST_BYTES_MAX: usize = 4 * KEY_BYTES_MAX;
@@ -94,11 +93,11 @@ pub const CHANNEL_BYTES_MAX: usize = KEY_BYTES_MAX;
 pub const SUBSCRIPTIONS_MAX: usize = 256 * 1024;
 /// Bytes of memory for the subscriptions of all clients of a node.
 pub const SUBSCRIPTION_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Bytes of messages that may wait for one subscriber; one who has more than a single message
-/// waiting, and more than this, is cut off (as Redis does by default).
+/// Bytes of messages that may wait for one subscriber. Beyond it the subscriber is cut off, as in
+/// Redis by default, unless only a single message waits.
 pub const SUBSCRIBER_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Bytes of messages that may wait on a node for all its subscribers, each message counted once;
-/// beyond it, who has the most waiting is cut off.
+/// Bytes of messages that may wait on a node for all its subscribers, each message counted once.
+/// Beyond it, the subscriber with the most waiting is cut off.
 pub const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Users with records (ACL SETUSER).
 pub const USERS_MAX: usize = 10_000;
@@ -123,7 +122,8 @@ pub const TXN_DEPTH_MAX: usize = 12;
 pub const LEASE_SECONDS_MIN: i64 = 2;
 /// The longest TTL of a lease, in seconds (as etcd).
 pub const LEASE_SECONDS_MAX: i64 = 9_000_000_000;
-/// The keys and values of a lease that are deleted in one revision.
+/// About the most bytes of a lease's keys and values that one revision deletes. A larger lease
+/// can't be revoked, and expires in several revisions.
 pub const LEASE_END_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The longest step of the lease clock, in milliseconds.
 pub const LEASE_STEP_MS_MAX: i64 = 500;

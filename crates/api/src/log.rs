@@ -11,7 +11,7 @@ pub struct Excerpt {
     pub last: u64,
     /// The highest committed one.
     pub commit: u64,
-    /// The newest first.
+    /// The entries, newest first.
     pub entries: Vec<Entry>,
 }
 
@@ -32,7 +32,7 @@ pub struct Entry {
     pub commands: Vec<Command>,
     /// How many other commands it has.
     pub more: usize,
-    /// What it does, if that is not said by commands.
+    /// A description of the entry, if its commands don't say what it does.
     pub text: Option<String>,
 }
 

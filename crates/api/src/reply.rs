@@ -24,15 +24,15 @@ pub enum ErrorCode {
     NoProto = 7,
     /// The idempotency key was used for another request.
     Conflict = 8,
-    /// RESTORE found the key. Said by the front-end only.
+    /// The target key of RESTORE exists. Only the front-end gives this error.
     BusyKey = 9,
     /// No script has this SHA1: clients send its body then.
     NoScript = 10,
-    /// A script runs for so long that writes wait no more for its end.
+    /// A script has run for so long that writes are refused instead of waiting for it.
     Busy = 11,
     /// There is no script to be ended.
     NotBusy = 12,
-    /// A script's own error: its message begins with the first word.
+    /// An error that a script has made up. Its message includes the first word.
     Own = 13,
     /// The user may not do this.
     NoPerm = 14,
@@ -93,13 +93,13 @@ pub struct ReplyError {
 }
 
 impl ReplyError {
-    /// A script's own error, whose text begins with its first word.
+    /// An error that a script has made up. `text` includes the first word.
     pub fn own(text: impl Into<Cow<'static, str>>) -> Self {
         Self { code: ErrorCode::Own, message: text.into() }
     }
 
-    /// The error with this whole text; one of a script's own where nobody here knows the first
-    /// word.
+    /// Parses the whole text of an error. If its first word is not a known code, the result is a
+    /// script's own error.
     pub fn from_spelled(text: String) -> Self {
         let known = text.split_once(' ').and_then(|(word, message)| {
             let mut codes = ErrorCode::ALL.into_iter().filter(|code| *code != ErrorCode::Own);
@@ -122,8 +122,8 @@ impl ReplyError {
 
 /// A command's answer, independent of protocol.
 #[derive(Clone, Debug, PartialEq)]
-// With a tag of one byte, the seven behind it are copied by two loads that overlap. Such a load
-// waits for the stores before it, in every function that passes a result on.
+// A four-byte tag. With one byte, the seven after it are copied by two overlapping loads, which
+// stall on the preceding stores in every function that passes a reply on.
 #[repr(u32)]
 pub enum Reply {
     /// `+OK`.
@@ -199,8 +199,8 @@ impl Reply {
         matches!(self, Self::Error(_))
     }
 
-    /// About what it costs to convert this, in bytes that could be copied instead. Weighing must
-    /// not take long itself, so it ends after some ten thousand parts, which weigh megabytes.
+    /// Estimates the cost of converting this reply, as the number of bytes that could be copied in
+    /// that time. To stay cheap, it stops after `PARTS_MAX` parts, which already weigh megabytes.
     pub fn weight(&self) -> usize {
         const PARTS_MAX: usize = 64 * 1024;
         self.weigh(&mut { PARTS_MAX })

@@ -10,7 +10,7 @@ pub fn show(bytes: u64) -> String {
     bytes.to_string()
 }
 
-/// `bytes` that were measured, to a tenth of the largest unit that is not above them.
+/// Formats a measured size with up to one decimal, in the largest unit that it reaches.
 pub fn rounded(bytes: u64) -> String {
     let units = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
     let (unit, shift) = units.into_iter().find(|(_, shift)| bytes >> shift > 0).unwrap_or(("B", 0));

@@ -13,7 +13,7 @@ pub struct ScriptCalls {
     pub command: CommandId,
     /// All calls.
     pub calls: u64,
-    /// Those that were answered with an error.
+    /// The calls that were answered with an error.
     pub failed: u64,
 }
 
@@ -153,7 +153,7 @@ pub struct Status {
     /// The problem that keeps a member from serving, and what to do. For example, the others refuse
     /// it, or its state differs from theirs.
     pub trouble: Option<String>,
-    /// The nodes at its seeds that are in other clusters, with their addresses and clusters.
+    /// The seed nodes that belong to other clusters, with their addresses and clusters.
     pub other_clusters: Option<String>,
     /// The members that can't catch up, why not, and what to do. The leader tells this to all.
     pub not_catching_up: Option<String>,
@@ -166,7 +166,7 @@ pub struct Status {
     pub leader: u64,
     /// The number of the last leader that this node could reach; 0 if there was none yet.
     pub last_leader: u64,
-    /// True when this node has had no leader to reach for longer than a change of leaders takes.
+    /// True when this node has not reached a leader for longer than a change of leaders takes.
     /// Clients should go to other nodes.
     pub is_cut_off: bool,
     /// Highest committed index.
@@ -217,9 +217,9 @@ pub struct Status {
     pub engine_payload_bytes: u64,
     /// Estimated resident bytes of the engine.
     pub engine_memory_bytes: u64,
-    /// The part of it that only waits to be freed: it does not count towards `max_memory_bytes`.
+    /// The engine's memory that only waits to be freed. It does not count towards the limit.
     pub engine_waiting_bytes: u64,
-    /// The part of it that is kept only for a snapshot, a backup or a long read.
+    /// The engine's memory that is kept only for a snapshot, a backup or a long read.
     pub engine_held_bytes: u64,
     /// How many parts of memory and keys of flushed databases wait to be freed.
     pub engine_waiting: u64,
@@ -236,7 +236,7 @@ pub struct Status {
     pub engine_waited_reads: u64,
     /// Reads that had to wait for the disk since the start.
     pub cold_reads: u64,
-    /// Entries and reads with scripts that started again on another thread.
+    /// Entries and reads whose scripts were restarted on another thread.
     pub script_reruns: u64,
     /// The present limit for writes that add data: the smallest limit of all members.
     pub max_memory_bytes: u64,

@@ -14,7 +14,7 @@ pub fn put(out: &mut Vec<u8>, field: &[u8]) {
     out.extend_from_slice(field);
 }
 
-/// What `take` makes of the place of each name and value; `None` if `bytes` end within one.
+/// Maps the range of each name and value in `bytes` through `take`; `None` if the last is cut off.
 #[inline]
 pub fn read<T>(bytes: &[u8], take: impl FnMut(Range<usize>) -> T) -> Option<Vec<T>> {
     let places = || std::iter::successors(place(bytes, 0), |field| place(bytes, field.end));
@@ -27,7 +27,7 @@ pub fn read<T>(bytes: &[u8], take: impl FnMut(Range<usize>) -> T) -> Option<Vec<
     })
 }
 
-/// Where the name or value is whose length begins at `at`.
+/// The range of the name or value whose length prefix begins at `at`.
 #[inline]
 fn place(bytes: &[u8], mut at: usize) -> Option<Range<usize>> {
     let (mut length, mut shift) = (0_usize, 0);

@@ -15,7 +15,7 @@ pub const MASTER_NAME: &str = "quorate";
 pub struct Topology {
     /// See [`Status::is_cut_off`]. What such a node knows about the groups may be long out of date.
     pub is_cut_off: bool,
-    /// The groups of which this node has known a leader that clients can reach.
+    /// The groups whose last known leader has an address for clients.
     pub groups: Vec<Group>,
 }
 
@@ -55,7 +55,7 @@ pub struct Member {
 }
 
 impl Topology {
-    /// What `status` says about it.
+    /// Derives the topology from a node's `status`.
     pub fn of(status: &Status) -> Self {
         let reachable = status.members.iter().filter(|member| !member.addr.is_empty());
         let (leader, followers): (Vec<_>, Vec<_>) =

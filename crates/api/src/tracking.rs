@@ -73,7 +73,7 @@ impl Invalidation {
     }
 }
 
-/// A connection may have so many bytes waiting even if all together have too many.
+/// Bytes that may always wait for one connection, even if the node is over its total limit.
 const FREE_BYTES: usize = 4 * 1024;
 
 /// The invalidations that wait for one connection. If they become too many, [`Invalidation::All`]
@@ -87,12 +87,12 @@ pub struct Invalidations {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Each with the number of reads that had begun before it.
+    /// The queued invalidations, each with the number of reads that had begun before it.
     waiting: VecDeque<(u64, Invalidation)>,
     bytes: usize,
     reads_begun: u64,
     reads_ended: u64,
-    /// The first that waits is `All`, and was not sent ahead of the reads yet.
+    /// The queue begins with `All`, and the early copy that overtakes the reads is not yet sent.
     is_urgent: bool,
     waker: Option<Waker>,
 }
@@ -104,17 +104,17 @@ impl Invalidations {
         Self { state: RefCell::default(), total }
     }
 
-    /// A read whose reply may be cached is submitted.
+    /// Call this when a read whose reply may be cached is submitted.
     pub fn begin_read(&self) {
         self.state.borrow_mut().reads_begun += 1;
     }
 
-    /// The oldest of these reads has its reply.
+    /// Call this when the oldest read that has begun gets its reply.
     pub fn end_read(&self) {
         self.state.borrow_mut().reads_ended += 1;
     }
 
-    /// Adds one behind the reads that have begun.
+    /// Queues an invalidation, to be sent after the replies to all reads that have begun.
     pub fn push(&self, mut invalidation: Invalidation) {
         let state = &mut *self.state.borrow_mut();
         let others = self.total.get() - state.bytes;
@@ -132,8 +132,8 @@ impl Invalidations {
         }
     }
 
-    /// The next one that may be sent. Reads may wait for seconds when there is no leader, so `All`
-    /// is sent at once, and again after them.
+    /// The next invalidation that may be sent. Without a leader, reads may wait for seconds, so
+    /// `All` is sent at once, and again after those reads.
     pub fn take(&self) -> Option<Invalidation> {
         let state = &mut *self.state.borrow_mut();
         let is_urgent = std::mem::take(&mut state.is_urgent);
@@ -149,7 +149,7 @@ impl Invalidations {
         Some(next)
     }
 
-    /// Wakes `waker` when the next one is added.
+    /// Wakes `waker` when the next invalidation is queued.
     pub fn wake(&self, waker: &Waker) {
         let kept = &mut self.state.borrow_mut().waker;
         if !kept.as_ref().is_some_and(|kept| kept.will_wake(waker)) {

@@ -62,7 +62,7 @@ pub trait Request {
         }
     }
 
-    /// The response in the command's reply, which may have passed through RESP2 or RESP3.
+    /// Decodes the command's reply, which may have passed through RESP2 or RESP3.
     ///
     /// # Errors
     /// The reply is an error, or is not one of this command.

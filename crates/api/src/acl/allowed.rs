@@ -11,12 +11,12 @@ use crate::command::{self, Categories, Family, Flags, NUMBERS, missing};
 pub(super) enum Named {
     Command(&'static Spec),
     Subcommand(&'static Subcommand),
-    /// Redis has it, and Quorate does not: rules that were written for Redis may name it.
+    /// A command that Redis has and Quorate lacks. Rules written for Redis may name it.
     Missing,
 }
 
-/// What else Redis 7.2 has beyond [`missing::MISSING`]. Rules that were written for it may name
-/// these.
+/// Commands of Redis 7.2 that rules may name, besides those in [`missing::MISSING`], so that rules
+/// written for Redis are accepted.
 const ONLY_IN_REDIS: [&str; 7] = [
     "lolwut",
     "memory|malloc-stats",
@@ -42,7 +42,8 @@ fn in_tables(name: &[u8]) -> Option<Named> {
     let spec = command::lookup(container).filter(|spec| !spec.flags.has(Flags::INTERNAL))?;
     match name {
         None => Some(Named::Command(spec)),
-        // Releases without these commands took rules for any of their subcommands.
+        // Releases without these commands accepted rules for any of their subcommands, so such
+        // rules must stay valid.
         Some(name) => subcommand::find(spec.id, name).map(Named::Subcommand).or_else(|| {
             use crate::CommandId::{Cluster, Latency, Slowlog};
             matches!(spec.id, Cluster | Latency | Slowlog).then_some(Named::Missing)
@@ -50,7 +51,7 @@ fn in_tables(name: &[u8]) -> Option<Named> {
     }
 }
 
-/// The place of a command in the set.
+/// The index of the bit for a command, or for its subcommand `row`, in an `Allowed`.
 pub(super) fn place(spec: &Spec, row: Option<&'static Subcommand>) -> usize {
     match row {
         None => spec.id as usize,
@@ -65,12 +66,13 @@ pub(super) fn place(spec: &Spec, row: Option<&'static Subcommand>) -> usize {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Allowed {
     bits: Box<[u64]>,
-    /// Commands that are allowed with one first argument only, by their places.
+    /// Commands that are allowed only with a certain first argument: the index of the command's
+    /// bit, and that argument.
     first_args: Vec<(usize, Vec<u8>)>,
 }
 
 impl Allowed {
-    /// All there are, and all that ever will be; or none.
+    /// The set of all commands, including future ones, or the empty set.
     pub(super) fn all_or_none(all: bool) -> Self {
         let words = (NUMBERS + SUBCOMMANDS.len()).div_ceil(64);
         let word = if all { u64::MAX } else { 0 };
@@ -99,7 +101,7 @@ impl Allowed {
         self.bits.get(place / 64).is_some_and(|word| word & (1 << (place % 64)) != 0)
     }
 
-    /// True for a command with this first argument.
+    /// True if the command at `place` is allowed, either always or with this first argument.
     pub(super) fn allows(&self, place: usize, first: Option<&[u8]>) -> bool {
         let fits = |(of, arg): &(usize, Vec<u8>)| {
             *of == place && first.is_some_and(|first| first.eq_ignore_ascii_case(arg))
@@ -153,7 +155,7 @@ impl Allowed {
         }
     }
 
-    /// True when all that `other` allows is allowed.
+    /// True if this set allows everything that `other` allows.
     pub(super) fn cover(&self, other: &Self) -> bool {
         let mut words = self.bits.iter().zip(&other.bits);
         let has = |entry: &(usize, Vec<u8>)| self.has(entry.0) || self.first_args.contains(entry);

@@ -6,7 +6,8 @@ use crate::{Args, ErrorCode, Reply, Spec};
 /// How the error of a script begins when one of its calls is denied. [`Denied::brief`] follows.
 pub const IN_SCRIPT: &str = "ACL failure in script: ";
 
-/// What a user lacks. Of several reasons the last one in this order is told.
+/// The right that a user lacks. If its selectors give different reasons, the one declared last here
+/// is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Denied {
     /// The command.
@@ -48,7 +49,7 @@ impl Denied {
         }
     }
 
-    /// The text for the client, which does not repeat what may not be accessed.
+    /// The text for the client. Unlike `text`, it does not name the denied key or channel.
     pub fn brief(self, user: &[u8], spec: &Spec, args: Args<'_>) -> String {
         match self {
             Self::Command | Self::AllKeys(_) | Self::AllData => {
@@ -61,13 +62,13 @@ impl Denied {
 
     /// The error for the client.
     pub fn reply(self, user: &[u8], spec: &Spec, args: Args<'_>) -> Reply {
-        // SORT itself says this in Redis, and not who looks at rights.
+        // In Redis this error comes from SORT, not from the ACL check, so its code is ERR.
         let is_sort = matches!(self, Self::AllKeys(_));
         let code = if is_sort { ErrorCode::Err } else { ErrorCode::NoPerm };
         Reply::error(code, self.brief(user, spec, args))
     }
 
-    /// Why a command that was queued is not executed any more.
+    /// The error for a command that was allowed when MULTI queued it, but is denied at EXEC.
     pub fn since_queued(self) -> Reply {
         let reason = match self {
             Self::Command => "no permission to execute the command or subcommand",
@@ -86,7 +87,7 @@ impl Denied {
     }
 }
 
-/// `get`, or `client|id`.
+/// The command's name in lower case, with its subcommand if it has one: `get`, or `client|id`.
 pub(crate) fn full_name(spec: &Spec, args: Args<'_>) -> String {
     let row = args.get(1).and_then(|name| subcommand::find(spec.id, name));
     row.map_or_else(|| spec.name.to_ascii_lowercase(), subcommand::Subcommand::full_name)

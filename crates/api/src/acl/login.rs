@@ -1,5 +1,5 @@
-//! Who a client is, for all three protocols: what it sends, the users, and the node's own password
-//! give a [`Caller`].
+//! Logins for all three protocols. A [`Caller`] is derived from what the client sends, the
+//! cluster's users and the node's own password.
 
 use std::fmt;
 use std::hint::black_box;
@@ -11,16 +11,16 @@ use super::{AclVersion, Caller, DEFAULT_USER, Proof, Users, digest};
 pub struct Logins {
     /// The hash of the password of `default`, as long as that user has no record.
     password: Option<String>,
-    /// That password gives all rights even if `default` has a record.
+    /// If true, the node's password gives all rights even if `default` has a record.
     is_unlocked: bool,
 }
 
-/// One way in for a user.
+/// One way to log in under a user's name.
 #[derive(Debug)]
 pub struct Way<'a> {
     /// The hash of a password; `None` if any password will do.
     pub digest: Option<&'a str>,
-    /// Who comes in this way.
+    /// The caller that this login yields.
     pub caller: Caller,
 }
 
@@ -41,14 +41,14 @@ impl Way<'_> {
         self.digest.is_some_and(|digest| is_same(digest, given))
     }
 
-    /// True if the password with this hash comes in.
+    /// True if the password with the hash `given` is accepted.
     pub fn admits(&self, given: &str) -> bool {
         self.digest.is_none() || self.has_digest(given)
     }
 }
 
 impl Logins {
-    /// `is_unlocked` counts only with a password, or it would let everybody in.
+    /// `is_unlocked` is ignored without a password, because it would let everybody in.
     pub fn new(password: Option<&str>, is_unlocked: bool) -> Self {
         let password = password.map(|password| digest(password.as_bytes()));
         Self { is_unlocked: is_unlocked && password.is_some(), password }
@@ -59,7 +59,7 @@ impl Logins {
         self.is_unlocked
     }
 
-    /// The user of a client that proves nothing, if there is one.
+    /// The caller for a client without credentials; `None` if such a client must log in.
     pub fn anybody(&self, users: &Users) -> Option<Caller> {
         match users.get(DEFAULT_USER) {
             Some(known) => {
@@ -69,13 +69,14 @@ impl Logins {
         }
     }
 
-    /// The user of a client that sends no password: that of its certificate, or else anybody.
+    /// The caller for a client that sends no password: the user that its certificate names, or else
+    /// the caller for clients without credentials.
     pub fn unasked(&self, users: &Users, certified_names: &[String]) -> Option<Caller> {
         let certified = users.certified(certified_names).ok();
         certified.map(|known| Caller::of(known, Proof::Certificate)).or_else(|| self.anybody(users))
     }
 
-    /// All ways in under `name`. The first that admits a password counts.
+    /// All ways to log in as `name`. The first one that accepts the password is used.
     pub fn ways<'a>(&'a self, users: &'a Users, name: &[u8]) -> Vec<Way<'a>> {
         let own = |rights| Way { digest: self.password.as_deref(), caller: Caller::Free(rights) };
         let Some(known) = users.get(name) else {
@@ -98,7 +99,8 @@ impl Logins {
     pub fn named(&self, users: &Users, name: &[u8], password: &[u8]) -> Option<Caller> {
         let given = digest(password);
         Some(match self.ways(users, name).into_iter().find(|way| way.admits(&given))?.caller {
-            // The login stays valid if a user without a password gets this one.
+            // Record the password even if none is needed, so that the login stays valid when the
+            // user is later given this password.
             Caller::Known(known, _) => Caller::Known(known, Proof::Password(given)),
             free @ Caller::Free(_) => free,
         })
@@ -127,7 +129,8 @@ impl Logins {
         if matches!(of_node, Some(Caller::Free(AclVersion::TRUSTED))) {
             return of_node;
         }
-        // etcd's `root` often has the same password as `default`, and must not hide it.
+        // etcd's `root` often has the same password as `default`. Then `default` wins over users
+        // that have only roles.
         let holders = users.iter().filter(|known| {
             let has_it = known.user.digests().iter().any(|digest| is_same(digest, &given));
             has_it && known.user.is_on() && !(of_node.is_some() && known.user.has_only_roles())
@@ -136,8 +139,8 @@ impl Logins {
         holder.map(|known| Caller::of(known, Proof::Password(given))).or(of_node)
     }
 
-    /// What `caller` has proved, if a node that is behind could wrongly accept that. Such a login
-    /// is checked again after a read barrier.
+    /// The credentials of `caller`, if a node that is behind could have accepted them wrongly. Such
+    /// a login is checked again after a read barrier.
     pub fn to_confirm(&self, caller: &Caller) -> Option<Proof> {
         match caller {
             Caller::Known(_, proof) => Some(proof.clone()),

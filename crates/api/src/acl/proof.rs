@@ -24,7 +24,7 @@ impl Proof {
         Self::Password(digest(password))
     }
 
-    /// True if it still logs a client in as `user`.
+    /// True if this proof is still enough to log in as `user`.
     pub fn holds_for(&self, user: &User) -> bool {
         let is_enough = match self {
             Self::Nothing => user.has_no_password(),
@@ -44,20 +44,21 @@ pub enum Caller {
     Known(Arc<Known>, Proof),
 }
 
-/// Why a login is valid no more.
+/// Why a login is no longer valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// Its user was deleted, or `default` has got a record.
+    /// Its user was deleted, or it was `default` without a record and that user now has one.
     UserGone,
     /// Its user no longer accepts the proof.
     Revoked,
 }
 
 impl Caller {
-    /// The rights that it has now among `users`, and its user unless that has all of them.
+    /// The caller's current ACL version among `users`, and its user. The user is `None` for a
+    /// `Free` caller, which has all rights.
     ///
     /// # Errors
-    /// The login is valid no more.
+    /// The login is no longer valid.
     pub fn now<'a>(&self, users: &'a Users) -> Result<(AclVersion, Option<&'a Arc<Known>>), Ended> {
         let (known, proof) = match self {
             Self::Free(rights) if users.uphold(*rights) => return Ok((*rights, None)),

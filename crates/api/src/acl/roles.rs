@@ -10,8 +10,8 @@ use super::User;
 use crate::versioned::{KeyRange, Ranges};
 use crate::{Args, CommandId, Spec};
 
-/// The role with all versioned keys. It needs no record. Also the user that must hold it before
-/// authentication is enabled.
+/// The name of the role that grants all versioned keys and needs no record. It is also the name of
+/// the user that must hold this role before authentication can be enabled.
 pub const ROOT: &[u8] = b"root";
 
 /// From this cluster format on, users may hold roles.
@@ -23,7 +23,7 @@ pub fn gives_a_role(spec: &Spec, args: Args<'_>) -> bool {
     spec.id == CommandId::AclPut && !User::decode(args.at(4)).roles().is_empty()
 }
 
-/// What a role, and each of its permissions, counts as besides its name or its keys.
+/// The bytes that each role and each permission count towards the limit, besides the name or keys.
 const ITEM_BYTES: usize = 64;
 
 /// A right on one range.
@@ -37,7 +37,7 @@ pub struct Permission {
     pub writes: bool,
 }
 
-/// Some permissions.
+/// A set of permissions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Role {
     permissions: Vec<Permission>,
@@ -66,7 +66,7 @@ impl Role {
             && other.writable.iter().all(|range| self.writable.covers(&range))
     }
 
-    /// What it counts towards [`crate::limits::ROLES_BYTES_MAX`] under this name.
+    /// The bytes that the role, under this name, counts towards [`crate::limits::ROLES_BYTES_MAX`].
     pub fn bytes(&self, name: &[u8]) -> usize {
         let of_one = |it: &Permission| ITEM_BYTES + it.range.key.len() + it.range.range_end.len();
         ITEM_BYTES + name.len() + self.permissions.iter().map(of_one).sum::<usize>()
@@ -85,7 +85,7 @@ impl Role {
         out
     }
 
-    /// `None` if [`Role::encode`] has not made this.
+    /// Reads a role's record; `None` if [`Role::encode`] did not write it.
     pub fn decode(mut record: &[u8]) -> Option<Self> {
         let mut permissions = Vec::new();
         while let Some(access) = record.split_off_first() {
@@ -106,11 +106,12 @@ impl Role {
 pub struct Roles {
     by_name: BTreeMap<Bytes, Arc<Role>>,
     bytes: usize,
-    /// The last change of any of this.
+    /// The last change to a role, or to whether authentication is enabled.
     pub changed: u64,
     /// The last change that took a right from a role.
     pub narrowed: u64,
-    /// Since when a client without a password has no versioned keys.
+    /// When authentication was enabled; 0 while it is off. From then on, a client without a
+    /// password can't use versioned keys.
     pub enabled: u64,
 }
 
@@ -125,17 +126,17 @@ impl Roles {
         name == ROOT || self.by_name.contains_key(name)
     }
 
-    /// The names of those with a record, in order.
+    /// The names of the roles that have a record, in order.
     pub fn names(&self) -> impl Iterator<Item = &Bytes> {
         self.by_name.keys()
     }
 
-    /// What they count towards [`crate::limits::ROLES_BYTES_MAX`].
+    /// The bytes that all roles count towards [`crate::limits::ROLES_BYTES_MAX`].
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Enters a role in place of one of the same name, or with `None` only removes that.
+    /// Adds or replaces the role `name`, or removes it if `role` is `None`.
     pub fn set(&mut self, name: &[u8], role: Option<Role>) {
         self.bytes -= self.by_name.remove(name).map_or(0, |old| old.bytes(name));
         if let Some(role) = role {

@@ -10,10 +10,10 @@ use super::denied::Denied;
 /// Why a rule is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Wrong {
-    /// It names a command or a category that there is not.
+    /// The rule names an unknown command or category.
     #[error("Unknown command or category name in ACL")]
     Unknown,
-    /// It is no rule.
+    /// The text is not a valid rule.
     #[error("Syntax error")]
     Syntax,
     /// A key pattern beside `~*`.
@@ -28,7 +28,7 @@ pub enum Wrong {
          not have any effect. Try 'resetchannels' to start with an empty list of channels"
     )]
     BehindAllChannels,
-    /// A password to be removed that there is not.
+    /// The rule removes a password that the user does not have.
     #[error("The password you are trying to remove from the user does not exist")]
     NoSuchPassword,
     /// `#` or `!` without a SHA-256.
@@ -45,7 +45,7 @@ pub enum Wrong {
     Spaces,
 }
 
-/// What a command does with a key, or a pattern allows.
+/// The access that a command needs to a key, or that a pattern grants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Access {
     pub(super) reads: bool,
@@ -53,7 +53,8 @@ pub(super) struct Access {
 }
 
 impl Access {
-    /// As a key's use says it (`RW access update`). To ask whether a key exists is neither.
+    /// Parses the flags of a key specification (`RW access update`). Asking whether a key exists
+    /// counts as neither reading nor writing.
     fn of(uses: &str) -> Self {
         let writes = |word| matches!(word, "insert" | "update" | "delete");
         Self {
@@ -78,7 +79,7 @@ struct KeyPattern {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Patterns {
     all: Vec<KeyPattern>,
-    /// Their places in the order of their texts, so that each is not compared with all others.
+    /// Indexes into `all`, sorted by pattern, so that finding a pattern takes a binary search.
     sorted: Vec<usize>,
 }
 
@@ -117,18 +118,18 @@ impl Patterns {
 /// One set of rules. Nothing is allowed by an empty one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Selector {
-    /// Patterns count no more.
+    /// All keys are allowed, and `keys` is ignored.
     all_keys: bool,
     keys: Patterns,
     all_channels: bool,
     channels: Patterns,
     pub(super) allowed: Allowed,
-    /// The commands on versioned keys that its rules name, or whose category they name. `+@all`
-    /// was given before these keys existed, so it is not enough.
+    /// The commands on versioned keys that the rules allow by name or through `@versioned`. `+@all`
+    /// does not count, because it may have been granted before versioned keys existed.
     versioned: Allowed,
-    /// It began with all commands: it allows those that are still to come, too.
+    /// The rules start from `+@all`, so commands of later versions are allowed, too.
     is_open: bool,
-    /// What has changed `allowed` since then, in order: `+get`, `-@write`.
+    /// The rules applied since the last `+@all` or `-@all`, in order: `+get`, `-@write`.
     rules: Vec<(bool, Vec<u8>)>,
 }
 
@@ -216,7 +217,8 @@ impl Selector {
     }
 
     fn change_commands(&mut self, allow: bool, name: &[u8]) -> Result<(), Wrong> {
-        // Rules are stored as text. What follows a `|` is free, and would come back as more rules.
+        // Rules are stored as text, and anything may follow a `|`. Text with spaces would be read
+        // back as several rules.
         if name.contains(&b'|') && has_spaces(name) {
             return Err(Wrong::Spaces);
         }
@@ -229,7 +231,7 @@ impl Selector {
         Ok(())
     }
 
-    /// Remembers a rule, in place of those that it makes void.
+    /// Records a rule, and drops earlier ones for the same name or its subcommands.
     fn note(&mut self, allow: bool, name: Vec<u8>) {
         self.rules.retain(|(_, known)| match known.strip_prefix(name.as_slice()) {
             None => true,
@@ -251,7 +253,7 @@ fn change(allowed: &mut Allowed, allow: bool, name: &[u8]) -> Result<(), Wrong> 
             (None, _) => return Err(Wrong::Unknown),
             (Some(Named::Subcommand(_)), _) => return Err(Wrong::FirstArgOfSubcommand),
             (Some(_), [_]) => return Err(Wrong::Syntax),
-            // It has subcommands, and this is none of them.
+            // The command has subcommands, and the word after the `|` is not one of them.
             (Some(Named::Command(spec)), _) if subcommand::of(spec.id).next().is_some() => {
                 return Err(Wrong::Unknown);
             }
@@ -264,7 +266,7 @@ fn change(allowed: &mut Allowed, allow: bool, name: &[u8]) -> Result<(), Wrong> 
     Ok(())
 }
 
-/// `RW~pattern`, of which one of the letters may be missing.
+/// Parses `RW~pattern`, `R~pattern` or `W~pattern`.
 fn access(rule: &[u8]) -> Result<(Access, &[u8]), Wrong> {
     let end = rule.iter().position(|byte| *byte == b'~').ok_or(Wrong::Syntax)?;
     let (letters, pattern) = rule.split_at(end);
@@ -276,7 +278,7 @@ fn access(rule: &[u8]) -> Result<(Access, &[u8]), Wrong> {
             _ => return Err(Wrong::Syntax),
         }
     }
-    // A pattern that allows nothing is a slip of the pen.
+    // Without `R` or `W` the pattern would allow nothing, which must be a typo.
     if letters.is_empty() {
         return Err(Wrong::Syntax);
     }
@@ -295,7 +297,7 @@ impl Selector {
         text
     }
 
-    /// Those for keys.
+    /// The rules for keys, as ACL GETUSER shows them.
     pub(super) fn keys(&self) -> Vec<u8> {
         let one = |key: &KeyPattern| {
             let prefix: &[u8] = match key.access {
@@ -311,7 +313,7 @@ impl Selector {
         self.keys.iter().map(one).collect::<Vec<_>>().join(&b' ')
     }
 
-    /// Those for channels.
+    /// The rules for channels, as ACL GETUSER shows them.
     pub(super) fn channels(&self) -> Vec<u8> {
         let one = |channel: &Vec<u8>| [b"&", channel.as_slice()].concat();
         if self.all_channels {
@@ -320,7 +322,7 @@ impl Selector {
         self.channels.iter().map(|it| one(&it.pattern)).collect::<Vec<_>>().join(&b' ')
     }
 
-    /// All of them, as ACL LIST has them.
+    /// All rules, as ACL LIST shows them.
     pub(super) fn text(&self) -> Vec<u8> {
         let reset: &[u8] = if self.all_channels { b"" } else { b"resetchannels" };
         let parts = [self.keys(), reset.to_vec(), self.channels(), self.commands()];
@@ -350,7 +352,7 @@ impl Selector {
         self.reads_all_keys() && (names(b"sync") || names(b"psync"))
     }
 
-    /// Why `args` are not allowed, where that is so. They are no command on versioned keys.
+    /// Why the command is denied; `None` if it is allowed. Not for commands on versioned keys.
     pub(super) fn denial(
         &self,
         spec: &'static Spec,
@@ -402,8 +404,8 @@ impl Selector {
         self.all_keys || self.keys.iter().any(fits)
     }
 
-    /// True for a command on versioned keys with this first argument. Who may do everything else
-    /// could give itself that right anyway.
+    /// True if this command on versioned keys is allowed with this first argument. An unrestricted
+    /// selector allows them all, because its user could grant itself that right anyway.
     pub(super) fn allows_versioned(&self, spec: &Spec, first: Option<&[u8]>) -> bool {
         self.is_unrestricted() || self.versioned.allows(place(spec, None), first)
     }
@@ -423,7 +425,8 @@ impl Selector {
         self.all_keys || self.keys.iter().any(|it| it.access.reads && it.pattern == b"*")
     }
 
-    /// True for a channel that a pattern allows, or for a pattern that is in the rules.
+    /// True if a pattern in the rules matches `channel`. If `channel` is itself a pattern, the
+    /// rules must contain exactly that pattern, or allow all channels.
     pub(super) fn has_channel(&self, channel: &[u8], is_pattern: bool) -> bool {
         let fits = |known: &Vec<u8>| {
             if is_pattern { known == channel } else { glob::matches(known, channel) }
@@ -431,8 +434,8 @@ impl Selector {
         self.all_channels || self.channels.iter().any(|it| fits(&it.pattern))
     }
 
-    /// True when all that `other` allows is allowed, as far as that can be seen from the patterns
-    /// themselves.
+    /// True if this selector allows everything that `other` does. Patterns are compared by their
+    /// text, not by what they match.
     pub(super) fn covers(&self, other: &Self) -> bool {
         let keys = self.all_keys || (!other.all_keys && self.keys.cover(&other.keys));
         let channels =

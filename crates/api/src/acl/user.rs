@@ -24,22 +24,23 @@ pub fn digest(password: &[u8]) -> String {
     digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
 }
 
-/// What may be done by whom. One without any rules is off, and may do nothing. A copy is
-/// cheap, because each change of a role copies all users that hold one.
+/// A user's passwords and rights. A user without rules is off, and may do nothing. Cloning must be
+/// cheap, because each change of a role copies all users that hold a role.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct User {
     is_on: bool,
     /// Any password will do.
     has_no_password: bool,
-    /// Known from Redis, and of no effect: what RESTORE takes is always checked.
+    /// Redis' `skip-sanitize-payload`. It has no effect: RESTORE always checks its payload.
     skips_checks: bool,
     digests: Arc<Vec<String>>,
     root: Arc<Selector>,
     others: Arc<Vec<Selector>>,
     /// The names of its roles, in order.
     roles: Arc<Vec<Bytes>>,
-    /// What these names mean. This and the next field are no rules: [`super::Users`] sets them.
+    /// The definitions of the roles. This field and the next don't come from rules:
+    /// [`super::Users`] sets them.
     pub(super) all_roles: Option<Arc<Roles>>,
     pub(super) is_guest: bool,
 }
@@ -103,7 +104,7 @@ impl User {
     /// Applies one rule of ACL SETUSER.
     ///
     /// # Errors
-    /// What is wrong with it; the user is as before.
+    /// What is wrong with the rule. The user is left unchanged.
     pub fn set(&mut self, rule: &[u8]) -> Result<(), Wrong> {
         let word = rule.to_ascii_lowercase();
         match (word.as_slice(), rule) {
@@ -147,8 +148,8 @@ impl User {
         }
     }
 
-    /// The words of the command that gives the user `name` these rules in place of `before`, unless
-    /// it was changed after the revision `changed`.
+    /// Builds the ACL.PUT that replaces `before` with these rules for the user `name`. It has no
+    /// effect if that user was changed after the revision `changed`.
     pub fn in_place_of(&self, before: &Self, name: &[u8], changed: u64) -> OwnedArgs {
         let command = command::spec(CommandId::AclPut).name.as_bytes();
         let keeps: &[u8] = if self.covers(before) { b"1" } else { b"0" };
@@ -196,17 +197,18 @@ impl User {
         &self.roles
     }
 
-    /// Its sets of rules: first the one that stands without parentheses.
+    /// Its sets of rules, beginning with the one outside of parentheses.
     pub fn rules(&self) -> impl Iterator<Item = Rules> {
         self.selectors().map(Rules::from)
     }
 
-    /// All of it, as ACL LIST has it.
+    /// The whole user, as ACL LIST shows it.
     pub fn text(&self) -> Vec<u8> {
         self.text_with([b" (", b")"])
     }
 
-    /// The same for [`User::decode`]: parentheses stand alone, for a pattern may have some.
+    /// The text that [`User::decode`] reads. Unlike in ACL LIST, parentheses are words of their
+    /// own, because a pattern may contain some.
     pub fn encode(&self) -> Vec<u8> {
         self.text_with([b" ( ", b" )"])
     }
@@ -230,8 +232,8 @@ impl User {
         text
     }
 
-    /// The user of a text that [`User::encode`] has made, maybe in a later version: rules that this
-    /// one does not know are about commands that it does not have.
+    /// Parses a text from [`User::encode`], which a later version may have written. Unknown rules
+    /// are skipped: they are about commands that this version does not have.
     pub fn decode(text: &[u8]) -> Self {
         let mut user = Self::default();
         let mut open: Option<Selector> = None;
@@ -297,8 +299,8 @@ impl User {
         self.has_no_password
     }
 
-    /// True when this is how the user proves itself. It takes the same time whichever password is
-    /// wrong.
+    /// True if the user is on and accepts `password`. The time taken does not reveal where a wrong
+    /// password differs.
     pub fn accepts(&self, password: &[u8]) -> bool {
         let given = digest(password);
         let is_same = |known: &String| {
@@ -324,7 +326,7 @@ impl User {
         self.is_unrestricted() || !self.is_guest && self.selectors().any(Selector::allows_backups)
     }
 
-    /// Looks whether the command `args` is allowed; their number is possible.
+    /// Checks that the user may run the command `args`, whose arity must already be checked.
     ///
     /// # Errors
     /// What the user lacks.
@@ -359,7 +361,7 @@ impl User {
         Err(worst)
     }
 
-    /// True when it may hear what is said on `channel`, or on those that a pattern fits.
+    /// True if it may subscribe to `channel`, which is a pattern if `is_pattern`.
     pub fn may_hear(&self, channel: &[u8], is_pattern: bool) -> bool {
         self.selectors().any(|selector| selector.has_channel(channel, is_pattern))
     }
@@ -370,15 +372,15 @@ impl User {
         self.selectors().any(|selector| selector.names_key(key))
     }
 
-    /// True when all that `other` may do is allowed. It may say false of what only the meaning of
-    /// patterns tells.
+    /// True if this user may do everything that `other` may. Patterns are compared by their text,
+    /// so the result may be false even though one pattern includes another.
     pub fn covers(&self, other: &Self) -> bool {
         other.selectors().all(|theirs| self.selectors().any(|ours| ours.covers(theirs)))
             && other.roles.iter().all(|role| self.holds(role))
     }
 }
 
-/// The first option of SORT by which it may read any key.
+/// The first option of a SORT, BY or GET, with which it may read arbitrary keys.
 #[must_use]
 pub fn sought(spec: &Spec, args: Args<'_>) -> Option<&'static str> {
     if !matches!(spec.id, CommandId::Sort | CommandId::SortRo) {
@@ -389,7 +391,7 @@ pub fn sought(spec: &Spec, args: Args<'_>) -> Option<&'static str> {
         let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
         let pattern = args.get(at + 1);
         match pattern {
-            // Without a star it names one key for all elements, which is not read.
+            // Without a `*`, BY names the same key for all elements, and SORT does not read it.
             Some(pattern) if is("BY") && pattern.contains(&b'*') => return Some("BY"),
             Some(_) if is("GET") => return Some("GET"),
             _ => {}

@@ -9,18 +9,19 @@ use bytes::Bytes;
 
 use super::{DEFAULT_USER, ROOT, Roles, User};
 
-/// Under which rights a command was checked, as the log names it (`docs/decisions/0025`).
+/// Identifies, in the log, the rights under which a command was checked (`docs/decisions/0025`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AclVersion(pub u64);
 
 impl AclVersion {
-    /// Those of the `default` user as long as it has no record.
+    /// The rights of the `default` user while it has no record.
     pub const IMPLIED: Self = Self(0);
-    /// Nobody's: a program that embeds the member, say. There is nothing to take away.
+    /// For callers that are not a user, such as a program that embeds the member. These rights
+    /// can't be revoked.
     pub const TRUSTED: Self = Self(1);
 
-    /// The version of a user whose rights were also changed at `revision`, together with those of
-    /// others. It is different for each user and each revision, and above all revisions.
+    /// Derives a user's version after a change at `revision` that affects several users at once.
+    /// The result differs for each user and each revision, and is higher than any revision.
     fn and(self, revision: u64) -> Self {
         let mixed = |mut bits: u64| {
             for factor in [0xff51_afd7_ed55_8ccd_u64, 0xc4ce_b9fe_1a85_ec53] {
@@ -39,7 +40,7 @@ pub struct Known {
     pub name: Bytes,
     /// Passwords and rights.
     pub user: User,
-    /// The revision of its creation: one that was deleted and created again is another one.
+    /// The revision of its creation. A user that is deleted and created again counts as a new one.
     pub born: u64,
     /// The revision of the change since which its rights have only grown.
     pub acl_version: AclVersion,
@@ -47,7 +48,7 @@ pub struct Known {
     pub changed: u64,
 }
 
-/// The users with records, with the rights that the roles give and take.
+/// The users that have records, with their rights adjusted for roles and etcd's authentication.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Users {
     by_name: BTreeMap<Bytes, Arc<Known>>,
@@ -63,7 +64,8 @@ impl Users {
         self.by_name.get(name)
     }
 
-    /// The same user as it is stored. `default` may have no record, although it is among the users.
+    /// The user `name` as it is stored, before roles are applied. `default` may have no record even
+    /// though `get` finds it.
     pub fn record(&self, name: &[u8]) -> Option<&Arc<Known>> {
         self.records.get(name).or_else(|| self.get(name).filter(|_| name != DEFAULT_USER))
     }
@@ -91,7 +93,7 @@ impl Users {
     pub fn certified(&self, names: &[String]) -> Result<&Arc<Known>, &'static str> {
         match names.iter().find_map(|name| self.get(name.as_bytes())) {
             None => Err("no user has this name"),
-            // Many tools put this word into a certificate when they are given no name.
+            // Many tools put `default` into a certificate when they are given no name.
             Some(known) if known.name == DEFAULT_USER => Err("default needs its password"),
             Some(known) if !known.user.is_on() => Err("the user is off"),
             // If this worked, operators would believe that the certificate protects the user.
@@ -107,7 +109,7 @@ impl Users {
         self.by_acl_version.get(&acl_version)
     }
 
-    /// All of them, by name.
+    /// All users, in the order of their names.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Known>> {
         self.by_name.values()
     }
@@ -122,8 +124,8 @@ impl Users {
         self.by_name.is_empty()
     }
 
-    /// True when `default` has a record: its commands, and those of nobody, name an ACL version
-    /// then.
+    /// True when `default` has a record. Its commands, and those of trusted callers, then carry an
+    /// ACL version.
     pub fn has_default(&self) -> bool {
         !self.by_name.is_empty() && self.by_name.contains_key(DEFAULT_USER)
     }
@@ -164,7 +166,8 @@ impl Users {
         records.into_iter().for_each(|known| self.enter(self.with_roles(known)));
     }
 
-    /// All members must find the same ACL version here: it decides whether an entry takes effect.
+    /// Applies the roles to a stored user. All members must compute the same ACL version here,
+    /// because it decides whether an entry takes effect.
     fn with_roles(&self, mut known: Known) -> Known {
         let Roles { narrowed, enabled, .. } = *self.roles;
         if !known.user.roles().is_empty() {
@@ -174,15 +177,16 @@ impl Users {
             }
         }
         if enabled > 0 && known.name == DEFAULT_USER && known.user.has_no_password() {
-            // It counts as another user. Otherwise its connections would get all rights when
-            // `default` gets a password.
+            // The guest counts as a different user. Otherwise its connections would gain all rights
+            // when `default` is given a password.
             (known.user.is_guest, known.born) = (true, u64::MAX);
             known.acl_version = known.acl_version.and(enabled);
         }
         known
     }
 
-    /// These users on a node with a password for `default`, if that makes a difference.
+    /// A copy in which `implied`, which has this node's password, replaces the guest `default`.
+    /// `None` if `default` has a record or is not among the users.
     fn with_implied(&self, implied: &User) -> Option<Self> {
         let guest = self.get(DEFAULT_USER).filter(|_| self.record(DEFAULT_USER).is_none())?;
         let mut users = self.clone();
@@ -215,7 +219,7 @@ impl Users {
 #[derive(Default)]
 pub struct Roster {
     applied: RefCell<Arc<Users>>,
-    /// The same, with this node's password.
+    /// The applied users, with this node's password for `default`.
     users: RefCell<Arc<Users>>,
     /// `default` without a record, if this node has a password for it.
     implied: RefCell<Option<User>>,
@@ -239,7 +243,7 @@ impl Roster {
         self.listeners.borrow_mut().push(Rc::new(listener));
     }
 
-    /// The member has applied a change, if there is one.
+    /// Takes over the users that the member has applied, and calls the listeners if they differ.
     pub fn follow(&self, users: &Arc<Users>) {
         if Arc::ptr_eq(&self.applied.borrow(), users) {
             return;
@@ -248,8 +252,8 @@ impl Roster {
         self.publish();
     }
 
-    /// Sets the password of `default` on this node, for as long as that user has no record. No
-    /// client may be served before: enabling etcd's authentication would make `default` a guest.
+    /// Sets this node's password for `default`, which counts while that user has no record. Call
+    /// this before serving clients, or etcd's authentication would make `default` a guest.
     pub fn set_password(&self, password: &[u8]) {
         self.implied.replace(Some(User::implied(Some(password))));
         self.publish();
@@ -259,7 +263,7 @@ impl Roster {
         let applied = Arc::clone(&self.applied.borrow());
         let own = self.implied.borrow().as_ref().and_then(|it| applied.with_implied(it));
         self.users.replace(own.map_or(applied, Arc::new));
-        // One may ask for the users, or listen, too.
+        // Cloned, because a listener may read the users or add another listener.
         let listeners = self.listeners.borrow().clone();
         listeners.iter().for_each(|listener| listener());
     }

@@ -13,10 +13,12 @@ use super::{Role, User};
 
 const READ: Access = Access { reads: true, writes: false };
 const WRITE: Access = Access { reads: false, writes: true };
-/// A renewal that is confined takes the user's ranges into the log, again and again.
+/// The most bytes of ranges in a confined lease renewal, because each renewal writes the user's
+/// ranges to the log again.
 const RENEWAL_BYTES_MAX: usize = 2048;
 
-/// The command that rules name, where the arguments have chosen another row of it.
+/// Maps an internal variant that the arguments have selected, such as VKV.TXN_RO, back to the
+/// command that rules name.
 fn named_in_rules(spec: &'static Spec) -> &'static Spec {
     command::spec(match spec.id {
         Id::VkvTxnRo | Id::VkvTxnDel => Id::VkvTxn,
@@ -40,14 +42,15 @@ fn keys_of_lease(lease: Lease) -> Option<(Access, Within)> {
 struct Reach<'a> {
     user: &'a User,
     selector: Option<&'a Selector>,
-    /// What can be read, and what can be written. Few commands need more than one pattern or role.
+    /// The union of all readable ranges, and that of all writable ones. They are built on demand,
+    /// because one pattern or role covers most commands.
     merged: [OnceCell<Ranges>; 2],
 }
 
 impl Reach<'_> {
     fn denial(&self, id: Id, args: Args<'_>) -> Option<Denied> {
         let is_allowed = match id {
-            // A compaction takes the history of all keys.
+            // A compaction discards the history of all keys.
             Id::VkvImport | Id::VkvCompact => self.covers(&KeyRange::all(), WRITE),
             Id::VkvLease => parse::lease(args).ok().is_none_or(|lease| self.allows(lease)),
             id => {
@@ -74,7 +77,8 @@ impl Reach<'_> {
         within.is_some_and(is_own) || self.covers(&KeyRange::all(), access)
     }
 
-    /// True with any pattern for writing, and with roles whose ranges would not fit in a renewal.
+    /// True if the user may renew any lease: it has a pattern for writing, or the writable ranges
+    /// of its roles would not fit in a renewal.
     fn renews_every_lease(&self) -> bool {
         let mut ranges = self.of_roles(WRITE).flat_map(Ranges::iter);
         let add = |bytes: usize, range: KeyRange| {
@@ -94,7 +98,7 @@ impl Reach<'_> {
         self.user.held_roles().map(ranges)
     }
 
-    /// `access` is [`READ`] or [`WRITE`].
+    /// True if the user has `access`, which is [`READ`] or [`WRITE`], to all of `range`.
     fn covers(&self, range: &KeyRange, access: Access) -> bool {
         let fits = |pattern| match prefix_of(pattern) {
             Some(prefix) => range.is_within(prefix),

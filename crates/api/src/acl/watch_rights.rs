@@ -11,7 +11,7 @@ use super::{AclVersion, Known, Role, Users};
 #[derive(Clone, Debug)]
 pub struct WatchRights {
     acl_version: AclVersion,
-    /// A user with roles, and the ACL version in its record.
+    /// If the user holds roles: that user, and the ACL version in its stored record.
     holder: Option<(Arc<Known>, AclVersion)>,
 }
 
@@ -23,7 +23,7 @@ impl WatchRights {
         Self { acl_version, holder }
     }
 
-    /// False if one of these rights is gone.
+    /// False if the user has lost one of these rights.
     pub fn holds(&mut self, users: &Users) -> bool {
         if users.uphold(self.acl_version) {
             return true;

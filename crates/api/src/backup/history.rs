@@ -7,7 +7,8 @@ use std::time::Duration;
 const TEXT_BYTES_MAX: usize = 600;
 /// The longest record: it has ten texts and a few numbers.
 pub const HISTORY_BYTES_MAX: usize = 8192;
-/// With a shorter interval, a change of leader would make a backup overdue.
+/// The least time by which a backup may be late. With less, a change of leader would be enough to
+/// make it overdue.
 const GRACE_MS_MIN: u64 = 10_000;
 
 /// Where backups go, how often, and which ones stay.
@@ -72,7 +73,8 @@ pub struct Failure {
 pub struct Maker {
     /// Its name.
     pub by: String,
-    /// Random, so that a process does not take the attempt of an earlier one for its own.
+    /// A random number, so that a restarted process does not mistake an earlier attempt for its
+    /// own.
     pub token: u64,
 }
 
@@ -91,7 +93,8 @@ pub struct History {
     pub failures_in_a_row: u64,
     /// The attempt that is under way.
     pub maker: Option<Maker>,
-    /// A verified backup that was about to get its name. If its maker has stopped, it may have it.
+    /// A verified backup whose file was about to get its final name. If its maker has stopped
+    /// since, the file may or may not have that name.
     pub pending: Option<Success>,
 }
 
@@ -160,13 +163,14 @@ impl History {
         out
     }
 
-    /// The history of `cluster` in a record. It is empty if the record is, or is another cluster's.
+    /// Decodes the history of `cluster`. An empty record, or one of another cluster, gives an empty
+    /// history.
     pub fn of(cluster: &str, record: &[u8]) -> Self {
         let own = Self::decode(record).filter(|history| history.cluster == cluster);
         own.unwrap_or_else(|| Self { cluster: cluster.to_owned(), ..Self::default() })
     }
 
-    /// Later versions may append fields.
+    /// Ignores trailing bytes, because later versions may append fields.
     fn decode(record: &[u8]) -> Option<Self> {
         let mut from = Decoder(record);
         Some(Self {
@@ -198,8 +202,9 @@ pub struct BackupStatus {
 
 /// Measures the age of the last good backup.
 ///
-/// The backup has the timestamp of an entry, which may be far from any wall clock. But timestamps
-/// stand still while no entry is applied, so the member's monotonic clock counts, too.
+/// A backup's time is the timestamp of an entry, which may be far from any wall clock, so it is
+/// compared with the last entry's. Timestamps stand still while no entry is applied, so the time on
+/// the member's monotonic clock is counted, too.
 #[derive(Debug, Default)]
 pub struct Age(Cell<Option<Sighting>>);
 

@@ -30,20 +30,21 @@ pub const CATEGORIES: [&str; 22] = [
     "versioned",
 ];
 
-/// Some of them.
+/// A set of categories.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Categories(u32);
 
 impl Categories {
-    /// The one of this name, in any case.
+    /// The category with this name, in any case.
     pub fn named(name: &[u8]) -> Option<Self> {
         let is_it = |one: &&str| name.eq_ignore_ascii_case(one.as_bytes());
         CATEGORIES.iter().position(is_it).map(|at| Self(1 << at))
     }
 
-    /// Those of a command. Where it does nothing without a subcommand, they are those of a name.
+    /// The categories of a command. One that does nothing without a subcommand is only in `slow`;
+    /// its subcommands have their own.
     pub fn of(spec: &Spec) -> Self {
-        // No rule that was written before them may allow these.
+        // Only `versioned`: an older rule such as `+@read` must not grant access to these keys.
         if spec.family == Family::Versioned {
             return Self::default().with_family_of(spec);
         }
@@ -53,7 +54,7 @@ impl Categories {
         Self::that_follow_from(spec.flags).with_family_of(spec)
     }
 
-    /// Those of a subcommand.
+    /// The categories of a subcommand.
     pub fn of_subcommand(row: &Subcommand) -> Self {
         Self::that_follow_from(row.flags).with_family_of(super::spec(row.container))
     }
@@ -78,7 +79,7 @@ impl Categories {
     }
 
     fn that_follow_from(flags: Flags) -> Self {
-        // What a script does is said of the commands that it calls.
+        // A script is in neither `read` nor `write`: those apply to the commands that it calls.
         let acts = !flags.has(Flags::TRIED);
         let admin = Flags::ADMIN | Flags::ADMIN_CATEGORY;
         let named = [
@@ -95,7 +96,8 @@ impl Categories {
         named.fold(Self::default(), |all, (_, name)| all.with(name))
     }
 
-    /// Redis has none for what is about the server; those of pub/sub follow from its flag.
+    /// Adds the category of the command's family. Redis has none for server commands, and `pubsub`
+    /// comes from a flag instead.
     fn with_family_of(self, spec: &Spec) -> Self {
         match (spec.category, spec.family) {
             (Some(category), _) => self.with(category),

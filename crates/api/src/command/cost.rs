@@ -1,7 +1,7 @@
 //! What the work of a command depends on (`docs/decisions/0031`).
 
-/// What the work of a command depends on. Only [`Cost::ByArguments`] is believed: all other
-/// commands run under a budget.
+/// What the work of a command depends on. Only commands with [`Cost::ByArguments`] are trusted to
+/// be short; all others run under a budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Cost {

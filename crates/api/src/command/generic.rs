@@ -2,7 +2,7 @@
 
 use super::{CommandId as Id, Cost, Family, Flags, Format, Spec};
 
-/// The first cluster format with anything to sort.
+/// The first cluster format with collections, and so with SORT.
 const SORTING: u64 = 2;
 const SORT_COMPLEXITY: &str = "O(N+M*log(M)) where N is the number of elements, and M the number of those returned; BY and GET look a \
                                key up for each element.";

@@ -1,4 +1,4 @@
-//! How many different elements there were, about.
+//! HyperLogLogs, which estimate the number of distinct elements.
 
 use super::{CommandId as Id, Cost, Family, Format, Spec};
 

@@ -1,4 +1,4 @@
-//! The numbers by which commands stand in the log: never changed, never reused.
+//! The numbers that identify commands in the log. They are never changed or reused.
 
 /// A command's number in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

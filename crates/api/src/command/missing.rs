@@ -18,7 +18,7 @@ pub const MISSING: &[(&str, &[&str])] = &[
     ("any node answers for every key, so no client is redirected", &["ASKING"]),
 ];
 
-/// The same for subcommands, each after the name of its command.
+/// Missing subcommands, written as `COMMAND SUBCOMMAND`, with the reason for each group.
 pub const MISSING_SUBCOMMANDS: &[(&str, &[&str])] = &[
     ("`quorate member transfer` changes the leader", &["CLUSTER FAILOVER", "SENTINEL FAILOVER"]),
     (

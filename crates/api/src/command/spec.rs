@@ -12,7 +12,7 @@ pub enum Family {
     String,
     /// Strings as rows of bits.
     Bitmap,
-    /// How many different elements there were.
+    /// HyperLogLogs.
     Hyperloglog,
     /// Hashes.
     Hash,
@@ -40,7 +40,7 @@ pub enum Family {
     Connection,
     /// About the server.
     Server,
-    /// Of Quorate's own front-ends; no client can send it over RESP.
+    /// Used by Quorate's own front-ends; no client can send it over RESP.
     Internal,
 }
 
@@ -69,32 +69,31 @@ impl Flags {
     pub const DANGEROUS: Self = Self(1 << 7);
     /// Never sent by clients.
     pub const INTERNAL: Self = Self(1 << 8);
-    /// Depends on chance (its answer may differ between replicas were it not seeded).
+    /// Uses random numbers, which are seeded so that all replicas give the same answer.
     pub const RANDOM: Self = Self(1 << 9);
     /// Acts on the connection at once, also inside MULTI's queueing (EXEC, DISCARD, RESET, QUIT
     /// ...).
     pub const NO_QUEUE: Self = Self(1 << 10);
-    /// Needs no data: Redis' `loading` and `stale`. This flag and those below are words for
-    /// clients.
+    /// Needs no data. COMMAND reports this as Redis' flags `loading` and `stale`.
     pub const ANYTIME: Self = Self(1 << 11);
     /// Not from scripts.
     pub const NO_SCRIPT: Self = Self(1 << 12);
     /// Allowed while a script runs too long.
     pub const ALLOW_BUSY: Self = Self(1 << 13);
-    /// Not in the slow log: what it executes stands there itself.
+    /// Left out of the slow log, which lists the commands that it executes instead.
     pub const SKIP_SLOWLOG: Self = Self(1 << 14);
     /// In the category of administrators' commands without being flagged as one (ROLE).
     pub const ADMIN_CATEGORY: Self = Self(1 << 15);
-    /// The front-end executes it through other commands, and the node does not know it. For clients
-    /// it is a read or a write, and flagged so; [`Spec::is_read`] and [`Spec::is_write`] deny it.
+    /// The front-end executes it through other commands, so the node never sees it. It is flagged
+    /// as a read or a write for clients, but [`Spec::is_read`] and [`Spec::is_write`] return false.
     pub const TRANSLATED: Self = Self(1 << 16);
-    /// A write that never removes a key: nobody need look for what an earlier one left of it.
+    /// A write that never removes a key, so the key's tombstone need not be read ahead for it.
     pub const KEEPS_KEYS: Self = Self(1 << 17);
     /// A write that answers with what is stored, whatever its size.
     pub const RETURNS_VALUES: Self = Self(1 << 18);
     /// A map in its reply is a list of pairs: flat in RESP2 as any map, a list of lists in RESP3.
     pub const PAIRS: Self = Self(1 << 19);
-    /// The reverse: a list of pairs in its reply is a map in RESP3.
+    /// A list of pairs in its reply is sent as a map in RESP3: the reverse of `PAIRS`.
     pub const NAMED: Self = Self(1 << 20);
 
     /// Its row states [`Cost::ByArguments`].
@@ -106,22 +105,22 @@ impl Flags {
 
     /// About messages between clients.
     pub const PUBSUB: Self = Self(1 << 24);
-    /// It runs a script. The leader finds out what that writes, and logs this in its place.
+    /// Runs a script. The leader logs the script's writes in place of the command.
     pub const TRIED: Self = Self(1 << 25);
 
     /// Its cost is [`Cost::ByElements`].
     pub const WALKS: Self = Self(1 << 26);
     /// If it finds nothing, it may block until the timeout that its client has given.
     pub const BLOCKING: Self = Self(1 << 27);
-    /// Looks at keys whose names it makes of what it finds. As with a script, the leader finds out
-    /// what it writes.
+    /// Reads keys whose names it derives from the data (SORT with BY or GET). As with a script, the
+    /// leader runs it to find out what it writes.
     pub const SEEKS: Self = Self(1 << 28);
     /// Stores what it reads from other keys, so its arguments don't tell how much the data grows.
     pub const COPIES: Self = Self(1 << 29);
-    /// Gives values other keys, so what was known of a key's size before it is not true after it.
+    /// Moves values to other keys or databases, so what was known of a key's size no longer holds.
     pub const RENAMES: Self = Self(1 << 30);
-    /// May grow the data, but workers take jobs with it: a full store allows it while it has a
-    /// reserve.
+    /// May grow the data, but workers need it to take jobs from a queue. So a full store allows it
+    /// as long as the reserve lasts.
     pub const DRAINS: Self = Self(1 << 31);
 
     /// True when any flag of `other` is in `self`.
@@ -142,14 +141,14 @@ impl std::ops::BitOr for Flags {
     }
 }
 
-/// Which arguments are keys: `first`, then every `step`th up to `last` (negative: from the end);
-/// where one of them says how many there are, so many behind it; and where they stand behind a
-/// word, the first half of what follows it.
+/// Which arguments are keys. They can be at fixed positions (`first`, then every `step`th up to
+/// `last`), after an argument that gives their number (`counted`), in the first half of the
+/// arguments after a keyword (`behind`), or after STORE (`stored`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Keys {
     /// Position of the first key; 0: no keys.
     pub first: i32,
-    /// Position of the last key; -1: the last argument.
+    /// Position of the last key. A negative one counts from the end: -1 is the last argument.
     pub last: i32,
     /// Distance between keys.
     pub step: i32,
@@ -158,8 +157,8 @@ pub struct Keys {
     pub counted: usize,
     /// The word in front of the keys, and the position from which on to look for it.
     pub behind: Option<(&'static str, usize)>,
-    /// The argument behind the word STORE is one, too, which stands here or later; 0: there is no
-    /// such word.
+    /// The first position at which the option STORE, whose argument is also a key, may appear; 0 if
+    /// the command has no such option.
     pub stored: usize,
 }
 
@@ -181,12 +180,12 @@ pub struct Spec {
     pub flags: Flags,
     /// Its keys.
     pub keys: Keys,
-    /// What it does with its keys, in the words of Redis' key specifications (`RW access update`):
-    /// one use of all of them, or one of each in turn.
+    /// What it does with its keys, in the words of Redis' key specifications (`RW access update`).
+    /// There is one item for each key in turn, and the last one applies to all further keys.
     pub uses: &'static [&'static str],
     /// Its family.
     pub family: Family,
-    /// The ACL category in the place of its family's.
+    /// The ACL categories that replace the one of its family.
     pub category: Option<&'static str>,
     /// What routing clients and proxies may rely on, in Redis' words.
     pub tips: &'static [&'static str],
@@ -200,8 +199,8 @@ pub struct Spec {
     pub syntax: &'static str,
     /// Its subcommands' names, in upper case, where it has any.
     pub subcommands: &'static [&'static str],
-    /// The cluster format from which on the log may hold it: members of an older version stop at a
-    /// command that they don't know.
+    /// The first cluster format whose log may hold the command. Members of an older version stop at
+    /// a command that they don't know.
     pub format: u64,
 }
 
@@ -234,7 +233,8 @@ impl Spec {
         }
     }
 
-    /// A row of a command that reads or writes data. The table takes no such row from elsewhere.
+    /// A row for a command that reads or writes data. Such rows must be made here, or the table
+    /// does not compile.
     pub(super) const fn data(
         id: CommandId,
         name: &'static str,
@@ -269,7 +269,8 @@ impl Spec {
         self.flags.has(Flags::DENYOOM) && !self.flags.has(Flags::DRAINS)
     }
 
-    /// The same with these arguments: a lease can be renewed in a full store, but not granted.
+    /// Like `needs_free_space`, but for these arguments: a full store renews a lease, but does not
+    /// grant one.
     pub fn needs_free_space_for(&'static self, args: Args<'_>) -> bool {
         self.needs_free_space()
             && (self.family != Family::Versioned || self.asked_for(args).needs_free_space())
@@ -304,52 +305,52 @@ impl Spec {
         self.flags(Flags::WRITE).flags(Flags::DENYOOM)
     }
 
-    /// Which never removes a key.
+    /// Marks a write that never removes a key.
     pub const fn keeps_keys(self) -> Self {
         self.flags(Flags::KEEPS_KEYS)
     }
 
-    /// Whose list of pairs is a map.
+    /// Marks a command whose reply, a list of pairs, is a map in RESP3.
     pub const fn named(self) -> Self {
         self.flags(Flags::NAMED)
     }
 
-    /// Whose map is a list of pairs.
+    /// Marks a command whose reply, a map, is a list of pairs in RESP3.
     pub const fn pairs(self) -> Self {
         self.flags(Flags::PAIRS)
     }
 
-    /// Which goes through the elements of its keys.
+    /// Marks a command that goes through the elements of its keys.
     pub const fn walks(self) -> Self {
         self.flags(Flags::WALKS)
     }
 
-    /// Which stores what it reads from other keys.
+    /// Marks a command that stores what it reads from other keys.
     pub(super) const fn copies(self) -> Self {
         self.flags(Flags::COPIES)
     }
 
-    /// Which gives values other keys.
+    /// Marks a command that moves values to other keys or databases.
     pub(super) const fn renames(self) -> Self {
         self.flags(Flags::RENAMES)
     }
 
-    /// With which workers take jobs.
+    /// Marks a command that workers need to take jobs from a queue.
     pub(super) const fn drains(self) -> Self {
         self.flags(Flags::DRAINS)
     }
 
-    /// Which may wait for others.
+    /// Marks a command that may block.
     pub const fn blocking(self) -> Self {
         self.flags(Flags::BLOCKING)
     }
 
-    /// Which answers with what is stored.
+    /// Marks a write whose reply holds stored values.
     pub const fn returns_values(self) -> Self {
         self.flags(Flags::RETURNS_VALUES)
     }
 
-    /// Which runs a script.
+    /// Marks a command that runs a script.
     pub const fn tried(self) -> Self {
         self.flags(Flags::TRIED)
     }
@@ -370,19 +371,18 @@ impl Spec {
         self
     }
 
-    /// With as many keys behind argument `at` as that one says.
+    /// Argument `at` gives the number of keys that follow it.
     pub const fn counted_keys(mut self, at: usize) -> Self {
         self.keys.counted = at;
         self
     }
 
-    /// The same, with a value behind each key.
+    /// Argument `at` gives the number of pairs of a key and a value that follow it.
     pub(super) const fn counted_pairs(self, at: usize) -> Self {
         self.keys(0, 0, 2).counted_keys(at)
     }
 
-    /// With keys behind `word`, which stands at `from` or later; as many other arguments follow
-    /// them.
+    /// The keys are the first half of the arguments after `word`, which is at `from` or later.
     pub const fn keys_behind(mut self, word: &'static str, from: usize) -> Self {
         self.keys.behind = Some((word, from));
         self
@@ -394,18 +394,18 @@ impl Spec {
         self
     }
 
-    /// Which looks at keys that its arguments don't name.
+    /// Marks a command that reads keys that its arguments don't name.
     pub const fn seeks(self) -> Self {
         self.flags(Flags::SEEKS)
     }
 
-    /// Which the log may hold from this cluster format on.
+    /// Sets the first cluster format whose log may hold the command.
     pub const fn from_format(mut self, format: u64) -> Self {
         self.format = format;
         self
     }
 
-    /// Which uses its keys so.
+    /// Sets what the command does with its keys.
     pub const fn uses(mut self, uses: &'static [&'static str]) -> Self {
         self.uses = uses;
         self
@@ -459,8 +459,8 @@ impl Spec {
         self.flags.has(Flags::READ) && !self.flags.has(Flags::TRANSLATED)
     }
 
-    /// True for a call that may wait for what others do: one about streams or versioned keys
-    /// only where it says BLOCK.
+    /// True for a call that may block. Commands on streams and versioned keys do so only with the
+    /// option BLOCK.
     pub fn may_wait(&self, args: Args<'_>) -> bool {
         let is_block = |at| args.at(at).eq_ignore_ascii_case(b"BLOCK");
         self.flags.has(Flags::BLOCKING)
@@ -490,9 +490,9 @@ impl Spec {
         }
     }
 
-    /// The row of what these arguments ask for: without STORE, SORT is SORT_RO, a read; so are
-    /// searches for places, and BITFIELD where it only gets. A SET that compares digests has
-    /// another cost than others.
+    /// The row that fits these arguments. SORT and the GEORADIUS commands without STORE, and a
+    /// BITFIELD that only gets, become their read-only variants. A SET that compares digests has
+    /// its own row, because its cost differs.
     pub fn asked_for(&'static self, args: Args<'_>) -> &'static Self {
         let asked = match self.id {
             CommandId::Sort => CommandId::SortRo,
@@ -508,8 +508,8 @@ impl Spec {
         if self.destination(args).is_none() { super::spec(asked) } else { self }
     }
 
-    /// Where the key stands in which the result is put. The words of other options are passed over,
-    /// whatever they are.
+    /// The position of the key after STORE or STOREDIST. The arguments of other options are
+    /// skipped, even if they read `STORE`.
     pub fn destination(&self, args: Args<'_>) -> Option<usize> {
         let (mut at, mut found) = (self.keys.stored, None);
         while let Some(word) = args.get(at).filter(|_| self.keys.stored > 0) {
@@ -531,7 +531,8 @@ impl Spec {
         found
     }
 
-    /// `uses`, those of the command or of its subcommand, as far as they depend on `args`.
+    /// Narrows `uses`, which are those of the command or its subcommand, to what it does with these
+    /// `args`.
     pub fn uses_in(
         &self,
         uses: &'static [&'static str],
@@ -545,8 +546,8 @@ impl Spec {
         }
     }
 
-    /// The positions of the keys among `args`. A number of keys that is none, or more than there
-    /// are arguments, names no keys: executing the command says what is wrong with it.
+    /// The positions of the keys among `args`. A `numkeys` that is not a number, or exceeds the
+    /// arguments, yields no keys; executing the command reports the error.
     #[inline]
     pub fn key_positions(&self, args: Args<'_>) -> impl Iterator<Item = usize> + use<> {
         let count = i32::try_from(args.len()).unwrap_or(i32::MAX);
@@ -567,7 +568,7 @@ impl Spec {
             }
             Keys { counted: at, .. } => counted_keys(args, at, 1),
         };
-        // Stepping a range would divide, and this is asked for every command.
+        // Not `step_by`, which divides: this runs for every command.
         let (mut at, end) = (range.start, range.end);
         std::iter::from_fn(move || {
             let here = Some(at).filter(|at| *at < end)?;
@@ -578,7 +579,7 @@ impl Spec {
     }
 }
 
-/// The arguments behind `at`: `each` for every key that it counts.
+/// The positions of the arguments that the number at `at` counts, with `each` arguments per key.
 fn counted_keys(args: Args<'_>, at: usize, each: usize) -> std::ops::Range<usize> {
     let count = args.get(at).and_then(|count| std::str::from_utf8(count).ok()?.parse().ok());
     let end =
@@ -586,9 +587,9 @@ fn counted_keys(args: Args<'_>, at: usize, each: usize) -> std::ops::Range<usize
     end.filter(|end| *end <= args.len()).map_or(0..0, |end| at + 1..end)
 }
 
-/// Where the options of XREAD and XREADGROUP stand, in whichever order they are; STREAMS is the
-/// last one. Their arguments are passed over: a group or a consumer may have the name of an option,
-/// and the keys must be those that are read.
+/// The positions of the options of XREAD and XREADGROUP, in any order, up to STREAMS. Their
+/// arguments are skipped, because a group or consumer named like an option would otherwise make
+/// this report other keys than those that are read.
 fn stream_options(args: Args<'_>) -> impl Iterator<Item = usize> {
     let mut next = Some(1);
     std::iter::from_fn(move || {
@@ -601,8 +602,8 @@ fn stream_options(args: Args<'_>) -> impl Iterator<Item = usize> {
     })
 }
 
-/// The first half of what stands behind the option `word`; nothing where there is no such option,
-/// or no half.
+/// The first half of the arguments after the option `word`. It is empty if the option is missing,
+/// or an odd number of arguments follows.
 fn keys_behind(args: Args<'_>, word: &str) -> std::ops::Range<usize> {
     let found = stream_options(args).find(|at| args.at(*at).eq_ignore_ascii_case(word.as_bytes()));
     let first = found.map_or(args.len(), |at| at + 1);
@@ -616,7 +617,7 @@ fn changes_bits(args: Args<'_>) -> bool {
     args.iter_from(2).any(|arg| is(arg, "SET") || is(arg, "INCRBY"))
 }
 
-/// True for a SET with IFDEQ or IFDNE, and for one that compares the value with such a word.
+/// True for a SET with IFDEQ or IFDNE. Also true if such a word is only the value to compare with.
 fn names_digest(args: Args<'_>) -> bool {
     let is = |arg: &[u8], name: &str| arg.eq_ignore_ascii_case(name.as_bytes());
     args.iter_from(3).any(|arg| is(arg, "IFDEQ") || is(arg, "IFDNE"))

@@ -49,7 +49,7 @@ const fn row(
     }
 }
 
-/// All of them; static, so that each row has its place.
+/// All subcommands. A `static`, because ACLs find a row's index by its address.
 #[rustfmt::skip]
 pub static SUBCOMMANDS: &[Subcommand] = &[
     row(Id::Acl, "CAT", -2, "6.0.0", "[category]", "Returns the categories of commands, or the commands of one.").flags(Flags::ANYTIME).flags(Flags::NO_SCRIPT),
@@ -192,7 +192,7 @@ impl Subcommand {
         self
     }
 
-    /// `client|id`.
+    /// The name as ACL rules write it, such as `client|id`.
     pub fn full_name(&self) -> String {
         let container = super::spec(self.container).name;
         format!("{container}|{}", self.name).to_ascii_lowercase()
@@ -204,8 +204,8 @@ pub fn of(container: Id) -> impl Iterator<Item = &'static Subcommand> {
     SUBCOMMANDS.iter().filter(move |row| row.container == container)
 }
 
-/// True for a command that does nothing without a subcommand: what there is to say is said of
-/// those.
+/// True for a command that does nothing without a subcommand. The rows of its subcommands describe
+/// it.
 pub fn is_container(spec: &Spec) -> bool {
     spec.arity == -2 && of(spec.id).next().is_some()
 }

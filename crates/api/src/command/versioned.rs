@@ -79,8 +79,9 @@ const fn internal(id: Id, name: &'static str, arity: i32, summary: &'static str)
     row(id, name, arity).flags(Flags::INTERNAL).doc("0.3.0", "O(N)", summary, "")
 }
 
-/// What VKV.TXN, VKV.LEASE or VKV.IMPORT is with these arguments: a read, a write that a full store
-/// allows, or the command itself. Words that make no sense are a read, which says what is wrong.
+/// The variant of VKV.TXN, VKV.LEASE or VKV.IMPORT for these arguments: a read, a write that a full
+/// store allows, or the command itself. Arguments that don't parse make a VKV.TXN or VKV.LEASE a
+/// read, which reports the error.
 pub(super) fn asked_for(id: Id, args: Args<'_>) -> Id {
     if id == Id::VkvTxn {
         return parse::outline(id, args).map_or(Id::VkvTxnRo, |txn| txn.asked_for());

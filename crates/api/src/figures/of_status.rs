@@ -7,7 +7,7 @@ use crate::alarm::AlarmKind;
 use crate::status::{Role, Status};
 
 impl Figures {
-    /// Those in the `status` of a node of this `version`.
+    /// The figures in the `status` of a node of this `version`.
     pub fn of(status: &Status, version: &str) -> Self {
         let mut figures = Self::default();
         identity(&mut figures, status, version);
@@ -114,7 +114,7 @@ fn members(figures: &mut Figures, status: &Status) {
         Kind::Gauge,
         "Entries by which the member is behind the leader.",
     );
-    // Of a member that has not answered this leader yet, that is not known.
+    // The lag of a member is unknown until it has answered this leader.
     for member in status.members.iter().filter(|member| member.matched > 0) {
         figures.labelled(&[("member", &member.id)], member.lag);
     }
@@ -220,7 +220,7 @@ fn traffic(figures: &mut Figures, status: &Status) {
     );
 }
 
-/// Without a schedule they have no values, so that no alert fires.
+/// Without a schedule, the figures of backups have no values, so that no alert fires.
 fn backups(figures: &mut Figures, status: &Status) {
     let backup = status.backup.as_ref();
     let last = backup.and_then(|backup| backup.history.last.as_ref());

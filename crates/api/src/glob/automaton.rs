@@ -12,9 +12,9 @@ pub(super) const ELEMENTS_MAX: usize = crate::limits::KEY_BYTES_MAX;
 /// 64 bits of each mask.
 #[derive(Debug)]
 struct Word {
-    /// For each byte, the elements that take it.
+    /// For each byte, the elements that match it.
     takes: [u64; 256],
-    /// The elements that take any byte.
+    /// The elements that match any byte.
     any: u64,
     /// The elements that a `*` follows.
     stars: u64,

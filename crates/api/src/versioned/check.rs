@@ -1,5 +1,5 @@
-//! What is refused whatever the state is. The rules and their order are etcd's, so that a request
-//! with two mistakes gets the same refusal from both.
+//! Checks of requests that don't depend on the state. The rules and their order are etcd's, so that
+//! a request with two mistakes gets the same refusal as from etcd.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -56,8 +56,8 @@ struct Writes<'a> {
 }
 
 impl<'a> Writes<'a> {
-    /// Refuses a key that is put twice, or put and deleted. Like etcd, it overlooks a deletion
-    /// without an end, and one in a later nested transaction than the put. Those are executed.
+    /// Refuses a key that is put twice, or put and deleted. Like etcd, it lets two cases pass: a
+    /// deleted range without an end, and a deletion in a later nested transaction than the put.
     fn of(ops: &'a [Op]) -> Result<Self, Refusal> {
         let mut writes = Self::default();
         for op in ops {

@@ -15,7 +15,7 @@ pub(super) const ATTEMPTS: u32 = 4;
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// One user's way to a node.
+/// Access to a node on behalf of one user.
 ///
 /// Must: check that user's rights for each call and each watcher.
 pub trait Client: Clone + 'static {
@@ -73,8 +73,8 @@ pub async fn first<T>(a: impl Future<Output = T>, b: impl Future<Output = T>) ->
     .await
 }
 
-/// Executes `request`, and repeats it after a failure that may pass. A write gets a name, so it
-/// takes effect once: a copy that arrived late could bring back the key of a released lock.
+/// Executes `request`, and retries after a temporary failure. A write gets an idempotency key:
+/// otherwise a copy that arrived late could bring back the key of a released lock.
 pub(super) async fn run<R: Request>(
     client: &impl Client,
     request: &R,

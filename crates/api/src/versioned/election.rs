@@ -37,7 +37,7 @@ pub struct Observer<C: Client> {
     name: Bytes,
     /// What was returned last.
     last: Option<Observed>,
-    /// `None`: the present must be read first.
+    /// `None` if the current leader must be read before watching.
     watcher: Option<C::Watcher>,
     /// The events of one notice that have not been looked at.
     events: VecDeque<Arc<Event>>,
@@ -55,11 +55,12 @@ impl<C: Client> Observer<C> {
         Self { client, name, last: None, watcher: None, events: VecDeque::new() }
     }
 
-    /// First the present leader, then each change of the leader or of its value. Only changes that
-    /// were compacted before they were looked at are skipped. Dropping the future loses nothing.
+    /// Returns the current leader at first, then each change of the leader or of its value. Only
+    /// changes that were compacted before they were looked at are skipped. Dropping the future
+    /// loses nothing.
     ///
     /// # Errors
-    /// The node can't tell. A later call goes on from the present.
+    /// The node can't tell who leads. A later call starts again with the current leader.
     pub async fn next(&mut self) -> Result<Observed, Failure> {
         loop {
             let seen = match self.step().await {

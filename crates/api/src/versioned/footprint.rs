@@ -1,4 +1,5 @@
-//! Which keys a command reads and writes, in either branch: for rights, and for reading ahead.
+//! The keys that a command reads and writes, in both branches of a transaction. They are needed to
+//! check rights, and to read ahead.
 
 use bytes::Bytes;
 
@@ -31,7 +32,7 @@ pub struct Footprint {
 }
 
 impl Footprint {
-    /// Of the command `id`. The commands on leases, compactions and imports have an empty one.
+    /// The footprint of the command `id`. It is empty for leases, compactions and imports.
     pub fn of(id: CommandId, args: Args<'_>) -> Self {
         let mut footprint = Self::default();
         if let Ok(txn) = parse::outline(id, args) {

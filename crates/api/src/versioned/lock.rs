@@ -29,8 +29,8 @@ const WITHDRAW_ATTEMPTS: u32 = 60;
 pub struct Claim {
     /// The name of the lock.
     pub name: Bytes,
-    /// The lease with which the claim ends. A second claim with the same lease takes over the place
-    /// of the first one, so a client can ask again on any node.
+    /// The lease whose end also ends the claim. A second claim with the same lease takes over the
+    /// first one's place in the queue, so a client can ask again on any node.
     pub lease: i64,
     /// The value of the key.
     pub value: Bytes,
@@ -54,7 +54,7 @@ pub struct Held {
 pub enum Outcome {
     /// It holds the lock.
     Held(Held),
-    /// Its time was over while another key came before it.
+    /// The wait timed out while another contender was still ahead in the queue.
     TimedOut,
     /// Its key was deleted while it waited: the lease has ended, or somebody has removed the key.
     Lost,
@@ -65,7 +65,7 @@ pub fn contenders(name: &[u8]) -> KeyRange {
     KeyRange::prefix([name, b"/"].concat())
 }
 
-/// The key of `lease` among them, as etcd's clients write it.
+/// The key of the contender with `lease`, as etcd's clients write it.
 pub fn key(name: &[u8], lease: i64) -> Bytes {
     let sign = if lease < 0 { "-" } else { "" };
     [name, format!("/{sign}{:x}", lease.unsigned_abs()).as_bytes()].concat().into()
@@ -116,7 +116,7 @@ impl Future for Waiter {
                 Error::unknown("the node was shut down before it answered").into()
             ));
         };
-        // The task waits for this only if the lock is held.
+        // Confirm that the result has arrived, or the task would give up a lock that is held.
         receipt.send(()).unwrap_or_default();
         Poll::Ready(result)
     }
@@ -148,11 +148,11 @@ async fn contend<C: Client>(client: C, claim: Claim, mut asker: oneshot::Sender<
     };
     let withdrawal = place.withdrawal();
     let result = match result {
-        // The key goes before the answer, which says that the caller has no claim.
+        // Delete the key before answering, because the answer says that the caller has no claim.
         Some(Ok(Outcome::TimedOut)) => {
             Some(run(&client, &withdrawal, ATTEMPTS).await.map(
                 |done| match done.responses.first() {
-                    // It has become the oldest just now, and was kept.
+                    // The key became the oldest just in time, so the withdrawal has kept it.
                     Some(OpResponse::Txn(it)) if it.succeeded => place.held_at(done.revision),
                     _ => Outcome::TimedOut,
                 },
@@ -210,7 +210,7 @@ impl Place {
         Outcome::Held(Held { key: self.key.clone(), token: self.token, revision })
     }
 
-    /// Waits until no older key is left. One read shows that, and that the own key still exists.
+    /// Waits until no older key is left. The same read checks that this claim's key still exists.
     async fn wait(&self, client: &impl Client) -> Result<Outcome, Failure> {
         let before = RangeRequest {
             keys_only: true,

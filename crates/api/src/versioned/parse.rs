@@ -14,18 +14,19 @@ use super::{
 use crate::limits::{KEY_BYTES_MAX, TXN_DEPTH_MAX, TXN_OPS_TOTAL_MAX};
 use crate::{Args, CommandId, ErrorCode, ReplyError};
 
-/// A request, or why the words are none.
+/// A parsed request, or why the arguments are refused.
 pub type Parsed<T> = Result<T, Refusal>;
 
-/// The command is refused if its lease has a key that is not among these.
+/// The keys to which a command on a lease is confined. It is refused if the lease has any other
+/// key.
 pub type Within = Option<OwnKeys>;
 
 /// The keys of a user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnKeys {
-    /// One after each RANGE.
+    /// The ranges, one for each RANGE option.
     pub ranges: Vec<KeyRange>,
-    /// Those after WITHIN.
+    /// The patterns after WITHIN.
     pub patterns: Vec<Bytes>,
 }
 
@@ -83,8 +84,8 @@ pub fn txn(args: Args<'_>) -> Parsed<Txn> {
     txn.check().map(|()| txn)
 }
 
-/// A command that names keys, as a transaction without values, and unchecked. That is enough to
-/// tell what it reads and writes.
+/// Parses a command that names keys into a transaction, without values and without checks. That is
+/// enough to tell what it reads and writes.
 pub(crate) fn outline(id: CommandId, args: Args<'_>) -> Parsed<Txn> {
     let mut words = Words { skips_values: true, ..Words::new(args) };
     let op = match id {
@@ -116,8 +117,8 @@ pub fn lease(args: Args<'_>) -> Parsed<Lease> {
     lease_in_format(args, true)
 }
 
-/// VKV.LEASE in an entry. Before [`RANGES_FORMAT`], all members must give the same error for what
-/// some of them don't know.
+/// VKV.LEASE in an entry. Before [`RANGES_FORMAT`], `has_ranges` must be false, so that this member
+/// refuses the newer options with the same error as older members.
 ///
 /// # Errors
 /// The words are not of this command, or the request is refused in any state.

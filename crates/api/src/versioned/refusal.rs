@@ -16,9 +16,9 @@ pub enum Refusal {
     KeyTooLarge,
     /// A put that keeps the value or the lease has found no key.
     KeyNotFound,
-    /// A put that keeps the value has one.
+    /// A put is to keep the old value, but gives a new one.
     ValueProvided,
-    /// A put that keeps the lease has one.
+    /// A put is to keep the old lease, but gives a new one.
     LeaseProvided,
     /// A transaction has too many conditions or operations, or is nested too deeply.
     TooManyOps,
@@ -26,7 +26,7 @@ pub enum Refusal {
     DuplicateKey,
     /// The revision is no longer in the history.
     Compacted {
-        /// The oldest revision that is.
+        /// The oldest revision that is still in the history.
         revision: i64,
     },
     /// The revision does not exist yet.
@@ -61,7 +61,7 @@ pub const ALARM_RAISED: &str =
 const COMPACTED: &str = "required revision has been compacted; the oldest revision is ";
 
 impl Refusal {
-    /// Those that are told apart by the words before the semicolon.
+    /// The refusals that are recognized by their text up to the semicolon.
     const PLAIN: [Self; 14] = [
         Self::EmptyKey,
         Self::KeyTooLarge,

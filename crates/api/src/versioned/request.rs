@@ -18,7 +18,7 @@ pub enum SortOrder {
     Descend,
 }
 
-/// What a range is sorted by. Equal keys stay in ascending order of their names.
+/// What a range is sorted by. Ties stay in ascending order of their keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SortTarget {
     /// The key.
@@ -248,8 +248,8 @@ pub struct ImportedLease {
 /// A step of an [`Import`]. Each may be sent again if its outcome is unknown.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ImportStep {
-    /// Needs a key space without keys and leases, whose revision is below the import's. What an
-    /// unfinished import has written is discarded.
+    /// Starts the import, and discards what an unfinished one has written. The key space must have
+    /// no keys or leases, and a revision below the import's.
     Begin,
     /// Adds a piece.
     Add {
