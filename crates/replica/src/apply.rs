@@ -59,13 +59,15 @@ impl Replica {
         );
     }
 
-    /// Members that wait for an entry hear of its commit at once.
+    /// Announces a commit at once to the members that wait for it. True if Raft then has messages
+    /// to send.
     pub fn announce_commit(&mut self) -> bool {
         let format = self.format();
         self.local.links.announce_commit(&*self.local.env.clock, &mut self.local.group, format)
     }
 
-    /// Somebody waits until all members have what is committed: none of it is held back.
+    /// Sends all appends that are held back, because somebody waits until all members have what is
+    /// committed.
     pub fn send_all_bundles(&mut self) {
         self.local.links.send_all_bundles(&*self.local.env.clock, &mut self.local.group);
     }
@@ -84,7 +86,7 @@ impl Replica {
             return Ok(false);
         }
         self.carry_out()?;
-        // Entries that wait must not become more with each step.
+        // Apply on every step, or the queue of waiting entries would keep growing.
         self.apply_queued().map(|_| true)
     }
 
@@ -196,7 +198,7 @@ impl Replica {
         self.apply_by(&entry, |machine, answers| machine.apply(&entry, &placed, answers))
     }
 
-    /// The machine comes back.
+    /// Takes the machine back from the lane, and delivers the answers of the long entry.
     pub(crate) fn applied_on_lane(&mut self, returned: Returned) -> Result<(), Stop> {
         let Returned { mut machine, entry, answers, applied } = returned;
         if self.apply_queue.on_lane.take_if(|it| it.index == entry.index).is_none() {
@@ -229,7 +231,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Does the work around applying `entry`. `by` applies it.
+    /// Applies `entry` through `by`, delivers its answers, and updates the other parts.
     fn apply_by(
         &mut self,
         entry: &Committed,
@@ -247,7 +249,7 @@ impl Replica {
         let Self { local, writes, reads, cleanup, .. } = self;
         let Local { env, machine, released, links, .. } = local;
         let began = env.clock.now();
-        // Housekeeping comes last in its entry.
+        // Housekeeping comes last in its entry, so it is timed from the last answer.
         let mut cleaned_since = cleanup.are_at(entry.index).then_some(began);
         let mut addressees = Addressees::new(own, writes, entry);
         let index = entry.index.0;
@@ -317,7 +319,7 @@ impl Replica {
         }
         self.tickets.queue.stir(&changes);
         self.tickets.clients.followers.ring(&changes);
-        // A node that starts again repeats no event.
+        // Entries replayed after a restart must not repeat their keyspace events.
         let is_news = self.applied() > self.told_to;
         let wants_all = self.keyspace().listens_to_all();
         changes.retain(|change| match change {
@@ -331,7 +333,8 @@ impl Replica {
         }
     }
 
-    /// An entry is applied, which `began` then. See [`Addressees::answered`].
+    /// Records the timings of an entry whose applying started at `began`. `answered` comes from
+    /// [`Addressees::answered`].
     #[inline]
     fn note_times(
         &mut self,
@@ -378,9 +381,9 @@ impl Replica {
         }
         // Freeing a large state takes long: not on this thread.
         self.local.lanes.snapshot_make.submit(Box::new(move || drop(old)));
-        // Their entries are in the new state, and the log starts anew after it.
+        // The waiting entries are part of the new state, and the log starts anew after it.
         self.apply_queue = ApplyQueue::default();
-        // A full queue must stop blocking appends when it is dropped.
+        // If the dropped queue was full, the group must accept appends again.
         self.apply_queue.judge_crowd(&mut self.local);
         self.durability.state_replaced(&self.local);
         self.local.start_engine_work();
@@ -391,7 +394,7 @@ impl Replica {
         Ok(())
     }
 
-    /// The first entry of its own term is applied: it leads from now on.
+    /// Takes up the leader's duties, once the first entry of this node's own term is applied.
     pub fn begin_to_lead(&mut self) {
         self.local.dispel_doubts();
         let highest_ms = self.keyspace().timestamp_ms();
@@ -419,7 +422,7 @@ impl Replica {
         let mut now = clock.now();
         let mut more = true;
         while more && freeing.is_left(now) {
-            // The steps stay small even then, because large ones stall the system's allocator.
+            // Keep the steps small even with much to free: large ones stall the system's allocator.
             more = engine.maintain(MAINTAIN_STEPS);
             let since = std::mem::replace(&mut now, clock.now());
             freeing.spend(now.since(since), now);

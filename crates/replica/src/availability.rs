@@ -13,7 +13,7 @@ const LATELY: Duration = Duration::from_secs(5);
 pub(crate) struct Availability {
     /// What this node waits for, as long as it is in no cluster.
     pub(crate) waits_for: String,
-    /// Why the node lets it serve no client, although it is a member.
+    /// Why the node has closed this replica to clients, although it is a member.
     pub(crate) closed_to_clients: Option<String>,
     /// What the last refusal by another member means for clients, and when it came.
     pub(crate) turned_away: Option<(String, Mono)>,
@@ -23,7 +23,7 @@ pub(crate) struct Availability {
     pub(crate) stopped: Option<String>,
     /// When a leader was last heard of (or this node led).
     pub(crate) led_at: Mono,
-    /// Ticks since then. As in Raft, time during which the process was paused does not count.
+    /// Ticks since `led_at`. As in Raft, time during which the process was paused does not count.
     pub(crate) leaderless_ticks: u32,
     /// Why this node asks for no votes, although it reaches a majority.
     held_back: Option<HeldBack>,
@@ -35,7 +35,8 @@ impl Availability {
     }
 
     pub(crate) fn on_tick(&mut self, group: &Group, is_linked: impl Fn(NodeId) -> bool, now: Mono) {
-        // Without a majority, that is the cause: no clocks and logs can be compared.
+        // Without a reachable majority, no clocks and logs can be compared. The missing majority is
+        // then the real cause, so report no other.
         let held_back = group.held_back().filter(|_| group.configuration().has_quorum(&is_linked));
         if std::mem::replace(&mut self.held_back, held_back) != held_back
             && let Some(cause) = held_back

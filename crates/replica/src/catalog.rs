@@ -79,7 +79,8 @@ impl Catalog {
         Ok(successor)
     }
 
-    /// Never lowers the format: several leaders may have proposed the same step.
+    /// Raises the format to `format`. It is never lowered: several leaders may have proposed the
+    /// same step.
     pub(crate) fn raise_format(
         &mut self,
         keyspace: &mut Keyspace,

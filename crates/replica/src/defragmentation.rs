@@ -10,12 +10,13 @@ use crate::replica::Replica;
 
 /// The bytes that one tick copies.
 const STEP_BYTES: usize = 1024 * 1024;
-/// Beyond what it had at the start, the process may take its memory limit and this fraction of it.
+/// The tolerated waste is the memory limit divided by this. It comes on top of the limit and of
+/// what the process took at its start.
 const WASTE_SHARE: u64 = 8;
-/// Buffers alone take so much.
+/// Waste up to this size is always tolerated, because buffers alone take that much.
 const WASTE_BYTES_MIN: u64 = 8 * 1024 * 1024;
-/// The pause between two looks at the process. It doubles after each pass until the waste is gone,
-/// because that may have other causes, such as the program that embeds the node.
+/// The shortest pause between two checks of the process's memory. The pause doubles after each pass
+/// while waste remains, which may have other causes, such as the program that embeds the node.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
@@ -25,7 +26,7 @@ pub(crate) struct Defragmentation {
     next: Option<Vec<u8>>,
     look_at: Mono,
     pause: Duration,
-    /// The least that the process has taken besides the engine.
+    /// The least memory that the process has ever taken outside of the engine.
     besides_bytes: Option<u64>,
 }
 

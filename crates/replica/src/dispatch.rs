@@ -131,8 +131,9 @@ impl Replica {
         self.wake();
     }
 
-    /// How much a read with `count` arguments (for a transaction: in total) looks at. Named keys
-    /// can be prefetched with the entry; a scan can't, and takes long.
+    /// Classifies a read by how much it looks at. `count` is its number of arguments, or the total
+    /// of its transaction. Named keys can be prefetched with the entry; a scan can't, and takes
+    /// long.
     fn read_cost(&self, spec: &Spec, args: Args<'_>, count: usize) -> ReadCost {
         if count > entry::LONG_ARGS || spec.flags.has(Flags::TRIED) {
             return ReadCost::Alone;
@@ -152,14 +153,14 @@ impl Replica {
         }
     }
 
-    /// True for a read of many elements of a collection. Answered in the middle of an entry, it
-    /// would make that long.
+    /// True if a read may return many elements of a collection. Answering it in the middle of an
+    /// entry would make that entry long.
     fn may_read_many(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> bool {
         spec.cost() == Cost::ByElements
             && (self.is_turn_spent() || !self.keyspace().is_quick(db, spec, args))
     }
 
-    /// True for a read with a large answer, as far as that can be told without a device.
+    /// True for a read with a large answer, as far as that can be told without reading the disk.
     fn is_large(&self, call: &Call<'_>) -> bool {
         let keyspace = self.keyspace();
         let (budget, now_ms) = (self.read_budget(), keyspace.timestamp_ms());
@@ -192,14 +193,15 @@ impl Replica {
             return Some(Ok(Reply::err("too many commands in one transaction")));
         }
         let bytes: usize = calls.iter().map(|call| call.args.as_args().payload_bytes()).sum();
-        // They go into the same entry.
+        // Watched keys count too, because they go into the same entry.
         let watched: usize = transaction.watches.iter().map(|watch| watch.key.len()).sum();
         if bytes + watched > COMMAND_BYTES_MAX {
             return Some(Ok(Reply::err("transaction exceeds maximum allowed size")));
         }
         calls.iter().find_map(|call| {
             let (db, spec, args) = (call.db, call.spec, call.args.as_args());
-            // A named request may be a repetition, whose own result has used up the memory.
+            // An idempotent request is not refused for its size here: it may be a repetition, whose
+            // first execution has used up the memory.
             let is_new = transaction.idempotency.is_none();
             let refusal = || staging::refusal_unstaged(self, db, spec, args);
             let too_large = || is_new.then(refusal)?.map(Ok);
@@ -248,7 +250,7 @@ impl Replica {
         if !(spec.is_read() || spec.is_write()) {
             return Some(Ok(Reply::err("not a command on keys")));
         }
-        // The log gets the row that the arguments ask for.
+        // Check the command that the log will get, which the arguments may select (`asked_for`).
         let is_new = |format| spec.asked_for(args).format > format;
         if self.format() < FORMAT_NEWEST && is_new(self.format()) {
             return Some(Ok(Reply::err(format!(
@@ -271,7 +273,7 @@ impl Replica {
                 return refusal;
             }
         }
-        // Asked anew: a FLUSHALL frees memory at once.
+        // `is_exceeded` is from the last tick, so check again: a FLUSHALL frees memory at once.
         if self.limit.is_exceeded
             && spec.needs_free_space_for(args)
             && self.is_over_memory()
@@ -294,7 +296,7 @@ impl Replica {
         None
     }
 
-    /// A held command whose turn has come.
+    /// Executes or places a held command whose turn has come.
     fn execute_held(&mut self, released: Released) {
         let waiter = &released.0;
         if waiter.is_placed() {
@@ -304,8 +306,8 @@ impl Replica {
         let needs_leader = !matches!(waiter.kind(),
             CommandKind::Read(stale @ Consistency::Stale { .. }, _)
                 if self.may_read_now(stale) == Ok(true));
-        // Without a leader, held commands have waited already. A pipeline must not wait once per
-        // command.
+        // Without a leader, fail at once: a held command has already waited behind an earlier one,
+        // and a pipeline must not wait once per command.
         if needs_leader && (stopped.is_some() || group.is_none() || self.is_leaderless()) {
             let error = self.no_leader();
             return self.local.answer(released.0, Err(error));
@@ -319,7 +321,8 @@ impl Replica {
         self.wake();
     }
 
-    /// Passes a command whose turn has come to its part. It counts as so many `commands`.
+    /// Passes a command whose turn has come to the writes, the staging or the reads. A write counts
+    /// as `commands` commands in its batch.
     #[inline]
     fn route(&mut self, waiter: Waiter, commands: usize, encode: impl FnOnce(&mut Vec<u8>)) {
         let on = &mut self.local;

@@ -32,7 +32,7 @@ use crate::replica::Replica;
 
 /// How long the verdict waits for members that have not reported.
 const VERDICT: Duration = Duration::from_secs(10);
-/// How long it waits, once all have reported, for two reports about the same entry.
+/// How long the verdict waits, once all have reported, for two reports about the same entry.
 const SETTLED: Duration = Duration::from_secs(4);
 /// Digests that are remembered of each member.
 const DIGESTS: usize = 8;
@@ -47,7 +47,7 @@ pub const OUTVOTED: &str =
 
 impl Replica {
     /// The checkpoint for the health report. Members report at different moments, but can be
-    /// compared only at the same entry. So the higher the load, the rounder the index.
+    /// compared only at the same entry, so a higher load selects from fewer, wider-spaced indexes.
     pub fn checkpoint_to_tell(&mut self) -> Option<(Index, u64)> {
         let applied = self.machine.applied();
         let before = std::mem::replace(&mut self.divergence.told_up_to, applied);
@@ -75,13 +75,13 @@ impl Replica {
         }
     }
 
-    /// A member has read all of its records again.
+    /// Takes the index and content hash that the scrub of member `from` has produced.
     pub(crate) fn scrubbed_there(&mut self, from: NodeId, content: (Index, u64)) {
         self.divergence.told.entry(from).or_default().content = Some(content);
         self.compare_content();
     }
 
-    /// Compares what the members have read again at the same index.
+    /// Compares this node's content hash with those that other members took at the same index.
     pub(crate) fn compare_content(&mut self) {
         let Some((index, ours)) = self.scrub.finding() else { return };
         let all = self.divergence.told.iter();
@@ -94,7 +94,7 @@ impl Replica {
         }
     }
 
-    /// Decides at once, because until then this node may answer from a wrong state.
+    /// Judges the state at once: until the verdict, this node may answer from a wrong state.
     fn found_difference(&mut self) {
         let now = self.now();
         self.divergence.since.get_or_insert(now);

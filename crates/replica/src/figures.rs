@@ -60,7 +60,7 @@ impl Replica {
         let is_full = self.lacks_space() || self.is_short_of_space() || self.takes_no_entries();
         let is_stalled = self.apply_queue.stalled_for(self).is_some()
             || (log.in_flight() > 0 && log.delay() > patience);
-        // Without a threshold, writes wait instead of being refused. That is no better.
+        // Without a threshold, writes wait instead of being refused, which deserves the alarm too.
         let threshold = Some(self.settings.busy_reply_threshold).filter(|it| !it.is_zero());
         let is_busy = self.scripts.running_for(now) > Some(threshold.unwrap_or(patience));
         let mut kinds = AlarmKinds::default();

@@ -18,10 +18,11 @@ pub enum Frame {
     Forward { term: Term, number: u64, parts: Bytes },
     /// A forwarded batch was certainly not proposed.
     Refused { number: u64, why: Refusal },
-    /// Which index must a read wait for? `lease`: the lease will do. The sender has voted in no
-    /// term after `term`; 0: it does not say.
+    /// Asks for a read index. `lease`: the leader may answer on its lease, without a round. The
+    /// sender has voted in no term after `term`; 0 means that it makes no such promise.
     ReadAsk { number: u64, lease: bool, term: Term },
-    /// The answer, with the leader's time. It is a [`Frame::Committed`], too, unless `term` is 0.
+    /// The read index, with the leader's time. It also serves as a [`Frame::Committed`], unless
+    /// `term` is 0.
     ReadAnswer { number: u64, index: Index, now_ms: u64, term: Term },
     /// The leader of `term` has committed up to `index`.
     Committed { index: Index, term: Term },
@@ -48,7 +49,7 @@ pub enum Frame {
     ReadPassed { number: u64, index: Index, answer: Bytes },
     /// The hash over all records at `index`.
     Scrubbed { index: Index, hash: u64 },
-    /// Batch `number` waits for a script of its own or of others: it is not lost.
+    /// Batch `number` is not lost: it waits for a script, its own or another batch's.
     Trying { number: u64 },
     /// The answer to [`Frame::AdminAsk`].
     AdminAnswer { number: u64, answer: Bytes },
@@ -59,9 +60,9 @@ pub enum Frame {
     Subscriptions { is_first: bool, counts: Bytes },
     /// About clients that wait.
     Tickets { message: TicketMessage },
-    /// Say when you have applied this entry: it has changed users.
+    /// Asks the receiver to confirm when it has applied this entry, which has changed users.
     UsersAsk { index: Index },
-    /// It is applied.
+    /// The answer: the sender has applied the entry at `index`.
     UsersHave { index: Index },
     /// For eviction: the memory that the sender's data take (0 on a disk), and what it has read,
     /// encoded by [`quorate_keyspace::Usage`].
@@ -93,7 +94,7 @@ pub enum Refusal {
     TooLarge,
     /// It arrived after a later batch, or is malformed. It must not be sent again.
     Unusable,
-    /// A script takes long.
+    /// A script has blocked writes for longer than the busy reply threshold.
     Script,
 }
 
@@ -235,7 +236,7 @@ impl Frame {
                     max_memory_bytes: reader.varint()?,
                     lagging: reader.bool()?,
                     disk_delay_ms: reader.varint()?,
-                    // Earlier versions do not send them.
+                    // Earlier versions do not send the alarms.
                     alarms: if reader.left() == 0 { 0 } else { reader.varint()? },
                 }
             }
@@ -304,7 +305,7 @@ pub fn read_topic(reader: &mut Reader) -> Result<Topic, DecodeError> {
         3 => TopicKind::ShardChannel,
         other => return Err(DecodeError::Tag(other.into())),
     };
-    // The frame's buffer may be large, and a name is kept for long.
+    // Copy the name: it is kept for long, and must not keep the frame's large buffer alive.
     Ok(Topic { kind, name: Bytes::copy_from_slice(&reader.bytes()?) })
 }
 

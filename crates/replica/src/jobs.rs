@@ -35,7 +35,7 @@ pub(crate) enum Job {
         transfer: u64,
         piece: Result<Option<ReadPiece>, Unreadable>,
     },
-    /// Our own file of this index was read again.
+    /// This node's own snapshot file of this index was read again, to check it for damage.
     Checked(Index, Result<(), SnapshotError>),
     /// A piece is on the disk, or was dropped: its payload had this many bytes.
     PieceTaken(usize),
@@ -72,7 +72,7 @@ pub(crate) enum Job {
     },
     /// The keys to evict.
     Victims(Result<Victims, EngineError>),
-    /// A larger table of uses, and the one that it was made of.
+    /// The grown usage table, and the old one that it was built from.
     UsageGrown(Box<Usage>, Arc<Usage>),
     /// A long entry is applied.
     AppliedOnLane(Box<Returned>),

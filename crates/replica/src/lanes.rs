@@ -31,7 +31,7 @@ pub struct Lanes {
 pub(crate) struct EngineLanes {
     flush: Box<dyn Lane>,
     compact: Box<dyn Lane>,
-    /// A thread can't take back the priority that it has given up, so this is another one.
+    /// A separate lane, because a background thread can't get back the priority it has given up.
     compact_urgently: Box<dyn Lane>,
 }
 

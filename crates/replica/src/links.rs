@@ -30,7 +30,7 @@ pub trait Transport {
     /// Must: keep the order of the frames on one link, and return false only if the member will
     /// never get this one.
     fn send(&self, to: NodeId, link: LinkKind, kind: FrameKind, write: Payload<'_>) -> bool;
-    /// The same for a payload that ends with `tail`, which need not be copied.
+    /// Like `send`, for a payload that ends with `tail`. An implementation need not copy `tail`.
     fn send_with_tail(
         &self,
         to: NodeId,
@@ -155,8 +155,9 @@ impl Links {
         self.send_now(due, group);
     }
 
-    /// Until a member has answered its first append, Raft repeats that one after each heartbeat. On
-    /// a slow link the copies would take far longer than the entries that the member lacks.
+    /// True if `append` repeats the last large one while the link still has bytes queued. Until a
+    /// member has answered its first append, Raft repeats it after each heartbeat, and on a slow
+    /// link the copies would take far longer than the entries that the member lacks.
     #[cold]
     fn is_repeated_too_soon(&mut self, append: &Outgoing) -> bool {
         let first = append.first_entry();

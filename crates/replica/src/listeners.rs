@@ -3,8 +3,8 @@
 use quorate_api::Reply;
 use quorate_api::channels::Inquiry;
 
-/// Answers an inquiry. Its second argument hears of the work before it is done, in steps of about a
-/// nanosecond, and gives the search up with `None`.
+/// Answers an inquiry. It reports upcoming work to its second argument, in steps of about a
+/// nanosecond, and gives up the search if that callback returns `None`.
 pub type Inquirer =
     Box<dyn Fn(&Inquiry, &mut dyn FnMut(usize) -> Option<()>) -> Option<Reply> + Send>;
 

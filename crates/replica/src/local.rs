@@ -1,7 +1,7 @@
 //! What all parts of a replica have in common: its identity, its Raft group, the applied state, and
 //! the ways to members, clients, worker threads and the node.
 //!
-//! It knows no part. Its public methods are what the node may read of its replica.
+//! It depends on none of those parts. Its public methods are what the node may read of its replica.
 
 use std::borrow::Cow;
 use std::rc::Rc;
@@ -31,8 +31,8 @@ use crate::settings::Settings;
 use crate::snapshots::disk_share::DiskShare;
 use crate::timestamp::TimestampClock;
 
-/// The reserve is this fraction of the memory limit, and at least so large. A full disk has the
-/// smallest one, because its free space is needed for deletions.
+/// The reserve is the memory limit divided by this, and at least `RESERVE_BYTES_MIN`. A full disk
+/// gets only that minimum, because its free space is needed for deletions.
 const RESERVE_SHARE: u64 = 8;
 pub(crate) const RESERVE_BYTES_MIN: u64 = 4 * 1024 * 1024;
 
@@ -149,7 +149,7 @@ impl Local {
         &self.availability.waits_for
     }
 
-    /// True once the replica takes no more commands of clients.
+    /// True while the replica takes no commands from clients.
     pub fn is_closed_to_clients(&self) -> bool {
         self.availability.closed_to_clients.is_some()
     }
@@ -290,9 +290,9 @@ impl Local {
     }
 }
 
-/// For the parts.
+/// Methods for the parts of the replica, not for the node.
 impl Local {
-    /// Lets the turn run once more.
+    /// Wakes the node's loop for another turn.
     pub(crate) fn wake(&mut self) {
         if let Some(waker) = self.waker.take() {
             waker.wake();
@@ -305,9 +305,9 @@ impl Local {
         self.availability.leaderless_ticks >= ticks
     }
 
-    /// How long an unsent command may wait. During a change of leaders it waits for the next one.
-    /// After a long time without a leader there is probably no majority, so it waits for one
-    /// election only.
+    /// How long an unsent command may wait. During a change of leaders it waits for the next
+    /// leader. After a long time without one there is probably no majority, so it waits for only
+    /// one election timeout.
     pub(crate) fn patience(&self) -> Duration {
         let patience = self.long_patience();
         if self.is_leaderless() {

@@ -24,7 +24,7 @@ const FORMAT_WITHOUT_DESIRED_ROLE: u8 = 1;
 /// The intended role of a member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DesiredRole {
-    /// It gets a vote when it has caught up; or has one.
+    /// It is a voter, or becomes one when it has caught up.
     #[default]
     Vote,
     /// It stays a learner: a replica for reads.
@@ -186,7 +186,7 @@ impl Members {
         self.iter().find(|(_, member)| member.name == name)
     }
 
-    /// By name, by peer address or by client address.
+    /// Finds a member by name, by peer address or by client address.
     pub fn find(&self, what: &str) -> Option<NodeId> {
         let fits = |member: &Member| {
             member.name == what || member.peer_addr == what || member.client_addr == what

@@ -21,7 +21,7 @@ pub struct Applied {
 ///
 /// Must: change nothing, because it is called in the middle of a turn.
 pub trait Observer: GroupObserver {
-    /// `node` starts from this state, or has switched to it: a snapshot's.
+    /// `node` starts from this state, or has switched to it by installing a snapshot.
     fn stood(&self, node: NodeId, state: &Keyspace);
     /// `node` answers reads on its lease, without asking a quorum.
     fn leased(&self, node: NodeId);

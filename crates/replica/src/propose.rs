@@ -1,8 +1,9 @@
 //! When the leader makes its next entry, and of what: the waiting writes, attempts for blocked
 //! clients, housekeeping, and the keys to evict.
 //!
-//! An entry whose effects its arguments tell is proposed at once. Any other gets a [`trial`], which
-//! may end it before any part. What is left begins a later entry.
+//! An entry whose effects follow from its arguments is proposed at once. Any other gets a
+//! [`trial`], which may cut the entry short before any part. The remaining parts begin a later
+//! entry.
 
 pub(crate) mod carried;
 pub(crate) mod free_space;
@@ -56,22 +57,22 @@ impl Replica {
             && self.tickets.queue.is_ready(self.local.keyspace())
             && !self.do_attempts_give_way();
         let has_writes = has_attempts || self.writes.has_any();
-        // A round of its own would only delay the clients that were just answered and will write
-        // again.
+        // An entry for housekeeping alone would only delay the clients that were just answered and
+        // are about to write again.
         let cleans = self.cleanup.is_wanted(&*self.local.env.clock)
             && (has_writes || !self.writes.group_commit.expects_anybody(&*self.local.env.clock));
         if !(has_writes || cleans || wanted) || !self.is_leading() {
             return Ok(false);
         }
-        // Before any wait: while an entry waits for space, the others hear at once that there is
-        // none.
+        // Check this before any wait, so that while one entry waits for disk space, later writes
+        // are refused at once.
         if self.takes_no_entries() {
             return Ok(self.writes.refuse_full(&mut self.local));
         }
         if self.writes.refuse_growth(&mut self.local) {
             return Ok(true);
         }
-        // A read that waits for a timestamp goes on.
+        // Writes wait for disk space, unless a read needs the entry for its timestamp.
         if self.local.disk_share.is_sparing() && has_writes && !wanted {
             return Ok(false);
         }
@@ -86,7 +87,8 @@ impl Replica {
         };
         let needs_state = has_trial || self.tickets.queue.has_left_clients;
         let waits = self.scripts.is_trying() || (needs_state && !is_applied);
-        // Heartbeats leave between taking a long write in and making its entry.
+        // If the turn is spent, a long write waits for the next one, so that heartbeats leave
+        // before its entry is made.
         let waits =
             waits || (self.is_turn_spent() && self.writes.next_work().cost == EntryCost::Long);
         // Only one entry is written to the local disk at a time. Later writes become the next one.
@@ -113,7 +115,8 @@ impl Replica {
 
     /// Makes the next entry, or its trial. False if that has to wait.
     fn propose_next(&mut self, is_applied: bool, cleans: bool) -> Result<bool, Stop> {
-        // The log may have found just now that its disk is short. A trial would answer with `OOM`.
+        // Check again: the log may just have found its disk short of space, and a trial would
+        // answer that with `OOM`.
         if self.writes.refuse_growth(&mut self.local) {
             return Ok(true);
         }
@@ -144,7 +147,8 @@ impl Replica {
             if waits {
                 return Ok(false);
             }
-            // The trial finds the others, in the order in which they can be served.
+            // Take at most one attempt. The trial finds the other clients itself, in the order in
+            // which they can be served.
             attempts = queue.take_ready(usize::from(goes_alone));
         }
         queue.gives_way = false;
@@ -188,7 +192,8 @@ impl Replica {
         known: Option<Bounds>,
         has_clients: bool,
     ) -> Result<bool, Stop> {
-        // The cost of attempts depends on the state, and the trial can't change the mark.
+        // Mark the cost now: that of attempts depends on the state, and the trial can't add this
+        // mark later.
         let mut entry =
             taken.encode(if has_clients { EntryCost::ByState } else { EntryCost::Short });
         self.seal(&mut entry);
@@ -203,14 +208,16 @@ impl Replica {
         tried.map_or(Ok(true), |outcome| self.end_trial(outcome))
     }
 
-    /// Proposes what a trial has made, or puts its batches back; false in that case. The entry may
-    /// be larger than what was tried: while the log is busy making space, it is tried again.
+    /// Proposes the entry that a trial has made, or puts its batches back and returns false. The
+    /// entry may be larger than the trial's input: if the log is busy making space for it, the
+    /// trial is repeated.
     pub(crate) fn end_trial(&mut self, Outcome { mut taken, made }: Outcome) -> Result<bool, Stop> {
         let (queue, group) = (&mut self.tickets.queue, self.local.group());
         let mut is_accepted = |made: &Made| {
             queue.still_wants(&taken.attempts)
                 && group.is_some_and(|group| {
-                    // A full disk may stay full. Proposing gets the clients their refusal.
+                    // A full disk may stay full, so propose anyway: that fails, and refuses the
+                    // clients.
                     matches!(group.accepts(made.entry.len()), Ok(()) | Err(ProposeError::Full))
                 })
                 && queue.may_carry(&made.served.carried)
@@ -234,7 +241,7 @@ impl Replica {
         Ok(true)
     }
 
-    /// This node has lost its lead, or stops.
+    /// Abandons the running trial, because this node has lost its lead or is stopping.
     pub(crate) fn give_up_trial(&mut self) {
         if let Some(taken) = self.scripts.give_up() {
             self.give_back(taken);
@@ -247,21 +254,21 @@ impl Replica {
         self.writes.give_back(taken);
     }
 
-    /// Unless the policy is `noeviction`, this comes before each entry. `None`: the entry may be
-    /// made. Otherwise its writes have to wait, and the result tells whether another entry was
-    /// proposed.
+    /// Runs before each entry, unless the policy is `noeviction`. `None`: the entry may be made.
+    /// Otherwise its writes have to wait, and the result tells whether another entry was proposed
+    /// instead.
     fn evict_for_batch(&mut self) -> Option<bool> {
         let (on, is_busy) = (&self.local, self.apply_queue.is_busy());
         let holds = self.eviction.holds_writes(on, &self.writes, &mut self.cleanup, is_busy)?;
         let cleans = self.cleanup.is_wanted(&*on.env.clock);
-        // Garbage and reads must not wait behind the writes.
+        // Housekeeping, and reads that need a timestamp, must not wait behind the held writes.
         if !(self.eviction.has_victims() || (holds && (cleans || on.is_timestamp_wanted()))) {
             return holds.then_some(false);
         }
         let group = self.local.group.as_mut()?;
         match group.accepts(0) {
             Err(ProposeError::Full) => None,
-            // A trial is made for the next index.
+            // Not during a trial, whose entry must get the next index.
             Ok(()) if !group.is_writing() && !self.scripts.is_trying() => {
                 let next = group.last().0.next();
                 let mut entry = self.eviction.entry_of_victims(&self.local, next);
@@ -318,15 +325,16 @@ impl Replica {
                 };
                 answer_lost(on, [Lost { waiters, placed }], &Error::not_applied(reason));
                 refuse(on, inbound, why);
-                // A member takes that for its whole batch, so a rest that waits must not run.
+                // A member applies a refusal to its whole batch, so any rest of that batch which
+                // still waits here must not run.
                 refuse(on, writes.take_inbound(), why);
             }
         }
     }
 }
 
-/// What the next entry does, if that is certain without a trial: whom it serves, and how much it
-/// adds. It has `attempts`, and the next writes if it is `with_writes`.
+/// Predicts which blocked clients the next entry serves and how much it adds to the data; `None` if
+/// only a trial can tell. The entry has `attempts` and, if `with_writes`, the next writes.
 fn foresee(
     (on, writes): (&Local, &Writes),
     waiting: Option<&Waiting>,

@@ -85,7 +85,7 @@ pub struct Replica {
     pub(crate) awaited: Option<Index>,
     /// How many sessions of clients are open.
     pub(crate) clients: usize,
-    /// The hard state and the doubt that the log had at start.
+    /// The hard state that the log had at start, and the first entry that it may have lost.
     pub(crate) found_state: (HardState, Option<Doubted>),
     pub(crate) found_snapshot: Option<SnapshotMark>,
 }
@@ -122,11 +122,11 @@ pub struct Start {
     pub listeners: Rc<dyn Listeners>,
     /// The log, which all groups of a node share.
     pub log: SharedLog,
-    /// The lanes, which they share, too.
+    /// The lanes, which all groups of a node share, too.
     pub lanes: Rc<Lanes>,
-    /// The vote that it has.
+    /// Raft's hard state, as found in the log.
     pub hard_state: HardState,
-    /// Where its end was cut in doubt.
+    /// The first entry that the log may have lost, if its end is in doubt.
     pub doubt: Option<Doubted>,
     /// The state.
     pub machine: Machine,
@@ -237,8 +237,8 @@ impl Replica {
             && self.staging.is_idle()
     }
 
-    /// Ends a turn. True if it was spent, so that work may be left for the next one. The observer
-    /// also hears of the work that the node has done `besides`.
+    /// Ends a turn. True if the turn's budget was used up, so that work may be left for the next
+    /// one. `besides` gives the node's own work in this turn, which the observer is told of, too.
     pub fn end_turn(&mut self, besides: impl FnOnce() -> Spent) -> bool {
         let was_spent = self.is_turn_spent();
         self.local.note_spent();

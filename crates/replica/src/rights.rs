@@ -1,5 +1,5 @@
-//! The one check of rights in the replica. Front-ends check each command; this finds those whose
-//! user has lost rights since.
+//! The only check of rights in the replica. Front-ends check each command; this catches commands
+//! whose user has lost rights since that check.
 
 use quorate_api::Error;
 use quorate_api::acl::AclVersion;

@@ -203,7 +203,7 @@ impl Scrub {
                 }
                 None => return self.scrub_over(on, durability),
             },
-            // The segment was cut off meanwhile, which is normal, or it has vanished.
+            // The log was cut meanwhile, which is normal. Any other missing segment is damage.
             Err(LogError::Purged { index, .. }) if on.log.borrow().first_index(on.id) > index => {
                 return;
             }
@@ -218,9 +218,9 @@ impl Scrub {
         }
     }
 
-    /// A scrub, a backup or a snapshot transfer has found damage. Clients are safe, because their
-    /// reads check the bytes too. So this node waits with stopping until the majority can do
-    /// without it.
+    /// Records damage that a scrub, a backup or a snapshot transfer has found. Clients are safe,
+    /// because their reads check the bytes too, so this node does not stop until the majority can
+    /// do without it.
     pub(crate) fn found_damage(&mut self, on: &Local, what: String) {
         if self.damage.is_some() {
             return;

@@ -37,8 +37,8 @@ pub(crate) type Released = (Waiter, Vec<u8>);
 /// The most held reads that go along with the next write. Each new write checks all of them.
 const TAKEN_ALONG_MAX: usize = 256;
 
-/// The most wide reads of a node that are placed and not answered. The view of each keeps what the
-/// writes after it replace. Further ones wait for the writes before them.
+/// The most wide reads of a node that are placed and not answered, because each one's view keeps
+/// the values that later writes replace. Further wide reads wait for the writes before them.
 const VIEWS_MAX: usize = 256;
 
 /// Counts the wide reads of a node that are placed.
@@ -130,8 +130,8 @@ pub(crate) type Weighed = (Answer, Option<Load>);
 /// Smaller answers are not worth weighing.
 const WEIGHED_BYTES_MIN: usize = 4 * 1024;
 
-/// Which large answers, besides lists, own their memory until the connection takes them. The others
-/// share it with the engine.
+/// Which large answers own their memory until the connection takes them. Lists always do. All other
+/// answers share their memory with the engine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Owned {
     /// All: the engine reads them from a disk.
@@ -160,7 +160,7 @@ struct State {
     placed: usize,
     /// The wide ones among them, as [`Views`] counts them.
     views: Vec<Load>,
-    /// Unfinished reads that go by themselves.
+    /// Unfinished reads that are not placed between writes.
     reads: usize,
     /// Those of them that may not overtake entries, see [`crate::read::overtaking`].
     held_back: usize,
@@ -196,8 +196,8 @@ pub(crate) enum Turn {
 }
 
 impl Pipeline {
-    /// Counts the answers that are `owned`, so that a client which reads slowly can't fill the
-    /// memory.
+    /// Creates a pipeline that counts its `owned` answers on `scale`, so that a client which reads
+    /// slowly can't fill the memory.
     pub(crate) fn weighing(scale: Scale, owned: Owned) -> Self {
         Self(Rc::new(RefCell::new(State { scale: Some(scale), owned, ..State::default() })))
     }
@@ -303,7 +303,8 @@ impl Pipeline {
         self.0.borrow_mut().acl_version = Some(acl_version);
     }
 
-    /// Has this node's changes say which of them the session has made, by this number.
+    /// Sets the number that marks this session as the author of its writes, in the changes that
+    /// this node reports.
     pub fn sign_writes(&self, signature: Option<u64>) {
         self.0.borrow_mut().signature = signature;
     }
@@ -332,7 +333,7 @@ impl Pipeline {
         self.0.borrow_mut().is_abandoned = true;
     }
 
-    /// Answers that it waits for.
+    /// The number of answers that the connection has yet to take.
     pub fn outstanding(&self) -> usize {
         self.0.borrow().answers.len()
     }
@@ -538,7 +539,7 @@ impl Waiter {
         self.pipeline.0.borrow().held_back > 0
     }
 
-    /// Its answer is true at `index`, which is not applied here yet.
+    /// Records that this read's answer is true at `index`, which is not applied here yet.
     pub(crate) fn sees(&self, index: u64) {
         let mut state = self.pipeline.0.borrow_mut();
         state.seen = state.seen.max(index);
@@ -561,7 +562,7 @@ impl Waiter {
         !state.is_abandoned && state.answers.iter().take(before).any(is_large)
     }
 
-    /// Why this read should not be executed, if there is a reason.
+    /// The error to send instead of `reply`, if the session has ended or there is no space for it.
     pub(crate) fn refusal(&self, reply: &Reply) -> Option<Error> {
         let state = self.pipeline.0.borrow();
         if state.is_abandoned {
@@ -604,14 +605,14 @@ impl Waiter {
         true
     }
 
-    /// It waits under `ticket` no more.
+    /// Records that the command no longer waits under `ticket`.
     pub(crate) fn wait_no_more(&self, ticket: u64) {
         self.pipeline.0.borrow_mut().tickets.retain(|other| *other != ticket);
     }
 
-    /// Holds a placed read again because its batch will not answer it. It runs alone after the
-    /// earlier writes. That is impossible if a later write of its session took effect or still may,
-    /// because the read would see it.
+    /// Puts a placed read back among the held commands, because its batch will not answer it. It
+    /// then runs alone after the earlier writes. This fails if a later write of its session took
+    /// effect or still may, because the read would see that write.
     pub(crate) fn hold_again(mut self, part: Vec<u8>) -> Result<Pipeline, Self> {
         let pipeline = self.pipeline.clone();
         let mut state = pipeline.0.borrow_mut();

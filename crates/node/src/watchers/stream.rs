@@ -16,7 +16,7 @@ pub(crate) struct NodeStream {
     driver: Rc<RefCell<Driver>>,
     id: StreamId,
     rights: WatchRights,
-    /// The last outage that it has told of.
+    /// The last outage that this stream has reported to its client.
     outage: Option<u64>,
     end: Option<Error>,
 }
@@ -41,8 +41,8 @@ impl NodeStream {
         Ok(Self { driver: Rc::clone(driver), id, rights, outage: None, end: None })
     }
 
-    /// Why it must end now. The check comes before each notice, and the events are from the same
-    /// state as the users, so nobody gets a change that came after the loss of the right.
+    /// Why the stream must end now, if it must. This is checked before each notice, and events and
+    /// users come from the same state, so nobody gets a change made after they lost the right.
     fn reason_to_end(&mut self) -> Option<Error> {
         let replica = &self.driver.borrow().replica;
         if replica.is_ending() {
@@ -63,7 +63,7 @@ impl WatchStream for NodeStream {
         let Driver { replica, watchers, .. } = &mut *self.driver.borrow_mut();
         self.rights.widen(replica.keyspace().users());
         watchers.observe(replica);
-        // The loop begins the read barrier.
+        // Wake the loop, which starts the read barrier for the new watcher.
         replica.wake();
         watchers.table.create((self.id, id), &request, replica.now())
     }

@@ -1,4 +1,5 @@
-//! All watchers of a node, and the state that each is in. It knows no replica, only pages.
+//! All watchers of a node, and the state that each is in. The table never reads the replica: it
+//! gets events only as pages.
 //!
 //! ```text
 //!              its stream is polled: it has all up to the head
@@ -35,12 +36,12 @@ use super::index::Index;
 use super::interval::Interval;
 use super::pages::Pages;
 
-/// All quiet watchers hear of progress so often in the time for which history is kept. Their
-/// clients resume at the last revision that they have heard of, which must not be compacted yet.
+/// Every quiet watcher gets a progress notice this many times within the time for which history is
+/// kept. A client resumes at the last revision it has heard of, which must not be compacted yet.
 const UNASKED_PROGRESS_TIMES: u32 = 4;
-/// The work of one turn of the loop, or of one poll, counted in events that are looked at.
+/// The most work in one turn of the loop, or in one poll, counted in events examined.
 pub(super) const STEPS_MAX: usize = 8 * 1024;
-/// Moving a watcher from one state to another counts as so many.
+/// The steps charged for moving a watcher from one state to another.
 const WATCHER_STEPS: usize = 4;
 
 /// The number of a stream. It is never given twice.
@@ -51,13 +52,13 @@ type Key = (StreamId, WatchId);
 pub(super) type Barrier = Rc<OnceCell<Result<i64, String>>>;
 
 enum State {
-    /// Its stream has not yet said that it exists. Without a start revision it needs a barrier.
+    /// Its `Created` notice is not sent yet. Without a start revision it waits for a read barrier.
     Starting(Option<Barrier>),
-    /// Its stream may have something to say about it.
+    /// Its stream may have a notice for it, and checks when it is polled.
     Due,
     /// It has everything up to the head, whatever `next` says.
     Idle,
-    /// It waits for a pass, at this place in the queue.
+    /// It waits for a pass over the history, at this place in the `behind` queue.
     Behind(u64),
 }
 
@@ -68,7 +69,8 @@ struct Watcher {
     state: State,
     /// The first revision that it has not been sent.
     next: i64,
-    /// Progress below this would make its client resume too early.
+    /// The lowest revision that a progress notice may name. A lower one would make the client
+    /// resume too early.
     floor: i64,
     /// The revision of its last event or progress.
     told: i64,
@@ -80,7 +82,7 @@ struct Watcher {
     progress_at: Mono,
     has_had_events: bool,
     wants_progress: bool,
-    /// A pass that it has shared with others could not be read.
+    /// A pass shared with other watchers has failed, so its next pass reads only its own range.
     needs_own_pass: bool,
     /// Its last notice, if it can't go on.
     end: Option<Box<Notice>>,
@@ -92,11 +94,11 @@ struct Stream {
     /// The watchers that are starting, by their serial numbers.
     starting: BTreeMap<u64, WatchId>,
     due: BTreeSet<WatchId>,
-    /// The due watchers take turns: this one is next.
+    /// The due watchers take turns, and the search for the next one starts at this id.
     cursor: WatchId,
     idle: usize,
     next_id: WatchId,
-    /// The revisions at the first and at the last request for progress that waits.
+    /// The revisions at which the first and the last unanswered progress request arrived.
     progress_wanted: Option<(i64, i64)>,
     /// The highest floor of its watchers, if it is known.
     floor: Option<i64>,
@@ -135,7 +137,7 @@ pub(super) struct Table {
     history_time: Duration,
     /// How often a quiet watcher hears of progress, if it has asked for that.
     progress_interval: Duration,
-    /// The barrier of the watchers that were created since the last one was taken.
+    /// The barrier shared by the watchers created since the last call of `take_barrier`.
     gathering: Option<Barrier>,
     pub(super) pages: Pages,
     revisions: Revisions,
@@ -156,7 +158,8 @@ impl Table {
 
     fn progress_every(&self, progress_notify: bool) -> Duration {
         let unasked = self.history_time / UNASKED_PROGRESS_TIMES;
-        // A watcher that has asked must be able to resume, too.
+        // A watcher that asked for progress must be able to resume too, so it never waits longer
+        // than one that did not ask.
         if progress_notify { self.progress_interval.min(unasked) } else { unasked }
     }
 
@@ -172,7 +175,7 @@ impl Table {
         self.behind.len()
     }
 
-    /// Must come before anything that depends on the applied state.
+    /// Records the applied revisions. Call this before anything that depends on the applied state.
     pub(super) fn observe(&mut self, revisions: Revisions) {
         self.revisions = revisions;
         if self.watchers == 0 {
@@ -192,7 +195,7 @@ impl Table {
         id
     }
 
-    /// Its watchers are removed by the next turns, because there may be very many.
+    /// Closes a stream. Later turns remove its watchers, because there may be very many.
     pub(super) fn close(&mut self, id: StreamId) {
         self.held.remove(&id);
         self.closed.push(id);
@@ -244,7 +247,8 @@ impl Table {
         let start = request.start_revision.map(|start| start.max(1));
         let barrier = start.is_none().then(|| Rc::clone(self.gathering.get_or_insert_default()));
         self.timers.insert((progress_at, (stream_id, id)));
-        // A page may still have the revision, but whether a start is too old must not depend on it.
+        // A page may still hold a compacted revision, but whether a start is too old must not
+        // depend on which pages are in memory.
         let compact_revision = self.revisions.compacted;
         let is_compacted = start.is_some_and(|start| start < compact_revision);
         let watcher = Watcher {
@@ -277,7 +281,7 @@ impl Table {
         stream.due.remove(&key.1);
         stream.floor = None;
         if stream.progress_wanted.is_some() || !stream.starting.is_empty() {
-            // They may have waited for this watcher.
+            // A progress request or a starting watcher may have been waiting for this one.
             stream.wake();
         }
         self.timers.remove(&(watcher.progress_at, key));

@@ -22,7 +22,7 @@ pub(crate) struct Addressees {
     pub(crate) answered: Option<(usize, Mono)>,
     /// The messages that the entry's scripts publish.
     pub(crate) messages: Vec<Message>,
-    /// Batches that were to be applied before those of the entry, and never will be.
+    /// Batches that should have been applied before this entry's batches, and now never will be.
     pub(crate) overtaken: Vec<Batch>,
 }
 
@@ -61,7 +61,7 @@ impl Addressees {
         self.waiters(owner)?.next()
     }
 
-    /// The same client, which goes on waiting.
+    /// The client that `next` would return, without removing it.
     pub(crate) fn peek(&mut self, owner: Owner) -> Option<&Waiter> {
         self.waiters(owner)?.as_slice().first()
     }

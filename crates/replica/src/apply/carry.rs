@@ -1,4 +1,4 @@
-//! The parts of an entry, carried out on a keyspace: that of the machine, or that of a trial.
+//! Executes the parts of an entry on a keyspace, either the state machine's or a trial's.
 
 use quorate_api::{Reply, Watch};
 use quorate_engine::EngineError;

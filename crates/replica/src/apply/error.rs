@@ -10,10 +10,10 @@ pub enum ApplyError {
     /// The engine failed.
     #[error(transparent)]
     Engine(#[from] EngineError),
-    /// The entry is not one of this version.
+    /// The entry is malformed, or in a format that this version does not know.
     #[error(transparent)]
     Entry(#[from] EntryError),
-    /// A record of the node's own is damaged.
+    /// A system record, such as the members table, is damaged.
     #[error("{0} record: {1}")]
     Record(&'static str, quorate_consensus::codec::DecodeError),
 }

@@ -9,9 +9,10 @@ use std::time::Duration;
 use quorate_consensus::Index;
 use quorate_env::Mono;
 
-/// An entry waits long if it waits for this fraction of the commands' patience.
+/// An entry's wait counts as long beyond the commands' patience divided by this.
 const LONG_PART: u32 = 4;
-/// A backlog may stand still for this multiple of the patience, as it does for a flush.
+/// A backlog still counts as one if applying pauses, as for a flush, for up to this multiple of the
+/// patience.
 const PAUSE_TIMES: u32 = 4;
 /// Long work, such as one long entry, may take this multiple of the patience, also in a backlog.
 pub(crate) const PATIENCE_TIMES: u32 = 8;
@@ -38,7 +39,7 @@ pub(crate) enum Cause {
 /// What the last ticks have shown of the progress.
 #[derive(Debug, Default)]
 pub(crate) struct Lag {
-    /// An entry that waits, and since when that is known.
+    /// The waiting entry whose wait is being timed, and when it was first seen waiting.
     watched: Option<(Index, Mono)>,
     applied: Index,
     applied_at: Mono,
@@ -47,13 +48,14 @@ pub(crate) struct Lag {
 }
 
 impl Lag {
-    /// On each tick. A lag lasts for one more `patience`, so that commands which it has held up
-    /// before they were committed get their turn.
+    /// Call this on each tick. A lag counts for one more `patience` after it ends, so that commands
+    /// which it held up before their commit still get their turn.
     pub(crate) fn observe(&mut self, now: Mono, progress: Progress, patience: Duration) {
         let Progress { applied, waiting, is_busy } = progress;
         let goes_on = std::mem::replace(&mut self.applied, applied) != applied;
         let still_waiting = self.watched.filter(|(index, _)| applied < *index);
-        // Also if it has just been applied: those behind it have waited, too.
+        // A long wait counts even if the watched entry has just been applied: the entries behind it
+        // have waited, too.
         let is_long = self.watched.is_some_and(|(_, at)| now.since(at) > patience / LONG_PART)
             && waiting.is_some();
         if is_busy {

@@ -41,7 +41,7 @@ pub(super) fn apply_on_lane(
     on.jobs.run(&*on.lanes.long_entries, move || {
         let applied = machine.apply(&entry, &placed, &mut |owner, told| kept.push(owner, told));
         if applied.is_ok() {
-            // This was no work of the loop.
+            // Reset the work count: this ran on a lane, and must not use up the loop's turn.
             machine.keyspace_mut().take_spent();
         }
         Job::AppliedOnLane(Box::new(Returned { machine, entry, answers: kept.answers, applied }))
@@ -67,15 +67,16 @@ struct KeptAnswers {
     is_proposer: bool,
     /// The memory of the replies, without their long values.
     bytes: usize,
-    /// Long values by their addresses, since many replies may share one, and their bytes.
+    /// The addresses of the long values, so that `value_bytes` counts a shared one only once.
     values: BTreeSet<usize>,
     value_bytes: u64,
     value_bytes_max: u64,
 }
 
 impl KeptAnswers {
-    /// Long values have the node's whole memory: they were a part of the data, or the leader has
-    /// counted them before they came from a disk. A reply that is dropped may be a lost job.
+    /// Long values may take the node's whole memory limit: they were part of the data already, or
+    /// the leader counted them before they were read from a disk. A lower limit would drop replies,
+    /// and a dropped reply may be a lost job.
     fn new(node: NodeId, is_proposer: bool, max_memory_bytes: u64) -> Self {
         Self {
             answers: Vec::new(),
@@ -92,7 +93,7 @@ impl KeptAnswers {
         let is_ours = match owner {
             Owner::Proposer => self.is_proposer,
             Owner::Origin { node, .. } => node == self.node,
-            // The leader must learn from it whether the client still waits.
+            // The leader needs this answer to learn whether the client still waits.
             Owner::Ticket(_) => true,
         };
         if let Told::Answer(Ok(reply)) = &mut told {
@@ -128,8 +129,8 @@ impl KeptAnswers {
     }
 }
 
-/// Puts the length of each long value in `reply` at its address; returns the sum of all, with
-/// repetitions.
+/// Records the length of each long value of `reply` in `found`, by address. Returns the sum of
+/// their lengths, counting a shared value each time it occurs.
 fn find_long(reply: &Reply, found: &mut BTreeMap<usize, usize>) -> usize {
     match reply {
         Reply::Bulk(value) if value.len() > LONG_BYTES => {

@@ -36,21 +36,21 @@ pub(crate) enum Owner {
 #[derive(Debug)]
 pub(crate) enum Told {
     Answer(Answer),
-    /// The command has found nothing, and its client waits under `ticket`. `part` is its place in
-    /// the entry.
+    /// The command has found nothing, and its client waits under `ticket`. `part` is the command's
+    /// byte range in the entry.
     Waits {
         ticket: u64,
         part: std::ops::Range<usize>,
     },
-    /// No answer yet: a wide read has got the state at its place.
+    /// No answer yet: a view of the state at a wide read's place, from which a lane answers it.
     View(Box<PlacedView>),
     /// The reply to a change of users. It is sent when the other members have applied the entry,
     /// too.
     Everywhere(Reply),
-    /// No answer yet: the commands of the part that is answered next had these revisions. It is
-    /// told only while all changes are recorded.
+    /// No answer yet: the revisions of the commands in the part that is answered next. This is sent
+    /// only while all changes are recorded.
     Wrote(std::ops::Range<u64>),
-    /// No answer yet: so many writes of a forwarded batch follow.
+    /// No answer yet: a forwarded batch with this many writes follows.
     Batch(u64),
 }
 
@@ -65,7 +65,7 @@ pub struct ClusterState {
     pub format: u64,
 }
 
-/// An entry whose clients' parts are applied.
+/// An entry whose clients' parts are applied, but which `Machine::finish` has yet to end.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Unfinished {
     records_before: u64,
@@ -91,19 +91,20 @@ pub struct Machine {
     checkpoints: VecDeque<(Index, u64)>,
     pub(crate) writes: u64,
     pub(crate) entries: u64,
-    /// Their bytes, since this state was loaded.
+    /// The bytes of the entries applied since this state was loaded.
     pub(crate) entry_bytes: u64,
     /// The work of the last entry, in records.
     pub(crate) last_records: u64,
-    /// The last round of housekeeping has left something.
+    /// The last round of housekeeping has left work for another round.
     pub(crate) more_to_clean: bool,
-    /// How much views may keep when a placed read takes another. It changes no state.
+    /// A placed read gets a new view only while views keep no more than this many bytes. The limit
+    /// has no effect on the replicated state.
     pub(crate) held_bytes_max: u64,
     /// The last entry that was tried on this thread. Its records are in the processor's cache.
     pub(crate) tried_on_loop: Index,
 }
 
-/// The most that [`Machine::held_bytes_max`] is, whatever the limit of memory.
+/// The upper bound of [`Machine::held_bytes_max`], however high the memory limit is.
 pub(crate) const HELD_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 impl Machine {
@@ -223,8 +224,8 @@ impl Machine {
         self.applied_term
     }
 
-    /// A recent checkpoint of the digest. The more entries were applied `lately`, the rounder its
-    /// index, so that members choose the same one.
+    /// A recent checkpoint of the digest. The more entries were applied `lately`, the larger the
+    /// power of two that divides its index, so that members choose the same checkpoint.
     pub(crate) fn checkpoint(&self, lately: u64) -> Option<(Index, u64)> {
         let (newest, digest) = self.checkpoints.back().copied()?;
         let most = CHECKPOINT_ENTRIES * CHECKPOINTS as u64 / 2;
@@ -385,7 +386,8 @@ impl Machine {
         self.keyspace.begin(Moment { index: entry.index.0, timestamp_ms, seed });
     }
 
-    /// Returns the bounds of the housekeeping at the entry's end, which is left to the caller.
+    /// Applies the clients' parts. Returns the limits of the entry's housekeeping, if it has any,
+    /// which the caller must run.
     fn apply_parts(
         &mut self,
         entry: &Committed,
@@ -437,7 +439,8 @@ impl Machine {
                     answers(Owner::Ticket(ticket), Told::Answer(answer));
                     continue;
                 }
-                // First, because a user without rights must not get a stored reply either.
+                // Check rights first, because a user without them must not get a stored reply
+                // either.
                 Part::Command(_) | Part::Transaction { .. } | Part::Tried { .. }
                     if let Err(error) = rights::check(&self.keyspace, parts.acl_version()) =>
                 {
@@ -477,7 +480,7 @@ impl Machine {
         Ok(if waits_on { Reply::NilArray } else { reply })
     }
 
-    /// Applies a client's part, which has these `bytes` of its entry.
+    /// Applies a client's part. `bytes` is its range within the entry.
     #[inline]
     fn apply_part(
         &mut self,
@@ -487,7 +490,7 @@ impl Machine {
     ) -> Result<Told, ApplyError> {
         let apply = |keyspace: &mut Keyspace| carry::apply(keyspace, parts, part);
         let reply = carry::once(&mut self.keyspace, name, apply)?;
-        // A stored reply is final.
+        // An idempotent request never blocks, because its stored reply is final.
         Ok(if name.is_none() && waits(parts, part, &reply) {
             Told::Waits { ticket: self.keyspace.last_revision(), part: bytes }
         } else if changes_users(part) && reply != Reply::Nil {

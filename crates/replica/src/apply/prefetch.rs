@@ -1,9 +1,9 @@
 //! Brings the records that an entry reads into memory before its turn, so that the loop does not
 //! wait for the disk.
 //!
-//! Most are named by its arguments. Those of housekeeping, and the elements of large collections,
-//! depend on the data: a dry run on a lane finds them. It decides nothing, so what it misses only
-//! costs a wait.
+//! The entry's arguments name most of these records. Those of housekeeping, and the elements of
+//! large collections, depend on the data, so a dry run on a lane finds them. The dry run decides
+//! nothing: a record that it misses only costs a wait.
 
 use crate::apply::carry;
 use quorate_api::command::{Family, Flags};
@@ -33,7 +33,7 @@ pub(super) struct ReadSet {
     housekeep: Option<Housekeep>,
     /// It may read elements of collections, which `needs` does not name.
     has_elements: bool,
-    /// Jobs that fetch for it.
+    /// How many jobs are fetching its records.
     fetching: usize,
     /// The entry has had its dry run on the state that it will find.
     pub(super) has_run: bool,
@@ -50,8 +50,8 @@ struct Housekeep {
 }
 
 impl Housekeep {
-    /// Fetches the records that this round reads, for the entry at `index`, whose turn it is. An
-    /// earlier dry run would find other records, and save this one nothing.
+    /// Fetches the records that this round reads. The entry at `index` must be the next to be
+    /// applied: a dry run on an earlier state would find other records, and save no waiting.
     fn fetch(self, on: &Local, index: Index) {
         let (dry_run, Self { timestamp_ms, expire_max, clear_max }) =
             (on.keyspace().dry_run(), self);
@@ -112,7 +112,7 @@ impl ApplyQueue {
         entry: &Committed,
     ) -> Option<ReadSet> {
         on.keyspace().may_be_cold().then_some(())?;
-        // Nothing else removes the prefetches of lost proposals.
+        // Drop all prefetches up to this index. Nothing else removes those of lost proposals.
         let later = self.early.split_off(&entry.index.next());
         let mut early = std::mem::replace(&mut self.early, later);
         Some(match (early.remove(&entry.index), &entry.body) {
@@ -160,7 +160,7 @@ impl ApplyQueue {
         read_set
     }
 
-    /// True if the next entry can be applied without the device.
+    /// True if the next entry can be applied without waiting for the disk.
     pub(super) fn is_next_known(
         &mut self,
         on: &mut Local,
@@ -203,7 +203,7 @@ impl ApplyQueue {
         }
         match keyspace.hold(fetched) {
             Ok(true) => {}
-            // A flush has ended meanwhile: once more.
+            // A flush has ended meanwhile and the records may be stale, so repeat the dry run.
             Ok(false) => read_set.has_run = false,
             Err(_) => read_set.unreadable = true,
         }
@@ -217,7 +217,7 @@ pub(crate) fn fetch_named(on: &mut Local, bytes: &[u8]) -> Option<Fetch> {
     on.machine.keyspace_mut().fetch(&needs)
 }
 
-/// The read set of the entry `bytes`, as the databases lie now.
+/// The read set of the entry `bytes`, for the current placement of the databases.
 fn read_set_of(keyspace: &Keyspace, bytes: &[u8], placed: &[Interposed]) -> ReadSet {
     let (mut needs, mut has_elements) = (Vec::new(), false);
     // A long entry is applied on a lane, which may wait. Collecting its keys here would block
@@ -241,8 +241,8 @@ fn read_set_of(keyspace: &Keyspace, bytes: &[u8], placed: &[Interposed]) -> Read
     }
 }
 
-/// True if nothing is missing for `entry`, whose turn it is. Otherwise starts one job: a cache
-/// may have dropped records, or a flush may have made the read stale.
+/// True if all records of `entry`, the next to be applied, are in memory. Otherwise starts one job
+/// to fetch them: a cache may have dropped some, or a flush may have made them stale.
 fn fetch_missing(
     on: &mut Local,
     writes: &Writes,
@@ -271,7 +271,7 @@ fn fetch_missing(
     {
         let dry_run = on.keyspace().dry_run();
         on.read_elsewhere(move || {
-            // Applying the entry meets an error again, and reports it.
+            // An error is ignored here: applying the entry meets it again, and reports it.
             let (_failure, fetched) = dry_run.run(|state| run_entry(state, &bytes));
             Job::KeysRead(index, fetched, For::Now)
         });
@@ -283,8 +283,8 @@ fn fetch_missing(
     false
 }
 
-/// A dry run doubles the work. A smaller collection fills few blocks, which stay in the cache
-/// while it is in use.
+/// The smallest collection that is worth a dry run, which doubles the work. A smaller one fills few
+/// blocks, and they stay in the cache while it is in use.
 const ELEMENTS_MIN: u64 = 8192;
 
 /// True when `entry` reads elements of a very large collection that is not in memory, or searches

@@ -6,7 +6,7 @@
 //!   it is long                     ─► it is applied on a lane                 long_entries
 //! ```
 //!
-//! For reads, an entry that waits seems to be committed a moment later.
+//! To reads, a waiting entry looks as if it had been committed a moment later.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -20,7 +20,8 @@ use crate::local::Local;
 use crate::write::batch::Writes;
 use crate::write::cleaning::CleanupPace;
 
-/// A flush, and the step of compaction that it may wait for, take seconds on a slow disk.
+/// The engine counts as stalled after this long without space. A flush, and the step of compaction
+/// that it may wait for, take seconds on a slow disk.
 const STALLED_AFTER: Duration = Duration::from_secs(10);
 
 /// Above this size the queue takes no new entries: appends are dropped, and proposals wait.
@@ -28,7 +29,8 @@ const BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Waiting entries are applied in steps of this many bytes, or of one entry. Heartbeats go between
 /// the steps.
 const STEP_BYTES: usize = 256 * 1024;
-/// Beyond this they don't wait for their records: at a start, the log may hold many.
+/// Above this size, entries are applied without waiting for their records. At a start, the log may
+/// hold that many.
 const BYTES_FORCED: usize = 128 * 1024 * 1024;
 
 /// A committed entry that is not applied.
@@ -125,10 +127,10 @@ impl ApplyQueue {
         Some(entry)
     }
 
-    /// True after a start while much of the log up to `commit` waits to be applied. Raft must stand
-    /// still then, or it would read the whole log into memory. New entries need no such pause,
-    /// which could cost a leader its lead: a crowded member refuses them. [`BYTES_FORCED`] limits
-    /// entries that only wait for their records.
+    /// True while the log up to `commit` is being replayed after a start, and much of it is queued.
+    /// Raft must pause then, or it would read the whole log into memory. New entries need no such
+    /// pause, which could cost a leader its lead, because a crowded member refuses them. Entries
+    /// that only wait for their records are limited by [`BYTES_FORCED`] instead.
     pub(super) fn is_replay_ahead(&self, commit: Index) -> bool {
         self.bytes > BYTES_MAX
             && (self.is_busy() || self.next_read_set().is_none())

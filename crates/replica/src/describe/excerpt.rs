@@ -11,7 +11,7 @@ use quorate_consensus::{Group, Index, NodeId};
 use crate::entry::Parts;
 use crate::replica::Replica;
 
-/// An excerpt has no more bytes of entries, unless its first entry alone has them.
+/// The most bytes of entries read for one excerpt, unless its first entry alone is larger.
 const READ_BYTES_MAX: u64 = 8 * 1024 * 1024;
 /// What is shown of an entry.
 const COMMANDS_MAX: usize = 16;
@@ -90,7 +90,7 @@ fn add_commands(entry: &mut Entry, bytes: &[u8]) -> Option<()> {
 }
 
 fn shown(db: u8, id: CommandId, all: Args<'_>) -> Command {
-    // After the user's name come the digests of its passwords.
+    // Show `ACL.PUT` only up to the user's name: the password digests after it are secret.
     let count = if id == CommandId::AclPut { 2 } else { ARGUMENTS_MAX };
     let mut args = Vec::from_iter(all.iter_from(0).take(count).map(cut));
     let is_long = all.iter_from(0).take(count).any(|it| it.len() > ARGUMENT_BYTES_MAX);
@@ -104,7 +104,7 @@ fn cut(argument: &[u8]) -> Bytes {
     let Some((start, [_, ..])) = argument.split_at_checked(ARGUMENT_BYTES_MAX) else {
         return Bytes::copy_from_slice(argument);
     };
-    // Text must stay UTF-8.
+    // Don't cut within a character, so that text stays valid UTF-8.
     let start = match str::from_utf8(start) {
         Err(error) if error.error_len().is_none() => start.split_at(error.valid_up_to()).0,
         _ => start,

@@ -23,7 +23,7 @@ const FILE: &str = "differs";
 /// The verdict on a state, saved for the next start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// A majority has another one.
+    /// A majority of the voters agrees on a different state.
     Outvoted,
     /// Another member has a different state, and nobody can tell which is right.
     Disputed,
@@ -68,7 +68,7 @@ impl Verdict {
 #[derive(Debug, Default)]
 pub(super) struct StateReport {
     pub(super) at: Mono,
-    /// The last ones.
+    /// Its most recent digests, each with its index.
     pub(super) digests: VecDeque<(Index, u64)>,
     /// Whether its digest was ours, at the last index both knew.
     pub(super) agrees: Option<bool>,
@@ -92,7 +92,7 @@ pub(crate) struct Divergence {
     pub(super) told: BTreeMap<NodeId, StateReport>,
     /// Since when it is known that a member has another state.
     pub(super) since: Option<Mono>,
-    /// At least as many differ from this node as agree with it.
+    /// At least as many voters differ from this node as agree with it, counting the node itself.
     pub(super) is_odd: bool,
     /// The last run of this node ended in a dispute, which is not settled.
     pub(super) disputed: bool,
@@ -113,7 +113,7 @@ impl Divergence {
         (self.disputed || self.is_odd).then_some(DISPUTED)
     }
 
-    /// The same, for clients.
+    /// The reason from `trouble`, as an error for clients.
     pub(crate) fn refusal(&self) -> Option<Error> {
         self.trouble().map(Error::not_applied)
     }

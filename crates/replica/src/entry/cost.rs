@@ -29,7 +29,7 @@ pub(crate) enum EntryCost {
     Long,
 }
 
-/// The work that parts need before and when they become an entry.
+/// A summary of the work in some parts, for trying them and for applying their entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Work {
     /// How long the longest may take.
@@ -41,7 +41,7 @@ pub(crate) struct Work {
     pub(crate) bytes: usize,
     /// A command may grow the data.
     pub(crate) grows: bool,
-    /// A command may give values other keys.
+    /// A command may move a value to another key.
     pub(crate) renames: bool,
     /// A command other than a script may bring elements for blocked clients.
     pub(crate) pushes: bool,
@@ -103,21 +103,21 @@ impl Work {
         self.pushes |= more.pushes;
     }
 
-    /// True when no more parts should be added: the loop applies an entry without a pause, and each
-    /// argument brings a share of work that no budget limits.
+    /// True when the entry should take no more parts. The loop applies an entry without a pause,
+    /// and each argument costs some work that no budget limits.
     pub(crate) fn is_enough(&self) -> bool {
         self.args >= if self.cost == EntryCost::Short { 4 * LONG_ARGS } else { LONG_ARGS }
     }
 }
 
-/// Copying and hashing the values of a larger entry takes too long for the loop. Batches of small
-/// commands are closed well below this.
+/// A larger entry is long: copying and hashing its values takes too much time for the loop. Batches
+/// of small commands are closed well below this.
 const LONG_BYTES: usize = 8 * 1024 * 1024;
 
 /// True if the entry is very large, or the proposer has marked it as long. Many small commands do
 /// not make it long, because an entry is closed in time: see [`Work::is_enough`].
 pub(crate) fn is_long(entry: &[u8]) -> bool {
-    // An argument takes two bytes at least.
+    // An argument takes at least two bytes, so a shorter entry can't have too many arguments.
     entry.len() > 2 * LONG_ARGS
         && (entry.len() > LONG_BYTES
             || entry.first() == Some(&FORMAT_LONG)

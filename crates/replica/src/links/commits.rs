@@ -65,7 +65,8 @@ impl Commits {
         is_due
     }
 
-    /// The members that must be told now. `reach` is how far each could commit after that.
+    /// Takes the members that must be told of a commit now. `reach` gives the commit index that a
+    /// member would have once it is told.
     pub(super) fn take_due(&mut self, reach: impl Fn(NodeId) -> Index) -> Vec<NodeId> {
         let owed = self.owed.extract_if(.., |node, index| *index <= reach(*node));
         let mut due: Vec<_> = owed.map(|(node, _)| node).collect();

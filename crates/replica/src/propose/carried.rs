@@ -19,8 +19,8 @@ use crate::entry::{self, Command, Part, Parts, Work};
 use crate::tickets::queue::{ATTEMPTS_MAX, is_enough};
 use crate::tickets::waiting::{Place, Ticket, Waiting};
 
-/// The cluster format from which an attempt that meets a key of another type finds nothing. Before,
-/// it ends the wait with an error, so a leader must see the element before it attempts.
+/// From this cluster format on, an attempt that meets a key of another type finds nothing. In older
+/// formats it ends the wait with an error, so a leader must see the element before it attempts.
 pub(crate) const CARRIED_FORMAT: u64 = 3;
 
 /// Chooses the attempts while one entry is put together, the oldest ticket first.
@@ -31,7 +31,7 @@ pub(crate) struct Carrier<'a> {
     work: Work,
     /// For each place, the number below which no ticket is left to choose.
     passed: BTreeMap<&'a Place, u64>,
-    /// The places that may have elements, each behind its next ticket.
+    /// The places that may have elements, each with its next ticket, the oldest ticket first.
     due: BTreeSet<(u64, &'a Place)>,
 }
 
@@ -44,7 +44,7 @@ impl<'a> Carrier<'a> {
         carrier
     }
 
-    /// A part has made these changes.
+    /// Takes the changes that a part has made, and marks the affected places as due.
     pub(crate) fn note(&mut self, changes: Vec<Change>) {
         let waiting = self.waiting;
         if changes.iter().any(Change::concerns_any_key) {
@@ -65,7 +65,7 @@ impl<'a> Carrier<'a> {
         self.due.extend(next.map(|ticket| (ticket, place)));
     }
 
-    /// The oldest ticket at a place that `has_supply`. Each is given once.
+    /// The oldest ticket at a place for which `has_supply` holds. No ticket is returned twice.
     pub(crate) fn next(
         &mut self,
         mut has_supply: impl FnMut(&'a Place, &Ticket) -> bool,
@@ -126,7 +126,7 @@ impl Carried {
                 }
                 if !part.is_tried() && part.commands().iter().any(|it| pushes.supplies(&parts, it))
                 {
-                    // A write with a name may have been applied before.
+                    // An idempotent write may have been applied before, and then pushes nothing.
                     let left = pushes.sure_elements(&parts, &part).filter(|_| !is_named)?;
                     pushes.serve(left, &mut carried)?;
                     carried.ends.push((nth, carried.parts.len()));
@@ -198,7 +198,8 @@ impl<'a> Pushes<'a> {
     }
 
     /// The elements that `part` leaves for blocked clients, unless their key has another type.
-    /// `None` if it is not one sure push, alone or in a transaction that leaves awaited keys alone.
+    /// `None` unless `part` is a single push that is sure to happen, alone or in a transaction
+    /// whose other commands write no awaited key.
     fn sure_elements(&self, parts: &Parts<'_>, part: &Part) -> Option<BTreeMap<&'a Place, u64>> {
         let concerns = |it: &&Command| it.spec.is_write() && self.concerns_clients(parts, it);
         let mut writes = part.commands().iter().filter(concerns);
@@ -215,8 +216,9 @@ impl<'a> Pushes<'a> {
         for place in left.keys() {
             let waiting = self.carrier.waiting;
             let is_new = !self.carrier.passed.contains_key(place);
-            // Those who wait for idle entries share the new ones with another place. And while an
-            // older client's attempt may find nothing, a younger one must not be served.
+            // Two cases need a trial. Clients that also wait for idle stream entries share the new
+            // entries with another place. And while an older client's attempt may find nothing, a
+            // younger client must not be served.
             let oldest = is_new.then(|| waiting.first_free(place, 0)).flatten();
             if matches!(place.1, AwaitedKind::EntriesOrIdle(..))
                 || oldest.is_some_and(|oldest| waiting.may_miss_before(place, oldest))
@@ -230,7 +232,7 @@ impl<'a> Pushes<'a> {
             left.map(|left| *left = left.saturating_sub(ticket.most)).is_some()
         };
         while let Some((number, ticket)) = self.carrier.next(&mut takes) {
-            // A blocked move pushes, too.
+            // A blocked move also pushes. If that may serve another client, a trial is needed.
             let (parts, command) = entry::check_waiting(&ticket.part).ok()?;
             (self.carrier.admit(ticket) && !self.supplies(&parts, &command)).then_some(())?;
             entry::put_attempt(&mut carried.parts, number, &ticket.part);

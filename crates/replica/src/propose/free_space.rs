@@ -5,8 +5,8 @@
 //!   0 ── data ──┬── proposed, not applied ──┬── free ──┤ limit ── reserve ──┤ ceiling
 //! ```
 //!
-//! Below the limit every write may begin. Beyond it only those may that remove something first, as
-//! a worker's script does. No write may end beyond the ceiling.
+//! Below the limit, any write may begin. Beyond it, a write may begin only if it removes something
+//! first, as a worker's script does. No write may end beyond the ceiling.
 
 use quorate_api::{CommandId, command};
 use quorate_env::Mono;
@@ -24,7 +24,7 @@ pub(crate) const OVER_MEMORY: &str = "command not allowed when used memory > 'ma
 
 /// A trial may always hold this much, or a full store could not move its largest values.
 const TRIAL_BYTES_MIN: u64 = 2 * quorate_api::limits::VALUE_BYTES_MAX as u64;
-/// Finding the bounds of an entry may take so many records. Beyond that, a trial costs no more.
+/// The most records to read for an entry's bounds. Beyond that, a trial costs no more.
 const BOUNDS_RECORDS_MAX: u64 = 8 * 1024;
 
 /// What the next entry may take, in bytes.
@@ -33,7 +33,7 @@ pub(crate) struct FreeSpace {
     /// 0: the store is full.
     pub(crate) below_limit: u64,
     pub(crate) below_ceiling: u64,
-    /// What eviction will free besides, for a write that can't wait for the next entry.
+    /// The extra space that eviction will free, for a write that can't wait for the next entry.
     pub(crate) evictable: u64,
     /// What this node can hold while it tries or applies the entry.
     pub(crate) memory: u64,
@@ -41,13 +41,14 @@ pub(crate) struct FreeSpace {
     pub(crate) why: &'static str,
 }
 
-/// How the data stand to their limits.
+/// Tracks the size of the data against the memory limit and the disk.
 #[derive(Debug, Default)]
 pub(crate) struct DataLimit {
-    /// At the last tick, they took more than the memory limit.
+    /// At the last tick, the data took more than the memory limit.
     pub(crate) is_exceeded: bool,
-    /// Where the reserves begin: at the least that the data have taken since they are beyond a
-    /// limit. So workers have one also after the limit was lowered.
+    /// Where the reserves of memory and disk begin: at the smallest size that the data have had
+    /// since they went beyond that limit. So workers have a reserve even after the limit was
+    /// lowered.
     memory: Option<u64>,
     disk: Option<u64>,
     /// When the limit of the system's tables was last proposed.
@@ -59,9 +60,8 @@ fn lowest(low: Option<u64>, bytes: u64) -> u64 {
 }
 
 impl FreeSpace {
-    /// The bounds of the next entry, without its scripts; `None` if it may not fit. It has
-    /// `attempts`, and the next writes with what they have `carried`. Without that, the attempts go
-    /// alone.
+    /// The bounds of the next entry, without its scripts; `None` if it may not fit. The entry has
+    /// `attempts`. If `carried` is given, it also has the next writes and the attempts behind them.
     pub(crate) fn bounds(
         &self,
         on: &Local,
@@ -76,7 +76,7 @@ impl FreeSpace {
         }
         let growth = if work.grows { work.memory_bytes() } else { 0 };
         let mut bounds = Bounds { growth, renames: work.renames };
-        // Older members could not apply the part that refuses a write.
+        // Older members could not apply the part that refuses a write, so a trial would not help.
         let refusal = if alone { CommandId::AttemptRefused } else { CommandId::Eval };
         if on.format() < command::spec(refusal).format {
             return Some(bounds);
@@ -92,7 +92,8 @@ impl FreeSpace {
 }
 
 impl Bounds {
-    /// Adds what depends on the data. `None`: applying may take more than `memory_max`.
+    /// Adds the growth that depends on the stored data. `None`: applying may take more than
+    /// `memory_max`, or finding out takes too much work.
     fn add_by_state(
         &mut self,
         keyspace: &Keyspace,
@@ -103,7 +104,7 @@ impl Bounds {
         let are_renamed = self.renames || writes.proposed.iter().any(|entry| entry.bounds.renames);
         let added = writes.proposed_bytes();
         let (records_max, mut memory) = (keyspace.spent().records + BOUNDS_RECORDS_MAX, 0_u64);
-        // A disk with few long values can give no more than those.
+        // Loading long values from the disk can't take more memory than all of them together.
         let (load_max, mut load) = (keyspace.engine().stats().long_value_bytes, 0_u64);
         for bytes in batches {
             let mut parts = Parts::bare(bytes, Vec::new());
@@ -145,7 +146,8 @@ impl DataLimit {
     }
 
     fn note(&mut self, used: u64, limit: u64, is_disk_full: bool) {
-        // One entry may fill the reserve. That must not open another one behind it.
+        // If one entry has just filled the reserve, the reserve still begins at the limit.
+        // Otherwise a second one would open beyond it.
         let is_in_reserve = self.memory.is_none() && used <= limit.saturating_add(reserve(limit));
         self.memory =
             (used > limit).then(|| if is_in_reserve { limit } else { lowest(self.memory, used) });
@@ -155,7 +157,7 @@ impl DataLimit {
     /// What the next entry may take. `evicts`: eviction lets the next entry grow the data.
     pub(crate) fn free_space(&mut self, on: &Local, writes: &Writes, evicts: bool) -> FreeSpace {
         let (limit, used) = (on.memory_limit, on.keyspace().used_bytes());
-        // Until the next tick, each entry would otherwise find a reserve of its own.
+        // Update this now: until the next tick, each entry would otherwise get a new reserve.
         self.note(used, limit, on.is_disk_full());
         let taken = used.saturating_add(writes.proposed_bytes());
         let ceiling = self.memory.unwrap_or(0).max(limit).saturating_add(reserve(limit));
@@ -198,7 +200,7 @@ impl DataLimit {
 pub(crate) struct Bounds {
     /// Bytes that it adds.
     pub(crate) growth: u64,
-    /// It may give values other keys.
+    /// It may move a value to another key.
     pub(crate) renames: bool,
 }
 

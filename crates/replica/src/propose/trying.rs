@@ -72,14 +72,15 @@ impl Trying {
 }
 
 impl Scripts {
-    /// Makes an entry of what was taken. `None`: that goes on later.
+    /// Starts a trial of what was taken. `None`: it continues later, after a fetch or on the lane.
     pub(crate) fn try_entry(
         &mut self,
         on: &mut Local,
         taken: Taken,
         plan: Plan,
     ) -> Option<Outcome> {
-        // The first cold key would end the trial here, and all its scripts would run again.
+        // Fetch cold keys first. Otherwise the first one would end the trial on the loop, and all
+        // its scripts would run again.
         let Some(fetch) = fetch_named(on, &plan.bytes) else {
             return self.try_here(on, taken, plan);
         };
@@ -102,7 +103,8 @@ impl Scripts {
     fn try_here(&mut self, on: &mut Local, taken: Taken, plan: Plan) -> Option<Outcome> {
         let last = on.group().map(Group::last).unwrap_or_default();
         assert_eq!(last.0, on.applied(), "a trial runs on the state that its entry will find");
-        // Each argument brings a share of work, so no budget would end this trial in time.
+        // Each argument costs work that no budget limits, so a long entry goes straight to the
+        // lane.
         if entry::is_long(&plan.bytes) {
             self.try_elsewhere(on, taken, plan);
             return None;
@@ -134,7 +136,7 @@ impl Scripts {
         Some(Outcome { taken, made: made.map(Some) })
     }
 
-    /// Nothing else may enter the log from now on.
+    /// Records a trial as under way. Nothing else may enter the log until it ends.
     fn begin(&mut self, on: &Local, taken: Taken, waiting: Option<Plan>) -> &Trying {
         self.next_number += 1;
         let (number, since) = (self.next_number, on.now());
@@ -160,7 +162,7 @@ impl Scripts {
         let (number, asked, dropped) = (*number, Arc::clone(killed), Arc::clone(is_given_up));
         let (dry_run, format) = (on.keyspace().dry_run(), on.format());
         let time_us = self.time_us.get() + 1;
-        // Each of them has a time of its own.
+        // Reserve one microsecond for each script, so that no two get the same time.
         self.time_us.set(time_us + count as u64);
         let (node, limits) =
             (ScriptNode::of(on, &self.shared), limits(on.settings.max_memory_bytes));

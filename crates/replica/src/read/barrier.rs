@@ -11,7 +11,7 @@ use crate::local::Local;
 use crate::read::reads::{Asker, Question, ReadRound, Reads};
 use crate::session::Waiter;
 
-/// What this node knows without asking.
+/// What this node can decide about reads without asking other members.
 impl Local {
     /// True when a read may be executed at once, without asking anybody.
     pub(crate) fn may_read_now(&self, consistency: Consistency) -> Result<bool, Error> {
@@ -19,7 +19,8 @@ impl Local {
             return Err(self.no_leader());
         };
         match consistency {
-            // It waits as a linearizable read does: "no such key" would not be stale, but wrong.
+            // Without a state, wait as a linearizable read does: "no such key" would be wrong, not
+            // just stale.
             Consistency::Stale { .. } if !self.has_state() => Ok(false),
             Consistency::Stale { max_staleness: None } => Ok(true),
             Consistency::Stale { max_staleness: Some(max) } => {
@@ -73,8 +74,8 @@ impl Reads {
         waiter: Waiter,
         encode: impl FnOnce(&mut Vec<u8>),
     ) {
-        // This session may have seen a newer state than this node has: see `forwarded_reads`.
-        // Or an earlier read of it has to wait, and will see a newer one.
+        // The read must wait if its session has seen a newer state than this node has (through a
+        // forwarded read), or if an earlier read of the session waits and will see a newer one.
         let behind = waiter.seen() > on.applied().0 || waiter.follows_detour();
         let goes_on = on.availability.stopped.is_none() && !behind;
         let leased = consistency == Consistency::Lease && goes_on && on.is_current();
@@ -163,7 +164,7 @@ impl Reads {
             return false;
         };
         let (number, is_strict) = (self.next_question(), self.strict);
-        // Its answer may serve the earlier questions, too.
+        // The answer may serve earlier questions too, so allow a lease only if they all do.
         let lease = !is_strict && !self.questions.iter().any(|question| question.is_strict);
         let ask = Frame::ReadAsk { number, lease, term: group.term() };
         if !on.send_frame(leader, LinkKind::Control, &ask) {
@@ -174,7 +175,7 @@ impl Reads {
         true
     }
 
-    /// A member asks for an index, and vouches for `term`.
+    /// A member asks for a read index, and promises that it has voted in no term after `term`.
     pub(crate) fn read_asked(&mut self, on: &mut Local, asker: Asker, lease: bool, term: Term) {
         // This node does not lead. The member asks again when it knows the leader.
         let Some(group) = on.group().filter(|_| on.is_elected()) else { return };
@@ -188,7 +189,7 @@ impl Reads {
         };
         let now_ms = on.now_ms();
         answer(on, asker, index, now_ms);
-        // An earlier version does not learn of the commit from the answer.
+        // A member of an earlier version does not learn the commit index from the answer.
         if term == Term(0) {
             on.links.owe_commit(asker.node, index);
         }
@@ -228,7 +229,7 @@ impl Reads {
         }
     }
 
-    /// Rounds die with leadership.
+    /// Drops the rounds when leadership is lost. Their reads go back to be asked for again.
     pub(crate) fn drop_rounds(&mut self) {
         self.askers.clear();
         while let Some(round) = self.confirming.pop_back() {

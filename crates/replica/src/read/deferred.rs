@@ -33,8 +33,8 @@ use crate::write::placed::PlacedView;
 
 /// Reads that one job answers.
 const READS_MAX: usize = 32;
-/// The most bytes that one job returns, not counting one read and short ones. Its answers stay in
-/// memory until it ends.
+/// Once a job's answers exceed this size, it answers only short reads, because all its answers stay
+/// in memory until it ends.
 const RETURNED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// A view that several reads use, one after the other.
@@ -105,7 +105,7 @@ pub(crate) struct DeferredReads {
 }
 
 impl DeferredReads {
-    /// Takes a read, which has `scripts` or not. [`DeferredReads::start_gathered`] must follow
+    /// Defers a read; `scripts` is set if it has any. [`DeferredReads::start_gathered`] must follow
     /// before the state changes.
     pub(super) fn defer(
         &mut self,
@@ -114,7 +114,7 @@ impl DeferredReads {
         cause: Deferral,
         scripts: Option<ScriptRead>,
     ) {
-        // Its patience begins anew: a wait for a long entry may have used up all of it.
+        // Restart the read's timeout: a wait for a long entry may have used up all of it.
         let since = on.now();
         waiter.leave_for_lane();
         self.cold += u64::from(cause == Deferral::NotInMemory);
@@ -124,7 +124,7 @@ impl DeferredReads {
             return self.start(on, Route::Scripts(Box::new(scripts)), batch, now_ms, None);
         }
         let (of_batch, batch) = self.gathered.get_or_insert_with(|| (cause, ReadBatch::default()));
-        // One read that waits for a stuck device holds up the whole job.
+        // One read that waits for a stuck disk holds up the whole job, so the job counts as cold.
         if cause == Deferral::NotInMemory {
             *of_batch = cause;
         }
@@ -190,7 +190,8 @@ impl DeferredReads {
                 (&*on.lanes.script_reads, Budget::of_memory(bytes))
             }
         };
-        // Only a device can be stuck. Other reads are working, however long they take.
+        // Only a disk can be stuck, so only cold reads get the short timeout. Other reads make
+        // progress, however long they take.
         let is_cold = matches!(route, Route::Short(Deferral::NotInMemory));
         let patience =
             on.settings.patience.saturating_mul(if is_cold { 1 } else { PATIENCE_TIMES });
@@ -285,7 +286,7 @@ impl Reads {
                 (None, None) => on.answer(read.waiter, Err(takes_too_long())),
             }
         }
-        // The last long read must be the only one that has the view.
+        // Drop this reference first: the last long read can end the view only as its sole owner.
         drop(view);
         self.deferred.start_long(on);
     }
@@ -306,9 +307,10 @@ fn answer(
     let frozen = view.lock().unwrap_or_else(PoisonError::into_inner);
     let mut parts = Parts::bare(bytes, Vec::new());
     let (mut reads, mut returned, few) = (Vec::new(), 0, Budget::of_a_turn());
-    // This node has encoded these bytes itself.
+    // Decoding can't fail: this node has encoded these bytes itself.
     while let Ok(Some(part)) = parts.next() {
-        // Short reads need not wait for those that move to another lane.
+        // Past the limit, use a small budget: large reads are deferred to another lane, and short
+        // ones are still answered without waiting for them.
         let budget = if returned > RETURNED_BYTES_MAX { &few } else { budget };
         let read = |db, spec, args: Args<'_>| frozen.read(budget, now_ms, db, spec, args);
         let outcome = if let Route::Scripts(scripts) = &mut route {

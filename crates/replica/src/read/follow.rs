@@ -24,7 +24,7 @@ use crate::session::Pipeline;
 enum Stage {
     Asking,
     Reading,
-    /// There was nothing.
+    /// The last read found nothing, and waits for a change of its keys.
     Waiting,
 }
 
@@ -38,9 +38,9 @@ pub struct Follow {
     ahead: usize,
     /// Rings when its time is over.
     alarm: Option<Sleep>,
-    /// It has found nothing at first.
+    /// The first read found nothing, so the client has blocked.
     has_waited: bool,
-    /// It is to wait no more.
+    /// The wait was cut short, and ends as if it had timed out.
     is_over: bool,
     /// The rights under which it was checked.
     acl_version: AclVersion,
@@ -78,7 +78,7 @@ impl Follow {
         Some(Self { read, number, bell, stage, ahead, alarm, has_waited, is_over, acl_version })
     }
 
-    /// The next answer of its session, and whether it is that of this read.
+    /// The session's next answer, and whether it is the answer to this read.
     pub fn poll(
         &mut self,
         replica: &mut Replica,
@@ -107,7 +107,8 @@ impl Follow {
                         // The connection may need to know that it waits.
                         cx.waker().wake_by_ref();
                     }
-                    // It was a stream, or nothing, when the wait began, and may be one again.
+                    // The key was a stream or missing when the wait began, and may be a stream
+                    // again later, so keep waiting.
                     Ok(Reply::Error(error))
                         if self.has_waited && error.code == ErrorCode::WrongType =>
                     {
@@ -151,7 +152,7 @@ impl Follow {
         Ok(())
     }
 
-    /// True while it asks for nothing.
+    /// True while it only waits for a change, with no read under way.
     pub fn is_at_rest(&self) -> bool {
         self.stage == Stage::Waiting
     }
@@ -167,7 +168,7 @@ impl Follow {
         self.bell.ring();
     }
 
-    /// Nobody waits for it any more.
+    /// Unregisters the read, when nobody waits for it any more.
     pub fn end(&self, replica: &mut Replica) {
         replica.tickets.clients.followers.leave(self.number, replica.local.machine.keyspace_mut());
     }

@@ -69,7 +69,7 @@ impl Followers {
         }
     }
 
-    /// Keys have changed.
+    /// Wakes the blocked reads whose keys are affected by `changes`.
     pub(crate) fn ring(&self, changes: &[Change]) {
         if changes.iter().any(Change::concerns_any_key) {
             return self.ring_all();

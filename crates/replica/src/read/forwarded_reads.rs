@@ -43,7 +43,7 @@ struct Passed {
     _load: Load,
 }
 
-/// One that is with the leader.
+/// A forwarded read that was sent to the leader, and is not answered yet.
 #[derive(Debug)]
 struct Sent {
     passed: Passed,
@@ -51,7 +51,7 @@ struct Sent {
     at: Mono,
 }
 
-/// One that a member has passed to us.
+/// A read that another member has forwarded to this node.
 #[derive(Debug)]
 struct Taken {
     from: NodeId,
@@ -62,7 +62,7 @@ struct Taken {
 /// The forwarded reads, as a follower and as a leader.
 #[derive(Debug, Default)]
 pub(crate) struct ForwardedReads {
-    /// By the queue of their session, and their place in it.
+    /// The reads not sent yet, keyed by their session's queue and their place in it.
     waiting: BTreeMap<(u64, u64), Passed>,
     /// The highest number of a queue, and the queue whose turn is next.
     queues: u64,
@@ -137,7 +137,7 @@ impl ForwardedReads {
         batch
     }
 
-    /// Queues sent reads again that will get no answer.
+    /// Queues the sent reads for which `lost` holds again, because they will get no answer.
     fn take_back(&mut self, lost: impl Fn(&Sent) -> bool) {
         for (_, sent) in self.sent.extract_if(.., |_, sent| lost(sent)).collect::<Vec<_>>() {
             self.queue(sent.passed);

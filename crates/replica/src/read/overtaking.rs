@@ -34,7 +34,7 @@ pub(crate) struct WriteSet {
     is_closed: bool,
     /// Hashes of keys, in whichever database. A collision only makes a read wait.
     keys: BTreeSet<u64>,
-    /// The highest timestamp.
+    /// The highest timestamp of the applied state and these entries.
     timestamp_ms: u64,
 }
 

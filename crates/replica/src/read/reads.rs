@@ -91,7 +91,7 @@ pub(crate) struct Indexed {
     /// The leader's time at which expiry is judged.
     pub(crate) now_ms: u64,
     pub(crate) batch: ReadBatch,
-    /// Those of its reads that may overtake entries have left.
+    /// The reads of this batch that may overtake entries have been taken out already.
     pub(super) is_judged: bool,
 }
 
@@ -117,7 +117,7 @@ pub(crate) struct Reads {
     /// True while one of `gathering` insists on more than a lease.
     pub(super) strict: bool,
     pub(crate) askers: Vec<Asker>,
-    /// Those that are under way, the oldest first.
+    /// The rounds that are under way, the oldest first.
     pub(crate) confirming: VecDeque<ReadRound>,
     pub(crate) questions: VecDeque<Question>,
     pub(super) window: Window,
@@ -125,7 +125,8 @@ pub(crate) struct Reads {
     pub(crate) deferred: DeferredReads,
     pub(super) forwarded: ForwardedReads,
     pub(super) overtaking: Overtaking,
-    /// Numbers begin at the epoch: an answer to the process before a restart is not ours.
+    /// Question numbers begin at the epoch, so that an answer meant for the process before a
+    /// restart matches no question.
     pub(crate) next_question: u64,
     pub(crate) rounds: u64,
     pub(crate) served: u64,

@@ -6,12 +6,12 @@
 
 use std::time::Duration;
 
-/// One more round may be under way for each such part of the round trip.
+/// One round may be under way for each interval of this length in the round trip.
 const SPACING: Duration = Duration::from_micros(300);
 const ROUNDS_MAX: usize = 16;
-/// The estimate of the round trip rises by at most this fraction with each round. It is the
-/// shortest of the recent ones, because a busy node makes rounds slow, and more of them would not
-/// help.
+/// With each round, the estimate of the round trip rises by at most itself divided by this. It
+/// follows the shortest recent round trip, because a busy node makes rounds slow, and more rounds
+/// would not help then.
 const RISE_SHARE: u32 = 16;
 
 #[derive(Debug, Default)]

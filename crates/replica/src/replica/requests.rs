@@ -87,7 +87,7 @@ impl Replica {
         self.local.group.iter_mut().for_each(|group| group.reported(from, last));
     }
 
-    /// What gossip says: the smallest memory limit, and the members whose disks are full.
+    /// Sets what gossip has reported: the smallest memory limit, and the members with full disks.
     pub fn set_cluster_limits(&mut self, memory_limit: u64, full_disks: BTreeSet<NodeId>) {
         (self.local.memory_limit, self.local.disk_share.full_members) = (memory_limit, full_disks);
     }
@@ -159,7 +159,7 @@ impl Replica {
         (self.local.cluster, self.local.node) = (cluster, node);
     }
 
-    /// For one connection.
+    /// Creates the pipeline for one connection's requests, without counting it as a client.
     pub fn open_session(&self) -> Pipeline {
         let owned = if self.keyspace().may_be_cold() { Owned::All } else { Owned::Remade };
         Pipeline::weighing(self.reads.untaken.clone(), owned)
@@ -176,7 +176,8 @@ impl Replica {
         self.local.settings.max_memory_bytes = bytes;
     }
 
-    /// `witness` says that the wall clock is right, which shows `wall_ms` now.
+    /// Records that the wall clock, which shows `wall_ms` at `now`, is right according to
+    /// `witness`.
     pub fn found_near(&mut self, wall_ms: u64, now: Mono, witness: Witness) {
         self.local.timestamp.found_near(wall_ms, now, witness);
     }
@@ -192,12 +193,12 @@ impl Replica {
         self.reads.deferred.kill_scripts()
     }
 
-    /// Lets the turn run once more.
+    /// Wakes the node's loop for another turn.
     pub fn wake(&mut self) {
         self.local.wake();
     }
 
-    /// A client has taken a large answer.
+    /// Call this when a client has taken a large answer: its next long read may start now.
     pub fn memory_freed(&mut self) {
         self.reads.deferred.start_long(&self.local);
     }
@@ -213,7 +214,7 @@ impl Replica {
         self.local.disk_share.note(share, engine_bytes, now);
     }
 
-    /// Divides the volume anew if much was applied since the last time, and says so.
+    /// Divides the volume anew if much was applied since the last time; true if it did.
     pub fn divide_volume_if_grown(&mut self) -> bool {
         let has_grown = self.disk_share.is_outdated(self.machine.entry_bytes);
         if has_grown {

@@ -7,8 +7,8 @@ use quorate_env::{Clock, Mono};
 use quorate_keyspace::Keyspace;
 use quorate_script::Halt;
 
-/// The work in Lua between two of its questions, and that of a call besides its command, in
-/// records.
+/// The work, in records, that is charged each time Lua asks whether it may go on. `CALL_RECORDS` is
+/// charged for each call, on top of its command's work.
 pub(crate) const QUESTION_RECORDS: u64 = 128;
 pub(crate) const CALL_RECORDS: u64 = 8;
 
@@ -19,9 +19,9 @@ pub(crate) const ENTRY_RECORDS: u64 = 128 * 1024;
 /// All scripts of an entry, or all reading scripts of a turn, may spend this much.
 pub(crate) const RECORDS_MAX: u64 = 2 * ENTRY_RECORDS;
 
-/// A limit by the clock, for work that is slower than it counts. It is far below the time after
-/// which others miss a leader. A shorter one would move scripts to a lane only because the thread
-/// had to wait for a processor.
+/// A time limit, for work that is slower than its count of records suggests. It is far below the
+/// time after which other members miss the leader. A shorter limit would move scripts to a lane
+/// only because the thread had to wait for a processor.
 pub(crate) const TIME_MAX: Duration = Duration::from_millis(50);
 
 /// The budget of one script on the loop.
@@ -29,7 +29,7 @@ pub(crate) struct ScriptBudget<'a> {
     clock: &'a dyn Clock,
     records_max: u64,
     until: Mono,
-    /// It was asked before whether it may go on.
+    /// Lua has already asked once whether the script may go on.
     was_asked: bool,
 }
 
@@ -45,11 +45,11 @@ impl<'a> ScriptBudget<'a> {
         self.spend(keyspace, CALL_RECORDS)
     }
 
-    /// Counts a question of Lua.
+    /// Charges the work since Lua last asked whether it may go on, and halts a script over budget.
     pub(crate) fn question(&mut self, keyspace: &Keyspace) -> Result<(), Halt> {
         self.spend(keyspace, QUESTION_RECORDS)?;
-        // At the first question the script has done little. If much time has passed, others have
-        // used it.
+        // Skip the time check at the first question: the script has done little by then, so any
+        // time that has passed was used by others.
         let is_late = std::mem::replace(&mut self.was_asked, true) && self.clock.now() > self.until;
         if is_late { Err(Halt::TooLong) } else { Ok(()) }
     }

@@ -61,8 +61,8 @@ pub(crate) struct Invocation<'a> {
 }
 
 impl Invocation<'_> {
-    /// With the time at which it begins, if that is on a lane. Nobody can ask for a function while
-    /// it runs on the loop.
+    /// Sets the start time if the call runs on a lane, for FUNCTION STATS. On the loop it is not
+    /// needed, because no such request can be served while the function runs.
     pub(crate) fn on_lane(self, on_lane_us: Option<u64>) -> Self {
         Self { on_lane_us, ..self }
     }

@@ -1,8 +1,8 @@
-//! The Lua VMs of lanes. A new one would compile its scripts again, which costs more than most of
-//! them do.
+//! The Lua VMs of lanes, kept between jobs. A new VM would compile its scripts again, which costs
+//! more than running most of them.
 //!
-//! A VM can't move between threads, so each thread keeps its own. Each replica has another one
-//! there: the simulator runs all nodes on one thread, and a run must not depend on earlier ones.
+//! A VM can't move between threads, so each thread keeps its own, one for each replica: the
+//! simulator runs all nodes on one thread, and a run must not depend on earlier ones.
 
 use std::cell::RefCell;
 use std::sync::{Arc, Weak};

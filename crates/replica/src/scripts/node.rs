@@ -53,14 +53,14 @@ impl CallCounts {
 /// The node as it was when the scripts of an entry, or of a read, began. It can go to a lane.
 pub(crate) struct ScriptNode {
     inquirer: Inquirer,
-    /// The work for inquiries that has not made a question to the host yet.
+    /// The steps of work on inquiries since the last check whether the script may go on.
     steps: Cell<usize>,
     is_leader: bool,
     used_bytes: u64,
     max_bytes: u64,
     policy: quorate_api::EvictionPolicy,
-    /// The calls of the present run of a trial or a read. One that starts again must not count
-    /// twice.
+    /// The calls of the present run of a trial or a read. They are added to the shared counts only
+    /// at its end, so that a run which starts again is not counted twice.
     calls: RefCell<Vec<ScriptCalls>>,
     pub(crate) shared: Shared,
 }
@@ -84,7 +84,7 @@ impl ScriptNode {
         }
     }
 
-    /// That of a follower without data.
+    /// A node that describes itself as a follower without data.
     pub(crate) fn new(listeners: &dyn Listeners, shared: Shared) -> Self {
         Self {
             inquirer: listeners.frozen(),
@@ -151,7 +151,7 @@ impl ScriptNode {
         }
     }
 
-    /// Ends that run. Its calls count only if it `has_result`.
+    /// Ends the present run of a trial or a read. Its calls count only if it `has_result`.
     pub(crate) fn end_run(&self, has_result: bool) {
         for noted in self.calls.borrow_mut().drain(..).filter(|_| has_result) {
             if let Some([calls, failed]) = self.shared.counts.0.get(noted.command as usize) {

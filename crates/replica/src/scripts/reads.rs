@@ -57,8 +57,8 @@ impl Scripts {
         }
     }
 
-    /// Executes a read with scripts on the loop, unless the scripts after `since` have used up the
-    /// time.
+    /// Executes a read with scripts on the loop, unless the scripts that have run from `since` on
+    /// have used up the time.
     pub(crate) fn read(
         &mut self,
         on: &Local,

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_api::Args;
 use quorate_api::functions::Running;
 
-/// So much of a command is kept, as in Redis' slow log.
+/// The most arguments of a command that are kept, and bytes of each, as in Redis' slow log.
 const ARGS_MAX: usize = 32;
 const ARG_BYTES_MAX: usize = 128;
 

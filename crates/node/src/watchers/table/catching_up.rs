@@ -1,8 +1,8 @@
 //! Passes over the history for watchers that are behind.
 //!
-//! Whoever has waited longest decides where a pass begins, so a watcher that is far behind does not
-//! hold up one that is nearly there. All whose next revision is in the page get it, and then need
-//! the same next page.
+//! A pass begins at the next revision of the watcher that has waited longest, so a watcher that is
+//! far behind does not hold up one that has nearly caught up. All watchers whose next revision is
+//! in the resulting page are served from it, and then need the same next page.
 
 use quorate_api::versioned::watch::Notice;
 use quorate_env::Mono;
@@ -52,7 +52,7 @@ impl Table {
         let Some((_, &key)) = self.behind.first_key_value() else { return };
         let Some(first) = self.watcher(key).filter(|first| first.next == from) else { return };
         if *first.interval != *interval {
-            // The reply may have been too large because of the others' keys.
+            // The other watchers' keys may have made the reply too large, so retry without them.
             first.needs_own_pass = true;
             return;
         }
@@ -60,7 +60,7 @@ impl Table {
         self.set_state(key, State::Due);
     }
 
-    /// Finds the watchers that need not wait any longer.
+    /// Makes a waiting watcher due if a page has its next revision, or that revision is compacted.
     pub(super) fn sweep(&mut self) {
         while let Some(place) = self.unswept.filter(|_| self.steps < STEPS_MAX) {
             let next = self.behind.range(place..).next().map(|(place, key)| (*place, *key));

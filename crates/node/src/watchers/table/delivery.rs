@@ -1,4 +1,4 @@
-//! What a stream says next. This runs on its consumer's task, not in a turn of the loop.
+//! Chooses a stream's next notice. This runs on the consumer's task, not in a turn of the loop.
 
 use std::sync::Arc;
 use std::task::Waker;
@@ -11,8 +11,8 @@ use super::{Key, STEPS_MAX, State, StreamId, Table, WATCHER_STEPS, Watcher};
 use crate::watchers::page::bytes_of;
 use crate::watchers::pages::Pages;
 
-/// A notice ends with the revision in which it reaches this size. Many gRPC clients refuse messages
-/// above 4 MiB.
+/// Once a notice reaches this size, it ends with the current revision. Many gRPC clients refuse
+/// messages above 4 MiB.
 const NOTICE_BYTES: usize = 512 * 1024;
 
 /// The result of a poll.
@@ -124,8 +124,8 @@ impl Table {
         Some(Notice::Compacted { id, compact_revision })
     }
 
-    /// A client resumes after this revision, so no watcher may need an earlier one or start at a
-    /// later one.
+    /// Answers a progress request for the whole stream. The client resumes after the revision in
+    /// the answer, so no watcher may still need an earlier one, or start at a later one.
     fn requested_progress(&mut self, id: StreamId) -> Option<Notice> {
         let stream = self.streams.get_mut(&id)?;
         let (wanted, last) = stream.progress_wanted?;
@@ -144,7 +144,8 @@ impl Table {
 }
 
 impl Watcher {
-    /// Its next events up to `head`, as far as the pages have them. It moves on behind them.
+    /// Returns the watcher's next events up to `head`, as far as the pages have them, and advances
+    /// `next` past them.
     fn read(&mut self, pages: &Pages, head: i64, steps: &mut usize) -> Vec<Arc<Event>> {
         let (mut events, mut bytes) = (Vec::<Arc<Event>>::new(), 0);
         while self.next <= head && *steps < STEPS_MAX && bytes < NOTICE_BYTES {

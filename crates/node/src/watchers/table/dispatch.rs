@@ -29,14 +29,15 @@ impl Table {
 
     /// Takes what was read after [`Table::next_to_read`].
     pub(in crate::watchers) fn add_recent(&mut self, page: Page, now: Mono) {
-        // The head has jumped if there was a moment without watchers.
+        // Drop a stale page: the head jumps ahead whenever there are no watchers.
         if self.expects(page.from) && page.through > self.head {
             self.pages.add_recent(page, now);
             self.backlog = Backlog::Page { at: 0, is_interrupted: false };
         }
     }
 
-    /// That revision can't be read whole. Each watcher tries to read its own part.
+    /// Skips a revision that can't be read for all keys. Each watcher then tries to read its own
+    /// range of it.
     pub(in crate::watchers) fn skip_recent(&mut self, revision: i64) {
         if self.expects(revision) {
             self.backlog = Backlog::Gap { through: revision };
@@ -66,8 +67,8 @@ impl Table {
                 Backlog::Gap { through } => self.dispatch_gap(through),
                 Backlog::Page { at, .. } => self.dispatch_event(at),
             }
-            // Streams can be polled only between revisions. If each turn ended within one, they
-            // would wait for as long as the load lasts.
+            // Streams can be polled only between revisions, so end this turn here. If every turn
+            // ended within a revision, they would wait for as long as the load lasts.
             if was_interrupted && !self.is_interrupted() {
                 self.steps = self.steps.max(STEPS_MAX);
             }
@@ -96,7 +97,8 @@ impl Table {
             return self.set_state(key, State::Due);
         }
         self.steps += 1;
-        // At once: the page may expire before the next turn when the head has reached its end.
+        // Clear the backlog now: once the head reaches the end of the page, the page may expire
+        // before the next turn.
         if at + 1 == page.events.len() {
             self.backlog = Backlog::None;
             return self.move_head(page.through);

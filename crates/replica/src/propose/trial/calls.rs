@@ -19,7 +19,8 @@ use crate::entry::{self, Part, Parts};
 use crate::scripts::budget::ScriptBudget;
 use crate::scripts::context::{Called, ScriptContext};
 
-/// A short script must not take the kill that is meant for a long one behind it.
+/// On a lane, a script's calls check for a kill only after this many records of work, so that a
+/// short script does not take the kill meant for a long one behind it.
 const ASKED_EVERY_RECORDS: u64 = 16 * 1024;
 
 /// The space that a script has left in its entry.
@@ -36,7 +37,7 @@ pub(super) struct Calls<'t> {
     pub(super) out: Vec<u8>,
     pub(super) count: usize,
     args: usize,
-    /// The part has called a write of users, whether or not that has changed something.
+    /// The part has called a write command that is not internal, even if it changed nothing.
     pub(super) has_written: bool,
     /// It has changed something with a command that may grow the data.
     pub(super) grows: bool,
@@ -51,7 +52,7 @@ pub(super) struct Calls<'t> {
     last_script: Option<([u8; SHA_DIGITS], Bytes)>,
     /// Reused memory.
     spans: Vec<Span>,
-    /// Calls so far: each has a chance of its own.
+    /// The number of calls so far, which gives each call its own random numbers.
     draws: u64,
 }
 
@@ -184,7 +185,7 @@ impl<'t> Calls<'t> {
         Ok(tried.reply)
     }
 
-    /// Puts what SORT has found under `key`.
+    /// Stores the result of SORT under `key`.
     fn store(
         &mut self,
         db: u8,
@@ -206,7 +207,7 @@ impl<'t> Calls<'t> {
         Ok(Reply::Int(i64::try_from(count).unwrap_or(i64::MAX)))
     }
 
-    /// True when they have too many arguments to be applied on the loop.
+    /// True when the collected commands have too many arguments to be applied on the loop.
     pub(super) fn is_long(&self) -> bool {
         self.args > entry::LONG_ARGS
     }
@@ -233,7 +234,7 @@ pub(super) struct Caller<'c, 't> {
     inputs: &'c Inputs<'c>,
     /// `None` on a lane.
     budget: Option<ScriptBudget<'c>>,
-    /// On a lane: the work at which the next call looks whether the script was ended.
+    /// On a lane: the work count beyond which the next call checks whether the script must stop.
     asks_at: u64,
     pub(super) why: Option<Halted>,
 }
@@ -253,11 +254,11 @@ impl<'c, 't> Caller<'c, 't> {
 impl Inputs<'_> {
     /// Halts a script that was killed, or whose entry nobody wants any more.
     fn unless_ended(&self) -> Result<(), Halt> {
-        // Killing only this script would go on with the others, which may be endless.
+        // Stop the whole trial. After a kill it would go on to other scripts, which may be endless.
         if self.is_given_up.load(Ordering::Relaxed) {
             return Err(Halt::TooLong);
         }
-        // The kill is not meant for later scripts, which are tried again.
+        // Clear the flag: the kill is not meant for later scripts, which are tried again.
         if self.killed.load(Ordering::Relaxed) && self.killed.swap(false, Ordering::Relaxed) {
             return Err(Halt::Killed);
         }
@@ -271,7 +272,7 @@ impl Caller<'_, '_> {
         if let Some(budget) = &self.budget {
             budget.call(calls.keyspace)?;
         } else if calls.keyspace.spent().records > self.asks_at {
-            // Few instructions can make many long calls.
+            // Check here too: few Lua instructions can make many long calls.
             self.asks_at = calls.keyspace.spent().records + ASKED_EVERY_RECORDS;
             self.inputs.unless_ended()?;
         }

@@ -13,7 +13,7 @@ use crate::scripts::budget::ENTRY_RECORDS;
 /// take the first part of its batch for the whole.
 pub(crate) const SPLIT_FORMAT: u64 = 4;
 
-/// In an older format, the reply to the writes of a batch behind one that has not fitted.
+/// Before `SPLIT_FORMAT`: the reply to the writes that follow a refused one in its batch.
 const BEHIND_A_REFUSAL: &str = "TRYAGAIN nothing was changed: a write that was sent together with \
                                 this one did not fit; send it again";
 
@@ -28,7 +28,7 @@ pub(super) struct Origin {
     requests: [usize; 2],
 }
 
-/// The length of an entry, in all that a run collects.
+/// A point at which the entry can be cut: the lengths of everything that the run has collected.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ending {
     requests: usize,
@@ -71,13 +71,13 @@ impl Run<'_, '_, '_, '_> {
         open.map_or(0, |origin| origin.requests[1].saturating_sub(self.requests))
     }
 
-    /// Notes that the entry may end before the next part, if it may.
+    /// If the entry may end before the next part, records that point and returns it.
     pub(super) fn mark_ending(&mut self) -> Option<Ending> {
         (self.requests > 0 && self.owed() == 0).then(|| *self.ending.insert(self.here()))
     }
 
-    /// The same before the request at byte `taken` of the input. The entry ends here if scripts
-    /// have made it large or have kept the loop for long, because that delays all clients.
+    /// Like `mark_ending`, before the request at byte `taken` of the input. Ends the entry here if
+    /// scripts have made it large or have kept the loop for long, because that delays all clients.
     pub(super) fn may_end(&mut self, taken: usize) -> Result<(), Break> {
         let Some(ending) = self.mark_ending() else { return Ok(()) };
         let calls = self.calls.borrow();
@@ -87,7 +87,8 @@ impl Run<'_, '_, '_, '_> {
         if is_large || is_long { Err(Break::Ends(ending)) } else { Ok(()) }
     }
 
-    /// The present part has run, and does not fit. Only the first part gets the `refusal`.
+    /// Handles a part that has run and does not fit. The entry ends before it if it can; only a
+    /// first part gets the `refusal`.
     pub(super) fn does_not_fit(&self, refusal: Reply) -> Break {
         self.ending.map_or(Break::Refused(refusal), Break::Ends)
     }

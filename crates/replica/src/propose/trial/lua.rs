@@ -24,7 +24,7 @@ impl From<ReplyError> for Halted {
     }
 }
 
-/// Why Lua was stopped. The caller knows it better, if it has stopped it.
+/// Why Lua was stopped. If `caller` stopped it, the caller's own reason is the more precise one.
 fn why(halt: Halt, caller: &mut Caller<'_, '_>) -> Halted {
     caller.why.take().unwrap_or_else(|| reply_to(halt).map_or_else(Halted::Failed, Halted::Refused))
 }
@@ -127,7 +127,7 @@ impl<'c, 't> Run<'_, '_, 'c, 't> {
     /// the functions that it has registered here.
     fn add_libraries(&mut self, db: u8, spec: &Spec, args: Args<'_>) -> Result<Reply, Halted> {
         let policy = Policy::from_word(args.at(1)).ok_or_else(Reply::syntax)?;
-        // They share one budget.
+        // One caller for all libraries, so that they share one budget.
         let mut caller = self.caller(self.surroundings(db, spec));
         let (mut libraries, mut bytes) = (Vec::new(), 0);
         for code in args.iter_from(2).map(|code| self.input.slice_ref(code)) {

@@ -28,7 +28,8 @@ impl Run<'_, '_, '_, '_> {
         self.inputs.known.is_some_and(|known| known.growth <= free)
     }
 
-    /// A part before which the entry can end waits for eviction instead.
+    /// The space from eviction that the present part may count on. It gets none if the entry has
+    /// grown the data and can end before it: the part can then wait for eviction instead.
     fn evictable(&self) -> u64 {
         if self.ending.is_some() && self.growth > 0 { 0 } else { self.inputs.space.evictable }
     }
@@ -40,15 +41,15 @@ impl Run<'_, '_, '_, '_> {
         self.inputs.space.below_ceiling.saturating_add(own + self.evictable())
     }
 
-    /// The reply to a part that must not run. Otherwise sets the limit under which it runs.
+    /// Returns the refusal if the part must not run. Otherwise sets the memory limit for its run.
     pub(super) fn admit(
         &self,
         (parts, part): (&Parts<'_>, &Part),
         work: Work,
     ) -> Result<Option<Reply>, Break> {
         let (space, commands) = (&self.inputs.space, part.commands());
-        // The parts before it may have replaced more than they have added, or eviction may make
-        // space: the next entry will see.
+        // Prefer ending the entry to refusing the part. The earlier parts may have replaced more
+        // than they added, or eviction may make space, so the part may fit into the next entry.
         let ending = self.ending.filter(|_| self.growth > 0 && space.below_limit > 0);
         if let Some(ending) = ending.filter(|_| work.scripts > 0 && self.is_full()) {
             return Err(Break::Ends(ending));
@@ -76,8 +77,8 @@ impl Run<'_, '_, '_, '_> {
     pub(super) fn check_growth(&mut self, work: Work, grows: bool) -> Result<(), Break> {
         let growth = self.calls.borrow().keyspace.growth(self.inputs.space.below_limit);
         let growth_max = self.growth_max(work);
-        // A worker that frees more than it adds must go on. That takes a pass over all that the
-        // entry has written, so a part that can wait for an entry of its own does.
+        // A worker that frees more than it adds must not be refused. Finding that out takes a pass
+        // over all the entry's writes, so a part that can wait for an entry of its own waits.
         if grows
             && !planted::is(Planted::CeilingIgnored)
             && growth > self.growth.max(growth_max)

@@ -16,7 +16,8 @@ pub(crate) struct Blocked {
     pub(crate) waiting: Arc<Waiting>,
     /// The places that have elements before the entry.
     pub(crate) supplied: Vec<Place>,
-    /// If not, the entry ends where the first client could be served.
+    /// Whether attempts may follow other parts. If not, the entry ends where the first client could
+    /// be served.
     pub(crate) may_carry: bool,
 }
 
@@ -25,9 +26,9 @@ pub(crate) struct Blocked {
 pub(crate) struct Served {
     /// The tickets whose attempts it has behind other parts.
     pub(crate) carried: Vec<u64>,
-    /// It ends where another client could be served.
+    /// The entry ends at a point where another client could be served.
     pub(crate) has_left: bool,
-    /// That client's attempt has run, and did not fit.
+    /// The ticket of that client, if its attempt has run and did not fit.
     pub(crate) unfit: Option<u64>,
     /// It refuses a client for lack of memory.
     pub(crate) has_refused: bool,
@@ -40,8 +41,8 @@ impl Blocked {
 }
 
 impl<'c> Run<'_, '_, 'c, '_> {
-    /// Serves all clients that can be served after `request`, the oldest first. If one has no
-    /// space, the entry ends, so that no later write takes its element.
+    /// Serves all clients that can be served after `request`, the oldest first. If an attempt does
+    /// not fit, the entry ends, so that no later write takes that client's element.
     pub(super) fn serve_clients(&mut self, request: &Request<'_>) -> Result<(), Break> {
         let had_left = self.served.has_left;
         while let Some((number, ticket)) = self.next_client() {
@@ -95,7 +96,7 @@ impl<'c> Run<'_, '_, 'c, '_> {
                 Ok(false)
             }
             Err(stop) => {
-                // Where the entry can't end before it, the attempt is left out all the same.
+                // Take the attempt out, even if the entry can't end before it.
                 self.go_back(before);
                 self.served.unfit = Some(number);
                 Err(stop)
