@@ -1,8 +1,8 @@
 //! The keyspace: applies the commands of entries, and answers reads.
 //!
-//! An entry's life: [`Keyspace::begin`], then any of `apply`, `transact`, `once_before`,
-//! `once_after`, `housekeep` and `system_put`, then [`Keyspace::finish`], which makes all of it one
-//! atomic batch. Reads come between entries.
+//! To apply an entry, call [`Keyspace::begin`], then any of `apply`, `transact`, `once_before`,
+//! `once_after`, `housekeep` and `system_put`, then [`Keyspace::finish`], which writes all of it as
+//! one atomic batch. Reads come between entries.
 
 pub(crate) mod code;
 pub(crate) mod dry_run;
@@ -70,7 +70,7 @@ pub struct Keyspace {
     counts: Arc<Counts>,
     hits: Cell<u64>,
     misses: Cell<u64>,
-    /// Makes each RANDOMKEY of the same millisecond another one.
+    /// Varies the random seed, so that RANDOMKEY calls in the same millisecond can differ.
     draws: Cell<u64>,
     stand_in: dry_run::StandIn,
 }
@@ -101,10 +101,11 @@ impl Keyspace {
         }
     }
 
-    /// Starts the entry of `moment`. Its timestamp counts only as far as it is above the last one.
+    /// Starts the entry of `moment`. A timestamp below the last one is raised to it, so time never
+    /// goes back.
     ///
     /// # Panics
-    /// When it is not the entry after the last one applied, or when that one is unfinished: going
+    /// If the entry does not directly follow the last applied one, or that one is unfinished. Going
     /// on would make this replica differ from the others.
     pub fn begin(&mut self, moment: Moment) {
         assert!(self.open.is_none(), "the entry before was not finished");
@@ -114,11 +115,11 @@ impl Keyspace {
         self.open = Some(Open { moment: Moment { timestamp_ms, ..moment }, position: 0 });
     }
 
-    /// As [`Keyspace::begin`], for an entry far behind the last one: in a cluster that is made of
-    /// another one's remains, no revision may be given which that one may have given.
+    /// As [`Keyspace::begin`], but the index may jump ahead. A cluster that is recovered from
+    /// another one's state uses this to skip all revisions that the old cluster may have issued.
     ///
     /// # Panics
-    /// When it is not behind the last one, or that one is unfinished.
+    /// If the index is not above the last applied one, or that entry is unfinished.
     pub fn begin_beyond(&mut self, moment: Moment) {
         assert!(self.open.is_none(), "the entry before was not finished");
         assert!(moment.index > self.applied(), "indexes never go back");
@@ -126,8 +127,9 @@ impl Keyspace {
         self.open = Some(Open { moment: Moment { timestamp_ms, ..moment }, position: 0 });
     }
 
-    /// Lets the next entry be taken back, and ends its commands with [`EngineError::Deferred`] if
-    /// they take too long for the loop. False if the engine has no savepoints.
+    /// Makes it possible to roll back the next entry, and ends its commands with
+    /// [`EngineError::Deferred`] if they take too long for the loop. Returns false if the engine
+    /// has no savepoints.
     ///
     /// # Panics
     /// Within an entry.
@@ -137,12 +139,12 @@ impl Keyspace {
         self.store.set_savepoint()
     }
 
-    /// The entry under way stays, and its work has no limit any more.
+    /// Keeps the changes of the entry under way, and lifts the limit on its work.
     pub fn release_savepoint(&mut self) {
         self.store.release_savepoint();
     }
 
-    /// Takes the entry under way back. It can begin again.
+    /// Undoes the entry under way, so that it can be begun again.
     ///
     /// # Panics
     /// Without a savepoint.
@@ -224,8 +226,8 @@ impl Keyspace {
         }
     }
 
-    /// In a trial, a command that lacks memory ends it: the commands around it must not take effect
-    /// without it.
+    /// In a trial with a memory limit, turns an OOM reply into an error that ends the whole trial.
+    /// Otherwise the other commands would take effect without this one.
     #[inline]
     fn unless_out_of_memory(
         &self,
@@ -241,8 +243,8 @@ impl Keyspace {
         }
     }
 
-    /// Applies a write as [`Keyspace::apply`] does, and says whether it has changed anything. One
-    /// that has not takes no position in the entry: it need not be there.
+    /// Applies a write as [`Keyspace::apply`] does, and returns whether it changed anything. A
+    /// write that changed nothing takes no position, so it can be left out of the entry.
     ///
     /// # Errors
     /// As [`Keyspace::apply`].
@@ -274,7 +276,7 @@ impl Keyspace {
     }
 
     /// The revisions of the commands of the entry under way, from the position `first` on. The
-    /// highest revision of an entry is left out, because housekeeping has it, too.
+    /// highest revision of an entry is left out, because housekeeping uses that one, too.
     ///
     /// # Panics
     /// Outside of an entry.
@@ -284,7 +286,7 @@ impl Keyspace {
         start + first..revision_after(moment.index).min(start + position)
     }
 
-    /// So many commands of the entry under way have been applied.
+    /// How many commands of the entry under way have been applied.
     ///
     /// # Panics
     /// Outside of an entry.
@@ -333,9 +335,9 @@ impl Keyspace {
         crate::layout::reply_size::transaction_reply(replies)
     }
 
-    /// The stored answer when this request was answered before; a Conflict error when its name was
-    /// used for a request with another fingerprint, or an error when it is too long; `None` when it
-    /// is new and is to be applied.
+    /// Looks a request up in the idempotency table. Returns `None` if it is new and must be
+    /// applied. Otherwise returns the stored reply, a Conflict error if the idempotency key was
+    /// used with another fingerprint, or an error if that key is too long.
     ///
     /// # Errors
     /// The engine failed: the replica must stop.
@@ -370,9 +372,9 @@ impl Keyspace {
         once::after(&mut self.store, &key, fingerprint, timestamp_ms, reply)
     }
 
-    /// Removes up to `expire_max` keys whose time has come at the entry's timestamp, up to
-    /// `clear_max` records of flushed databases and deleted collections, and what the idempotency
-    /// table and the tombstones need no more.
+    /// Removes up to `expire_max` keys that have expired at the entry's timestamp, up to
+    /// `clear_max` records of flushed databases and deleted collections, and outdated idempotency
+    /// records and tombstones.
     ///
     /// # Errors
     /// The engine failed: the replica must stop.
@@ -385,9 +387,11 @@ impl Keyspace {
         clear_max: usize,
     ) -> Result<Housekept, EngineError> {
         let Moment { index, timestamp_ms: now_ms, .. } = self.entry().moment;
-        // Of the entry, not of a command: a full entry has no position left for it.
+        // Use the entry's first revision, because a full entry has no position left for
+        // housekeeping.
         let revision = revision(index, 0);
-        // Its changes come last in the entry, and no client has made them.
+        // The changes get the entry's highest revision: they come last, and belong to no client's
+        // command.
         self.store.changes.revision = revision_after(index);
         housekeep::run(&mut self.store, now_ms, revision, expire_max, clear_max)
     }
@@ -410,7 +414,7 @@ impl Keyspace {
         self.store.format()
     }
 
-    /// All users, also as a command of the entry under way has left them.
+    /// All users, including changes made so far by the entry under way.
     pub fn users(&self) -> &Arc<Users> {
         &self.store.system.users
     }
@@ -437,8 +441,8 @@ impl Keyspace {
         self.store.finish(index, timestamp_ms)
     }
 
-    /// The same state for reading, while this one is on another thread to apply a long entry;
-    /// `None` where the engine has no [`Engine::read_only_copy`].
+    /// A copy that serves reads while this keyspace applies a long entry on another thread; `None`
+    /// if the engine has no [`Engine::read_only_copy`].
     ///
     /// # Panics
     /// Within an entry.
@@ -448,7 +452,8 @@ impl Keyspace {
         let mut copy = Self::of(self.store.over(engine));
         copy.take_counts(self);
         copy.counts = Arc::clone(&self.counts);
-        // It is asked for them while it stands here, also by those who tell older events.
+        // While the copy stands in, it is asked for this setting, also to publish the events of
+        // earlier entries.
         copy.store.set_key_events(self.key_events());
         Some(copy)
     }
@@ -479,7 +484,7 @@ impl Keyspace {
         &*self.store.metered().engine
     }
 
-    /// The engine, for [`Engine::maintain`]; records must not be changed past the keyspace.
+    /// The engine, for [`Engine::maintain`]. Records must only be changed through the keyspace.
     pub fn engine_mut(&mut self) -> &mut dyn Engine {
         self.store.engine_mut()
     }
@@ -494,7 +499,8 @@ impl Keyspace {
     }
 }
 
-/// Why a command is not even looked at: it must be the same for all commands and on all replicas.
+/// The error for a command that is rejected before it runs. These checks must be the same for all
+/// commands and on all replicas.
 pub(crate) fn refusal(db: u8, spec: &Spec, args: Args<'_>) -> Option<Reply> {
     if db >= DATABASES {
         return Some(Reply::err("DB index is out of range"));

@@ -1,10 +1,10 @@
 //! What a key means: data types, record layout, expiry.
 //!
-//! Pure: a [`Keyspace`] knows no clock, no chance and no I/O besides its engine. Time and a seed
-//! come with each entry ([`Moment`]), so applying is a function of state and entry, the same on
-//! every replica; a rolling digest in the system space proves it.
+//! The crate is pure: a [`Keyspace`] has no clock, no randomness and no I/O besides its engine.
+//! Time and a seed come with each entry ([`Moment`]), so applying is a function of state and entry,
+//! the same on every replica; a rolling digest in the system space proves it.
 //!
-//! Entry file: [`keyspace`]. Every byte is drawn in `docs/FORMAT.md`, section "Records".
+//! Start reading at [`keyspace`]. `docs/FORMAT.md`, section "Records", shows every stored byte.
 //!
 //! The modules are layers, lowest first. Each imports only from those before it, which `cargo xtask
 //! tidy` checks against the order below.

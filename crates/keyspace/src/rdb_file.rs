@@ -19,7 +19,8 @@ use crate::layout::space;
 use crate::types::data_type::DataType;
 use crate::types::pieces::{self, Cursor};
 
-/// The steps for one part, each about one piece. Measuring a value takes steps, but adds no bytes.
+/// The most steps per part, each about one piece of a value. A limit in bytes is not enough,
+/// because measuring a value takes steps but adds no bytes.
 const STEPS_MAX: usize = 1024;
 
 /// Makes the parts of an RDB file from a view. Between two parts it keeps the view, and one batch
@@ -28,7 +29,7 @@ pub struct RdbFile {
     view: Box<dyn View>,
     databases: Databases,
     timestamp_ms: u64,
-    /// What has a deadline up to this time is left out.
+    /// Keys and fields with a deadline up to this time are left out.
     expired_ms: u64,
     /// How many versioned keys are left out, because the format has no form for them.
     left_out: u64,
@@ -37,7 +38,7 @@ pub struct RdbFile {
     db: u8,
     from: Option<Vec<u8>>,
     keys: VecDeque<(Vec<u8>, Record<'static>)>,
-    /// How far the first of `keys` is.
+    /// The progress on the first of `keys`.
     pass: Pass,
 }
 
@@ -47,7 +48,7 @@ enum Stage {
     Over,
 }
 
-/// The file has the counts of a value before its elements.
+/// A value may need two passes, because the file has its counts before its elements.
 enum Pass {
     Begin,
     Measure(Outline, Cursor),
@@ -76,8 +77,8 @@ impl std::fmt::Debug for RdbFile {
 }
 
 impl Keyspace {
-    /// The present state as a file, to be made on another thread. If a field has a
-    /// TTL, a file for [`Target::Any`] is one for Redis.
+    /// The present state as a file, to be made on another thread. If any hash field has a TTL,
+    /// [`Target::Any`] produces a file for Redis.
     ///
     /// # Panics
     /// Within an entry.
@@ -111,7 +112,8 @@ impl RdbFile {
         let mut goes_on = Ok(true);
         for _ in 0..STEPS_MAX {
             goes_on = self.step(&mut writer);
-            // They are for a cache, which is not to be filled with all data.
+            // Drop the fetched records: they are meant for the cache, which an export must not
+            // flood.
             drop(self.view.take_fetched());
             if !matches!(goes_on, Ok(true)) || writer.bytes() >= enough {
                 break;
@@ -125,8 +127,8 @@ impl RdbFile {
         part
     }
 
-    /// After [`RdbError::NoForm`]: the bytes that are left, and `reason` for the reader. No server
-    /// loads such a file.
+    /// Call this after [`RdbError::NoForm`]. Returns the remaining bytes, with `reason` for the
+    /// reader. No server loads such a file.
     pub fn break_off(&mut self, reason: &str) -> Vec<u8> {
         match std::mem::replace(&mut self.stage, Stage::Over) {
             Stage::Keys(writer) => writer.break_off(reason),
@@ -161,7 +163,8 @@ impl RdbFile {
         found
     }
 
-    /// Goes on by a batch of keys, or by a piece of a value; false at the end.
+    /// Reads the next batch of keys, or handles the next piece of a value. Returns false at the
+    /// end.
     fn step(&mut self, writer: &mut Writer) -> Result<bool, RdbError> {
         let Some((name, record)) = self.keys.front() else { return Ok(self.next_batch()?) };
         let next = |cursor: &mut Cursor| cursor.next(&*self.view, record);
@@ -190,7 +193,7 @@ impl RdbFile {
         };
         self.pass = match outline {
             None => Pass::Measure(Outline::default(), Cursor::new(self.expired_ms)),
-            // It is written, or it is a hash whose fields have all expired.
+            // The value is completely written, or is a hash whose fields have all expired.
             Some(outline) if outline.is_empty() => {
                 self.keys.pop_front();
                 Pass::Begin
@@ -205,7 +208,7 @@ impl RdbFile {
         Ok(true)
     }
 
-    /// False if no database is left.
+    /// Reads the next batch of keys, or moves to the next database. Returns false if none is left.
     fn next_batch(&mut self) -> Result<bool, EngineError> {
         let Some(from) = self.from.take() else {
             (self.db, self.from) = (self.db + 1, Some(Vec::new()));

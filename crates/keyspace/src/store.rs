@@ -1,5 +1,5 @@
-//! Keys over an engine: every change of a record keeps the indexes, counts, tombstones and the
-//! digest right. Commands never write to the engine past this.
+//! Stores keys in an engine, and keeps the indexes, counts, tombstones and the digest right with
+//! every change. Commands write to the engine only through this module.
 
 pub(crate) mod chance;
 pub(crate) mod changes;
@@ -50,7 +50,7 @@ pub(crate) struct Place<'k> {
     meta: KeyBuf,
 }
 
-/// Elements that are in hand at a time while a collection is copied.
+/// The most elements held in memory at once while a collection is copied.
 const COPIED_MAX: usize = 1024;
 
 /// What happens to a removed collection's elements.
@@ -71,28 +71,29 @@ pub(crate) struct Store {
     pub(crate) system: SystemRecords,
     /// Keys of databases that were flushed since the process started, and wait for clearing.
     pub(crate) flushed: u64,
-    /// Such keys, and deleted collections, that were cleared.
+    /// Keys of flushed databases, and deleted collections, that housekeeping has cleared.
     pub(crate) freed: u64,
-    /// Keys removed because their time had come, since the process started.
+    /// Keys removed because they had expired, since the process started.
     pub(crate) expired: u64,
     /// Records of elements and indexes that were put since the process started.
     pub(crate) puts: u64,
-    /// The memory for a result that is being computed. Only a plan or a trial may have a limit,
-    /// because an entry must have the same effect on every replica.
+    /// The most memory for a result that is being computed. Only a plan or a trial may have a
+    /// limit, because an entry must have the same effect on every replica.
     pub(crate) gathered_bytes_max: usize,
     /// Keys that were created or removed since the last hint.
     index_changes: Cell<usize>,
-    /// Where small records are put together.
+    /// A reusable buffer for building small records.
     scratch: Vec<u8>,
-    /// Where the elements of a small collection lie while it is changed.
+    /// A reusable buffer for the elements of a small collection while it is changed.
     elements: Vec<u8>,
-    /// Of long strings that grow.
+    /// Cached block sums of long strings, so that a small change need not hash the whole string.
     long_hashes: LongHashes,
     /// What has happened to the keys that somebody listens to.
     pub(crate) changes: Changes,
     /// The setting `notify-keyspace-events`.
     key_events: KeyEvents,
-    /// The same, but empty if it names no channel or no class.
+    /// The events that are really published: `key_events`, or none if it names no channel or no
+    /// class.
     told: KeyEvents,
 }
 
@@ -143,7 +144,7 @@ impl Store {
         Ok(store)
     }
 
-    /// The same state for a trial, whose writes `engine` takes.
+    /// A store with this state on top of `engine`, for a trial or a read-only copy.
     pub(crate) fn over(&self, engine: Box<dyn Engine>) -> Self {
         Self {
             digest: self.digest,
@@ -151,7 +152,7 @@ impl Store {
             system: self.system.clone(),
             long_hashes: LongHashes::default(),
             changes: Changes::default(),
-            // Nothing that is only tried is told.
+            // A trial must publish no keyspace events.
             key_events: KeyEvents::default(),
             told: KeyEvents::default(),
             flushed: self.flushed,
@@ -167,19 +168,19 @@ impl Store {
         }
     }
 
-    /// Puts `engine` in the place of the one that is there.
+    /// Swaps in `engine`, and returns the previous one.
     pub(crate) fn replace_engine(&mut self, engine: Box<dyn Engine>) -> Box<dyn Engine> {
         std::mem::replace(&mut self.engine.engine, engine)
     }
 
-    /// What every change of the state changes, until the entry ends.
+    /// Values that differ after any change of the state. Compare them only within one entry.
     pub(crate) fn marks(&self) -> [u64; 4] {
         let SystemRecords { databases, housekeeping, once, .. } = &self.system;
         [self.digest.value(), databases.changes, housekeeping.changes, once.changes]
     }
 
     /// The cluster format in force. A command may write or answer in a new way only from the format
-    /// on that brought it: older members and older logs must come to the same digest.
+    /// that introduced it, because older members and older logs must reach the same digest.
     pub(crate) fn format(&self) -> u64 {
         self.system.format
     }
@@ -210,25 +211,25 @@ impl Store {
         self.key_events
     }
 
-    /// Changes them.
+    /// Sets which keyspace notifications are published.
     pub(crate) fn set_key_events(&mut self, events: KeyEvents) {
         self.key_events = events;
         self.told = if events.is_silent() { KeyEvents::default() } else { events };
     }
 
-    /// True when events of `class` are told.
+    /// True if events of `class` are published.
     #[inline]
     pub(crate) fn tells(&self, class: Class) -> bool {
         self.told.has_class(class)
     }
 
-    /// True when events of any class are told.
+    /// True if events of any class are published.
     #[inline]
     pub(crate) fn tells_any(&self) -> bool {
         !self.told.is_empty()
     }
 
-    /// Adds `event` to the stream of changes, if its class is told.
+    /// Adds `event` to the stream of changes, if its class is published.
     #[inline]
     pub(crate) fn notify(&mut self, db: u8, key: &[u8], Event(class, name): Event) {
         if self.tells(class) {
@@ -246,7 +247,7 @@ impl Store {
         &self.engine
     }
 
-    /// The same, for setting its limits.
+    /// The engine with its meter, for setting limits.
     pub(crate) fn metered_mut(&mut self) -> &mut Metered {
         &mut self.engine
     }
@@ -322,8 +323,8 @@ impl Store {
         Ok(())
     }
 
-    /// Says of the record that was just put at `place` whether the next write of it need not see
-    /// it.
+    /// Marks the record just put at `place` as plain, if it has no expiry and no records of
+    /// elements. The next write can then replace it without reading it.
     fn mark(&mut self, place: &Place<'_>, new: Brief) {
         if new == Brief::PLAIN {
             self.engine.mark_plain(place.meta.as_slice());
@@ -345,7 +346,7 @@ impl Store {
         self.write_small(place, old, head, |out| out.extend_from_slice(value))
     }
 
-    /// The same for the payload that `encode` appends, which has at most [`COPY_BYTES_MAX`].
+    /// Like `write_whole`, for the payload that `encode` appends, of at most [`COPY_BYTES_MAX`].
     #[inline]
     pub(crate) fn write_small(
         &mut self,
@@ -369,18 +370,19 @@ impl Store {
         Ok(())
     }
 
-    /// Memory for the elements of a small collection. It is empty.
+    /// Lends out an empty buffer for the elements of a small collection.
     pub(crate) fn take_elements(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.elements)
     }
 
-    /// Takes it back, for the next one.
+    /// Takes back the buffer of `take_elements`, for reuse.
     pub(crate) fn keep_elements(&mut self, mut bytes: Vec<u8>) {
         bytes.clear();
         self.elements = bytes;
     }
 
-    /// Brings in line what goes with a record, before `new` comes to `place`, where `old` is now.
+    /// Updates indexes, counts and listeners before `new` replaces `old` at `place`. Elements that
+    /// only `old` has are left to housekeeping.
     fn make_space(
         &mut self,
         place: &Place<'_>,
@@ -406,8 +408,8 @@ impl Store {
         Ok(())
     }
 
-    /// Removes `old` from `place` and remembers `tombstone` as a revision at which a key of its
-    /// bucket has gone.
+    /// Removes `old` from `place`, and records a deletion at revision `tombstone` in the key's
+    /// bucket.
     pub(crate) fn remove(
         &mut self,
         place: &Place<'_>,
@@ -440,9 +442,9 @@ impl Store {
         self.delete(place.meta.as_slice())
     }
 
-    /// Removes a record of this `revision` whose time has come. That is its tombstone, and not
-    /// today's: who saw the key already expired has seen that revision, and nothing has changed for
-    /// him since.
+    /// Removes an expired record. Its tombstone is the record's own `revision`, not the current
+    /// one: a watch that began after the key expired has seen that revision, and must not abort for
+    /// the removal.
     pub(crate) fn remove_expired(
         &mut self,
         place: &Place<'_>,
@@ -476,7 +478,7 @@ impl Store {
         Ok(())
     }
 
-    /// The same for the time at which the first field of a hash expires.
+    /// Moves a hash's entry in the index of field expiry, which holds its earliest deadline.
     fn move_fields_expiry(
         &mut self,
         place: &Place<'_>,
@@ -502,7 +504,7 @@ impl Store {
         self.put(system_space::orphan_key(object).as_slice(), Bytes::new())
     }
 
-    /// The same for those of its elements whose keys go on with `part`.
+    /// Leaves to housekeeping only the elements whose keys begin with `part` after the object id.
     pub(crate) fn abandon_part(&mut self, object: u64, part: &[u8]) -> Result<(), EngineError> {
         self.system.garbage = true;
         self.put(system_space::orphan_key(object).push(part).as_slice(), Bytes::new())
@@ -510,7 +512,8 @@ impl Store {
 
     /// Copies all elements of one collection to another one, which has none.
     pub(crate) fn copy_elements(&mut self, from: u64, to: u64) -> Result<(), EngineError> {
-        // What waits for clearing in the one does so in the other.
+        // Parts of the source that wait for clearing are copied too, so they must be cleared in the
+        // copy.
         let waiting = system_space::orphan_key(from);
         let found = first_keys(self, waiting.as_slice(), &waiting.end(), usize::MAX)?;
         for part in found.iter().filter_map(|key| key.strip_prefix(waiting.as_slice())) {
@@ -557,8 +560,9 @@ impl Store {
         self.put(system_space::garbage_key(old).as_slice(), Bytes::new())
     }
 
-    /// A hint that these keys of `db` will be written or removed next, as many as are worth it.
-    /// Order matters: the ways to the records are remembered, those to their indexes only warmed.
+    /// Hints that these keys of `db` will be written or removed next; only the first few count. The
+    /// records must be hinted last: the engine remembers the paths of the last hint, so those to
+    /// the index entries are only loaded into the processor's cache.
     #[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
     pub(crate) fn expect<'k>(&self, db: u8, keys: impl Iterator<Item = &'k [u8]> + Clone) {
         let physical = self.system.databases.get().row(db).physical;
@@ -602,7 +606,7 @@ impl Store {
         value.clear();
         encode(&mut value);
         let put = self.put_copy(key, &value);
-        // The name of a consumer may be long, and its memory must not stay in use.
+        // Do not keep a large buffer, such as one that held a long consumer name.
         if value.capacity() <= 4 * COPY_BYTES_MAX {
             self.scratch = value;
         }
@@ -622,7 +626,7 @@ impl Store {
         self.engine.delete(key)
     }
 
-    /// The same for each of `keys`, which should be neighbours in ascending order.
+    /// Deletes each of `keys`, which should be neighbours in ascending order.
     pub(crate) fn delete_all(&mut self, keys: &[&[u8]]) -> Result<(), EngineError> {
         keys.iter().for_each(|key| self.digest.delete(key));
         self.engine.delete_all(keys)

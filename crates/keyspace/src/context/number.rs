@@ -7,8 +7,8 @@ use crate::context::stop::Stop;
 /// The most bytes of an `i64` or a `u64` in decimal.
 const DECIMAL_BYTES_MAX: usize = 20;
 
-/// The integer in `bytes`, if they are its *only* decimal form: no spaces, no `+`, no leading
-/// zeros, no `-0`. Such a text can be stored as a number and returned without a difference.
+/// Parses an integer in canonical decimal form *only*: no spaces, no `+`, no leading zeros, no
+/// `-0`. Such a text can be stored as a number and returned byte for byte.
 pub(crate) fn parse(bytes: &[u8]) -> Option<i64> {
     let (negative, digits) = match bytes {
         [b'-', digits @ ..] => (true, digits),
@@ -66,7 +66,7 @@ impl Decimal {
         Self { bytes, start }
     }
 
-    /// The same without a sign.
+    /// An unsigned number in decimal.
     pub(crate) fn unsigned(mut rest: u64) -> Self {
         let mut bytes = [b'0'; DECIMAL_BYTES_MAX];
         let mut start = DECIMAL_BYTES_MAX;

@@ -1,4 +1,4 @@
-//! How long a command waits that finds nothing (BLPOP).
+//! How long a blocking command such as BLPOP waits when it finds nothing.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ pub enum Patience {
 }
 
 impl Patience {
-    /// When a wait ends that begins at `now`; `None`: never.
+    /// The deadline of a wait that begins at `now`; `None` if it has none.
     pub fn ends(self, now: Duration) -> Option<Duration> {
         match self {
             Self::Forever => None,

@@ -41,7 +41,7 @@ pub(crate) struct Reading<'a> {
     pub(crate) name: &'static str,
     /// The read is part of an entry: every replica must read the same, whatever its version.
     pub(crate) is_replicated: bool,
-    /// How keys are used on this node, if that is known and may be told.
+    /// This node's table of key usage, if it keeps one and the reply may depend on it.
     pub(crate) usage: Option<&'a Usage>,
     /// The counts of ranges that this node remembers; `None` within an entry.
     pub(crate) counts: Option<&'a Counts>,
@@ -56,7 +56,8 @@ pub(crate) struct Met {
     pub(crate) hits: Cell<u64>,
     /// How many keys did not exist.
     pub(crate) misses: Cell<u64>,
-    /// The latest expiry between the applied timestamp and the time of the read; 0: none.
+    /// The latest expiry that the read has met between the applied timestamp and the time of the
+    /// read; 0 if there was none.
     pub(crate) crossed_ms: Cell<u64>,
 }
 
@@ -81,9 +82,9 @@ impl<'a> Reading<'a> {
         self.budgeted.refusal().map_or_else(|| settle(outcome), Ok)
     }
 
-    /// True when the read may answer in a way that came with this cluster format. The reply to a
-    /// request with an idempotency key is stored in the state, so within an entry all versions must
-    /// answer alike.
+    /// True if the read may use behaviour that cluster format `format` introduced. Within an entry
+    /// all versions must answer alike, because the reply to a request with an idempotency key is
+    /// stored in the state.
     pub(crate) fn may_answer_as_in(&self, format: u64) -> Result<bool, EngineError> {
         Ok(!self.is_replicated || system_space::cluster_format(self.reader)? >= format)
     }
@@ -93,8 +94,8 @@ impl<'a> Reading<'a> {
         self.databases.row(self.db)
     }
 
-    /// After every few keys, gives a hint about the next ones of `args`. The command has reached
-    /// the `nth` one.
+    /// Call this at the `nth` key of `args`. Every few keys, it hints to the engine which keys come
+    /// next.
     pub(crate) fn expect(&self, nth: usize, args: Args<'_>) {
         if hint::is_worth_it(nth, args) {
             let physical = self.row().physical;
@@ -146,7 +147,7 @@ impl<'a> Reading<'a> {
         has_passed
     }
 
-    /// What has a deadline up to this time has expired: [`Reading::now_ms`], unless an import holds
+    /// The time with which deadlines are compared: [`Reading::now_ms`], unless an import holds
     /// expiry back.
     #[inline]
     pub(crate) fn expiry_clock(&self) -> u64 {

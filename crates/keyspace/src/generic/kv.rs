@@ -65,7 +65,8 @@ fn int(number: u64) -> Reply {
     Reply::Int(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
-/// Whether the write was done, and the key's revision: the new one, or the present one (0: absent).
+/// The reply to a conditional write: whether it was done, and the key's revision afterwards (0 if
+/// it is absent). A deletion returns its own revision.
 fn done(done: bool, revision: u64) -> Reply {
     Reply::Array(vec![Reply::Int(i64::from(done)), int(revision)])
 }
@@ -101,8 +102,8 @@ pub(crate) fn put(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     Ok(done(true, on.revision))
 }
 
-/// KV.DELETE key condition: 1 and this command's revision, or 0 and the present one if the
-/// condition was not met (0: there is no such key).
+/// KV.DELETE key condition: returns 1 and this command's revision. If the condition was not met,
+/// returns 0 and the key's revision, which is 0 for a missing key.
 pub(crate) fn delete(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let condition = Condition::parse(args.at(2))?;
     let place = on.place(args.at(1));

@@ -16,16 +16,17 @@ use crate::layout::record::{Head, Record};
 use crate::layout::space;
 use crate::types::data_type;
 
-/// A page looks at so many records at most. A worker thread does that in a few milliseconds.
+/// The most records that one page examines, so that a worker thread needs only milliseconds.
 const RECORDS_MAX: usize = 16 * 1024;
-/// So many bytes of a record, or steps of matching a pattern, count as one more record.
+/// Each time a record has this many bytes, or pattern matching takes this many steps, one more
+/// record is counted.
 const RECORD_BYTES: usize = 4 * 1024;
 /// A page ends when its names have so many bytes.
 const NAME_BYTES_MAX: usize = 1024 * 1024;
 
-/// KV.LIST prefix separator pattern type limit \[after\]: the keys, the prefixes, and the `after`
-/// of the next page or nil. A key is its name, type, revision, expiry or nil, and size. The type
-/// `*` stands for all.
+/// KV.LIST prefix separator pattern type limit \[after\]: returns the keys, the prefixes, and the
+/// `after` of the next page or nil. Each key comes as its name, type, revision, expiry or nil, and
+/// size. The type `*` matches all types.
 pub(crate) fn list(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let limit = usize::try_from(number::parse_or_error(args.at(5))?).ok();
     let limit = limit.filter(|limit| *limit > 0 && args.len() <= 7).ok_or_else(Reply::syntax)?;
@@ -63,7 +64,7 @@ struct Page<'a> {
     pattern: Option<Pattern<'a>>,
     /// The name of the only type that is listed.
     kind: Option<&'a [u8]>,
-    /// How many more keys and prefixes it takes.
+    /// How many more keys and prefixes fit on the page.
     space: usize,
     name_bytes: usize,
     records: usize,
@@ -77,12 +78,13 @@ struct Page<'a> {
 /// Why a visit ends before the last record.
 enum Interruption {
     Full,
-    /// It goes on after all keys that begin with [`Page::last`].
+    /// The listing must continue after all keys that begin with [`Page::last`].
     RolledUp,
 }
 
 impl Page<'_> {
-    /// Goes through the keys that also begin with `literal`. True if it ends before the last one.
+    /// Fills the page with keys that begin with both the prefix and `literal`. Returns true if keys
+    /// remain for another page.
     fn fill(&mut self, literal: &[u8], after: Option<&[u8]>) -> Result<bool, EngineError> {
         let on = self.on;
         // Without this check, the engine might have to pass many deleted records.
@@ -156,8 +158,9 @@ impl Page<'_> {
         self.space == 0 || self.records >= RECORDS_MAX || self.name_bytes >= NAME_BYTES_MAX
     }
 
-    /// True if the next page would skip `key`: the last key was left out, but it ends with the
-    /// separator, so that it looks like a prefix that was listed.
+    /// True if ending the page here would make the next page skip `key`. That happens when the last
+    /// key was filtered out but ends with the separator: as `after`, it would be mistaken for a
+    /// listed prefix.
     fn would_lose(&self, key: &[u8]) -> bool {
         !self.is_last_listed && self.rolled_up(key) == Some(&self.last)
     }

@@ -25,12 +25,12 @@ const HELP: [&str; 10] = [
     "    Prints this help.",
 ];
 
-/// What the engine needs for a record beside its bytes, about.
+/// The engine's approximate overhead per record.
 const RECORD_BYTES: usize = 48;
 /// Elements that are looked at, unless the client says how many.
 pub(crate) const SAMPLES: usize = 5;
-/// From this cluster format on, the records beside the elements count, too, and STATS and DOCTOR
-/// exist.
+/// From this cluster format on, USAGE also counts index entries and a collection's other records,
+/// and STATS and DOCTOR exist.
 const BESIDE_FORMAT: u64 = 3;
 
 /// MEMORY HELP | USAGE key [SAMPLES count].
@@ -67,11 +67,11 @@ pub(crate) fn bytes_of(
     samples: usize,
 ) -> Result<u64, EngineError> {
     let key_bytes = (key.len() + RECORD_BYTES) as u64;
-    // The key stands in the index of its database, too.
+    // The key counts twice, because the slot index of its database holds it, too.
     let mut bytes = 2 * key_bytes + record.payload_len() as u64;
     let counts_all = on.may_answer_as_in(BESIDE_FORMAT)?;
     if counts_all {
-        // And in an index for each of these times.
+        // Each deadline adds an entry with the key to an expiry index.
         let times = [record.expire_ms(), record.head().fields_expire_ms];
         bytes += key_bytes * times.into_iter().flatten().count() as u64;
     }
@@ -96,7 +96,7 @@ fn records_by_tag(
     record: &Record<'_>,
     object: u64,
 ) -> Result<Vec<(u8, u64)>, EngineError> {
-    // The elements of every type have the first tag.
+    // In every type, the records of elements have tag 0.
     let mut tags = vec![(0, record.elements_in_records())];
     tags.extend((DataType::of(record.kind()).records_beside)(on.reader, record, object)?);
     Ok(tags)

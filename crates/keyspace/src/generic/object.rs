@@ -65,7 +65,8 @@ pub(crate) fn object(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     found.map_or(Ok(Reply::Nil), |record| wanted(on, hash, &record))
 }
 
-/// 0 unless the policy is one of LRU: noting uses would make every read dearer for nothing.
+/// OBJECT IDLETIME. It is 0 if the policy needs no usage table, because tracking uses would slow
+/// every read for nothing. Under LFU it is an error.
 fn idle_time(on: &Reading<'_>, hash: KeyHash) -> Reply {
     match on.usage.map_or(Some(Duration::ZERO), |usage| usage.idle_time(hash)) {
         Some(time) => Reply::Int(time.as_secs().cast_signed()),

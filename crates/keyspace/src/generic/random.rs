@@ -21,9 +21,9 @@ use crate::layout::slot::{HASH_BITS, SLOTS};
 use crate::layout::space;
 use crate::store::chance::Chance;
 
-/// With no more keys than this, they are simply counted.
+/// Up to this many keys, all of them are visited and one is picked.
 const FEW_KEYS: u64 = 128;
-/// Runs are so long that they have about this many keys on average, or twice as many.
+/// The length of a run is chosen so that it averages between this many keys and twice as many.
 const RUN_KEYS: u64 = 16;
 /// A run with this many keys is never rejected. A higher number is fairer, but causes more
 /// rejections.
@@ -37,7 +37,7 @@ const SLOTS_WEIGHED_MAX: usize = 32;
 /// The number of keys used to estimate a slot's weight. Inside a slot, keys are spread evenly by
 /// their hashes.
 const SAMPLE_KEYS: u64 = 64;
-/// How many times the chosen key may be an expired one.
+/// How often an expired key may be drawn before any live key is taken instead.
 const EXPIRED_MAX: u32 = 16;
 
 /// RANDOMKEY.
@@ -59,7 +59,7 @@ pub(crate) fn randomkey(on: &Reading<'_>) -> Outcome {
     Ok(Reply::Nil)
 }
 
-/// Positions in the slot index; the last one is excluded.
+/// A range of positions in the slot index; `to` is excluded.
 #[derive(Clone, Copy)]
 struct Span {
     from: u64,

@@ -1,4 +1,4 @@
-//! Collections that are made of their elements, for RESTORE and import: KV.RESTORE, KV.LOAD,
+//! Builds collections from their elements, for RESTORE and import: KV.RESTORE, KV.LOAD,
 //! RESTORE-PIECE.
 //!
 //! All three take a type and then the words of elements, which `quorate_rdb::words` describes.
@@ -15,10 +15,10 @@ use crate::layout::record::Brief;
 use crate::types::data_type::DataType;
 use crate::types::restoring::{Elements, Old, Target, has_passed};
 
-/// In the place of REPLACE, this word says that the list is the result of SORT. Only the event
-/// differs.
+/// Given in place of REPLACE, this word marks the list as the result of SORT. That only changes
+/// which keyspace event is published.
 pub(crate) const FOR_SORT: &[u8] = b"SORT";
-/// The argument of KV.RESTORE with the type, and that of KV.LOAD with the first piece.
+/// The position of the type in KV.RESTORE, and of the first piece in KV.LOAD.
 const VALUE: usize = 5;
 
 /// The deadline for a `ttl`, of which 0 means none.
@@ -57,7 +57,8 @@ pub(crate) fn restore(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome 
     notify(on, key, replaced, if args.at(3) == FOR_SORT { Id::Sort } else { Id::Restore })
 }
 
-/// Invariant: the pieces are those of one sound value, so no error leaves a part of it.
+/// Writes the pieces of KV.LOAD. They must come from one valid value, or an error halfway would
+/// leave part of it stored.
 fn load(
     on: &mut Applying<'_>,
     (key, old, expire_ms): (&[u8], Option<Brief>, Option<u64>),
@@ -85,7 +86,7 @@ pub(crate) fn restore_piece(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let elements = elements.ok_or_else(Reply::syntax)?;
     let (key, place) = (args.at(1), on.place(args.at(1)));
     let old = on.find_brief(&place)?;
-    // Otherwise the later pieces of a key that has expired would stay.
+    // Every piece checks the deadline, or the later pieces of an expired key would be left behind.
     if has_passed(on, expire_ms) {
         old.map_or(Ok(()), |old| on.remove(&place, &old))?;
         return Ok(Reply::Ok);

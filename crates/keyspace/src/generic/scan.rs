@@ -25,7 +25,7 @@ use crate::types::scan::{Options, cursor};
 /// The lowest bits of a cursor, which are zero, so that a double can represent the others exactly.
 const FINE_BITS: u32 = POSITION_BITS - f64::MANTISSA_DIGITS;
 
-/// The lowest bits of a short cursor. They tell it from a position.
+/// The lowest bits of a short cursor, which distinguish it from a position.
 const SHORT_MARK: u64 = 0xa5b;
 const MARK_BITS: u32 = 12;
 /// The lowest bits of a position, which a short cursor leaves out.
@@ -55,7 +55,8 @@ pub(crate) fn scan(on: &Reading<'_>, args: Args<'_>) -> Outcome {
         (keys, if next == 0 { 0 } else { next >> FINE_BITS | SHORT_MARK })
     } else if on.is_replicated {
         // The reply to a request with an idempotency key is stored in the state. So all replicas
-        // must give the same reply, including those of the version with the other kind of cursors.
+        // must give the same reply, including those of version 0.1.0, whose cursors are whole
+        // positions.
         page(on, cursor, options.count, 0)?
     } else {
         page(on, undo_double(cursor), options.count, FINE_BITS)?

@@ -1,8 +1,8 @@
 //! SORT and SORT_RO: return the elements of a list, a set or a sorted set in another order, or the
 //! values of keys that are named after them.
 //!
-//! Which keys those are is known only when the elements are known. So the log never contains SORT.
-//! The leader does the sorting, in the same way as it tries out scripts, and the log contains the
+//! The names of those keys depend on the elements, so they are not known in advance. The log
+//! therefore never contains SORT: the leader sorts in a trial, as it does for scripts, and logs the
 //! resulting list ([`stored`]).
 
 mod order;

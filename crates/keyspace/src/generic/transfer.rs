@@ -11,8 +11,8 @@ use crate::store::event::Event;
 use crate::store::{Elements, Place};
 
 /// Puts `record` at `to`, with this command's revision, and removes it from `from`. The elements of
-/// a collection stay where they are: only the key's record moves. The last argument names the
-/// events of the two keys.
+/// a collection stay where they are: only the key's record moves. `left` and `came` are the
+/// keyspace events for `from` and `to`.
 fn transfer(
     on: &mut Applying<'_>,
     from: &Place<'_>,
@@ -72,7 +72,7 @@ pub(crate) fn move_key(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     Ok(Reply::Int(1))
 }
 
-/// The argument of COPY with the destination's key.
+/// The position of the destination key among the arguments of COPY.
 pub(crate) const COPY_DESTINATION: usize = 2;
 
 /// The options of COPY, after its keys.

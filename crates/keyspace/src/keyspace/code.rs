@@ -19,7 +19,7 @@ impl std::fmt::Debug for StoredCode<'_> {
 }
 
 impl Keyspace {
-    /// Its scripts and functions, also as a command of the entry under way has left them.
+    /// The stored scripts and functions, including changes made so far by the entry under way.
     pub fn code(&self) -> StoredCode<'_> {
         StoredCode(self.engine().resident())
     }

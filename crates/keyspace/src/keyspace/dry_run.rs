@@ -1,7 +1,8 @@
 //! A dry run: commands run on a scratch layer above the state, and the layer is thrown away.
 //!
-//! That shows what they read, write and answer. Scripts and memory checks want the writes, staging
-//! cuts them into pieces, and prefetching wants the records that were read from the disk.
+//! This shows what the commands would read, write and answer. Scripts and memory checks need the
+//! writes, staging cuts the writes into pieces, and prefetching needs the records that were read
+//! from the disk.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -15,12 +16,12 @@ use crate::keyspace::frozen::FetchedRecords;
 use crate::layout::revision::Moment;
 use crate::system::scripts;
 
-/// What a command of a trial came to.
+/// The outcome of one command of a trial.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Tried {
     /// Its reply.
     pub reply: Reply,
-    /// It has changed the state, and so belongs into the entry.
+    /// The command changed the state, so it must go into the entry.
     pub has_changed: bool,
 }
 
@@ -32,7 +33,7 @@ pub struct DryRun {
     fetched: Arc<Mutex<Fetched>>,
 }
 
-/// An empty engine, which takes the place of the real one while a dry run has that.
+/// An empty engine that replaces the real one while that is lent to a dry run.
 #[derive(Default)]
 pub(super) struct StandIn(Option<Box<dyn Engine>>);
 
@@ -43,8 +44,8 @@ impl std::fmt::Debug for StandIn {
 }
 
 impl DryRun {
-    /// Runs `work`, and throws its writes away. The records that it has read from the device are
-    /// for [`Keyspace::admit`] or [`Keyspace::hold`].
+    /// Runs `work`, and throws its writes away. Also returns the records that it read from the
+    /// disk, for [`Keyspace::admit`] or [`Keyspace::hold`].
     pub fn run<T>(self, work: impl FnOnce(&mut Keyspace) -> T) -> (T, FetchedRecords) {
         let Self { mut keyspace, fetched } = self;
         let result = work(&mut keyspace);
@@ -104,12 +105,12 @@ impl Keyspace {
         DryRun { keyspace: Self::of(self.store.over(Box::new(scratch))), fetched }
     }
 
-    /// Carries out a command of a script, within the entry that is tried out. Reads leave no trace;
-    /// `draw` gives each of them a chance of its own.
+    /// Runs a command of a script within the entry of a trial. Reads take no position in the entry,
+    /// so `draw` gives each of them its own random seed.
     ///
     /// # Errors
-    /// The engine failed, or is [`EngineError::Deferred`], also where `budget` is too small for a
-    /// read.
+    /// The engine failed, or returned [`EngineError::Deferred`], as it does when `budget` is too
+    /// small for a read.
     ///
     /// # Panics
     /// As [`Keyspace::apply`].

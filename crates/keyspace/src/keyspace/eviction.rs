@@ -1,4 +1,4 @@
-//! What the node reads of the settings of eviction, and how it keeps the table of uses.
+//! The node's access to the eviction settings, and to the table of key usage.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ impl Keyspace {
     }
 
     /// The arguments of EVICTION.SET for a leader that was started with `policy`; `None` if the
-    /// last leader had the same.
+    /// previous leader was started with the same policy.
     pub fn eviction_to_store(&self, policy: EvictionPolicy) -> Option<[&'static str; 4]> {
         let args = || [EvictionSettings::POLICY, policy.name(), CONFIGURED, policy.name()];
         (policy != self.store.system.eviction.configured).then(args)
@@ -40,7 +40,8 @@ impl Keyspace {
         self.store.system.eviction.usage.as_ref()
     }
 
-    /// Goes on with what `old` knew of uses, which this state from a snapshot replaces.
+    /// Takes over the usage table and the eviction count of `old`, when this state from a snapshot
+    /// replaces it.
     pub fn take_usage(&mut self, old: &Self) {
         let eviction = &mut self.store.system.eviction;
         eviction.usage.clone_from(&old.store.system.eviction.usage);
@@ -48,7 +49,8 @@ impl Keyspace {
         eviction.fit_usage();
     }
 
-    /// Puts `new` in the place of `old`, unless the policy has replaced that.
+    /// Replaces the usage table `old` with `new`, unless a change of policy has already replaced
+    /// it.
     pub fn replace_usage(&mut self, old: &Arc<Usage>, new: Usage) {
         if let Some(usage) =
             self.store.system.eviction.usage.as_mut().filter(|it| Arc::ptr_eq(it, old))

@@ -17,7 +17,7 @@ impl Keyspace {
         self.engine().background().is_some()
     }
 
-    /// True when `key` can be looked up without waiting for a device.
+    /// True if `key` can be looked up without waiting for the disk.
     pub fn knows(&self, db: u8, key: &[u8]) -> bool {
         db >= DATABASES || {
             let record = space::meta(self.store.system.databases.get().row(db).physical, key);
@@ -44,23 +44,25 @@ impl Keyspace {
         Record::decode(self.engine().resident().get(meta.as_slice()).ok()??).ok()
     }
 
-    /// What must be read from the device before these are known: see
+    /// The disk reads that bring `needs` into memory, as planned by
     /// [`quorate_engine::Background::fetch`].
     pub fn fetch(&mut self, needs: &[Prefetch]) -> Option<Fetch> {
         self.store.engine_mut().background_mut()?.fetch(needs)
     }
 
-    /// Adds the records behind `access`, as the databases lie now ([`Keyspace::placement`]).
+    /// Adds the records that `access` needs to `needs`. Their keys are valid only for the current
+    /// [`Keyspace::placement`].
     pub fn add_needs_of(&self, access: &Access<'_>, needs: &mut Vec<Prefetch>) {
         let before = needs.len();
         read_set::needs_of(access, self.store.system.databases.get(), needs);
-        // For this event, even a blind write reads the type of the old value.
+        // To publish `type_changed`, even a blind write must read the type of the old value.
         if self.store.tells(Class::TypeChanged) {
             needs.iter_mut().skip(before).for_each(|need| need.only_replaced = false);
         }
     }
 
-    /// Where the databases lie: until it changes (SWAPDB, FLUSHDB), a key is the same record's.
+    /// The physical id of each database. A key maps to the same record until SWAPDB or FLUSHDB
+    /// changes these.
     #[must_use]
     pub fn placement(&self) -> [u32; DATABASES as usize] {
         let databases = self.store.system.databases.get();
@@ -71,7 +73,8 @@ impl Keyspace {
         })
     }
 
-    /// Takes in what a frozen state was asked, and had to read.
+    /// Adds the hits and misses of reads on a frozen state, and offers the records that they
+    /// fetched to the engine's cache.
     pub fn admit(&mut self, fetched: FetchedRecords) {
         self.hits.set(self.hits.get() + fetched.hits);
         self.misses.set(self.misses.get() + fetched.misses);
@@ -80,11 +83,12 @@ impl Keyspace {
         }
     }
 
-    /// As [`Keyspace::admit`], for the next entry: until [`Keyspace::release`] it is known,
-    /// whatever the engine's caches let go of. False when it may be out of date by now.
+    /// Like [`Keyspace::admit`], but pins the records for the next entry: they stay in memory until
+    /// [`Keyspace::release`], even if the engine's caches drop them. Returns false if they may be
+    /// out of date by now.
     ///
     /// # Errors
-    /// It could not be read.
+    /// Reading the records from the disk failed.
     pub fn hold(&mut self, mut fetched: FetchedRecords) -> Result<bool, EngineError> {
         match fetched.records.take_failed() {
             Some(error) => Err(error),
@@ -96,7 +100,7 @@ impl Keyspace {
         }
     }
 
-    /// The entry is applied for which [`Keyspace::hold`] was meant.
+    /// Unpins the records of [`Keyspace::hold`]. Call this once their entry is applied.
     pub fn release(&mut self) {
         if let Some(background) = self.store.engine_mut().background_mut() {
             background.release();

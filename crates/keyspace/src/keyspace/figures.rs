@@ -12,7 +12,7 @@ pub struct Counters {
     pub hits: u64,
     /// Keys that reads did not find.
     pub misses: u64,
-    /// Keys removed because their time had come.
+    /// Keys that were removed because they had expired.
     pub expired: u64,
     /// Keys that were evicted.
     pub evicted: u64,
@@ -44,7 +44,7 @@ impl Keyspace {
         }
     }
 
-    /// Counts on from where `other` has come to, which took this one's place.
+    /// Continues the counters of `other`, when one of the two keyspaces stands in for the other.
     pub fn take_counts(&mut self, other: &Self) {
         self.hits.set(other.hits.get());
         self.misses.set(other.misses.get());
@@ -94,12 +94,12 @@ impl Keyspace {
         housekeep::due(&self.store, now_ms)
     }
 
-    /// The same, for a thread that must not wait for a device.
+    /// Like `housekeeping_due`, for a thread that must not wait for the disk.
     ///
     /// # Errors
     /// The engine failed, or only a [dry run](Keyspace::dry_run) on another thread can tell.
     pub fn try_housekeeping_due(&self, now_ms: u64) -> Result<bool, EngineError> {
-        // It searches indexes, and no cache keeps ranges.
+        // The check searches indexes, whose ranges no cache keeps, so it may have to read the disk.
         if self.may_be_cold() {
             return Err(Deferral::NotInMemory.into());
         }

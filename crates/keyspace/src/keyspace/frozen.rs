@@ -37,8 +37,8 @@ pub(crate) struct StateRead<'a> {
 }
 
 impl StateRead<'_> {
-    /// Answers a read command. `count` gets the numbers of found and missing keys if the answer is
-    /// used.
+    /// Answers a read command. Calls `count` with the hits and misses, unless the read must be
+    /// repeated at a later timestamp.
     pub(crate) fn read(
         &self,
         now_ms: u64,
@@ -237,7 +237,7 @@ impl Frozen {
         keys.into_iter().collect()
     }
 
-    /// Ends the reads; returns what the keyspace should know.
+    /// Ends the reads. Returns the fetched records, hits and misses, for the keyspace to admit.
     #[must_use]
     pub fn end(mut self) -> FetchedRecords {
         let records = self.view.take_fetched();

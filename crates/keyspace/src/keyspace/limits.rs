@@ -12,7 +12,7 @@ impl Keyspace {
         self.store.meter().spent()
     }
 
-    /// The same; counting begins again.
+    /// Returns the work counted so far, and resets the count.
     ///
     /// # Panics
     /// Within an entry.
@@ -21,7 +21,7 @@ impl Keyspace {
         self.store.meter().take()
     }
 
-    /// Counts work that is done for this state without reading it, as so many records.
+    /// Counts work that did not go through the engine, as the equivalent of `records` records.
     pub fn count_work(&self, records: u64) {
         self.store.meter().add(Spent { records, excess: 0 });
     }
@@ -32,9 +32,9 @@ impl Keyspace {
         self.store.meter().limit_work();
     }
 
-    /// For a trial: the same for commands with which it would hold more than `bytes`.
+    /// For a trial: from now on, a command is ended if the trial would hold more than `bytes`.
     pub fn limit_memory(&mut self, bytes: u64) {
-        // A result is gathered first, and then written.
+        // A result gets only half, because it is held twice: first gathered, then written.
         self.store.gathered_bytes_max = usize::try_from(bytes / 2).unwrap_or(usize::MAX);
         self.store.metered_mut().limit_memory(bytes);
     }
@@ -49,9 +49,9 @@ impl Keyspace {
         self.store.metered_mut().keep_reply(bytes)
     }
 
-    /// About how many bytes a trial has added to the data since it first got a limit of memory.
-    /// What it has replaced or removed is not subtracted. A result below `exact_from` is only an
-    /// upper bound, which is quicker to tell.
+    /// About how many bytes a trial has added to the data since its memory was first limited.
+    /// Replaced or removed data are not subtracted. A result below `exact_from` is only an upper
+    /// bound, which is cheaper to compute.
     pub fn growth(&self, exact_from: u64) -> u64 {
         self.store.metered().growth(exact_from)
     }

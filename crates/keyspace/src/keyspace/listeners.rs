@@ -6,7 +6,7 @@ use super::Keyspace;
 use crate::store::changes::Change;
 
 impl Keyspace {
-    /// Has the changes of `key` recorded, until [`Keyspace::unlisten`] is called as often.
+    /// Records the changes of `key` until each call has been matched by a [`Keyspace::unlisten`].
     pub fn listen(&mut self, db: u8, key: &[u8]) {
         self.store.changes.listen(db, key);
     }
@@ -21,7 +21,7 @@ impl Keyspace {
         self.store.changes.hears(key)
     }
 
-    /// Has the changes of all keys recorded, or ends that.
+    /// Starts or stops recording the changes of all keys.
     pub fn listen_to_all(&mut self, listens: bool) {
         self.store.changes.listen_to_all(listens);
     }
@@ -31,8 +31,8 @@ impl Keyspace {
         self.store.changes.hears_all()
     }
 
-    /// What was recorded since the last call, in the order of the log: the keyspace events that are
-    /// told, and at least the changes that somebody listens to.
+    /// The changes recorded since the last call, in log order. They include the enabled keyspace
+    /// events, and at least the changes that somebody listens to.
     #[inline]
     pub fn take_changes(&mut self) -> Vec<Change> {
         self.store.changes.take()

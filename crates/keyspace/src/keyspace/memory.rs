@@ -2,10 +2,10 @@
 
 use super::Keyspace;
 
-/// A result may always take this fraction of the limit of memory.
+/// A result may always take the memory limit divided by this.
 const SPARE_SHARE: u64 = 8;
-/// What the disk engine needs and does not report: for flushes and compactions, and for caches that
-/// are still to fill.
+/// Memory that the disk engine needs but does not report: for flushes and compactions, and for
+/// caches that have not filled yet.
 const UNCOUNTED_BYTES_ON_DISK: u64 = 128 * 1024 * 1024;
 
 /// The system's own records take at least this, and no flush frees them.
@@ -24,10 +24,11 @@ impl Keyspace {
         u64::try_from(part).unwrap_or(bytes)
     }
 
-    /// What the data take of the memory limit, and what of it is about to be freed.
+    /// The bytes that the data hold, and how many of those are about to be freed.
     fn held_and_waiting(&self) -> (u64, u64) {
         let stats = self.engine().stats();
-        // A member that keeps everything in memory must be able to apply what one on disk admits.
+        // On disk, count the size of the data instead of the cache: a member that keeps everything
+        // in memory must be able to apply whatever this one admits.
         let (held, freed) = if self.may_be_cold() {
             (stats.payload_bytes, 0)
         } else {
@@ -59,13 +60,14 @@ impl Keyspace {
         if self.may_be_cold() { u64::MAX } else { limit }
     }
 
-    /// How much memory is left below a node's `limit`. The limit leaves free memory above it, so a
-    /// little is always there.
+    /// How much memory is left below a node's `limit`. The result is never less than a fixed share
+    /// of the limit, because the machine has free memory above the limit.
     pub fn spare_bytes(&self, limit: u64) -> u64 {
         let spare = if self.may_be_cold() {
             let stats = self.engine().stats();
             let used = stats.memory_bytes.saturating_sub(stats.waiting_bytes);
-            // Caches leave gaps all over the heap, into which a large result does not fit.
+            // Only half counts: caches fragment the heap, and a large result does not fit into the
+            // gaps.
             limit.saturating_sub(used + UNCOUNTED_BYTES_ON_DISK) / 2
         } else {
             limit.saturating_sub(self.used_bytes())

@@ -18,8 +18,8 @@ use crate::store::usage::Usage;
 pub enum Read {
     /// The reply.
     Reply(Reply),
-    /// A key was met whose expiry lies between the applied timestamp and the time of the read. An
-    /// entry with a timestamp not below this must be applied first; then ask again.
+    /// The read met a key that expires between the applied timestamp and the time of the read.
+    /// Apply an entry with at least this timestamp, then read again.
     NeedsTimestamp(u64),
 }
 
@@ -28,8 +28,9 @@ impl Keyspace {
     /// read; a time before the applied timestamp counts as that timestamp.
     ///
     /// # Errors
-    /// The engine failed, or is [`EngineError::Deferred`], also where `budget` is too small for it:
-    /// then a [`Keyspace::freeze`] can answer, on a thread that may wait.
+    /// The engine failed, or returned [`EngineError::Deferred`], as it does when `budget` is too
+    /// small. A deferred read can be answered from a [`Keyspace::freeze`], on a thread that may
+    /// wait.
     ///
     /// # Panics
     /// Within an entry: what is half applied must not be seen.
@@ -44,8 +45,7 @@ impl Keyspace {
         self.state(budget).read(now_ms, db, spec, args, |met| self.count(met, db, spec, args))
     }
 
-    /// False for a read that looks at more than a little, or at what is not in memory, as far as
-    /// can be told now.
+    /// False if, in the current state, the read would visit many records or need the disk.
     ///
     /// # Panics
     /// Within an entry.
@@ -56,7 +56,7 @@ impl Keyspace {
         !matches!(read, Err(EngineError::Deferred(_)))
     }
 
-    /// As [`Keyspace::read`] at the applied timestamp, and counts as no read.
+    /// As [`Keyspace::read`] at the applied timestamp, but counts no hits, misses or uses of keys.
     pub(crate) fn read_quietly(
         &self,
         budget: &Budget,
@@ -67,7 +67,7 @@ impl Keyspace {
         self.state(budget).read(self.timestamp_ms(), db, spec, args, |_| ())
     }
 
-    /// As [`Keyspace::read_quietly`], for what no command tells.
+    /// As [`Keyspace::read_quietly`], but runs a closure, for facts that no command returns.
     pub(crate) fn look_quietly<T>(
         &self,
         budget: &Budget,
@@ -82,7 +82,7 @@ impl Keyspace {
         self.applied_state(budget)
     }
 
-    /// The state within the entry under way, for a look that no client gets to see.
+    /// The state within the entry under way, for internal reads whose results no client sees.
     pub(crate) fn state_within<'a>(&'a self, budget: &'a Budget) -> StateRead<'a> {
         let (timestamp_ms, seen) = (self.entry().moment.timestamp_ms, self.revision_within());
         StateRead { reader: self.engine(), timestamp_ms, seen, ..self.applied_state(budget) }
@@ -105,10 +105,9 @@ impl Keyspace {
         }
     }
 
-    /// Answers a read between two commands of the entry under way, from what the first of them has
-    /// left behind, and leaves no trace. Nobody but this replica may know of it: unlike
-    /// [`Keyspace::apply`] it takes no position, for the revisions behind it must be the same
-    /// everywhere.
+    /// Answers a read between two commands of the entry under way, without changing the state.
+    /// Other replicas may not run this read, so unlike [`Keyspace::apply`] it takes no position:
+    /// later commands must get the same revisions everywhere.
     ///
     /// # Errors
     /// The engine failed: the replica must stop.
@@ -119,8 +118,8 @@ impl Keyspace {
         self.look_again(&self.budget_of_an_entry(), db, spec, args, 0)
     }
 
-    /// As [`Keyspace::look`], with another chance for each `draw`, and no further than `budget`
-    /// allows.
+    /// As [`Keyspace::look`], but limited by `budget`, and with a different random seed for each
+    /// `draw`.
     pub(crate) fn look_again(
         &self,
         budget: &Budget,
@@ -152,8 +151,8 @@ impl Keyspace {
         }
     }
 
-    /// Answers a read from the state within the entry under way, which is that of the revision
-    /// `seen`.
+    /// Answers a read from the state within the entry under way. `seen` is the revision of that
+    /// state.
     pub(super) fn read_within(
         &self,
         budget: &Budget,

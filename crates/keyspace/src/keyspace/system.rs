@@ -4,10 +4,12 @@ use super::Keyspace;
 use crate::system::backups;
 use crate::versioned::alarms;
 
-/// From this limit on, the tables reach their fixed limits before their shares.
+/// From this memory limit on, the system's tables reach their fixed limits before their shares of
+/// the memory, so the exact limit does not matter.
 const AMPLE_BYTES: u64 = 2 << 30;
 impl Keyspace {
-    /// The argument for MEMORY.LIMIT, if the tables are not sized for a cluster with this limit.
+    /// The argument for MEMORY.LIMIT, or `None` if the system's tables are already sized for
+    /// `memory_limit`.
     pub fn limit_to_store(&self, memory_limit: u64) -> Option<u64> {
         let bytes = if memory_limit >= AMPLE_BYTES { u64::MAX } else { memory_limit };
         (bytes != self.store.system.memory_limit).then_some(bytes)

@@ -7,9 +7,9 @@ use super::Keyspace;
 use crate::layout::versioned_state::State;
 use crate::versioned::{lease, read_set};
 
-/// A recovered cluster skips this many revisions, and that many more for each second since the
-/// timestamp of its state. No cluster makes revisions faster, so a later restore of the same backup
-/// also begins above an earlier one.
+/// A recovered cluster skips `SKIPPED_MIN` revisions, plus `SKIPPED_PER_SECOND` for each second
+/// since the timestamp of its state. No cluster makes revisions faster, so a later restore of the
+/// same backup also begins above an earlier one.
 const SKIPPED_MIN: i64 = 1 << 30;
 const SKIPPED_PER_SECOND: i64 = 100_000;
 
@@ -26,7 +26,7 @@ pub struct VersionedFigures {
     pub leases: u64,
     /// The lease clock.
     pub lease_clock_ms: u64,
-    /// No lease ends before the lease clock shows this.
+    /// No lease ends before the lease clock reaches this time.
     pub first_deadline_ms: u64,
     /// About how much memory the stored history takes, or would take.
     pub history_bytes: u64,
@@ -54,12 +54,13 @@ impl Keyspace {
         }
     }
 
-    /// For the first entry of a cluster that is made of another one's state, at the time `now_ms`:
-    /// skips all revisions that the other one may have given, and compacts. Otherwise caches would
-    /// trust revisions that were lost. Unused versioned keys stay so, and can still be imported.
+    /// Call this in the first entry of a cluster that is recovered from another one's state at
+    /// `now_ms`. It skips all revisions that the old cluster may have issued, and compacts.
+    /// Otherwise caches would trust revisions that were lost. If versioned keys were never used,
+    /// nothing changes, so they can still be imported.
     ///
-    /// Leases start again: their last renewals may be lost, and their holders must find this
-    /// cluster first.
+    /// All leases are renewed, because their last renewals may be lost, and their holders need time
+    /// to find this cluster.
     ///
     /// # Errors
     /// The engine failed.

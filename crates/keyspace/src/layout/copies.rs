@@ -32,8 +32,8 @@ impl Copies {
         self.uncounted_reply(bytes)
     }
 
-    /// The same where a limit of memory must not refuse it, as in a write, or where it is counted
-    /// already.
+    /// Like `reply`, but not counted towards a memory limit. Use it where the reply must not be
+    /// refused, as in a write, or is counted already.
     pub(crate) fn uncounted_reply(&self, bytes: &[u8]) -> Reply {
         if bytes.len() <= COPY_BYTES_MAX {
             Reply::Bulk(self.copy(bytes))
@@ -52,7 +52,7 @@ impl Copies {
         self.element_bytes.update(|bytes| bytes.wrapping_add(ELEMENT_BYTES + len));
     }
 
-    /// The memory of all elements so far. It wraps around, so only differences mean something.
+    /// The memory of all elements so far. It wraps around, so only differences are meaningful.
     pub(crate) fn element_bytes(&self) -> usize {
         self.element_bytes.get()
     }
@@ -62,7 +62,7 @@ impl Copies {
         self.join(&[bytes])
     }
 
-    /// The same for `parts`, one after the other.
+    /// A copy of `parts`, concatenated.
     #[inline]
     pub(crate) fn join(&self, parts: &[&[u8]]) -> Bytes {
         let mut chunk = self.chunk.borrow_mut();

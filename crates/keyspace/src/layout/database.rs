@@ -19,8 +19,8 @@ pub(crate) struct Database {
     pub(crate) keys: u64,
     /// How many of them have an expiry.
     pub(crate) expiring: u64,
-    /// The revision at which it last changed as a whole (FLUSHDB, FLUSHALL, SWAPDB) while it had
-    /// keys. This belongs to the logical number, because a watch names that.
+    /// The revision at which the database last changed as a whole (FLUSHDB, FLUSHALL, SWAPDB) while
+    /// it had keys. It applies to the logical database, because that is what a watch names.
     pub(crate) changed: u64,
 }
 
@@ -29,7 +29,7 @@ pub(crate) struct Database {
 pub(crate) struct Databases {
     rows: [Database; ROWS],
     next_physical: u32,
-    /// Nothing expires, because an import follows a source that decides what does.
+    /// True while nothing may expire, because an import follows a source that decides what expires.
     pub(crate) holds_expiry: bool,
 }
 

@@ -5,8 +5,8 @@ use crate::layout::codec::Decoder;
 /// The state of housekeeping between entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Housekeeping {
-    /// Tombstones below this revision may be gone. So a watch of an absent key from before it
-    /// aborts.
+    /// Tombstones up to this revision may be gone. So a transaction aborts if it watched an absent
+    /// key at an earlier revision.
     pub(crate) floor: u64,
     /// The next floor, and the timestamp at which it was taken.
     pub(crate) checkpoint: u64,

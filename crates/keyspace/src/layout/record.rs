@@ -4,11 +4,12 @@
 //! [type u8][flags u8][revision u64][expire ms u64, only if flagged][fields expire ms u64, only if flagged][payload]
 //! ```
 //!
-//! A long string without an expiry may have zeros in its place, see [`Head::keeps_expiry_space`].
+//! A long string without an expiry may have zeros in the expiry field, so that it need not move
+//! when it gets one ([`Head::keeps_expiry_space`]).
 //!
-//! The payload of a string is its value. The payload of a small collection has all its elements.
-//! That of a large one, which has a flag, contains the object id (u64) of the elements, which have
-//! records of their own.
+//! The payload of a string is its value. The payload of a small collection has all its elements. A
+//! large collection is flagged, and its elements have records of their own; its payload contains
+//! their object id (u64).
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -25,9 +26,9 @@ use crate::layout::space::damaged;
 const EXPIRES: u8 = 1;
 /// Flag: the elements are records of their own.
 const SPREAD: u8 = 1 << 3;
-/// Flag: the time at which the first field of a hash expires follows.
+/// Flag: the head includes the time at which the first field of a hash expires.
 const FIELDS_EXPIRE: u8 = 1 << 4;
-/// Flag: there is no expiry, and zeros are in its place.
+/// Flag: there is no expiry, but its field is present and holds zeros.
 const EXPIRY_SPACE: u8 = 1 << 5;
 /// The position of the encoding among the flags.
 const ENCODING_SHIFT: u32 = 1;
@@ -63,7 +64,8 @@ pub(crate) struct Head {
     pub(crate) revision: u64,
     /// When it expires, in Unix milliseconds.
     pub(crate) expire_ms: Option<u64>,
-    /// Without an expiry, its place stays. So a long string need not move to get or lose one.
+    /// The expiry field is kept even when unused, so a long string need not move to get or lose an
+    /// expiry.
     pub(crate) keeps_expiry_space: bool,
     /// Whether its elements are records of their own.
     pub(crate) is_spread: bool,
@@ -180,19 +182,19 @@ pub(crate) struct Brief {
 }
 
 impl Brief {
-    /// A record to which nothing else belongs: without an expiry and without records for elements.
+    /// The brief of a record that has neither an expiry nor records for elements.
     pub(crate) const PLAIN: Self = Self { expire_ms: None, object: None, fields_expire_ms: None };
 
     fn of(head: &Head, object: Option<u64>) -> Self {
         Self { expire_ms: head.expire_ms, object, fields_expire_ms: head.fields_expire_ms }
     }
 
-    /// A record with this head and without records for elements.
+    /// The brief of a record with this head and without records for elements.
     pub(crate) fn of_whole(head: Head) -> Self {
         Self::of(&head, None)
     }
 
-    /// That of a record with this head and payload.
+    /// The brief of a record with this head and payload.
     #[inline]
     pub(crate) fn of_parts(head: &Head, payload: &[u8]) -> Self {
         Self::of(head, head.is_spread.then(|| Decoder::new(payload).u64()).flatten())
@@ -298,8 +300,8 @@ impl<'a> Record<'a> {
         self.brief.expired_at(now_ms)
     }
 
-    /// The type's own data. This copies a long string that a trial has changed, which
-    /// [`Record::payload_len`] and [`Record::part`] don't.
+    /// The type's own data. For a long string that a trial has changed, this makes a full copy;
+    /// [`Record::payload_len`] and [`Record::part`] avoid that.
     pub(crate) fn payload(&self) -> &[u8] {
         self.bytes.get(self.payload_at..).unwrap_or_default()
     }

@@ -9,7 +9,7 @@ use quorate_api::{ErrorCode, Reply};
 
 use crate::layout::codec::{Decoder, put_slice};
 
-/// The numbers; never changed and never used again.
+/// The tags of the kinds of replies. They are stored, so never change or reuse one.
 const OK: u8 = 1;
 const SIMPLE: u8 = 2;
 const ERROR: u8 = 3;
@@ -106,7 +106,7 @@ fn put_items(
     true
 }
 
-/// The reply in `bytes`; it must be all of them. `None` if [`encode`] can't have written them.
+/// Decodes a reply that fills all of `bytes`. `None` if [`encode`] can't have written them.
 pub fn decode(bytes: &[u8]) -> Option<Reply> {
     let mut decoder = Decoder::new(bytes);
     let reply = decode_nested(&mut decoder, LEVELS_MAX)?;
@@ -152,7 +152,7 @@ fn decode_nested(decoder: &mut Decoder<'_>, nesting: usize) -> Option<Reply> {
 }
 
 fn items(decoder: &mut Decoder<'_>, each: u64, nesting: usize) -> Option<Vec<Reply>> {
-    // No memory is reserved for a count that was read: each element must really be there.
+    // The count is not trusted, so no memory is reserved for it: each element must really be there.
     let count = u64::from(decoder.u32()?) * each;
     (0..count).map(|_| decode_nested(decoder, nesting)).collect()
 }

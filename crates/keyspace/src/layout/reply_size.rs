@@ -14,8 +14,9 @@ pub fn bytes_of(reply: &Reply) -> usize {
     }
 }
 
-/// The reply of a transaction. What exceeds the most that a client can get is dropped at once: many
-/// reads of one large key would otherwise fill the memory of every replica, at each restart again.
+/// Collects the replies of a transaction. Once they exceed what a client can receive, further
+/// replies with data become errors. Otherwise many reads of one large key would fill the memory of
+/// every replica, and do so again at each restart.
 pub fn transaction_reply<E>(replies: impl Iterator<Item = Result<Reply, E>>) -> Result<Reply, E> {
     let mut kept_bytes = 0;
     let mut bounded = |reply: Reply| {

@@ -27,12 +27,12 @@ pub(crate) const SLOT: u8 = 0x04;
 /// The keys with an expiry by time.
 pub(crate) const EXPIRY: u8 = 0x05;
 
-/// The hashes with fields that expire, by the time of the first.
+/// The hashes with expiring fields, by their earliest deadline.
 pub(crate) const FIELDS: u8 = 0x06;
 
 /// Versioned keys as they are now.
 pub(crate) const PRESENT: u8 = 0x07;
-/// What revisions have replaced, by key.
+/// Earlier versions of versioned keys, by key.
 pub(crate) const PAST: u8 = 0x08;
 /// The changes of versioned keys, by revision.
 pub(crate) const CHANGES: u8 = 0x09;
@@ -84,8 +84,8 @@ impl KeyBuf {
         self
     }
 
-    /// Makes this the same as [`meta`], in place. Moving a key that was just written makes the
-    /// processor wait for its stores.
+    /// Builds the key of [`meta`] in place, because moving a key that was just written stalls the
+    /// processor until its stores complete.
     #[inline]
     pub(crate) fn set_meta(&mut self, physical: u32, key: &[u8]) {
         self.len = 0;

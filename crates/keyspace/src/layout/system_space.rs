@@ -127,8 +127,8 @@ pub(crate) fn orphan_key(object: u64) -> KeyBuf {
     key
 }
 
-/// The object id in an orphan's key, and how the keys of the elements go on that wait: with nothing
-/// where all do.
+/// Splits an orphan's key into the object id and the key prefix of the elements that wait for
+/// clearing. The prefix is empty if all elements do.
 pub(crate) fn parts_of_orphan_key(key: &[u8]) -> Result<(u64, &[u8]), EngineError> {
     let mut decoder = Decoder::new(key);
     let object = decoder.u16().and_then(|_| decoder.u64());
@@ -140,14 +140,14 @@ pub(crate) fn staged_prefix() -> KeyBuf {
     kind(STAGED)
 }
 
-/// Key of one of them.
+/// Key of a collection that is being staged.
 pub(crate) fn staged_key(object: u64) -> KeyBuf {
     let mut key = kind(STAGED);
     key.push(&object.to_be_bytes());
     key
 }
 
-/// The object id in that key.
+/// The object id in the key of a staged collection.
 pub(crate) fn object_of_staged_key(key: &[u8]) -> Result<u64, EngineError> {
     let mut decoder = Decoder::new(key);
     decoder.u16().and_then(|_| decoder.u64()).ok_or_else(|| damaged("key of a staged object"))
@@ -214,7 +214,7 @@ pub(crate) fn key_events_key() -> KeyBuf {
     kind(KEY_EVENTS)
 }
 
-/// Key of what is known of all scripts.
+/// Key of the counts of stored scripts.
 pub(crate) fn scripts_key() -> KeyBuf {
     kind(SCRIPTS)
 }

@@ -17,7 +17,7 @@ pub(crate) struct State {
     pub(crate) history_bytes: i64,
     pub(crate) leases: i64,
     pub(crate) clock_ms: i64,
-    /// No lease ends before this. So most steps of the clock read nothing.
+    /// No lease ends before this time, so most steps of the lease clock need not read any lease.
     pub(crate) first_deadline_ms: i64,
     /// The revision of the last import, or 0.
     pub(crate) import: i64,

@@ -39,7 +39,7 @@ pub fn blocked_on(spec: &Spec, args: Args<'_>) -> Option<BlockedOn> {
 
 /// The positions of the keys for which a command waits.
 pub fn awaited_keys(spec: &Spec, args: Args<'_>) -> impl Iterator<Item = usize> + use<> {
-    // What is moved comes from the first one.
+    // A move waits only for its source, which is the first key.
     let most = if matches!(spec.id, Id::Blmove | Id::Brpoplpush) { 1 } else { usize::MAX };
     spec.key_positions(args).take(most)
 }
@@ -55,7 +55,7 @@ pub struct Push {
 }
 
 impl Push {
-    /// True if these are the elements that a command waits for.
+    /// True if the pushed elements are of the `kind` that a blocked command waits for.
     pub fn supplies(&self, kind: &AwaitedKind) -> bool {
         self.family
             == match kind {
@@ -66,12 +66,13 @@ impl Push {
     }
 }
 
-/// True for a write that may bring what a blocked command waits for, at one of its keys or, if it
-/// names none, anywhere.
+/// True for a write that may supply a blocked command: at one of the write's keys, or at any key if
+/// the write names none.
 #[inline]
 pub fn may_supply(spec: &Spec) -> bool {
     use Family as F;
-    // No wildcard: a later pop would overtake the clients that a forgotten family serves.
+    // No wildcard, so that each new family must be classified. If one were missed, a later pop
+    // would overtake the blocked clients that it supplies.
     match spec.family {
         F::List | F::SortedSet | F::Geo => spec.flags.has(Flags::DENYOOM | Flags::DRAINS),
         F::Stream => spec.flags.has(Flags::DENYOOM),
@@ -90,8 +91,8 @@ fn may_push(command: Id) -> bool {
     moves || matches!(command, Id::Lpush | Id::Rpush | Id::Zadd | Id::Zincrby | Id::Xadd)
 }
 
-/// The elements that a command brings for blocked clients, as far as its arguments tell. With
-/// others, such as RENAME, only applying them tells.
+/// The elements that a command adds for blocked clients, if its arguments show that. For other
+/// commands, such as RENAME, it is known only after they are applied.
 pub fn push_of(spec: &Spec, args: Args<'_>) -> Option<Push> {
     if !may_push(spec.id) || !spec.arity_fits(args.len()) {
         return None;
@@ -115,9 +116,9 @@ pub fn push_of(spec: &Spec, args: Args<'_>) -> Option<Push> {
     Some(Push { at, count: count as u64, family: spec.family })
 }
 
-/// True if a [push](push_of) leaves all its elements in a key that had none, unless that has
-/// another type. A move may find its source empty, and other commands may be refused for their
-/// arguments.
+/// True if a [push](push_of) to an empty key is certain to add all its elements, unless the key has
+/// another type. A move is not certain, because its source may be empty, and other commands may be
+/// refused for their arguments.
 pub fn is_sure_push(spec: &Spec, args: Args<'_>) -> bool {
     match spec.id {
         _ if !spec.arity_fits(args.len()) => false,
@@ -134,8 +135,8 @@ impl Keyspace {
         command::spec(Id::Blpop).format <= self.format()
     }
 
-    /// True if a command that waits has got this `reply` only because one of its keys has another
-    /// type, while none has an element for it. Then it goes on waiting, as in Redis.
+    /// True if `reply` to a blocked command is WRONGTYPE, and none of its keys has an element for
+    /// it. The command then keeps waiting, as in Redis.
     ///
     /// # Errors
     /// As [`Keyspace::look`].
@@ -164,10 +165,11 @@ impl Keyspace {
         Ok(true)
     }
 
-    /// When the pending entry of `group` that has been idle for longest was delivered.
+    /// The delivery time of the longest-idle pending entry of `group`.
     ///
     /// # Errors
-    /// [`EngineError::Deferred`] if there are too many to look at, or only a device can tell.
+    /// [`EngineError::Deferred`] if there are too many entries to examine, or they are only on the
+    /// disk.
     ///
     /// # Panics
     /// Within an entry.
@@ -182,8 +184,8 @@ impl Keyspace {
         self.look_quietly(&Budget::of_one(RECORDS_MAX), db, first)
     }
 
-    /// How many elements of this `kind` there are at `key`, `most` at most, as far as can be told
-    /// without a device; 1 where only that can tell.
+    /// How many elements of this `kind` there are at `key`, up to `most`. Returns 1 if finding out
+    /// would need the disk.
     ///
     /// # Panics
     /// Within an entry.
@@ -212,7 +214,7 @@ fn supply(state: &StateRead<'_>, (db, key): (u8, &[u8]), kind: &AwaitedKind, mos
     let args = OwnedArgs::new([counts.name.as_bytes(), key]);
     match state.read(state.timestamp_ms, db, counts, args.as_args(), |_| ()) {
         Ok(Read::Reply(Reply::Int(count))) => u64::try_from(count).unwrap_or_default().min(most),
-        // Of another type, or about to expire.
+        // The key has another type, or is about to expire.
         Ok(_) => 0,
         Err(_) => 1,
     }

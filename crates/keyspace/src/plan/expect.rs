@@ -18,7 +18,8 @@ use crate::types::{random, sorted_set};
 /// A command with its database.
 pub type Upcoming<'a> = (u8, &'static Spec, Args<'a>);
 
-/// The records of a smaller collection that is in frequent use stay in the processor's cache.
+/// Collections with fewer elements get no hints: if they are used often, their records stay in the
+/// processor's cache anyway.
 const ELEMENTS_MIN: u64 = 8192;
 
 impl Keyspace {
@@ -58,7 +59,7 @@ impl Keyspace {
             }
         }
         hint.give();
-        // While keys come and go, most commands change the slot index, too.
+        // If many keys were created or removed lately, most writes will change the slot index, too.
         if self.store.take_index_changes() >= EXPECTED_MAX / 4 {
             for &(db, spec, args) in commands.iter().filter(|(_, spec, _)| !spec.is_read()) {
                 if let Some(key) = spec.key_positions(args).next().map(|at| args.at(at)) {
@@ -68,7 +69,8 @@ impl Keyspace {
             }
             hint.give();
         }
-        // One sample decides, so that small collections do not pay for another lookup each.
+        // Only the first collection is checked, so that small collections do not each cost an extra
+        // lookup.
         if first_with_element.is_some_and(|(db, key)| self.large(db, key).is_some()) {
             self.expect_elements(commands, &mut hint);
         }
@@ -108,7 +110,7 @@ impl Keyspace {
         }
         hint.give();
         for (set, member, id, args) in moving.iter().flatten() {
-            // The command itself will meet an error again, and report it.
+            // Errors are ignored here: the command will meet the same one, and report it.
             let Ok(old) = self.engine().resident().get(set.key(member).as_slice()) else {
                 continue;
             };

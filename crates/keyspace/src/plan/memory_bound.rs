@@ -19,22 +19,24 @@ const ELEMENT_BYTES: u64 = 256;
 /// The most that the replies of a transaction can take: see
 /// [`crate::layout::reply_size::transaction_reply`].
 const REPLIES_BYTES_MAX: u64 = 2 * OUTPUT_BYTES_MAX as u64;
-/// The bound of a command of which nothing can be told.
+/// The bound of a command whose memory can't be estimated.
 const UNKNOWN: u64 = u64::MAX;
-/// The loop looks at the keys, and has no pause within one command.
+/// The most keys of one command whose sizes are looked up, because the loop can't pause within a
+/// command.
 const KEYS_MAX: usize = 8 * 1024;
 
 /// What is known of the state that a command will find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sizes {
-    /// Its keys are as large as they are now, and commands before it add at most so many bytes.
+    /// The command's keys have their current sizes, plus at most this many bytes from earlier
+    /// commands.
     GrownBy(u64),
-    /// A command before it may give its keys other values.
+    /// An earlier command may replace the values of the command's keys.
     Unknown,
 }
 
 impl Sizes {
-    /// What can be known in time for this command.
+    /// `Unknown` if the command has too many keys to look up on the loop; otherwise `self`.
     fn of(self, spec: &Spec, args: Args<'_>) -> Self {
         let has_many = args.len() > KEYS_MAX && spec.key_positions(args).nth(KEYS_MAX).is_some();
         if has_many { Self::Unknown } else { self }
@@ -55,7 +57,8 @@ fn elements_asked(spec: &Spec, args: Args<'_>) -> Option<u64> {
     }
 }
 
-/// The length that a write gives its string at least, if that is not that of an argument.
+/// The length to which an offset in a write's arguments extends its string; `None` if the write has
+/// no offset.
 fn length_asked(id: Id, args: Args<'_>) -> Option<u64> {
     let end_of_field = |offset: &[u8]| match offset.strip_prefix(b"#") {
         Some(nth) => number::parse_u64(nth).map(|nth| nth.saturating_add(1).saturating_mul(8)),
@@ -74,8 +77,8 @@ fn length_asked(id: Id, args: Args<'_>) -> Option<u64> {
 }
 
 impl Keyspace {
-    /// How many elements the collection at `key` has that are records of their own; 0 where only a
-    /// device can tell.
+    /// How many elements of the collection at `key` have records of their own; 0 if its record is
+    /// not in memory.
     pub(crate) fn elements_in_records(&self, db: u8, key: &[u8]) -> u64 {
         self.record_in_memory(db, key).map_or(0, |record| record.elements_in_records())
     }
@@ -109,7 +112,8 @@ impl Keyspace {
                 0
             }
             _ => {
-                // Looking at the keys would take longer than applying such a command.
+                // Up to this many elements, looking up the keys would take longer than applying the
+                // command.
                 const FEW: u64 = 16;
                 let asked = elements_asked(spec, args).unwrap_or(UNKNOWN);
                 let size = |at| match self.record_in_memory(db, args.at(at)) {
@@ -154,8 +158,8 @@ impl Keyspace {
         values.saturating_mul(VALUE_BYTES_MAX as u64)
     }
 
-    /// The most that a command makes of its sources. A large collection does not tell how long its
-    /// elements are.
+    /// The most memory for the result that a command builds from its source keys. It is unknown for
+    /// a large collection, whose record does not say how long the elements are.
     fn copied(&self, db: u8, spec: &Spec, args: Args<'_>, sizes: Sizes) -> u64 {
         // A small collection may become a large one, and a short string a dense HyperLogLog.
         const SMALL_BYTES: u64 = 32 * 1024;
@@ -173,7 +177,7 @@ impl Keyspace {
     #[must_use]
     pub fn extension(&self, db: u8, spec: &Spec, args: Args<'_>, sizes: Sizes) -> u64 {
         let Some(asked) = length_asked(spec.id, args) else { return 0 };
-        // A longer one is an error.
+        // The command will fail for such a length, so it takes no memory.
         if asked > VALUE_BYTES_MAX as u64 + 9 {
             return 0;
         }

@@ -1,7 +1,7 @@
 //! XREAD or VKV.CHANGES with BLOCK, as a read that its node repeats until it finds something.
 //!
-//! In XREAD, `$` means the last entry at the time of the call. So the last IDs are read first, and
-//! replace it.
+//! In XREAD, `$` means the last entry at the time of the call. So the last ID of each such stream
+//! is read first, and replaces the `$`.
 
 use bytes::Bytes;
 use quorate_api::{Args, Call, CommandId, Consistency, OwnedArgs, OwnedCall, Reply, command};
@@ -20,7 +20,7 @@ const BEFORE_ALL: &[u8] = b"0-0";
 /// A blocking command that only reads.
 #[derive(Debug)]
 pub struct RepeatedRead {
-    /// The same read, which answers at once.
+    /// The read without BLOCK, so that it answers at once.
     pub call: OwnedCall,
     /// How long it is repeated.
     pub patience: Patience,
@@ -43,7 +43,7 @@ impl RepeatedRead {
         Some(Self { call, patience, changes })
     }
 
-    /// The keys whose changes call for another read.
+    /// The keys whose changes trigger another read.
     pub fn keys(&self) -> Vec<DbKey> {
         let Call { spec, db, args, .. } = self.call.as_call();
         let keys = spec.key_positions(args).map(|at| (db, args.at(at)));
@@ -51,7 +51,8 @@ impl RepeatedRead {
         keys.map(|(db, key)| (db, key.into())).collect()
     }
 
-    /// True if `reply` has found nothing. The next read then goes on where this one has ended.
+    /// True if `reply` is empty, so the read must be repeated. The next read continues where this
+    /// one ended.
     pub fn goes_on(&mut self, reply: &Reply) -> bool {
         let Some(changes) = &mut self.changes else { return matches!(reply, Reply::NilArray) };
         let goes_on = changes.pass(reply);
@@ -59,17 +60,17 @@ impl RepeatedRead {
         goes_on
     }
 
-    /// True if the next read need not wait for a change, because the last one has left some.
+    /// True if the last read left changes unread, so the next one need not wait.
     pub fn is_behind(&self) -> bool {
         self.changes.as_ref().is_some_and(AwaitedChanges::is_behind)
     }
 
-    /// The answer when its time is over.
+    /// The reply when the wait times out.
     pub fn nothing(&self) -> Reply {
         self.changes.as_ref().map_or(Reply::NilArray, AwaitedChanges::nothing)
     }
 
-    /// The reads that must come first, as one transaction. Mostly there are none.
+    /// The reads that resolve each `$`, to be run first as one transaction. Usually there are none.
     pub fn questions(&self) -> Vec<OwnedCall> {
         let call = self.call.as_call();
         let wanted = ids(&call).into_iter().filter(|(at, _)| call.args.at(*at) == LAST);
@@ -79,7 +80,7 @@ impl RepeatedRead {
     /// Takes the replies to [`RepeatedRead::questions`].
     ///
     /// # Errors
-    /// A reply that has no ID. It is the answer of the command.
+    /// A reply without an ID, which becomes the reply to the command.
     pub fn resolve(&mut self, replies: Vec<Reply>) -> Result<(), Reply> {
         let found = replies.into_iter().map(|reply| last_id(&reply).ok_or(reply));
         let mut found = found.collect::<Result<Vec<_>, _>>()?.into_iter();
@@ -94,7 +95,7 @@ impl RepeatedRead {
 }
 
 /// The same XREAD without BLOCK. Blocking reads are refused when too many wait, but this one is
-/// counted already and must not be refused.
+/// already counted as waiting, so its repeats must not be refused.
 fn without_patience(args: Args<'_>) -> OwnedArgs {
     let (mut kept, mut all) = (Vec::with_capacity(args.len()), args.iter_from(0));
     while let Some(arg) = all.next() {

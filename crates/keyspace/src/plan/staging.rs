@@ -24,10 +24,9 @@ use crate::system::staging;
 use crate::types::gathered::too_large;
 use crate::types::sorted_set;
 
-/// A command with more arguments is not staged: its sources are checked before each piece.
+/// A command with more arguments is not staged, because its sources are checked before each piece.
 const ARGS_MAX: usize = 1024;
-/// The memory that a long entry takes for a short element of its result, while it computes it and
-/// in the engine.
+/// The memory per short element of a result that is not staged, for both computing and storing it.
 const ELEMENT_BYTES: u64 = 160;
 
 /// What [`Keyspace::planner`] has found.
@@ -35,7 +34,7 @@ const ELEMENT_BYTES: u64 = 160;
 pub enum Planned {
     /// The command can be staged.
     Plan(Box<Plan>),
-    /// It must be executed as it is, or the work was cancelled.
+    /// The command must be executed without staging, or planning was cancelled.
     AsItIs,
     /// It would fail or change nothing, so executing it as it is takes no memory.
     StoresNothing,
@@ -54,7 +53,7 @@ pub struct Plan {
     pub reply: Reply,
 }
 
-/// The keys that a command which can be staged only reads.
+/// The source keys of a command that can be staged: all its keys except the destination.
 fn sources<'a>(spec: &Spec, args: Args<'a>) -> impl Iterator<Item = &'a [u8]> {
     let destination = destination_at(spec);
     spec.key_positions(args).filter(move |at| *at != destination).map(move |at| args.at(at))
@@ -82,8 +81,8 @@ impl Keyspace {
         }
     }
 
-    /// What must be read from the device to know [`Keyspace::staged_elements`]. Nothing for sources
-    /// of which memory knows that they are absent or small.
+    /// The disk reads that [`Keyspace::staged_elements`] needs. Sources that are already known to
+    /// be absent or small need none.
     pub fn fetch_sources(&mut self, db: u8, spec: &Spec, args: Args<'_>) -> Option<Fetch> {
         use Id::{Copy, Sdiffstore, Sinterstore, Sunionstore};
         use Id::{Zdiffstore, Zinterstore, Zrangestore, Zunionstore};
@@ -94,7 +93,8 @@ impl Keyspace {
         }
         let physical = self.store.system.databases.get().row(db).physical;
         let record = |key| space::meta(physical, key).as_slice().to_vec();
-        // A record that a write could replace without reading it has no records of elements.
+        // `only_replaced` skips records that are marked plain. They have no records of elements, so
+        // their sizes do not matter.
         let need = |key| Prefetch { key: record(key), only_replaced: true };
         self.fetch(&sources(spec, args).map(need).collect::<Vec<_>>())
     }
@@ -113,8 +113,8 @@ impl Keyspace {
             .then(too_large)
     }
 
-    /// True if a source of the command is known to be written after `revision`. This only saves
-    /// work: STAGE.PUBLISH decides.
+    /// True if a source of the command is known to have been written after `revision`. This check
+    /// only saves work: STAGE.PUBLISH checks the sources again.
     #[must_use]
     pub fn has_newer_source(&self, db: u8, spec: &Spec, args: Args<'_>, revision: u64) -> bool {
         let mut records = sources(spec, args).filter_map(|key| self.record_in_memory(db, key));
@@ -135,7 +135,8 @@ impl Keyspace {
         cancelled: Arc<AtomicBool>,
     ) -> impl FnOnce() -> Result<Planned, EngineError> + Send + use<> {
         let bytes_max = usize::try_from(bytes_max).unwrap_or(usize::MAX);
-        // A member of a sorted set takes about twice as much in the pieces.
+        // Gathering gets a third, because a member of a sorted set takes about twice as much in the
+        // pieces.
         let gathered_bytes_max = if spec.id == Id::Copy { 0 } else { bytes_max / 3 };
         let cutter = Arc::new(Mutex::new(Cutter::new(object, bytes_max - gathered_bytes_max)));
         let pieces = into_pieces(tried_object(self), Arc::clone(&cutter));
@@ -144,7 +145,8 @@ impl Keyspace {
         move || {
             let (planned, _) = dry_run.run(|keyspace| {
                 keyspace.store.gathered_bytes_max = gathered_bytes_max;
-                // STAGE.PUBLISH counts as the use of the keys.
+                // Record no key usage here, because STAGE.PUBLISH will count as the use of the
+                // keys.
                 keyspace.store.system.eviction.usage = None;
                 plan(keyspace, &cutter, object, (db, spec, args.as_args()))
             });
@@ -164,7 +166,7 @@ fn tried_object(keyspace: &Keyspace) -> u64 {
     revision(keyspace.applied() + 1, 0)
 }
 
-/// Hands the elements of `object` to `cutter`, without the part of their keys that names it.
+/// Diverts the elements of `object` to `cutter`, with the object's prefix cut off their keys.
 fn into_pieces(object: u64, cutter: Arc<Mutex<Cutter>>) -> Diversion {
     let all = space::sub(object, b"");
     let head = all.as_slice().len();
@@ -188,7 +190,7 @@ fn plan(
         Some(Err(_)) => return Ok(Planned::StoresNothing),
     };
     let timestamp_ms = keyspace.timestamp_ms();
-    // Order matters: the destination may be one of the sources.
+    // Read the versions before the command runs, because the destination may be one of the sources.
     let versions = staging::versions(&keyspace.store, db, timestamp_ms, sources(spec, args))?;
     let Some(versions) = versions else { return Ok(Planned::AsItIs) };
     keyspace.begin(Moment { index: keyspace.applied() + 1, timestamp_ms, seed: 0 });

@@ -20,10 +20,11 @@ use crate::store::chance::Chance;
 use crate::store::eviction::Eviction;
 use crate::store::usage::KeyHash;
 
-/// The most keys of one choice, and the most bytes of their names: they make one short entry.
+/// The most keys evicted at once, and the most bytes of their names, so that they fit one short
+/// entry.
 const VICTIMS_MAX: u64 = 4096;
 const NAMES_BYTES_MAX: usize = 512 * 1024;
-/// A sample has `maxmemory-samples` keys for each one that is needed, and at least so many.
+/// The smallest sample. Otherwise a sample has `maxmemory-samples` keys for each victim needed.
 const SAMPLES_MIN: u64 = 128;
 /// A sample ends when the records that were read for it have this size.
 const SAMPLE_BYTES_MAX: usize = 64 << 20;
@@ -38,7 +39,8 @@ pub struct Victims {
 }
 
 impl Frozen {
-    /// Keys that take about `bytes` of the `all_bytes` of the data, or as many as one entry evicts.
+    /// Chooses keys that free about `bytes`, but no more keys than one entry evicts. `all_bytes` is
+    /// the size of all data.
     ///
     /// # Errors
     /// The engine failed.
@@ -64,7 +66,8 @@ struct Sample<'a, 'r> {
     on: &'a Reading<'r>,
     eviction: &'a Eviction,
     chance: Chance,
-    /// Each behind its coldness and a random number for ties. A key may have been drawn twice.
+    /// Coldness, a random tie-breaker, database and name of each key. A key may have been drawn
+    /// twice.
     ranked: Vec<(Reverse<u64>, u64, u8, Vec<u8>)>,
     bytes: usize,
 }
@@ -82,11 +85,13 @@ impl<'r> Sample<'_, 'r> {
             }
             self.add(db, key)?;
         }
-        // The keys may be smaller than others, but the warmer part of the sample stays.
+        // Only the coldest part of the sample may go, even if its keys are too small to free
+        // enough.
         Ok(self.ranked.len().div_ceil(if compares { samples as usize } else { 1 }))
     }
 
-    /// Keys among which about `count` may be evicted.
+    /// Draws keys at random, or by deadline for `volatile-ttl`, so that about `count` of them are
+    /// evictable.
     fn draw(&mut self, count: u64) -> Result<Drawn, EngineError> {
         let policy = self.eviction.settings.policy;
         if policy == EvictionPolicy::VolatileTtl {
@@ -128,7 +133,7 @@ impl<'r> Sample<'_, 'r> {
         Ok(())
     }
 
-    /// Its coldest keys: `most` of them, or enough to free `bytes`.
+    /// The coldest keys of the sample: enough to free `bytes`, but no more than `most`.
     fn coldest(mut self, most: usize, bytes: u64) -> Result<Victims, EngineError> {
         let mut ranked = std::mem::take(&mut self.ranked);
         ranked.sort_unstable();

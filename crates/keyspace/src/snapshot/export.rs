@@ -95,8 +95,8 @@ pub fn export(
     })
 }
 
-/// The stream of [`export()`] on request, for readers that may be slow. Between two parts, it keeps
-/// only the view.
+/// Produces the stream of [`export()`] one part at a time, for readers that may be slow. Between
+/// two parts, it keeps only the view.
 pub struct Export {
     view: Box<dyn View>,
     from: Vec<u8>,

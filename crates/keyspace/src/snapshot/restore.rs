@@ -7,7 +7,7 @@ use crate::keyspace::Keyspace;
 
 /// Bytes that are put into one batch of the engine.
 const BATCH_BYTES: usize = 4 * 1024 * 1024;
-/// Small steps of reclaiming at a time.
+/// The budget for each call of the engine's `maintain`, in small steps of reclaiming memory.
 const MAINTAINED: usize = 100_000;
 
 /// A restore under way: fed with the stream in pieces of any size, ends as a [`Keyspace`].
@@ -29,8 +29,8 @@ impl std::fmt::Debug for Restore {
 }
 
 impl Restore {
-    /// Starts a restore into `engine`, which is emptied. It must be a fresh one beside the old
-    /// state: until [`Restore::finish`] it holds half a state.
+    /// Starts a restore into `engine`, which is emptied. Pass a fresh engine, not the one in use:
+    /// until [`Restore::finish`] it holds an incomplete state.
     pub fn new(mut engine: Box<dyn Engine>) -> Self {
         engine.reset();
         Self { stream: StreamReader::default(), filling: Filling { engine, batch_bytes: 0 } }
@@ -51,8 +51,8 @@ impl Restore {
         stats.memory_bytes.saturating_sub(stats.waiting_bytes)
     }
 
-    /// Ends the restore. Opening the keyspace checks that the system records are there and are of
-    /// the index that the snapshot says.
+    /// Ends the restore. Opening the keyspace checks that the system records exist and match the
+    /// snapshot's index.
     ///
     /// # Errors
     /// The stream was not whole, was not a keyspace's, or the engine failed.
@@ -69,8 +69,8 @@ impl Filling {
     fn put(&mut self, record: StreamRecord<'_>) -> Result<(), RestoreError> {
         self.engine.put_copy(record.key, record.value)?;
         self.batch_bytes += record.key.len() + record.value.len();
-        // Batches keep the engine's memory bounded. They need indexes below the snapshot's own:
-        // where there are too few of them, the last batch is larger.
+        // Batches keep the engine's memory bounded. Each needs its own index below the snapshot's;
+        // if those run out, the last batch takes all the rest.
         let index = self.engine.applied() + 1;
         if self.batch_bytes >= BATCH_BYTES && index < record.applied {
             self.batch_bytes = 0;
@@ -80,7 +80,7 @@ impl Filling {
         Ok(())
     }
 
-    /// A restore runs where it may wait for the device: the engine's work is done on the spot.
+    /// Runs the engine's background work on this thread, since a restore may wait for the disk.
     fn work(&mut self) -> Result<(), RestoreError> {
         while let Some(background) = self.engine.background_mut()
             && let Some(work) = background.take_work()
@@ -88,7 +88,7 @@ impl Filling {
             work.run();
             background.settle()?;
         }
-        // Nobody else takes apart what a flush has left behind: it would stay until the end.
+        // Free what a flush has left behind, or it would stay in memory until the restore ends.
         while self.engine.maintain(MAINTAINED) {}
         if self.engine.stats().disk_full {
             return Err(EngineError::Io(std::io::ErrorKind::StorageFull.into()).into());

@@ -1,10 +1,9 @@
 //! Splits a stream into the replica's own records and the keys.
 //!
-//! A stream begins with the replica's own records; the rest, which is by far the largest part, are
-//! keys. So the first ones are collected in a small keyspace in memory, and the rest is passed on.
-//! Thus a stream of any length can be checked, or restored into another cluster, with a fixed
-//! amount of memory. (The largest part of it is the idempotency table, see
-//! [`crate::store::once::ONCE_BYTES_MAX`].)
+//! A stream begins with the replica's own records, which are collected in a small keyspace in
+//! memory. The keys, by far the largest part, follow and are passed on. Thus a stream of any length
+//! can be checked, or restored into another cluster, in bounded memory. Most of that memory is the
+//! idempotency table, limited by [`crate::store::once::ONCE_BYTES_MAX`].
 
 use bytes::Bytes;
 use quorate_engine::{Engine as _, MemoryEngine};
@@ -32,7 +31,7 @@ pub struct Sieve {
     collected: Collected,
 }
 
-/// `None` after it was passed on.
+/// The system records so far; `None` once they were passed on.
 #[derive(Debug)]
 struct Collected(Option<MemoryEngine>);
 

@@ -6,9 +6,9 @@
 //!   handlers, where they act         -> Event("lpush") -------------+--> keyspace events
 //! ```
 //!
-//! The stream is no part of the state. It holds only what somebody on this node listens to, so a
-//! write costs one branch while nobody does. A listener never misses a change silently: what has no
-//! space, or was not recorded, appears as a [`Change::Gap`].
+//! The stream is not part of the state. It holds only what somebody on this node listens to, so a
+//! write costs one branch while nobody does. A listener never misses a change silently: changes
+//! that did not fit, or were not recorded, appear as a [`Change::Gap`].
 
 use std::collections::BTreeMap;
 
@@ -45,7 +45,7 @@ pub enum Change {
     Snapshot,
     /// Changes are missing here. Any key may have changed.
     Gap {
-        /// So many of the missing items were keyspace events.
+        /// How many of the missing items were keyspace events.
         events: usize,
     },
 }
@@ -75,11 +75,11 @@ pub enum KeyChange {
     Written,
     /// It was removed.
     Removed,
-    /// It was removed because its time had come.
+    /// It was removed because it had expired.
     Expired,
     /// A consumer group of this stream has changed. The key keeps its revision.
     Groups,
-    /// A keyspace event, by its name in Redis. Whatever it has changed has an item of its own.
+    /// A keyspace event, by its name in Redis. The change that caused it is a separate item.
     Event(&'static str),
 }
 
@@ -109,7 +109,7 @@ pub(crate) struct Changes {
     heard: BTreeMap<u8, BTreeMap<Box<[u8]>, usize>>,
     items: Vec<Change>,
     key_bytes: usize,
-    /// Set once an item had no space: the number of events since then.
+    /// Set once an item did not fit: the number of keyspace events lost since then.
     lost: Option<usize>,
 }
 
@@ -183,14 +183,15 @@ impl Changes {
         }
     }
 
-    /// Nothing follows a lost item until the gap is taken, or the order would be wrong.
+    /// False after an item was lost, until the gap is taken. Otherwise later items would come
+    /// before the gap.
     fn has_space(&self, key_bytes: usize) -> bool {
         self.lost.is_none()
             && self.items.len() < ITEMS_MAX
             && self.key_bytes + key_bytes <= KEY_BYTES_MAX
     }
 
-    /// The end of the stream, until items are taken.
+    /// The current end of the stream. The mark is valid until items are taken.
     pub(crate) fn mark(&self) -> Mark {
         Mark { items: self.items.len(), key_bytes: self.key_bytes, lost: self.lost }
     }
@@ -201,8 +202,8 @@ impl Changes {
         (self.key_bytes, self.lost) = (mark.key_bytes, mark.lost);
     }
 
-    /// Moves the items since `second` in front of those since `first`. This is for a command whose
-    /// events have another order in Redis than its writes have here.
+    /// Moves the items since `second` in front of those since `first`. This is for a command that
+    /// writes in one order here, while Redis publishes its events in another.
     pub(crate) fn exchange(&mut self, first: Mark, second: Mark) {
         if let Some(both) = self.items.get_mut(first.items..) {
             both.rotate_left(second.items - first.items);
@@ -227,8 +228,8 @@ impl Changes {
         self.listen_to_all(other.hears_all);
     }
 
-    /// `copy` stands in while this state applies an entry on a lane. Listeners come and go there,
-    /// so all keys are recorded here if there are any.
+    /// Hands the listeners to `copy`, which stands in while this state applies an entry on a lane.
+    /// Listeners may come and go meanwhile, so if there are any now, this state records all keys.
     pub(crate) fn lend_listeners(&mut self, copy: &mut Self) {
         copy.take_over(self);
         self.listen_to_all(copy.is_heard);
@@ -243,7 +244,8 @@ impl Changes {
         }
     }
 
-    /// This state comes from a snapshot, and replaces `old`.
+    /// Takes over the listeners of `old` when this state from a snapshot replaces it, and tells
+    /// them that any key may have changed.
     pub(crate) fn replace(&mut self, old: &mut Self) {
         self.take_over(old);
         self.any_key(Change::Snapshot);

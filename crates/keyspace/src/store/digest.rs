@@ -1,7 +1,7 @@
 //! The state digest: a hash over every put and delete of every batch, in order.
 //!
-//! Replicas compare it at the same index. It proves that they have written the same. Only reading
-//! all data again proves that they can still read it.
+//! Replicas compare it at the same index. It proves that they wrote the same data, but not that
+//! those data are still readable: only reading everything again shows that.
 
 use quorate_engine::Patch;
 use xxhash_rust::xxh3::xxh3_64;
@@ -59,8 +59,8 @@ impl Digest {
         self.chain(ENTRY, index, timestamp_ms);
     }
 
-    /// Hashes one block of fixed size per operation. A hash of long values with a key would be
-    /// slower, because XXH3 has to prepare the key each time.
+    /// Hashes one block of fixed size per operation. Seeding the hash of a long value with the
+    /// digest would be slower, because XXH3 has to prepare its secret for each seed.
     fn chain(&mut self, operation: u64, first: u64, second: u64) {
         let block = [
             self.0.to_le_bytes(),

@@ -17,8 +17,8 @@ pub(crate) const CONFIGURED: &str = "configured";
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Eviction {
     pub(crate) settings: EvictionSettings,
-    /// The policy that the last leader was started with. CONFIG SET lasts until a leader has
-    /// another one.
+    /// The policy that the last leader was started with. A policy from CONFIG SET lasts until a
+    /// leader is elected that was started with a different one.
     pub(crate) configured: EvictionPolicy,
     /// `None` unless the policy needs it. Trials, read-only copies and frozen states share it.
     pub(crate) usage: Option<Arc<Usage>>,
@@ -37,7 +37,7 @@ impl Eviction {
         Ok(eviction)
     }
 
-    /// Takes names and their values; `None` if one of them is not possible.
+    /// Applies pairs of setting name and value; `None` if one of them is invalid.
     #[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
     pub(crate) fn set<'a>(&mut self, mut words: impl Iterator<Item = &'a [u8]>) -> Option<()> {
         while let Some(name) = words.next() {
@@ -54,7 +54,8 @@ impl Eviction {
         format!("{} {CONFIGURED} {}", pairs.join(" "), self.configured.name())
     }
 
-    /// Keeps the table of uses if it suits the policy. Otherwise begins the one that does, if any.
+    /// Keeps the usage table if it suits the policy. Otherwise starts an empty one, or drops it if
+    /// the policy needs none.
     pub(crate) fn fit_usage(&mut self) {
         let counts = match self.settings.policy.order() {
             Some(EvictionOrder::Lru) => Some(false),
@@ -72,7 +73,7 @@ impl Eviction {
         if self.settings.policy.is_volatile() { row.expiring } else { row.keys }
     }
 
-    /// A command uses its keys. Order matters: call it before a write, which may remove them.
+    /// Notes that a command uses its keys. Call this before a write, which may remove them.
     #[inline]
     pub(crate) fn note(&self, databases: &Databases, db: u8, spec: &Spec, args: Args<'_>) {
         if let Some(usage) = &self.usage {
@@ -80,7 +81,7 @@ impl Eviction {
         }
     }
 
-    /// A read has found `hits` of its keys. One that has found none uses none.
+    /// Notes that a read uses its keys, unless it found none of them (`hits` is 0).
     #[inline]
     pub(crate) fn note_read(
         &self,
@@ -103,7 +104,7 @@ impl Eviction {
         }
     }
 
-    /// A key was removed from it.
+    /// A key was removed from the `physical` database.
     #[inline]
     pub(crate) fn note_gone(&self, physical: u32, key: &[u8]) {
         if let Some(usage) = &self.usage {
@@ -115,13 +116,13 @@ impl Eviction {
 #[inline(never)]
 fn note(usage: &Usage, physical: u32, spec: &Spec, args: Args<'_>) {
     use Id::{Exists, Expiretime, Memory, Object, Pexpiretime, Pttl, Revisions, Ttl, Type};
-    // As in Redis, asking about a key is no use of it.
+    // As in Redis, asking about a key does not count as using it.
     let asks = matches!(
         spec.id,
         Exists | Type | Ttl | Pttl | Expiretime | Pexpiretime | Object | Memory | Revisions
     );
     if !asks && !matches!(spec.id, Id::Del | Id::Unlink | Id::KvDelete | Id::Evict) {
-        // Every member applies a write, but only this one knows of a read.
+        // Only reads must be reported to other members: every member applies a write itself.
         let is_news = spec.is_read();
         let hashes = spec.key_positions(args).map(|at| KeyHash::of(physical, args.at(at)));
         hashes.for_each(|hash| usage.note(hash, is_news));

@@ -1,5 +1,5 @@
-//! Long strings, which are changed and renamed where they are in memory. A command then costs as
-//! much as it changes, however long the string is.
+//! Long strings, which are changed and renamed in place. The cost of a command then depends on how
+//! much it changes, not on the length of the string.
 
 use quorate_api::Kind;
 use quorate_engine::{Engine, EngineError, Patch, Reader};
@@ -10,7 +10,7 @@ use crate::layout::space::damaged;
 use crate::store::long_hash::Changed;
 use crate::store::meter::records_in;
 
-/// A shorter string is as well written anew.
+/// A shorter string is simply rewritten, which costs no more than a patch.
 const LONG_BYTES: usize = 16 * 1024;
 /// From this cluster format on, the digest covers a change instead of the whole changed string, and
 /// a long string keeps space for an expiry.
@@ -24,7 +24,7 @@ impl Record<'_> {
 }
 
 impl Store {
-    /// `head`, as it must be for a new string of `bytes`.
+    /// Adjusts `head` for a new string of `bytes`: a long one keeps space for an expiry.
     pub(crate) fn head_for(&self, head: Head, bytes: usize) -> Head {
         Head {
             keeps_expiry_space: bytes >= LONG_BYTES && self.system.format >= PATCH_FORMAT,
@@ -38,8 +38,8 @@ impl Store {
         old.is_long_string() && fits && self.system.format >= PATCH_FORMAT
     }
 
-    /// Writes `head` and `patches` into the long string `old` at `place`. The expiry may be another
-    /// one only if [`Store::can_replace_head`] says so.
+    /// Writes `head` and `patches` into the long string `old` at `place`. `head` may change the
+    /// expiry only if [`Store::can_replace_head`] allows it.
     pub(crate) fn splice(
         &mut self,
         place: &Place<'_>,
@@ -48,7 +48,7 @@ impl Store {
         patches: &[Patch<'_>],
     ) -> Result<(), EngineError> {
         let (brief, before) = (*old.brief(), *old.head());
-        // Order matters: what somebody else holds is copied.
+        // Drop the reference first, or the engine would copy the shared value before patching it.
         drop(old);
         self.make_space(place, Some(&brief), &Brief::of_whole(head))?;
         self.patch(place, &before, head, patches)
@@ -94,8 +94,8 @@ impl Store {
         Ok(())
     }
 
-    /// Patches a record whose revision goes `from` one `to` another, and adds all of it to the
-    /// digest, as older formats do. The first patch is the head.
+    /// Patches a record whose revision changes from `from` to `to`, and adds the hash of the whole
+    /// record to the digest, as older formats do. The first patch is the head.
     fn patch_and_hash(
         &mut self,
         key: &[u8],
@@ -106,7 +106,7 @@ impl Store {
         let ranges = patches.iter().skip(1).map(Patch::range);
         let start = ranges.clone().map(|range| range.start).fold(len, usize::min);
         let bytes = start..ranges.map(|range| range.end).fold(start, usize::max);
-        // The sums of its blocks are a sixteenth of it.
+        // Hashing goes through the sums of all blocks, which are a sixteenth of the record's size.
         self.meter().spend(records_in(len / 16))?;
         self.engine.patch(key, patches)?;
         let record = self.engine.get(key)?.ok_or_else(|| damaged("patched record"))?;

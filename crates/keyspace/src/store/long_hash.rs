@@ -54,8 +54,8 @@ const SECRET: [u8; 192] = [
     0x2b, 0x16, 0xbe, 0x58, 0x7d, 0x47, 0xa1, 0xfc, 0x8f, 0xf8, 0xb8, 0xd1, 0x7a, 0xd0, 0x31, 0xce,
     0x45, 0xcb, 0x3a, 0x8f, 0x95, 0x16, 0x04, 0x28, 0xaf, 0xd7, 0xfb, 0xca, 0xbb, 0x4b, 0x40, 0x7e,
 ];
-/// The positions in it of the keys for mixing the state, for reading the last stripe, and for the
-/// end.
+/// Offsets in the secret of the keys for mixing the state, for the last stripe, and for the final
+/// merge.
 const STIR_AT: usize = SECRET.len() - STRIPE_BYTES;
 const LAST_AT: usize = STIR_AT - 7;
 const END_AT: usize = 11;
@@ -134,7 +134,7 @@ fn stir(state: &mut Words, sum: &Words) {
 /// The hash of `bytes`; `sums` are those of its whole blocks.
 fn hash_of(sums: &[Words], bytes: &[u8]) -> u64 {
     let mut state = START;
-    // The end always gets at least one byte.
+    // As in XXH3, a full last block is not summed: at least one byte is left for the final stripes.
     let blocks = bytes.len().saturating_sub(1) / BLOCK_BYTES;
     for sum in sums.iter().take(blocks) {
         stir(&mut state, sum);

@@ -17,18 +17,18 @@ use quorate_engine::{Deferral, EngineError};
 pub(crate) use self::engine::Metered;
 use crate::layout::space;
 
-/// Bytes of a record that count as one more.
+/// A record counts once more for each multiple of this size.
 const RECORD_BYTES: usize = 2048;
-/// What each command may spend, and what it may spend more for each of its arguments. That takes
-/// about as long as receiving, logging and answering it.
+/// A command's share: the work that it may do without counting as excess, as a base plus an amount
+/// per argument. That takes about as long as receiving, logging and answering the command.
 const COMMAND_SHARE: u64 = 64;
 const ARGUMENT_SHARE: u64 = 16;
-/// Under a limit, one command may spend this much beyond its share, and all commands together that
-/// much.
+/// Under a limit, the most that one command, and all commands together, may spend beyond their
+/// shares.
 const COMMAND_EXCESS_MAX: u64 = 4 * 1024;
 const ENTRY_EXCESS_MAX: u64 = 16 * 1024;
-/// A command whose cost is [`Cost::ByArguments`] is never ended. It counts as excess if it spends
-/// more than this for each argument, or more than a record for so many bytes of them.
+/// A command whose cost is [`Cost::ByArguments`] is never ended. Its share is `BELIEVED_SHARE` per
+/// argument, plus one record per `BELIEVED_BYTES` of arguments; the rest counts as excess.
 const BELIEVED_SHARE: u64 = 512;
 const BELIEVED_BYTES: usize = 8;
 
@@ -56,7 +56,7 @@ pub(crate) struct Meter {
     records_max: Cell<u64>,
     /// The value of `excess` beyond which commands are ended; `None`: work has no limit.
     excess_max: Cell<Option<u64>>,
-    /// Of the present command.
+    /// The cost class of the present command.
     cost: Cell<Cost>,
     exceeded: Cell<Option<Deferral>>,
 }
@@ -94,24 +94,24 @@ impl Meter {
         Spent { records: self.records.get(), excess: self.excess.get() }
     }
 
-    /// The same; counting begins again. No limit may be in force.
+    /// Returns the work so far, and resets the count. No limit may be in force.
     pub(crate) fn take(&self) -> Spent {
         Spent { records: self.records.take(), excess: self.excess.take() }
     }
 
-    /// Counts work that no command is ended for.
+    /// Counts work without checking the limit.
     #[inline]
     pub(crate) fn add(&self, more: Spent) {
         self.records.update(|records| records + more.records);
         self.excess.update(|excess| excess + more.excess);
     }
 
-    /// From now on, commands are ended that take too long for the loop.
+    /// From now on, ends commands that take too long for the loop.
     pub(crate) fn limit_work(&self) {
         self.excess_max.set(Some(self.excess.get() + ENTRY_EXCESS_MAX));
     }
 
-    /// No command is ended for its work any more.
+    /// Lifts the limit on work.
     pub(crate) fn lift_limit(&self) {
         self.excess_max.set(None);
         self.exceeded.set(None);
@@ -129,7 +129,8 @@ impl Meter {
         first.into()
     }
 
-    /// Counts `command`. Its result is an error if it was ended, whatever it has made of that.
+    /// Runs `command` and counts its work. Returns an error if it exceeded a limit, even if
+    /// `command` swallowed that error.
     #[inline]
     pub(crate) fn run<T>(
         &self,
@@ -155,7 +156,7 @@ impl Meter {
         Ok(records)
     }
 
-    /// The second half.
+    /// The second half of `run`: counts the excess, and fails if the command was ended.
     #[inline]
     pub(crate) fn end(&self, before: u64, args: Args<'_>) -> Result<(), EngineError> {
         let (cost, used) = (self.cost.replace(Cost::ByArguments), self.records.get() - before);
@@ -177,8 +178,8 @@ impl Meter {
         Ok(())
     }
 
-    /// Counts the write of `bytes`. They are copied already, so only later work is refused for
-    /// them.
+    /// Counts a write of `bytes`. They are already copied, so their size can only cause later work
+    /// to be refused.
     #[inline]
     fn spend_write(&self, bytes: usize) -> Result<(), EngineError> {
         self.spend(1)?;
@@ -186,12 +187,13 @@ impl Meter {
         Ok(())
     }
 
-    /// What the present command may do with the `bytes` that it has found at `key`, in records.
+    /// The extra work, in records, that the present command is charged for a value of `bytes` at
+    /// `key`.
     #[inline]
     pub(crate) fn weight(&self, key: &[u8], bytes: usize) -> u64 {
         match self.cost.get() {
             Cost::ByArguments => 0,
-            // It works on a part of a string, and what it writes is counted.
+            // Such a command works on only part of a string, and its writes are counted separately.
             Cost::ByValues if key.first() == Some(&space::META) => 0,
             _ => records_in(bytes),
         }

@@ -86,8 +86,8 @@ impl Remembered {
     }
 }
 
-/// The stored answer if the request is a repeated one, or a Conflict error if its name was used for
-/// another request; `None` when it is new.
+/// The stored reply if the request is a repeat, or a Conflict error if its idempotency key was used
+/// for another request; `None` if it is new.
 pub(crate) fn before(
     store: &Store,
     key: &KeyBuf,

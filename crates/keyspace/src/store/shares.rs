@@ -1,4 +1,4 @@
-//! The share of the memory that the system's own tables may take: names of requests, and scripts.
+//! The share of the memory that the system's own tables may take: idempotency records, and scripts.
 //!
 //! They count towards the memory limit, and no command of a user removes them. Without a share they
 //! could fill an empty store. All members must forget the same records, so the leader writes the
@@ -7,7 +7,7 @@
 /// The memory of the two records of a request or a script, besides their bytes.
 pub(crate) const OVERHEAD_BYTES: u64 = 160;
 
-/// The memory for the names of requests and their replies.
+/// The memory for idempotency keys and their replies.
 pub(crate) fn share_of_requests(memory_limit: u64) -> u64 {
     memory_limit / 4
 }

@@ -20,7 +20,7 @@ use crate::layout::{system_space, versioned_state};
 pub(crate) struct SystemRecords {
     /// The cluster format in force.
     pub(super) format: u64,
-    /// The limit from which the system's tables get their shares: see [`super::shares`].
+    /// The memory limit from which [`super::shares`] computes the shares of the system's tables.
     pub(crate) memory_limit: u64,
     /// The settings of eviction, and how keys are used.
     pub(crate) eviction: Eviction,
@@ -38,12 +38,12 @@ pub(crate) struct SystemRecords {
     pub(crate) once: Cached<OnceTable>,
     /// All users, as their records say.
     pub(crate) users: Arc<Users>,
-    /// Something waits for clearing.
+    /// True while flushed databases or deleted collections wait for clearing.
     pub(crate) garbage: bool,
 }
 
 impl SystemRecords {
-    /// `fresh`: the engine has no records yet.
+    /// Loads the records; `fresh` says that the engine has none yet.
     pub(super) fn load(engine: &dyn Engine, fresh: bool) -> Result<Self, EngineError> {
         let bytes = |key: KeyBuf| -> Result<_, EngineError> {
             Ok(engine.get(key.as_slice())?.map(Found::into_bytes))
@@ -75,7 +75,7 @@ impl SystemRecords {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Cached<T> {
     value: T,
-    /// Since it was written.
+    /// How often the value has changed since it was last written.
     pub(super) changes: u64,
 }
 
@@ -95,7 +95,7 @@ impl<T> Cached<T> {
         &mut self.value
     }
 
-    /// True once after a change.
+    /// Returns whether the value has changed since the last call.
     pub(super) fn take_dirty(&mut self) -> bool {
         std::mem::take(&mut self.changes) > 0
     }

@@ -24,11 +24,12 @@ const CELLS_MIN: usize = 1024;
 const CELLS_MAX: usize = 1 << 26;
 
 const STEP_MS: u64 = 16;
-/// Other members hear of a key's reads once in so many steps at most.
+/// Under LRU, other members hear of a key's reads at most once per 2 to this power steps.
 const NEWS_STEPS_SHIFT: u32 = 3;
-/// The most reads that wait to be told to other members. Further ones are told when they recur.
+/// The most reads that wait to be sent to other members. Further ones are dropped, and sent if the
+/// key is read again.
 const NEWS_MAX: usize = 8192;
-/// The hash of a key, and its counter.
+/// The size of one reported read: the hash of the key, and its counter.
 const NEWS_BYTES: usize = 5;
 
 /// The counter does not begin at 0, or a new key would be the first to go. From here on it grows
@@ -36,12 +37,12 @@ const NEWS_BYTES: usize = 5;
 const COUNTER_NEW: u8 = 5;
 const MINUTE_STEPS: u64 = 60_000 / STEP_MS;
 
-/// What the table knows a key by. It is the same on all members, and never 0.
+/// Identifies a key in the table. It is the same on all members, and never 0.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct KeyHash(u32);
 
 impl KeyHash {
-    /// Of the key in the `physical` database, which stays the same through SWAPDB.
+    /// Hashes `key` with its `physical` database, so that SWAPDB does not change the hash.
     pub(crate) fn of(physical: u32, key: &[u8]) -> Self {
         Self(((xxh3_64_with_seed(key, physical.into()) >> 32) as u32).max(1))
     }
@@ -51,11 +52,11 @@ impl KeyHash {
 #[derive(Debug)]
 pub struct Usage {
     cells: Box<[AtomicU64]>,
-    /// LFU.
+    /// True for LFU, false for LRU.
     counts: bool,
     log_factor: AtomicU32,
     decay_minutes: AtomicU32,
-    /// Since the table was begun.
+    /// The time since the table was created.
     now_ms: AtomicU64,
     draws: AtomicU64,
     /// The cells of recent reads, up to `news_len`.
@@ -87,7 +88,7 @@ fn zeros(count: usize) -> Box<[AtomicU64]> {
 }
 
 impl Usage {
-    /// An empty table, for LFU if it `counts`.
+    /// An empty table: for LFU if `counts` is true, otherwise for LRU.
     pub(crate) fn new(counts: bool) -> Self {
         Self::with(counts, CELLS_MIN)
     }
@@ -143,7 +144,7 @@ impl Usage {
     }
 
     fn counter_of(&self, cell: Cell) -> u8 {
-        // It falls when a period ends, so also while the key is being used.
+        // The counter decays at the end of each period, even while the key is being used.
         let period = u64::from(self.decay_minutes.load(Relaxed)) * MINUTE_STEPS;
         let now = (self.now_ms.load(Relaxed) / STEP_MS) & !0xff;
         let then = now.saturating_sub((self.now().wrapping_sub(cell.used & !0xff) & !0xff).into());
@@ -174,7 +175,7 @@ impl Usage {
         self.put(self.used_now(hash, COUNTER_NEW));
     }
 
-    /// The key is used now. `is_news`: other members don't know that.
+    /// Records a use of the key. With `is_news`, the use is also queued for the other members.
     pub(crate) fn note(&self, KeyHash(hash): KeyHash, is_news: bool) {
         let old = self.find(hash);
         let counter = old.filter(|_| self.counts).map_or(COUNTER_NEW, |old| {
@@ -198,14 +199,15 @@ impl Usage {
         }
     }
 
-    /// The key was last used `seconds` ago, or has this `counter`, whichever the table keeps.
+    /// Sets the key's idle time to `seconds` under LRU, or its counter to `counter` under LFU.
     pub(crate) fn restore(
         &self,
         KeyHash(hash): KeyHash,
         seconds: Option<u64>,
         counter: Option<u8>,
     ) {
-        // Half of what a cell can tell, so that the key has time to grow older.
+        // Half of the greatest age that a cell can hold, so that the key can age without wrapping
+        // around.
         const STEPS_MAX: u32 = u32::MAX / 2;
         match (self.counts, seconds, counter) {
             (true, _, Some(counter)) => self.put(self.used_now(hash, counter)),
@@ -250,7 +252,7 @@ impl Usage {
         cells.flat_map(encode).collect()
     }
 
-    /// Another member has just answered these reads. Their time is this node's present one, so
+    /// Records reads that another member has just answered. They get this node's current time, so
     /// clocks need not agree.
     pub fn hear(&self, news: &[u8]) {
         for &[a, b, c, d, counter] in news.as_chunks::<NEWS_BYTES>().0.iter().take(NEWS_MAX) {
@@ -267,13 +269,13 @@ impl Usage {
             && (cells == CELLS_MIN || keys >= cells as u64 / 8)
     }
 
-    /// The same table with space for `keys`. That takes long: not for the loop.
+    /// A copy of the table with space for `keys`. This is slow, so do not call it on the loop.
     #[must_use]
     pub fn resized_for(&self, keys: u64) -> Self {
         let cells = usize::try_from(keys.saturating_mul(8) / 5).unwrap_or(CELLS_MAX);
         let cells = cells.clamp(CELLS_MIN, CELLS_MAX).next_power_of_two();
         let grown = Self::with(self.counts, cells);
-        // Order matters: which key loses its cell depends on the time.
+        // Copy the time first, because it decides which key loses its cell in a full bucket.
         grown.succeed(self);
         let cells = self.cells.iter().map(Cell::load);
         cells.filter(|cell| cell.hash != 0).for_each(|cell| grown.put(cell));

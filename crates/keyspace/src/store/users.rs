@@ -11,7 +11,7 @@ use crate::layout::codec::Decoder;
 use crate::layout::space::damaged;
 use crate::layout::system_space;
 
-/// Reads all of them.
+/// Reads all users and roles.
 pub(crate) fn load(engine: &dyn Engine) -> Result<Arc<Users>, EngineError> {
     let prefix = system_space::users_prefix();
     let (mut users, mut wrong) = (Users::default(), false);

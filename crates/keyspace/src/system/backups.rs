@@ -18,7 +18,7 @@ pub(crate) fn parts(stored: &[u8]) -> (u64, &[u8]) {
 }
 
 /// BACKUP.RECORD version not-before content: replaces the record if it has that version and the
-/// entry is not older. Answers whether it did, and the entry's timestamp.
+/// entry's timestamp is at least `not-before`. Returns whether it did, and that timestamp.
 pub(crate) fn record(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let number = |at| number::parse_u64(args.at(at)).ok_or_else(Reply::not_an_integer);
     let (version, not_before_ms, content) = (number(1)?, number(2)?, args.at(3));

@@ -1,8 +1,8 @@
 //! Eviction: the cluster's settings, and the command that deletes what the leader has chosen
 //! (`docs/decisions/0038`).
 //!
-//! Only these two are replicated. How keys are used and which of them are chosen
-//! is each node's own knowledge, and no entry depends on it.
+//! Only the settings and the deletions are replicated. Each node tracks key usage and chooses
+//! victims on its own, and applying an entry never depends on that.
 
 use quorate_api::key_events::Class;
 use quorate_api::{Args, CommandId as Id, Reply, Spec, command};
@@ -17,8 +17,8 @@ use crate::store::event::Event;
 use crate::store::usage::KeyHash;
 use crate::types::string;
 
-/// Below this memory limit an evicted key leaves no tombstone (see [`crate::system::watch`]),
-/// because those of one database take megabytes, and would push the keys out.
+/// Below this memory limit an evicted key leaves no tombstone for [`crate::system::watch`], because
+/// the tombstones of one database can take megabytes, and would push the keys out.
 const TOMBSTONES_FROM_BYTES: u64 = 64 << 20;
 
 /// EVICTION.SET name value [name value ...].
@@ -48,14 +48,16 @@ pub(crate) fn evict(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         evicted += 1;
     }
     if evicted > 0 && !buries {
-        // Without tombstones, any absent key that is watched may have been there meanwhile.
+        // Without tombstones, any watched absent key may have been created and evicted meanwhile.
+        // Raising the floor aborts those watches.
         on.store.system.housekeeping.change().floor = on.revision;
     }
     on.store.system.eviction.evicted += evicted;
     Ok(Reply::Int(evicted.cast_signed()))
 }
 
-/// The write within KV.USED, if it is one of those that RESTORE becomes, and of the same key.
+/// The write inside KV.USED, if it is a command that RESTORE is translated to, and names the same
+/// key.
 pub(crate) fn restoring(args: Args<'_>) -> Option<(&'static Spec, Args<'_>)> {
     let inner = args.inner(4);
     let spec = [Id::Set, Id::KvRestore, Id::KvLoad]
@@ -65,8 +67,9 @@ pub(crate) fn restoring(args: Args<'_>) -> Option<(&'static Spec, Args<'_>)> {
     (spec.arity_fits(inner.len()) && inner.at(1) == args.at(1)).then_some((spec, inner))
 }
 
-/// KV.USED key seconds frequency command key arg [arg ...]: RESTORE with IDLETIME or FREQ, of which
-/// one is empty. They change no state, but every member must hear of them.
+/// KV.USED key seconds frequency command key arg [arg ...]: RESTORE with IDLETIME or FREQ; the
+/// other of the two is empty. Neither is part of the state, but they are logged so that every
+/// member learns them.
 pub(crate) fn restore(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let (spec, inner) = restoring(args).ok_or_else(Reply::syntax)?;
     on.name = spec.name;

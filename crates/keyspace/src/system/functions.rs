@@ -1,6 +1,6 @@
 //! Libraries of functions, as records of the system space (`docs/decisions/0037`).
 //!
-//! The leader has run each library, and its entry says which functions that has registered. So no
+//! The leader runs each library first, and the entry lists the functions that it registered. So no
 //! member needs Lua to store, list or remove them. A call reads only the small record of its
 //! function.
 //!
@@ -87,7 +87,7 @@ fn put_counts(store: &mut Store, counts: Counts) -> Result<(), EngineError> {
 /// What a call must know of its function.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Function {
-    /// As it was registered.
+    /// The name as it was registered, in its original case.
     pub name: Bytes,
     /// The names of its flags, with commas between them.
     pub flags: Bytes,
@@ -145,7 +145,7 @@ struct Listed<'a> {
 }
 
 /// The functions of a listing, one at a time, so that the work for each is counted before the next.
-/// `None` is in the place of a malformed one.
+/// A malformed function yields `None`.
 fn listed(listing: &[u8]) -> impl Iterator<Item = Option<Listed<'_>>> {
     fn next<'a>(decoder: &mut Decoder<'a>) -> Option<Listed<'a>> {
         let name = decoder.slice().filter(|name| name.len() <= FUNCTION_NAME_BYTES_MAX)?;
@@ -246,7 +246,8 @@ pub(crate) fn put(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         flush(on)?;
     }
     let mut counts = counts(on.store.engine())?;
-    // Order matters: a function may move from one of these libraries to another.
+    // Remove all old versions first, because a function may move from one of these libraries to
+    // another.
     for library in added(args) {
         remove(on.store, library.name, &mut counts)?;
     }

@@ -1,5 +1,5 @@
-//! Housekeeping: entries that the leader proposes remove old records, in limited steps, in the same
-//! way on every replica.
+//! Housekeeping removes old records in limited steps. The leader proposes each step as an entry, so
+//! every replica removes the same records.
 
 use std::ops::ControlFlow;
 
@@ -37,8 +37,8 @@ pub struct Housekept {
     pub more: bool,
 }
 
-/// Removes up to `budget` keys that have expired at `now_ms`; returns how many index entries were
-/// used.
+/// Removes up to `budget` keys that have expired at `now_ms`; returns how many entries of the
+/// expiry index it handled.
 pub(crate) fn expire(store: &mut Store, now_ms: u64, budget: usize) -> Result<usize, EngineError> {
     let until = space::expiry_from(space::EXPIRY, now_ms.saturating_add(1));
     let due = first_keys(
@@ -157,7 +157,7 @@ pub(crate) fn sweep(store: &mut Store, now_ms: u64, revision: u64) -> Result<(),
     let mut memory = *store.system.housekeeping.get();
     let rest = memory.sweep.is_none();
     if rest && now_ms.saturating_sub(memory.checkpoint_ms) >= TOMBSTONE_WINDOW_MS {
-        // Eviction may have raised it further.
+        // Never lower the floor: eviction may have raised it above the checkpoint.
         memory.floor = memory.checkpoint.max(memory.floor);
         memory.checkpoint = revision;
         memory.checkpoint_ms = now_ms;
@@ -231,8 +231,8 @@ pub(crate) fn next_expiry_ms(store: &Store) -> Result<Option<u64>, EngineError> 
     Ok(earliest)
 }
 
-/// True when a key or a field has expired at `now_ms`. Reads only the first entry: behind it there
-/// may be many deleted records, of keys whose expiry was moved.
+/// True if a key or a field has expired at `now_ms`. Reads only the first index entry, because keys
+/// whose expiry was changed may have left many deleted records after it.
 fn expiry_due(store: &Store, now_ms: u64) -> Result<bool, EngineError> {
     for space in [space::EXPIRY, space::FIELDS] {
         let until = space::expiry_from(space, now_ms.saturating_add(1));

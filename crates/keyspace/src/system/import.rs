@@ -1,9 +1,9 @@
 //! What the cluster knows of an import that is under way: how far it has come, and whether expiry
 //! is held back.
 //!
-//! The importer numbers its blocks. Each names the step that it follows, and runs only if that is
-//! the last one that was applied. So blocks can be pipelined and sent again, and none is applied
-//! twice or after a gap.
+//! The importer numbers its blocks. Each block names the step before it, and runs only if that step
+//! was the last one applied. So blocks can be pipelined and sent again, and none is applied twice
+//! or after a gap.
 
 use bytes::Bytes;
 use quorate_api::limits::IMPORT_POSITION_BYTES_MAX;
@@ -57,7 +57,7 @@ pub(crate) fn step(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     }
     let databases = on.store.system.databases.get();
     if holds && !databases.holds_expiry {
-        // A key that has expired and is not yet removed would come back.
+        // Holding expiry back would revive keys that have expired but are not yet removed.
         if databases.rows().any(|(_, row)| row.keys > 0) {
             return Ok(Reply::err("expiry can be held back only while there are no keys"));
         }

@@ -1,12 +1,13 @@
 //! The text of scripts, by their SHA1. EVALSHA finds them on every member, after a change of leader
 //! and after a restart.
 //!
-//! Most come with EVAL, and some programs write values into the text of each script. So only a few
-//! of these are kept. SCRIPT LOAD promises more, and has a limit of its own. Clients react to
-//! NOSCRIPT by sending the text again.
+//! Most scripts come with EVAL, and some programs write values into the text of each one, so only a
+//! few of these are kept. Scripts from SCRIPT LOAD are expected to stay, and have a higher limit of
+//! their own. Clients react to NOSCRIPT by sending the text again.
 //!
-//! The oldest script is removed first, unless it was used since it got its number: then it gets a
-//! new one. So a script in use stays, and costs a write only once for each round through the table.
+//! Scripts are numbered in order of arrival, and the oldest is removed first. If it was used since
+//! it got its number, it gets a new number instead. So a script in use stays, and costs only one
+//! write per round through the table.
 //!
 //! ```text
 //! [01][21]                            for each origin: records u64, bytes u64, next number u64
@@ -31,7 +32,7 @@ use crate::store::shares;
 pub const SHA_DIGITS: usize = 40;
 /// The largest script that is kept without SCRIPT LOAD.
 pub const SEEN_BYTES_MAX: usize = 1024 * 1024;
-/// In the byte of a script's origin: it was used since it got its number.
+/// A flag in the origin byte: the script was used since it got its number.
 const USED: u8 = 0x80;
 
 /// The command that a script came with.
@@ -141,7 +142,8 @@ pub(crate) fn body(reader: &dyn Reader, sha: &[u8]) -> Result<Option<Bytes>, Eng
     Ok(find(reader, sha)?.map(|kept| kept.body))
 }
 
-/// The same, and whether a cluster in `format` has still to log its use.
+/// The text of the script `sha`, and whether its use must still be logged in cluster format
+/// `format`.
 pub(crate) fn for_use(
     reader: &dyn Reader,
     sha: &[u8],
@@ -224,8 +226,8 @@ pub(crate) fn keep(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     }
     let mut shelves = shelves(on.store.engine())?;
     let shelf = shelf_of(&mut shelves, origin);
-    // Order matters: if all others are in use, the new one must not be the first to go. The digest
-    // of older formats covers the other order.
+    // Make space first, or the new script would be the first to go if all others are in use. Older
+    // formats append first, and their digest depends on that order.
     if logs_use(on.store.format()) {
         make_space(on.store, (shelf, origin), (1, body.len() as u64))?;
         append(on.store, (shelf, origin), sha, body)?;
@@ -245,7 +247,7 @@ fn shelf_of(shelves: &mut [Shelf; 2], origin: Origin) -> &mut Shelf {
     }
 }
 
-/// Returns the script that it has removed, with its SHA1.
+/// Removes the oldest number of `shelf`. Returns the SHA1 and the script, if that was removed too.
 fn forget_oldest(
     store: &mut Store,
     shelf: &mut Shelf,
@@ -263,7 +265,7 @@ fn forget_oldest(
     shelf.records -= 1;
     shelf.bytes = shelf.bytes.saturating_sub(bytes);
     store.delete(order.as_slice())?;
-    // The script may belong to SCRIPT LOAD now.
+    // SCRIPT LOAD may have moved the script to its own shelf. Then the script must stay.
     let place = (origin as u8, number);
     let kept = kept(store.engine(), &key)?.filter(|kept| (kept.origin, kept.number) == place);
     if kept.is_some() {

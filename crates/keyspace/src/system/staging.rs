@@ -7,8 +7,9 @@
 //!   STAGE.PUBLISH   writes the key's record, if the sources are unchanged
 //! ```
 //!
-//! Until then no command can see the elements. STAGE.DROP leaves them to housekeeping, and so does
-//! a long silence of their writer. [`crate::plan::staging`] computes the arguments.
+//! No command can see the elements before STAGE.PUBLISH. They are left to housekeeping after
+//! STAGE.DROP, or if their writer is silent for too long. [`crate::plan::staging`] computes the
+//! arguments.
 
 #[cfg(test)]
 mod tests;
@@ -29,8 +30,8 @@ use crate::layout::system_space;
 use crate::store::Store;
 use crate::types::stream;
 
-/// An object that gets no piece for this long has lost its writer. Computing the largest result
-/// that may be staged takes less.
+/// An object that gets no piece for this long is taken to have lost its writer. This must be longer
+/// than computing the largest result that may be staged.
 const SILENCE_MS_MAX: u64 = 2 * 60 * 1000;
 /// The most objects that one round of housekeeping gives up.
 const DROPPED_MAX: usize = 64;
@@ -75,7 +76,7 @@ fn number_at(args: Args<'_>, at: usize) -> Result<u64, Stop> {
     Ok(number::parse_u64(args.at(at)).ok_or_else(Reply::not_an_integer)?)
 }
 
-/// The object that a command works on, if it is one of this file.
+/// The object that STAGE.PUT, STAGE.PUBLISH or STAGE.DROP names; `None` for other commands.
 pub(crate) fn object_of(id: Id, args: Args<'_>) -> Option<u64> {
     let names_one = matches!(id, Id::StagePut | Id::StagePublish | Id::StageDrop);
     names_one.then(|| number::parse_u64(args.get(OBJECT)?))?
@@ -159,7 +160,7 @@ fn give_up(store: &mut Store, object: u64) -> Result<(), EngineError> {
 }
 
 /// The physical database, and the revision of each key, 0 if it does not exist. While these stay
-/// the same, so does the content of the keys. `None` if that is not true for one of them.
+/// the same, so does the content of the keys. `None` if a key can change without a new revision.
 pub(crate) fn versions(
     store: &Store,
     db: u8,
@@ -171,7 +172,7 @@ pub(crate) fn versions(
         let record = store.record(&store.place(db, key.as_ref()))?;
         let record = record
             .filter(|record| !record.expired_at(store.system.databases.get().expiry_clock(now_ms)));
-        // The groups of a stream change without its revision.
+        // The consumer groups of a stream change without giving it a new revision.
         if let Some(record) = record.as_ref().filter(|record| record.kind() == Kind::Stream)
             && let Some(object) = record.brief().object()
             && stream::has_had_groups(store.engine(), object)?
@@ -196,7 +197,7 @@ pub(crate) fn forsaken(store: &Store, now_ms: u64) -> Result<Vec<u64>, EngineErr
     found.into_iter().collect()
 }
 
-/// Leaves the elements of those objects to housekeeping.
+/// Leaves the elements of objects whose writers have gone silent to housekeeping.
 pub(crate) fn drop_forsaken(store: &mut Store, now_ms: u64) -> Result<(), EngineError> {
     forsaken(store, now_ms)?.into_iter().try_for_each(|object| give_up(store, object))
 }

@@ -1,4 +1,5 @@
-//! MEMORY.LIMIT: the limit of which the system's tables get their [shares](crate::store::shares).
+//! MEMORY.LIMIT: sets the limit from which the system's tables get their
+//! [shares](crate::store::shares).
 
 use quorate_api::{Args, Reply};
 

@@ -20,8 +20,9 @@ use crate::layout::space::damaged;
 use crate::layout::system_space;
 use crate::store::users::decode;
 
-/// `name changed keeps rules`: gives a user these rules, unless it was changed behind the revision
-/// `changed` (0: there was none); then the reply is nil. `keeps` is 1 where nothing is taken away.
+/// `name changed keeps rules`: gives a user these rules, if its last change was at revision
+/// `changed` (0 for a new user). Otherwise the reply is nil. `keeps` is 1 if the new rules take no
+/// permission away.
 pub(crate) fn put(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let (name, rules) = (args.at(1), args.at(4));
     let Some(seen) = number::parse_u64(args.at(2)) else { return Ok(Reply::not_an_integer()) };

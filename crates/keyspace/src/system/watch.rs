@@ -43,8 +43,8 @@ pub(crate) fn holds(store: &Store, now_ms: u64, watch: WatchRef<'_>) -> Result<b
     let now_ms = store.system.databases.get().expiry_clock(now_ms);
     match store.record(&place)? {
         Some(record) if !record.expired_at(now_ms) => Ok(record.revision() == watch.revision),
-        // The key has expired but was not yet removed. It has no tombstone, but its revision shows
-        // the same.
+        // The key has expired but was not yet removed, so it has no tombstone. Its revision shows
+        // that it was written after the watch began.
         Some(record) if record.revision() > watch.seen => Ok(false),
         _ if watch.revision != 0 => Ok(false),
         _ if watch.seen < store.system.housekeeping.get().floor => Ok(false),

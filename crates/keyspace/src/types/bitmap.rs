@@ -14,8 +14,8 @@ use crate::context::number;
 use crate::context::reading::Reading;
 use crate::context::stop::{Outcome, Stop};
 
-/// Bits of the longest string that Redis takes. What lies behind them is no offset, in the same
-/// words; how long a string may be here is asked when it grows.
+/// The number of bits in the longest string that Redis allows. Larger offsets get Redis's error
+/// text. Quorate's own limit on the length is checked when a string grows.
 const OFFSETS: u64 = 1 << 32;
 
 /// Carries out a write; `None` for a command that is not about bits.
@@ -44,7 +44,7 @@ fn offset(text: &[u8]) -> Result<u64, Stop> {
     in_range(number::parse(text))
 }
 
-/// The offset that `number` is, or the error for what is none.
+/// `number` as a bit offset, or Redis's error if it is missing or out of range.
 fn in_range(number: Option<i64>) -> Result<u64, Stop> {
     let offset = number.and_then(|number| u64::try_from(number).ok());
     let refusal = || Reply::err("bit offset is not an integer or out of range").into();

@@ -104,11 +104,12 @@ impl Sorter {
         if is_large || self.rows.len() >= self.wanted.end.saturating_mul(2).max(CHUNK) {
             self.shorten();
         }
-        // If half of the memory is free, many more elements fit before the next selection.
+        // Require half of the memory to be free after a selection, or the next few elements would
+        // trigger another one.
         if is_large && self.bytes > OUTPUT_BYTES_MAX / 2 { Err(too_much()) } else { Ok(()) }
     }
 
-    /// Removes the elements behind the last requested one.
+    /// Drops the elements that sort after the last requested one.
     fn shorten(&mut self) {
         let (is_text, is_descending, end) = (self.is_text, self.is_descending, self.wanted.end);
         if end < self.rows.len() {

@@ -11,7 +11,8 @@ use crate::layout::codec::put_slice;
 /// A piece ends at this many records or bytes, so that applying it takes about a millisecond.
 const PIECE_RECORDS: usize = 1024;
 const PIECE_BYTES: usize = 256 * 1024;
-/// A larger result is not staged: its object could be given up before the first piece is sent.
+/// A larger result is not staged: computing it could take so long that housekeeping drops the
+/// object before the first piece is sent.
 const PLAN_BYTES_MAX: usize = 512 * 1024 * 1024;
 
 pub(super) struct Cutter {
@@ -24,7 +25,7 @@ pub(super) struct Cutter {
 }
 
 impl Cutter {
-    /// For the pieces of `object`, which may take `bytes_max` of memory.
+    /// A cutter for `object`, whose pieces may take `bytes_max` of memory together.
     pub(super) fn new(object: u64, bytes_max: usize) -> Self {
         let (object, pieces) = (object.to_string(), VecDeque::new());
         Self { object, bytes_max, pieces, closed_bytes: 0, open: (Vec::new(), 0) }
@@ -41,7 +42,7 @@ impl Cutter {
         *count += 1;
     }
 
-    /// Set when the last record was one too many.
+    /// The reason to stop, if the records added so far exceed a size limit.
     pub(super) fn overflow(&self) -> Option<Deferral> {
         let (open, all) = (self.open.0.len(), self.closed_bytes + self.open.0.len());
         if all > self.bytes_max {

@@ -17,10 +17,10 @@ use crate::layout::slot::{HASH_BITS, SLOTS};
 use crate::layout::space::{self, KeyBuf};
 use crate::store::chance::Chance;
 
-/// A search costs about as much as passing so many records.
+/// One seek costs about as much as scanning this many records.
 const SEARCH_RECORDS: u64 = 16;
-/// The most neighbours that are taken from a slot in a row. Neighbours are sampled together, so the
-/// warmest of a long run would go when the same run is drawn several times.
+/// The most consecutive keys taken from a slot. Neighbours are sampled together, so if a long run
+/// were drawn several times, even its warmest keys would be evicted.
 const RUN_KEYS_MAX: u64 = 16;
 /// Beyond this size of their names, fewer keys are drawn.
 const NAMES_BYTES_MAX: usize = 16 << 20;
@@ -29,7 +29,7 @@ const HASHES: u64 = 1 << HASH_BITS;
 /// Keys with their databases.
 pub(super) type Drawn = Vec<(u8, Vec<u8>)>;
 
-/// So many of so many keys.
+/// A fraction: `count` out of `of` keys.
 #[derive(Clone, Copy)]
 pub(super) struct Share {
     pub(super) count: u64,
@@ -39,9 +39,10 @@ pub(super) struct Share {
 pub(super) struct Candidates<'a, 'r> {
     on: &'a Reading<'r>,
     chance: Chance,
-    /// Each behind a random number. Those with the highest go if there are too many.
+    /// The drawn keys, each with a random number. If there are too many, the highest numbers are
+    /// dropped.
     keys: BinaryHeap<(u64, u8, Vec<u8>)>,
-    /// The lowest number that has gone.
+    /// The lowest number that was dropped. Later keys must stay below it, to keep the draw fair.
     bound: u64,
     bytes: usize,
 }
@@ -51,7 +52,7 @@ impl<'a, 'r> Candidates<'a, 'r> {
         Self { on, chance: Chance::new(seed), keys: BinaryHeap::new(), bound: u64::MAX, bytes: 0 }
     }
 
-    /// The keys in random order, so that any first part of them is as fair as all.
+    /// The keys in random order, so that any prefix of the list is a fair sample, too.
     pub(super) fn into_drawn(self) -> Drawn {
         self.keys.into_sorted_vec().into_iter().map(|(_, db, key)| (db, key)).collect()
     }
@@ -70,8 +71,8 @@ impl<'a, 'r> Candidates<'a, 'r> {
         Ok(())
     }
 
-    /// Draws this share of the keys with a time to live. Where that is less work, it draws the same
-    /// share of all `keys`, and the caller must leave the others out.
+    /// Draws this share of the keys with a time to live. If it is cheaper, it draws the same share
+    /// of all `keys` instead, so the caller must filter out those without a time to live.
     pub(super) fn draw_volatile(&mut self, share: Share, keys: u64) -> Result<(), EngineError> {
         let searches = u64::from(SLOTS) + keys.saturating_mul(share.count) / share.of;
         if share.of > searches.saturating_mul(SEARCH_RECORDS) {
@@ -81,14 +82,15 @@ impl<'a, 'r> Candidates<'a, 'r> {
         self.pass(&KeyBuf::new(space::EXPIRY), share, |index| of_expiry(on, index))
     }
 
-    /// Draws this share of the records of `index`: a random one of each stretch.
+    /// Scans `index` and draws this share of its records: a random one from each equal stretch.
     fn pass(
         &mut self,
         index: &KeyBuf,
         Share { count, of }: Share,
         key_of: impl Fn(&[u8]) -> Result<Option<(u8, &[u8])>, EngineError>,
     ) -> Result<(), EngineError> {
-        // A record takes `count` places, and one of each `of` places is drawn.
+        // On a number line, each record covers `count` points, and one point in every `of` is
+        // drawn.
         let (mut passed, mut stretch_end, mut drawn) = (0, of, self.chance.below(of));
         visit(self.on, index.as_slice(), &index.end(), |record| {
             passed += count;
@@ -124,7 +126,8 @@ impl<'a, 'r> Candidates<'a, 'r> {
                     Ok(ControlFlow::Break(()))
                 })?;
                 left -= to - from;
-                // Without going round, the first hashes of a slot would have less of a chance.
+                // Wrap around at the end of the slot, or its first hashes would be drawn less
+                // often.
                 from = if to == HASHES { 0 } else { self.chance.below(HASHES) };
             }
         }

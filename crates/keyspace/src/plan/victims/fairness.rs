@@ -57,7 +57,7 @@ fn number_of(key: &[u8]) -> u64 {
     str::from_utf8(key).unwrap().rsplit(':').next().unwrap().parse().unwrap()
 }
 
-/// The numbers of the keys that `rounds` choices of about 50 keys have, each in the same state.
+/// Chooses about 50 victims `rounds` times from the same state, and returns their numbers.
 fn victims(play: &Play, rounds: u32, dice: &mut Dice) -> Vec<u64> {
     let keys: u64 = play.keyspace.databases().iter().map(|row| row.keys).sum();
     let frozen = play.keyspace.freeze();
@@ -90,7 +90,8 @@ fn every_key_with_a_time_to_live_has_the_same_chance_whatever_the_deadlines() {
             set_policy(&mut play, "volatile-random");
             assert_even(&victims(&play, 60, dice), name);
 
-            // The fifth that expires first is in use. With a fair sample, none of it goes.
+            // Use the fifth of the keys that expires first. With a fair sample, none of them is
+            // evicted.
             for (policy, usage) in [
                 ("volatile-lru", "GET #"),
                 ("volatile-lfu", "GET #"),
@@ -133,7 +134,7 @@ fn every_key_has_the_same_chance_whatever_its_hash_tag_and_its_database() {
     }
 }
 
-/// Only databases of hundreds of thousands of keys are drawn from in this way.
+/// Calls `draw_by_slots` directly, because only very large databases would take that path.
 #[test]
 fn the_same_holds_if_each_slot_is_searched() {
     let dice = &mut dice();

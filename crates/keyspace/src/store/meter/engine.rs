@@ -13,7 +13,7 @@ use super::{Meter, Spent, records_in};
 
 /// The most memory that a record takes besides its bytes, in an engine or in a reply.
 const OVERHEAD_BYTES: usize = 128;
-/// So many records are passed in the time that it takes to read one.
+/// Skipping this many records takes as long as reading one.
 const PASSED_PER_RECORD: usize = 16;
 
 pub(crate) struct Metered {
@@ -27,11 +27,14 @@ struct Memory {
     bytes_max: u64,
     /// What the engine had before the trial.
     base: u64,
-    /// At least what the engine holds. Asking the engine for each record would take too long.
+    /// An upper bound for what the engine holds. Asking the engine after each record would be too
+    /// slow.
     written: Cell<u64>,
-    /// How much long strings have grown. The engine of a trial does not fill their gaps.
+    /// How much long strings have grown. It is counted here because the engine of a trial does not
+    /// allocate the gaps.
     extended: u64,
-    /// Values from a disk that were changed in part or renamed. Applying that keeps them whole.
+    /// Bytes of values from the disk that were patched or renamed. Applying the entry will hold
+    /// them whole in memory.
     loaded: u64,
     /// The replies that are kept, and what the present command has read for its reply.
     replies: Cell<u64>,
@@ -88,7 +91,7 @@ impl Metered {
         memory.replies.get()
     }
 
-    /// Ends it. What it has read is no longer held.
+    /// Ends a command of a trial, and stops counting what it read for its reply.
     pub(crate) fn end_reply(&mut self, before: u64) {
         if let Some(memory) = &mut self.memory {
             memory.returns_values = false;
@@ -147,7 +150,8 @@ impl Metered {
         counted
     }
 
-    /// Where the value of `key`, which is being changed, is in memory, and its length.
+    /// The address and length of the value of `key`, which is being changed. A value from the disk
+    /// counts as loaded.
     fn place_of(&mut self, key: &[u8]) -> Result<(Option<usize>, usize), EngineError> {
         let found = self.engine.get(key)?;
         if let (Some(memory), Some(Found::Given(value))) = (&mut self.memory, &found) {
@@ -220,7 +224,7 @@ impl Engine for Metered {
         self.written(bytes)
     }
 
-    /// Nothing tells what `edit` does, so the whole value counts.
+    /// The whole value counts, because there is no way to know how much `edit` changes.
     fn edit(&mut self, key: &[u8], edit: &mut dyn FnMut(&mut BytesMut)) -> Result<(), EngineError> {
         self.meter.spend(1)?;
         self.engine.edit(key, edit)?;
@@ -235,7 +239,7 @@ impl Engine for Metered {
         self.engine.patch(key, patches)?;
         let (after, bytes) = self.place_of(key)?;
         let patched: usize = patches.iter().map(|patch| patch.bytes.len()).sum();
-        // A value that a view or a reply holds was copied.
+        // If the value has moved, it was copied whole, as happens when a view or a reply shares it.
         let is_copied = after.is_some() && after != before;
         let touched = if is_copied { bytes } else { patched + bytes - old_bytes };
         self.meter.add(Spent { records: records_in(touched), excess: 0 });

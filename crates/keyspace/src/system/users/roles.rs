@@ -16,7 +16,7 @@ use crate::context::number;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::system_space;
 
-/// ACL.ROLES. The reply is nil if the state is not the one for which the change was worked out.
+/// ACL.ROLES. The reply is nil if the roles have changed since the change was prepared.
 pub(crate) fn change(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let Some(seen) = number::parse_u64(args.at(1)) else { return Ok(Reply::not_an_integer()) };
     let users = &on.store.system.users;
@@ -31,7 +31,7 @@ pub(crate) fn change(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
             put(on, &mut roles, args.at(3), Some(role))?;
         }
         b"DELETE" => put(on, &mut roles, args.at(3), None)?,
-        // Otherwise nobody might be left who can disable it again.
+        // Without a root user, nobody might be able to disable authentication again.
         b"ENABLE" if !users.get(ROOT).is_some_and(|known| known.user.is_root()) => {
             return Ok(Reply::Nil);
         }

@@ -18,7 +18,7 @@ use crate::types::string::range::put_parts;
 /// From this cluster format on, BITCOUNT and BITPOS refuse a wrong range whatever the key holds.
 const RANGE_FIRST_FORMAT: u64 = 3;
 
-/// The bit `offset` in its byte.
+/// The mask of the bit `offset` within its byte.
 fn mask(offset: u64) -> u8 {
     0x80 >> (offset % 8)
 }
@@ -40,7 +40,7 @@ pub(super) fn setbit(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let (at, mask) = (byte_of(offset), mask(offset));
     let before = old.as_ref().and_then(|old| byte(old, at));
     let was_set = before.unwrap_or(0) & mask != 0;
-    // Without a change there is no new revision: it must not abort those who watch.
+    // Write only if something changes: a new revision would abort transactions that watch the key.
     if before.is_none() || was_set != is_set {
         let rest = before.unwrap_or(0) & !mask;
         let bytes = &[if is_set { rest | mask } else { rest }];
@@ -57,7 +57,7 @@ pub(super) fn getbit(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     Ok(Reply::Int(byte.is_some_and(|byte| byte & mask(offset) != 0).into()))
 }
 
-/// In what the bounds of a range are counted.
+/// The unit of a range's bounds.
 #[derive(Clone, Copy, PartialEq)]
 enum Unit {
     Bytes,
@@ -75,8 +75,8 @@ impl Unit {
     }
 }
 
-/// The bits from `start` to `end`, both included and negative ones counted from the end, of a
-/// string of `len` bytes; `None` where there are none.
+/// The bits from `start` to `end` inclusive, in a string of `len` bytes; `None` if there are none.
+/// Negative bounds count from the end.
 fn range(start: i64, end: i64, unit: Unit, len: usize) -> Option<RangeInclusive<usize>> {
     let bits = if unit == Unit::Bits { 1 } else { 8 };
     let total = i64::try_from(len * 8 / bits).unwrap_or(i64::MAX);
@@ -86,7 +86,7 @@ fn range(start: i64, end: i64, unit: Unit, len: usize) -> Option<RangeInclusive<
     (start <= end).then(|| start * bits..=end * bits + bits - 1)
 }
 
-/// The bytes of `string` in which the bits of `range` are, and the same range in these bytes.
+/// The bytes of `string` that hold the bits of `range`, and that range relative to these bytes.
 fn cut<'a>(
     string: &'a Record<'_>,
     range: &RangeInclusive<usize>,
@@ -95,7 +95,7 @@ fn cut<'a>(
     (string.part(first..last + 1), range.start() - 8 * first..=range.end() - 8 * first)
 }
 
-/// How many bits of `bytes` are set in `range`, which lies in them.
+/// How many bits are set in `range`, which must lie within `bytes`.
 fn count(bytes: &[u8], range: &RangeInclusive<usize>) -> u64 {
     let (first, last) = (range.start() / 8, range.end() / 8);
     let whole = bytes.get(first..=last).unwrap_or_default();
@@ -108,7 +108,7 @@ fn count(bytes: &[u8], range: &RangeInclusive<usize>) -> u64 {
     ones - u64::from(before.count_ones()) - u64::from(behind.count_ones())
 }
 
-/// The first bit of `bytes` in `range`, which lies in them, that is set, or that is clear.
+/// The first bit in `range` that equals `is_set`. The range must lie within `bytes`.
 fn find(bytes: &[u8], is_set: bool, range: &RangeInclusive<usize>) -> Option<usize> {
     /// Bytes that are compared at once.
     const STRIDE: usize = 64;
@@ -135,7 +135,8 @@ fn reply(number: usize) -> Reply {
 /// The start, the end and the unit of a range, if the arguments are right.
 type Bounds<End> = Result<(i64, End, Unit), Stop>;
 
-/// The string that a command with these `bounds` is about, and the bounds; `None` without a string.
+/// The command's string and its `bounds`; `None` if the key does not exist. The cluster format
+/// decides whether invalid bounds are reported before the key is looked up.
 fn string_and<'a, T>(
     on: &Reading<'a>,
     args: Args<'_>,
@@ -156,7 +157,8 @@ fn counted(on: &Reading<'_>, args: Args<'_>) -> Bounds<i64> {
     }
     let (start, end) = (number::parse_or_error(args.at(2))?, number::parse_or_error(args.at(3))?);
     let unit = Unit::parse(args.get(4));
-    // Such a range is empty, also where both of its ends lie before the string.
+    // A backwards range is empty, even if both ends lie before the string and clamping would make
+    // them equal.
     let is_backwards = end < start && start < 0;
     if is_backwards && (unit.is_ok() || !on.may_answer_as_in(RANGE_FIRST_FORMAT)?) {
         return Ok((1, 0, Unit::Bytes));
@@ -199,7 +201,7 @@ pub(super) fn bitpos(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let (bytes, inside) = cut(&record, &range);
     Ok(match find(&bytes, is_set, &inside) {
         Some(at) => reply(at + (range.start() - inside.start())),
-        // Whoever names no end looks at a string that goes on with zeros.
+        // If no end is given, the string counts as padded with zeros, as in Redis.
         None if !is_set && end.is_none() => reply(record.payload_len() * 8),
         None => Reply::Int(-1),
     })
