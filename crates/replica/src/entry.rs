@@ -41,9 +41,10 @@ const FORMAT: u8 = 1;
 /// Bytes in front of the first part.
 pub(crate) const HEADER_BYTES: usize = 17;
 
-/// No hint is given for fewer commands than this, unless they may have as many keys.
+/// The fewest commands that are worth a hint to the keyspace. Fewer get one only if their arguments
+/// could name as many keys.
 const AHEAD_MIN: usize = 3;
-/// More parts than this are not read ahead: some have no keys, and a batch may have many of them.
+/// The most parts that are read ahead. Some parts have no keys, and a batch may have many of those.
 const AHEAD_MAX: usize = 2 * EXPECTED_MAX;
 
 const COMMAND: u8 = 1;
@@ -63,8 +64,7 @@ pub struct EntryError {
     what: &'static str,
 }
 
-/// Appends the rights under which the part that follows was checked. It is read as one with that
-/// part.
+/// Appends the ACL version under which the next part was checked. `Parts` reads both as one part.
 pub(crate) fn put_acl_version(out: &mut Vec<u8>, acl_version: AclVersion) {
     if acl_version != AclVersion::IMPLIED {
         out.push(ACL_VERSION);
@@ -72,7 +72,7 @@ pub(crate) fn put_acl_version(out: &mut Vec<u8>, acl_version: AclVersion) {
     }
 }
 
-/// Where the part itself begins in `part`.
+/// The offset in `part` after its ACL version, or 0 if it has none.
 fn behind_acl_version(part: &[u8]) -> usize {
     let ends = |byte: &u8| byte & 0x80 == 0;
     match part {
@@ -132,7 +132,7 @@ pub(crate) fn put_words(
         put_bytes(out, word.as_ref());
         let end = u32::try_from(out.len());
         let Ok(end) = end else { return false };
-        // No word is longer than all of them together.
+        // This can't underflow: `out` ends with the word.
         let start = end - u32::try_from(word.as_ref().len()).unwrap_or(end);
         spans.push(Span { start, end });
     }
@@ -167,7 +167,7 @@ pub(crate) fn put_transaction(out: &mut Vec<u8>, transaction: &Transaction) {
     }
 }
 
-/// Appends the name of the part that follows.
+/// Appends the name (client, sequence, fingerprint) that makes the next part idempotent.
 pub(crate) fn put_once(out: &mut Vec<u8>, client: &[u8], sequence: u64, fingerprint: u64) {
     out.push(ONCE);
     put_bytes(out, client);
@@ -247,7 +247,7 @@ pub(crate) enum Part {
 }
 
 impl Part {
-    /// True for one that is to be tried out before it is logged.
+    /// True for a part that needs a trial before it is logged.
     pub(crate) fn is_tried(&self) -> bool {
         self.asks_for(Command::is_tried)
     }
@@ -499,8 +499,8 @@ impl<'a> Parts<'a> {
         Ok((part, acl_version))
     }
 
-    /// Reads the next parts ahead, as many as have [`EXPECTED_MAX`] commands, unless some are left
-    /// from the last time. True when it has read enough for a hint to pay.
+    /// Reads ahead until the parts have [`EXPECTED_MAX`] commands, unless parts from the last call
+    /// are left. True if it has read enough to be worth a hint to the keyspace.
     pub(crate) fn read_ahead(&mut self) -> bool {
         if !self.ahead.is_empty() || self.failed.is_some() || self.at == self.bytes.len() {
             return false;
@@ -562,7 +562,8 @@ pub(crate) fn requests(bytes: &[u8]) -> impl Iterator<Item = (&[u8], Part)> {
     })
 }
 
-/// The commands in parts of our own. A transaction counts besides its commands.
+/// Counts the commands in parts that this node has encoded. A transaction counts as one more than
+/// its commands.
 pub(crate) fn commands_in(bytes: &[u8]) -> usize {
     let is_transaction = |part: &Part| matches!(part, Part::Transaction { .. });
     requests(bytes)

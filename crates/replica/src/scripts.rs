@@ -35,7 +35,7 @@ pub(crate) struct Scripts {
     pub(crate) next_number: u64,
     /// Trials that have gone to the lane.
     pub(crate) on_lane: u64,
-    /// The time that the last script was told.
+    /// The earliest time that the next script may be told, so that no two get the same.
     pub(crate) time_us: Cell<u64>,
 }
 
@@ -54,7 +54,7 @@ pub(crate) fn limited(place: &mut Option<Interpreter>, limits: Limits) -> &mut I
 }
 
 impl Scripts {
-    /// True while a lane tries an entry out: nothing else may enter the log.
+    /// True while a trial is on the lane or waits for its keys: nothing else may enter the log.
     pub(crate) fn is_trying(&self) -> bool {
         self.trying.is_some()
     }

@@ -11,9 +11,10 @@
 //! The trial runs the entry with its own index, time and seed. So the commands that a script has
 //! written have the same results when they are applied.
 //!
-//! A part that does not fit ends the entry before it, and is the first one of a later entry. Only a
-//! first part is refused for what it has taken, and the entry ends after it: the layer has its
-//! writes. A refused part becomes a tried one with the error and without commands.
+//! If a part does not fit, the entry ends before it, and the part comes first in a later entry.
+//! Only a first part is refused for the space it has taken. The entry then ends after it, because
+//! the layer still has its writes. A refused part is logged as a tried part with the error and no
+//! commands.
 
 mod calls;
 mod ending;
@@ -51,8 +52,8 @@ const SPARE_BYTES: usize = 64 * 1024;
 
 /// The inputs and limits of a trial.
 pub(crate) struct Inputs<'a> {
-    /// On the loop's thread: its clock, and when it began. Scripts that take long are stopped
-    /// there.
+    /// Set if the trial runs on the loop: the clock, and when the trial began. Scripts that take
+    /// long are stopped there.
     pub(crate) loop_since: Option<(&'a dyn Clock, Mono)>,
     /// Somebody has asked for the end of the script.
     pub(crate) killed: &'a AtomicBool,
@@ -75,7 +76,7 @@ pub(crate) struct Made {
     pub(crate) entry: Vec<u8>,
     /// To be published when the entry is applied.
     pub(crate) messages: Vec<Message>,
-    /// It has only so many of the requests. The others go into later entries.
+    /// If the entry was cut short: how many requests it has. The others go into later entries.
     pub(crate) kept: Option<usize>,
     pub(crate) bounds: free_space::Bounds,
     pub(crate) served: Served,
@@ -89,7 +90,7 @@ enum Break {
     Refused(Reply),
     /// The entry ends there.
     Ends(Ending),
-    /// Applying the entry will take long, and its seed does not say so.
+    /// Applying the entry will take long, but its seed lacks the mark for a long entry.
     Unmarked,
 }
 
@@ -148,7 +149,8 @@ pub(crate) fn make_entry(
         Ok(made) => Ok(made),
         Err(Break::Failed(error)) => Err(error),
         Err(Break::Refused(_) | Break::Ends(_)) => unreachable!("that makes an entry"),
-        // The mark changes the seed, on which results may depend. This happens once at most.
+        // Mark the entry and run it again, because the mark changes the seed, on which results may
+        // depend. This happens at most once.
         Err(Break::Unmarked) => {
             let mut marked = input.to_vec();
             entry::mark(&mut marked, EntryCost::Long);
@@ -160,9 +162,9 @@ pub(crate) fn make_entry(
 /// A client's part.
 struct Request<'a> {
     name: Option<Name<'a>>,
-    /// The bytes of its name, and its own.
+    /// The encoded `Once` part that names it (empty if it has none), and the encoded part itself.
     encoded: [&'a [u8]; 2],
-    /// The commands after it, and their bytes.
+    /// The number of commands after it in the input, and the bytes that follow it.
     behind: (usize, usize),
 }
 
@@ -208,7 +210,7 @@ impl Run<'_, '_, '_, '_> {
             if self.inputs.is_given_up.load(Ordering::Relaxed) {
                 return Err(EngineError::from(Deferral::Cancelled).into());
             }
-            // The keys of a lone script are few, and it may not even use them.
+            // No hint for a lone script: its keys are few, and it may not even use them.
             if commands > 1 && parts.read_ahead() {
                 self.calls.borrow().keyspace.expect(parts.upcoming());
             }
@@ -271,7 +273,7 @@ impl Run<'_, '_, '_, '_> {
     ) -> Result<Option<Reply>, Break> {
         let &Request { name, encoded: [name_bytes, part_bytes], .. } = request;
         let work = Work::of(part, part_bytes.len());
-        // Applying the part will refuse it, or find its stored reply.
+        // A settled part needs no run: applying it will refuse it, or find its stored reply.
         let is_settled = {
             let keyspace = &*self.calls.borrow().keyspace;
             let stored = |(client, sequence, print)| keyspace.once_before(client, sequence, print);
@@ -307,7 +309,8 @@ impl Run<'_, '_, '_, '_> {
             }
             Ok(reply)
         });
-        // The script may have hidden the cause. No other thread has more memory for this part.
+        // Ask the keyspace, because the script may have hidden the memory error. Moving to a lane
+        // would not help: no other thread has more memory for this part.
         if self.calls.borrow().keyspace.exceeded() == Some(Deferral::OverMemory) {
             return Err(self.out_of_memory());
         }
@@ -318,7 +321,8 @@ impl Run<'_, '_, '_, '_> {
         self.check_growth(work, grows).map(|()| Some(reply))
     }
 
-    /// Appends the refusal of a part. It has no name, so that the request can be sent again.
+    /// Appends the refusal of a part, without the part's name. So the refusal is not stored as its
+    /// reply, and the request can be sent again.
     fn put_refusal(&mut self, (parts, part): (&Parts<'_>, &Part), refusal: &Reply) {
         if let (Part::Attempt { ticket, .. }, Reply::Error(error)) = (part, refusal) {
             self.served.has_refused = true;
@@ -409,7 +413,8 @@ impl Run<'_, '_, '_, '_> {
     }
 }
 
-/// Appends a part that changes nothing, and has this reply unless applying it finds another.
+/// Appends a part that changes nothing and has this reply. Applying it may still give another
+/// reply: a stored one, or a refusal for lack of rights.
 fn put_reply(out: &mut Vec<u8>, acl_version: AclVersion, reply: &Reply) {
     let mut encoded = Vec::new();
     let fits = reply_codec::encode(reply, &mut encoded, ENTRY_BYTES_MAX);
