@@ -19,17 +19,11 @@ use crate::host::{Halt, Host};
 use crate::meter::{End, HOOK_INSTRUCTIONS, limited};
 use crate::run::Run;
 use crate::sandbox::{self, Sandbox};
-use crate::{bytecode, sha1_hex, shebang};
+use crate::{bounds, sha1_hex, shebang};
 
 /// Starting and ending a script, and finding it in the cache.
 const START_STEPS: usize = 2000;
 const COMPARED_BYTES_PER_STEP: usize = 8;
-/// The cost of loading or dumping one byte of bytecode. That work can't be halted, so it is charged
-/// in advance.
-const BYTECODE_STEPS: usize = 2;
-/// Larger scripts are not searched for their longest constant, because that takes a copy of the
-/// code outside of the script's memory limit.
-const EXAMINED_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The limits of a script.
 #[derive(Clone, Copy, Debug)]
@@ -287,12 +281,8 @@ impl Vm {
         // The text was copied twice, as a whole and in pieces, and is garbage now.
         let allocated = meter.allocated_bytes.get().wrapping_sub(before);
         let code_bytes = allocated.saturating_sub(2 * body.len());
-        if allocated <= EXAMINED_BYTES_MAX {
-            meter.charge(lua, BYTECODE_STEPS * code_bytes)?;
-            // Bound the largest value by the longest constant. With the size of the whole text as
-            // the bound, each instruction would be charged as hundreds.
-            meter.largest_bytes.set(bytecode::examine(&script.dump(true)).constant_bytes);
-        }
+        // With the size of the whole text, each instruction would be charged as hundreds.
+        meter.largest_bytes.set(bounds::constant_bytes(text));
         let value = lua.create_registry_value(&script)?;
         let kept = Kept { value, largest_bytes: meter.largest_bytes.get() };
         self.scripts.insert(body, kept, code_bytes);

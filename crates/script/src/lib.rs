@@ -10,6 +10,7 @@
 //! for the VM and for what is built beside it: arguments, encoded texts and the reply.
 
 mod bits;
+mod bounds;
 mod bytecode;
 mod cache;
 mod calls;

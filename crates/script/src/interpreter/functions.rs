@@ -16,7 +16,8 @@ use quorate_api::functions::{self, Definition, Library};
 use quorate_api::limits::LIBRARIES_BYTES_MAX;
 use quorate_api::{Reply, ReplyError};
 
-use super::{BYTECODE_STEPS, Failed, Kept, START_STEPS, Session, Vm, is_no_memory};
+use super::{Failed, Kept, START_STEPS, Session, Vm, is_no_memory};
+use crate::bounds;
 use crate::bytecode::{self, Findings};
 use crate::cache::Cache;
 use crate::failure;
@@ -29,6 +30,9 @@ use crate::shebang::refusal;
 
 /// The work that the top level of a library may take. Redis gives it half a second.
 const LOAD_STEPS_MAX: usize = 500_000_000;
+/// The cost of loading or dumping one byte of bytecode. That work can't be halted, so it is charged
+/// in advance.
+const BYTECODE_STEPS: usize = 2;
 
 /// A compiled library, outside of any VM.
 struct Compiled {
@@ -193,10 +197,9 @@ impl Vm {
         let (_, text) = library::split(&code).map_err(Failed::Reply)?;
         let before = meter.allocated_bytes.get();
         let chunk = self.compile(text, "@user_function", "Error compiling function")?;
-        // The bytecode is smaller than what the compiler has allocated.
-        let allocated = meter.allocated_bytes.get().wrapping_sub(before);
-        meter.charge(lua, BYTECODE_STEPS * allocated)?;
-        meter.make_space(lua, allocated)?;
+        let most = bounds::bytecode_bytes(text, meter.allocated_bytes.get().wrapping_sub(before));
+        meter.make_space(lua, most)?;
+        meter.charge(lua, BYTECODE_STEPS * most)?;
         let bytecode = chunk.dump(false);
         let (findings, bytes) = (bytecode::examine(&bytecode), bytecode.capacity());
         let compiled = Arc::new(Compiled { bytecode, findings });
