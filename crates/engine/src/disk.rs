@@ -3,7 +3,7 @@
 //! ```text
 //!                    cache      records read or written lately, by key
 //!                    ranges     collections that are in use, each as a whole
-//!                    marks      of far more keys, that there is none, or one with which nothing goes
+//!                    marks      for far more keys: that the record is absent, or has no expiry
 //!   puts, deletes ─► recent     an ordered map of what is not durable yet (a memory engine)
 //!                    flushing   the one before it, frozen, on its way to the disk
 //!                    base       a tree of sorted tables: what is durable, with its applied index

@@ -47,7 +47,7 @@ impl Level {
 
 type Append = fn(&mut Vec<u8>, &[u8]);
 
-/// See the file's head.
+/// A reply that is encoded piece by piece.
 #[derive(Debug)]
 pub(crate) struct LargeReply {
     protocol: Protocol,

@@ -50,7 +50,7 @@ const RUNS_BESIDE_MERGE_MAX: u64 = 3 * RUNS_MAX;
 /// Whether a level's filters and indexes always stay in memory, by level; the last value is for all
 /// lower levels. Every lookup asks the filters of the first two. These levels are small:
 /// [`RUNS_MAX`] flushes and [`RUNS_MERGED`] tables. Their filters are in memory a second time, see
-/// [`super::filter`]. (The tree picks the value by a level's position when it writes a table, but
+/// `internals::filter`. (The tree picks the value by a level's position when it writes a table, but
 /// by the level's number when it opens one. The two differ for the second level, so after opening,
 /// its indexes enter the cache only as they are used.)
 const PINNED: [bool; 3] = [true, true, false];

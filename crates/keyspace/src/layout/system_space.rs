@@ -9,8 +9,8 @@
 //! [01][10][db u8][bucket u16]     -> tombstone: revision u64
 //! [01][11][physical db u32]       -> empty; a flushed database with records left
 //! [01][12][object id u64]         -> empty; a deleted collection with elements left
-//! [01][13][len u8][client][sequence u64]  -> fingerprint, timestamp, number, reply; see `once`
-//! [01][14][number u64]            -> timestamp u64, then the key of the [13] record
+//! [01][13][len u8][client][sequence u64]  -> fingerprint, number, reply; see `once`
+//! [01][14][number u64]            -> timestamp u64, bytes u64, the key of the [13] record
 //! [01][15][object id u64]         -> pieces u64, timestamp u64; see `staging`
 //! [01][20][name]                  -> the node's own
 //! [01][21]...                     scripts, see `scripts`
@@ -19,6 +19,8 @@
 //! [01][24]                        revisions of the roles, see `roles`
 //! [01][25][name]                  -> a role
 //! [01][28]                        which notifications are published, see `events`
+//! [01][29]                        the memory limit by which requests and scripts get their shares
+//! [01][2e]                        the settings of eviction
 //! [01][30]                        the import that is under way: step u64, position; see `import`
 //! [01][31]                        scheduled backups: version u64, content; see `backups`
 //! [01][32]                        the counters of the versioned keys; see `versioned`

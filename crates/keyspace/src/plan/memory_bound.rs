@@ -77,12 +77,6 @@ fn length_asked(id: Id, args: Args<'_>) -> Option<u64> {
 }
 
 impl Keyspace {
-    /// How many elements of the collection at `key` have records of their own; 0 if its record is
-    /// not in memory.
-    pub(crate) fn elements_in_records(&self, db: u8, key: &[u8]) -> u64 {
-        self.record_in_memory(db, key).map_or(0, |record| record.elements_in_records())
-    }
-
     /// The most memory that a command takes besides that of its arguments: for what it adds to the
     /// data, for its reply, and for what it removes from a disk.
     ///

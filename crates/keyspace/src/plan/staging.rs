@@ -68,7 +68,7 @@ impl Keyspace {
     /// sources that only the disk knows.
     #[must_use]
     pub fn staged_elements(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> u64 {
-        let sizes = || sources(spec, args).map(|key| self.elements_in_records(db, key));
+        let sizes = || sources(spec, args).map(|key| self.element_records(db, key));
         match spec.id {
             _ if args.len() > ARGS_MAX => 0,
             Id::Copy | Id::Sunionstore | Id::Zunionstore => sizes().sum(),

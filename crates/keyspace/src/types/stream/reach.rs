@@ -30,8 +30,9 @@ pub(crate) fn entries_asked(id: Id, args: Args<'_>) -> Option<u64> {
 
 /// How many entries XAUTOCLAIM checks. Its arguments may end with `COUNT count` and `JUSTID`.
 fn claimed(args: Args<'_>) -> u64 {
-    let mut words = args.iter_from(6);
-    let count = words.find(|word| word.eq_ignore_ascii_case(b"COUNT")).and_then(|_| words.next());
+    // If there are several, the command takes the last.
+    let pairs = args.iter_from(6).zip(args.iter_from(7));
+    let count = pairs.filter(|(word, _)| word.eq_ignore_ascii_case(b"COUNT")).last().map(|it| it.1);
     let count =
         count.and_then(crate::context::number::parse).and_then(|count| u64::try_from(count).ok());
     count.unwrap_or(100).saturating_mul(ATTEMPTS)
@@ -45,4 +46,17 @@ pub(super) fn count(view: &View<'_>, range: Range, most: u64) -> Result<u64, Eng
         if count < most { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
     Ok(count)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_api::OwnedArgs;
+
+    use super::*;
+
+    #[test]
+    fn xautoclaim_is_estimated_by_its_last_count() {
+        let args = OwnedArgs::new("XAUTOCLAIM k g c 0 0 COUNT 1 JUSTID COUNT 5000".split(' '));
+        assert_eq!(entries_asked(Id::Xautoclaim, args.as_args()), Some(5000 * ATTEMPTS));
+    }
 }
