@@ -96,6 +96,19 @@ fn a_cluster_without_a_majority_is_in_trouble() {
 }
 
 #[test]
+fn a_learner_whose_leader_has_died_is_in_trouble() {
+    let dir = tempfile::tempdir().unwrap();
+    let leader = Node::start_as("n1", &dir.path().join("n1"), &["--bootstrap"]);
+    let flags = ["--join", &leader.addr, "--learner"];
+    let learner = Node::start_as("n2", &dir.path().join("n2"), &flags);
+    until("it has joined", || (status(&learner.addr, &[]).code == Some(0)).then_some(()));
+    drop(leader);
+    let ended =
+        until("it says so", || Some(status(&learner.addr, &[])).filter(|it| it.code == Some(1)));
+    assert!(ended.err.contains("n2 knows of no leader"), "{ended:?}");
+}
+
+#[test]
 fn who_can_not_be_asked_is_named() {
     let free =
         std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();

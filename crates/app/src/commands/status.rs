@@ -210,6 +210,9 @@ impl View {
                 "{id} knows of no leader: an election is under way, or it can't reach a majority \
                  of the voters"
             ))
+        } else if asked.members.iter().any(|member| member.leader && !member.alive) {
+            // A learner never asks for votes, so it never forgets its leader.
+            Some(format!("{id} knows of no leader that it can reach"))
         } else {
             None
         }
