@@ -222,6 +222,9 @@ fn measure(options: &Options, engine: &str, dir: &Path) -> Result<Costs, Fault> 
     if options.wants("snapshot") {
         snapshot::measure(options, &mut fleet)?;
     }
+    if options.wants("join") {
+        snapshot::join(options, &fleet)?;
+    }
     let pid = fleet.nodes[fleet.leader].server.pid();
     println!("  RSS {} MiB, peak {} MiB", rss_mib(pid), meter::peak_kib(pid)? / 1024);
     if options.wants("restart") {

@@ -98,7 +98,7 @@ fn unknown_flags_and_missing_binaries_are_refused_by_name() {
 #[test]
 fn engines_are_measured_side_by_side_and_compared() {
     let quorate = quorate().display().to_string();
-    let (keys, phases) = ("10000", "get,restart");
+    let (keys, phases) = ("10000", "get,join,restart");
     let flags = ["engines", "--keys", keys, "--requests", "800", "--phases", phases];
     let output = bench(&[&flags[..], &["--quorate", &quorate]].concat());
     let (said, told) =
@@ -108,7 +108,9 @@ fn engines_are_measured_side_by_side_and_compared() {
     for (name, lines) in [("GET, any key", 1), ("SET, new keys", 1), ("SET, hot keys", 0)] {
         assert_eq!(compared.matches(name).count(), lines, "{name}: {said}");
     }
-    assert_eq!(said.matches("the first read").count(), 2, "{said}");
+    for words in ["the first read", "  a new member: "] {
+        assert_eq!(said.matches(words).count(), 2, "{said}");
+    }
 }
 
 #[test]

@@ -19,7 +19,7 @@ impl Limit {
     pub(super) fn new(name: &str, bytes: u64) -> Result<Self, Fault> {
         let version_1 = PathBuf::from(VERSION_1);
         let (root, file) = if version_1.join("memory.limit_in_bytes").exists() {
-            (version_1, "memory.limit_in_bytes")
+            (version_1.join(own_group()?), "memory.limit_in_bytes")
         } else {
             (PathBuf::from(VERSION_2), "memory.max")
         };
@@ -38,6 +38,13 @@ impl Limit {
         let path = self.path.join(file);
         fs::write(&path, value.to_string()).context(format_args!("write {}", path.display()))
     }
+}
+
+/// The group of this process in version 1. Below it, the limits that it has still hold.
+fn own_group() -> Result<String, Fault> {
+    let groups = fs::read_to_string("/proc/self/cgroup").context("read /proc/self/cgroup")?;
+    let own = groups.lines().find_map(|line| line.split_once(":memory:/"));
+    Ok(own.map_or("", |(_, path)| path).to_owned())
 }
 
 impl Drop for Limit {

@@ -16,7 +16,7 @@ Measures quorate's engines one after the other, each in processes of its own.
   --memory BYTES      of each node, its share of the page cache included: a cgroup, which takes root
                       (default: no limit); the memory engine is not limited
   --requests N        per measurement behind the load (default 300000)
-  --phases LIST       of get,set,beside,snapshot,restart (default: all)
+  --phases LIST       of get,set,beside,snapshot,join,restart (default: all)
   --quorate PATH      the binary (default: target/dist/quorate of this checkout)
   --dir PATH          where data goes: on a disk (default: the system's temporary directory)";
 
@@ -45,7 +45,7 @@ impl Default for Options {
             cache: "256mb".to_owned(),
             memory_bytes: None,
             requests: 300_000,
-            phases: words("get,set,beside,snapshot,restart"),
+            phases: words("get,set,beside,snapshot,join,restart"),
             quorate: root.join("target/dist/quorate"),
             dir: None,
         }

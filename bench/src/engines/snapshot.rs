@@ -1,5 +1,5 @@
-//! How much clients are delayed while the whole state is copied, for a backup or for a follower
-//! that needs a snapshot.
+//! How much clients are delayed while the whole state is copied, for a backup, for a follower that
+//! needs a snapshot, or for a new member.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -8,18 +8,22 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::Fleet;
+use super::limit::Limit;
 use super::load::{HOT_KEYS, Keys, Seen, Work, client, load, random_after};
 use super::options::Options;
+use crate::child::free_ports;
 use crate::fault::{Context, Fault};
 use crate::fleet::quorate;
 use crate::http;
 use crate::json;
+use crate::meter;
 
 /// How long the clients run alone before, for comparison.
 const ALONE: Duration = Duration::from_secs(5);
 /// The pause between two commands of a client: this measures waiting times, not throughput.
 const PACE: Duration = Duration::from_millis(1);
 const WITHIN: Duration = Duration::from_secs(120);
+const JOINED_WITHIN: Duration = Duration::from_secs(3600);
 
 /// Runs two clients during `work`. One reads frequently used keys, the other overwrites them, one
 /// by one.
@@ -148,4 +152,40 @@ fn help_a_follower(options: &Options, fleet: &mut Fleet) -> Result<(), Fault> {
         println!("  (the leader changed meanwhile)");
     }
     Ok(())
+}
+
+/// A new member joins while clients read and write. It is a learner, so it can go afterwards.
+pub(super) fn join(options: &Options, fleet: &Fleet) -> Result<(), Fault> {
+    let ([port], leader, home) = (free_ports()?, fleet.port(), fleet.dir.join("new"));
+    std::fs::create_dir(&home).context("create a data directory")?;
+    let mut flags = fleet.flags.clone();
+    flags.extend(["--learner".to_owned(), format!("--join=127.0.0.1:{leader}")]);
+    let limit = options.memory_bytes.filter(|_| !fleet.limits.is_empty());
+    let limit = limit.map(|bytes| Limit::new("new", bytes)).transpose()?;
+    let before = fleet.cpu()?;
+    let mut new = quorate::start_one(&options.quorate, "new", &home, port, &flags)?;
+    let pid = new.server.pid();
+    limit.iter().try_for_each(|limit| limit.add(pid))?;
+    let seconds = beside(options, leader, "beside a new member", || {
+        let begun = Instant::now();
+        loop {
+            let had = node_number(leader, "log", "last");
+            thread::sleep(Duration::from_millis(200));
+            if had.is_some() && node_number(port, "log", "last") >= had {
+                return Ok(begun.elapsed().as_secs_f64());
+            }
+            if begun.elapsed() > JOINED_WITHIN || !new.server.is_running() {
+                return Err(Fault::new("the new member has not caught up"));
+            }
+        }
+    })?;
+    println!(
+        "  a new member: {seconds:.2} s, snapshots {}; the leader's CPU {:.2} s; its own RSS {} MiB, peak {} MiB",
+        node_number(port, "snapshot", "installed").unwrap_or(0),
+        fleet.cpu()?[fleet.leader].since(&before[fleet.leader]).as_secs_f64(),
+        super::rss_mib(pid),
+        meter::peak_kib(pid)? / 1024,
+    );
+    new.server.stop();
+    std::fs::remove_dir_all(&home).context("remove the data")
 }
