@@ -10,7 +10,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use crate::command::CommandLine;
-use crate::optimized::{self, BINARY, PROCESSES, SIMULATOR};
+use crate::optimized::{self, PROCESSES};
 use crate::outcome::{Outcome, Verdict};
 use crate::{arrows, deny, instructions, scripts, tidy};
 
@@ -109,7 +109,7 @@ const FUZZ: &str = "cargo check --manifest-path fuzz/Cargo.toml --target-dir tar
 /// compile: that takes minutes, and is done for a release.
 const PACKAGE: &str = "cargo package --quiet --workspace --exclude quorate-sim --exclude xtask --allow-dirty --no-verify";
 /// How long all checks take.
-const DURATION: &str = "all checks and tests: about an hour on 2 cores";
+const DURATION: &str = "all checks and tests: about 70 minutes on 2 cores";
 /// The variable for how many tests of a binary run at the same time.
 const TEST_THREADS: &str = "RUST_TEST_THREADS";
 /// The steps of `--quick`, for the time between a change and its commit.
@@ -139,7 +139,7 @@ const CLIPPY: [&str; 2] = [
 /// The other clients take minutes, and programs that few machines have: `cargo xtask etcd`.
 const ETCD_CLIENTS: &str = "tests/etcd/run --only etcdctl,random_requests";
 /// The short forms of `cargo xtask limits` and `cargo xtask month`.
-const LIMITS: &str = "tests/limits/run --short";
+const LIMITS: &str = "tests/limits/run --short --tick-ms 100";
 const MONTH: &str = "tests/month/run --jumps 8 --max-memory 64";
 
 fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
@@ -147,7 +147,8 @@ fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
     let doc =
         CommandLine::new("cargo doc --workspace --no-deps").variable("RUSTDOCFLAGS", "-D warnings");
     let of_simulator = optimized::of_simulator()?;
-    let seeds = CommandLine::new(&format!("{SIMULATOR} --seeds 0..200"));
+    let seeds = CommandLine::new(&format!("{} --seeds 0..200", optimized::program("quorate-sim")));
+    let packaging = |name: &str| with_binary(&format!("packaging/{name}/test {}", binary()));
     let python = wants(
         "python3 -c __import__('ruff'),__import__('mypy')",
         "no ruff or no mypy: pip install ruff mypy",
@@ -196,9 +197,9 @@ fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
         ("browser", with_binary("tests/browser/run")),
         ("etcd", with_binary(ETCD_CLIENTS)),
         ("month", with_binary(MONTH)),
-        ("deb", with_binary(&format!("packaging/deb/test {BINARY}"))),
-        ("container", with_binary(&format!("packaging/container/test {BINARY}"))),
-        ("helm", with_binary(&format!("packaging/helm/test {BINARY}"))),
+        ("deb", packaging("deb")),
+        ("container", packaging("container")),
+        ("helm", packaging("helm")),
         ("sim-tests", tests(&[&optimized::tests(&format!("--no-fail-fast {of_simulator}"))])?),
         ("sim", Work::Commands(vec![optimized::build(&of_simulator), seeds])),
         ("instructions", counting),
@@ -215,8 +216,12 @@ fn wants(probe: &str, reason: &'static str, work: Work) -> Work {
 
 /// A script of `tests/release`, which compares the binary with what releases have promised.
 fn released(script: &str) -> Work {
-    let work = with_binary(&format!("python3 -B tests/release/{script}.py {BINARY}"));
+    let work = with_binary(&format!("python3 -B tests/release/{script}.py {}", binary()));
     wants("python3 --version", "no Python: apt install python3", work)
+}
+
+fn binary() -> String {
+    optimized::program("quorate")
 }
 
 /// A command that runs the binary. In a whole run nothing is left to build for it.
@@ -226,7 +231,7 @@ fn with_binary(line: &str) -> Work {
 
 fn after_build(line: &str) -> Vec<CommandLine> {
     // Some scripts change their directory.
-    let whole = path::absolute(BINARY).map_or(BINARY.to_owned(), |it| it.display().to_string());
+    let whole = path::absolute(binary()).map_or(binary(), |it| it.display().to_string());
     vec![
         optimized::build(PROCESSES),
         CommandLine::new(line).variable("QUORATE_TEST_BINARY", &whole),

@@ -4,6 +4,7 @@
 //! them, once the simulator's crates are there. But cargo shares those only between commands that
 //! select the same packages and features, so all commands are made here.
 
+use std::env;
 use std::fs;
 use std::io;
 
@@ -12,9 +13,12 @@ use crate::command::CommandLine;
 /// With failpoints, real nodes die at a disk operation if a test tells them to.
 const TEST: &str =
     "cargo test --profile sim -p quorate -p quorate-sim --features failpoints,planted-bugs";
-pub(crate) const BINARY: &str = "target/sim/quorate";
-pub(crate) const SIMULATOR: &str = "target/sim/quorate-sim";
 pub(crate) const PROCESSES: &str = "--test processes";
+
+/// The path of the program `name` in this build.
+pub(crate) fn program(name: &str) -> String {
+    format!("{}/sim/{name}", env::var("CARGO_TARGET_DIR").as_deref().unwrap_or("target"))
+}
 
 /// The command that runs the tests which `options` select.
 pub(crate) fn tests(options: &str) -> String {
