@@ -123,7 +123,6 @@ pub enum End {
 /// ```
 pub struct Server {
     env: Env,
-    world: World,
     node: Node,
     resp: Rc<quorate_resp::Server>,
     handle: Handle,
@@ -335,18 +334,7 @@ impl Server {
             tasks.push(Box::pin(follow_topology(changes, Rc::clone(&resp), etcd)));
             tasks.extend(begin_audit(&env, &node, audit, start));
             let _serving = spawn_all(&env, tasks);
-            Self {
-                env,
-                world,
-                node,
-                resp,
-                handle,
-                addrs,
-                http_shutdown,
-                http_open,
-                listening,
-                _serving,
-            }
+            Self { env, node, resp, handle, addrs, http_shutdown, http_open, listening, _serving }
         };
         Ok((node, server))
     }
@@ -401,12 +389,8 @@ impl Server {
     /// Runs the member until it has to stop, and returns the reason.
     ///
     /// It gets a task of its own: before tokio resumes the future that it blocks on, it polls the
-    /// sockets once more, which would be a system call for each message. In the simulator the
-    /// caller is a task already.
+    /// sockets once more, which would be a system call for each message.
     async fn live(&self) -> String {
-        if self.world == World::Simulated {
-            return self.node.run().await.0;
-        }
         let (node, (mut stopped, reason)) = (self.node.clone(), oneshot::channel());
         self.env.tasks.spawn(Box::pin(async move {
             let mut running = pin!(node.run());
@@ -418,7 +402,8 @@ impl Server {
                 drop(stopped.send(stop.0));
             }
         }));
-        reason.await.expect("the member's task has panicked")
+        // The panic was already reported.
+        reason.await.unwrap_or_else(|_| "the node has panicked".to_owned())
     }
 
     async fn wait_for_connections(&self) {

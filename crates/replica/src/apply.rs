@@ -72,6 +72,16 @@ impl Replica {
         self.local.links.send_all_bundles(&*self.local.env.clock, &mut self.local.group);
     }
 
+    /// For a while, a leader holds no appends back from any member.
+    pub fn hurry_all(&mut self) {
+        let (now, on) = (self.local.now(), &mut self.local);
+        if on.is_elected() {
+            for node in on.others().collect::<Vec<_>>() {
+                on.links.hurry(node, now, &mut on.group);
+            }
+        }
+    }
+
     /// Advances Raft by one step, and applies entries until the node has to act. False if there was
     /// nothing to do.
     pub fn advance(&mut self) -> Result<bool, Stop> {
@@ -79,7 +89,7 @@ impl Replica {
             return Ok(false);
         }
         let Some(group) = &mut self.local.group else { return Ok(false) };
-        if self.clients > 0 || self.local.links.commits.is_asking() {
+        if self.clients > 0 || self.is_needed_for_quorum || self.local.links.commits.is_asking() {
             group.keep_loop_free();
         }
         if !group.advance(&mut self.out).map_err(|failed| stop_for_log(&failed))? {
@@ -355,6 +365,10 @@ impl Replica {
 
     /// Hands an entry back to the node, if the node needs it.
     fn hand_back(&mut self, entry: &Committed, before: Option<ClusterState>, leads: bool) {
+        if before.is_some() {
+            // A new voter asks for no votes until it knows that it is one.
+            self.local.tell_commit_to_all(entry.index);
+        }
         if before.is_some() {
             let commit = self.local.group.as_ref().map(quorate_consensus::Group::commit);
             self.local.leavers.others_know = commit.unwrap_or_default();

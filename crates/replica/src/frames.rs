@@ -129,6 +129,8 @@ impl Frame {
                 | Self::Watching
                 | Self::TimestampRequest { .. }
                 | Self::Tickets { .. }
+                // A leader with the disk engine evicts by the size that this member reports.
+                | Self::Usage { bytes: 1.., .. }
         )
     }
 

@@ -174,6 +174,15 @@ impl Local {
         self.links.is_up(node, LinkKind::Control)
     }
 
+    /// On a leader: all members get the entry at `index` and its commit without a heartbeat.
+    pub(crate) fn tell_commit_to_all(&mut self, index: Index) {
+        if self.is_elected() {
+            for node in self.others().collect::<Vec<_>>() {
+                self.links.owe_commit(node, index);
+            }
+        }
+    }
+
     /// The bytes that wait on the bulk link to `node`.
     pub fn queued_bytes(&self, node: NodeId) -> usize {
         self.links.queued_bytes(node)

@@ -85,6 +85,8 @@ pub struct Replica {
     pub(crate) awaited: Option<Index>,
     /// How many sessions of clients are open.
     pub(crate) clients: usize,
+    /// As of the last tick, the voters that this node reaches are no quorum without it.
+    pub(crate) is_needed_for_quorum: bool,
     /// The hard state that the log had at start, and the first entry that it may have lost.
     pub(crate) found_state: (HardState, Option<Doubted>),
     pub(crate) found_snapshot: Option<SnapshotMark>,
@@ -207,6 +209,7 @@ impl Replica {
             told_to,
             awaited: None,
             clients: 0,
+            is_needed_for_quorum: true,
             found_state: (start.hard_state, start.doubt),
             found_snapshot: start.mark,
             local,

@@ -20,6 +20,8 @@ impl Replica {
             group.tick();
             let is_linked = |node| node == on.node || on.links.is_up(node, LinkKind::Control);
             on.availability.on_tick(group, is_linked, on.env.clock.now());
+            let is_another = |node| node != on.node && is_linked(node);
+            self.is_needed_for_quorum = !group.configuration().has_quorum(is_another);
         }
         // After a start, most entries that wait are still in the log.
         let replayed = on.group().map(|it| it.committed_at_start()).filter(|it| on.applied() < *it);
@@ -175,7 +177,7 @@ impl Replica {
             }
             Frame::TransferAsk { transfer } => self.receiver.asked(on, from, transfer),
             Frame::TransferAt { transfer, offset } => {
-                self.sender.resume(on, (from, transfer), offset)
+                self.sender.resume(on, (from, transfer), offset);
             }
             Frame::Behind { text } => self.catching_up.heard(on, from, text),
             Frame::Health { .. }

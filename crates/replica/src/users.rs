@@ -82,11 +82,7 @@ impl UserChanges {
     ) {
         let Some(changes) = changes else { return };
         // The others must hear of the commit at once, because the change waits for them.
-        if on.is_elected() {
-            for node in on.others().collect::<Vec<_>>() {
-                on.links.owe_commit(node, index);
-            }
-        }
+        on.tell_commit_to_all(index);
         if changes.is_empty() {
             return;
         }

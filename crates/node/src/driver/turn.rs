@@ -107,6 +107,9 @@ impl Driver {
         self.health.split.update_replica(&self.local, &mut self.replica);
         self.health.isolation.on_tick(&self.replica, self.local.config.pace);
         self.channels.on_tick(&self.replica);
+        if self.channels.has_subscribers() && !self.replica.keyspace().key_events().is_empty() {
+            self.replica.ask_for_commits();
+        }
         self.tracking.on_tick(&mut self.replica);
         self.watchers.on_tick(&self.local, &mut self.replica);
         self.lease_clock.on_tick(&mut self.replica, self.local.config.pace.tick);

@@ -243,6 +243,10 @@ impl Gossip {
         let voters = group.configuration().voters;
         let (clocks, witness) = self.judge(local.identity.node, &voters, now, wall_ms);
         replica.set_may_lead(clocks.may_lead());
+        // If only a voter that may not lead had the last entries, nobody could succeed this leader.
+        if voters.iter().any(|voter| *voter != local.identity.node && self.is_lagging(*voter)) {
+            replica.hurry_all();
+        }
         if clocks == Clocks::Near {
             replica.found_near(wall_ms, now, witness);
         }

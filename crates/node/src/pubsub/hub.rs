@@ -197,7 +197,7 @@ impl Hub {
     }
 
     /// True when this node has a subscriber.
-    pub(super) fn has_subscribers(&self) -> bool {
+    pub(crate) fn has_subscribers(&self) -> bool {
         !self.0.borrow().mailboxes.is_empty()
     }
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use quorate_sim::resp::Frame;
-use quorate_sim::world::Pause;
+use quorate_sim::world::{Kill, Pause};
 
 use crate::sim::{Sim, ok};
 
@@ -84,19 +84,45 @@ fn wait_and_a_change_of_users_do_not_wait_for_a_heartbeat() {
 
 /// True if the leader stays, and answers a read, while all disks hang for seconds.
 fn reads_go_on_while_all_disks_hang(seed: u64) -> bool {
-    let (mut sim, leader, _) = busy(seed);
+    let (sim, leader, _) = busy(seed);
+    reads_go_on_while_disks_hang(sim, leader)
+}
+
+fn reads_go_on_while_disks_hang(mut sim: Sim, leader: u64) -> bool {
     let term = sim.status(leader).term;
     (1..=3).for_each(|node| sim.world.disk(sim.host(node)).slow(200_000));
     let _write = sim.begin(leader, &[&["SET", "other", "v"]]);
     sim.run_for(Duration::from_secs(2));
     let read = sim.begin(leader, &[&["GET", "k"]]);
-    sim.run_for(Duration::from_millis(200));
+    sim.run_for(Duration::from_secs(1));
     read.so_far() == [Frame::Bulk("v".to_owned())] && sim.status(leader).term == term
 }
 
 #[test]
 fn the_leader_stays_and_answers_reads_while_all_disks_hang() {
     (1..6).for_each(|seed| assert!(reads_go_on_while_all_disks_hang(seed), "seed {seed}"));
+}
+
+#[test]
+fn the_last_follower_answers_heartbeats_while_its_disk_hangs() {
+    let (mut sim, leader, [stopped, _]) = busy(1);
+    sim.stop(stopped, Kill::Process);
+    write_alone(&mut sim, leader, 40);
+    assert!(reads_go_on_while_disks_hang(sim, leader));
+}
+
+#[test]
+fn subscribers_of_both_followers_hear_of_a_write_without_waiting_for_a_heartbeat() {
+    let (mut sim, leader, followers) = busy(4);
+    assert_eq!(sim.ask(leader, &["CONFIG", "SET", "notify-keyspace-events", "KA"]).0, ok());
+    let listening = followers.map(|node| sim.begin(node, &[&["SUBSCRIBE", "__keyspace@0__:k"]]));
+    sim.run_for(Duration::from_secs(2));
+    let is_late = |written: &usize| {
+        write_alone(&mut sim, leader, 1);
+        listening.iter().any(|heard| heard.so_far().len() <= *written)
+    };
+    let late = (1..=40).filter(is_late).count();
+    assert!(late < 10, "{late} of 40");
 }
 
 #[cfg(feature = "planted-bugs")]

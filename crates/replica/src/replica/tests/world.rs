@@ -303,6 +303,8 @@ impl World {
             busy = true;
         }
         self.replica.send_due(cx);
+        // Scripts choose the next leader, so it must not lack the last entries.
+        self.replica.send_all_bundles();
         while let Ok(report) = self.finished.try_recv() {
             self.replica.take_report(report).unwrap();
             self.heed();
