@@ -101,7 +101,7 @@ fn a_learner_whose_leader_has_died_is_in_trouble() {
     let leader = Node::start_as("n1", &dir.path().join("n1"), &["--bootstrap"]);
     let flags = ["--join", &leader.addr, "--learner"];
     let learner = Node::start_as("n2", &dir.path().join("n2"), &flags);
-    until("it has joined", || (status(&learner.addr, &[]).code == Some(0)).then_some(()));
+    until("it has joined", || (learner.ask("SET k v") == "+OK").then_some(()));
     drop(leader);
     let ended =
         until("it says so", || Some(status(&learner.addr, &[])).filter(|it| it.code == Some(1)));
