@@ -313,12 +313,13 @@ fn no_outdated_value_stays_in_a_cache_whatever_happens_to_its_node() {
 fn a_node_that_lets_its_clients_keep_their_caches_is_found() {
     use quorate_consensus::planted::{Planted, plant};
 
-    for (bug, seed, fault) in [
-        (Planted::CutOffKeepsCaches, 1, Fault::CutOff),
-        (Planted::SnapshotKeepsCaches, 2, Fault::Snapshot),
+    for (bug, fault) in [
+        (Planted::CutOffKeepsCaches, Fault::CutOff),
+        (Planted::SnapshotKeepsCaches, Fault::Snapshot),
     ] {
         plant(Some(bug));
-        let found = overstay(seed, EngineKind::Memory, fault);
+        // Not every run leaves an outdated value in a cache.
+        let found = (1..9).find_map(|seed| overstay(seed, EngineKind::Memory, fault));
         plant(None);
         assert!(found.is_some(), "{bug:?} was not found");
     }
