@@ -149,8 +149,8 @@ def over_grpc(node: Node, call: Call, token: str) -> Message:
     request, headers, body = node.dir + ".request", node.dir + ".headers", as_protobuf(call.request)
     with open(request, "wb") as file:
         file.write(b"\0" + len(body).to_bytes(4, "big") + body)
-    # A wrong token is refused before the body is read. That resets the stream, and curl 7 then drops the answer.
-    data = ["-X", "POST"] if token == "wrong" else ["--data-binary", "@" + request]
+    # A stranger is refused before the body is read. That resets the stream, and curl 7 then drops the answer.
+    data = ["-X", "POST"] if call is CALLS[0] and token in ("", "wrong") else ["--data-binary", "@" + request]
     curl = ["curl", "-sN", "--http2-prior-knowledge", "-H", "content-type: application/grpc", "-H", "te: trailers", "-H", f"token: {token}",
             "-D", headers, *data, f"http://{node.addr}/{call.grpc}"]
     if call.streamed:
