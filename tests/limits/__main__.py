@@ -43,7 +43,7 @@ def attempt(nodes: Nodes, node: Any, protocol: str, case: Case, size: int) -> tu
         nodes.settle()
         seconds = nodes.seconds() - trial.started
     clear(nodes)
-    nodes.check(case.is_crowd)
+    nodes.check()
     return seconds, refusal
 
 

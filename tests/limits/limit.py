@@ -49,8 +49,6 @@ class Case:
     is_single: bool
     # It is quick enough for a debug binary.
     is_short: bool
-    # It has thousands of clients, behind which a PING queues while the members' links are served. Then only the term shows a pause.
-    is_crowd: bool
 
 
 @dataclass
@@ -71,10 +69,10 @@ class Limit:
         return figures(self.figure)[0]
 
     def case(self, refusal: str | None, via: Sequence[str] = (), *, step: int = 1, slack: int = 0, far: int = 0, flags: Sequence[str] = (),
-             single: bool = False, short: bool = False, crowd: bool = False) -> Callable[[Request], Request]:
+             single: bool = False, short: bool = False) -> Callable[[Request], Request]:
         """Makes the function below a case of this limit, through all its protocols unless `via` names some."""
         def add(request: Request) -> Request:
-            self.cases.append(Case(request, via or self.protocols, refusal, step, slack, far, flags, single, short, crowd))
+            self.cases.append(Case(request, via or self.protocols, refusal, step, slack, far, flags, single, short))
             return request
         return add
 

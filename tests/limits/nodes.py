@@ -117,9 +117,9 @@ class Nodes:
         for node in self.all[:3]:
             assert node.process.poll() is None, f"{node.name} has ended with {node.process.returncode}: {node.tail()}"
 
-    def check(self, is_crowd: bool) -> None:
+    def check(self) -> None:
         self.check_alive()
         assert self.terms() == self.first_terms, f"the terms have changed from {self.first_terms} to {self.terms()}"
         pause, peak = self.longest_pause.value, self.peak_bytes()
-        assert is_crowd or pause < self.election_seconds, f"a loop has worked for {pause:.2f} s without a pause, which is longer than an election"
+        assert pause < self.election_seconds, f"a loop has worked for {pause:.2f} s without a pause, which is longer than an election"
         assert peak <= MEMORY_BYTES, f"a node has taken {peak // MIB} MiB, and has {MEMORY_BYTES // MIB}"

@@ -35,7 +35,7 @@ def clients_that_wait_for_many_keys(t: Trial, size: int) -> None:
     block(t, pieces(size, stated.BLOCKING_COMMAND.size))
 
 
-@stated.BLOCKED.case("OVERLOADED", slack=512 * KIB, crowd=True)
+@stated.BLOCKED.case("OVERLOADED", slack=512 * KIB)
 def many_clients_that_wait(t: Trial, size: int) -> None:
     need_files(size // (8 * KIB))
     block(t, pieces(size, 8 * KIB))
