@@ -94,7 +94,7 @@ fn reads_go_on_while_disks_hang(mut sim: Sim, leader: u64) -> bool {
     let _write = sim.begin(leader, &[&["SET", "other", "v"]]);
     sim.run_for(Duration::from_secs(2));
     let read = sim.begin(leader, &[&["GET", "k"]]);
-    sim.run_for(Duration::from_secs(1));
+    sim.run_for(Duration::from_millis(200));
     read.so_far() == [Frame::Bulk("v".to_owned())] && sim.status(leader).term == term
 }
 
