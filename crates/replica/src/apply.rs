@@ -368,8 +368,6 @@ impl Replica {
         if before.is_some() {
             // A new voter asks for no votes until it knows that it is one.
             self.local.tell_commit_to_all(entry.index);
-        }
-        if before.is_some() {
             let commit = self.local.group.as_ref().map(quorate_consensus::Group::commit);
             self.local.leavers.others_know = commit.unwrap_or_default();
         }

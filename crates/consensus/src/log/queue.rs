@@ -44,8 +44,10 @@ const LAZY_BYTES_MAX: u64 = 64 * 1024;
 /// A write on the caller's thread has at most this size. Beside a larger one there is enough to
 /// apply meanwhile.
 const HERE_BYTES_MAX: u32 = 4 * 1024;
-/// It also needs a disk whose writes usually take less than the first, and lately never the second.
-const HERE_TIMES: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
+/// It also needs a disk whose latest writes mostly took less than this.
+const HERE_USUAL_TIME: Duration = Duration::from_millis(5);
+/// After one write that took this long, the lane writes until that is forgotten.
+const HERE_WORST_TIME: Duration = Duration::from_millis(100);
 
 type Groups = BTreeMap<GroupId, GroupIndex>;
 type Answer = (Box<Writer>, Written);
@@ -381,7 +383,7 @@ impl WriteQueue {
         self.writing_since = Some(self.clock.now());
         let is_short = self.may_block
             && job.end - job.start.at.offset <= HERE_BYTES_MAX
-            && self.writes.is_within(HERE_TIMES.0, HERE_TIMES.1);
+            && self.writes.is_within(HERE_USUAL_TIME, HERE_WORST_TIME);
         let write = Box::new(move || {
             let written = writer.write(job);
             // If the log was dropped meanwhile, nobody needs the answer.

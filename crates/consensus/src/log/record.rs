@@ -131,9 +131,9 @@ impl Header {
         ];
         let mut rest = out.as_mut_slice();
         for field in fields {
-            let place;
-            (place, rest) = rest.split_at_mut(field.len());
-            place.copy_from_slice(field);
+            let part;
+            (part, rest) = rest.split_at_mut(field.len());
+            part.copy_from_slice(field);
         }
         let crc = salted_crc(place, out.split_at(4).1);
         out.iter_mut().zip(crc.to_le_bytes()).for_each(|(to, from)| *to = from);
