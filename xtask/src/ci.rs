@@ -109,7 +109,7 @@ const FUZZ: &str = "cargo check --manifest-path fuzz/Cargo.toml --target-dir tar
 /// compile: that takes minutes, and is done for a release.
 const PACKAGE: &str = "cargo package --quiet --workspace --exclude quorate-sim --exclude xtask --allow-dirty --no-verify";
 /// How long all checks take.
-const DURATION: &str = "all checks and tests: about 70 minutes on 2 cores";
+const DURATION: &str = "all checks and tests: over an hour on 2 cores";
 /// The variable for how many tests of a binary run at the same time.
 const TEST_THREADS: &str = "RUST_TEST_THREADS";
 /// The steps of `--quick`, for the time between a change and its commit.
