@@ -551,7 +551,9 @@ impl Engine for DiskEngine {
 
     fn seal(&mut self, note: &[u8]) -> Result<(), EngineError> {
         assert!(!self.in_batch && !self.busy.flush, "a state is sealed at rest");
-        while self.applied > self.durable {
+        let mut lacks_meta = self.base.is_filling() && self.durable > 0;
+        self.base.end_filling()?;
+        while std::mem::take(&mut lacks_meta) || self.applied > self.durable {
             if self.resident.flushing.is_none() {
                 self.freeze();
             }

@@ -14,7 +14,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 use bytes::Bytes;
 use lsm_tree::compaction::Leveled;
 use lsm_tree::config::{
-    BlockSizePolicy, BloomConstructionPolicy, FilterPolicy, FilterPolicyEntry, PinningPolicy,
+    BlockSizePolicy, BloomConstructionPolicy, FilterPolicy, FilterPolicyEntry, PartitioningPolicy,
+    PinningPolicy,
 };
 use lsm_tree::{
     AbstractTree, AnyTree, Cache, CompressionType, Config, DescriptorTable, KvSeparationOptions,
@@ -55,6 +56,12 @@ const RUNS_BESIDE_MERGE_MAX: u64 = 3 * RUNS_MAX;
 /// its indexes enter the cache only as they are used.)
 const PINNED: [bool; 3] = [true, true, false];
 
+/// Whether a table's filter and index are stored in parts of a block each, by level. Those of the
+/// lower levels don't fit into the cache, and a lookup would read hundreds of kilobytes of them.
+/// Flushes get the second value. While a state is filled, all tables are stored in parts, because
+/// they move to the last level as they are.
+const IN_PARTS: [bool; 3] = [false, false, true];
+
 /// Bits of the filters for each record. A new key is known to be new without the device when the
 /// filters of all runs in the first level say so. There are dozens of runs, so these filters may be
 /// wrong only once in 2000 times. The tree uses the second value for ingested tables, as all
@@ -85,6 +92,8 @@ pub(super) struct Base {
     files_max: usize,
     waste: Mutex<Waste>,
     checked: Mutex<Checked>,
+    /// True until the state is complete. A crash removes it, so its applied index does not matter.
+    is_filling: AtomicBool,
     /// True while all tables are being merged.
     is_merging: AtomicBool,
     /// Free bytes on the volume, as far as known.
@@ -159,6 +168,7 @@ impl Base {
             files_max,
             waste: Mutex::default(),
             checked: Mutex::default(),
+            is_filling: AtomicBool::new(!home.is_whole()),
             is_merging: AtomicBool::new(false),
             free: AtomicU64::new(u64::MAX),
             spared: Mutex::default(),
@@ -179,6 +189,7 @@ impl Base {
 
     fn open_tree(&self) -> Result<(AnyTree, Meta), EngineError> {
         let path = self.home.path();
+        let in_parts = PartitioningPolicy::new(IN_PARTS.map(|it| it || self.is_filling()));
         guarded(|| {
             unchecked::before_open(&path)?;
             let config = Config::new(&path, self.seqno.clone(), self.visible.clone())
@@ -186,6 +197,8 @@ impl Base {
                 .use_descriptor_table(Some(Arc::new(DescriptorTable::new(self.files_max))))
                 .filter_block_pinning_policy(PinningPolicy::new(PINNED))
                 .index_block_pinning_policy(PinningPolicy::new(PINNED))
+                .filter_block_partitioning_policy(in_parts.clone())
+                .index_block_partitioning_policy(in_parts)
                 .data_block_size_policy(BlockSizePolicy::all(4096))
                 .filter_policy(FilterPolicy::new(FILTER_BITS.map(|bits| {
                     FilterPolicyEntry::Bloom(BloomConstructionPolicy::BitsPerKey(bits))
@@ -226,6 +239,20 @@ impl Base {
         self.renew_tables(&opened);
         *tree = Some(opened);
         Ok(true)
+    }
+
+    pub(super) fn is_filling(&self) -> bool {
+        self.is_filling.load(Ordering::Relaxed)
+    }
+
+    /// The state is about to be sealed: flushes carry the applied index from now on.
+    pub(super) fn end_filling(&self) -> Result<(), EngineError> {
+        if self.is_filling.swap(false, Ordering::Relaxed) {
+            // The tree takes `IN_PARTS` only when it is opened. If a view prevents that, lookups
+            // of new keys are slower until the next start.
+            self.reopen()?;
+        }
+        Ok(())
     }
 
     /// A fresh tree beside this one.
@@ -387,9 +414,14 @@ impl Base {
         let replaced = self.replaced_by(changes, LOOKED_UP)?;
         #[cfg(test)]
         self.find_space(crate::work::WorkKind::Flush)?;
+        // A snapshot arrives in the order of its keys, so its tables don't overlap, and compaction
+        // only moves them. The meta record would make each table overlap all before it.
+        let has_meta = !self.is_filling() || self.is_empty() || changes.records == 0;
         let flushed = self.with(|tree| {
             let mut ingestion = tree.ingestion().map_err(told)?;
-            ingestion.write(META, meta.encode()).map_err(told)?;
+            if has_meta {
+                ingestion.write(META, meta.encode()).map_err(told)?;
+            }
             let mut failed = None;
             let mut long: Vec<(Vec<u8>, Option<Vec<u8>>)> = Vec::new();
             let mut long_head: Vec<u8> = Vec::new();

@@ -143,6 +143,11 @@ impl Home {
         Ok(shadow)
     }
 
+    /// True for a state that was sealed and not retired, and for its shadow.
+    pub(super) fn is_whole(&self) -> bool {
+        self.kept.load(Ordering::Acquire) || self.within.is_some()
+    }
+
     /// The place for a new state beside this one.
     pub(super) fn successor(&self) -> io::Result<Self> {
         Ok(Self::new(&self.dir, Census::take(&self.dir)?.next()))

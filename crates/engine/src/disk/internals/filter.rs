@@ -6,16 +6,17 @@
 //! bits each, which the processor can do side by side ([`Filter::is_likely`]), and then asks the
 //! few that are left for all bits.
 
-use std::path::Path;
+use std::fs::File;
+use std::sync::Arc;
 
-use lsm_tree::table::Block;
-use lsm_tree::{CompressionType, Table, UserValue};
+use lsm_tree::table::{Block, BlockHandle, IndexBlock};
+use lsm_tree::{CompressionType, Table, UserKey, UserValue};
 
 /// The header of the tree's format: a magic number, the kind of the filter and that of its hash (0,
 /// 0: a Bloom filter over XXH3); then how many bits it has, and how many of them each key sets.
 const HEAD: [u8; 6] = [b'L', b'S', b'M', 3, 0, 0];
 
-/// A table's Bloom filter, held in memory with its header already parsed.
+/// A Bloom filter, held in memory with its header already parsed.
 #[derive(Clone)]
 pub(super) struct Filter {
     block: UserValue,
@@ -28,28 +29,59 @@ pub(super) struct Filter {
 /// Where the bits of the filter begin.
 const BITS_AT: usize = HEAD.len() + 16;
 
-fn read_block(path: &Path, table: &Table) -> lsm_tree::Result<Option<Block>> {
-    // In the lower levels of the tree a filter is split into parts, not stored as one block.
-    let whole = table.regions.filter.filter(|_| table.regions.filter_tli.is_none());
-    let Some(place) = whole else { return Ok(None) };
-    #[expect(clippy::disallowed_methods, reason = "the engine's own directory")]
-    let file = std::fs::File::open(path)?;
-    Block::from_file(&file, place, CompressionType::None).map(Some)
+/// The filters of one table, in the order of its keys. Each but the last comes with its last key.
+#[derive(Clone)]
+pub(super) struct Filters(Arc<[(Option<UserKey>, Filter)]>);
+
+/// Where the filters of `table` are in its `file`.
+fn places(table: &Table, file: &File) -> Option<Vec<(Option<UserKey>, BlockHandle)>> {
+    let Some(index) = table.regions.filter_tli else {
+        return Some(vec![(None, table.regions.filter?)]);
+    };
+    let index = IndexBlock::new(Block::from_file(file, index, CompressionType::None).ok()?);
+    let mut places = Vec::new();
+    for part in index.iter() {
+        let end = index.as_slice().get(part.end_key.0..part.end_key.1);
+        // The tree writes these keys in full. Half a key would lead to the wrong part.
+        let end = end.filter(|_| part.prefix.is_none())?;
+        places.push((Some(end.into()), BlockHandle::new(part.offset, part.size)));
+    }
+    places.last_mut()?.0 = None;
+    Some(places)
+}
+
+impl Filters {
+    /// `None` when `table` has none in this form, or can't be read now. A read error is ignored
+    /// here, and reported when the table itself is read.
+    pub(super) fn of(table: &Table) -> Option<Self> {
+        #[expect(clippy::disallowed_methods, reason = "the engine's own directory")]
+        let file = File::open(&*table.path).ok()?;
+        let read = |(end, place)| {
+            let block = Block::from_file(&file, place, CompressionType::None).ok()?;
+            Some((end, Filter::decode(block.data)?))
+        };
+        places(table, &file)?.into_iter().map(read).collect::<Option<_>>().map(Self)
+    }
+
+    /// The memory that the filters of `table` take.
+    pub(super) fn bytes_of(table: &Table) -> u64 {
+        let places = table.regions.filter.iter().chain(&table.regions.filter_tli);
+        places.map(|place| u64::from(place.size())).sum()
+    }
+
+    /// The filter, if there is only one.
+    pub(super) fn only(&self) -> Option<Filter> {
+        if let [(_, filter)] = &*self.0 { Some(filter.clone()) } else { None }
+    }
+
+    /// False: `key`, whose hash is `hash`, is not in the table.
+    pub(super) fn may_have(&self, key: &[u8], hash: u64) -> bool {
+        let at = self.0.partition_point(|(end, _)| end.as_deref().is_some_and(|end| end < key));
+        self.0.get(at).is_none_or(|(_, filter)| filter.may_have(hash))
+    }
 }
 
 impl Filter {
-    /// The filter of `table`; `None` when it has none in this form, or can't be read now. A read
-    /// error is ignored here, and reported when the table itself is read.
-    pub(super) fn of(table: &Table) -> Option<Self> {
-        let block = read_block(&table.path, table).ok()??.data;
-        Self::decode(block)
-    }
-
-    /// The size of the filter of `table`.
-    pub(super) fn bytes_of(table: &Table) -> u64 {
-        table.regions.filter.map_or(0, |place| u64::from(place.size()))
-    }
-
     fn decode(block: UserValue) -> Option<Self> {
         let numbers = block.strip_prefix(&HEAD[..])?;
         let (bits, numbers) = numbers.split_first_chunk()?;
@@ -61,11 +93,6 @@ impl Filter {
         }
         let inverse = u128::MAX / u128::from(bits) + 1;
         Some(Self { block, bits, inverse, hashes })
-    }
-
-    /// The bytes of memory that it takes.
-    pub(super) fn bytes(&self) -> u64 {
-        self.block.len() as u64
     }
 
     /// `hash` modulo [`Self::bits`], without a division, which would take most of a lookup's time
@@ -92,7 +119,7 @@ impl Filter {
     }
 
     /// False: the key with this hash is not in the table.
-    pub(super) fn may_have(&self, hash: u64) -> bool {
+    fn may_have(&self, hash: u64) -> bool {
         let (mut first, mut step) = (hash, second(hash));
         (1..=self.hashes).all(|nth| {
             let there = self.has_bit(first);
@@ -139,21 +166,24 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_in_parts_is_none_and_no_damage() {
+    fn a_filter_in_parts_has_all_keys_and_rules_out_most_others() {
         let dir = tempfile::tempdir().unwrap();
         let counter = SequenceNumberCounter::default;
         let tree = Config::new(dir.path(), counter(), counter()).open().unwrap();
-        for key in 0..20_000_u32 {
+        for key in (0..40_000_u32).step_by(2) {
             tree.insert(key.to_be_bytes(), "v", 0);
         }
         tree.flush_active_memtable(0).unwrap();
         tree.major_compact(1 << 30, 0).unwrap();
         let version = tree.current_version();
-        let tables: Vec<_> = version.iter_tables().collect();
-        assert!(tables.iter().any(|table| table.regions.filter_tli.is_some()));
-        for table in tables {
-            assert!(read_block(&table.path, table).unwrap().is_none());
-        }
+        let filters = Filters::of(version.iter_tables().next().unwrap()).unwrap();
+        assert!(filters.0.len() > 3 && filters.only().is_none());
+        let may_have = |key: &u32| {
+            let key = key.to_be_bytes();
+            filters.may_have(&key, Builder::get_hash(&key))
+        };
+        assert_eq!((0..40_000).step_by(2).filter(may_have).count(), 20_000);
+        assert!((1..40_000).step_by(2).filter(may_have).count() < 600);
     }
 
     #[test]

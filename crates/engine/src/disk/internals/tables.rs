@@ -18,7 +18,7 @@ use lsm_tree::{
     AbstractTree, AnyTree, InternalValue, SeqNo, Table, TableId, UserKey, UserValue, ValueType,
 };
 
-use super::filter::Filter;
+use super::filter::{Filter, Filters};
 use super::separated::Separated;
 
 /// How many filters get the quick two-bit check together, before any is checked in full.
@@ -30,7 +30,7 @@ pub(in crate::disk) struct Tables {
     /// The newest first.
     runs: Vec<Run>,
     /// The first level's filters again, in one array for fast lookups: one for each run, and `None`
-    /// where a run has more than one table.
+    /// where a run has more than one filter.
     first: Vec<Option<Filter>>,
     filter_bytes: u64,
     separated: Separated,
@@ -40,8 +40,8 @@ pub(in crate::disk) struct Tables {
 struct Run {
     /// In the first level, the filter and index of each table are in memory.
     tables: Vec<Table>,
-    /// One filter for each table, where there is memory for it.
-    filters: Vec<Option<Filter>>,
+    /// The filters of each table, where there is memory for them.
+    filters: Vec<Option<Filters>>,
     /// The tree's own handles. A table that is no longer needed loses its file when the last of
     /// them is dropped.
     _files: Vec<Table>,
@@ -54,7 +54,7 @@ impl Run {
         let table = self.tables.get(at)?;
         let filter = self.filters.get(at).and_then(Option::as_ref);
         let may_have = &**table.metadata.key_range.min() <= key
-            && filter.is_none_or(|filter| filter.may_have(hash));
+            && filter.is_none_or(|filter| filter.may_have(key, hash));
         may_have.then_some(table)
     }
 
@@ -76,7 +76,7 @@ impl fmt::Debug for Tables {
 /// Opens `table` with its filter and its index in memory. For ingested tables, as all flushes are,
 /// the tree leaves them to its cache, and each lookup would ask that cache once for every run.
 fn pinned(table: &Table, tree: &AnyTree) -> Table {
-    if table.pinned_filter_block.is_some() {
+    if table.pinned_filter_block.is_some() || table.regions.filter_tli.is_some() {
         return table.clone();
     }
     let path = table.path.to_path_buf();
@@ -113,27 +113,28 @@ impl Tables {
                 };
                 let tables: Vec<_> = run.iter().map(open).collect();
                 let mut has_space = |table: &Table| {
-                    let left = bytes_left.checked_sub(Filter::bytes_of(table));
+                    let left = bytes_left.checked_sub(Filters::bytes_of(table));
                     bytes_left = left.unwrap_or(0);
                     left.is_some()
                 };
                 let filter = |table: &Table| {
                     let known = known.get(&table.id()).and_then(|(_, filter)| (*filter).clone());
                     let wanted = level == 0 || has_space(table);
-                    if wanted { known.or_else(|| Filter::of(table)) } else { None }
+                    if wanted { known.or_else(|| Filters::of(table)) } else { None }
                 };
                 let filters: Vec<_> = tables.iter().map(filter).collect();
                 if level == 0 {
-                    first.push(if let [filter] = &filters[..] { filter.clone() } else { None });
+                    first.push(if let [Some(one)] = &filters[..] { one.only() } else { None });
                 }
                 runs.push(Run { tables, filters, _files: run.to_vec() });
             }
         }
         let files = version.blob_files.iter().map(|file| (file.id(), file.clone()));
         let separated = Separated::new(files.collect(), tree);
-        let filters = runs.iter().flat_map(|run: &Run| run.filters.iter().flatten());
-        let filter_bytes = filters.map(Filter::bytes).sum();
-        Self { runs, first, filter_bytes, separated }
+        let mut tables = Self { runs, first, filter_bytes: 0, separated };
+        let held = tables.all().filter(|(_, (_, filters))| filters.is_some());
+        tables.filter_bytes = held.map(|(_, (table, _))| Filters::bytes_of(table)).sum();
+        tables
     }
 
     /// Bytes of the filters in memory.
@@ -142,7 +143,7 @@ impl Tables {
     }
 
     /// All tables with their filters, by their numbers.
-    fn all(&self) -> impl Iterator<Item = (TableId, (&Table, &Option<Filter>))> {
+    fn all(&self) -> impl Iterator<Item = (TableId, (&Table, &Option<Filters>))> {
         let tables = self.runs.iter().flat_map(|run| run.tables.iter().zip(&run.filters));
         tables.map(|(table, filter)| (table.id(), (table, filter)))
     }

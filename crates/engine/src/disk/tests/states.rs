@@ -1,7 +1,7 @@
 //! The states of one directory: which one is opened, which are removed, and that looking at them
 //! changes nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use super::*;
@@ -50,6 +50,43 @@ fn the_newest_whole_state_is_opened_and_all_others_go() {
     drop(view);
     assert_eq!(names(), "");
     assert!(factory.open(dir.path()).unwrap().is_none());
+}
+
+/// The names of the tables of the first state.
+fn tables_in(dir: &Path) -> BTreeSet<std::ffi::OsString> {
+    let tables = dir.join("state-1/tables").read_dir().unwrap();
+    tables.map(|table| table.unwrap().file_name()).collect()
+}
+
+#[test]
+fn a_state_that_is_filled_in_order_is_written_once_and_opens_at_its_index() {
+    // With the second count, the last flush leaves nothing for the seal but the index.
+    for (batches, flushes_last) in [(41_u32, false), (40, true)] {
+        let dir = tempfile::tempdir().unwrap();
+        let options = DiskOptions { cache_bytes: 16 << 20, flush_bytes: 1 << 20 };
+        let (mut engine, mut seen) =
+            (Attended::inline(fresh(dir.path(), options)), BTreeSet::new());
+        let keys = |batch: u32| (batch * 3000..(batch + 1) * 3000).map(|n| (2 * n).to_be_bytes());
+        for batch in 0..batches {
+            keys(batch).for_each(|key| engine.put_copy(&key, &[key[3]; 200]).unwrap());
+            engine.write(u64::from(batch) + 1).unwrap();
+            seen.extend(tables_in(dir.path()));
+        }
+        assert_eq!(engine.durable_applied() == engine.applied(), flushes_last);
+        assert!(seen.len() > 16 && seen == tables_in(dir.path()), "{seen:?}");
+        engine.seal(b"").unwrap();
+        drop(engine);
+        let mut engine = DiskFactory::new(options).open(dir.path()).unwrap().unwrap();
+        assert_eq!(engine.applied(), u64::from(batches));
+        for key in (0..batches).flat_map(keys).step_by(7) {
+            assert_eq!(engine.get(&key).unwrap().as_deref(), Some(&[key[3]; 200][..]));
+        }
+        let is_read = |n: &u32| {
+            let need = Prefetch { key: (200 * n + 1).to_be_bytes().to_vec(), only_replaced: true };
+            engine.background_mut().unwrap().fetch(&[need]).is_some()
+        };
+        assert!((0..1000).filter(is_read).count() < 20, "filters in parts know new keys");
+    }
 }
 
 /// fjall-rs/lsm-tree#286: clearing a tree with separated values broke the next open.
