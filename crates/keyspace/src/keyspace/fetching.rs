@@ -28,11 +28,18 @@ impl Keyspace {
         }
     }
 
-    /// True when all elements of the collection at `key` are in memory.
-    pub fn knows_elements(&self, db: u8, key: &[u8]) -> bool {
-        let object = self.record_in_memory(db, key).and_then(|record| record.brief().object());
-        let known = object.zip(self.engine().background());
-        known.is_some_and(|(object, it)| it.has_range_of(space::sub(object, b"").as_slice()))
+    /// How many records the elements of a collection take that are not in memory as a whole. `need`
+    /// is that of its key. 0 for any other key, and if the key's own record is not in memory.
+    pub fn cold_element_records(&self, need: &Prefetch) -> u64 {
+        let Some(record) = self.decoded_in_memory(&need.key) else { return 0 };
+        let known = record.brief().object().zip(self.engine().background());
+        let is_cold =
+            known.is_some_and(|(object, it)| !it.has_range_of(space::sub(object, b"").as_slice()));
+        if is_cold { record.elements_in_records() } else { 0 }
+    }
+
+    fn decoded_in_memory(&self, meta: &[u8]) -> Option<Record<'_>> {
+        Record::decode(self.engine().resident().get(meta).ok()??).ok()
     }
 
     /// The record of `key`, if it is in memory.
@@ -41,7 +48,7 @@ impl Keyspace {
             return None;
         }
         let meta = space::meta(self.store.system.databases.get().row(db).physical, key);
-        Record::decode(self.engine().resident().get(meta.as_slice()).ok()??).ok()
+        self.decoded_in_memory(meta.as_slice())
     }
 
     /// The disk reads that bring `needs` into memory, as planned by
@@ -50,8 +57,8 @@ impl Keyspace {
         self.store.engine_mut().background_mut()?.fetch(needs)
     }
 
-    /// Adds the records that `access` needs to `needs`. Their keys are valid only for the current
-    /// [`Keyspace::placement`].
+    /// Adds the records that `access` needs to `needs`. That of a command's key comes last. Their
+    /// keys are valid only for the current [`Keyspace::placement`].
     pub fn add_needs_of(&self, access: &Access<'_>, needs: &mut Vec<Prefetch>) {
         let before = needs.len();
         read_set::needs_of(access, self.store.system.databases.get(), needs);

@@ -5,13 +5,15 @@
 //! large collections, depend on the data, so a dry run on a lane finds them. The dry run decides
 //! nothing: a record that it misses only costs a wait.
 
-use crate::apply::carry;
+use std::ops::Range;
+
 use quorate_api::command::{Family, Flags};
 use quorate_api::limits::DATABASES;
 use quorate_consensus::{Body, Committed, Index};
 use quorate_engine::{Fetch, Prefetch};
 use quorate_keyspace::{Access, FetchedRecords, Keyspace, Moment, reads_elements};
 
+use crate::apply::carry;
 use crate::apply::error::ApplyError;
 use crate::apply::queue::ApplyQueue;
 use crate::entry::{self, Part, Parts};
@@ -23,6 +25,9 @@ use crate::write::placed::Interposed;
 
 /// Records that one job fetches.
 const FETCHED_MAX: usize = 64;
+/// The smallest collection that is worth a dry run, which doubles the work. A smaller one fills few
+/// blocks, and they stay in the cache while it is in use.
+const ELEMENTS_MIN: u64 = 8192;
 
 /// The records that an entry reads.
 #[derive(Default)]
@@ -31,14 +36,64 @@ pub(super) struct ReadSet {
     needs: Vec<Prefetch>,
     placement: [u32; DATABASES as usize],
     housekeep: Option<Housekeep>,
-    /// It may read elements of collections, which `needs` does not name.
-    has_elements: bool,
+    /// The places in `needs` of the keys whose elements it may read.
+    collections: Vec<usize>,
+    /// It has commands on versioned keys, which may read records that `needs` does not name.
+    has_versioned: bool,
     /// How many jobs are fetching its records.
     fetching: usize,
     /// The entry has had its dry run on the state that it will find.
     pub(super) has_run: bool,
     /// Its records can't be read. Applying it will report the error.
     unreadable: bool,
+}
+
+/// Pipelines and scripts name the same few keys again and again. This remembers where some of them
+/// are in a read set, and whether their elements are read.
+struct Named([(Range<usize>, bool); NAMED]);
+
+const NAMED: usize = 32;
+
+impl ReadSet {
+    fn add(&mut self, keyspace: &Keyspace, access: &Access<'_>, named: &mut Named) {
+        let before = self.needs.len();
+        keyspace.add_needs_of(access, &mut self.needs);
+        let command = match *access {
+            Access::Key { command, .. } => command,
+            Access::Internal { command, .. } => {
+                return self.has_versioned |= reads_elements(command);
+            }
+            Access::Read { .. } | Access::Watch { .. } | Access::Once { .. } => return,
+        };
+        let (added, has_elements) = (before..self.needs.len(), reads_elements(command));
+        let Some(last) = self.needs.get(added.clone()).and_then(<[_]>::last) else { return };
+        // A collision only keeps a repeated key, so a weak hash is enough.
+        let seed = 2 * added.len() + usize::from(has_elements);
+        let hash = (last.key.iter().rev().take(8))
+            .fold(seed, |hash, byte| hash.wrapping_mul(31).wrapping_add(usize::from(*byte)));
+        let Some(known) = named.0.get_mut(hash % NAMED) else { return };
+        let same = self.needs.get(known.0.clone()) == self.needs.get(added.clone());
+        if same && known.1 == has_elements {
+            return self.needs.truncate(before);
+        }
+        self.collections.extend(has_elements.then_some(added.end - 1));
+        *known = (added, has_elements);
+    }
+
+    /// True when the entry reads elements of a very large collection that is not in memory, or
+    /// searches versioned keys. The records of its keys must be in memory.
+    fn needs_dry_run(&self, keyspace: &Keyspace, entry: &[u8]) -> bool {
+        let mut collections = self.collections.iter().filter_map(|at| self.needs.get(*at));
+        let mut searches = false;
+        if self.has_versioned {
+            accesses_of(entry, &[], &mut |access| {
+                if let Access::Internal { command, args } = access {
+                    searches = searches || keyspace.reads_unnamed_records(command, args);
+                }
+            });
+        }
+        searches || collections.any(|need| keyspace.cold_element_records(need) >= ELEMENTS_MIN)
+    }
 }
 
 /// The timestamp and the bounds of a round of housekeeping.
@@ -219,26 +274,15 @@ pub(crate) fn fetch_named(on: &mut Local, bytes: &[u8]) -> Option<Fetch> {
 
 /// The read set of the entry `bytes`, for the current placement of the databases.
 fn read_set_of(keyspace: &Keyspace, bytes: &[u8], placed: &[Interposed]) -> ReadSet {
-    let (mut needs, mut has_elements) = (Vec::new(), false);
+    let mut read_set = ReadSet { placement: keyspace.placement(), ..ReadSet::default() };
     // A long entry is applied on a lane, which may wait. Collecting its keys here would block
     // the loop.
-    let housekeep = if entry::is_long(bytes) {
-        None
-    } else {
-        accesses_of(bytes, placed, &mut |access| {
-            if let Access::Key { command, .. } | Access::Internal { command, .. } = access {
-                has_elements |= reads_elements(command);
-            }
-            keyspace.add_needs_of(&access, &mut needs);
-        })
-    };
-    ReadSet {
-        needs,
-        placement: keyspace.placement(),
-        housekeep,
-        has_elements,
-        ..ReadSet::default()
+    if !entry::is_long(bytes) {
+        let named = &mut Named(Default::default());
+        read_set.housekeep =
+            accesses_of(bytes, placed, &mut |access| read_set.add(keyspace, &access, named));
     }
+    read_set
 }
 
 /// True if all records of `entry`, the next to be applied, are in memory. Otherwise starts one job
@@ -265,11 +309,10 @@ fn fetch_missing(
     if std::mem::replace(&mut read_set.has_run, true) {
         return true;
     }
-    if read_set.has_elements
-        && let Body::Normal(bytes) = entry.body.clone()
-        && needs_dry_run(on.keyspace(), &bytes)
+    if let Body::Normal(bytes) = &entry.body
+        && read_set.needs_dry_run(on.keyspace(), bytes)
     {
-        let dry_run = on.keyspace().dry_run();
+        let (dry_run, bytes) = (on.keyspace().dry_run(), bytes.clone());
         on.read_elsewhere(move || {
             // An error is ignored here: applying the entry meets it again, and reports it.
             let (_failure, fetched) = dry_run.run(|state| run_entry(state, &bytes));
@@ -280,31 +323,6 @@ fn fetch_missing(
     let Some(housekeep) = read_set.housekeep else { return true };
     cleanup.fetch(index, on.now());
     housekeep.fetch(on, index);
-    false
-}
-
-/// The smallest collection that is worth a dry run, which doubles the work. A smaller one fills few
-/// blocks, and they stay in the cache while it is in use.
-const ELEMENTS_MIN: u64 = 8192;
-
-/// True when `entry` reads elements of a very large collection that is not in memory, or searches
-/// versioned keys. The records of its keys must be in memory.
-fn needs_dry_run(keyspace: &Keyspace, entry: &[u8]) -> bool {
-    let Ok((_, _, mut parts)) = Parts::of_entry(entry, Vec::new()) else { return false };
-    while let Ok(Some(part)) = parts.next() {
-        for command in part.commands().iter().filter(|command| reads_elements(command.spec.id)) {
-            let args = parts.args(command);
-            let is_large_and_cold = |at| {
-                keyspace.element_records(command.db, args.at(at)) >= ELEMENTS_MIN
-                    && !keyspace.knows_elements(command.db, args.at(at))
-            };
-            if command.spec.key_positions(args).any(is_large_and_cold)
-                || keyspace.reads_unnamed_records(command.spec.id, args)
-            {
-                return true;
-            }
-        }
-    }
     false
 }
 
