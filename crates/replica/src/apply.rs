@@ -13,7 +13,6 @@ pub(crate) mod queue;
 
 use quorate_keyspace::{Change, KeyChange, VERSIONED_KEYS};
 use std::ops::Range;
-use std::task::Context;
 
 use quorate_consensus::log::Done;
 use quorate_consensus::planted::{self, Planted};
@@ -43,43 +42,6 @@ impl Replica {
         let taken =
             self.local.group.as_mut().map_or(Ok(()), |group| group.log_done(done, &mut self.out));
         taken.map_err(|failed| stop_for_log(&failed))
-    }
-
-    /// Sends the messages that have waited for the log, or for their bundle.
-    pub fn send_due(&mut self, cx: &mut Context<'_>) {
-        self.send_messages();
-        self.local.links.send_bundles(&*self.local.env.clock, cx, &mut self.local.group);
-    }
-
-    fn send_messages(&mut self) {
-        self.local.links.send_raft(
-            &mut self.out.messages,
-            &*self.local.env.clock,
-            &mut self.local.group,
-        );
-    }
-
-    /// Announces a commit at once to the members that wait for it. True if Raft then has messages
-    /// to send.
-    pub fn announce_commit(&mut self) -> bool {
-        let format = self.format();
-        self.local.links.announce_commit(&*self.local.env.clock, &mut self.local.group, format)
-    }
-
-    /// Sends all appends that are held back, because somebody waits until all members have what is
-    /// committed.
-    pub fn send_all_bundles(&mut self) {
-        self.local.links.send_all_bundles(&*self.local.env.clock, &mut self.local.group);
-    }
-
-    /// For a while, a leader holds no appends back from any member.
-    pub fn hurry_all(&mut self) {
-        let (now, on) = (self.local.now(), &mut self.local);
-        if on.is_elected() {
-            for node in on.others().collect::<Vec<_>>() {
-                on.links.hurry(node, now, &mut on.group);
-            }
-        }
     }
 
     /// Advances Raft by one step, and applies entries until the node has to act. False if there was

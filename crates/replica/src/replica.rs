@@ -9,6 +9,7 @@
 //! No part knows the replica: the arguments of a method say which other parts it reads or changes.
 //! The replica's own methods pass commands, ticks, frames and entries from part to part.
 
+mod messages;
 mod requests;
 
 use std::ops::Deref;
