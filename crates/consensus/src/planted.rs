@@ -116,6 +116,10 @@ bugs! {
     OverdueBundleWaits,
     /// A spare follower writes its log on the loop, too.
     SpareWritesOnLoop,
+    /// A VM that is kept finds a compiled function by its name, also after it was replaced.
+    KeptVmRunsOldFunction,
+    /// A snapshot resumes after the pieces that were sent, not after those that have arrived.
+    ResumeSkipsLostPieces,
 }
 
 thread_local! {

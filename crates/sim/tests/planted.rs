@@ -57,6 +57,8 @@ const ELSEWHERE: &[Planted] = &[
     Planted::RestOfBatchLost,
     Planted::OverdueBundleWaits,
     Planted::SpareWritesOnLoop,
+    Planted::KeptVmRunsOldFunction,
+    Planted::ResumeSkipsLostPieces,
 ];
 
 /// In `beyond`, clocks are worse than leases allow. Even there, all reads without a lease must be

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use quorate_api::{Args, CommandId as Id, ErrorCode, Reply, Spec, functions};
+use quorate_consensus::planted::{self, Planted};
 use quorate_engine::{Deferral, EngineError};
 use quorate_keyspace::StoredCode;
 use quorate_keyspace::functions::Function;
@@ -123,13 +124,9 @@ impl Code<'_> {
                 error => Halt::Engine(error.to_string()),
             })
         };
-        lua.call(
-            Callee { name: &function.name, sha: &function.sha, compiled },
-            code,
-            keys,
-            rest,
-            host,
-        )
+        let name = &*function.name;
+        let sha = if planted::is(Planted::KeptVmRunsOldFunction) { name } else { &function.sha };
+        lua.call(Callee { name, sha, compiled }, code, keys, rest, host)
     }
 }
 

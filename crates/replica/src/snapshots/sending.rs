@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_consensus::peers::{FrameKind, LinkKind};
+use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::snapshot::{Piece, decode_done};
 use quorate_consensus::{NodeId, SnapshotMark};
 use quorate_engine::EngineError;
@@ -263,7 +264,8 @@ impl SnapshotSender {
         let waits =
             |it: &&mut Sending| (it.to, it.transfer) == (from, transfer) && it.asks_at.is_some();
         let Some(sending) = self.sending.iter_mut().find(waits) else { return };
-        if offset == 0 || !sending.window.rewind(offset) {
+        let skips = planted::is(Planted::ResumeSkipsLostPieces);
+        if offset == 0 || !(skips || sending.window.rewind(offset)) {
             return self.break_off(on, from);
         }
         tracing::info!(to = from.0, offset, "a snapshot resumes");

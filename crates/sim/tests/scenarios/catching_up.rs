@@ -232,6 +232,23 @@ fn a_snapshot_resumes_after_a_link_that_breaks_or_is_cut_for_a_while() {
     }
 }
 
+#[cfg(feature = "planted-bugs")]
+#[test]
+fn a_snapshot_that_resumes_behind_lost_pieces_is_not_installed() {
+    use quorate_consensus::planted::{Planted, plant};
+
+    plant(Some(Planted::ResumeSkipsLostPieces));
+    let mut sim = alone(EngineKind::Disk, 2, 4 * MIB, |_, _| ());
+    sim.start(2);
+    sim.run_for(Duration::from_millis(3500));
+    sim.world.wire().break_between(sim.host(1), sim.host(2));
+    sim.run_for(Duration::from_secs(90));
+    plant(None);
+    let [leader, new] = [1, 2].map(|number| sim.status(number));
+    assert_eq!((leader.snapshots_sent, new.snapshots_installed), (2, 1));
+    assert_eq!(leader.digest, new.digest);
+}
+
 /// It answers heartbeats, but its disk is full.
 #[test]
 fn the_log_is_kept_for_a_minute_for_a_member_that_takes_nothing() {

@@ -177,6 +177,37 @@ fn a_large_library_is_compiled_on_the_lane_once_for_each_leader() {
     until_equal(&mut sim);
 }
 
+/// Replaces a function that is too long for the loop, and calls it twice after each change.
+fn kept_vms_run_the_present_code() -> bool {
+    let mut sim = Sim::new(1, 3);
+    sim.until("one leads", |sim| sim.leader().is_some());
+    let leader = sim.leader().unwrap();
+    let are_right = (1..=3).all(|version| {
+        let library = format!(
+            "#!lua name=long\nredis.register_function('long', function()
+                 for i = 1, 3000000 do end redis.call('INCR', 'n') return {version} end)"
+        );
+        assert_eq!(sim.ask(leader, &["FUNCTION", "LOAD", "REPLACE", &library]).0, bulk("long"));
+        (0..2).all(|_| sim.ask(leader % 3 + 1, &["FCALL", "long", "0"]).0 == Frame::Int(version))
+    });
+    assert!(sim.status(leader).script_reruns >= 2, "the calls have run on the lane");
+    until_equal(&mut sim);
+    are_right
+}
+
+#[test]
+fn the_vm_that_a_lane_keeps_runs_no_function_that_was_replaced() {
+    assert!(kept_vms_run_the_present_code());
+    #[cfg(feature = "planted-bugs")]
+    {
+        use quorate_consensus::planted::{Planted, plant};
+
+        plant(Some(Planted::KeptVmRunsOldFunction));
+        assert!(!kept_vms_run_the_present_code());
+        plant(None);
+    }
+}
+
 #[test]
 fn the_rest_of_a_batch_does_not_run_after_its_member_has_heard_that_the_batch_was_refused() {
     let mut sim = Sim::new(1, 3);
