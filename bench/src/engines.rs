@@ -195,8 +195,11 @@ fn measure(options: &Options, engine: &str, dir: &Path) -> Result<Costs, Fault> 
     let mut fleet = start(options, engine, dir)?;
     println!("{engine}");
     let (mut costs, written) = (Costs::new(), fleet.written());
-    let each = (Work::Set, Keys::All, options.keys);
-    measured(options, &fleet, "SET, new keys", each, &mut costs)?;
+    let count = options.keys / options.parts;
+    for part in 0..options.parts {
+        let each = (Work::Set, Keys::New(part * count), count);
+        measured(options, &fleet, "SET, new keys", each, &mut costs)?;
+    }
     let payload = (options.keys * (options.value_bytes as u64 + 20) * options.nodes as u64) as f64;
     let pid = fleet.nodes[fleet.leader].server.pid();
     println!(

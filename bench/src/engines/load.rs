@@ -17,8 +17,8 @@ pub(super) const HOT_KEYS: u64 = 10_000;
 /// The keys that a load uses.
 #[derive(Clone, Copy)]
 pub(super) enum Keys {
-    /// Each key once, in scattered order.
-    All,
+    /// Each key once, in scattered order, from the one with this number on.
+    New(u64),
     Uniform,
     Hot,
 }
@@ -142,7 +142,7 @@ pub(super) fn load(
                         random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(99);
                         nth += CONNECTIONS as u64;
                         match keys {
-                            Keys::All => nth - CONNECTIONS as u64,
+                            Keys::New(first) => first + nth - CONNECTIONS as u64,
                             Keys::Uniform => (random >> 20) % all,
                             Keys::Hot => (random >> 20) % HOT_KEYS,
                         }

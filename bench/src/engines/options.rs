@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::load::HOT_KEYS;
+use super::load::{CONNECTIONS, HOT_KEYS};
 use crate::fault::{Context, Fault};
 
 pub(super) const HELP: &str = "\
@@ -11,6 +11,7 @@ Measures quorate's engines one after the other, each in processes of its own.
   --engines LIST      of memory,disk (default: both)
   --nodes N           1 or 3 (default 1)
   --keys N            distinct keys (default 1000000)
+  --parts N           the keys are loaded in so many parts, each with its own figures (default 1)
   --value-bytes N     (default 256)
   --cache-size SIZE   of the disk engine (default 256mb)
   --memory BYTES      of each node, its share of the page cache included: a cgroup, which takes root
@@ -24,6 +25,7 @@ pub(super) struct Options {
     pub(super) engines: Vec<String>,
     pub(super) nodes: usize,
     pub(super) keys: u64,
+    pub(super) parts: u64,
     pub(super) value_bytes: usize,
     pub(super) cache: String,
     pub(super) memory_bytes: Option<u64>,
@@ -41,6 +43,7 @@ impl Default for Options {
             engines: words("memory,disk"),
             nodes: 1,
             keys: 1_000_000,
+            parts: 1,
             value_bytes: 256,
             cache: "256mb".to_owned(),
             memory_bytes: None,
@@ -68,6 +71,7 @@ impl Options {
                 "--engines" => options.engines = words(),
                 "--nodes" => options.nodes = usize::try_from(number()?).context("--nodes")?,
                 "--keys" => options.keys = number()?.max(HOT_KEYS),
+                "--parts" => options.parts = number()?.max(1),
                 "--value-bytes" => {
                     options.value_bytes = usize::try_from(number()?).context("bytes")?;
                 }
@@ -84,6 +88,8 @@ impl Options {
                 _ => return Err(Fault::new(format!("unknown argument {arg}\n{HELP}"))),
             }
         }
+        // Later phases read any key, so each must be loaded by some connection in some part.
+        options.keys = options.keys.next_multiple_of(options.parts * CONNECTIONS as u64);
         Ok(Some(options))
     }
 

@@ -180,12 +180,19 @@ pub(super) fn join(options: &Options, fleet: &Fleet) -> Result<(), Fault> {
         }
     })?;
     println!(
-        "  a new member: {seconds:.2} s, snapshots {}; the leader's CPU {:.2} s; its own RSS {} MiB, peak {} MiB",
+        "  a new member: {seconds:.2} s, snapshots {}; the leader's CPU {:.2} s; it has written {} MiB; RSS {} MiB, peak {} MiB",
         node_number(port, "snapshot", "installed").unwrap_or(0),
         fleet.cpu()?[fleet.leader].since(&before[fleet.leader]).as_secs_f64(),
+        super::written_bytes(pid) >> 20,
         super::rss_mib(pid),
         meter::peak_kib(pid)? / 1024,
     );
+    let (mut random, all) = (9, options.keys);
+    let any = || {
+        random = random_after(random);
+        (random >> 20) % all
+    };
+    client(port, Work::Get, any, 1000, &options.value(), 1, &AtomicBool::new(false))?;
     new.server.stop();
     std::fs::remove_dir_all(&home).context("remove the data")
 }
