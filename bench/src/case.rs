@@ -44,6 +44,8 @@ pub(crate) enum Work {
     Limit,
     /// Adds a job to a queue, and waits until a worker has completed it.
     Jobs,
+    /// Workers complete jobs that were added before. The pipeline is the concurrency of each.
+    Backlog,
     HttpPut,
     HttpGet,
 }
@@ -98,6 +100,7 @@ impl Work {
             Self::XreadgroupSmall => "XREADGROUP, small",
             Self::Limit => "EVALSHA, limiter",
             Self::Jobs => "jobs of BullMQ",
+            Self::Backlog => "jobs of BullMQ, backlog",
             Self::HttpPut => "HTTP put",
             Self::HttpGet => "HTTP get",
         }
@@ -231,7 +234,6 @@ const HTTP: &[Contender] = &[
 /// Numbers of connections and lengths of pipelines.
 const RESP_CELLS: &[(usize, usize)] = &[(1, 1), (50, 1), (200, 1), (1, 16), (50, 16), (200, 16)];
 const PEER_CELLS: &[(usize, usize)] = &[(1, 1), (50, 1), (50, 16)];
-const JOB_CELLS: &[(usize, usize)] = &[(1, 1), (20, 1)];
 const HTTP_CELLS: &[(usize, usize)] = &[(1, 1), (50, 1), (200, 1)];
 
 pub(crate) const TYPE_WORK: &[Work] = &[Work::Hset, Work::Zadd, Work::Zincrby, Work::Limit];
@@ -283,12 +285,18 @@ pub(crate) fn plan(flags: &Flags) -> Vec<Case> {
         }
     }
     if flags.peers {
-        for work in [Work::Set, Work::Get, Work::Limit] {
-            add(work, PEERS, PEER_CELLS, PEER_CELLS);
-        }
+        let with_lease = [PEERS, &[Contender::leader(Kind::Quorate3Lease)]].concat();
+        add(Work::Set, PEERS, PEER_CELLS, PEER_CELLS);
+        add(Work::Get, &with_lease, PEER_CELLS, PEER_CELLS);
+        add(Work::Limit, PEERS, PEER_CELLS, PEER_CELLS);
     }
     if flags.jobs {
-        add(Work::Jobs, PEERS, JOB_CELLS, JOB_CELLS);
+        // A lone job shows what distance costs.
+        let mut near = PEERS.to_vec();
+        near.retain(|it| it.kind != Kind::Quorate3Apart);
+        add(Work::Jobs, PEERS, &[(1, 1)], &[(1, 1)]);
+        add(Work::Jobs, &near, &[(20, 1)], &[(20, 1)]);
+        add(Work::Backlog, &near, &[(4, 16)], &[(4, 16)]);
     }
     if flags.tls {
         add(Work::GetTls, TLS, TYPE_CELLS, TYPE_CELLS);

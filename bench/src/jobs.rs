@@ -1,32 +1,72 @@
-//! Runs `jobs.py`, a real job queue, and reads its times.
+//! Runs `jobs/load.js`, a real job queue, and reads its times.
 
-use std::process::{Command, Stdio};
+use std::io::{Read, Write};
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use crate::case::Work;
 use crate::fault::{Context, Fault};
 use crate::redis_benchmark::{Load, Seen};
 
-const PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/jobs.py");
+pub(crate) const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/jobs");
+const READY: &[u8] = b"ready\n";
 
-/// Each connection of the load is a producer that waits for its job to be completed.
-pub(crate) fn run(load: Load) -> Result<Seen, Fault> {
-    let output = Command::new("python3")
-        .args([PROGRAM, &load.port.to_string(), &load.requests.to_string()])
-        .arg(load.connections.to_string())
-        .stdin(Stdio::null())
-        .output()
-        .context("run python3")?;
+/// A client that has connected, warmed up and filled its backlog, none of which is measured. If it
+/// is dropped, its input ends, and so does the process.
+#[derive(Debug)]
+pub(crate) struct Client {
+    process: Child,
+    jobs: u64,
+}
+
+impl Client {
+    /// `None` if the load is no job queue.
+    pub(crate) fn prepare(load: Load) -> Result<Option<Self>, Fault> {
+        let mode = match load.work {
+            Work::Jobs => "producers",
+            Work::Backlog => "backlog",
+            _ => return Ok(None),
+        };
+        let mut process = Command::new("node")
+            .args([&format!("{FOLDER}/load.js"), mode])
+            .args([load.port.to_string(), load.requests.to_string()])
+            .args([load.connections.to_string(), load.pipeline.to_string()])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .context("run node")?;
+        let mut said = [0; READY.len()];
+        let read = process.stdout.as_mut().map(|output| output.read_exact(&mut said));
+        if matches!(read, Some(Ok(()))) && said == READY {
+            return Ok(Some(Self { process, jobs: load.requests }));
+        }
+        Err(Fault::new(format!("load.js is not ready: {}", output(process)?)))
+    }
+
+    pub(crate) fn run(mut self) -> Result<Seen, Fault> {
+        // Waiting for the process would close its input.
+        let mut input = self.process.stdin.take().ok_or_else(|| Fault::new("no input"))?;
+        let started = input.write_all(b"start\n");
+        // If the process has ended, its own error says more than a broken pipe.
+        let said = output(self.process)?;
+        started.context("start load.js")?;
+        let times = said.split_whitespace().map(|word| word.parse().map(Duration::from_secs_f64));
+        let times = times.collect::<Result<Vec<_>, _>>().context("the output of load.js")?;
+        match times.split_first() {
+            Some((all, each)) if each.len() as u64 == self.jobs => {
+                Ok(Seen::of(self.jobs, *all, each.to_vec()))
+            }
+            _ => Err(Fault::new("load.js has not completed every job")),
+        }
+    }
+}
+
+fn output(process: Child) -> Result<String, Fault> {
+    let output = process.wait_with_output().context("wait for load.js")?;
     if !output.status.success() {
         let said = String::from_utf8_lossy(&output.stderr);
-        return Err(Fault::new(format!("jobs.py: {}: {}", output.status, said.trim())));
+        return Err(Fault::new(format!("load.js: {}: {}", output.status, said.trim())));
     }
-    let said = String::from_utf8_lossy(&output.stdout);
-    let times = said.split_whitespace().map(|word| word.parse().map(Duration::from_secs_f64));
-    let times = times.collect::<Result<Vec<_>, _>>().context("the output of jobs.py")?;
-    match times.split_first() {
-        Some((all, each)) if each.len() as u64 == load.requests => {
-            Ok(Seen::of(load.requests, *all, each.to_vec()))
-        }
-        _ => Err(Fault::new("jobs.py has not completed every job")),
-    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

@@ -75,7 +75,7 @@ fn command(load: Load) -> Result<Vec<String>, Fault> {
         }
         Work::XaddSmall => format!("XADD few:{RANDOM} * field value"),
         Work::Limit => format!("EVALSHA {} 1 limit:{RANDOM} 100 60000", load_script(load.port)?),
-        Work::Jobs => return Err(Fault::new("redis-benchmark runs no job queue")),
+        Work::Jobs | Work::Backlog => return Err(Fault::new("redis-benchmark runs no job queue")),
         Work::Get | Work::GetTls | Work::GetOpenssl | Work::HttpPut | Work::HttpGet => {
             return Ok(vec!["-t".to_owned(), "get".to_owned()]);
         }

@@ -152,11 +152,12 @@ fn attempt(
         is_tls: fleet.kind.is_tls(),
     };
     large::fill(load.port, load.work, load.keys)?;
+    let queue = jobs::Client::prepare(load)?;
     wait_until_idle(&pids)?;
     let counted_before = counters::read(fleet);
     pids.iter().copied().for_each(meter::reset_peak);
     let before = read_all(&pids)?;
-    let seen = drive(load, fleet)?;
+    let seen = queue.map_or_else(|| drive(load, fleet), jobs::Client::run)?;
     thread::sleep(SETTLE);
     let after = read_all(&pids)?;
     let counted_after = counters::read(fleet);
@@ -202,7 +203,6 @@ fn drive(load: Load, fleet: &Fleet) -> Result<Seen, Fault> {
         (Work::HttpPut | Work::HttpGet, Some(dialect)) => http_load::run(load, dialect),
         (Work::HttpPut | Work::HttpGet, None) => Err(Fault::new("speaks no HTTP")),
         (Work::GetTls, _) => get_load::run(load),
-        (Work::Jobs, _) => jobs::run(load),
         _ => redis_benchmark::run(load),
     }
 }

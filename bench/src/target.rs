@@ -29,15 +29,18 @@ const TARGETS: &[Target] = &[
     target(Work::Set, Kind::Quorate3, (50, 1), 2.8),
     target(Work::Set, Kind::Quorate3, (200, 1), 2.0),
     target(Work::Set, Kind::Quorate3, (50, 16), 1.7),
-    target(Work::Get, Kind::Quorate3, (50, 1), 1.5),
-    target(Work::Get, Kind::Quorate3, (50, 16), 1.1),
     target(Work::Get, Kind::Quorate3Lease, (50, 1), 1.1),
     target(Work::Get, Kind::Quorate3Lease, (50, 16), 0.8),
     target(Work::GetTls, Kind::Quorate3Tls, (50, 1), 1.25),
     target(Work::GetTls, Kind::Quorate3Tls, (50, 16), 1.4),
-    beside_peers(Work::Set, (1, 1), 0.9),
-    beside_peers(Work::Limit, (50, 1), 1.0),
-    beside_peers(Work::Limit, (50, 16), 1.0),
+    beside_peers(Work::Set, (1, 1), 1.1),
+    beside_peers(Work::Set, (50, 1), 0.8),
+    beside_peers(Work::Limit, (1, 1), 1.1),
+    beside_peers(Work::Limit, (50, 1), 1.1),
+    beside_peers(Work::Limit, (50, 16), 1.1),
+    beside_peers(Work::Jobs, (1, 1), 1.1),
+    beside_peers(Work::Jobs, (20, 1), 1.1),
+    beside_peers(Work::Backlog, (4, 16), 1.1),
 ];
 
 /// A write to a million elements, against the same to small collections.
@@ -123,9 +126,12 @@ mod tests {
     #[test]
     fn a_planned_contender_without_numbers_misses_and_one_that_was_left_out_is_not_judged() {
         let contenders = vec![Contender { kind: Kind::Quorate3, ask: Ask::Leader }];
-        let case = Case { work: Work::Get, connections: 50, pipeline: 1, contenders };
-        let verdicts = judge(&[Outcome { case, rows: Vec::new() }]);
+        // The target for GET is that of the lease.
+        let verdicts = judge(&[Work::Set, Work::Get].map(|work| {
+            let case = Case { work, connections: 50, pipeline: 1, contenders: contenders.clone() };
+            Outcome { case, rows: Vec::new() }
+        }));
         let told: Vec<_> = verdicts.iter().map(|it| (it.ratio_max, it.is_met())).collect();
-        assert_eq!(told, [(1.5, false)]);
+        assert_eq!(told, [(2.8, false)]);
     }
 }

@@ -7,6 +7,7 @@ use crate::case::Case;
 use crate::fault::{Context, Fault};
 use crate::flags::Flags;
 use crate::fleet::Kind;
+use crate::jobs;
 
 #[derive(Debug)]
 pub(crate) struct Tools {
@@ -24,6 +25,13 @@ pub(crate) fn find(flags: &Flags, cases: &[Case]) -> Result<Tools, Fault> {
     }
     if has_peers {
         present("valkey-server", "valkey-server")?;
+    }
+    if flags.jobs {
+        present("node", "nodejs")?;
+        if !Path::new(jobs::FOLDER).join("node_modules").exists() {
+            let install = format!("npm ci --ignore-scripts --prefix {}", jobs::FOLDER);
+            return Err(Fault::new(format!("BullMQ is needed: run {install}")));
+        }
     }
     let needs_etcd = cases.iter().flat_map(|case| &case.contenders).any(|it| it.kind.is_etcd());
     if needs_etcd {

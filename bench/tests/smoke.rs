@@ -59,7 +59,7 @@ fn tiny_run_measures_every_contender() {
     if redis {
         assert!(words.contains("| TLS, GET 50x1 | quorate, 3 nodes, TLS"), "{table}\n{said}");
         assert!(table.contains("| SET 200x1"), "{table}\n{said}");
-        assert!(table.contains("GET 50x16: quorate, 3 nodes, leader"), "{table}\n{said}");
+        assert!(table.contains("SET 50x16: quorate, 3 nodes, leader"), "{table}\n{said}");
     }
     // An older binary has no leases; everything else must have results.
     let failed = said.lines().filter(|it| it.starts_with("no numbers") && !it.contains("lease"));
@@ -83,6 +83,28 @@ fn replicas_and_members_that_are_apart_are_measured() {
     let row = table.lines().find(is_apart).expect("a row");
     let p50_ms: f64 = row.split('|').nth(4).unwrap().trim().parse().unwrap();
     assert!(p50_ms >= 2.0, "the relay delays nothing: {row}");
+    let is_lease = |line: &&str| line.starts_with("| GET") && line.contains("lease, leader");
+    let leases = table.lines().filter(is_lease).filter(|row| !row.ends_with("- |"));
+    assert_eq!(leases.count(), 3, "{table}\n{said}");
+}
+
+#[test]
+fn jobs_are_measured_from_producers_and_from_a_backlog() {
+    let bullmq = Path::new(env!("CARGO_MANIFEST_DIR")).join("jobs/node_modules");
+    if !is_there("redis-server") || !is_there("valkey-server") || !bullmq.exists() {
+        eprintln!("skipped: there is no redis-server, no valkey-server or no BullMQ");
+        return;
+    }
+    let quorate = quorate().display().to_string();
+    let small =
+        ["--only", "jobs", "--cases", "jobs", "--quick", "--requests", "100", "--keys", "9"];
+    let output = bench(&[&small[..], &["--quorate", &quorate]].concat());
+    let (table, said) = (String::from_utf8_lossy(&output.stdout), output.stderr.escape_ascii());
+    assert!(output.status.success() && !table.contains("no numbers"), "{table}\n{said}");
+    for case in ["BullMQ 1x1", "BullMQ 20x1", "BullMQ, backlog 4x16"] {
+        let target = format!("{case}: quorate, 3 nodes, leader, against valkey, 2 replicas");
+        assert!(table.contains(&target), "{table}\n{said}");
+    }
 }
 
 #[test]
