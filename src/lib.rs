@@ -9,5 +9,5 @@ pub use quorate_embed::*;
 
 /// The guide's examples are tests.
 #[cfg(doctest)]
-#[doc = include_str!("../docs/LIBRARY.md")]
+#[doc = include_str!("../docs/use/library.md")]
 struct Guide;

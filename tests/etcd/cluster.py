@@ -131,7 +131,7 @@ class Cluster:
 
     def quorate(self, binary: str, engine: str, port: int) -> list[str]:
         work, peers = self.work, ",".join(url.split("/")[-1] for url in self.urls)
-        # The recipe of docs/ETCD.md.
+        # The recipe of docs/use/etcd.md.
         tls = [f"--listen=0.0.0.0:{port}", f"--advertise={PUBLIC}", f"--cluster-secret-file={work}/secret", f"--tls-cert={work}/node.pem",
                f"--tls-key={work}/node.key", f"--tls-client-ca={work}/ca.pem", "--tls-client-user=cn",
                f"--metrics-listen=127.0.0.1:{port + METRICS_OFFSET}"]

@@ -1,6 +1,6 @@
 """Runs the test suites of two of etcd's clients on one node of Quorate and on one of etcd, where there is only loopback.
 
-The suites are not ours. docs/TESTING.md says what FOLDER must hold.
+The suites are not ours. docs/internals/testing.md says what FOLDER must hold.
 """
 
 import argparse
@@ -109,7 +109,7 @@ def main() -> int:
         SUITES[name](folder / name, Path(work), os.path.abspath(os.environ["QUORATE_TEST_BINARY"]) if server == "quorate" else None)
         return 0
     if absent := [name for name in names if not (folder / name).is_dir()]:
-        parser.error(f"{folder} has no {' and no '.join(absent)}: see docs/TESTING.md")
+        parser.error(f"{folder} has no {' and no '.join(absent)}: see docs/internals/testing.md")
     if subprocess.run([*ISOLATED, "ip", "link", "set", "lo", "up"], capture_output=True).returncode:
         print("skipped: this user can't make a network namespace")
         return SKIPPED

@@ -9,8 +9,8 @@ from .stated import PACES
 
 CONSTANTS = "crates/api/src/limits.rs"
 # Each page's table of limits: its heading, and the columns with figures.
-TABLES = {"GUARANTEES": ("## Limits", slice(1, 2)), "HTTP": ("## Limits", slice(1, 2)),
-          "SECURITY": ("### Clients that have not logged in", slice(1, None))}
+TABLES = {"reference/limits": ("## Sizes and counts", slice(1, 2)), "reference/http": ("## Limits", slice(1, 2)),
+          "reference/access": ("## Clients that have not logged in", slice(1, None))}
 # Links, code, and the status that HTTP answers with.
 NO_FIGURES = re.compile(r"\[\d+\]\([^)]*\)|\]\([^)]*\)|`[^`]*`|\b503\b")
 
@@ -81,7 +81,7 @@ def differences(limits: Sequence[Limit], read: Read) -> list[str]:
 
 def overlooked(limits: Sequence[Limit], read: Read) -> Iterator[str]:
     """Tests this check: the changes that it fails to notice."""
-    page, databases = "docs/GUARANTEES.md", "| databases | 16 |"
+    page, databases = "docs/reference/limits.md", "| databases | 16 |"
     changes = [(page, databases, f"{databases}\n| tables | 3 |"), (page, databases, "| databases | 17 |"),
                (page, databases, "| databases | 16, and 16 in a script |"), (page, databases + "\n", ""),
                (CONSTANTS, "DATABASES: u8 = 16;", "DATABASES: u8 = 17;"), (CONSTANTS, "\npub const ", "\npub const NEW_MAX: u8 = 1;\npub const ")]

@@ -15,19 +15,19 @@ def limit(name: str, figure: str, protocols: Sequence[str], constants: str = "",
 
 
 def row(words: str, terms: str = "") -> Place:
-    return Place("GUARANTEES", words, terms)
+    return Place("reference/limits", words, terms)
 
 
 def http(words: str, terms: str = "") -> Place:
-    return Place("HTTP", words, terms)
+    return Place("reference/http", words, terms)
 
 
 def stranger(words: str, terms: str = "") -> Place:
-    return Place("SECURITY", words, terms)
+    return Place("reference/access", words, terms)
 
 
 def command(words: str) -> Place:
-    return Place("commands", words)
+    return Place("reference/commands", words)
 
 
 # Requests and replies
@@ -159,7 +159,7 @@ STRANGER_REQUEST = limit("stranger-request", "8 KiB", ETCD, "ETCD_STRANGER_BYTES
 
 VOTERS = limit("voters", "7", ONLY_HTTP, "VOTERS_MAX", row("voters, members"))
 MEMBERS = limit("members", "32", ONLY_HTTP, "MEMBERS_MAX", row("voters, members"))
-NODE_NAME = limit("node-name", "64", ONLY_HTTP, "ID_BYTES_MAX", Place("CONFIGURATION", "This node's name"))
+NODE_NAME = limit("node-name", "64", ONLY_HTTP, "ID_BYTES_MAX", Place("reference/settings", "This node's name"))
 
 # Constants of limits.rs that only set a pace: nothing is refused at them, and no client can tell where they are.
 PACES = {

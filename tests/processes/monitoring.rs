@@ -88,15 +88,15 @@ fn the_manual_has_every_metric_and_dashboard_and_alerts_use_no_others() {
     let rows = all.iter().map(|[name, kind, help]| format!("| `{name}` | {kind} | {help} |\n"));
     let table =
         format!("| metric | type | meaning |\n| --- | --- | --- |\n{}", String::from_iter(rows));
-    let manual = fs::read_to_string(path("docs/MONITORING.md")).unwrap();
+    let manual = fs::read_to_string(path("docs/reference/metrics.md")).unwrap();
     let (before, rest) = manual.split_once("<!-- metrics -->").unwrap();
     let (_, after) = rest.split_once("<!-- /metrics -->").unwrap();
     let fresh = format!("{before}<!-- metrics -->\n\n{table}\n<!-- /metrics -->{after}");
     if std::env::var_os("QUORATE_BLESS").is_some() {
-        return fs::write(path("docs/MONITORING.md"), fresh).unwrap();
+        return fs::write(path("docs/reference/metrics.md"), fresh).unwrap();
     }
     let advice = "QUORATE_BLESS=1 cargo test --test processes monitoring";
-    assert!(manual == fresh, "docs/MONITORING.md is out of date: {advice}");
+    assert!(manual == fresh, "docs/reference/metrics.md is out of date: {advice}");
 }
 
 /// Under Kubernetes, clusters in different namespaces have the same job.

@@ -60,7 +60,7 @@ fn the_commands_for_operators_work() {
     if !tool::is_there(&["curl", "--version"]) {
         return;
     }
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/OPERATIONS.md");
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/operate/practise.md");
     let script = commands(&fs::read_to_string(page).unwrap(), "```sh");
     for command in ["quorate recover", "quorate member replace", "quorate backup restore"] {
         assert!(script.contains(command), "{command}: {script}");

@@ -1,5 +1,5 @@
 //! What a client learns on one node and uses on another, as behind a Service or a DNS name: the
-//! table in `docs/CONNECTING.md`.
+//! table in `docs/reference/failover.md`.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Write as _};

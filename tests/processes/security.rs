@@ -1,4 +1,4 @@
-//! What docs/SECURITY.md promises about files, passwords and certificates, on real nodes.
+//! What the manual promises about files, passwords and certificates, on real nodes.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
@@ -10,7 +10,10 @@ use crate::operations::commands;
 use crate::patience::{LONG, until};
 use crate::{quorate, tool};
 
-const PAGE: &str = include_str!("../../docs/SECURITY.md");
+const PAGE: &str = concat!(
+    include_str!("../../docs/operate/secure.md"),
+    include_str!("../../docs/operate/tls.md")
+);
 const LIMIT: Duration = Duration::from_secs(60);
 
 fn data(name: &str) -> String {

@@ -1,11 +1,11 @@
-//! Draws the chart of `docs/PERFORMANCE.md` from the table below it.
+//! Draws the chart of `docs/reference/performance.md` from the table below it.
 
 use std::fs;
 
 use crate::outcome::{Outcome, Verdict};
 
-const PAGE: &str = "docs/PERFORMANCE.md";
-const CHART: &str = "docs/performance.svg";
+const PAGE: &str = "docs/reference/performance.md";
+const CHART: &str = "docs/reference/performance.svg";
 
 /// Where the bars begin, and the length of the longest one.
 const LEFT: f64 = 250.0;

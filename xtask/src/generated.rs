@@ -15,7 +15,7 @@ pub(crate) struct Part {
 }
 
 pub(crate) const ARROWS: &Part =
-    &Part { path: "docs/ARCHITECTURE.md", marker: "arrows", content: arrows::markdown };
+    &Part { path: "docs/internals/architecture.md", marker: "arrows", content: arrows::markdown };
 
 const PARTS: &[&Part] = &[ARROWS];
 

@@ -1,5 +1,5 @@
 //! The command table: one row per command feeds decoding, arity, flags, key positions, routing,
-//! COMMAND, COMMAND DOCS and `docs/commands.md`.
+//! COMMAND, COMMAND DOCS and `docs/reference/commands.md`.
 //!
 //! The rows are in one file per family; [`lookup`] finds a row by name, [`by_id`] by the number
 //! that is in the log.

@@ -27,9 +27,9 @@
 //! on a majority, exactly once, and durably if nodes have a directory. If something goes wrong on
 //! the way (a leader dies, an answer is lost), the write is repeated with the same name, which the
 //! cluster recognises. A read is linearizable unless [`Store::consistency`] says otherwise. Any
-//! other problem is an [`Error`], and its [`ErrorKind`] tells what to do. `docs/LIBRARY.md` is the
-//! guide, `docs/GUARANTEES.md` the fine print, `examples/` has a lock, a leader election and a job
-//! queue, [`testkit`] clusters for your tests.
+//! other problem is an [`Error`], and its [`ErrorKind`] tells what to do. `docs/use/library.md` is
+//! the guide, `docs/concepts/promises.md` the fine print, `examples/` has a lock, a leader election
+//! and a job queue, [`testkit`] clusters for your tests.
 //!
 //! # Threads
 //!

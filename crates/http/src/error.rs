@@ -1,7 +1,7 @@
 //! The only place for status codes. Every failure is sent as an RFC 9457 problem.
 //!
 //! The detail says what was wrong and what to do. There are few kinds; the `type` of each points to
-//! its section in `docs/HTTP.md`.
+//! its section in `docs/reference/http.md`.
 
 use std::borrow::Cow;
 

@@ -4,7 +4,7 @@
 //! handler asks the node through [`quorate_api::Handle`]. This crate does not know what a key
 //! means, or that there is consensus. Only `error.rs` chooses status codes for errors. The crate
 //! has no runtime, clock or random numbers of its own: its futures run on any executor, and the
-//! time comes from [`quorate_env::Clock`]. The reference for users is `docs/HTTP.md`.
+//! time comes from [`quorate_env::Clock`]. The reference for users is `docs/reference/http.md`.
 
 mod answer;
 mod audit;

@@ -4,7 +4,8 @@
 //! Time and a seed come with each entry ([`Moment`]), so applying is a function of state and entry,
 //! the same on every replica; a rolling digest in the system space proves it.
 //!
-//! Start reading at [`keyspace`]. `docs/FORMAT.md`, section "Records", shows every stored byte.
+//! Start reading at [`keyspace`]. `docs/internals/format.md`, section "Records", shows every stored
+//! byte.
 //!
 //! The modules are layers, lowest first. Each imports only from those before it, which `cargo xtask
 //! tidy` checks against the order below.

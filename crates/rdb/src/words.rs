@@ -1,5 +1,5 @@
-//! Pieces as the arguments of the commands that rebuild them (`docs/FORMAT.md`). These are in the
-//! log, which therefore does not depend on the formats of any server.
+//! Pieces as the arguments of the commands that rebuild them (`docs/internals/format.md`). These
+//! are in the log, which therefore does not depend on the formats of any server.
 //!
 //! ```text
 //! list         element ...

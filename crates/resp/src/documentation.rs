@@ -1,4 +1,4 @@
-//! `docs/commands.md`, from the command table.
+//! `docs/reference/commands.md`, from the command table.
 
 use quorate_api::command::{self, Family, Flags, missing};
 use quorate_api::{CommandId, Spec};
@@ -18,7 +18,7 @@ Every command that Quorate understands over the Redis protocol, on any node.
   on the disks of a majority before it is answered. One that *may grow* the data is refused at the memory limit. A *local* command is
   about the connection or the node.
 - **Since** is the version of Redis that brought it, or that of Quorate (0.x) for our own.
-- [GUARANTEES](GUARANTEES.md) says what success and each error promise, and has the [limits](GUARANTEES.md#limits).
+- Other pages say what [success](../concepts/promises.md) and [each error](errors.md) promise, and have the [limits](limits.md).
 ";
 
 /// The text between the missing commands and the tables.
@@ -40,7 +40,7 @@ const DIFFERENCES: &str = "
 - `CLIENT PAUSE` holds the commands that Redis clients and `/v1/commands` send to this node. Other HTTP requests, and clients of other nodes, go on.
   `CLIENT UNPAUSE` is never held. Keys go on expiring during a pause.
 
-**Sentinel and Cluster** ([connecting an application](CONNECTING.md))
+**Sentinel and Cluster** ([connecting an application](../use/connect.md))
 
 - Every node answers `SENTINEL`, and sends its own subscribers `+switch-master`, `+sdown`, `-sdown`, `+slave` and `+sentinel`. A pattern such as `*`
   gets these, too. `PUBLISH` to them is refused, and so it is to `+odown`, `-odown`, `+replica-reconf-done` and `+slave-reconf-done`.
@@ -62,7 +62,7 @@ const DIFFERENCES: &str = "
 
 **Client-side caching**
 
-- [GUARANTEES](GUARANTEES.md#cached-reads) says what a cached read promises. `REDIRECT` names a connection of the same node.
+- A cached read has [promises of its own](guarantees.md#cached-reads). `REDIRECT` names a connection of the same node.
 - Some invalidations come that Redis does not send: after `SWAPDB` and changes of consumer groups, for a change that the read has already seen, and for the
   keys of a script that has read nothing. The keys of `XREAD` with `BLOCK`, and of `SORT` with patterns, are invalidated right after the reply.
 - With `NOLOOP`, a key stays tracked after the connection's own write. A blocked command that is served later counts as another client's write.
@@ -73,7 +73,7 @@ const DIFFERENCES: &str = "
 - `CONFIG SET` changes `acllog-max-len`, `busy-reply-threshold` (also called `lua-time-limit`),
   `latency-monitor-threshold`, `maxclients`, `maxmemory`, `slowlog-log-slower-than`, `slowlog-max-len`, `tcp-keepalive`, `timeout` and
   `tracking-table-max-keys`, on this node until it restarts. It accepts any other setting only with its present value. `CONFIG GET` shows the settings that have a meaning here.
-- `notify-keyspace-events` and the [settings of eviction](OPERATIONS.md#a-cache) are changed for all nodes, and for good. That is not possible within `MULTI`.
+- `notify-keyspace-events` and the [settings of eviction](../operate/cache.md) are changed for all nodes, and permanently. That is not possible within `MULTI`.
 - `maxmemory` limits writes that grow the data. The lowest one of the members that keep their data in memory counts for all. `INFO memory`
   shows that one, and `CONFIG GET` the node's own.
 - `used_memory` is what the data takes by the engine's own count, `used_memory_peak` the most that the process ever had resident.
@@ -82,7 +82,7 @@ const DIFFERENCES: &str = "
 - `INFO commandstats` counts the calls of a script on the node that runs it, which is the leader unless the script came with `EVAL_RO`. They add no time.
 - The times of `INFO commandstats` and `latencystats` are how long clients waited for the node, with the log's fsync and the other members.
   (In Redis: the execution alone.) Commands that are answered together share their time in `commandstats`; in percentiles each has all of it.
-- `SLOWLOG` and `LATENCY` have such times, too, and `MONITOR` does not show what scripts call: see [MONITORING](MONITORING.md#who-is-slow-and-who-sends-what).
+- `SLOWLOG` and `LATENCY` have such times, too, and `MONITOR` does not show what scripts call: see [Find slow commands and hot keys](../operate/slow-commands.md).
   The only events of `LATENCY` are `command` and `fast-command`. `MEMORY STATS` has none of the fields about Redis' allocator and tables.
 
 **Other commands**
@@ -99,7 +99,6 @@ const DIFFERENCES: &str = "
 
 **Commands of Redis 8 and Valkey 9**
 
-- They work once all members run version 0.3.0. Until then, new options of older commands are syntax errors.
 - `XNACK` gives entries to a consumer with the empty name, which `XINFO` and `XPENDING` show. They are claimed in the order of their IDs.
 - There are no idempotent producers (`XADD` with `IDMP`, `XCFGSET`), no `INCREX`, no arrays and no vector sets.
 - The first number of `WAITAOF` is always 1: a write is on the disks of a majority before it is answered.
@@ -121,11 +120,11 @@ use any key, ask for the time and use random numbers. Differences from Redis:
 - A script keeps other writes waiting, but no reads. After the leader's `busy-reply-threshold` (5 seconds), writes and `EXEC` are answered with
   `BUSY`; `PING`, reads and queueing in `MULTI` go on. `SCRIPT KILL`, sent to any node, always ends a script,
   and nothing of it has taken effect: there is no `UNKILLABLE`.
-- A script that ends with an error of its own keeps what it had written before, as in Redis. One that ends for lack of [memory in Lua](SIZING.md#memory)
+- A script that ends with an error of its own keeps what it had written before, as in Redis. One that ends for lack of [memory in Lua](memory.md#what-takes-memory)
   changes nothing.
 - Scripts are kept on all nodes and survive restarts: 500 that came with `EVAL`, and 64 MiB of `SCRIPT LOAD`, each in a sixteenth of
   `maxmemory` at most. Those that were not used for a while leave first. `EVAL_RO` keeps none, and `EVALSHA_RO` does not count as a use.
-- In a full store a script that has begun to write goes on, but [not without end](GUARANTEES.md#the-memory-limit).
+- In a full store a script that has begun to write goes on, but [not without end](memory.md#the-memory-limit).
 - The writes and the reply of one script, and of those that are sent at the same time, have 48 MiB at most. What does not fit is refused, and
   changes nothing.
 - What a script publishes is sent when the script has taken effect. In a transaction with scripts, `PUBLISH` runs as a script, too, so that all messages keep their order.
@@ -165,7 +164,7 @@ Most tests of Redis 7.0's own suite and of the clients redis-py and redis-rs pas
 | expects `BUSY` for `PING` or a queued command, or `OOM` when a command is queued | a [script](#scripts) holds up only writes, and `EXEC` fails as a whole |
 | expects no invalidation after a script that has read nothing | the keys of every script are tracked |
 | expects `OBJECT IDLETIME` without a policy of LRU | uses are noted only for eviction |
-| expects the calls of a script in `MONITOR`, or those of a transaction one by one in `SLOWLOG` | [both show what clients send](MONITORING.md#who-is-slow-and-who-sends-what) |
+| expects the calls of a script in `MONITOR`, or those of a transaction one by one in `SLOWLOG` | [both show what clients send](../operate/slow-commands.md) |
 | expects no `INFO sentinel`, or an error for `READONLY` | every node is a sentinel, and serves stale reads |
 | expects an answer of Redis 7.0 that later versions have changed: 17 digits of a score, the errors of a blocked `XREADGROUP`, `XREAD BLOCK` in a script, a group's `lag` | Quorate answers as Redis 8.8 does |
 | sends a million commands one after the other, or from one script, and runs out of time | each write waits for the disk, and a script is tried before it is applied |
@@ -187,7 +186,7 @@ check, too, for example with a number from `INCR` that only grows.
 
 /// The text before the commands on versioned keys.
 const VERSIONED: &str = "\
-These commands work on the [versioned keys](GUARANTEES.md#versioned-keys), which are in no database. They work in MULTI, but not in scripts.
+These commands work on the [versioned keys](guarantees.md#versioned-keys), which are in no database. They work in MULTI, but not in scripts.
 
 ```text
 VKV.TXN IF /lock CREATE = 0 THEN PUT /lock me LEASE 7 ELSE RANGE /lock

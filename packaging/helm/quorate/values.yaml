@@ -1,4 +1,4 @@
-# docs/KUBERNETES.md explains these values. values.schema.json refuses all others.
+# docs/reference/helm.md explains these values. values.schema.json refuses all others.
 
 # Required: the image that `make image` builds, in your registry, with a tag or a digest.
 image: ""

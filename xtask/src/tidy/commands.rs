@@ -1,4 +1,5 @@
-//! Every command that clients can send has a line in docs/commands.md and is used in a test script.
+//! Every command that clients can send has a line in docs/reference/commands.md and is used in a
+//! test script.
 //!
 //! The commands are found in the source text, not by calling the crate, so that this works even if
 //! the crate does not compile.
@@ -11,7 +12,7 @@ const TABLE: &str = "crates/api/src/command/";
 const CONSTRUCTORS: [&str; 2] = ["Spec::new(", "Spec::data("];
 /// Commands of our own front-ends, which no client can send.
 const INTERNAL: &str = "crates/api/src/command/internal.rs";
-const DOCS: &str = "docs/commands.md";
+const DOCS: &str = "docs/reference/commands.md";
 
 struct Row<'a> {
     name: &'a str,
@@ -98,7 +99,7 @@ mod tests {
         assert_eq!(findings.len(), 1, "{findings:?}");
         assert_eq!(
             findings[0].to_string(),
-            "crates/api/src/command/string.rs:3: GET has no line in docs/commands.md"
+            "crates/api/src/command/string.rs:3: GET has no line in docs/reference/commands.md"
         );
     }
 

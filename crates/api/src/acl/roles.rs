@@ -72,7 +72,7 @@ impl Role {
         ITEM_BYTES + name.len() + self.permissions.iter().map(of_one).sum::<usize>()
     }
 
-    /// Its record (`docs/FORMAT.md`).
+    /// Its record (`docs/internals/format.md`).
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for Permission { range, reads, writes } in &self.permissions {

@@ -1,4 +1,4 @@
-//! The settings on `docs/CONFIGURATION.md` are those in the table.
+//! The settings on `docs/reference/settings.md` are those in the table.
 
 use std::path::Path;
 
@@ -34,7 +34,7 @@ fn row(flag: &Flag) -> String {
 
 #[test]
 fn the_page_on_configuration_has_every_setting() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/CONFIGURATION.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/settings.md");
     let page = std::fs::read_to_string(&path).unwrap();
     let (before, rest) = page.split_once(MARKS[0]).unwrap();
     let (_, after) = rest.split_once(MARKS[1]).unwrap();
@@ -45,7 +45,7 @@ fn the_page_on_configuration_has_every_setting() {
     }
     assert!(
         page == fresh,
-        "docs/CONFIGURATION.md is out of date: QUORATE_BLESS=1 cargo test -p quorate-app \
+        "docs/reference/settings.md is out of date: QUORATE_BLESS=1 cargo test -p quorate-app \
          configuration"
     );
 }

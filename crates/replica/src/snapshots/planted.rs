@@ -39,7 +39,7 @@ pub(super) fn overlay(new: &Keyspace, old: &Keyspace) -> Result<Keyspace, Engine
 pub(super) fn misread(read: Keyspace, index: Index) -> Result<Keyspace, EngineError> {
     if planted::is(Planted::SnapshotWithoutIndex) {
         let mut records = records_of(&[&read])?;
-        // The state's own record also holds the index, after the format byte (see FORMAT.md).
+        // The state's own record also holds the index, after the format byte (see format.md).
         for (_, value) in records.iter_mut().filter(|(key, _)| **key == [0x01, 0x01]) {
             let mut bytes = value.to_vec();
             bytes.splice(1..9, index.0.to_be_bytes());
@@ -51,7 +51,7 @@ pub(super) fn misread(read: Keyspace, index: Index) -> Result<Keyspace, EngineEr
         return Ok(read);
     }
     let mut records = records_of(&[&read])?;
-    // Keys are under 0x02; after a record's type and flags comes its revision (see FORMAT.md).
+    // Keys are under 0x02; after a record's type and flags comes its revision (see format.md).
     for (_, value) in records.iter_mut().filter(|(key, _)| key.first() == Some(&0x02)) {
         let mut bytes = value.to_vec();
         bytes.iter_mut().skip(2).take(8).for_each(|byte| *byte = 0);

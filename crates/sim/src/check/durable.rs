@@ -1,8 +1,8 @@
 //! Durability: every acknowledged value is there at the end, unless something later has replaced
 //! it.
 //!
-//! This is judged by the reads after all faults have ended. (`GUARANTEES`, *Writes: durable*; the D
-//! of Haerder and Reuter, *Principles of transaction-oriented database recovery*, 1983.)
+//! This is judged by the reads after all faults have ended. (`promises.md`, *Writes: durable*; the
+//! D of Haerder and Reuter, *Principles of transaction-oriented database recovery*, 1983.)
 
 use super::violation::Violation;
 use super::writers::Writers;

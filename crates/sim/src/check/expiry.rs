@@ -1,9 +1,9 @@
 //! Times to live: an expired key does not come back, whichever node leads, and whatever the clocks
 //! say.
 //!
-//! ("Time to live" in `docs/GUARANTEES.md`. A read that finds nothing shows that the key's time has
-//! passed, and time does not go back. After Gray and Cheriton, *Leases*, 1989, where a lease ends
-//! by the clock of the machine that granted it.)
+//! ("Time to live" in `docs/reference/guarantees.md`. A read that finds nothing shows that the
+//! key's time has passed, and time does not go back. After Gray and Cheriton, *Leases*, 1989, where
+//! a lease ends by the clock of the machine that granted it.)
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! Honesty: a write that was "not applied" is never seen, and neither is a value that nobody wrote.
 //!
-//! (`GUARANTEES`, *honest about doubt*; a value of a refused write is an aborted read, G1a in Adya,
-//! *Weak consistency*, 1999.)
+//! (`promises.md`, *honest about doubt*; a value of a refused write is an aborted read, G1a in
+//! Adya, *Weak consistency*, 1999.)
 
 use std::collections::BTreeMap;
 

@@ -3,8 +3,8 @@
 //! When clocks jump, drift or stand still, timestamps can be wrong by as much as the clocks
 //! disagree. When no clock did, the leader's timestamp is the true time, whichever node leads. So
 //! if a key was set between two moments, it expires between these two moments plus its time to
-//! live, exact to the millisecond. ("Time to live" in `docs/GUARANTEES.md`; the difference between
-//! clocks mentioned there is zero here.)
+//! live, exact to the millisecond. ("Time to live" in `docs/reference/guarantees.md`; the
+//! difference between clocks mentioned there is zero here.)
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! No panic: a node that can't go on gives the reason and stops (`GUARANTEES`, *A node that can't
+//! No panic: a node that can't go on gives the reason and stops (`faults.md`, *A node that can't
 //! be right*). A panic means that it has reached a state which nobody has thought of.
 
 use super::violation::Violation;

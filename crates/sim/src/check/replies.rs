@@ -1,5 +1,5 @@
 //! Replies: every command is answered with a reply that is allowed for it. That is defined in the
-//! *Reply* section of Redis' documentation, and for HTTP in `docs/HTTP.md`.
+//! *Reply* section of Redis' documentation, and for HTTP in `docs/reference/http.md`.
 
 use super::violation::Violation;
 use crate::history::{Command, Condition, History, Outcome, Reply};

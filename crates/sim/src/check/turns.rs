@@ -1,6 +1,6 @@
-//! No turn of a node's loop exceeds its budget of work ("Large commands" in `docs/GUARANTEES.md`).
-//! Work takes no time in the simulator. On a real machine such a turn delays heartbeats, and costs
-//! a leader its lead.
+//! No turn of a node's loop exceeds its budget of work ("Large commands" in
+//! `docs/reference/guarantees.md`). Work takes no time in the simulator. On a real machine such a
+//! turn delays heartbeats, and costs a leader its lead.
 
 use quorate_consensus::NodeId;
 use quorate_keyspace::Spent;

@@ -1,6 +1,6 @@
 //! Votes come back. A member that gave up its vote because of damage gets it again when it has
-//! fetched the missing data ("Damage" in `docs/GUARANTEES.md`). A new member gets one when it has
-//! caught up, and so does a promoted one. If a member stayed a learner, there would be one vote
+//! fetched the missing data ("Damage" in `docs/reference/faults.md`). A new member gets one when it
+//! has caught up, and so does a promoted one. If a member stayed a learner, there would be one vote
 //! less for a majority, and nobody would notice.
 
 use std::collections::BTreeMap;

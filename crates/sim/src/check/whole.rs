@@ -5,7 +5,7 @@
 //! power failure, nor a full disk, nor a failed write or sync changes acknowledged data, in
 //! whatever combination. So a start must distinguish their traces from damage. (Alagappan et al.,
 //! *Protocol-aware recovery for consensus-based storage*, 2018, who distinguish crashes from
-//! corruption; `GUARANTEES`, *never starts with less than it once acknowledged*.)
+//! corruption; `faults.md`, *never starts with less than it once acknowledged*.)
 
 use std::collections::BTreeMap;
 

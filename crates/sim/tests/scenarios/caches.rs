@@ -1,5 +1,5 @@
 //! Clients with caches on every node, while others write and nodes fail. No value may stay in a
-//! cache for longer than GUARANTEES allows after a newer one was acknowledged.
+//! cache for longer than the manual allows after a newer one was acknowledged.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
