@@ -10,6 +10,7 @@ mod layers;
 mod leftovers;
 mod links;
 mod locks;
+mod manual;
 mod markdown;
 mod names;
 mod outside;
@@ -37,6 +38,7 @@ const RULES: &[Rule] = &[
     links::check,
     locks::check,
     titles::check,
+    manual::check,
     blobs::check,
     whitespace::check,
     columns::check,
@@ -55,6 +57,7 @@ pub(crate) fn run() -> Outcome {
     }
     println!("{}", ratchet::listing(&tree));
     println!("{}", commands::summary(&tree));
+    println!("{}", manual::summary(&tree));
     println!("tidy: {} files, {} findings", tree.len(), findings.len());
     Ok(Verdict::passed_if(findings.is_empty()))
 }

@@ -1,13 +1,15 @@
 //! A markdown file has exactly one title, which is its first heading.
 
 use super::finding::Finding;
+use super::manual::SUMMARY;
 use super::markdown::headings;
 use super::tree::Tree;
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
-    // GitHub's templates are parts of pages.
-    for (path, text) in tree.texts_with(&["md"]).filter(|(path, _)| !path.starts_with(".github/")) {
+    // GitHub's templates are parts of pages. mdBook wants a title for each part of the book.
+    let is_page = |path: &str| !path.starts_with(".github/") && path != SUMMARY;
+    for (path, text) in tree.texts_with(&["md"]).filter(|(path, _)| is_page(path)) {
         let headings = headings(text);
         let mut titles = headings.iter().filter(|heading| heading.level == 1);
         match (titles.next(), titles.next()) {

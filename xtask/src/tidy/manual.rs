@@ -1,0 +1,118 @@
+//! The guides of the manual stay short, its table of contents has every page, and each alert has
+//! its section.
+
+use super::finding::Finding;
+use super::markdown::{headings, links};
+use super::tree::Tree;
+
+/// The table of contents. mdBook leaves out the pages that are not in it.
+pub(super) const SUMMARY: &str = "docs/SUMMARY.md";
+/// The folders below `docs` that are for look-up, and have no limit. All other pages are guides.
+const LOOK_UP: [&str; 3] = ["reference/", "internals/", "decisions/"];
+/// Paths that releases print. Each file only points to the page's new place.
+const MOVED: [&str; 4] = ["GUARANTEES.md", "HTTP.md", "KUBERNETES.md", "LIBRARY.md"];
+const GUIDE_WORDS_MAX: usize = 2_000;
+const ALL_GUIDES_WORDS_MAX: usize = 25_000;
+const ALERTS: &str = "packaging/monitoring/alerts.yml";
+const RUNBOOKS: &str = "docs/operate/alerts.md";
+
+/// The pages, by their path below `docs`.
+fn pages(tree: &Tree) -> impl Iterator<Item = (&str, &str)> {
+    tree.texts_with(&["md"])
+        .filter(|(path, _)| *path != SUMMARY)
+        .filter_map(|(path, text)| Some((path.strip_prefix("docs/")?, text)))
+}
+
+/// The guides, and their numbers of words. Code counts, but the bars of a table don't.
+fn guides(tree: &Tree) -> impl Iterator<Item = (&str, usize)> {
+    let is_word = |piece: &&str| piece.chars().any(char::is_alphanumeric);
+    pages(tree)
+        .filter(|(page, _)| !LOOK_UP.iter().any(|folder| page.starts_with(folder)))
+        .map(move |(page, text)| (page, text.split_whitespace().filter(is_word).count()))
+}
+
+fn all_words(tree: &Tree) -> usize {
+    guides(tree).map(|(_, words)| words).sum()
+}
+
+pub(super) fn summary(tree: &Tree) -> String {
+    format!("guides: {} words of at most {ALL_GUIDES_WORDS_MAX}", all_words(tree))
+}
+
+pub(super) fn check(tree: &Tree) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let too_long =
+        |words, max| format!("{words} words, above {max}: move details to docs/reference");
+    for (page, words) in guides(tree).filter(|(_, words)| *words > GUIDE_WORDS_MAX) {
+        findings.push(Finding::new(&format!("docs/{page}"), 0, too_long(words, GUIDE_WORDS_MAX)));
+    }
+    let words = all_words(tree);
+    if words > ALL_GUIDES_WORDS_MAX {
+        let message = format!("the guides have {}", too_long(words, ALL_GUIDES_WORDS_MAX));
+        findings.push(Finding::new("docs", 0, message));
+    }
+
+    let listed = links(tree.text(SUMMARY).unwrap_or_default());
+    for (page, _) in pages(tree).filter(|(page, _)| !MOVED.contains(page)) {
+        if !listed.iter().any(|link| link.target == page) {
+            findings.push(Finding::new(SUMMARY, 0, format!("{page} has no line here")));
+        }
+    }
+
+    let sections = headings(tree.text(RUNBOOKS).unwrap_or_default());
+    let rules = tree.text(ALERTS).unwrap_or_default().lines();
+    for alert in rules.filter_map(|line| line.trim().strip_prefix("- alert: ")) {
+        if !sections.iter().any(|section| section.text == alert) {
+            findings.push(Finding::new(RUNBOOKS, 0, format!("{alert} has no section here")));
+        }
+    }
+    findings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What is found if all of `pages` are in the table of contents, each with `words` words.
+    fn findings_of(pages: &[&str], words: usize) -> Vec<String> {
+        let text = "| word ".repeat(words);
+        let contents = String::from_iter(pages.iter().map(|page| format!("- [x]({page})\n")));
+        let paths = Vec::from_iter(pages.iter().map(|page| format!("docs/{page}")));
+        let mut files = Vec::from_iter(paths.iter().map(|path| (path.as_str(), text.as_str())));
+        files.push((SUMMARY, &contents));
+        check(&Tree::of(&files)).iter().map(ToString::to_string).collect()
+    }
+
+    #[test]
+    fn a_long_guide_is_reported_but_no_long_reference() {
+        assert_eq!(findings_of(&["use/a.md"], GUIDE_WORDS_MAX).len(), 0);
+        assert_eq!(
+            findings_of(&["use/a.md", "reference/a.md"], GUIDE_WORDS_MAX + 1),
+            ["docs/use/a.md: 2001 words, above 2000: move details to docs/reference"]
+        );
+    }
+
+    #[test]
+    fn short_guides_are_reported_if_they_are_too_long_together() {
+        let pages = Vec::from_iter((0..25).map(|number| format!("use/{number}.md")));
+        let pages = Vec::from_iter(pages.iter().map(String::as_str));
+        assert_eq!(findings_of(&pages, 1_000).len(), 0);
+        assert_eq!(findings_of(&pages, 1_001).len(), 1);
+    }
+
+    #[test]
+    fn a_page_that_the_book_would_lack_is_reported() {
+        let tree = Tree::of(&[(SUMMARY, ""), ("docs/decisions/1.md", ""), ("docs/HTTP.md", "")]);
+        assert_eq!(check(&tree), [Finding::new(SUMMARY, 0, "decisions/1.md has no line here")]);
+    }
+
+    #[test]
+    fn an_alert_without_a_section_is_reported() {
+        let tree = Tree::of(&[
+            (SUMMARY, "- [x](operate/alerts.md)\n"),
+            (ALERTS, "  - alert: Old\n  - alert: New\n"),
+            (RUNBOOKS, "# Alerts\n\n## Old\n"),
+        ]);
+        assert_eq!(check(&tree), [Finding::new(RUNBOOKS, 0, "New has no section here")]);
+    }
+}
