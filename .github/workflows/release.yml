@@ -21,6 +21,7 @@ jobs:
       - uses: actions/checkout@v4
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component llvm-tools
       - run: sudo apt-get update && sudo apt-get install -y dpkg-dev redis-tools curl
+      - run: cargo install mdbook --locked --version 0.5.2
       - run: packaging/release/build
       # A tag that is not the version in Cargo.toml must publish nothing.
       - run: test -f "target/downloads/quorate-${GITHUB_REF_NAME#v}-linux-$(uname -m).tar.gz"

@@ -178,6 +178,7 @@ fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
         ("python", python),
         ("shell", shell),
         ("javascript", command("tests/browser/run lint")),
+        ("book", command("packaging/book/test")),
         ("clippy", Work::Commands(CLIPPY.map(CommandLine::new).into())),
         ("fuzz", fuzz),
         ("deny", deny),

@@ -60,12 +60,12 @@ cargo xtask <command>
   month [--jumps N] [--seed S]         clients that log in once, while the clocks jump through a month; needs rq, etcdctl
   fuzz [--seconds S] [TARGET ...]      every fuzz target (or these) under libFuzzer; needs cargo-fuzz
   instructions [--record]              counts the instructions of the hot paths, and compares them with the baseline
-  chart                                draws the chart of docs/PERFORMANCE.md from its table
+  chart                                draws the chart of docs/reference/performance.md from its table
   deny                                 licences, advisories, sources and bans of the dependencies
 
-steps of ci: fmt, arrows, tidy, python, shell, javascript, clippy, fuzz, deny, doc, package, test, xtask,
-             limits, processes, stored, surface, browser, etcd, month, deb, container, helm, sim-tests, sim,
-             instructions";
+steps of ci: fmt, arrows, tidy, python, shell, javascript, book, clippy, fuzz, deny, doc, package, test,
+             xtask, limits, processes, stored, surface, browser, etcd, month, deb, container, helm, sim-tests,
+             sim, instructions";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = env::args().skip(1).collect();
