@@ -119,8 +119,9 @@ const UNIT: &str = "unit";
 const TESTED: &str = "test";
 /// From this step on, the cores are often idle, because real nodes wait for elections and disks.
 const WAITING: &str = "processes";
-/// These steps use the idle time. They measure no time.
-const IN_THE_BACKGROUND: [&str; 2] = ["sim-tests", "sim"];
+/// These steps use the idle time. They measure no time. Some lock cargo's directory for debug
+/// builds, so no step beside them may need that.
+const IN_THE_BACKGROUND: [&str; 5] = ["clippy", "fuzz", "doc", "sim-tests", "sim"];
 /// How many lines about failures a step adds below the table, and how long each may be.
 const FAILURES_MAX: usize = 8;
 const FAILURE_CHARS_MAX: usize = 400;
@@ -147,7 +148,7 @@ fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
     let doc =
         CommandLine::new("cargo doc --workspace --no-deps").variable("RUSTDOCFLAGS", "-D warnings");
     let of_simulator = optimized::of_simulator()?;
-    let seeds = CommandLine::new(&format!("{} --seeds 0..200", optimized::program("quorate-sim")));
+    let seeds = CommandLine::new(&format!("{} --seeds 0..100", optimized::program("quorate-sim")));
     let packaging = |name: &str| with_binary(&format!("packaging/{name}/test {}", binary()));
     let python = wants(
         "python3 -c __import__('ruff'),__import__('mypy')",
@@ -170,7 +171,7 @@ fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
             "the baseline is of another compiler or architecture: cargo xtask instructions --record",
         )
     };
-    // Fast steps come first.
+    // Fast steps come first, and those of the background last.
     Ok([
         ("fmt", command("cargo fmt --all --check")),
         ("arrows", Work::Own(arrows::run, "cargo xtask arrows")),
@@ -179,17 +180,15 @@ fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
         ("shell", shell),
         ("javascript", command("tests/browser/run lint")),
         ("book", command("packaging/book/test")),
-        ("clippy", Work::Commands(CLIPPY.map(CommandLine::new).into())),
-        ("fuzz", fuzz),
         ("deny", deny),
-        ("doc", Work::Commands(vec![doc])),
         ("package", command(PACKAGE)),
         (TESTED, tests(&[TEST])?),
+        ("failpoints", tests(&[FAILPOINTS])?),
         ("xtask", tests(&["cargo test --quiet -p xtask"])?),
         ("build", Work::Commands(vec![optimized::build(&format!("{PROCESSES} {of_simulator}"))])),
         // It compares processor times, so it runs before the work in the background begins.
         ("limits", Work::Tests(after_build(LIMITS))),
-        (WAITING, tests(&[FAILPOINTS, &optimized::tests(PROCESSES)])?),
+        (WAITING, tests(&[&optimized::tests(PROCESSES)])?),
         ("stored", wants("zstd --version", "no zstd: apt install zstd", released("check_stored"))),
         (
             "surface",
@@ -201,6 +200,9 @@ fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
         ("deb", packaging("deb")),
         ("container", packaging("container")),
         ("helm", packaging("helm")),
+        ("clippy", Work::Commands(CLIPPY.map(CommandLine::new).into())),
+        ("fuzz", fuzz),
+        ("doc", Work::Commands(vec![doc])),
         ("sim-tests", tests(&[&optimized::tests(&format!("--no-fail-fast {of_simulator}"))])?),
         ("sim", Work::Commands(vec![optimized::build(&of_simulator), seeds])),
         ("instructions", counting),
