@@ -18,7 +18,7 @@
 //! The Raft log is the write-ahead log. When `recent` has grown, it is frozen (O(1)) and written as
 //! sorted tables in one atomic step that carries its applied index. Only then does
 //! [`Engine::durable_applied`] move, and the log may be cut up to there. A crash loses what was in
-//! memory, but the log still has it.
+//! memory, but the log still has it. A crash removes a state that is not sealed yet as a whole.
 //!
 //! A full disk loses nothing either. What could not be flushed stays in memory. The tree is closed
 //! and opened again, which removes half-written files, unless a view keeps it open. The flush is
@@ -551,9 +551,8 @@ impl Engine for DiskEngine {
 
     fn seal(&mut self, note: &[u8]) -> Result<(), EngineError> {
         assert!(!self.in_batch && !self.busy.flush, "a state is sealed at rest");
-        let mut lacks_meta = self.base.is_filling() && self.durable > 0;
         self.base.end_filling()?;
-        while std::mem::take(&mut lacks_meta) || self.applied > self.durable {
+        while self.base.lacks_meta() || self.applied > self.durable {
             if self.resident.flushing.is_none() {
                 self.freeze();
             }

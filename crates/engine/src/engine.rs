@@ -448,7 +448,8 @@ pub trait Engine: Reader + Send {
     /// The index of the last batch written (0 in a fresh engine).
     fn applied(&self) -> u64;
     /// The applied index that a restart would find after a crash now: the log may be cut up to it.
-    /// A memory engine returns 0, because its durability comes from snapshots.
+    /// A memory engine returns 0, because its durability comes from snapshots. Before
+    /// [`Engine::seal`], a restart finds nothing at all.
     fn durable_applied(&self) -> u64;
     /// Takes a frozen view, O(1).
     fn view(&self) -> Box<dyn View>;

@@ -3,7 +3,7 @@
 //! Its memtable stays empty and it has no journal: what is not flushed yet is in the overlay and in
 //! the Raft log. A flush writes sorted tables beside the others, syncs them, and then one small
 //! file that names them (see `decisions/0010`), so it takes effect as a whole or not at all,
-//! applied index included.
+//! applied index included. While a state is being filled, the index may wait for its seal.
 
 pub(super) mod guard;
 
@@ -59,7 +59,8 @@ const PINNED: [bool; 3] = [true, true, false];
 /// Whether a table's filter and index are stored in parts of a block each, by level. Those of the
 /// lower levels don't fit into the cache, and a lookup would read hundreds of kilobytes of them.
 /// Flushes get the second value. While a state is filled, all tables are stored in parts, because
-/// they move to the last level as they are.
+/// they move to the last level as they are. Any table that is only moved keeps its form. The list
+/// of its parts is always in memory, and has one key for each 4 KiB of the index.
 const IN_PARTS: [bool; 3] = [false, false, true];
 
 /// Bits of the filters for each record. A new key is known to be new without the device when the
@@ -94,6 +95,8 @@ pub(super) struct Base {
     checked: Mutex<Checked>,
     /// True until the state is complete. A crash removes it, so its applied index does not matter.
     is_filling: AtomicBool,
+    /// The last flush has left the meta record as it was.
+    lacks_meta: AtomicBool,
     /// True while all tables are being merged.
     is_merging: AtomicBool,
     /// Free bytes on the volume, as far as known.
@@ -169,6 +172,7 @@ impl Base {
             waste: Mutex::default(),
             checked: Mutex::default(),
             is_filling: AtomicBool::new(!home.is_whole()),
+            lacks_meta: AtomicBool::new(false),
             is_merging: AtomicBool::new(false),
             free: AtomicU64::new(u64::MAX),
             spared: Mutex::default(),
@@ -241,8 +245,13 @@ impl Base {
         Ok(true)
     }
 
-    pub(super) fn is_filling(&self) -> bool {
+    fn is_filling(&self) -> bool {
         self.is_filling.load(Ordering::Relaxed)
+    }
+
+    /// True when the tree has batches after the index in its meta record.
+    pub(super) fn lacks_meta(&self) -> bool {
+        self.lacks_meta.load(Ordering::Relaxed)
     }
 
     /// The state is about to be sealed: flushes carry the applied index from now on.
@@ -408,7 +417,8 @@ impl Base {
         if no_space_for.contains(&kind) { Err(full()) } else { Ok(()) }
     }
 
-    /// Adds all `changes` (a tombstone removes) and the meta record, atomically and durably.
+    /// Adds all `changes` (a tombstone removes), atomically and durably. The meta record goes with
+    /// them unless the state is being filled.
     pub(super) fn flush(&self, changes: &Changes, meta: Meta) -> Result<(), EngineError> {
         point::arrive("flush", Moment::Before);
         let replaced = self.replaced_by(changes, LOOKED_UP)?;
@@ -461,6 +471,7 @@ impl Base {
         });
         if flushed.is_ok() {
             self.waste().suspected += replaced;
+            self.lacks_meta.store(!has_meta, Ordering::Relaxed);
         }
         point::arrive("flush", Moment::After);
         flushed
@@ -539,9 +550,9 @@ impl Base {
         merged
     }
 
-    /// Bytes of blocks and filters in memory.
+    /// Bytes of blocks, filters and lists of parts in memory.
     pub(super) fn cached_bytes(&self) -> u64 {
-        self.cache.size() + self.tables().map_or(0, |tables| tables.filter_bytes())
+        self.cache.size() + self.tables().map_or(0, |tables| tables.memory_bytes())
     }
 
     /// The tree's size. Reads the directory, so not for a thread that must not wait.

@@ -32,13 +32,14 @@ pub(in crate::disk) struct Tables {
     /// The first level's filters again, in one array for fast lookups: one for each run, and `None`
     /// where a run has more than one filter.
     first: Vec<Option<Filter>>,
-    filter_bytes: u64,
+    memory_bytes: u64,
     separated: Separated,
 }
 
 /// Tables whose keys do not overlap, in key order.
 struct Run {
-    /// In the first level, the filter and index of each table are in memory.
+    /// In the first level, the filter and index of each table are in memory, unless they are in
+    /// parts.
     tables: Vec<Table>,
     /// The filters of each table, where there is memory for them.
     filters: Vec<Option<Filters>>,
@@ -75,6 +76,7 @@ impl fmt::Debug for Tables {
 
 /// Opens `table` with its filter and its index in memory. For ingested tables, as all flushes are,
 /// the tree leaves them to its cache, and each lookup would ask that cache once for every run.
+/// It can't hold a table's parts, though.
 fn pinned(table: &Table, tree: &AnyTree) -> Table {
     if table.pinned_filter_block.is_some() || table.regions.filter_tli.is_some() {
         return table.clone();
@@ -131,15 +133,18 @@ impl Tables {
         }
         let files = version.blob_files.iter().map(|file| (file.id(), file.clone()));
         let separated = Separated::new(files.collect(), tree);
-        let mut tables = Self { runs, first, filter_bytes: 0, separated };
-        let held = tables.all().filter(|(_, (_, filters))| filters.is_some());
-        tables.filter_bytes = held.map(|(_, (table, _))| Filters::bytes_of(table)).sum();
+        let mut tables = Self { runs, first, memory_bytes: 0, separated };
+        let bytes = |(_, (table, filters)): (_, (&Table, &Option<Filters>))| {
+            let parts = table.regions.index.map_or(0, |_| table.regions.tli.size());
+            u64::from(parts) + filters.as_ref().map_or(0, |_| Filters::bytes_of(table))
+        };
+        tables.memory_bytes = tables.all().map(bytes).sum();
         tables
     }
 
-    /// Bytes of the filters in memory.
-    pub(in crate::disk) fn filter_bytes(&self) -> u64 {
-        self.filter_bytes
+    /// Bytes of the filters in memory, and of the lists of the indexes' parts.
+    pub(in crate::disk) fn memory_bytes(&self) -> u64 {
+        self.memory_bytes
     }
 
     /// All tables with their filters, by their numbers.

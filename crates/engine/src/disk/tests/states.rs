@@ -89,6 +89,18 @@ fn a_state_that_is_filled_in_order_is_written_once_and_opens_at_its_index() {
     }
 }
 
+#[test]
+fn long_keys_that_the_indexes_keep_in_memory_are_counted() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut engine = fresh(dir.path(), SMALL);
+    (0..=255).for_each(|byte| engine.put_copy(&[byte; 5000], b"v").unwrap());
+    engine.write(1).unwrap();
+    engine.seal(b"").unwrap();
+    drop(engine);
+    let engine = DiskFactory::new(SMALL).open(dir.path()).unwrap().unwrap();
+    assert!(engine.stats().memory_bytes > 256 * 5000, "{:?}", engine.stats());
+}
+
 /// fjall-rs/lsm-tree#286: clearing a tree with separated values broke the next open.
 #[test]
 fn a_reset_with_large_values_survives_a_restart() {
