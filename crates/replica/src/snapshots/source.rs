@@ -48,8 +48,9 @@ impl Source {
 pub(super) struct ViewSource {
     export: Export,
     encoder: SnapshotEncoder,
-    /// Encoded, not sent.
+    /// Encoded. The first `taken` bytes are in pieces already.
     pending: Vec<u8>,
+    taken: usize,
     stream: Vec<u8>,
     pub(super) offset: u64,
     over: bool,
@@ -59,13 +60,14 @@ impl ViewSource {
     pub(super) fn new(group: GroupId, keyspace: &Keyspace, mark: &SnapshotMark) -> Self {
         let (encoder, pending) = SnapshotEncoder::start(group, mark);
         let export = Export::new(keyspace.view());
-        Self { export, encoder, pending, stream: Vec::new(), offset: 0, over: false }
+        Self { export, encoder, pending, taken: 0, stream: Vec::new(), offset: 0, over: false }
     }
 
     pub(super) fn next_piece(&mut self) -> Result<Option<ReadPiece>, Unreadable> {
         // Encode more than one piece ahead, so that the last piece is recognized: only it carries
         // the total length.
-        while !self.over && self.pending.len() <= PIECE_BYTES {
+        while !self.over && self.pending.len() - self.taken <= PIECE_BYTES {
+            self.pending.drain(..std::mem::take(&mut self.taken));
             self.stream.clear();
             let more = self.export.next(PIECE_BYTES, &mut self.stream)?;
             self.encoder.push(&self.stream, &mut self.pending);
@@ -74,15 +76,44 @@ impl ViewSource {
                 self.over = true;
             }
         }
-        if self.pending.is_empty() {
+        let rest = self.pending.get(self.taken..).unwrap_or_default();
+        // Copied, because the sender keeps many pieces, and each would keep a large value alive.
+        let Some(bytes) = rest.chunks(PIECE_BYTES).next().map(Bytes::copy_from_slice) else {
             return Ok(None);
-        }
-        let rest = self.pending.split_off(self.pending.len().min(PIECE_BYTES));
-        let bytes = Bytes::from(std::mem::replace(&mut self.pending, rest));
+        };
+        self.taken += bytes.len();
         let offset = self.offset;
         self.offset += bytes.len() as u64;
-        let last = self.over && self.pending.is_empty();
+        let last = self.over && self.taken == self.pending.len();
         let total_bytes = if last { self.offset } else { u64::MAX };
         Ok(Some(ReadPiece { offset, bytes, total_bytes }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_consensus::{Configuration, Index, Term};
+    use quorate_engine::MemoryEngine;
+    use quorate_keyspace::Moment;
+
+    use super::*;
+    use crate::members::RECOVERED;
+
+    #[test]
+    fn the_pieces_of_a_large_value_each_hold_only_their_own_bytes() {
+        let mut keyspace = Keyspace::open(Box::new(MemoryEngine::new())).unwrap();
+        keyspace.begin(Moment { index: 1, timestamp_ms: 1, seed: 0 });
+        keyspace.system_put(RECOVERED, vec![7; 8 * PIECE_BYTES].into()).unwrap();
+        keyspace.finish().unwrap();
+        let configuration = Configuration::default();
+        let mark = SnapshotMark { index: Index(1), term: Term(1), configuration };
+        let mut source = ViewSource::new(GroupId(1), &keyspace, &mark);
+        let (mut end, mut total_bytes) = (0, u64::MAX);
+        while let Some(piece) = source.next_piece().unwrap() {
+            assert_eq!((piece.offset, total_bytes), (end, u64::MAX));
+            (end, total_bytes) = (end + piece.bytes.len() as u64, piece.total_bytes);
+            assert!(piece.bytes.try_into_mut().unwrap().capacity() <= PIECE_BYTES);
+        }
+        assert!(end == total_bytes && end > 8 * PIECE_BYTES as u64);
     }
 }
