@@ -130,8 +130,10 @@ impl Prototype {
 enum Held {
     /// Nil, a boolean, a number, a string or a function.
     Constant,
-    /// The table `redis`, or a field of it. Its functions call nothing that they are given.
+    /// The table `redis`.
     Redis,
+    /// A field of it. Its functions call nothing that they are given.
+    OfRedis,
     /// The table with this number.
     Table(usize),
 }
@@ -154,7 +156,9 @@ fn is_stateless(top: &Prototype) -> Option<bool> {
             GETGLOBAL => Held::Redis,
             GETTABLE => match held(now.b()) {
                 Held::Table(table) => (!*is_nested.get(table)?).then_some(Held::Constant)?,
-                other => other,
+                Held::Redis => Held::OfRedis,
+                // Through a string, this may be any function for strings, such as `gmatch`.
+                Held::OfRedis | Held::Constant => Held::Constant,
             },
             NEWTABLE => {
                 is_nested.push(false);
@@ -175,7 +179,7 @@ fn is_stateless(top: &Prototype) -> Option<bool> {
             }
             // The functions of `redis` return nothing here, and no variable is in a register above
             // the called function, so those registers can be reset.
-            CALL | TAILCALL if held(now.a()) == Held::Redis => {
+            CALL | TAILCALL if held(now.a()) == Held::OfRedis => {
                 registers.get_mut(now.a()..)?.fill(Held::Constant);
                 continue;
             }
@@ -310,6 +314,7 @@ mod tests {
             "local t = {} t.t = t local function f() t.t.x = 1 end",
             "local t = {u = {}} local u = t.u local function f() u.x = 1 end",
             "local words = ('a b'):gmatch('%a') local function f() return words() end",
+            "local words = redis.REDIS_VERSION.gmatch('a', '.') local function f() return words() end",
             "local words = (''):gmatch('') local function f() return words() end",
             "local words = ('').gmatch('a b', '%a') local function f() return words() end",
             "local function make() local n = 0 return function() n = n + 1 end end local f = make()",
