@@ -331,7 +331,44 @@ test("large values and collections are read in parts", async (t) => {
   assert.equal(await leader.run(["LINDEX", "list", -1]), "element 118");
 });
 
-test("queues show their lengths and their groups' lag as they change", async (t) => {
+/** @param {number} number */
+const members = (number) => Array.from({ length: number }, (_, at) => [at, `job ${at}`]).flat();
+
+/** Keys as BullMQ 6, Sidekiq 6, Celery 5 and RQ 3 write them, and one that only looks like it. */
+const JOBS = [
+  ...["bull:video", "{shop}:mail", "order:1"].map((it) => ["XADD", `${it}:events`, "*", "a", "b"]),
+  ["HSET", "bull:video:meta", "opts.maxLenEvents", 10_000],
+  ["HSET", "{shop}:mail:meta", "opts.maxLenEvents", 10_000, "paused", 1],
+  ["RPUSH", "bull:video:wait", 1, 2],
+  ["RPUSH", "bull:video:active", 3],
+  ...["prioritized", "delayed", "waiting-children", "completed", "failed"].map((it, at) => [
+    "ZADD",
+    `bull:video:${it}`,
+    ...members(at + 3),
+  ]),
+  ["SADD", "queues", "mail"],
+  ...["schedule", "retry", "dead"].map((it, at) => ["ZADD", it, ...members(at + 3)]),
+  ["SADD", "_kombu.binding.celery", "celery\x06\x16\x06\x16celery"],
+  ["SADD", "_kombu.binding.celery.pidbox", "\x06\x16\x06\x16celery@a.celery.pidbox"],
+  ["RPUSH", "celery", "a"],
+  ["RPUSH", "celery\x06\x163", "b", "c"],
+  ["HSET", "unacked", "tag", "d"],
+  ["SADD", "rq:queues", "rq:queue:low"],
+  ["RPUSH", "rq:queue:low", "a"],
+  ...["wip", "deferred", "scheduled", "finished", "failed", "canceled"].map((it, at) => [
+    "ZADD",
+    `rq:${it}:low`,
+    ...members(at + 2),
+  ]),
+];
+const JOB_ROWS = {
+  BullMQ: ["video 2 1 3 4 5 6 7", "{shop}:mail paused 0 0 0 0 0 0 0"],
+  Sidekiq: ["mail 2", "All queues 3 4 5"],
+  Celery: ["celery 3", "All queues 1"],
+  RQ: ["low 1 2 3 4 5 6 7"],
+};
+
+test("queues show their states, their lengths and their groups' lag as they change", async (t) => {
   const order = (/** @type {number} */ at) => [
     "XADD",
     "orders",
@@ -348,12 +385,19 @@ test("queues show their lengths and their groups' lag as they change", async (t)
     ["XREADGROUP", "GROUP", "billing", "worker", "COUNT", 9, "STREAMS", "orders", ">"],
     ["RPUSH", "queue:mail", "a", "b", "c"],
     ["HSET", "user:1", "name", "Ada", "plan", "team"],
+    ...JOBS,
   );
   const page = await open(t, `${follower.url}#/queues`);
   await page.getByRole("row", { name: "orders billing 1 9 3" }).waitFor();
   await leader.run(order(12), ["LPOP", "queue:mail"]);
   await page.getByRole("row", { name: "orders billing 1 9 4" }).waitFor();
   await page.getByRole("row", { name: "queue:mail list 2" }).waitFor();
+  for (const [library, rows] of Object.entries(JOB_ROWS)) {
+    for (const name of rows) {
+      await card(page, library).getByRole("row", { name, exact: true }).waitFor();
+    }
+    assert.equal(await card(page, library).locator("tbody tr").count(), rows.length);
+  }
   await checkLooks(page, "queues");
   await page.getByRole("link", { name: "orders" }).first().click();
   await sees(chosen(page), "13 entries");

@@ -72,8 +72,11 @@ test("a reader sees its keys and the cluster, and changes nothing", async (t) =>
 test("a reader finds its queues among many that it may not read", async (t) => {
   const foreign = Array.from({ length: 1200 }, (_, at) => ["RPUSH", `alien:${at}`, "job"]);
   await node.run(...foreign, ["RPUSH", "app:jobs", "job"], ["ACL", "LOG", "RESET"]);
+  await node.run(["SADD", "queues", "alien"], ["SADD", "rq:queues", "rq:queue:low"]);
+  await node.run(["ACL", "SETUSER", "reader", "%R~rq:queue*"]);
   const page = await openAs(t, "reader");
   await page.getByRole("link", { name: "Queues" }).click();
+  await card(page, "RQ").getByRole("row", { name: "low 0 not allowed" }).waitFor();
   await page.getByRole("row", { name: "app:jobs list 1" }).waitFor();
   assert.doesNotMatch(JSON.stringify(await node.run(["ACL", "LOG"])), /alien/);
 });

@@ -67,6 +67,8 @@ const FILES: &[(&str, &str)] = files![
     "plots/plot.js",
     "poll.js",
     "queues.js",
+    "queues/jobs.js",
+    "queues/libraries.js",
     "slowlog.js",
     "vendor/LICENSE-htm",
     "vendor/LICENSE-preact",

@@ -1,4 +1,5 @@
-// Lists and streams with their lengths, and consumer groups with their lag.
+// The queues of job libraries, lists and streams with their lengths, and consumer groups with their
+// lag.
 
 import { get, query } from "./api.js";
 import { percentEncoded, shown } from "./bytes.js";
@@ -8,6 +9,8 @@ import { TypeBadge } from "./keys/types.js";
 import { Bar, Card, DatabaseChoice, Empty, Heading, loaded, table } from "./parts.js";
 import { link } from "./place.js";
 import { Poll } from "./poll.js";
+import { Jobs } from "./queues/jobs.js";
+import { LIBRARIES } from "./queues/libraries.js";
 import { Component, html } from "./view.js";
 
 /** @import {Bytes} from "./bytes.js" */
@@ -75,17 +78,24 @@ class Search {
 /** @extends {Component<{db: number}>} */
 class Tables extends Component {
   search = new Search();
+  jobs = LIBRARIES.map((library) => new Jobs(library, this.props.db));
+
+  isSearching = () => this.search.cursors.size > 0 || this.jobs.some((it) => !it.isDone);
 
   load = async () => {
-    const { search, props } = this;
+    const { search, jobs, props } = this;
     const end = Date.now() + SEARCH_MS;
-    while (search.cursors.size > 0 && Date.now() < end) await search.step(props.db);
+    while (this.isSearching() && Date.now() < end) {
+      await search.step(props.db);
+      for (const library of jobs) await library.step();
+    }
+    for (const library of jobs) await library.measure();
     return search.measure(props.db);
   };
 
   /** @param {Queue[]} queues */
   show = (queues) => {
-    const { cursors, isCut, maySeeGroups } = this.search;
+    const { isCut, maySeeGroups } = this.search;
     const groups = queues.flatMap((it) => it.groups);
     const longest = Math.max(1, ...queues.map((it) => it.length));
     const named = (/** @type {{key: Bytes}} */ { key }) =>
@@ -99,8 +109,11 @@ class Tables extends Component {
         cell: (it) => html`<${Bar} share=${it.length / longest} />${count(it.length)}`,
       },
     ];
-    const note = cursors.size > 0 ? "Still searching…" : isCut && `Only ${SHOWN_MAX} of each type`;
+    const note = this.isSearching()
+      ? "Still searching…"
+      : isCut && `Only ${SHOWN_MAX} of each type`;
     return html`
+      ${this.jobs.map((it) => it.card())}
       <${Card} title="Consumer groups">
         ${
           groups.length > 0
@@ -131,7 +144,7 @@ export class Queues extends Component {
     const { place, node } = this.props;
     const { searches } = this.state;
     const about =
-      "A group's lag is what it has not been given yet. Pending entries are not yet acknowledged.";
+      "Those that your user may read. A group's lag is not delivered yet, and what is pending is not acknowledged.";
     return html`
       <${Heading} title="Queues" about=${about}>
         <${DatabaseChoice} place=${place} node=${node} />

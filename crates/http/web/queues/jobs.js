@@ -1,0 +1,115 @@
+// The queues of one job library, each in a row with the number of jobs in each state.
+
+import { get, query } from "../api.js";
+import { shown } from "../bytes.js";
+import { count } from "../format.js";
+import { Card, table } from "../parts.js";
+import { link } from "../place.js";
+import { html } from "../view.js";
+import { QUEUES_MAX } from "./libraries.js";
+
+/** @import {Command, KeyPage, Reply} from "../api.js" */
+/** @import {Counter, Layout, Library} from "./libraries.js" */
+
+/** Another application may use the same names for other types, or the user may lack a right. */
+const EXPECTED = /^(WRONGTYPE|NOPERM)/;
+
+/** @param {Command} command */
+const idOf = (command) => JSON.stringify(command);
+
+export class Jobs {
+  /** @type {Map<string, Layout>} */
+  queues = new Map();
+  /** @type {Map<string, Reply>} The last reply to each command. */
+  replies = new Map();
+  /** @type {import("../bytes.js").Bytes | null} */
+  after = null;
+  isDone = false;
+  isCut = false;
+  /** Why queues may be missing. */
+  refusal = "";
+
+  /**
+   * @param {Library} library
+   * @param {number} db
+   */
+  constructor(library, db) {
+    this.library = library;
+    this.db = db;
+  }
+
+  /** Searches one page of keys. */
+  async step() {
+    const { library, db, after, queues } = this;
+    if (this.isDone) return;
+    /** @type {KeyPage} */
+    const page = await get("v1/keys", { db, after, limit: QUEUES_MAX, ...library.search });
+    const keys = page.keys.map((it) => it.key).filter((it) => typeof it === "string");
+    const replies = keys.length > 0 ? await query(keys.map(library.ask), { db }, EXPECTED) : [];
+    const found = keys.flatMap((key, at) =>
+      replies[at].error ? [] : library.queues(key, replies[at]),
+    );
+    for (const queue of found) {
+      if (queues.size < QUEUES_MAX) queues.set(queue.name, queue);
+      else this.isCut ||= !queues.has(queue.name);
+    }
+    this.refusal ||= replies.find((it) => it.error?.startsWith("NOPERM"))?.error ?? "";
+    this.after = page.next;
+    this.isDone = page.next === null || this.isCut;
+  }
+
+  /** @returns {(Omit<Layout, "name"> & {name: string | null})[]} The last has the shared states. */
+  rows() {
+    const { shared } = this.library;
+    const queues = [...this.queues.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
+    return shared && queues.length > 0 ? [...queues, { name: null, states: shared }] : queues;
+  }
+
+  /** @param {Command} command */
+  isRefused = (command) => this.replies.get(idOf(command))?.error?.startsWith("NOPERM");
+
+  async measure() {
+    const commands = this.rows()
+      .flatMap((it) => [...Object.values(it.states).flat(), ...(it.isPaused ? [it.isPaused] : [])])
+      // Each refusal is an audit record, so one is enough.
+      .filter((it) => !this.isRefused(it));
+    if (commands.length === 0) return;
+    const replies = await query(commands, { db: this.db }, EXPECTED);
+    for (const [at, command] of commands.entries()) this.replies.set(idOf(command), replies[at]);
+  }
+
+  /** @param {Counter[] | undefined} counters */
+  cell(counters) {
+    if (!counters) return null;
+    if (counters.some(this.isRefused)) return html`<span class="muted">not allowed</span>`;
+    const numbers = counters.map((it) => this.replies.get(idOf(it)));
+    if (numbers.includes(undefined)) return "…";
+    if (numbers.some((it) => it.error)) return html`<span class="muted">wrong type</span>`;
+    const [, key] = counters[numbers.findIndex((it) => it > 0)] ?? [];
+    if (key === undefined) return html`<span class="muted">0</span>`;
+    const sum = numbers.reduce((a, b) => a + b);
+    return html`<a href=${link({ view: "keys", db: this.db, key })}>${count(sum)}</a>`;
+  }
+
+  card() {
+    const rows = this.rows();
+    if (rows.length === 0 && !this.refusal) return null;
+    /** @typedef {(typeof rows)[number]} Row */
+    const named = (/** @type {Row} */ { name, isPaused }) =>
+      name === null
+        ? html`<span class="sentence">All queues</span>`
+        : html`${shown(name)}${isPaused && this.replies.get(idOf(isPaused)) === 1 && html` <span class="badge warn">paused</span>`}`;
+    const states = [...new Set(rows.flatMap((it) => Object.keys(it.states)))].map((state) => ({
+      title: state[0].toUpperCase() + state.slice(1).replace("-", " "),
+      kind: "number",
+      cell: (/** @type {Row} */ it) => this.cell(it.states[state]),
+    }));
+    const columns = [{ title: "Queue", kind: "data", cell: named }, ...states];
+    const note = this.isCut && html`<span class="muted">Only ${QUEUES_MAX} queues</span>`;
+    return html`
+      <${Card} key=${this.library.name} title=${this.library.name} tools=${note}>
+        ${this.refusal && html`<p class="notice warn">Queues may be missing: ${this.refusal}</p>`}
+        ${rows.length > 0 && table(rows, columns, (it) => JSON.stringify(it.name))}
+      <//>`;
+  }
+}
