@@ -1,7 +1,9 @@
 // Finding, reading and editing keys, through a follower.
 
 import assert from "node:assert/strict";
+import { readFile } from "node:fs/promises";
 import { after, beforeEach, test } from "node:test";
+import { gzipSync } from "node:zlib";
 import { checkLooks, open, until } from "./browser.js";
 import { startCluster } from "./nodes.js";
 import { card, click, confirm, sees, submit } from "./page.js";
@@ -276,6 +278,27 @@ test("bytes that are no text are shown with escapes and saved unchanged", async 
   assert.equal(await leader.run(["GET", key]), "a\r\nb\\\0");
 });
 
+test("fields, scores and ids are decoded, and stay text", async (t) => {
+  const packed = gzipSync(Buffer.from("\x81\xa3<b>\x92\x01\xc3", "latin1")).toString("base64");
+  await leader.run(
+    ["HSET", "k", "packed", { base64: packed }, "json", '{"a":[1]}'],
+    ["GEOADD", "places", "13.36139", "38.11556", "Palermo"],
+    ["XADD", "log", "1700000000000-0", "a", "b"],
+  );
+  const page = await openKey(t, "k");
+  await sees(chosen(page), '"a": [ 1 ]');
+  await click(page, "View field packed");
+  await sees(card(page, "Value"), '"<b>": [ 1, true ]');
+  await checkLooks(page, "value");
+  await page.getByRole("checkbox", { name: "Decompress gzip" }).click();
+  await sees(card(page, "Value"), "00000000 1f 8b 08");
+  await page.keyboard.press("Escape");
+  await item(page, "places zset").click();
+  await sees(chosen(page), "13.36139, 38.11556");
+  await item(page, "log stream").click();
+  await sees(chosen(page), /2023-11-1[45] /);
+});
+
 test("the tree is paged, searched and walked by keyboard", async (t) => {
   const names = Array.from({ length: 20_000 }, (_, at) => `user:${String(at).padStart(5, "0")}`);
   await leader.run(
@@ -322,6 +345,9 @@ test("large values and collections are read in parts", async (t) => {
   const page = await openKey(t, "large");
   await sees(chosen(page), "The first 16 KiB");
   assert.ok(await page.getByRole("button", { name: "Edit" }).isDisabled());
+  const [download] = await Promise.all([page.waitForEvent("download"), click(page, "Download")]);
+  const file = await readFile(await download.path());
+  assert.deepEqual([file.length, String(file.subarray(-3))], [5_000_003, "end"]);
   await item(page, "list list").click();
   await click(page, "Next");
   await sees(chosen(page), "element 99");

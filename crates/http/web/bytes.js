@@ -16,7 +16,9 @@ const UNESCAPES = { n: "\n", r: "\r", t: "\t", b: "\b", a: "\x07" };
 /** @param {Bytes} bytes */
 export function toArray(bytes) {
   if (typeof bytes === "string") return encoder.encode(bytes);
-  return Uint8Array.from(atob(bytes.base64), (it) => it.charCodeAt(0));
+  const binary = atob(bytes.base64);
+  // `Uint8Array.from` would first make a list of all characters, and a value may have 32 MiB.
+  return new Uint8Array(binary.length).map((_, at) => binary.charCodeAt(at));
 }
 
 /** @param {Uint8Array} array */

@@ -12,7 +12,7 @@ import { Component, html, render } from "./view.js";
  * @typedef {object} Question
  * @property {string} title
  * @property {View} body Text, and fields with names.
- * @property {string} action The label of the button.
+ * @property {string} [action] The label of the button. Without it, the dialog only shows its body.
  * @property {boolean} [isDangerous]
  * @property {(form: FormData, closed: AbortSignal) => Promise<unknown>} submit
  * @property {Override} [override]
@@ -59,7 +59,7 @@ class Form extends Component {
       const error = /** @type {Error} */ (caught);
       const { closed, question } = this.props;
       // The user has closed the dialog, but must still learn that the change has failed.
-      if (closed.aborted) tell(question.title, error);
+      if (closed.aborted) tell(question.title, html`<${Failure} error=${error} />`);
       else this.setState({ isBusy: false, error });
     }
   }
@@ -80,7 +80,7 @@ class Form extends Component {
         <${Failure} error=${error} />
         ${override?.warning && html`<p class="muted">${override.warning}</p>`}
         <footer>
-          <button type="button" onClick=${() => dialog.close()}>${isBusy ? "Close" : "Cancel"}</button>
+          <button type="button" onClick=${() => dialog.close()}>${isBusy || !question.action ? "Close" : "Cancel"}</button>
           ${
             override &&
             html`
@@ -88,9 +88,13 @@ class Form extends Component {
               ${override.action}
             </button>`
           }
-          <button class=${question.isDangerous ? "danger" : "primary"} aria-disabled=${isBusy}>
-            ${isBusy ? "Working…" : question.action}
-          </button>
+          ${
+            question.action &&
+            html`
+            <button class=${question.isDangerous ? "danger" : "primary"} aria-disabled=${isBusy}>
+              ${isBusy ? "Working…" : question.action}
+            </button>`
+          }
         </footer>
       </form>`;
   }
@@ -98,10 +102,10 @@ class Form extends Component {
 
 /**
  * @param {string} title
- * @param {Error} error
+ * @param {View} body
  */
-function tell(title, error) {
-  ask({ title, body: html`<${Failure} error=${error} />`, action: "OK", submit: async () => {} });
+export function tell(title, body) {
+  ask({ title, body, submit: async () => {} });
 }
 
 /** @param {{label: string, name: string, hint?: string} & Record<string, unknown>} props */

@@ -2,7 +2,7 @@
 
 import { query } from "../api.js";
 import { shown } from "../bytes.js";
-import { ask } from "../dialog.js";
+import { ask, tell } from "../dialog.js";
 import { count, counted, duration, size, time } from "../format.js";
 import { Icon, IconButton } from "../icons.js";
 import { Empty, loaded, table } from "../parts.js";
@@ -22,7 +22,7 @@ import { COLLECTIONS, TypeBadge } from "./types.js";
 /**
  * @typedef {object} Loaded
  * @property {KeyFacts | null} facts
- * @property {import("./string.js").Value} [value]
+ * @property {import("./string.js").Found} [value]
  * @property {Page} [page]
  * @property {import("./groups.js").Group[]} [groups]
  */
@@ -96,7 +96,8 @@ export class Key extends Component {
   elements(facts, { elements, next }, refresh) {
     const { db, name: key } = this.props;
     const { cursors } = this.state;
-    const { noun, columns, fields, add, remove, editor, change } = COLLECTIONS[facts.type ?? ""];
+    const { noun, columns, decoded, viewer, fields, add, remove, editor, change } =
+      COLLECTIONS[facts.type ?? ""];
     // After a refusal, too, the table behind the dialog shows what is there now.
     const save = (/** @type {import("./edit.js").Edit} */ edit) =>
       apply(db, facts, edit).finally(refresh);
@@ -127,13 +128,15 @@ export class Key extends Component {
           submit: async () => save(await remove(key, it, db)),
         });
       return html`
+        <${IconButton} name="view" label="View ${name}" onClick=${() => tell(`View ${name}`, viewer(it))} />
         ${askEdit && html`<${IconButton} name="edit" label="Edit ${name}" onClick=${askEdit} />`}
         <${IconButton} name="remove" label="Remove ${name}" onClick=${askRemove} />`;
     };
+    const further = elements.length > 0 && decoded?.(elements);
     const turn = (/** @type {(string | null)[]} */ cursors) => () =>
       this.setState({ cursors }, refresh);
     return html`
-      ${table(elements, [...columns, { title: "Actions", kind: "actions", cell: actions }], (it) => JSON.stringify(it.name))}
+      ${table(elements, [...columns, ...(further ? [further] : []), { title: "Actions", kind: "actions", cell: actions }], (it) => JSON.stringify(it.name))}
       <footer>
         <button type="button" onClick=${askAdd}><${Icon} name="add" />New ${noun[0]}</button>
         ${

@@ -5,7 +5,9 @@ import { shown } from "../bytes.js";
 import { parseLine } from "../console/line.js";
 import { BytesField, bytesIn, Field, textIn } from "../dialog.js";
 import { time } from "../format.js";
+import { preview, Value } from "../value.js";
 import { html } from "../view.js";
+import { positionInScore, timeInId } from "./numbers.js";
 
 /** @import {Command, Reply} from "../api.js" */
 /** @import {Bytes} from "../bytes.js" */
@@ -25,6 +27,9 @@ import { html } from "../view.js";
  * @property {[string, string]} noun Of one element, and of several.
  * @property {(db: number, key: Bytes, cursor: string | null) => Promise<Page>} read
  * @property {import("../parts.js").Column<Element>[]} columns
+ * @property {(elements: Element[]) => import("../parts.js").Column<Element> | false} [decoded] A
+ *   further column, if the elements' numbers can have a meaning.
+ * @property {(element: Element) => View} viewer
  * @property {() => View} fields The form for a new element.
  * @property {(key: Bytes, form: FormData, isNew?: boolean) => Edit} add Only with `isNew` may
  *   it create the key: one that has expired must not come back without its TTL.
@@ -34,6 +39,8 @@ import { html } from "../view.js";
  */
 
 const PAGE = 50;
+/** Of one entry of a stream. */
+const FIELDS_MAX = 20;
 const GONE = "The key does not exist any more.";
 
 /** @type {Record<string, string>} */
@@ -85,8 +92,12 @@ async function range(cursor, read) {
 const column = (title, field, kind = "data") => ({
   title,
   kind,
-  cell: (/** @type {Element} */ it) => shown(it[field]),
+  cell: (/** @type {Element} */ it) => preview(it[field]),
 });
+
+/** @param {"name" | "value"} field */
+const viewer = (field) => (/** @type {Element} */ it) =>
+  html`<${Value} bytes=${it[field]} name=${it.name} />`;
 
 /** @param {Bytes} [initial] */
 export const valueField = (initial) =>
@@ -124,9 +135,10 @@ const hash = {
       title: "Value",
       kind: "data wide",
       cell: ({ value, expiresAtMs }) =>
-        html`${shown(value)}${expiresAtMs && html` <span class="badge">expires ${time(expiresAtMs)}</span>`}`,
+        html`${preview(value)}${expiresAtMs && html` <span class="badge">expires ${time(expiresAtMs)}</span>`}`,
     },
   ],
+  viewer: viewer("value"),
   fields: () => html`<${BytesField} label="Field" name="field" />${valueField()}`,
   add: (key, form) => ({
     commands: [["HSETNX", key, bytesIn(form, "field"), bytesIn(form, "value")]],
@@ -157,6 +169,7 @@ const list = {
       }));
     }),
   columns: [column("Index", "name", "number"), column("Element", "value", "data wide")],
+  viewer: viewer("value"),
   fields: () =>
     html`${valueField()}<label><input type="checkbox" name="left" /> At the head, instead of the tail</label>`,
   add: (key, form, isNew) => ({
@@ -198,6 +211,7 @@ const set = {
     return { elements: found.map((name) => ({ name, value: "" })), next };
   },
   columns: [column("Member", "name", "data wide")],
+  viewer: viewer("name"),
   fields: memberField,
   add: (key, form) => ({
     commands: [["SADD", key, bytesIn(form, "member")]],
@@ -235,6 +249,17 @@ const zset = {
       return found.map((/** @type {Reply} */ [name, score]) => ({ name, value: score.double }));
     }),
   columns: [column("Member", "name", "data wide"), column("Score", "value", "number")],
+  // Nothing marks a key as written by GEOADD.
+  decoded: (elements) =>
+    elements.every((it) => positionInScore(String(it.value))) && {
+      title: "As longitude, latitude",
+      kind: "number",
+      cell: (it) =>
+        positionInScore(String(it.value))
+          ?.map((it) => it.toFixed(5))
+          .join(", "),
+    },
+  viewer: viewer("name"),
   fields: () => html`${memberField()}${scoreField()}`,
   add: (key, form) => ({
     commands: [["ZADD", key, "NX", textIn(form, "score"), bytesIn(form, "member")]],
@@ -270,13 +295,27 @@ const stream = {
       kind: "data wide",
       cell: (it) =>
         pairs(it.pairs ?? [])
-          .slice(0, 20)
+          .slice(0, FIELDS_MAX)
           .map(
             ([name, value]) =>
-              html`<span class="pair"><span class="muted">${shown(name)}</span> ${shown(value)}</span>`,
+              html`<span class="pair"><span class="muted">${shown(name)}</span> ${preview(value)}</span>`,
           ),
     },
   ],
+  decoded: (elements) =>
+    elements.every((it) => timeInId(String(it.name))) && {
+      title: "Time",
+      kind: "optional",
+      cell: (it) => time(timeInId(String(it.name)) ?? 0),
+    },
+  viewer: (it) => html`
+    ${pairs(it.pairs ?? [])
+      .slice(0, FIELDS_MAX)
+      .map(
+        ([name, value]) =>
+          html`<h3 class="mono data">${shown(name)}</h3><${Value} bytes=${value} name=${name} />`,
+      )}
+    ${(it.pairs?.length ?? 0) > 2 * FIELDS_MAX && html`<p class="muted">Only the first ${FIELDS_MAX} fields.</p>`}`,
   fields: () => html`
     <${Field} label="Fields and values" name="pairs" required placeholder='event login user "Ada L."'
       hint="Separated by blanks, with quotes as in the console." />`,
