@@ -144,7 +144,7 @@ export class Queues extends Component {
     const { place, node } = this.props;
     const { searches } = this.state;
     const about =
-      "Those that your user may read. A group's lag is not delivered yet, and what is pending is not acknowledged.";
+      "Those that your user may read. Lag is not yet delivered, and pending is not yet acknowledged.";
     return html`
       <${Heading} title="Queues" about=${about}>
         <${DatabaseChoice} place=${place} node=${node} />

@@ -97,7 +97,7 @@ export class Jobs {
     /** @typedef {(typeof rows)[number]} Row */
     const named = (/** @type {Row} */ { name, isPaused }) =>
       name === null
-        ? html`<span class="sentence">All queues</span>`
+        ? html`<span class="badge">All queues</span>`
         : html`${shown(name)}${isPaused && this.replies.get(idOf(isPaused)) === 1 && html` <span class="badge warn">paused</span>`}`;
     const states = [...new Set(rows.flatMap((it) => Object.keys(it.states)))].map((state) => ({
       title: state[0].toUpperCase() + state.slice(1).replace("-", " "),
