@@ -113,18 +113,33 @@ test("each button does what it says, and nothing is lost", async (t) => {
   await click(page, `Restart ${first}`);
   await has(page, first, "follower");
 
-  await click(page, `Pause ${second}`);
-  await has(page, second, "paused");
-  assert.notEqual(await leader(page), second);
+  // The picture still shows a leader that another tab has paused, so a click must not kill it.
+  await page.getByRole("button", { name: "Pause the picture" }).click();
+  await page.evaluate((id) => fetch(`/drill/nodes/${id}/pause`, { method: "POST" }), second);
+  const behind = async () =>
+    Number.parseInt(await page.locator(".playback .badge").innerText(), 10);
+  const before = await behind();
+  await until("the page knows of it", async () => (await behind()) > before + 1);
+  await has(page, second, "leader");
+  await checkLooks(page, "drill-paused");
+  await click(page, `Kill ${second}`);
+  await page.getByText(`Not done: the picture was behind, and ${second} is now paused`).waitFor();
   await click(page, `Resume ${second}`);
   await has(page, second, "follower");
 
+  const third = await leader(page);
+  await click(page, `Pause ${third}`);
+  await has(page, third, "paused");
+  assert.notEqual(await leader(page), third);
+  await click(page, `Resume ${third}`);
+  await has(page, third, "follower");
+
   // By keyboard, through the menu of the node in the picture.
-  await page.getByRole("button", { name: `${second}, follower` }).focus();
+  await page.getByRole("button", { name: `${third}, follower` }).focus();
   for (const key of ["Enter", "Tab", "Tab", "Tab", "Enter"]) await page.keyboard.press(key);
-  await has(page, second, "pre-candidate");
-  await click(page, `Heal ${second}`);
-  await has(page, second, "follower");
+  await has(page, third, "pre-candidate");
+  await click(page, `Heal ${third}`);
+  await has(page, third, "follower");
 
   await click(page, "Add a node");
   await has(page, "n4", "follower");
@@ -175,8 +190,7 @@ test("a scene that the user contradicts says so, and can begin again", async (t)
     const button = scenes.getByRole("button", { name: /^(Kill|Cut off) n\d$/ });
     const id = (await button.innerText()).slice(-2);
     await button.click();
-    // A step that is already true when it begins is passed at once.
-    await scenes.getByText(/^[2-9] of/).waitFor();
+    await scenes.getByText(/^2 of/).waitFor();
     return id;
   };
   /** @param {string} why */
@@ -247,7 +261,16 @@ test("each scene plays to its end", async (t) => {
   const scenes = page.getByRole("region", { name: "Scenes" });
   /** @param {RegExp} name */
   const next = (name) => scenes.getByRole("button", { name }).click();
+  /** Presses "Next" until the button has this text. */
+  const readUpTo = (/** @type {RegExp} */ name) =>
+    until(`the scene offers ${name}`, async () => {
+      const text = await scenes.locator(".next").innerText();
+      assert.notEqual(text, "Begin again", await scenes.innerText());
+      if (text === "Next") await next(/Next/);
+      return name.test(text);
+    });
   const finish = async () => {
+    await readUpTo(/Finish/);
     await scenes.getByText(/The end: [1-9]\d* writes are there, 0 lost/).waitFor();
     assert.doesNotMatch(await scenes.innerText(), /undefined|NaN/);
     await next(/Finish/);
@@ -257,20 +280,24 @@ test("each scene plays to its end", async (t) => {
   await next(/A partition/);
   const old = await leader(page);
   await next(/Cut off n\d/);
+  await next(/Next/);
   await page.locator(".flight.lost").first().waitFor({ state: "attached" });
-  await scenes.getByRole("button", { name: /Heal/ }).waitFor();
+  await readUpTo(/Heal/);
   const uncommitted = page.locator(`[data-node=${old}] .entry.uncommitted`);
   assert.ok((await uncommitted.count()) > 0);
   await checkLooks(page, "drill-partition");
   await next(/Heal/);
-  await tells(page, `${old} replaces its uncommitted`);
   await finish();
+  await tells(page, `${old} replaces its uncommitted`);
 
   for (const scene of [/An election/, /A node catches up/]) {
     await next(scene);
     await page.getByRole("button", { name: "Slow motion", pressed: true }).waitFor();
     await click(page, "Real time");
     await next(/Kill n\d/);
+    await page.getByText(/^[1-9]\d* s behind/).waitFor();
+    await scenes.getByText(/^2 of/).waitFor();
+    await readUpTo(/Restart n\d/);
     await next(/Restart n\d/);
     await finish();
   }

@@ -3,12 +3,13 @@
 import { Component, createRef, html } from "/dashboard/view.js";
 import { along, Legend, Sign } from "./messages.js";
 import { Actions } from "./panels.js";
+import { Playback } from "./player.js";
 import { able, leader, majority, status, tint } from "./state.js";
 
 /** @import { Flight, Point } from "./messages.js" */
 /** @import { Act, Node, State } from "./state.js" */
 
-/** @typedef {{now: State, flights: Flight[], act: Act}} Props */
+/** @typedef {{now: State, flights: Flight[], act: Act, player: import("./player.js").Player}} Props */
 /** @typedef {{width: number, height: number, chosen: string}} Own */
 
 /** @extends {Component<Props, Own>} */
@@ -39,7 +40,7 @@ export class Cluster extends Component {
   };
 
   render() {
-    const { now, flights } = this.props;
+    const { now, flights, player } = this.props;
     const { width, height, chosen } = this.state;
     const places = layout(now.nodes, width, height);
     /** @type {Act} */
@@ -72,7 +73,7 @@ export class Cluster extends Component {
     return html`<section class="card cluster" aria-label="Cluster">
       <header><h2>${headline(now)}</h2><p class="muted">${speed(now)}</p></header>
       <div
-        class="stage ${now.nodes.length > 5 ? "crowded" : ""} ${now.is_slow ? "slow" : ""}"
+        class="stage ${now.nodes.length > 5 ? "crowded" : ""} ${now.is_slow ? "slow" : ""} ${player.isPaused ? "still" : ""}"
         ref=${this.stage}
         onKeyDown=${(/** @type {KeyboardEvent} */ event) => event.key === "Escape" && this.close()}
       >
@@ -81,6 +82,7 @@ export class Cluster extends Component {
         ${nodes}
       </div>
       <${Legend} />
+      <${Playback} player=${player} />
     </section>`;
   }
 }

@@ -5,8 +5,9 @@ import { Cluster } from "./cluster.js";
 import { Logs } from "./logs.js";
 import { stillShown } from "./messages.js";
 import { Events, Writes } from "./panels.js";
+import { Recording } from "./recording.js";
 import { Scenes } from "./scenes.js";
-import { leader, post, tint } from "./state.js";
+import { leader, post, status, tint } from "./state.js";
 
 /** @import { Flight } from "./messages.js" */
 /** @import { Act, State } from "./state.js" */
@@ -21,6 +22,7 @@ const EVENTS_MAX = 100;
 class Drill extends Component {
   /** @type {Shown} */
   state = { flights: [], isGone: false, refusal: "" };
+  recording = new Recording();
 
   async componentDidMount() {
     for (;;) {
@@ -31,26 +33,72 @@ class Drill extends Component {
   }
 
   async poll() {
-    const before = this.state.now;
+    const before = this.recording.present;
     /** @type {State | undefined} */
     const now = await post(`watch/${before?.newest ?? 0}`).catch(() => undefined);
     if (!now) {
       this.setState({ isGone: true, flights: [] });
     } else if (before && before.started_us !== now.started_us) {
       // Another demo has the port now, and its numbers begin again.
+      this.recording = new Recording();
       this.setState({ now: undefined, flights: [] });
     } else {
       now.events = [...(before?.events ?? []), ...now.events]
         .sort((a, b) => a.at_us - b.at_us)
         .slice(-EVENTS_MAX);
-      this.setState({ now, flights: stillShown(this.state.flights, now), isGone: false });
+      this.show(this.recording.add(now));
+      this.setState({ isGone: false });
     }
     return now !== undefined;
   }
 
+  /** @param {State[]} passed */
+  show(passed) {
+    const { shown, rate } = this.recording;
+    this.setState(({ flights }) => ({
+      now: shown,
+      flights: passed.reduce((before, now) => stillShown(before, now, rate), flights),
+    }));
+  }
+
+  skip = () => {
+    if (this.recording.ahead.length > 0) this.setState({ flights: [] });
+    this.recording.skip();
+    this.show([]);
+  };
+
+  /** @returns {import("./player.js").Player} */
+  player() {
+    const { recording } = this;
+    const change = (/** @type {Partial<Recording>} */ to) => {
+      Object.assign(recording, to);
+      this.show([]);
+    };
+    return {
+      isPaused: recording.mode !== "playing",
+      rate: recording.rate,
+      behindUs: (recording.present?.now_us ?? 0) - (recording.shown?.now_us ?? 0),
+      pause: () => change({ mode: "paused" }),
+      play: () => change({ mode: "playing" }),
+      step: () => this.show(recording.step()),
+      skip: this.skip,
+      setRate: (rate) => change({ rate }),
+    };
+  }
+
   /** @type {Act} */
   act = async (path) => {
+    // A fault must not hit a node that has another role than in the picture that the user saw.
+    const id = /^nodes\/(.+)\/(kill|pause|cut-off)$/.exec(path)?.[1];
+    const [seen, present] = [this.recording.shown, this.recording.present].map((state) =>
+      state?.nodes
+        .filter((node) => node.id === id)
+        .map(status)
+        .join(),
+    );
+    this.skip();
     try {
+      if (seen !== present) throw new Error(`the picture was behind, and ${id} is now ${present}`);
       await post(path);
       this.setState({ refusal: "" });
     } catch (error) {
@@ -60,7 +108,7 @@ class Drill extends Component {
 
   render() {
     const { now, flights, isGone, refusal } = this.state;
-    const act = this.act;
+    const [act, player] = [this.act, this.player()];
     return html`
       <header class="top">
         <img src="/dashboard/icon.svg" alt="" width="28" height="28" />
@@ -85,12 +133,12 @@ class Drill extends Component {
         now &&
         html`<main class=${tint(leader(now)?.raft?.term ?? 2)} inert=${isGone}>
           <div class="column">
-            <${Cluster} now=${now} flights=${flights} act=${act} />
+            <${Cluster} now=${now} flights=${flights} act=${act} player=${player} />
             <${Logs} now=${now} act=${act} />
           </div>
           <div class="column side">
             <${Writes} now=${now} act=${act} />
-            <${Scenes} now=${now} act=${act} />
+            <${Scenes} now=${now} act=${act} player=${player} />
             <${Events} now=${now} />
           </div>
         </main>`

@@ -24,9 +24,10 @@ const reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
  *
  * @param {Flight[]} flights
  * @param {State} now
+ * @param {number} rate The speed of the picture.
  */
-export function stillShown(flights, now) {
-  const time = performance.now();
+export function stillShown(flights, now, rate) {
+  const time = now.now_us / 1000;
   const isStill = reducedMotion.matches;
   const ms = isStill ? STILL_MS : now.is_slow ? now.link_delay_ms : REAL_TIME_MS;
   const shown = new Map(flights.filter((it) => it.until > time).map((it) => [it.key, it]));
@@ -34,7 +35,7 @@ export function stillShown(flights, now) {
     const key = isStill ? `${message.from} ${message.to} ${message.kind}` : `${message.number}`;
     const isRoutine = message.kind === "heartbeat" || message.kind === "append";
     if (shown.size < FLIGHTS_MAX || !isRoutine) {
-      shown.set(key, { ...message, key, ms, until: time + ms });
+      shown.set(key, { ...message, key, ms: ms / rate, until: time + ms });
     }
   }
   // A delayed message waits in its sender, and ends with it.

@@ -1,4 +1,5 @@
 // Guided scenes. A step ends when the cluster has done what it describes, never after a time.
+// The picture pauses when a step begins, until the user has read its text and presses "Next".
 // The user can still press every button, so a scene stops when its story is no longer true.
 
 import { Component, createRef, html } from "/dashboard/view.js";
@@ -257,15 +258,17 @@ function surprise(step, { now, node, id, atStep }, atStart) {
  * @property {string} id
  * @property {State} atStart
  * @property {State} atStep
+ * @property {State} [seen] the last state that was looked at
  * @property {string[]} texts
  * @property {string | false} [stopped] why the scene can't go on
  *
- * @typedef {{now: State, act: Act}} Props
+ * @typedef {{now: State, act: Act, player: import("./player.js").Player}} Props
  * @typedef {{scene?: Scene, progress?: Progress}} Own
  */
 
 /**
- * Goes through all steps that have ended by `now`.
+ * Begins the next step if the present one has ended by `now`. A state ends at most one step, so that
+ * no text is passed unread.
  *
  * @param {Scene} scene
  * @param {Progress | undefined} before
@@ -273,35 +276,39 @@ function surprise(step, { now, node, id, atStep }, atStart) {
  * @returns {Progress | undefined}
  */
 function advance(scene, before, now) {
-  if (before?.stopped) return before;
+  if (before?.stopped || before?.seen === now) return before;
   const term = leader(now)?.raft?.term;
   const chosen = able(now).find((it) => status(it) === scene.role && it.raft?.term === term);
   if (!before && !(chosen && isReady(now))) return undefined;
   /** @type {Progress} */
-  const progress = { id: chosen?.id ?? "", atStart: now, atStep: now, texts: [], ...before };
+  const progress = {
+    id: chosen?.id ?? "",
+    atStart: now,
+    atStep: now,
+    texts: [],
+    ...before,
+    seen: now,
+  };
   const { id, atStart } = progress;
   const node = now.nodes.find((it) => it.id === id);
   /** @param {string} kind */
   const who = (kind) =>
     now.events.findLast((it) => it.kind === kind && it.number > atStart.newest)?.node;
-  for (const next of scene.steps.slice(progress.texts.length)) {
-    const step = scene.steps[progress.texts.length - 1];
-    if (step) {
-      const play = { now, node, id, who, atStep: progress.atStep };
-      const hasEnded = step.until?.(play);
-      // A step's own action changes its node, which is no surprise.
-      const why = !(hasEnded && step.action) && surprise(step, play, atStart);
-      // Timers that an earlier fault has run down can still cause an election. Until the user has
-      // done anything, the scene then begins anew with the next leader.
-      const isFirst = step === scene.steps[0];
-      if (isFirst && !why && !hasEnded && leaderChanged(play))
-        return advance(scene, undefined, now);
-      if (why || !hasEnded) return { ...progress, stopped: why || step.unless?.(play) || false };
-    }
-    progress.atStep = now;
-    progress.texts = [...progress.texts, next.text({ now, node, id, who, atStep: now })];
+  const [step, next] = [-1, 0].map((it) => scene.steps[progress.texts.length + it]);
+  if (!next) return progress;
+  if (step) {
+    const play = { now, node, id, who, atStep: progress.atStep };
+    const hasEnded = step.until?.(play);
+    // A step's own action changes its node, which is no surprise.
+    const why = !(hasEnded && step.action) && surprise(step, play, atStart);
+    // Timers that an earlier fault has run down can still cause an election. Until the user has
+    // done anything, the scene then begins anew with the next leader.
+    const isFirst = step === scene.steps[0];
+    if (isFirst && !why && !hasEnded && leaderChanged(play)) return advance(scene, undefined, now);
+    if (why || !hasEnded) return { ...progress, stopped: why || step.unless?.(play) || false };
   }
-  return progress;
+  const texts = [...progress.texts, next.text({ now, node, id, who, atStep: now })];
+  return { ...progress, atStep: now, texts };
 }
 
 /** @extends {Component<Props, Own>} */
@@ -325,6 +332,14 @@ export class Scenes extends Component {
   componentDidUpdate(_, before) {
     // The button that had the focus is gone.
     if (before.scene !== this.state.scene) this.card.current.querySelector(".next, .scene").focus();
+    const { scene, progress } = this.state;
+    if (!scene || !progress) return;
+    const step = scene.steps[progress.texts.length - 1];
+    const hasBegun = progress.texts !== before.progress?.texts;
+    const hasStopped = progress.stopped && !before.progress?.stopped;
+    if (hasBegun && step.until && !step.action) this.props.player.pause();
+    // The next button acts on the present cluster, so the picture must show that.
+    else if (hasBegun || hasStopped) this.props.player.skip();
   }
 
   /** @param {Scene} scene */
@@ -334,7 +349,10 @@ export class Scenes extends Component {
     for (const path of ["speed/slow", ...repairs(now)]) await act(path);
   }
 
-  leave = () => this.setState({ scene: undefined, progress: undefined });
+  leave = () => {
+    this.setState({ scene: undefined, progress: undefined });
+    this.props.player.skip();
+  };
 
   render() {
     const { scene } = this.state;
@@ -359,8 +377,16 @@ export class Scenes extends Component {
     const { id = "", texts = [], stopped } = this.state.progress ?? {};
     const [label, action] = scene.steps[texts.length - 1]?.action ?? [];
     const isOver = texts.length === scene.steps.length;
-    const goOn = isOver ? this.leave : action && (() => this.props.act(`nodes/${id}/${action}`));
-    const next = stopped ? () => this.begin(scene) : goOn;
+    const { act, player } = this.props;
+    /** @type {[unknown, string, (() => void)?][]} The first that applies is the button. */
+    const buttons = [
+      [stopped, "Begin again", () => this.begin(scene)],
+      [isOver, "Finish", this.leave],
+      [action, `${label} ${id}`, () => act(`nodes/${id}/${action}`)],
+      [player.isPaused, "Next", player.play],
+    ];
+    const [, caption = "Waiting for the cluster…", next] =
+      buttons.find(([applies]) => applies) ?? [];
     const waiting = "The scene needs three running voters, and no node that was started by hand.";
     return html`<header>
         <h2>${scene.title}</h2>
@@ -372,7 +398,7 @@ export class Scenes extends Component {
         ${stopped && html`<li class="stopped">The scene can't go on: ${stopped}.</li>`}
       </ol></div>
       <button class="next ${next ? "primary" : ""}" aria-disabled=${!next} onClick=${next}>
-        ${stopped ? "Begin again" : isOver ? "Finish" : label ? `${label} ${id}` : "Waiting for the cluster…"}
+        ${caption}
       </button>`;
   }
 }

@@ -32,6 +32,8 @@ const FILES: &[(&str, &str)] = files![
     "logs.js",
     "messages.js",
     "panels.js",
+    "player.js",
+    "recording.js",
     "scenes.js",
     "state.js"
 ];

@@ -1,0 +1,65 @@
+// The states that the demo has sent, and which of them the page shows. Real nodes can't stand still
+// without noticing it, so the picture is paused instead, and the cluster runs on.
+
+/** @import { State } from "./state.js" */
+
+/** About five minutes. */
+export const STATES_MAX = 5000;
+/** A longer time without a state is skipped: the page was hidden, or the recording was full. */
+const GAP_US = 2_000_000;
+
+export class Recording {
+  /** @type {State[]} Those that are not shown yet, the oldest first. */
+  ahead = [];
+  /** @type {State | undefined} */
+  shown;
+  /** @type {State | undefined} */
+  present;
+  /** @type {"playing" | "paused" | "stepping"} */
+  mode = "playing";
+  rate = 1;
+  /** The time that the picture has reached, by the demo's clock. */
+  reachedUs = 0;
+
+  /**
+   * Takes the newest state in, and returns those that the picture has passed since the last call.
+   *
+   * @param {State} state
+   */
+  add(state) {
+    const elapsedUs = Math.max(0, state.now_us - (this.present ?? state).now_us);
+    const isLive = this.shown === this.present && this.mode === "playing" && this.rate >= 1;
+    this.present = state;
+    // What follows the picture is worth more than the time just before the present.
+    this.ahead[Math.min(this.ahead.length, STATES_MAX - 1)] = state;
+    if (isLive || !this.shown) return this.pass(this.ahead.length);
+    if (this.mode === "paused") return [];
+    if (this.mode === "stepping") return this.step();
+    if (this.ahead[0].now_us - this.reachedUs > GAP_US) return this.pass(1);
+    const reachedUs = this.reachedUs + Math.min(elapsedUs, GAP_US) * this.rate;
+    const passed = this.pass(this.ahead.findLastIndex((it) => it.now_us <= reachedUs) + 1);
+    this.reachedUs = Math.min(reachedUs, state.now_us);
+    return passed;
+  }
+
+  /** Goes to the next message or event, and pauses there. If there is none yet, it waits for one. */
+  step() {
+    const next = this.ahead.findIndex((it) => it.newest !== this.shown?.newest);
+    this.mode = next < 0 ? "stepping" : "paused";
+    return this.pass(next < 0 ? this.ahead.length : next + 1);
+  }
+
+  /** Goes to the present, and plays on from there. */
+  skip() {
+    this.mode = "playing";
+    this.pass(this.ahead.length);
+  }
+
+  /** @param {number} count */
+  pass(count) {
+    const passed = this.ahead.splice(0, count);
+    this.shown = passed.at(-1) ?? this.shown;
+    if (count > 0) this.reachedUs = this.shown?.now_us ?? 0;
+    return passed;
+  }
+}
