@@ -299,7 +299,7 @@ test("fields, scores and ids are decoded, and stay text", async (t) => {
   await sees(chosen(page), /2023-11-1[45] /);
 });
 
-test("the tree is paged, searched and walked by keyboard", async (t) => {
+test("the tree is paged, searched and walked by keyboard, and its folders are measured", async (t) => {
   const names = Array.from({ length: 20_000 }, (_, at) => `user:${String(at).padStart(5, "0")}`);
   await leader.run(
     ["MSET", ...names.flatMap((it) => [it, "v"])],
@@ -332,6 +332,15 @@ test("the tree is paged, searched and walked by keyboard", async (t) => {
       async () => (await page.getByRole("treeitem").count()) === found && isDone(),
     );
   }
+
+  await page.getByRole("link", { name: "Memory" }).click();
+  const folders = card(page, "Folders");
+  await sees(folders, "Estimated from 5,000 keys");
+  await folders.getByRole("row", { name: "user: ≈ 20,000" }).waitFor();
+  await checkLooks(page, "memory");
+  await page.goto(`${follower.url}#/memory/0/zone:`);
+  await folders.getByRole("row", { name: "zone:eu: 1 " }).waitFor();
+  await card(page, "Largest keys").getByRole("link", { name: "zone:eu:1" }).click();
 
   await item(page, /^user:$/).press("Delete");
   await sees(page.getByRole("dialog"), /^20,000 keys$/);

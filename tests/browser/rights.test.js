@@ -36,6 +36,7 @@ test("a user without rights is told so in every view, and sees no data", async (
     "Cluster",
     "Plots",
     "Keys",
+    "Memory",
     "Versioned keys",
     "Queues",
     "Clients",
@@ -69,7 +70,7 @@ test("a reader sees its keys and the cluster, and changes nothing", async (t) =>
   assert.equal(await node.run(["GET", "app:colour"]), "green");
 });
 
-test("a reader finds its queues among many that it may not read", async (t) => {
+test("a reader finds its queues and its memory among many that it may not read", async (t) => {
   const foreign = Array.from({ length: 1200 }, (_, at) => ["RPUSH", `alien:${at}`, "job"]);
   await node.run(...foreign, ["RPUSH", "app:jobs", "job"], ["ACL", "LOG", "RESET"]);
   await node.run(["SADD", "queues", "alien"], ["SADD", "rq:queues", "rq:queue:low"]);
@@ -78,6 +79,12 @@ test("a reader finds its queues among many that it may not read", async (t) => {
   await page.getByRole("link", { name: "Queues" }).click();
   await card(page, "RQ").getByRole("row", { name: "low 0 not allowed" }).waitFor();
   await page.getByRole("row", { name: "app:jobs list 1" }).waitFor();
+  await page.getByRole("link", { name: "Memory" }).click();
+  await sees(card(page, "Folders"), /The memory of 1,20\d is missing/);
+  await card(page, "Folders")
+    .getByRole("row", { name: /^alien: 1,200 0 B/ })
+    .waitFor();
+  await sees(card(page, "Hottest keys"), "Not allowed.");
   assert.doesNotMatch(JSON.stringify(await node.run(["ACL", "LOG"])), /alien/);
 });
 

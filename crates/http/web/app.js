@@ -9,6 +9,7 @@ import { time } from "./format.js";
 import { Icon, IconButton } from "./icons.js";
 import { Keys } from "./keys.js";
 import { Log } from "./log.js";
+import { Memory } from "./memory.js";
 import { here, link, onMember } from "./place.js";
 import { Plots } from "./plots.js";
 import { Poll } from "./poll.js";
@@ -26,6 +27,7 @@ const VIEWS = /** @type {const} */ ([
   ["cluster", "Cluster", Cluster],
   ["plots", "Plots", Plots],
   ["keys", "Keys", Keys],
+  ["memory", "Memory", Memory],
   ["versioned", "Versioned keys", Versioned],
   ["queues", "Queues", Queues],
   ["console", "Console", Console],

@@ -1,0 +1,22 @@
+// The folder that a key is in.
+
+import { fromArray, toArray } from "../bytes.js";
+
+/** @import {Bytes} from "../bytes.js" */
+
+/**
+ * The key up to and with the first separator after its prefix; `null` if it has none there.
+ *
+ * @param {Bytes} key
+ * @param {Bytes} prefix
+ * @param {Bytes} separator
+ */
+export function folderOf(key, prefix, separator) {
+  const [array, mark] = [toArray(key), toArray(separator)];
+  for (let at = toArray(prefix).length; mark.length > 0 && at < array.length; at++) {
+    if (mark.every((byte, offset) => array[at + offset] === byte)) {
+      return fromArray(array.subarray(0, at + mark.length));
+    }
+  }
+  return null;
+}

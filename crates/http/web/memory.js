@@ -1,0 +1,209 @@
+// Where the memory goes, and which keys are used most.
+
+import { fields, query } from "./api.js";
+import { escaped, percentEncoded, shown, unescaped } from "./bytes.js";
+import { count, counted, size } from "./format.js";
+import { folderOf } from "./keys/folder.js";
+import { everyKey, someKeys } from "./memory/survey.js";
+import {
+  Bar,
+  Card,
+  DatabaseChoice,
+  Empty,
+  Failure,
+  Heading,
+  loaded,
+  table,
+  typed,
+} from "./parts.js";
+import { link } from "./place.js";
+import { Poll } from "./poll.js";
+import { Component, html } from "./view.js";
+
+/** @import {Bytes} from "./bytes.js" */
+/** @import {Finding, Scope} from "./memory/survey.js" */
+/** @import {View} from "./view.js" */
+/** @typedef {{db: number, key: Bytes, commands: number}} Hot */
+
+const HOTTEST = 20;
+const TRAIL_MAX = 8;
+
+/**
+ * @param {number} db
+ * @param {Bytes} key
+ */
+const keyLink = (db, key) => html`<a href=${link({ view: "keys", db, key })}>${shown(key)}</a>`;
+
+/**
+ * Links to the folders around the prefix.
+ *
+ * @param {Scope} scope
+ */
+function trail({ db, prefix, separator }) {
+  const links = [html`<a href=${link({ view: "memory", db })}>All keys</a>`];
+  let key = folderOf(prefix, "", separator);
+  for (; key !== null && links.length <= TRAIL_MAX; key = folderOf(prefix, key, separator)) {
+    links.push(
+      html` › <a class="mono data" href=${link({ view: "memory", db, key })}>${shown(key, 60)}</a>`,
+    );
+  }
+  return html`<nav aria-label="Folders around this one">${links}</nav>`;
+}
+
+/** @param {Finding} finding */
+function basis({ tally, weight, isDone }) {
+  const keys = counted(tally.keys, "key");
+  if (weight !== null) return `Estimated from ${keys}, drawn at random.`;
+  const refused =
+    tally.refused > 0
+      ? ` The memory of ${count(tally.refused)} is missing: your user may not read them.`
+      : "";
+  return `${isDone ? `${keys} with ${size(tally.bytes)}` : `Only the first ${keys}`}.${refused}`;
+}
+
+/**
+ * @extends {Component<
+ *   Scope & {children: View},
+ *   {finding: Finding | null, isRunning: boolean, error: Error | null}
+ * >}
+ */
+class Survey extends Component {
+  /** @type {{finding: Finding | null, isRunning: boolean, error: Error | null}} */
+  state = { finding: null, isRunning: false, error: null };
+  /** Counts the runs, so that each ends when another begins. */
+  attempt = 0;
+
+  componentDidMount() {
+    this.run(someKeys);
+  }
+
+  componentWillUnmount() {
+    this.attempt++;
+  }
+
+  stop = () => {
+    this.attempt++;
+    this.setState({ isRunning: false });
+  };
+
+  /** @param {typeof everyKey} survey */
+  async run(survey) {
+    const attempt = ++this.attempt;
+    this.setState({ isRunning: true, error: null });
+    try {
+      for await (const finding of survey(this.props)) {
+        if (attempt !== this.attempt) return;
+        this.setState({ finding, isRunning: !finding.isDone });
+      }
+    } catch (error) {
+      if (attempt === this.attempt)
+        this.setState({ isRunning: false, error: /** @type {Error} */ (error) });
+    }
+  }
+
+  /** @param {Finding} finding */
+  folders({ tally, weight }) {
+    const { folders, rest } = tally.rows();
+    const rows = rest.keys > 0 ? [...folders, rest] : folders;
+    if (rows.length === 0) return html`<${Empty}>No key was found.<//>`;
+    /**
+     * @param {number} number
+     * @param {(number: number) => string} format
+     */
+    const figure = (number, format) =>
+      weight === null
+        ? format(number)
+        : `≈ ${format(Math.round(Number((number * weight).toPrecision(2))))}`;
+    const named = (/** @type {{name: Bytes | null}} */ { name: key }) =>
+      key === null
+        ? html`<span class="badge">Other keys</span>`
+        : html`<a href=${link({ view: "memory", db: this.props.db, key })}>${shown(key)}</a>`;
+    return table(
+      rows,
+      [
+        { title: "Folder", kind: "data wide", cell: named },
+        { title: "Keys", kind: "number", cell: (it) => figure(it.keys, count) },
+        {
+          title: "Memory",
+          cell: (it) =>
+            html`<${Bar} share=${it.bytes / (tally.bytes || 1)} />${figure(it.bytes, size)}`,
+        },
+      ],
+      (it) => JSON.stringify(it.name),
+    );
+  }
+
+  render() {
+    const { finding, isRunning, error } = this.state;
+    const button = html`
+      <button type="button" onClick=${isRunning ? this.stop : () => this.run(everyKey)}>
+        ${isRunning ? "Stop" : "Measure every key"}
+      </button>`;
+    const isPartial = finding && (finding.weight !== null || !finding.isDone);
+    const largest = finding?.tally.largest ?? [];
+    return html`
+      <${Card} title="Folders" tools=${html`<span class="muted">${finding && basis(finding)}</span>${button}`}>
+        <${Failure} error=${error} />
+        ${finding && this.folders(finding)}
+        <footer>${trail(this.props)}</footer>
+      <//>
+      <div class="halves">
+        <${Card} title="Largest keys" tools=${isPartial && html`<span class="muted">Only of those that were measured</span>`}>
+          ${
+            largest.length > 0
+              ? table(
+                  largest,
+                  [
+                    { title: "Key", kind: "data", cell: (it) => keyLink(this.props.db, it.key) },
+                    { title: "Memory", kind: "number", cell: (it) => size(it.bytes) },
+                  ],
+                  (it) => percentEncoded(it.key),
+                )
+              : html`<${Empty}>No key was measured.<//>`
+          }
+        <//>
+        ${this.props.children}
+      </div>`;
+  }
+}
+
+/** @returns {Promise<Hot[]>} */
+const loadHottest = async () => (await query([["HOTKEYS", "TOP", HOTTEST]]))[0].map(fields);
+
+/** @param {Hot[]} keys */
+const hottest = (keys) =>
+  keys.length === 0
+    ? html`<${Empty}>No key was used often.<//>`
+    : table(
+        keys,
+        [
+          { title: "Key", kind: "data", cell: (it) => keyLink(it.db, it.key) },
+          { title: "Database", kind: "number", cell: (it) => it.db },
+          { title: "Commands", kind: "number", cell: (it) => `≈ ${count(it.commands)}` },
+        ],
+        (it) => JSON.stringify([it.db, it.key]),
+      );
+
+/** @extends {Component<import("./app.js").ViewProps, {separator: Bytes}>} */
+export class Memory extends Component {
+  /** @type {{separator: Bytes}} */
+  state = { separator: ":" };
+
+  render() {
+    const { place, node } = this.props;
+    const scope = { db: place.db, prefix: place.key ?? "", separator: this.state.separator };
+    const separate = (/** @type {Event} */ it) =>
+      this.setState({ separator: unescaped(typed(it)) });
+    const show = (/** @type {import("./poll.js").Polled<Hot[]>} */ it) => loaded(it, hottest);
+    const span = html`<span class="muted">On ${node?.id ?? "this node"}, in the last 30 to 60 seconds</span>`;
+    return html`
+      <${Heading} title="Memory" about="Keys and their memory by folder, as MEMORY USAGE counts it.">
+        <input class="separator mono" aria-label="Separator" title="Separator"
+          defaultValue=${escaped(scope.separator)} onChange=${separate} />
+        <${DatabaseChoice} place=${place} node=${node} />
+      <//>
+      <${Survey} key=${JSON.stringify(scope)} ...${scope}>
+        <${Card} title="Hottest keys" tools=${span}><${Poll} load=${loadHottest} every=${2000}>${show}<//><//>
+      <//>`;
+  }
+}

@@ -1,0 +1,91 @@
+// Measures the keys with a prefix: all of them, or a random sample.
+
+import { get, query } from "../api.js";
+import { percentEncoded } from "../bytes.js";
+import { Tally } from "./tally.js";
+
+/** @import {KeyPage} from "../api.js" */
+/** @import {Bytes} from "../bytes.js" */
+
+/**
+ * @typedef {object} Finding
+ * @property {Tally} tally
+ * @property {number | null} weight For how many keys each one of a sample stands.
+ * @property {boolean} isDone
+ *
+ * @typedef {{db: number, prefix: Bytes, separator: Bytes}} Scope
+ */
+
+const PAGE = 1000;
+/** A folder with a tenth of the keys is then estimated to within about 10 %. */
+const SAMPLE = 5000;
+const DRAWN_MAX = 500;
+
+/**
+ * @param {Tally} tally
+ * @param {number} db
+ * @param {Bytes[]} keys
+ */
+async function measure(tally, db, keys) {
+  if (keys.length === 0) return;
+  const sizes = await query(
+    keys.map((key) => ["MEMORY", "USAGE", key]),
+    { db },
+  );
+  // A key may be gone by now.
+  for (const [at, key] of keys.entries()) if (sizes[at] !== null) tally.add(key, sizes[at]);
+}
+
+/**
+ * @param {Scope} scope
+ * @returns {AsyncGenerator<Finding>}
+ */
+export async function* everyKey({ db, prefix, separator }) {
+  const tally = new Tally(prefix, separator);
+  /** @type {Bytes | null} */
+  let after = null;
+  do {
+    /** @type {KeyPage} */
+    const { keys, next } = await get("v1/keys", { db, prefix, after, limit: PAGE });
+    const refused = keys.filter((it) => it.type === null);
+    for (const { key } of refused) tally.add(key, 0);
+    tally.refused += refused.length;
+    await measure(
+      tally,
+      db,
+      keys.filter((it) => it.type !== null).map((it) => it.key),
+    );
+    after = next;
+    yield { tally, weight: null, isDone: after === null };
+  } while (after !== null);
+}
+
+/**
+ * All keys if they are no more than a sample would have, and otherwise a sample.
+ *
+ * @param {Scope} scope
+ * @returns {AsyncGenerator<Finding>}
+ */
+export async function* someKeys(scope) {
+  let pages = 0;
+  for await (const finding of everyKey(scope)) {
+    yield finding;
+    if (finding.isDone) return;
+    if (++pages * PAGE >= SAMPLE) break;
+  }
+  const { db, prefix, separator } = scope;
+  const [tally, start] = [new Tally(prefix, separator), percentEncoded(prefix)];
+  const [total] = await query([["DBSIZE"]], { db });
+  for (let drawn = 0; drawn < SAMPLE; ) {
+    // It begins small, because each key that the user may not read is an audit record.
+    const wanted = Math.min(drawn + 10, DRAWN_MAX, SAMPLE - drawn);
+    const keys = await query(Array(wanted).fill(["RANDOMKEY"]), { db });
+    await measure(
+      tally,
+      db,
+      keys.filter((it) => it !== null && percentEncoded(it).startsWith(start)),
+    );
+    drawn += wanted;
+    yield { tally, weight: total / drawn, isDone: drawn === SAMPLE };
+  }
+}
