@@ -1,35 +1,37 @@
-// The view of versioned keys follows their changes.
+// Versioned keys: their tree, changes, history, leases and locks.
 
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { after, test } from "node:test";
 import { checkLooks, open } from "./browser.js";
 import { Node } from "./nodes.js";
-import { card, click, sees } from "./page.js";
+import { card, click, confirm, sees, submit } from "./page.js";
+
+const node = await new Node({ after }, "n1", ["--bootstrap"]).start().answers("readyz");
+const run = (/** @type {object[]} */ ...operations) =>
+  node.ask("v1/versioned/txn", { method: "POST", body: `{"then":${JSON.stringify(operations)}}` });
+const put = (/** @type {unknown} */ key, value = "on") => ({ put: { key, value } });
 
 test("changes appear once and as text, also those while the node was away", async (t) => {
-  const node = await new Node(t, "n1", ["--bootstrap"]).start().answers("readyz");
-  const run = (/** @type {object[]} */ ...operations) =>
-    node.ask("v1/versioned/txn", {
-      method: "POST",
-      body: `{"then":${JSON.stringify(operations)}}`,
-    });
-  const put = (/** @type {string} */ key, value = "on") => ({ put: { key, value } });
-  await run(...Array.from({ length: 25 }, (_, at) => put(`flags/${100 + at}`)));
-  await run(put("app/db", "postgres://db1"), put("app/replicas", "3"));
+  // More than a page of keys, with some beyond the point to which the tree skips.
+  const beyond = (/** @type {number} */ at) => ({
+    base64: Buffer.from(`flags/${"\xff".repeat(9)}${at}`, "latin1").toString("base64"),
+  });
+  await run(...Array.from({ length: 120 }, (_, at) => put(`flags/${at}`)));
+  await run(...Array.from({ length: 120 }, (_, at) => put(beyond(at))));
+  await run(put("app/db", "postgres://db1"), put("app/replicas", "3"), put("flags0"));
 
   const failures = /ERR_CONNECTION|ERR_INCOMPLETE|ERR_EMPTY|status of 503/;
   const page = await open(t, `${node.url}#/versioned`, { failures });
-  const [keys, changes] = [card(page, "Present keys"), card(page, "Changes")];
-  await sees(keys, "27 keys at revision 3");
-  await click(keys, "Next");
-  await sees(keys, "flags/124");
-  await page.getByRole("searchbox", { name: "Prefix" }).fill("app/");
-  await page.keyboard.press("Enter");
-  await sees(keys, "2 keys at revision 3");
+  const [keys, changes] = [card(page, "All keys"), card(page, "Changes")];
+  await sees(changes, "243 keys at revision 4");
+  await sees(keys, "flags0");
+  assert.deepEqual(await keys.getByRole("treeitem").allInnerTexts(), ["app/", "flags/", "flags0"]);
+  await page.getByRole("searchbox").fill("app/");
+  await sees(changes, "2 keys at revision 4");
   await sees(changes, "Live");
 
   const markup = "<img src=x onerror=alert(1)>";
-  await run(put("app/banner", markup), { delete: { key: "app/replicas" } }, put("other"));
+  await run(put(`app/${markup}`, markup), { delete: { key: "app/replicas" } }, put("other"));
   await sees(changes, markup);
   await sees(keys, markup);
 
@@ -38,8 +40,63 @@ test("changes appear once and as text, also those while the node was away", asyn
   await node.start().answers("readyz");
   await run(put("app/db", "postgres://db2"));
   await sees(changes, "postgres://db2");
-  await sees(keys, "postgres://db2");
   const changed = await changes.locator("tbody td:nth-child(4)").allInnerTexts();
-  assert.deepEqual(changed, ["app/db", "app/banner", "app/replicas"]);
+  assert.deepEqual(changed, ["app/db", `app/${markup}`, "app/replicas"]);
+  await changes.getByRole("link", { name: "app/db" }).click();
+  await sees(card(page, "History"), "postgres://db1");
   await checkLooks(page, "versioned");
+});
+
+test("a key is restored from its history, keeps its lease, and goes with it", async (t) => {
+  // Above 2^53, as etcd's clients get them.
+  const lease = "7587869753155676421";
+  await node.run(
+    ["VKV.LEASE", "GRANT", 3600, "ID", lease],
+    ["VKV.LEASE", "GRANT", 3600, "ID", 255],
+  );
+  await node.ask(`v1/versioned/locks/report?lease=${lease}`, { method: "POST" });
+  await node.run(["VKV.PUT", "report/ff", "", "LEASE", 255]);
+  const page = await open(t, `${node.url}#/versioned`, { failures: /status of 404/ });
+  await click(page, "New key");
+  await submit(page, "Create", { key: "report/ff", value: "v1" });
+  await sees(page.getByRole("dialog"), "exists already");
+  await confirm(page, "Create", { key: "job/k" });
+  await click(page, "Edit");
+  const revisions = [];
+  for (let version = 2; version <= 14; version++) {
+    revisions[version] = (
+      await node.run(["VKV.PUT", "job/k", `v${version}`, "LEASE", lease])
+    ).map[0][1];
+  }
+  await node.run(["VKV.COMPACT", revisions[2]]);
+  await submit(page, "Save", { value: "mine" });
+  await sees(page.getByRole("dialog"), "somebody else has changed this");
+  await page.keyboard.press("Escape");
+
+  await click(page, "Older");
+  await sees(card(page, "History"), "Older versions are compacted.");
+  await click(page, `Restore revision ${revisions[2]}`);
+  await confirm(page, "Save");
+  const [key] = (await node.ask("v1/versioned/keys?prefix=job/")).keys;
+  assert.deepEqual([key.value, key.version, key.lease], ["v2", 15, lease]);
+
+  await page.getByRole("link", { name: "Leases" }).click();
+  const lock = (/** @type {string} */ name) =>
+    card(page, "Locks")
+      .getByRole("row", { name: RegExp(name) })
+      .waitFor();
+  await lock(`^report report/694d875696c66905 ${lease} \\d+ 1$`);
+  await checkLooks(page, "leases");
+  await click(page, `Revoke ${lease}`);
+  await confirm(page, "Revoke");
+  await lock("^report report/ff 255 \\d+ 0$");
+
+  await run(put("old/a"), put("old/b"), put("old0"));
+  await page.goto(`${node.url}#/versioned/0/old%2fa`);
+  await click(page, "Delete");
+  await confirm(page, "Delete");
+  await page.getByRole("treeitem", { name: "old/" }).press("Delete");
+  await sees(page.getByRole("dialog"), /^1 key$/);
+  await confirm(page, "Delete");
+  assert.equal((await node.ask("v1/versioned/keys?prefix=old")).count, 1);
 });

@@ -51,6 +51,7 @@ const FILES: &[(&str, &str)] = files![
     "icons.js",
     "keys.css",
     "keys.js",
+    "keys/browser.js",
     "keys/changes.js",
     "keys/edit.js",
     "keys/folder.js",
@@ -61,6 +62,7 @@ const FILES: &[(&str, &str)] = files![
     "keys/tree.js",
     "keys/types.js",
     "layout.css",
+    "leases.js",
     "log.js",
     "memory.js",
     "memory/survey.js",
@@ -86,6 +88,10 @@ const FILES: &[(&str, &str)] = files![
     "vendor/uPlot.iife.min.js",
     "vendor/uPlot.min.css",
     "versioned.js",
+    "versioned/changes.js",
+    "versioned/edit.js",
+    "versioned/key.js",
+    "versioned/read.js",
     "view.js",
 ];
 

@@ -8,6 +8,7 @@ import { Console } from "./console.js";
 import { time } from "./format.js";
 import { Icon, IconButton } from "./icons.js";
 import { Keys } from "./keys.js";
+import { Leases } from "./leases.js";
 import { Log } from "./log.js";
 import { Memory } from "./memory.js";
 import { here, link, onMember } from "./place.js";
@@ -29,6 +30,7 @@ const VIEWS = /** @type {const} */ ([
   ["keys", "Keys", Keys],
   ["memory", "Memory", Memory],
   ["versioned", "Versioned keys", Versioned],
+  ["leases", "Leases", Leases],
   ["queues", "Queues", Queues],
   ["console", "Console", Console],
   ["clients", "Clients", Clients],

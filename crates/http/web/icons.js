@@ -9,6 +9,7 @@ const PATHS = {
   keys: "M8 10.5a3 3 0 1 1-6 0 3 3 0 0 1 6 0M7.2 8.3 13.5 2M11.5 4l2.3 2.3M9.5 6l1.7 1.7",
   memory: "M14 8A6 6 0 1 1 2 8a6 6 0 0 1 12 0M8 2v6l4.2 4.2M8 8h6",
   versioned: "M8 2 14 5 8 8 2 5zM2 8l6 3 6-3M2 11l6 3 6-3",
+  leases: "M3.5 7h9v7h-9zM5.5 7V4.5a2.5 2.5 0 0 1 5 0V7M8 9.7v1.6",
   queues: "M2 4v8M5.3 4v8M8.6 4v8M11.5 5.5 14 8l-2.5 2.5",
   console: "M2.5 4l4 4-4 4M8.5 12.5h5",
   clients:

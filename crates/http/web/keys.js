@@ -1,38 +1,35 @@
 // The keys of a database: a tree, and beside it the chosen key.
 
+import { get } from "./api.js";
 import { percentEncoded } from "./bytes.js";
-import { Icon, IconButton } from "./icons.js";
-import { askNewKey } from "./keys/changes.js";
+import { Icon } from "./icons.js";
+import { Browser } from "./keys/browser.js";
+import { askDeletePrefix, askNewKey } from "./keys/changes.js";
 import { Key } from "./keys/key.js";
-import { Tree } from "./keys/tree.js";
-import { DatabaseChoice, Empty, Heading, typed } from "./parts.js";
+import { DatabaseChoice, Empty, Heading } from "./parts.js";
 import { go } from "./place.js";
 import { Component, html } from "./view.js";
 
-/** How long the search waits for the next letter. */
-const TYPING_MS = 200;
+/**
+ * @param {number} db
+ * @returns {import("./keys/tree.js").Source}
+ */
+const database = (db) => ({
+  separator: ":",
+  hasPatterns: true,
+  empty: "This database has no keys.",
+  list: (range) => get("v1/keys", { db, ...range }),
+  askDelete: (prefix, done) => askDeletePrefix(db, prefix, done),
+});
 
-/** @extends {Component<import("./app.js").ViewProps, {search: string, separator: string, reloads: number, creations: number}>} */
+/** @extends {Component<import("./app.js").ViewProps, {reloads: number, creations: number}>} */
 export class Keys extends Component {
-  state = { search: "", separator: ":", reloads: 0, creations: 0 };
-  timer = 0;
-
-  componentWillUnmount() {
-    clearTimeout(this.timer);
-  }
+  state = { reloads: 0, creations: 0 };
 
   reload = () => this.setState(({ reloads }) => ({ reloads: reloads + 1 }));
 
-  /** @param {Event} event */
-  search = (event) => {
-    const search = typed(event);
-    clearTimeout(this.timer);
-    this.timer = window.setTimeout(() => this.setState({ search }), TYPING_MS);
-  };
-
   render() {
     const { place, node } = this.props;
-    const { search, separator } = this.state;
     const { db, key } = place;
     const created = (/** @type {import("./bytes.js").Bytes} */ key) => {
       go({ ...place, key });
@@ -40,6 +37,10 @@ export class Keys extends Component {
       this.setState(({ creations }) => ({ creations: creations + 1 }));
       this.reload();
     };
+    const chosen = () =>
+      key === null
+        ? html`<section class="card chosen"><${Empty}>Choose a key to see and edit its value.<//></section>`
+        : html`<${Key} key="${this.state.creations}/${db}/${percentEncoded(key)}" db=${db} name=${key} onChange=${this.reload} />`;
     return html`
       <${Heading} title="Keys">
         <${DatabaseChoice} place=${place} node=${node} />
@@ -47,23 +48,6 @@ export class Keys extends Component {
           <${Icon} name="add" />New key
         </button>
       <//>
-      <div class="keys ${key === null ? "" : "has-key"}">
-        <section class="card browser" aria-label="All keys">
-          <header>
-            <input type="search" aria-label="Search" placeholder="Prefix, or pattern*"
-              spellcheck=${false} onInput=${this.search} />
-            <input class="separator mono" aria-label="Separator" title="Separator" value=${separator}
-              onInput=${(/** @type {Event} */ it) => this.setState({ separator: typed(it) })} />
-            <${IconButton} name="refresh" label="Reload the keys" onClick=${this.reload} />
-          </header>
-          <${Tree} key=${JSON.stringify([db, search, separator])} reloads=${this.state.reloads}
-            place=${place} search=${search} separator=${separator} />
-        </section>
-        ${
-          key === null
-            ? html`<section class="card chosen"><${Empty}>Choose a key to see and edit its value.<//></section>`
-            : html`<${Key} key="${this.state.creations}/${db}/${percentEncoded(key)}" db=${db} name=${key} onChange=${this.reload} />`
-        }
-      </div>`;
+      <${Browser} place=${place} source=${database(db)} reloads=${this.state.reloads} reload=${this.reload}>${chosen}<//>`;
   }
 }

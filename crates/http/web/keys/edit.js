@@ -18,7 +18,7 @@ const ATTEMPTS = 5;
 /** @param {unknown} error */
 export const isConflict = (error) => isProblem(error, "precondition-failed");
 
-const conflict = () =>
+export const conflict = () =>
   new Problem(
     "precondition-failed",
     "Not saved: somebody else has changed this since it was loaded, or it has expired.",

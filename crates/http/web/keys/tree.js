@@ -1,20 +1,28 @@
 // Keys in their order, folded at a separator. Only the open folders are read, a page at a time, so
 // the number of keys does not matter.
 
-import { get } from "../api.js";
 import { fromArray, percentEncoded, shown, toArray, unescaped } from "../bytes.js";
 import { Icon } from "../icons.js";
 import { Empty, Failure } from "../parts.js";
 import { go } from "../place.js";
 import { Component, html } from "../view.js";
-import { askDeletePrefix } from "./changes.js";
 import { TypeBadge } from "./types.js";
 
 /** @import {Bytes} from "../bytes.js" */
-/** @import {KeyFacts, KeyPage} from "../api.js" */
 /** @import {View} from "../view.js" */
 
 /**
+ * @typedef {{key: Bytes, type: string | null}} KeyFacts
+ * @typedef {{keys: KeyFacts[], prefixes: Bytes[], next: Bytes | null}} KeyPage
+ * @typedef {{prefix: Bytes, after: Bytes | null, limit: number, separator?: Bytes | null, match?: Bytes}} Range
+ *
+ * @typedef {object} Source A database, or the versioned keys.
+ * @property {string} separator The usual one.
+ * @property {boolean} hasPatterns
+ * @property {string} empty What to say if it has no keys.
+ * @property {(range: Range) => Promise<KeyPage>} list
+ * @property {(prefix: Bytes, done: () => void) => void} askDelete
+ *
  * @typedef {object} Folder What has been read of the keys with a prefix.
  * @property {Bytes} prefix
  * @property {{name: Bytes, facts: KeyFacts | null}[]} entries Keys, and prefixes without facts.
@@ -24,6 +32,7 @@ import { TypeBadge } from "./types.js";
  *
  * @typedef {object} Props
  * @property {import("../place.js").Place} place
+ * @property {Source} source
  * @property {string} search
  * @property {string} separator
  * @property {number} reloads Each new number reads the open folders again.
@@ -47,7 +56,11 @@ export class Tree extends Component {
   /** @type {Map<string, Folder>} The root under "", and the open folders by their prefix. */
   folders = new Map();
   /** Only what stands before the first wildcard narrows the range that the node reads. */
-  wildcard = /^(?:\\.|[^\\])*?(?=[*?[])/su.exec(this.props.search);
+  wildcard = this.props.source.hasPatterns
+    ? /^(?:\\.|[^\\])*?(?=[*?[])/su.exec(this.props.search)
+    : null;
+  /** A reload waits for the reads under way. With frequent changes, none would ever end otherwise. */
+  isOld = false;
 
   componentDidMount() {
     this.open("", unescaped(this.wildcard?.[0] ?? this.props.search));
@@ -85,6 +98,8 @@ export class Tree extends Component {
 
   /** Reads all open folders again, as far as they were read. */
   reload() {
+    this.isOld = [...this.folders.values()].some((it) => it.isLoading);
+    if (this.isOld) return;
     for (const [id, { prefix, entries }] of [...this.folders]) this.open(id, prefix, entries);
   }
 
@@ -110,7 +125,7 @@ export class Tree extends Component {
    */
   async read(id, folder, entries, wanted) {
     if (folder.isLoading) return;
-    const { place, search, separator } = this.props;
+    const { source, search, separator } = this.props;
     const filter = this.wildcard
       ? { match: patternOf(search) }
       : { separator: separator ? unescaped(separator) : null };
@@ -120,17 +135,20 @@ export class Tree extends Component {
       do {
         const { prefix, next: after } = folder;
         const limit = Math.min(wanted - entries.length, 10 * PAGE);
-        /** @type {KeyPage} */
-        const page = await get("v1/keys", { db: place.db, prefix, after, limit, ...filter });
-        if (this.folders.get(id) !== folder) return;
+        const page = await source.list({ prefix, after, limit, ...filter });
+        if (this.folders.get(id) !== folder) break;
         entries.push(...entriesOf(page));
-        Object.assign(folder, { entries, next: page.next });
+        folder.next = page.next;
+        // During a reload, rows must not vanish and take the focus with them.
+        if (page.next === null || entries.length >= folder.entries.length) folder.entries = entries;
         this.forceUpdate();
       } while (folder.next !== null && entries.length < wanted);
     } catch (error) {
       folder.error = /** @type {Error} */ (error);
+      if (folder.next !== null) folder.entries = entries;
     }
     folder.isLoading = false;
+    if (this.isOld) this.reload();
     this.forceUpdate();
   }
 
@@ -151,7 +169,7 @@ export class Tree extends Component {
   rows(id, level) {
     const folder = this.folders.get(id);
     if (!folder) return [];
-    const { place } = this.props;
+    const { place, source } = this.props;
     const skipped = level === 1 ? 0 : toArray(folder.prefix).length;
     const chosen = place.key === null ? null : percentEncoded(place.key);
     const rows = folder.entries.flatMap(({ name, facts }) => {
@@ -172,7 +190,7 @@ export class Tree extends Component {
         ];
       }
       const isOpen = this.folders.has(own);
-      const remove = () => askDeletePrefix(place.db, name, () => this.reload());
+      const remove = () => source.askDelete(name, () => this.reload());
       const props = {
         "aria-expanded": isOpen,
         onClick: () => this.toggle(own, name),
@@ -203,7 +221,7 @@ export class Tree extends Component {
     const rows = this.rows("", 1);
     const error = [...this.folders.values()].find((it) => it.error)?.error ?? null;
     if (rows.length === 0 && this.folders.size > 0) {
-      return html`<${Empty}>${this.props.search ? "No key matches." : "This database has no keys."}<//>`;
+      return html`<${Empty}>${this.props.search ? "No key matches." : this.props.source.empty}<//>`;
     }
     const focused = rows.find((it) => it.id === this.state.focused) ?? rows[0];
     return html`

@@ -1,0 +1,96 @@
+// The dialogs that write versioned keys. Like those for other keys, they overwrite nothing unseen.
+
+import { send } from "../api.js";
+import { shown } from "../bytes.js";
+import { ask, BytesField, bytesIn } from "../dialog.js";
+import { counted } from "../format.js";
+import { conflict } from "../keys/edit.js";
+import { valueField } from "../keys/types.js";
+import { loaded } from "../parts.js";
+import { Poll } from "../poll.js";
+import { html } from "../view.js";
+import { range } from "./read.js";
+
+/** @import {Bytes} from "../bytes.js" */
+/** @import {Version} from "./read.js" */
+
+/**
+ * Returns whether the conditions have held.
+ *
+ * @param {object[]} conditions
+ * @param {object} operation
+ * @returns {Promise<boolean>}
+ */
+async function transact(conditions, operation) {
+  // biome-ignore lint/suspicious/noThenProperty: the API has this name.
+  return (await send("POST", "v1/versioned/txn", { if: conditions, then: [operation] })).succeeded;
+}
+
+/**
+ * @param {Version} seen
+ * @param {object} operation
+ */
+async function change({ key, revision }, operation) {
+  if (!(await transact([{ key, mod_revision: revision }], operation))) throw conflict();
+}
+
+/** @param {(key: Bytes) => void} done */
+export function askNewKey(done) {
+  const submit = async (/** @type {FormData} */ form) => {
+    const [key, value] = [bytesIn(form, "key"), bytesIn(form, "value")];
+    if (!(await transact([{ key, version: 0 }], { put: { key, value } }))) {
+      throw new Error("Nothing was changed. This key exists already.");
+    }
+    done(key);
+  };
+  const body = html`<${BytesField} label="Name" name="key" />${valueField()}`;
+  ask({ title: "New versioned key", body, action: "Create", submit });
+}
+
+/**
+ * @param {Version} seen
+ * @param {Version} from Its value is offered.
+ * @param {() => void} done
+ */
+export function askEdit(seen, from, done) {
+  const submit = (/** @type {FormData} */ form) => {
+    // A put without the lease would detach the key from it.
+    const put = { key: seen.key, value: bytesIn(form, "value"), lease: seen.lease ?? undefined };
+    return change(seen, { put }).finally(done);
+  };
+  const title = from === seen ? "Edit the value" : `Restore the value of revision ${from.revision}`;
+  ask({ title, body: valueField(from.value), action: "Save", submit });
+}
+
+/**
+ * @param {Version} seen
+ * @param {() => void} done
+ */
+export function askDelete(seen, done) {
+  ask({
+    title: "Delete the key",
+    body: html`<p class="mono data">${shown(seen.key)}</p>`,
+    action: "Delete",
+    isDangerous: true,
+    submit: () => change(seen, { delete: { key: seen.key } }).finally(done),
+  });
+}
+
+/**
+ * @param {Bytes} prefix
+ * @param {() => void} done
+ */
+export function askDeletePrefix(prefix, done) {
+  const show = (/** @type {import("../poll.js").Polled<{count: number}>} */ it) =>
+    loaded(it, ({ count }) => html`<p role="status"><b>${counted(count, "key")}</b></p>`);
+  ask({
+    title: "Delete all keys with this prefix",
+    body: html`
+      <p class="mono data">${shown(prefix)}</p>
+      <${Poll} load=${() => range(prefix, "PREFIX", "COUNTONLY")}>${show}<//>
+      <p class="muted">They are deleted in one revision.</p>`,
+    action: "Delete",
+    isDangerous: true,
+    submit: () => transact([], { delete: { prefix } }).finally(done),
+  });
+}
