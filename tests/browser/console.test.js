@@ -10,7 +10,7 @@ import { click, confirm, enter, sees } from "./page.js";
 
 const node = await new Node({ after }, "n1", ["--bootstrap"]).start().answers("readyz");
 
-test("the console completes, hints and recalls commands", async (t) => {
+test("the console completes, explains and recalls commands", async (t) => {
   const page = await open(t, `${node.url}#/console`);
   const input = page.getByRole("combobox", { name: "Command" });
   assert.equal(await enter(page, 'hset user:1 name "Ada L." plan "\\xff"'), "(integer) 2");
@@ -20,6 +20,10 @@ test("the console completes, hints and recalls commands", async (t) => {
   await input.press("ArrowUp");
   await input.press("ArrowUp");
   assert.equal(await input.inputValue(), "get user:1");
+
+  assert.match(await enter(page, "help set"), /^SET key value .*KEEPTTL.*\n {2}Sets/);
+  assert.match(await enter(page, "HELP slowlog"), /^SLOWLOG GET.*SLOWLOG RESET/s);
+  assert.equal(await enter(page, "help sett"), "There is no command sett.");
 
   await input.fill("client li");
   await page.getByRole("option", { name: "LIST" }).waitFor();

@@ -1,17 +1,18 @@
 // A user may do in the dashboard what that user may do otherwise, and another site's page nothing.
 
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { createServer } from "node:http";
+import { join } from "node:path";
 import { after, test } from "node:test";
 import { checkLooks, open } from "./browser.js";
 import { Node } from "./nodes.js";
 import { card, click, enter, sees, submit } from "./page.js";
 
-const node = await new Node({ after }, "n1", ["--bootstrap"])
-  .protect("secret")
-  .start()
-  .answers("readyz");
+const node = new Node({ after }, "n1", ["--bootstrap", "--backup-every", "1h"]).protect("secret");
+node.flags.push("--backup-to", join(node.directory, "backups"));
+await node.start().answers("readyz");
 await node.run(
   ["MSET", "app:colour", "green", "private", "hidden value"],
   ["ACL", "SETUSER", "nobody", "on", ">nobody"],
@@ -43,6 +44,8 @@ test("a user without rights is told so in every view, and sees no data", async (
     "Clients",
     "Slow log",
     "Raft log",
+    "Users",
+    "Backups",
   ]) {
     await page.getByRole("link", { name: view, exact: true }).click();
     await page.getByRole("heading", { name: view, exact: true }).waitFor();
@@ -87,6 +90,34 @@ test("a reader finds its queues and its memory among many that it may not read",
     .waitFor();
   await sees(card(page, "Hottest keys"), "Not allowed.");
   assert.doesNotMatch(JSON.stringify(await node.run(["ACL", "LOG"])), /alien/);
+});
+
+test("an administrator sees users without their passwords, refusals and backups", async (t) => {
+  await node.run(["ACL", "SETUSER", "<b>", "on", ">b", "~a*", "+get", "(~b* +set)"]);
+  await node.ask("v1/commands", {
+    method: "POST",
+    body: '{"commands":[["GET","private"]]}',
+    headers: { authorization: `Basic ${btoa("<b>:b")}` },
+  });
+  const page = await openAs(t, "default", "secret");
+  await page.getByRole("link", { name: "Users" }).click();
+  await page.getByRole("row", { name: "<b> 1 password ~a* -@all +get (~b* -@all +set)" }).waitFor();
+  await page.getByRole("row", { name: "<b> key private 1" }).waitFor();
+  assert.doesNotMatch(await page.locator("body").innerText(), /[\da-f]{64}/);
+  await checkLooks(page, "users");
+
+  await page.getByRole("link", { name: "Backups" }).click();
+  await sees(card(page, "Schedule"), join(node.directory, "backups"));
+  await checkLooks(page, "backups");
+  const [download] = await Promise.all([
+    page.waitForEvent("download"),
+    page.getByRole("link", { name: "Download a backup" }).click(),
+  ]);
+  execFileSync(String(process.env.QUORATE_TEST_BINARY), [
+    "backup",
+    "verify",
+    await download.path(),
+  ]);
 });
 
 test("another site's page can neither write, read nor frame, though the user is logged in", async (t) => {

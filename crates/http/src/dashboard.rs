@@ -28,6 +28,7 @@ macro_rules! files {
 const FILES: &[(&str, &str)] = files![
     "api.js",
     "app.js",
+    "backups.js",
     "base.css",
     "bytes.js",
     "clients.js",
@@ -77,6 +78,7 @@ const FILES: &[(&str, &str)] = files![
     "queues/jobs.js",
     "queues/libraries.js",
     "slowlog.js",
+    "users.js",
     "value.js",
     "value/forms.js",
     "value/msgpack.js",

@@ -31,7 +31,7 @@ import { percentEncoded } from "./bytes.js";
  * @typedef {object} Backups
  * @property {string} destination
  * @property {number} every_ms
- * @property {{at_ms: number, bytes: number, by: string} | null} last
+ * @property {{at_ms: number, index: number, bytes: number, name: string, by: string} | null} last
  * @property {{at_ms: number, by: string, reason: string} | null} failure
  * @property {boolean} overdue
  *

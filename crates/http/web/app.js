@@ -1,6 +1,7 @@
 // The frame around all views: the navigation, and whether this node still answers.
 
 import { get, isProblem, run } from "./api.js";
+import { Backups } from "./backups.js";
 import { shown } from "./bytes.js";
 import { Clients } from "./clients.js";
 import { Cluster } from "./cluster.js";
@@ -16,6 +17,7 @@ import { Plots } from "./plots.js";
 import { Poll } from "./poll.js";
 import { Queues } from "./queues.js";
 import { SlowLog } from "./slowlog.js";
+import { Users } from "./users.js";
 import { Versioned } from "./versioned.js";
 import { html, render } from "./view.js";
 
@@ -36,6 +38,8 @@ const VIEWS = /** @type {const} */ ([
   ["clients", "Clients", Clients],
   ["slowlog", "Slow log", SlowLog],
   ["log", "Raft log", Log],
+  ["users", "Users", Users],
+  ["backups", "Backups", Backups],
 ]);
 
 /** A node answers this from memory, so a longer silence means that it is paused or cut off. */

@@ -3,7 +3,7 @@
 import { parseLine } from "./console/line.js";
 import { shownReply } from "./console/reply.js";
 import { Session } from "./console/session.js";
-import { commandOf, completions, loadTable } from "./console/table.js";
+import { commandOf, completions, help, loadTable } from "./console/table.js";
 import { Heading, typed } from "./parts.js";
 import { Component, createRef, html } from "./view.js";
 
@@ -64,9 +64,14 @@ export class Console extends Component {
     running = new AbortController();
     this.setState({ line: "", isOffering: false, recalled: 0 }, this.scrollToEnd);
     try {
-      const reply = await session.execute(parseLine(line), running.signal);
-      exchange.answer = shownReply(reply, line.trim());
-      exchange.isError = reply?.error !== undefined;
+      const topic = /^help(?:\s+|$)(.*)/i.exec(line.trim())?.[1];
+      if (topic === undefined) {
+        const reply = await session.execute(parseLine(line), running.signal);
+        exchange.answer = shownReply(reply, line.trim());
+        exchange.isError = reply?.error !== undefined;
+      } else {
+        exchange.answer = help(table.length > 0 || !topic ? table : await loadTable(), topic);
+      }
     } catch (error) {
       exchange.answer = /** @type {Error} */ (error).message;
       exchange.isError = true;
@@ -141,7 +146,7 @@ export class Console extends Component {
       <${Heading} title="Console" about="Redis commands, with the rights of your user. Blocking commands do not wait here." />
       <section class="card console" aria-label="Console">
         <div class="transcript" role="log" tabindex="0" ref=${this.transcript}>
-          ${exchanges.length > 0 ? exchanges.map(exchange) : html`<p class="muted">Try <code>SET greeting hello</code> or <code>INFO server</code>.</p>`}
+          ${exchanges.length > 0 ? exchanges.map(exchange) : html`<p class="muted">Try <code>SET greeting hello</code>, <code>INFO server</code> or <code>help set</code>.</p>`}
         </div>
         <div class="entry">
           <ul id="completions" role="listbox" aria-label="Completions" hidden=${offered.length === 0}>

@@ -78,6 +78,23 @@ export function commandOf(table, line) {
 }
 
 /**
+ * The answer to `help`, which is not a command of the node.
+ *
+ * @param {Documented[]} table
+ * @param {string} topic
+ */
+export function help(table, topic) {
+  if (!topic)
+    return "Type a command of Redis. Tab completes its name, and `help COMMAND` explains it.";
+  const command = commandOf(table, topic);
+  if (!command) throw new Error(`There is no command ${topic}.`);
+  const subcommands = table.filter((it) => it.name.startsWith(`${command.name} `));
+  return (subcommands.length > 0 ? subcommands : [command])
+    .map(({ name, syntax, summary }) => `${`${name} ${syntax}`.trim()}\n  ${summary}`)
+    .join("\n");
+}
+
+/**
  * What the last word of a line could become.
  *
  * @param {Documented[]} table
@@ -85,7 +102,10 @@ export function commandOf(table, line) {
  * @returns {Completion[]}
  */
 export function completions(table, line) {
-  const words = line.trimStart().toUpperCase().split(/\s+/);
+  const words = line
+    .toUpperCase()
+    .replace(/^\s*(HELP\s+)?/, "")
+    .split(/\s+/);
   const last = words.pop() ?? "";
   const before = words.map((it) => `${it} `).join("");
   const commands = table

@@ -1,0 +1,111 @@
+// The cluster's users with their rules, and the commands that this node has denied.
+
+import { fields, query } from "./api.js";
+import { shown } from "./bytes.js";
+import { count, counted, time } from "./format.js";
+import { Card, Empty, Heading, loaded, table, typed } from "./parts.js";
+import { Poll } from "./poll.js";
+import { Component, html } from "./view.js";
+
+/** @import {Reply} from "./api.js" */
+/** @import {Bytes} from "./bytes.js" */
+/** @import {Polled} from "./poll.js" */
+/** @typedef {Record<string, Reply>} Row */
+
+const SHOWN_MAX = 100;
+const RULES_CHARACTERS_MAX = 1000;
+
+/** @param {string} search */
+async function loadUsers(search) {
+  /** @type {Bytes[][]} */
+  const [all] = await query([["ACL", "USERS"]]);
+  const found = all.filter((name) => shown(name).includes(search));
+  const names = found.slice(0, SHOWN_MAX);
+  const replies = names.length > 0 ? await query(names.map((it) => ["ACL", "GETUSER", it])) : [];
+  // A user may be gone by now.
+  const users = names.flatMap((name, at) =>
+    replies[at] ? [{ name, ...fields(replies[at]) }] : [],
+  );
+  return { users, total: found.length };
+}
+
+/** @param {Row} user */
+function login({ flags, passwords }) {
+  if (!flags.includes("on")) return html`<span class="badge">off</span>`;
+  if (flags.includes("nopass")) return html`<span class="badge warn">any password</span>`;
+  return counted(passwords.length, "password");
+}
+
+/**
+ * As ACL SETUSER takes them, with each selector on a line of its own.
+ *
+ * @param {Row} user
+ */
+function rules(user) {
+  const line = (/** @type {Row} */ { keys, channels, commands }) =>
+    [keys, channels, commands]
+      .filter(Boolean)
+      .map((it) => shown(it, RULES_CHARACTERS_MAX))
+      .join(" ");
+  return [
+    line(user),
+    ...user.selectors.map((/** @type {Reply} */ it) => `(${line(fields(it))})`),
+  ].join("\n");
+}
+
+/** @param {{users: Row[], total: number}} found */
+const userTable = ({ users, total }) =>
+  total === 0
+    ? html`<${Empty}>No user matches.<//>`
+    : html`
+      ${table(
+        users,
+        [
+          { title: "User", kind: "data", cell: (it) => shown(it.name) },
+          { title: "Login", cell: login },
+          { title: "Rules", kind: "data wide", cell: rules },
+        ],
+        (it) => JSON.stringify(it.name),
+      )}
+      ${total > SHOWN_MAX && html`<footer class="muted">The first ${SHOWN_MAX} of ${count(total)}. Search for the others.</footer>`}`;
+
+/** @returns {Promise<Row[]>} */
+const loadDenied = async () => (await query([["ACL", "LOG", SHOWN_MAX]]))[0].map(fields);
+
+/** @param {Row[]} entries */
+const deniedTable = (entries) =>
+  entries.length === 0
+    ? html`<${Empty}>Nothing was denied.<//>`
+    : table(
+        entries,
+        [
+          { title: "Last", kind: "optional", cell: (it) => time(it["timestamp-last-updated"]) },
+          { title: "User", kind: "data", cell: (it) => shown(it.username) },
+          { title: "Reason", cell: (it) => it.reason },
+          { title: "Object", kind: "data wide", cell: (it) => shown(it.object) },
+          { title: "Times", kind: "number", cell: (it) => count(it.count) },
+        ],
+        (it) => it["entry-id"],
+      );
+
+/** @extends {Component<import("./app.js").ViewProps, {search: string}>} */
+export class Users extends Component {
+  state = { search: "" };
+
+  render() {
+    const { search } = this.state;
+    const users = (/** @type {Polled<{users: Row[], total: number}>} */ it) =>
+      loaded(it, userTable);
+    const denied = (/** @type {Polled<Row[]>} */ it) => loaded(it, deniedTable);
+    const tools = html`<input type="search" aria-label="Search" placeholder="Part of a name, then Enter"
+      onChange=${(/** @type {Event} */ it) => this.setState({ search: typed(it) })} />`;
+    return html`
+      <${Heading} title="Users" about=${html`The same on all members. Change them with <code>ACL SETUSER</code> in the console.`} />
+      <${Card} title="Users and their rules" tools=${tools}>
+        <${Poll} key=${search} load=${() => loadUsers(search)} every=${5000}>${users}<//>
+      <//>
+      <${Card} title="Commands denied on ${this.props.node?.id ?? "this node"}">
+        <${Poll} load=${loadDenied} every=${2000}>${denied}<//>
+      <//>`;
+  }
+}
