@@ -127,6 +127,17 @@ test("each button does what it says, and nothing is lost", async (t) => {
   await click(page, `Resume ${second}`);
   await has(page, second, "follower");
 
+  await page.getByRole("button", { name: "Pause the picture" }).click();
+  await page.getByRole("combobox", { name: "Speed of the picture" }).selectOption("4×");
+  const acknowledged = () => page.locator("[data-count=acknowledged]").innerText();
+  const atPause = await acknowledged();
+  await until("steps reach the next write", async () => {
+    await page.getByRole("button", { name: "Step" }).click();
+    return (await acknowledged()) !== atPause;
+  });
+  await page.getByRole("button", { name: "Play" }).click();
+  await page.getByText("Live", { exact: true }).waitFor();
+
   const third = await leader(page);
   await click(page, `Pause ${third}`);
   await has(page, third, "paused");
