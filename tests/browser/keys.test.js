@@ -337,9 +337,11 @@ test("the tree is paged, searched and walked by keyboard, and its folders are me
   const folders = card(page, "Folders");
   await sees(folders, "Estimated from 5,000 keys");
   await folders.getByRole("row", { name: "user: ≈ 20,000" }).waitFor();
-  await checkLooks(page, "memory");
+  await click(folders, "Measure every key");
+  await sees(folders, "20,002 keys with");
   await page.goto(`${follower.url}#/memory/0/zone:`);
   await folders.getByRole("row", { name: "zone:eu: 1 " }).waitFor();
+  await checkLooks(page, "memory");
   await card(page, "Largest keys").getByRole("link", { name: "zone:eu:1" }).click();
 
   await item(page, /^user:$/).press("Delete");

@@ -86,7 +86,7 @@ test("a reader finds its queues and its memory among many that it may not read",
   await page.getByRole("link", { name: "Memory" }).click();
   await sees(card(page, "Folders"), /The memory of 1,20\d is missing/);
   await card(page, "Folders")
-    .getByRole("row", { name: /^alien: 1,200 0 B/ })
+    .getByRole("row", { name: /^alien: 1,200 –/ })
     .waitFor();
   await sees(card(page, "Hottest keys"), "Not allowed.");
   assert.doesNotMatch(JSON.stringify(await node.run(["ACL", "LOG"])), /alien/);

@@ -1,8 +1,8 @@
 // Where the memory goes, and which keys are used most.
 
-import { fields, query } from "./api.js";
+import { fields, isProblem, query } from "./api.js";
 import { escaped, percentEncoded, shown, unescaped } from "./bytes.js";
-import { count, counted, size } from "./format.js";
+import { count, counted, NONE, size } from "./format.js";
 import { folderOf } from "./keys/folder.js";
 import { everyKey, someKeys } from "./memory/survey.js";
 import {
@@ -47,7 +47,7 @@ function trail({ db, prefix, separator }) {
       html` › <a class="mono data" href=${link({ view: "memory", db, key })}>${shown(key, 60)}</a>`,
     );
   }
-  return html`<nav aria-label="Folders around this one">${links}</nav>`;
+  return links;
 }
 
 /** @param {Finding} finding */
@@ -126,7 +126,7 @@ class Survey extends Component {
         {
           title: "Memory",
           cell: (it) =>
-            html`<${Bar} share=${it.bytes / (tally.bytes || 1)} />${figure(it.bytes, size)}`,
+            html`<${Bar} share=${it.bytes / (tally.bytes || 1)} />${it.bytes > 0 ? figure(it.bytes, size) : NONE}`,
         },
       ],
       (it) => JSON.stringify(it.name),
@@ -144,8 +144,8 @@ class Survey extends Component {
     return html`
       <${Card} title="Folders" tools=${html`<span class="muted">${finding && basis(finding)}</span>${button}`}>
         <${Failure} error=${error} />
+        ${finding && isProblem(error, "forbidden") && html`<p class="notice">A sample needs the right to read all keys. "Measure every key" does not.</p>`}
         ${finding && this.folders(finding)}
-        <footer>${trail(this.props)}</footer>
       <//>
       <div class="halves">
         <${Card} title="Largest keys" tools=${isPartial && html`<span class="muted">Only of those that were measured</span>`}>
@@ -195,9 +195,10 @@ export class Memory extends Component {
     const separate = (/** @type {Event} */ it) =>
       this.setState({ separator: unescaped(typed(it)) });
     const show = (/** @type {import("./poll.js").Polled<Hot[]>} */ it) => loaded(it, hottest);
+    const about = "Keys and their memory by folder, as MEMORY USAGE counts it.";
     const span = html`<span class="muted">On ${node?.id ?? "this node"}, in the last 30 to 60 seconds</span>`;
     return html`
-      <${Heading} title="Memory" about="Keys and their memory by folder, as MEMORY USAGE counts it.">
+      <${Heading} title="Memory" about=${scope.prefix === "" ? about : trail(scope)}>
         <input class="separator mono" aria-label="Separator" title="Separator"
           defaultValue=${escaped(scope.separator)} onChange=${separate} />
         <${DatabaseChoice} place=${place} node=${node} />

@@ -97,7 +97,7 @@ export class Users extends Component {
     const users = (/** @type {Polled<{users: Row[], total: number}>} */ it) =>
       loaded(it, userTable);
     const denied = (/** @type {Polled<Row[]>} */ it) => loaded(it, deniedTable);
-    const tools = html`<input type="search" aria-label="Search" placeholder="Part of a name, then Enter"
+    const tools = html`<input type="search" aria-label="Search" placeholder="Name"
       onChange=${(/** @type {Event} */ it) => this.setState({ search: typed(it) })} />`;
     return html`
       <${Heading} title="Users" about=${html`The same on all members. Change them with <code>ACL SETUSER</code> in the console.`} />

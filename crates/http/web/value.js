@@ -77,7 +77,7 @@ export class Value extends Component {
     if (attempt !== this.attempt) return;
     const form = chosen ?? formOf(source.array);
     const { text, note } = FORMS[form](source.array);
-    this.setState({ form, hasGzip, isDecompressed, text, note: `${source.note} ${note}` });
+    this.setState({ form, hasGzip, isDecompressed, text, note: `${source.note} ${note}`.trim() });
   }
 
   download = async () => {
@@ -112,9 +112,9 @@ export class Value extends Component {
           hasGzip &&
           html`<label><input type="checkbox" checked=${isDecompressed} onChange=${() => this.choose(!isDecompressed)} />Decompress gzip</label>`
         }
-        <span class="muted" role="status">${note}</span>
-        <button type="button" onClick=${this.download}>Download</button>
+        <button type="button" class="download" onClick=${this.download}>Download</button>
         ${this.props.children}
+        <span class="muted" role="status">${note}</span>
       </div>
       <${Failure} error=${error} />
       <pre class="value ${form === "Hex" ? "hex" : ""}" tabindex="0" role="region" aria-label="Value">${text}</pre>`;
