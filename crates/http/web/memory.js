@@ -204,7 +204,10 @@ export class Memory extends Component {
         <${DatabaseChoice} place=${place} node=${node} />
       <//>
       <${Survey} key=${JSON.stringify(scope)} ...${scope}>
-        <${Card} title="Hottest keys" tools=${span}><${Poll} load=${loadHottest} every=${2000}>${show}<//><//>
+        <${Card} title="Hottest keys" tools=${span}>
+          <p class="notice">From a sample of commands, this page's among them. A count below 300 may be a single command.</p>
+          <${Poll} load=${loadHottest} every=${2000}>${show}<//>
+        <//>
       <//>`;
   }
 }
