@@ -107,13 +107,13 @@ test("each button does what it says, and nothing is lost", async (t) => {
   await click(page, `Kill ${first}`);
   await has(page, first, "down");
   await tells(page, /n\d votes for n\d in term/);
-  const second = await leader(page);
-  assert.notEqual(second, first);
+  assert.notEqual(await leader(page), first);
   assert.equal(await verdict(page), "0 lost");
   await click(page, `Restart ${first}`);
   await has(page, first, "follower");
 
   // The picture still shows a leader that another tab has paused, so a click must not kill it.
+  const second = await leader(page);
   await page.getByRole("button", { name: "Pause the picture" }).click();
   await page.evaluate((id) => fetch(`/drill/nodes/${id}/pause`, { method: "POST" }), second);
   const behind = async () =>

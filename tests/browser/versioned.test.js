@@ -52,10 +52,12 @@ test("a key is restored from its history, keeps its lease, and goes with it", as
   const lease = "7587869753155676421";
   await node.run(
     ["VKV.LEASE", "GRANT", 3600, "ID", lease],
-    ["VKV.LEASE", "GRANT", 3600, "ID", 255],
+    ...[255, 1, 2].map((id) => ["VKV.LEASE", "GRANT", 3600, "ID", id]),
   );
   await node.ask(`v1/versioned/locks/report?lease=${lease}`, { method: "POST" });
-  await node.run(["VKV.PUT", "report/ff", "", "LEASE", 255]);
+  // The holder is not among the first by name.
+  for (const id of [255, 1, 2])
+    await node.run(["VKV.PUT", `report/${id.toString(16)}`, "", "LEASE", id]);
   const page = await open(t, `${node.url}#/versioned`, { failures: /status of 404/ });
   await click(page, "New key");
   await submit(page, "Create", { key: "report/ff", value: "v1" });
@@ -85,11 +87,11 @@ test("a key is restored from its history, keeps its lease, and goes with it", as
     card(page, "Locks")
       .getByRole("row", { name: RegExp(name) })
       .waitFor();
-  await lock(`^report report/694d875696c66905 ${lease} \\d+ 1$`);
+  await lock(`^report report/694d875696c66905 ${lease} \\d+ 3$`);
   await checkLooks(page, "leases");
   await click(page, `Revoke ${lease}`);
   await confirm(page, "Revoke");
-  await lock("^report report/ff 255 \\d+ 0$");
+  await lock("^report report/ff 255 \\d+ 2$");
 
   await run(put("old/a"), put("old/b"), put("old0"));
   await page.goto(`${node.url}#/versioned/0/old%2fa`);

@@ -78,6 +78,7 @@ export class Leases extends Component {
       "PREFIX",
       "SORTBY",
       "CREATE",
+      "ASC",
       "LIMIT",
       1,
       "KEYSONLY",
@@ -169,6 +170,6 @@ export class Leases extends Component {
       loaded(polled, (it) => html`${this.locks(it)}${this.leases(it, polled.refresh)}`);
     return html`
       <${Heading} title="Leases" about="A lease's keys are deleted when it ends. Locks and elections are such keys." />
-      <${Poll} load=${this.load} every=${3000}>${show}<//>`;
+      <${Poll} load=${this.load} every=${3000} isHeavy>${show}<//>`;
   }
 }

@@ -95,6 +95,7 @@ class Survey extends Component {
         if (attempt !== this.attempt) return;
         this.setState({ finding, isRunning: !finding.isDone });
       }
+      if (attempt === this.attempt) this.setState({ isRunning: false });
     } catch (error) {
       if (attempt === this.attempt)
         this.setState({ isRunning: false, error: /** @type {Error} */ (error) });

@@ -3,6 +3,9 @@
 import { isProblem } from "./api.js";
 import { Component } from "./view.js";
 
+/** After work that grows with the data, a view rests this many times as long as that took. */
+export const REST_FACTOR = 5;
+
 /**
  * @template T
  * @typedef {object} Polled
@@ -18,7 +21,7 @@ import { Component } from "./view.js";
  *
  * @template T
  * @extends {Component<
- *   {load: () => Promise<T>, every?: number, children: (it: Polled<T>) => import("./view.js").View},
+ *   {load: () => Promise<T>, every?: number, isHeavy?: boolean, children: (it: Polled<T>) => import("./view.js").View},
  *   Omit<Polled<T>, "refresh">
  * >}
  */
@@ -50,7 +53,7 @@ export class Poll extends Component {
   }
 
   refresh = async () => {
-    const attempt = this.cancel();
+    const [attempt, began] = [this.cancel(), performance.now()];
     const outcome = await this.props.load().then(
       (value) => ({ value, at: Date.now(), error: null }),
       (/** @type {Error} */ error) => ({ error }),
@@ -59,10 +62,12 @@ export class Poll extends Component {
     this.setState((state) => ({ ...state, ...outcome }));
     // To ask again would only fill the audit log, or make the browser ask for the password.
     if (!this.props.every || isProblem(outcome.error, "forbidden", "unauthorized")) return;
+    const rest = this.props.isHeavy ? REST_FACTOR * (performance.now() - began) : 0;
     // A hidden tab gets no frames, so it asks for nothing.
-    this.timer = window.setTimeout(() => {
+    const again = () => {
       this.frame = requestAnimationFrame(this.refresh);
-    }, this.props.every);
+    };
+    this.timer = window.setTimeout(again, Math.max(this.props.every, rest));
   };
 
   render() {

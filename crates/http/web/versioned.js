@@ -5,18 +5,28 @@ import { Icon } from "./icons.js";
 import { Browser } from "./keys/browser.js";
 import { Heading } from "./parts.js";
 import { go } from "./place.js";
+import { REST_FACTOR } from "./poll.js";
 import { Changes } from "./versioned/changes.js";
 import { askDeletePrefix, askNewKey } from "./versioned/edit.js";
 import { Key } from "./versioned/key.js";
 import { list } from "./versioned/read.js";
 import { Component, html } from "./view.js";
 
+/** Each page of a list makes the node count the rest of its range. Changes wait until then. */
+let restsUntil = 0;
+
 /** @type {import("./keys/tree.js").Source} */
 const SOURCE = {
   separator: "/",
   hasPatterns: false,
   empty: "There are no versioned keys.",
-  list,
+  list(wanted) {
+    const began = performance.now();
+    return list(wanted).finally(() => {
+      const now = performance.now();
+      restsUntil = Math.max(restsUntil, now) + REST_FACTOR * (now - began);
+    });
+  },
   askDelete: askDeletePrefix,
 };
 
@@ -25,6 +35,17 @@ export class Versioned extends Component {
   state = { reloads: 0, creations: 0 };
 
   reload = () => this.setState(({ reloads }) => ({ reloads: reloads + 1 }));
+
+  timer = 0;
+
+  reloadAfterRest = () => {
+    clearTimeout(this.timer);
+    this.timer = window.setTimeout(this.reload, restsUntil - performance.now());
+  };
+
+  componentWillUnmount() {
+    clearTimeout(this.timer);
+  }
 
   render() {
     const { place } = this.props;
@@ -37,7 +58,7 @@ export class Versioned extends Component {
     const beside = (/** @type {string} */ search) => html`
       <div class="beside">
         ${place.key !== null && html`<${Key} key="${creations}/${percentEncoded(place.key)}" name=${place.key} onChange=${this.reload} />`}
-        <${Changes} key="changes ${search}" prefix=${unescaped(search)} onKeysChange=${this.reload} />
+        <${Changes} key="changes ${search}" prefix=${unescaped(search)} onKeysChange=${this.reloadAfterRest} />
       </div>`;
     return html`
       <${Heading} title="Versioned keys" about="The keys of etcd's clients. If your user may read only some, search for their prefix.">

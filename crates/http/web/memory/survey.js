@@ -20,6 +20,8 @@ const PAGE = 1000;
 /** A folder with a tenth of the keys is then estimated to within about 10 %. */
 const SAMPLE = 5000;
 const DRAWN_MAX = 500;
+/** With fewer keys of the folder, a sample says less than its first keys do. */
+const HITS_MIN = 100;
 
 /**
  * @param {Tally} tally
@@ -61,17 +63,17 @@ export async function* everyKey({ db, prefix, separator }) {
 }
 
 /**
- * All keys if they are no more than a sample would have, and otherwise a sample.
+ * All keys if they are no more than a sample would have, and otherwise a sample. If that meets too few
+ * keys of the folder, its first keys stay the last finding.
  *
  * @param {Scope} scope
  * @returns {AsyncGenerator<Finding>}
  */
 export async function* someKeys(scope) {
-  let pages = 0;
   for await (const finding of everyKey(scope)) {
     yield finding;
     if (finding.isDone) return;
-    if (++pages * PAGE >= SAMPLE) break;
+    if (finding.tally.keys >= SAMPLE) break;
   }
   const { db, prefix, separator } = scope;
   const [tally, start] = [new Tally(prefix, separator), percentEncoded(prefix)];
@@ -86,6 +88,6 @@ export async function* someKeys(scope) {
       keys.filter((it) => it !== null && percentEncoded(it).startsWith(start)),
     );
     drawn += wanted;
-    yield { tally, weight: total / drawn, isDone: drawn === SAMPLE };
+    if (tally.keys >= HITS_MIN) yield { tally, weight: total / drawn, isDone: drawn === SAMPLE };
   }
 }

@@ -17,6 +17,9 @@ import { folderOf } from "../keys/folder.js";
  * @property {string | null} lease
  */
 
+/** A page of a key's history ends early once its values have this size. */
+const HISTORY_BYTES_MAX = 2 << 20;
+
 /** Sorts after nearly every key of a folder. The few others cost a further request. */
 const FOLDER_END = Array(8).fill(0xff);
 
@@ -75,13 +78,15 @@ export const range = async (...args) => rangeOf((await query([["VKV.RANGE", ...a
  */
 export async function earlier(newer, wanted) {
   const versions = [];
+  let bytes = 0;
   for (let last = newer; last.version > 1; ) {
-    if (versions.length === wanted) return { versions, end: null };
+    if (versions.length === wanted || bytes >= HISTORY_BYTES_MAX) return { versions, end: null };
     const command = ["VKV.RANGE", last.key, "REV", String(BigInt(last.revision) - 1n)];
     const [reply] = await query([command], {}, /has been compacted/);
     const found = reply.error ? null : rangeOf(reply).first;
     if (!found) return { versions, end: "compacted" };
     versions.push(found);
+    bytes += toArray(found.value).length;
     last = found;
   }
   return { versions, end: "created" };
