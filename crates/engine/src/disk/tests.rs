@@ -40,8 +40,16 @@ impl Dirs {
     }
 }
 
-fn fresh(dir: &Path, options: DiskOptions) -> Box<dyn Engine> {
+/// An empty engine that is not sealed yet, as during a restore. It stores its tables in another way.
+fn filling(dir: &Path, options: DiskOptions) -> Box<dyn Engine> {
     DiskFactory::new(options).fresh(dir).unwrap()
+}
+
+/// An empty engine, as a running node has it.
+fn fresh(dir: &Path, options: DiskOptions) -> Box<dyn Engine> {
+    let mut engine = filling(dir, options);
+    engine.seal(b"").unwrap();
+    engine
 }
 
 #[test]
@@ -53,7 +61,7 @@ fn the_contract_holds_with_the_work_done_at_once() {
 #[test]
 fn the_contract_holds_with_the_work_done_by_threads() {
     let mut dirs = Dirs(Vec::new());
-    suite::check(&mut || Box::new(Attended::threaded(fresh(dirs.next(), SMALL))));
+    suite::check(&mut || Box::new(Attended::threaded(filling(dirs.next(), SMALL))));
 }
 
 #[test]
