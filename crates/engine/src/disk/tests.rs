@@ -40,7 +40,7 @@ impl Dirs {
     }
 }
 
-/// An empty engine that is not sealed yet, as during a restore. It stores its tables in another way.
+/// An empty engine that is not sealed yet, as during a restore. Its tables have another form.
 fn filling(dir: &Path, options: DiskOptions) -> Box<dyn Engine> {
     DiskFactory::new(options).fresh(dir).unwrap()
 }
