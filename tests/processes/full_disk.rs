@@ -426,13 +426,18 @@ fn takes_the_smaller_state(flags: &[&str]) {
     cluster.wait_until_equal();
     let have = cluster.status(small).unwrap().number("/log/last");
     cluster.pause(small);
-    until("the log no longer reaches back to the member", LONG, || {
+    // Each of these two steps moves hundreds of megabytes.
+    let patience = 4 * LONG;
+    until("the log no longer reaches back to the member", patience, || {
         fill(&cluster, "more", 120);
         let first = cluster.status(0)?.number("/log/first");
         if first > have + 50 { Ok(()) } else { Err(format!("it begins at {first}")) }
     });
     cluster.resume(small);
-    cluster.wait_for_log(small, "does not fit on the disk together with this node's own state");
+    until("the member says that the snapshot does not fit", patience, || {
+        let said = "does not fit on the disk together with this node's own state";
+        if cluster.log_text(small).contains(said) { Ok(()) } else { Err("it did not".to_owned()) }
+    });
 
     cluster.pause(small);
     cluster.tell(0, &["FLUSHALL"]);
