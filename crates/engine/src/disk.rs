@@ -18,7 +18,7 @@
 //! The Raft log is the write-ahead log. When `recent` has grown, it is frozen (O(1)) and written as
 //! sorted tables in one atomic step that carries its applied index. Only then does
 //! [`Engine::durable_applied`] move, and the log may be cut up to there. A crash loses what was in
-//! memory, but the log still has it. A crash removes a state that is not sealed yet as a whole.
+//! memory, but the log still has it. If the state is not sealed yet, a crash removes all of it.
 //!
 //! A full disk loses nothing either. What could not be flushed stays in memory. The tree is closed
 //! and opened again, which removes half-written files, unless a view keeps it open. The flush is

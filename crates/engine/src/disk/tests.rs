@@ -61,7 +61,13 @@ fn the_contract_holds_with_the_work_done_at_once() {
 #[test]
 fn the_contract_holds_with_the_work_done_by_threads() {
     let mut dirs = Dirs(Vec::new());
-    suite::check(&mut || Box::new(Attended::threaded(filling(dirs.next(), SMALL))));
+    suite::check(&mut || Box::new(Attended::threaded(fresh(dirs.next(), SMALL))));
+}
+
+#[test]
+fn the_contract_holds_while_a_state_is_filled() {
+    let mut dirs = Dirs(Vec::new());
+    suite::check(&mut || Box::new(Attended::inline(filling(dirs.next(), SMALL))));
 }
 
 #[test]

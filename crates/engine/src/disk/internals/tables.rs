@@ -76,7 +76,7 @@ impl fmt::Debug for Tables {
 
 /// Opens `table` with its filter and its index in memory. For ingested tables, as all flushes are,
 /// the tree leaves them to its cache, and each lookup would ask that cache once for every run.
-/// It can't hold a table's parts, though.
+/// A table in parts is returned as it is: the tree never keeps parts in memory.
 fn pinned(table: &Table, tree: &AnyTree) -> Table {
     if table.pinned_filter_block.is_some() || table.regions.filter_tli.is_some() {
         return table.clone();
