@@ -29,7 +29,7 @@ fn an_unknown_flag_or_command_shows_the_usage() {
 #[test]
 fn a_value_that_can_not_be_is_named_with_its_flag() {
     let err = refused(&["--tick-ms", "0"]);
-    assert!(err.contains("--tick-ms is \"0\": it must be a number from 5 to 1000"), "{err}");
+    assert!(err.contains("--tick-ms is \"0\": it must be from 5ms to 1s"), "{err}");
     let err = refused(&["--bootstrap", "--join", "127.0.0.1:1"]);
     assert!(err.contains("leave one of them out"), "{err}");
     let mut command = quorate();

@@ -4,6 +4,7 @@
 //! are the only interfaces between the front-ends (resp, http, etcd) and a member (node).
 
 pub mod acl;
+pub mod address;
 pub mod admin;
 pub mod alarm;
 pub mod api;
@@ -14,6 +15,7 @@ pub mod call;
 pub mod channels;
 pub mod command;
 pub mod double;
+pub mod duration;
 pub mod error;
 pub mod event;
 pub mod eviction;

@@ -8,7 +8,6 @@ pub(crate) mod layers;
 pub(crate) mod listeners;
 pub(crate) mod path;
 pub(crate) mod secret;
-pub(crate) mod size;
 pub(crate) mod tls;
 pub(crate) mod tool;
 
@@ -19,7 +18,8 @@ use quorate::address::{self, Address};
 use quorate::guard::{Guards, check_name};
 use quorate::tls::{MemberFiles, Tls};
 use quorate::{AuditLog, JoinMode, Pace, Secret, ServerConfig};
-use quorate_api::{Consistency, EvictionPolicy};
+use quorate_api::duration::{self, MILLISECOND, SECOND};
+use quorate_api::{Consistency, EvictionPolicy, size};
 use quorate_backup::Plan;
 use tracing_subscriber::EnvFilter;
 
@@ -50,7 +50,6 @@ pub(crate) struct Settings {
 }
 
 const MB: u64 = 1 << 20;
-const UNITS: [(char, u64); 4] = [('s', 1), ('m', 60), ('h', 60 * 60), ('d', 24 * 60 * 60)];
 const HISTORY_BYTES: std::ops::RangeInclusive<u64> = 64 * 1024..=u64::MAX;
 /// Even an empty node needs this much.
 const MAX_MEMORY_BYTES: std::ops::RangeInclusive<u64> = MB..=u64::MAX;
@@ -61,8 +60,10 @@ const SEGMENT_BYTES: std::ops::RangeInclusive<u64> = 64 * MB..=1024 * MB;
 const _: () = assert!(quorate_api::limits::ENTRY_BYTES_MAX as u64 + 8 * MB <= 64 * MB);
 /// With a shorter tick, a busy machine could cause elections. With a longer one, a crash would mean
 /// a long outage.
-const TICK_MS: std::ops::RangeInclusive<u64> = 5..=1000;
-const BUSY_MS: std::ops::RangeInclusive<u64> = 0..=i64::MAX.unsigned_abs();
+const TICK: std::ops::RangeInclusive<Duration> = Duration::from_millis(5)..=SECOND;
+const BUSY: std::ops::RangeInclusive<Duration> =
+    Duration::ZERO..=Duration::from_millis(i64::MAX.unsigned_abs());
+const PERIOD: std::ops::RangeInclusive<Duration> = SECOND..=Duration::from_hours(24 * 1_000_000);
 const CONNECTIONS: std::ops::RangeInclusive<u64> = 1..=1_000_000;
 const IO_THREADS: std::ops::RangeInclusive<u64> = 0..=64;
 /// Every initial member is a voter.
@@ -112,11 +113,11 @@ impl Settings {
         server.node.eviction_policy = policy.unwrap_or_default();
         set(layers, "snapshot-log-size", SNAPSHOT_LOG_BYTES, &mut server.node.snapshot_log_bytes)?;
         set(layers, "segment-size", SEGMENT_BYTES, &mut server.node.segment_bytes)?;
-        if let Some(tick) = layers.parse("tick-ms", |text| number(text, TICK_MS))? {
-            server.node.pace = Pace { tick: Duration::from_millis(tick), ..Pace::default() };
+        if let Some(tick) = layers.parse("tick-ms", |text| milliseconds(text, TICK))? {
+            server.node.pace = Pace { tick, ..Pace::default() };
         }
-        if let Some(ms) = layers.parse("busy-reply-threshold", |text| number(text, BUSY_MS))? {
-            server.node.busy_reply_threshold = Duration::from_millis(ms);
+        if let Some(time) = layers.parse("busy-reply-threshold", |text| milliseconds(text, BUSY))? {
+            server.node.busy_reply_threshold = time;
         }
         let logging = Logging {
             filter: layers.parse("log-level", filter)?.unwrap_or_default(),
@@ -169,7 +170,7 @@ fn for_clients(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure
     server.node.metrics_addr =
         layers.parse("metrics-listen", Address::parse)?.map(|address| address.to_string());
     server.node.watch_progress_interval =
-        layers.require("watch-progress-interval", duration, "say how often")?;
+        layers.require("watch-progress-interval", period, "say how often")?;
     server.node.cluster_mode = layers.is_on("cluster-mode")?;
     if let Some(name) = layers.parse("master-name", id)? {
         server.node.master_name = name;
@@ -307,20 +308,20 @@ fn advice_on_levels() -> String {
     )
 }
 
-/// A number with a unit of time.
+/// A time of whole seconds. It needs a unit: `--backup-every 60` could mean minutes as well.
 ///
 /// # Errors
 /// What it must be.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    let seconds = UNITS.iter().find_map(|(unit, seconds)| {
-        Some(number(text.strip_suffix(*unit)?, 1..=1_000_000).ok()? * seconds)
-    });
-    let advice = "it must be a number and s, m, h or d, as in 30m or 7d";
-    seconds.map(Duration::from_secs).ok_or_else(|| advice.to_owned())
+pub(crate) fn period(text: &str) -> Result<Duration, String> {
+    duration::parse_seconds(text, None, PERIOD)
+}
+
+fn milliseconds(text: &str, range: std::ops::RangeInclusive<Duration>) -> Result<Duration, String> {
+    duration::parse(text, Some(MILLISECOND), range)
 }
 
 fn history(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure> {
-    server.node.history_time = layers.require("history-time", duration, "say how long")?;
+    server.node.history_time = layers.require("history-time", period, "say how long")?;
     let mut bytes = 0;
     set(layers, "history-size", HISTORY_BYTES, &mut bytes)?;
     server.node.history_bytes = (bytes > 0).then_some(bytes);
@@ -477,7 +478,9 @@ mod tests {
             ("snapshot-log-size", "1", "at least 1kb"),
             ("segment-size", "1mb", "from 64mb to 1gb"),
             ("segment-size", "2gb", "from 64mb to 1gb"),
-            ("tick-ms", "1", "from 5 to 1000"),
+            ("tick-ms", "1", "from 5ms to 1s"),
+            ("history-time", "60", "as in 30m"),
+            ("busy-reply-threshold", "soon", "as in 30m"),
             ("max-connections", "0", "from 1 to 1000000"),
             ("io-threads", "65", "from 0 to 64"),
             ("log-level", "=loud=", "error, warn"),
@@ -556,8 +559,8 @@ mod tests {
             ("tick-ms", "50"),
             ("max-connections", "12"),
             ("io-threads", "3"),
-            ("busy-reply-threshold", "70"),
-            ("history-time", "10m"),
+            ("busy-reply-threshold", "0.07s"),
+            ("history-time", "10m0s"),
             ("history-size", "3mb"),
         ];
         let server = check(&flags, &[]).unwrap().server;

@@ -1,6 +1,6 @@
 //! Members as given in requests.
 
-use quorate_api::{AdminRequest, Place};
+use quorate_api::{AdminRequest, Place, address};
 
 use crate::error::Problem;
 
@@ -22,17 +22,17 @@ pub(crate) fn join_as(
     place: Place,
 ) -> Result<AdminRequest, Problem> {
     check_addr(&addr)?;
-    Ok(AdminRequest::Join { id, addr, place })
+    Ok(AdminRequest::Join { id, addr: addr.trim().to_owned(), place })
 }
 
 /// Checks that `addr` is `host:port`.
 fn check_addr(addr: &str) -> Result<(), Problem> {
-    let port = addr.rsplit_once(':').filter(|(host, _)| !host.is_empty());
-    if port.is_some_and(|(_, port)| port.parse::<u16>().is_ok_and(|port| port > 0)) {
-        return Ok(());
-    }
-    let detail = format!(
-        "\"{addr}\" is not an address. Send host:port, the node's address for other members."
-    );
-    Err(Problem::bad(detail))
+    let why = match address::split(addr) {
+        Ok((_, Some(1..))) => return Ok(()),
+        Ok(_) => "it needs a port".to_owned(),
+        Err(why) => why,
+    };
+    Err(Problem::bad(format!(
+        "\"{addr}\" is not an address: {why}. Send host:port, the node's address for other members."
+    )))
 }

@@ -5,7 +5,9 @@ mod prompt;
 pub(crate) mod shell;
 
 use std::io::{self, IsTerminal as _, Read as _, Write};
+use std::time::Duration;
 
+use quorate_api::duration::{self, MILLISECOND, SECOND};
 use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_client::redis::unexpected;
 use quorate_client::shown;
@@ -51,14 +53,14 @@ pub(crate) fn get(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
 pub(crate) fn set(flags: Layer) -> Result<(), Failure> {
     let given = flags.get("value").map(Vec::from);
     let layers = tool::layers(SET, flags, Protocol::Resp)?;
-    let ttl = layers.parse("ttl", |text| match text.parse::<u32>() {
-        Ok(seconds @ 1..) => Ok(seconds.to_string()),
-        _ => Err("it must be a number of seconds, from 1".to_owned()),
+    let ttl = layers.parse("ttl", |text| {
+        let range = MILLISECOND..=Duration::from_secs(u32::MAX.into());
+        duration::parse(text, Some(SECOND), range).map(|time| time.as_millis().to_string())
     })?;
     let mut nodes = tool::redis(&layers)?;
     let value = given.map_or_else(standard_input, Ok)?;
     let mut words = vec![b"SET", key(&layers), &value];
-    words.extend(ttl.iter().flat_map(|seconds| [b"EX", seconds.as_bytes()]));
+    words.extend(ttl.iter().flat_map(|ms| [b"PX", ms.as_bytes()]));
     match nodes.write(&words)? {
         Value::Simple(_) => Ok(()),
         other => Err(unexpected(&other).into()),

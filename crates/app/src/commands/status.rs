@@ -7,6 +7,7 @@ pub(crate) mod reports;
 use std::io::Write;
 use std::time::Duration;
 
+use quorate_api::duration::{self, SECOND};
 use quorate_client::Login;
 use quorate_client::report::{self, Member, Report};
 use quorate_env::Env;
@@ -21,7 +22,7 @@ use crate::flags::STATUS;
 use crate::output::table;
 use crate::output::{self, Output};
 use crate::settings::layers::{Layer, Layers};
-use crate::settings::{self, tls, tool};
+use crate::settings::{tls, tool};
 
 /// The request of the user.
 pub(crate) struct Question {
@@ -57,8 +58,10 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
 
 fn check(layers: &Layers) -> Result<Question, Failure> {
     let output = output::chosen(layers)?;
-    let interval = layers.parse("interval", |text| settings::number(text, 1..=3600))?;
-    let interval = interval.map(Duration::from_secs).filter(|_| layers.is_on("watch") == Ok(true));
+    let interval = layers.parse("interval", |text| {
+        duration::parse(text, Some(SECOND), SECOND..=Duration::from_hours(1))
+    })?;
+    let interval = interval.filter(|_| layers.is_on("watch") == Ok(true));
     Ok(Question { addrs: tool::addrs(layers)?, login: tool::login(layers)?, output, interval })
 }
 

@@ -13,7 +13,7 @@ use crate::commands::status::Question;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::output::table;
-use crate::settings::size;
+use quorate_api::size;
 
 /// Moves the cursor to the corner and clears the rest of the screen. Earlier text is overwritten,
 /// not cleared first, so that nothing flickers.

@@ -43,8 +43,12 @@ pub(super) const SET: CommandTable = CommandTable {
                 KEY,
                 Flag::word("value", "VALUE", "The value. Default: all of standard input.")
                     .optional(),
-                Flag::value("ttl", "SECONDS", "The key expires after so long.")
-                    .on_command_line_only(),
+                Flag::value(
+                    "ttl",
+                    "TIME",
+                    "The key expires after so many seconds, or as in 1h30m.",
+                )
+                .on_command_line_only(),
             ],
         },
         CLUSTER,

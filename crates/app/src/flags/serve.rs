@@ -11,7 +11,7 @@ pub(super) const TABLE: CommandTable = CommandTable {
         line of a TOML file (data-dir = \"...\"). Flags win over the environment, and the \
         environment wins over the file. `quorate serve --print-config` shows what is in force.\n\n\
         Sizes are numbers of bytes, with or without a unit: 1kb (or 1kib, 1ki) is 1024, 1k is \
-        1000; likewise mb, gb, tb.\n\n\
+        1000; likewise mb, gb, tb. Times have the units ms, s, m, h, d or w: 30m, 1.5h, 1h30m.\n\n\
         SIGTERM or SIGINT: the node hands leadership over, finishes what is under way and exits \
         with 0. A second signal ends it at once. SIGHUP: it reads its settings again and applies \
         the log level. Exit codes: 0 after a shutdown, 2 for wrong settings, 3 if the node was \
@@ -303,8 +303,8 @@ const DATA: Family = Family {
         Flag::value(
             "history-time",
             "TIME",
-            "The history of versioned keys is compacted when it is older than this: a number and \
-             s, m, h or d. Older revisions can't be read or watched. Give all members the same.",
+            "The history of versioned keys is compacted when it is older than this. \
+             Older revisions can't be read or watched. Give all members the same.",
         )
         .default("1h"),
         Flag::value(
@@ -345,8 +345,7 @@ const BACKUPS: Family = Family {
         Flag::value(
             "backup-every",
             "TIME",
-            "The interval: a number and s, m, h or d. Intervals begin at its multiples in UTC, so \
-             1d means at midnight.",
+            "The interval. Intervals begin at its multiples in UTC, so 1d means at midnight.",
         )
         .default("1h"),
         Flag::value(
@@ -392,7 +391,7 @@ const BEHAVIOUR: Family = Family {
             "watch-progress-interval",
             "TIME",
             "How often a quiet watcher of versioned keys is told the revision, if it has asked for \
-             that: a number and s, m, h or d. At most a quarter of --history-time counts.",
+             that. At most a quarter of --history-time counts.",
         )
         .default("5s"),
         Flag::value(
@@ -412,8 +411,8 @@ const BEHAVIOUR: Family = Family {
         Flag::value(
             "busy-reply-threshold",
             "MS",
-            "When a script or a function has run for so many milliseconds on this node as the \
-             leader, writes get BUSY instead of waiting for it. 0: they always wait.",
+            "When a script or a function has run for so long on this node as the leader, writes get \
+             BUSY instead of waiting for it. A number alone is milliseconds. 0: they always wait.",
         )
         .default("5000"),
         Flag::value(

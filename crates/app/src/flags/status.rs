@@ -33,7 +33,12 @@ pub(super) const TABLE: CommandTable = CommandTable {
                  json, one line for each look.",
             )
             .on_command_line_only(),
-            Flag::value("interval", "SECONDS", "Between two looks, from 1 to 3600.").default("1"),
+            Flag::value(
+                "interval",
+                "TIME",
+                "Between two looks, from 1s to 1h. A number alone is seconds.",
+            )
+            .default("1"),
         ],
     }],
 };

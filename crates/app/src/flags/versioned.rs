@@ -65,12 +65,16 @@ pub(super) const LOCK: CommandTable = CommandTable {
             flags: &[
                 Flag::word("name", "NAME", "The lock. `etcdctl lock` with this name is the same."),
                 Flag::rest("command", "COMMAND", "The command and its arguments, after --."),
-                Flag::value("ttl", "SECONDS", "The lock is free so long after this process dies.")
-                    .default("15")
-                    .on_command_line_only(),
+                Flag::value(
+                    "ttl",
+                    "TIME",
+                    "The lock is free so long after this process dies. A number alone is seconds.",
+                )
+                .default("15")
+                .on_command_line_only(),
                 Flag::value(
                     "wait",
-                    "SECONDS",
+                    "TIME",
                     "Gives up if the lock is still taken after so long. Default: never.",
                 )
                 .on_command_line_only(),

@@ -4,12 +4,13 @@ use std::path::Path;
 
 use quorate::address::Address;
 use quorate::guard::check_name;
+use quorate_api::size;
 use quorate_offline::inspect;
 
 use crate::flags::SERVE;
 use crate::serve::memory;
 use crate::settings::layers::{Layer, Layers, Source};
-use crate::settings::{path, size};
+use crate::settings::path;
 
 /// If one of these is given, there may be other nodes, or the data directory was chosen on purpose.
 /// Bootstrapping a cluster could then be a mistake, so the user must ask for it.

@@ -4,6 +4,7 @@ use axum::extract::Request;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use quorate_api::Consistency;
+use quorate_api::duration::{self, LONGEST, SECOND};
 use quorate_api::versioned::{
     LeaseGrant, LeaseKeepAlive, LeaseList, LeaseResponse, LeaseRevoke, LeaseTimeToLive, Refusal,
     Request as _,
@@ -22,8 +23,29 @@ use crate::{answer, json};
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Grant {
-    ttl: Number,
+    ttl: Ttl,
     id: Option<Number>,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "a ttl in seconds, or with a unit in quotes")]
+enum Ttl {
+    Seconds(Number),
+    WithUnit(String),
+}
+
+impl Ttl {
+    fn seconds(self) -> Result<i64, Problem> {
+        match self {
+            Self::Seconds(Number(seconds @ 1..)) => Ok(seconds),
+            Self::Seconds(_) => {
+                Err(Problem::bad("The ttl of a lease is a number of seconds above zero."))
+            }
+            Self::WithUnit(text) => duration::parse_seconds(&text, None, SECOND..=LONGEST)
+                .map(|time| time.as_secs().cast_signed())
+                .map_err(|advice| Problem::bad(format!("The ttl is {text:?}: {advice}."))),
+        }
+    }
 }
 
 #[derive(Serialize)]
@@ -54,10 +76,7 @@ pub(super) async fn grant(Through(client): Through, request: Request) -> Result<
     query::none(&head.uri)?;
     let expected = r#"{"ttl":30}, in seconds"#;
     let Grant { ttl, id } = json::read(&client, body, json::ADMIN_BYTES_MAX, expected).await?;
-    if ttl.0 <= 0 {
-        return Err(Problem::bad("The ttl of a lease is a number of seconds above zero."));
-    }
-    let grant = LeaseGrant { ttl: ttl.0, id: id.unwrap_or_default().0 };
+    let grant = LeaseGrant { ttl: ttl.seconds()?, id: id.unwrap_or_default().0 };
     let mut response = renewed(&write(&client, &head, &grant).await?);
     *response.status_mut() = StatusCode::CREATED;
     Ok(response)

@@ -84,8 +84,7 @@ pub(super) async fn acquire(
     let lease = lease(&given)?;
     let wait = match given.bytes("wait").map(String::from_utf8_lossy).as_deref() {
         None => None,
-        Some("0" | "0s" | "0ms") => Some(Duration::ZERO),
-        Some(text) => Some(Duration::from_millis(duration::milliseconds("wait", text)?)),
+        Some(text) => Some(duration::from(Duration::ZERO, "wait", text)?),
     };
     // Otherwise a missing right would show only when the lock is taken.
     client.may_execute(&Changes { range: lock::contenders(&name), ..Changes::default() })?;

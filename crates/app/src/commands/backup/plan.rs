@@ -6,7 +6,7 @@ use super::place::{self, Place};
 use crate::failure::Failure;
 use crate::flags::SERVE;
 use crate::settings::layers::{Layer, Layers};
-use crate::settings::{self, duration};
+use crate::settings::{self, period};
 
 const KEPT: std::ops::RangeInclusive<u64> = 1..=100_000;
 
@@ -29,10 +29,10 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Plan>, Failure> {
             None => Ok(None),
         };
     };
-    let every = layers.require("backup-every", duration, "say how often")?;
+    let every = layers.require("backup-every", period, "say how often")?;
     let count = layers.require("backup-keep", |it| settings::number(it, KEPT), "say how many")?;
     let count = usize::try_from(count).unwrap_or(usize::MAX);
-    let retention = Retention { count, age: layers.parse("backup-max-age", duration)? };
+    let retention = Retention { count, age: layers.parse("backup-max-age", period)? };
     Ok(Some(Plan { destination: place.destination(layers)?.into(), every, retention }))
 }
 
@@ -63,7 +63,7 @@ mod tests {
         for (flags, advice) in [
             (&[("backup-every", "2h")][..], "needs --backup-to"),
             (&[dir, ("backup-every", "60")], "as in 30m"),
-            (&[dir, ("backup-every", "0s")], "as in 30m"),
+            (&[dir, ("backup-every", "0s")], "from 1s"),
             (&[dir, ("backup-keep", "0")], "from 1 to"),
             (&[("backup-to", "gs://abc")], "s3://BUCKET"),
             (&[("backup-to", "s3:/abc")], "s3://BUCKET"),

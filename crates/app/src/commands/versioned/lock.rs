@@ -9,6 +9,7 @@ use std::io::ErrorKind;
 use std::process::Command;
 use std::time::Duration;
 
+use quorate_api::duration::{self, SECOND};
 use quorate_api::limits::{LEASE_SECONDS_MAX, LEASE_SECONDS_MIN};
 use quorate_api::versioned::first;
 use quorate_client::http::Cluster;
@@ -26,7 +27,7 @@ use crate::failure::Failure;
 use crate::flags::LOCK;
 use crate::flags::table::REST_SEPARATOR;
 use crate::settings::layers::Layer;
-use crate::settings::{self, tool};
+use crate::settings::tool;
 
 /// The variables that the command gets.
 pub(crate) const VARIABLES: [&str; 2] = ["QUORATE_LOCK_TOKEN", "QUORATE_LOCK_KEY"];
@@ -70,11 +71,12 @@ fn failed(text: String) -> Failure {
 /// The exit code is not 0.
 pub(crate) fn run(flags: Layer) -> Result<(), Failure> {
     let layers = tool::layers(LOCK, flags, Protocol::Http)?;
-    let seconds = |name, least: i64| {
-        let range = least.unsigned_abs()..=LEASE_SECONDS_MAX.unsigned_abs() / 10;
-        layers.parse(name, |text| settings::number(text, range).map(Duration::from_secs))
-    };
-    let (ttl, wait) = (seconds("ttl", LEASE_SECONDS_MIN)?.unwrap_or_default(), seconds("wait", 0)?);
+    let [least, most] = [LEASE_SECONDS_MIN, LEASE_SECONDS_MAX / 10]
+        .map(|seconds| Duration::from_secs(seconds.unsigned_abs()));
+    let ttl = layers.parse("ttl", |it| duration::parse_seconds(it, Some(SECOND), least..=most))?;
+    let ttl = ttl.unwrap_or_default();
+    let wait =
+        layers.parse("wait", |it| duration::parse(it, Some(SECOND), Duration::ZERO..=most))?;
     let given = |name| layers.get(name).map_or("", |given| given.text);
     if given("name").is_empty() {
         return Err(Failure::usage("NAME is empty: give the lock a name"));

@@ -1,0 +1,81 @@
+//! Addresses as people write them. Every flag, setting and route reads them here.
+
+use std::net::Ipv6Addr;
+
+/// Parses `host`, `host:port`, `[v6]` or `[v6]:port`.
+///
+/// # Errors
+/// It is none of them; the text tells what is wrong.
+pub fn split(text: &str) -> Result<(String, Option<u16>), String> {
+    let text = text.trim();
+    if let Some(why) = misread(text) {
+        return Err(why);
+    }
+    let (host, port) = match text.strip_prefix('[') {
+        Some(rest) => {
+            let (host, rest) = rest.split_once(']').ok_or("a bracket is missing")?;
+            let port = rest.strip_prefix(':');
+            if port.is_none() && !rest.is_empty() {
+                return Err("something other than a port follows the bracket".to_owned());
+            }
+            (host, port)
+        }
+        None => match text.rsplit_once(':') {
+            Some((host, _)) if host.contains(':') => {
+                let is_ipv6 = |text: &str| text.parse::<Ipv6Addr>().is_ok();
+                return Err(if is_ipv6(text) || is_ipv6(host) {
+                    "an IPv6 address is written in brackets: [::1]:7400".to_owned()
+                } else {
+                    "it has several colons: it must be HOST:PORT".to_owned()
+                });
+            }
+            Some((host, port)) => (host, Some(port)),
+            None => (text, None),
+        },
+    };
+    if host.is_empty() {
+        return Err(
+            "the host is missing: 127.0.0.1 is this machine alone, 0.0.0.0 is every address"
+                .to_owned(),
+        );
+    }
+    // A comma or a space would break the lines and lists that contain addresses.
+    if !host.chars().all(|c| c.is_ascii_alphanumeric() || "-._:%".contains(c)) {
+        return Err("the host is no name and no address".to_owned());
+    }
+    let port = port.map(|port| {
+        let number = port.parse::<u16>().ok().filter(|_| port.bytes().all(|b| b.is_ascii_digit()));
+        number.ok_or("the port must be a number from 0 to 65535")
+    });
+    Ok((host.to_owned(), port.transpose()?))
+}
+
+/// What is wrong with a text that is not an address, but that somebody may take for one: a URL, a
+/// list, a port.
+fn misread(text: &str) -> Option<String> {
+    if let Some((scheme, rest)) = text.split_once("://") {
+        let place = rest.split(['/', '?', '#']).next().unwrap_or_default();
+        let place = place.rsplit('@').next().unwrap_or_default();
+        return Some(format!(
+            "it must be HOST:PORT and not a URL: leave out {scheme}://, as in {place}"
+        ));
+    }
+    if text.contains([',', ';']) || text.contains(char::is_whitespace) {
+        return Some(
+            "it must be one HOST:PORT; where several can be given, separate them with commas: \
+             a:7400,b:7400"
+                .to_owned(),
+        );
+    }
+    if let Some((place, _)) = text.split_once('/') {
+        return Some(format!("it must be HOST:PORT: leave out what follows {place}"))
+            .filter(|_| !place.is_empty());
+    }
+    let is_port = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    is_port.then(|| {
+        format!(
+            "the host is missing: it must be HOST:PORT, as in 127.0.0.1:{text} (this machine \
+             alone) or 0.0.0.0:{text} (every address of this machine)"
+        )
+    })
+}
