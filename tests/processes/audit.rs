@@ -1,13 +1,15 @@
 //! The audit log of a real node, with clients of both protocols.
 
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpStream;
 use std::path::Path;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::client::{command, connect};
-use crate::cluster::{Cluster, JoinMode};
-use crate::http;
+use crate::cluster::{Cluster, JoinMode, ON_DISK};
 use crate::patience::{LONG, until};
+use crate::{http, http_commands};
 
 /// The lines of an audit log, each without the fields that differ from run to run.
 pub(crate) fn lines(file: &Path) -> Vec<String> {
@@ -98,4 +100,83 @@ fn each_event_has_its_line_and_no_log_has_a_secret_or_a_value() {
         let found = lines(&file).join("\n");
         if found.contains("members ok member-added n2 entry") { Ok(()) } else { Err(found) }
     });
+}
+
+/// The events that a node has kept, up to the one with `last` in it.
+fn events_until(addr: &str, last: &str) -> String {
+    let mut stream = TcpStream::connect(addr).unwrap();
+    write!(stream, "GET /v1/events?after=0-0 HTTP/1.1\r\nHost: {addr}\r\n\r\n").unwrap();
+    let (mut reader, mut events) = (BufReader::new(stream), String::new());
+    while !events.contains(last) {
+        let has_more = reader.read_line(&mut events).unwrap() > 0;
+        // A quiet stream has a comment every five seconds.
+        assert!(has_more && events.matches("still here").count() < 6, "no {last}: {events}");
+    }
+    events
+}
+
+const LIBRARY: &str =
+    "#!lua name=l\nredis.register_function('f', function() return redis.call('flushdb') end)";
+
+/// Pipelines that flush, and the action and the sentence of each.
+const FLUSHES: [(&[&str], &str, &str); 5] = [
+    (&["FLUSHALL"], "flushall", "FLUSHALL has removed 2 keys from database 0"),
+    (&["MULTI", "SET c 1", "FLUSHDB", "EXEC"], "flushdb", "FLUSHDB has removed 3 keys from"),
+    (&["EVAL redis.call('flushall') 0"], "flushall", "FLUSHALL has removed 2 keys"),
+    (&["FCALL f 0"], "flushdb", "FLUSHDB has removed 2 keys from database 0"),
+    (&["SWAPDB 0 1", "RESET"], "swapdb", "SWAPDB has exchanged database 0 (2 keys) and database 1"),
+];
+
+#[test]
+fn each_flush_names_its_sender_and_is_an_event_once_on_every_member() {
+    let mut cluster = Cluster::empty(&[]);
+    let file = cluster.dir().join("audit.log");
+    let plain = cluster.add_with_flags(JoinMode::Bootstrap, ON_DISK);
+    let flags = ["--audit-log", file.to_str().unwrap(), "--engine", "memory"];
+    let audited = cluster.add_with_flags(JoinMode::Join, &flags);
+    cluster.wait_for_voters(2);
+    cluster.wait_until_ready();
+    cluster.tell(plain, &["ACL", "SETUSER", "ann", "on", ">pw", "~*", "+@all"]);
+    cluster.tell(plain, &["FUNCTION", "LOAD", "REPLACE", LIBRARY]);
+    let mut expected = Vec::new();
+    for (commands, action, sentence) in FLUSHES {
+        let mut pipeline = redis::pipe();
+        for words in ["AUTH ann pw", "MSET a 1 b 2"].iter().chain(commands) {
+            pipeline.add_command(command(&Vec::from_iter(words.split(' '))));
+        }
+        pipeline.exec(&mut connect(cluster.addr(audited)).unwrap()).unwrap();
+        expected.push((format!("flush ok resp ann {action} entry "), sentence));
+    }
+    http_commands::run(cluster.addr(audited), json!([["FLUSHALL", "never"], ["FLUSHALL"]]));
+    expected.push(("flush ok http default flushall entry ".to_owned(), "2 keys from database 1"));
+    cluster.tell(plain, &["FLUSHALL"]);
+    cluster.wait_for_log(plain, "a client of this node has sent FLUSHALL");
+    for node in [plain, audited] {
+        let events = events_until(cluster.addr(node), "has removed no keys");
+        assert!(FLUSHES.iter().all(|(_, _, sentence)| events.contains(sentence)), "{events}");
+        assert!(events.contains("event: swapped") && !events.contains("ann"), "{events}");
+    }
+    let with_client = until("the flush of the other node has a line", LONG, || {
+        let mut found = lines(&file);
+        let is_there = found.iter().any(|line| line.ends_with("has removed no keys"));
+        found.retain(|it| it.starts_with("flush ok resp") || it.starts_with("flush ok http"));
+        if is_there { Ok(found) } else { Err(found.join("\n")) }
+    });
+    assert_eq!(with_client.len(), expected.len(), "{with_client:#?}");
+    for (line, (start, sentence)) in with_client.iter().zip(expected) {
+        assert!(line.starts_with(&start) && line.contains(sentence), "{line}");
+    }
+
+    cluster.restart_after_kill(audited);
+    cluster.tell(audited, &["SWAPDB", "7", "8"]);
+    let events = events_until(cluster.addr(audited), "database 7");
+    assert!(!events.contains("event: flushed"), "{events}");
+
+    let mut flood = redis::pipe();
+    for _ in 0..2000 {
+        flood.cmd("FLUSHDB");
+    }
+    flood.exec(&mut connect(cluster.addr(plain)).unwrap()).unwrap();
+    let log = cluster.log_text(plain);
+    assert!(log.matches("FLUSHDB").count() < 100, "{log}");
 }

@@ -37,6 +37,8 @@ pub enum Subject {
     Members,
     /// A read of a backup or of the Raft log, which show the data of all users.
     Backup,
+    /// FLUSHALL, FLUSHDB or SWAPDB.
+    Flush,
     /// A command that may change data.
     Write,
 }
@@ -52,6 +54,7 @@ impl Subject {
             Self::Settings => "settings",
             Self::Members => "members",
             Self::Backup => "backup",
+            Self::Flush => "flush",
             Self::Write => "write",
         }
     }
@@ -104,6 +107,16 @@ pub struct Actor {
     /// Its user. `None` after a failed login under a name that no user has, because that may be a
     /// password in the wrong place.
     pub user: Option<Bytes>,
+}
+
+/// The client of a session, and the log that records its flushes. Only the node can tell that a
+/// script has flushed.
+#[derive(Clone, Debug)]
+pub struct Sender {
+    /// The client.
+    pub actor: Actor,
+    /// The audit log of its node.
+    pub audit: Audit,
 }
 
 /// One line of the audit log, without its time and outcome. Its size is limited.

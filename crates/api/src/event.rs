@@ -1,5 +1,5 @@
-//! Events of a cluster, for those who watch it: changes of members and leaders, and members that
-//! are silent.
+//! Events of a cluster, for those who watch it: changes of members and leaders, members that are
+//! silent, and flushes.
 
 /// Kinds of events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,11 +24,15 @@ pub enum EventKind {
     FormatRaised,
     /// A member's disk is too slow for it to lead.
     DiskSlow,
+    /// FLUSHALL or FLUSHDB was applied.
+    Flushed,
+    /// SWAPDB was applied.
+    Swapped,
 }
 
 impl EventKind {
     /// Every kind.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 12] = [
         Self::MemberAdded,
         Self::MemberPromoted,
         Self::MemberDemoted,
@@ -39,7 +43,14 @@ impl EventKind {
         Self::LeaderChanged,
         Self::FormatRaised,
         Self::DiskSlow,
+        Self::Flushed,
+        Self::Swapped,
     ];
+
+    /// True for the event of FLUSHALL, FLUSHDB or SWAPDB.
+    pub fn is_flush(self) -> bool {
+        matches!(self, Self::Flushed | Self::Swapped)
+    }
 
     /// The word for streams and logs.
     pub fn as_str(self) -> &'static str {
@@ -54,6 +65,8 @@ impl EventKind {
             Self::LeaderChanged => "leader-changed",
             Self::FormatRaised => "format-raised",
             Self::DiskSlow => "disk-slow",
+            Self::Flushed => "flushed",
+            Self::Swapped => "swapped",
         }
     }
 }

@@ -111,6 +111,8 @@ impl Keyspace {
         assert!(self.open.is_none(), "the entry before was not finished");
         let next = self.applied() + 1;
         assert_eq!(moment.index, next, "entries are applied in order and once");
+        // A trial, or an entry that was rolled back, may have left some.
+        self.store.changes.flushes.clear();
         let timestamp_ms = moment.timestamp_ms.max(self.timestamp_ms());
         self.open = Some(Open { moment: Moment { timestamp_ms, ..moment }, position: 0 });
     }

@@ -62,7 +62,7 @@ pub use plan::staging::{Plan, Planned};
 pub use plan::victims::Victims;
 pub use quorate_api::glob;
 pub use rdb_file::{RdbError, RdbFile};
-pub use store::changes::{Change, DbKey, KeyChange};
+pub use store::changes::{Change, DbKey, Flush, KeyChange};
 pub use store::meter::Spent;
 pub use store::once::{ONCE_BYTES_MAX, ONCE_RECORDS_MAX, ONCE_WINDOW_MS};
 pub use store::usage::Usage;

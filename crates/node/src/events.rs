@@ -1,8 +1,10 @@
 //! Cluster events: logged, and kept for readers.
 //!
-//! Every node reports a change of members when it applies the entry, with the entry's index. Events
-//! about the leader and unreachable members are this node's own view. Events are not durable: after
-//! a restart a reader gets all events of the new process.
+//! Every node reports a change of members or a flush when it applies the entry, with the entry's
+//! index. Events about the leader and unreachable members are this node's own view. Events are not
+//! durable: after a restart a reader gets all events of the new process.
+
+mod flushes;
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,15 +12,19 @@ use std::time::Duration;
 use quorate_api::{AdminReply, Event, EventKind, EventPlace};
 use quorate_consensus::{Configuration, Index, NodeId};
 use quorate_env::Mono;
+use quorate_replica::effects::Flushed;
 use quorate_replica::members::{DesiredRole, Member, Members};
 use quorate_replica::{ClusterState, Replica};
 use tokio::sync::oneshot;
 
+use self::flushes::Flushes;
 use crate::local::LocalNode;
 use crate::outcome::Outcome;
 
 /// Events that are kept for readers who are behind.
 const KEPT: usize = 1024;
+/// Flushes are kept besides those, so that they never push other events out.
+const FLUSHES_KEPT: usize = 32;
 /// A reader gets an answer after this time at the latest, so it can see that the node is alive.
 const READER_PATIENCE: Duration = Duration::from_secs(5);
 /// Readers that wait at a time.
@@ -41,6 +47,7 @@ pub(crate) struct Events {
     readers: Vec<Reader>,
     /// The leader in the last event.
     leader: Option<NodeId>,
+    flushes: Flushes,
 }
 
 impl Events {
@@ -61,8 +68,12 @@ impl Events {
 
     fn push(&mut self, event: Event) {
         self.last = event.number;
-        if self.kept.len() == KEPT {
-            self.kept.pop_front();
+        let is_alike = |other: &Event| other.kind.is_flush() == event.kind.is_flush();
+        let most = if event.kind.is_flush() { FLUSHES_KEPT } else { KEPT };
+        if self.kept.iter().filter(|other| is_alike(other)).count() == most
+            && let Some(oldest) = self.kept.iter().position(is_alike)
+        {
+            self.kept.remove(oldest);
         }
         self.kept.push_back(event);
     }
@@ -145,6 +156,19 @@ impl Events {
         }
     }
 
+    /// Reports a flush: now, or later if many come in a row.
+    pub(crate) fn tell_of_flush(&mut self, local: &LocalNode, flushed: Flushed) {
+        self.flushes.add(flushed);
+        self.tell_of_due_flush(local, local.now());
+    }
+
+    fn tell_of_due_flush(&mut self, local: &LocalNode, now: Mono) {
+        if let Some((flushed, text)) = self.flushes.take_due(now) {
+            self.tell(local, flushes::kind(&flushed.flush), flushed.index, "", text);
+            flushes::log_sender(&flushed);
+        }
+    }
+
     /// Reports a new leader, or that there is none.
     pub(crate) fn tell_of_leader(&mut self, local: &LocalNode, replica: &Replica) {
         let leader = replica.leader();
@@ -156,7 +180,7 @@ impl Events {
             leader.and_then(|leader| replica.members().get(leader)).map(|it| it.name.clone());
         let text = match (&name, leader) {
             (Some(name), _) => format!("{name} leads, in term {}", replica.term()),
-            (None, Some(node)) => format!("node {node} leads, in term {}", replica.term()),
+            (None, Some(_)) => format!("another member leads, in term {}", replica.term()),
             (None, None) => "nobody leads".to_owned(),
         };
         self.tell(local, EventKind::LeaderChanged, Index(0), &name.unwrap_or_default(), text);
@@ -181,6 +205,7 @@ impl Events {
     /// On each tick: readers that have waited long enough get an empty answer.
     pub(crate) fn on_tick(&mut self, local: &LocalNode) {
         let now = local.now();
+        self.tell_of_due_flush(local, now);
         self.answer(|since| now.since(since) > READER_PATIENCE);
     }
 }
@@ -231,10 +256,10 @@ fn differences(
             _ => {}
         }
     }
-    for (node, member) in before.iter().filter(|(node, _)| after.get(*node).is_none()) {
+    for (_, member) in before.iter().filter(|(node, _)| after.get(*node).is_none()) {
         let name = &member.name;
         let text = if after.by_name(name).is_some() {
-            format!("{name} has lost what node {node} had acknowledged, and gave that number up")
+            format!("{name} came back with an empty disk, and copies the data")
         } else {
             format!("{name} has left for good")
         };
@@ -264,7 +289,7 @@ fn added(name: &str, addr: &str, desired_role: DesiredRole, members: &Members) -
             format!("takes the place of {old} when it has caught up")
         }
     };
-    format!("{name} has come in at {addr}; it {until}")
+    format!("{name} was added at {addr}; it {until}")
 }
 
 #[cfg(test)]
@@ -367,5 +392,15 @@ mod tests {
         (1..=last).for_each(|number| events.push(event(number)));
         let found = events.since(EventPlace::default());
         assert_eq!((found.len(), found[0].number), (KEPT, 6));
+    }
+
+    #[test]
+    fn flushes_push_out_only_other_flushes() {
+        let mut events = Events::default();
+        events.push(event(1));
+        (2..3000).for_each(|it| events.push(Event { kind: EventKind::Flushed, ..event(it) }));
+        let found = events.since(EventPlace::default());
+        assert_eq!((found.len(), found[0].number), (1 + FLUSHES_KEPT, 1));
+        assert_eq!(found[FLUSHES_KEPT].number, 2999);
     }
 }

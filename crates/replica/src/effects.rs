@@ -5,11 +5,13 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::rc::Rc;
 
 use quorate_api::Message;
-use quorate_consensus::{Committed, SnapshotMark};
+use quorate_api::audit::Sender;
+use quorate_consensus::{Committed, Index, SnapshotMark};
 use quorate_engine::EngineError;
-use quorate_keyspace::Change;
+use quorate_keyspace::{Change, Flush};
 
 use crate::apply::machine::ClusterState;
 use crate::divergence::state::Verdict;
@@ -28,6 +30,8 @@ pub enum Effect {
     RoleChanged,
     /// Keys have changed.
     Changed(Box<Changed>),
+    /// FLUSHALL, FLUSHDB or SWAPDB is applied.
+    Flushed(Box<Flushed>),
     /// A script has published a message.
     Publish(Message),
     /// The verdict on the state must be saved, or removed.
@@ -45,6 +49,17 @@ pub struct Applied {
     pub before: Option<ClusterState>,
     /// With this entry the replica has begun to lead.
     pub leads: bool,
+}
+
+/// A flush that is applied.
+#[derive(Debug)]
+pub struct Flushed {
+    /// Its entry.
+    pub index: Index,
+    /// What it has done.
+    pub flush: Flush,
+    /// Its client, if that is one of this node.
+    pub sender: Option<Rc<Sender>>,
 }
 
 /// What an entry or a snapshot has done to keys.
@@ -76,6 +91,17 @@ pub(crate) struct Effects {
 impl Effects {
     pub(crate) fn push(&mut self, effect: Effect) {
         self.waiting.push_back(effect);
+    }
+
+    /// Hands over the flushes of an entry. Those up to `told_to` are replayed after a restart,
+    /// unless a client waits for them.
+    #[inline]
+    pub(crate) fn push_flushes(&mut self, flushes: Vec<Flushed>, told_to: Index) {
+        for flushed in flushes {
+            if flushed.index > told_to || flushed.sender.is_some() {
+                self.push(Effect::Flushed(Box::new(flushed)));
+            }
+        }
     }
 
     /// Pauses applying until the node has carried out `effect`.

@@ -153,6 +153,8 @@ impl Session {
         self.access = Access { who, seen: version, free_at, is_early, alarm };
         self.node.act_under(self.access.acl_version());
         self.profile.user.replace(self.access.name());
+        let (actor, audit) = (self.profile.actor(), self.server.audit.clone());
+        self.node.act_as(quorate_api::audit::Sender { actor, audit });
     }
 
     /// Logs a new connection in: as the user of its certificate, or as `default` if that needs no

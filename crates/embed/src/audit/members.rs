@@ -1,5 +1,5 @@
-//! Records changes of members when the node applies them. Many have no request behind them: a node
-//! that knows the cluster secret joins by itself.
+//! Records changes of members and flushes when the node applies them. Many have no request on this
+//! node behind them: a node that knows the cluster secret joins by itself.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,5 +37,6 @@ pub(crate) fn follow(node: Node, audit: Audit, clock: Arc<dyn Clock>) -> impl Fu
 fn record(event: &Event) -> Record {
     let member = Some(&event.member).filter(|member| !member.is_empty());
     let detail = format!("entry {}: {}", event.index, event.text);
-    Record::new(Subject::Members, event.kind.as_str()).on(member).with(detail)
+    let subject = if event.kind.is_flush() { Subject::Flush } else { Subject::Members };
+    Record::new(subject, event.kind.as_str()).on(member).with(detail)
 }

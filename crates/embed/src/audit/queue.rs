@@ -9,15 +9,15 @@ use quorate_env::Mono;
 
 /// From this level on, the lines of writes are dropped.
 const WRITES_BYTES_MAX: usize = 8 << 20;
-/// From this level on, those of failed logins and denials are dropped.
+/// From this level on, those of failed logins, denials and flushes are dropped.
 const REFUSALS_BYTES_MAX: usize = 10 << 20;
 /// From this level on, no administrator's request may begin.
 const ADMINISTRATION_BYTES_MAX: usize = 12 << 20;
 /// The rest is for requests that have begun already.
 const BYTES_MAX: usize = 16 << 20;
 
-/// Failed logins get one line in this time on average, and so do denials. Without a limit, a client
-/// without any rights could push the older files out within seconds.
+/// Failed logins get one line in this time on average, and so do denials and flushes. Without a
+/// limit, a client could push the older files out within seconds.
 const REFUSAL_INTERVAL: Duration = Duration::from_millis(10);
 /// This many may come at once.
 pub(super) const REFUSALS_BURST: u32 = 10_000;
@@ -43,6 +43,7 @@ pub(super) struct Queue {
     unreported: u64,
     logins: Bucket,
     denials: Bucket,
+    flushes: Bucket,
     pub(super) stats: AuditStats,
 }
 
@@ -54,6 +55,7 @@ impl Queue {
             Subject::Write => level < WRITES_BYTES_MAX,
             Subject::Login => level < REFUSALS_BYTES_MAX && self.logins.take(now),
             Subject::Denial => level < REFUSALS_BYTES_MAX && self.denials.take(now),
+            Subject::Flush => level < REFUSALS_BYTES_MAX && self.flushes.take(now),
             Subject::Start
             | Subject::Users
             | Subject::Settings

@@ -102,4 +102,5 @@ fn a_flood_of_failed_logins_is_thinned_out_and_hides_no_denial() {
     assert_eq!(taken(Subject::Login, 5), REFUSALS_BURST);
     assert_eq!(taken(Subject::Login, 6), 100);
     assert_eq!(taken(Subject::Denial, 6), REFUSALS_BURST);
+    assert_eq!(taken(Subject::Flush, 6), REFUSALS_BURST);
 }

@@ -7,7 +7,7 @@ use crate::context::applying::Applying;
 use crate::context::number;
 use crate::context::reading::Reading;
 use crate::context::stop::{Outcome, Stop};
-use crate::store::changes::Change;
+use crate::store::changes::{Change, Flush};
 
 /// DBSIZE: as in Redis, expired keys count until they are removed.
 pub(crate) fn dbsize(on: &Reading<'_>) -> Reply {
@@ -23,10 +23,19 @@ pub(crate) fn flush(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> Out
         return Ok(Reply::syntax());
     }
     let flushed = if id == CommandId::Flushall { 0..DATABASES } else { on.db..on.db + 1 };
+    note(on, id, flushed.clone());
     for db in flushed {
         on.store.flush(db, on.revision)?;
     }
     Ok(Reply::Ok)
+}
+
+/// Records that `command` is about to empty or exchange the databases `dbs`.
+fn note(on: &mut Applying<'_>, command: CommandId, dbs: impl IntoIterator<Item = u8>) {
+    let rows = on.store.system.databases.get();
+    let all = dbs.into_iter().map(|db| (db, rows.row(db).keys));
+    let databases = all.filter(|(_, keys)| *keys > 0 || command != CommandId::Flushall).collect();
+    on.store.changes.flushes.push(Flush { command, databases });
 }
 
 /// SWAPDB index1 index2.
@@ -35,6 +44,7 @@ pub(crate) fn swap(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let second = integer(args.at(2)).ok_or_else(|| Reply::err("invalid second DB index"))?;
     let (first, second) = (in_range(first)?, in_range(second)?);
     if first != second {
+        note(on, CommandId::Swapdb, [first, second]);
         on.store.system.databases.change().swap(first, second, on.revision);
         on.store.changes.any_key(Change::Swap { revision: on.revision, dbs: [first, second] });
     }

@@ -3,7 +3,7 @@
 use quorate_api::KeyEvents;
 
 use super::Keyspace;
-use crate::store::changes::Change;
+use crate::store::changes::{Change, Flush};
 
 impl Keyspace {
     /// Records the changes of `key` until each call has been matched by a [`Keyspace::unlisten`].
@@ -36,6 +36,13 @@ impl Keyspace {
     #[inline]
     pub fn take_changes(&mut self) -> Vec<Change> {
         self.store.changes.take()
+    }
+
+    /// The flushes of the entry under way since the last call, if there were any.
+    #[inline]
+    pub fn take_flushes(&mut self) -> Option<Vec<Flush>> {
+        let flushes = &mut self.store.changes.flushes;
+        (!flushes.is_empty()).then(|| std::mem::take(flushes))
     }
 
     /// The keyspace notifications that are published.

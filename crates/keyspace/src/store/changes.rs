@@ -12,6 +12,8 @@
 
 use std::collections::BTreeMap;
 
+use quorate_api::CommandId;
+
 /// A logical database and a key in it.
 pub type DbKey = (u8, Box<[u8]>);
 
@@ -83,6 +85,15 @@ pub enum KeyChange {
     Event(&'static str),
 }
 
+/// A FLUSHALL, FLUSHDB or SWAPDB. It is recorded for operators, whoever listens to the stream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Flush {
+    /// Which of the three it was.
+    pub command: CommandId,
+    /// Its databases, each with the keys that it had before. FLUSHALL leaves out the empty ones.
+    pub databases: Vec<(u8, u64)>,
+}
+
 /// The most items that wait to be taken, and the most bytes of their keys. The loop goes through
 /// all of them in one step.
 const ITEMS_MAX: usize = 128 * 1024;
@@ -101,6 +112,8 @@ pub(crate) struct Mark {
 pub(crate) struct Changes {
     /// The revision of the command under way.
     pub(crate) revision: u64,
+    /// The flushes of the entry under way that were not taken yet.
+    pub(crate) flushes: Vec<Flush>,
     /// True while anybody listens to any key.
     is_heard: bool,
     /// Somebody listens to all keys.

@@ -209,6 +209,7 @@ impl Driver {
                 self.channels.tell_key_events(&changed.changes, told);
                 self.tracking.changed(&changed);
             }
+            Effect::Flushed(flushed) => self.events.tell_of_flush(&self.local, *flushed),
             Effect::Publish(message) => {
                 self.channels.broadcast(&self.replica, &self.membership.formats, message);
             }

@@ -1,12 +1,16 @@
 //! Finds the clients that the answers of one entry are for.
 
+use std::ops::Range;
+use std::time::Duration;
 use std::vec::IntoIter;
 
 use quorate_api::Message;
-use quorate_consensus::{Committed, NodeId};
+use quorate_consensus::{Committed, Index, NodeId};
 use quorate_env::Mono;
+use quorate_keyspace::Flush;
 
 use crate::apply::machine::Owner;
+use crate::effects::Flushed;
 use crate::session::Waiter;
 use crate::write::batch::{Batch, Writes};
 
@@ -24,6 +28,10 @@ pub(crate) struct Addressees {
     pub(crate) messages: Vec<Message>,
     /// Batches that should have been applied before this entry's batches, and now never will be.
     pub(crate) overtaken: Vec<Batch>,
+    /// The flushes of the entry, with their clients.
+    pub(crate) flushes: Vec<Flushed>,
+    /// The revisions that signing sessions have written, each with its signature.
+    pub(crate) authors: Vec<(Range<u64>, u64)>,
 }
 
 impl Addressees {
@@ -39,6 +47,8 @@ impl Addressees {
             proposer: ours.map(|proposed| proposed.waiters).unwrap_or_default().into_iter(),
             forward: Vec::new().into_iter(),
             overtaken: Vec::new(),
+            flushes: Vec::new(),
+            authors: Vec::new(),
         }
     }
 
@@ -59,6 +69,27 @@ impl Addressees {
     /// The client that waits for the next answer to `owner`.
     pub(crate) fn next(&mut self, owner: Owner) -> Option<Waiter> {
         self.waiters(owner)?.next()
+    }
+
+    /// The part of `owner` that is answered next has made these `flushes`.
+    #[cold]
+    pub(crate) fn note_flushes(&mut self, owner: Owner, index: Index, flushes: Vec<Flush>) {
+        let sender = self.peek(owner).and_then(Waiter::sender);
+        let flushed = |flush| Flushed { index, flush, sender: sender.clone() };
+        self.flushes.extend(flushes.into_iter().map(flushed));
+    }
+
+    /// That part has written these `revisions`.
+    pub(crate) fn note_author(&mut self, owner: Owner, revisions: Range<u64>) {
+        let author = self.peek(owner).and_then(Waiter::signature);
+        self.authors.extend(author.map(|author| (revisions, author)));
+    }
+
+    /// That part was executed in the time `took`.
+    pub(crate) fn note_time(&mut self, owner: Owner, took: Duration) {
+        if let Some(waiter) = self.peek(owner) {
+            waiter.executed(took);
+        }
     }
 
     /// The client that `next` would return, without removing it.

@@ -49,6 +49,7 @@ impl Session {
             Err(failure) => {
                 counters.count_error(error::failure(failure).0);
                 self.server.let_go_if_cut_off(&self.profile);
+                self.note_unknown_flush(of, failure);
                 matches!(failure, Error::Unknown { .. })
             }
             Ok(_) => return,

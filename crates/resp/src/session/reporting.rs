@@ -1,11 +1,12 @@
-//! Reports failed logins and denied commands to ACL LOG and to the audit log.
+//! Reports failed logins, denied commands and unanswered flushes to ACL LOG and to the audit log.
 
 use bytes::Bytes;
 use quorate_api::acl::{Denied, IN_SCRIPT};
 use quorate_api::audit::{Actor, Outcome, Record, Subject};
-use quorate_api::{Args, CommandId, ReplyError, Spec, command};
+use quorate_api::{Args, CommandId, Error, ReplyError, Spec, command};
 
 use super::Session;
+use crate::calls::Counted;
 use crate::denials::{Denial, Reason};
 
 impl Session {
@@ -73,6 +74,19 @@ impl Session {
                 .with(reason.word())
                 .by(self.profile.actor())
         });
+    }
+
+    /// Notes a flush whose outcome is unknown. If it is applied later, the node no longer knows its
+    /// client.
+    #[cold]
+    pub(super) fn note_unknown_flush(&self, of: Option<Counted>, failure: &Error) {
+        let flushes = [CommandId::Flushall, CommandId::Flushdb, CommandId::Swapdb];
+        let id = flushes.into_iter().find(|id| of.is_some_and(|of| of.is(*id)));
+        if let (Some(id), Error::Unknown { .. }) = (id, failure) {
+            let action = command::spec(id).name.to_ascii_lowercase();
+            let record = || Record::new(Subject::Flush, action).by(self.profile.actor());
+            self.server.audit.note(Outcome::Unknown, record);
+        }
     }
 
     fn context(&self) -> &'static str {

@@ -377,7 +377,7 @@ impl World {
                         .for_each(|it| self.line(&format!("saves the verdict {it:?}")));
                     self.replica.verdict_noted(Ok(()));
                 }
-                Effect::PieceTaken(_) => {}
+                Effect::PieceTaken(_) | Effect::Flushed(_) => {}
                 Effect::Stop(why) => self.stop(why),
             }
             self.replica.proceed().unwrap();
