@@ -150,6 +150,56 @@ fn each_interval_has_one_backup_through_kills_and_the_newest_is_restored() {
 }
 
 #[test]
+fn after_a_flush_the_good_backup_is_shown_advised_and_kept() {
+    let mut cluster = Cluster::of(1);
+    let dir = cluster.dir().join("ann's backups");
+    let place = format!("{}/", dir.display());
+    let create = || {
+        let created = quorate::json(&["backup", "create", &place, "--addr", cluster.addr(0)]);
+        created["file"].as_str().unwrap().to_owned()
+    };
+    cluster.tell(0, &["MSET", "a", "1", "b", "2", "c", "3"]);
+    cluster.tell(0, &["VKV.PUT", "versioned", "v"]);
+    let (_, good) = (create(), create());
+    cluster.tell(0, &["FLUSHALL"]);
+    let empty = create();
+    let listed = quorate::json(&["backup", "list", &place])["backups"].take();
+    let all = |field: &str| {
+        Value::from_iter(listed.as_array().unwrap().iter().map(|it| it[field].clone()))
+    };
+    assert_eq!((all("keys"), all("versioned_keys")), ([3, 3, 0].into(), [1, 1, 1].into()));
+
+    let data = cluster.dir().join("restored").display().to_string();
+    let restore = quorate::run(&["backup", "restore", &place, "--data-dir", &data, "--id", "n1"]);
+    assert!(restore.code == Some(0) && restore.out.contains(&empty), "{restore:?}");
+    assert!(restore.err.contains("far more keys: 3 at"), "{restore:?}");
+    let advice = restore.err.lines().last().unwrap().trim().strip_prefix("quorate").unwrap();
+    let mut shell = std::process::Command::new("sh");
+    shell.args(["-c", &format!("\"$0\"{advice}"), env!("CARGO_BIN_EXE_quorate")]).env_clear();
+    let advised = shell.output().unwrap();
+    assert!(advised.stderr.is_empty(), "{advised:?}");
+    assert!(String::from_utf8_lossy(&advised.stdout).contains(&good), "{advised:?}");
+
+    // The first week has a good backup on Monday, and the next day with backups one at 11.
+    let id = listed[0]["cluster"].as_str().unwrap();
+    let old = |time: &str| format!("quorate-{id}-202401{time}0000Z-1.qbk");
+    let (mut stay, go) = (names(&dir), ["02T10", "09T10", "09T12"].map(old));
+    stay.extend(["01T10", "09T11"].map(old));
+    for name in stay.difference(&names(&dir)) {
+        fs::copy(&good, dir.join(name)).unwrap();
+    }
+    for name in go {
+        fs::copy(&empty, dir.join(name)).unwrap();
+    }
+    let keep = ["--backup-keep", "1", "--backup-keep-daily", "1", "--backup-keep-weekly", "1"];
+    cluster.recipe_mut(0).flags.extend(keep.map(str::to_owned));
+    cluster.recipe_mut(0).set(&["--backup-to", &place, "--backup-every", "999999d"]);
+    cluster.restart_after_kill(0);
+    shown(&cluster, 0, "a backup", |it| it["last"].is_object());
+    only_has(&dir, 1, &Vec::from_iter(stay.iter().map(String::as_str)));
+}
+
+#[test]
 fn a_directory_that_is_gone_shows_on_every_member_until_it_is_back() {
     let dir = tempfile::tempdir().unwrap();
     let (place, away) = (dir.path().join("new/backups"), dir.path().join("away"));
@@ -226,6 +276,12 @@ fn over_https_wrong_credentials_fail_until_their_file_is_corrected() {
     assert!(quorate::refused(&create).contains("is there already"));
     assert!(contents(&restored(&[&[&*own], &s3[..]].concat(), &[]), 0) == contents(&cluster, 0));
 
+    let create = [&["backup", "create", PREFIX, "--addr", cluster.addr(0)], &s3[..]].concat();
+    let named = quorate::json(&create)["file"].take();
+    let listed = quorate::json(&[&["backup", "list", PREFIX], &s3[..]].concat())["backups"].take();
+    let is_named = |it: &&Value| named == format!("{PREFIX}/{}", it["name"].as_str().unwrap());
+    assert_eq!(listed.as_array().unwrap().iter().find(is_named).unwrap()["keys"], 1, "{listed}");
+
     let mut list = quorate::command(&["backup", "list", PREFIX, "--s3-endpoint", &endpoint]);
     list.env_clear().envs([("AWS_ACCESS_KEY_ID", KEY), ("AWS_SECRET_ACCESS_KEY", SECRET)]);
     let untrusted = list.output().unwrap();
@@ -269,6 +325,8 @@ fn when_the_maker_is_killed_another_member_aborts_its_upload_and_makes_the_backu
 
     let (endpoint, credentials) = (&open.endpoint, &server.credentials());
     let source = [PREFIX, "--s3-endpoint", endpoint, "--s3-credentials-file", credentials];
+    let listed = quorate::json(&[&["backup", "list"], &source[..]].concat());
+    assert_eq!(listed["backups"][0]["keys"], 36, "the start of a large file tells: {listed}");
     assert!(contents(&restored(&source, ON_DISK), 0) == contents(&cluster, other));
 }
 

@@ -4,6 +4,8 @@ use std::fmt::{Debug, Display};
 use std::io::{self, Read, Write};
 use std::path::Path;
 
+use quorate_offline::backup::{self, BackupError, KeyCounts, START_BYTES};
+
 /// A file in a destination.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct File {
@@ -83,4 +85,13 @@ pub trait Destination: Debug + Display + Send + Sync {
     /// # Errors
     /// The destination failed.
     fn abort_uploads(&self, prefix: &str, chosen: &dyn Fn(&str) -> bool) -> io::Result<()>;
+}
+
+/// The numbers of keys in a backup. It fetches only the start of the file.
+///
+/// # Errors
+/// That start can't be read, or is not that of a backup.
+pub fn key_counts(destination: &dyn Destination, file: &File) -> Result<KeyCounts, BackupError> {
+    let start = File { name: file.name.clone(), bytes: file.bytes.min(START_BYTES) };
+    backup::key_counts(&mut *destination.open(&start)?)
 }

@@ -11,8 +11,8 @@ mod retention;
 pub mod s3;
 mod schedule;
 
-pub use destination::{Destination, File, Upload};
+pub use destination::{Destination, File, Upload, key_counts};
 pub use directory::Directory;
-pub use name::{Name, backups_among};
+pub use name::{Name, all_backups_among, backups_among};
 pub use retention::Retention;
-pub use schedule::Plan;
+pub use schedule::{Plan, Schedules};

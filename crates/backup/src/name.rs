@@ -1,5 +1,6 @@
 //! The names of scheduled backups: `quorate-<cluster>-20260131T230000Z-<index>.qbk`, with
-//! `.partial` after it until the file is verified.
+//! `.partial` after it until the file is verified. A backup that an operator has made ends with
+//! `.manual.qbk` instead, so the retention of no version counts or removes it.
 
 use std::fmt;
 
@@ -11,6 +12,8 @@ use crate::destination::File;
 
 const TIME: &str = "%Y%m%dT%H%M%SZ";
 const PARTIAL: &str = ".partial";
+const SCHEDULED: &str = ".qbk";
+const MANUAL: &str = ".manual.qbk";
 
 /// What a name says. The order is that of time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,9 +35,9 @@ impl Name {
         format!("{}{cluster}-", Self::PREFIX)
     }
 
-    /// `None` unless `text` is exactly the name of a complete backup.
+    /// `None` unless `text` is exactly the name of a complete scheduled backup.
     pub fn parse(text: &str) -> Option<Self> {
-        let mut parts = text.strip_prefix(Self::PREFIX)?.strip_suffix(".qbk")?.split('-');
+        let mut parts = text.strip_prefix(Self::PREFIX)?.strip_suffix(SCHEDULED)?.split('-');
         let (cluster, time, index) = (parts.next()?, parts.next()?, parts.next()?);
         let at = Offset::UTC.to_timestamp(DateTime::strptime(TIME, time).ok()?).ok()?;
         let at_ms = at.as_millisecond().try_into().ok()?;
@@ -51,6 +54,15 @@ impl Name {
     pub(crate) fn partial(&self) -> String {
         format!("{self}{PARTIAL}")
     }
+
+    /// The name of the file, if an operator makes the backup.
+    pub fn manual(&self) -> String {
+        self.to_string().replace(SCHEDULED, MANUAL)
+    }
+
+    fn parse_manual(text: &str) -> Option<Self> {
+        Self::parse(&format!("{}{SCHEDULED}", text.strip_suffix(MANUAL)?))
+    }
 }
 
 impl fmt::Display for Name {
@@ -60,9 +72,18 @@ impl fmt::Display for Name {
     }
 }
 
-/// The complete backups among `files`, the oldest first.
+/// The complete scheduled backups among `files`, the oldest first.
 pub fn backups_among(files: &[File]) -> Vec<(Name, File)> {
-    let named = files.iter().filter_map(|file| Some((Name::parse(&file.name)?, file.clone())));
+    named(files, Name::parse)
+}
+
+/// The same, with those that operators have made.
+pub fn all_backups_among(files: &[File]) -> Vec<(Name, File)> {
+    named(files, |text| Name::parse(text).or_else(|| Name::parse_manual(text)))
+}
+
+fn named(files: &[File], parse: fn(&str) -> Option<Name>) -> Vec<(Name, File)> {
+    let named = files.iter().filter_map(|file| Some((parse(&file.name)?, file.clone())));
     let mut backups: Vec<_> = named.collect();
     backups.sort_by(|one, other| one.0.cmp(&other.0));
     backups
@@ -77,6 +98,8 @@ mod tests {
         let name = Name { at_ms: 951_782_399_000, index: 7, cluster: "0a1b".to_owned() };
         assert_eq!(name.to_string(), "quorate-0a1b-20000228T235959Z-7.qbk");
         assert_eq!(Name::parse(&name.to_string()).as_ref(), Some(&name));
+        assert_eq!(name.manual(), "quorate-0a1b-20000228T235959Z-7.manual.qbk");
+        assert_eq!(Name::parse_manual(&name.manual()).as_ref(), Some(&name));
         assert_eq!(Name::parse_partial(&name.partial()), Some(name));
     }
 

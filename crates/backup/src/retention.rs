@@ -1,18 +1,28 @@
 //! Which files of a cluster are removed from a destination.
 
-use std::io;
+mod periods;
+
+use std::io::{self, ErrorKind};
 use std::time::Duration;
 
-use crate::destination::{Destination, File};
+use quorate_offline::backup::BackupError;
+
+use self::periods::Counter;
+use crate::destination::{Destination, File, key_counts};
 use crate::name::{Name, backups_among};
 
-/// A backup is removed when it is beyond either limit. The newest good one always stays.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A backup is removed when it is beyond either limit, unless a day or a week keeps it. The newest
+/// good one always stays.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retention {
     /// How many are kept.
     pub count: usize,
     /// How much older than the last good backup another one may be.
     pub age: Option<Duration>,
+    /// For how many days one of the backups beyond those limits stays.
+    pub daily: usize,
+    /// For how many weeks before those days one stays.
+    pub weekly: usize,
 }
 
 impl Retention {
@@ -32,26 +42,24 @@ impl Retention {
         let prefix = Name::prefix_of(cluster);
         let files = destination.list(&prefix)?;
         let is_left = |name: &str| Name::parse_partial(name).is_some_and(|it| it.at_ms <= now_ms);
-        let is_old = |name: &Name| {
-            let age = Duration::from_millis(now_ms.saturating_sub(name.at_ms));
-            self.age.is_some_and(|most| age > most)
-        };
         let mut backups = backups_among(&files);
         backups.retain(|(name, _)| name.at_ms <= now_ms);
-        let surplus_of = |backups: &[(Name, File)]| {
-            let older = backups.iter().rev().enumerate().skip(1);
-            let surplus = older.filter(|(newer, (name, _))| *newer >= self.count || is_old(name));
-            Vec::from_iter(surplus.map(|(_, (_, file))| file.clone()))
+        let count = |file: &File| match key_counts(destination, file) {
+            // Another member may have removed it just now.
+            Err(BackupError::Io(error)) if error.kind() != ErrorKind::NotFound => Err(error),
+            // After an upgrade that is not complete, it may be the best one.
+            Err(error @ BackupError::Version(_)) => Err(io::Error::other(error)),
+            counted => Ok(counted.ok()),
         };
         // Asking may read a whole file, so it is done only while something could be removed.
-        let surplus = loop {
-            let surplus = surplus_of(&backups);
+        let (surplus, counted) = loop {
+            let (surplus, counted) = self.surplus(&backups, now_ms, &count);
             if surplus.is_empty() || backups.pop().is_some_and(|(name, file)| is_good(&name, &file))
             {
-                break surplus;
+                break (surplus, counted);
             }
         };
-        let mut outcome = destination.abort_uploads(&prefix, &is_left);
+        let mut outcome = counted.and(destination.abort_uploads(&prefix, &is_left));
         let mut failures = 0;
         for file in files.iter().filter(|file| is_left(&file.name)).chain(&surplus) {
             match destination.remove(&file.name) {
@@ -63,6 +71,21 @@ impl Retention {
             }
         }
         outcome
+    }
+
+    /// Which of `backups`, the oldest first, are to be removed, and why some could not be judged.
+    fn surplus(
+        self,
+        backups: &[(Name, File)],
+        now_ms: u64,
+        count: Counter<'_>,
+    ) -> (Vec<File>, io::Result<()>) {
+        let is_young = |(name, _): &&(Name, File)| {
+            let age = Duration::from_millis(now_ms.saturating_sub(name.at_ms));
+            self.age.is_none_or(|most| age <= most)
+        };
+        let within = backups.iter().rev().take(self.count).take_while(is_young).count().max(1);
+        periods::unwanted(self, backups.split_at(backups.len().saturating_sub(within)).0, count)
     }
 }
 
@@ -78,6 +101,10 @@ mod tests {
         Name { at_ms: second * 1000, index: 1, cluster: cluster.to_owned() }.to_string()
     }
 
+    fn limits(count: usize, age_s: Option<u64>) -> Retention {
+        Retention { count, age: age_s.map(Duration::from_secs), ..Retention::default() }
+    }
+
     /// A backup is good if its second is a multiple of ten.
     fn left(retention: Retention, now_s: u64, names: &[String]) -> Vec<String> {
         let dir = tempfile::tempdir().unwrap();
@@ -90,18 +117,16 @@ mod tests {
     #[test]
     fn backups_beyond_the_count_or_the_age_go_but_never_the_newest() {
         let names = [10, 20, 30, 40].map(|second| name("aa", second));
-        let retention =
-            |count, age: Option<u64>| Retention { count, age: age.map(Duration::from_secs) };
-        assert_eq!(left(retention(3, None), 40, &names), names[1..]);
-        assert_eq!(left(retention(3, Some(10)), 40, &names), names[2..]);
-        assert_eq!(left(retention(9, Some(10)), 999, &names), names[3..]);
-        assert_eq!(left(retention(0, None), 40, &names), names[3..]);
+        assert_eq!(left(limits(3, None), 40, &names), names[1..]);
+        assert_eq!(left(limits(3, Some(10)), 40, &names), names[2..]);
+        assert_eq!(left(limits(9, Some(10)), 999, &names), names[3..]);
+        assert_eq!(left(limits(0, None), 40, &names), names[3..]);
     }
 
     #[test]
     fn files_that_are_not_good_do_not_displace_the_newest_good_one() {
         let names = [10, 20, 21, 22].map(|second| name("aa", second));
-        let retention = Retention { count: 1, age: Some(Duration::from_secs(1)) };
+        let retention = limits(1, Some(1));
         assert_eq!(left(retention, 99, &names), names[1..]);
         assert_eq!(left(retention, 99, &names[2..]), names[2..]);
     }
@@ -115,11 +140,12 @@ mod tests {
             name("aa", 30) + ".partial",
             name("aa", 9999),
             name("aa", 5) + ".keep",
+            name("aa", 5).replace(".qbk", ".manual.qbk"),
             name("aab", 1),
             name("bb", 1),
             name("bb", 1) + ".partial",
             "notes.txt".to_owned(),
         ];
-        assert_eq!(left(Retention { count: 1, age: None }, 20, &names), names[2..]);
+        assert_eq!(left(limits(1, None), 20, &names), names[2..]);
     }
 }

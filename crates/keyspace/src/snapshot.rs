@@ -9,6 +9,7 @@
 //! Equal states give equal bytes. Chunks, checksums and files belong to those who transfer the
 //! stream. This module checks that it is complete and that it contains a keyspace's state.
 
+mod counts;
 mod export;
 mod restore;
 mod sieve;
@@ -16,6 +17,7 @@ mod stream;
 
 use quorate_engine::EngineError;
 
+pub use counts::KeyCounts;
 pub use export::{Export, Exported, export};
 pub use restore::Restore;
 pub use sieve::{Sieve, Sifted, TakeSifted};

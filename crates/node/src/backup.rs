@@ -8,5 +8,5 @@ mod file;
 mod making;
 
 pub(crate) use exporting::export;
-pub use file::{BackupError, Header, Unpacker};
+pub use file::{BackupError, Header, START_BYTES, Unpacker};
 pub(crate) use making::{Reader, back_up};

@@ -12,9 +12,10 @@ use quorate_consensus::peers::ClusterId;
 use quorate_consensus::{Configuration, Index, NodeId, SnapshotMark, Term};
 use quorate_engine::{EngineError, Reader as _};
 use quorate_env::Env;
+pub use quorate_keyspace::snapshot::KeyCounts;
 use quorate_keyspace::snapshot::{RestoreError as Stream, Sieve, Sifted, StreamWriter, TakeSifted};
 use quorate_node::backup::Unpacker;
-pub use quorate_node::backup::{BackupError, Header};
+pub use quorate_node::backup::{BackupError, Header, START_BYTES};
 use quorate_node::directory::{ApplyError, Machine, Member, clear_away, clear_engine};
 use quorate_node::identity::{self, Identity};
 use quorate_node::{Config, IdentityError};
@@ -26,6 +27,8 @@ use crate::new_state::{NewState, PIECE_BYTES};
 /// backup, at a hundred entries a second for four months, or at a hundred thousand for three hours.
 /// There is space for ten thousand such jumps.
 const JUMP: u64 = 1 << 30;
+/// The record of the databases ends within this many bytes of the stream.
+const COUNTED_BYTES_MIN: usize = 4096;
 
 /// Is told how many bytes of the file were read.
 pub type Progress<'a> = &'a mut dyn FnMut(u64);
@@ -126,6 +129,29 @@ fn sift(
     let records = sieve.finish(&mut checked).map_err(told)?;
     let (file_bytes, raw_bytes) = (unpacker.file_bytes(), unpacker.raw_bytes());
     Ok(Verified { header, keys, records, file_bytes, raw_bytes })
+}
+
+/// Reads the header of a backup.
+///
+/// # Errors
+/// [`BackupError`].
+pub fn header(input: &mut dyn Read) -> Result<Header, BackupError> {
+    Ok(Unpacker::new(input)?.header())
+}
+
+/// Reads at most [`START_BYTES`] of a backup, which say how many keys it has.
+///
+/// # Errors
+/// [`BackupError`].
+pub fn key_counts(input: &mut dyn Read) -> Result<KeyCounts, BackupError> {
+    let (mut unpacker, mut start) = (Unpacker::new(input)?, Vec::new());
+    // The first block has only the head of the stream. The second is full, or the last one.
+    while start.len() < COUNTED_BYTES_MIN
+        && let Some(raw) = unpacker.block()?
+    {
+        start.extend(raw);
+    }
+    KeyCounts::of(&start).map_err(|error| BackupError::Damage(error.to_string()))
 }
 
 /// Reads a backup to its end and checks its bytes; needs little memory, however large it is.

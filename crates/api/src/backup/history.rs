@@ -24,6 +24,10 @@ pub struct Schedule {
     pub keep: usize,
     /// How old they may get.
     pub max_age: Option<Duration>,
+    /// For how many days one more is kept.
+    pub keep_daily: usize,
+    /// For how many weeks one more is kept.
+    pub keep_weekly: usize,
 }
 
 impl Schedule {

@@ -3,6 +3,7 @@
 
 mod download;
 mod input;
+mod keys;
 mod place;
 pub(crate) mod plan;
 mod upload;
@@ -12,24 +13,26 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate::NodeConfig;
+use quorate_api::size;
 use quorate_backup::s3::Location;
 use quorate_backup::{File, Name};
 use quorate_client::http::Server;
 use quorate_client::progress::{self, Progress, Unit};
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
-use quorate_offline::backup::{self, Checked, RestoreError, Verified};
+use quorate_offline::backup::{self, Checked, KeyCounts, RestoreError, Verified};
 use serde_json::{Value, json};
 
 use self::download::Source;
 use self::input::{Input, Newest};
+use self::keys::Counter;
 use self::place::{Place, failed};
 use self::upload::{Target, is_unread};
 use crate::commands::destination::{self, STANDARD};
 use crate::failure::Failure;
 use crate::flags::{BACKUP_CREATE, BACKUP_LIST, BACKUP_RESTORE, BACKUP_VERIFY};
-use crate::output::show;
-use crate::output::{moment, table};
+use crate::output::advice::quoted;
+use crate::output::{self, moment, table};
 use crate::settings::layers::{Layer, Layers};
 use crate::settings::{self, path, tls, tool};
 use crate::stop::{self, Stop};
@@ -64,6 +67,16 @@ fn wants_json(layers: &Layers) -> Result<bool, Failure> {
     Ok(output.unwrap_or(false))
 }
 
+/// Shows `facts`. People get sizes with units, and programs the exact bytes.
+fn show(facts: &[(&str, Value)], json: bool, out: &mut dyn Write) -> Result<(), Failure> {
+    let shown = facts.iter().map(|(name, value)| match (*name, value.as_u64().filter(|_| !json)) {
+        ("bytes", Some(bytes)) => ("size", size::rounded(bytes).into()),
+        ("bytes_restored", Some(bytes)) => ("size_restored", size::rounded(bytes).into()),
+        _ => (*name, value.clone()),
+    });
+    output::show(&Vec::from_iter(shown), json, out)
+}
+
 /// `quorate backup create`.
 ///
 /// # Errors
@@ -72,7 +85,7 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     show_warnings();
     let layers = tool::layers(BACKUP_CREATE, flags, Protocol::Http)?;
     let json = wants_json(&layers)?;
-    let missing = || Failure::usage("name a file, or - for standard output");
+    let missing = || Failure::usage("name a file or a directory, or - for standard output");
     let target = Place::of(&layers, "file")?.ok_or_else(missing)?;
     let addrs = tool::addrs(&layers)?;
     let stale = layers
@@ -82,8 +95,16 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let server = server.map_err(Failure::unanswered)?;
     let source =
         Source { net: Arc::clone(&env.net), server: server.clone(), stale: stale.unwrap_or(false) };
+    let (begun, target) = if target.holds_files(&layers)? {
+        // The name has the index, which only the backup itself tells.
+        let (begun, header) = source.clone().begin().with_header().map_err(Failure::other)?;
+        (Some(begun), target.file_for(&layers, &header)?)
+    } else {
+        (None, target)
+    };
     let fetch = |sink: &mut dyn Write, stop: Option<&Stop>| {
-        source.fetch(sink, &|| stop.is_some_and(Stop::is_asked)).map_err(Failure::other)
+        let transfer = begun.unwrap_or_else(|| source.begin());
+        transfer.write_to(sink, &|| stop.is_some_and(Stop::is_asked)).map_err(Failure::other)
     };
     // What is unfinished is removed before the command ends.
     let on_signals = || stop::on_signals(false, None).map_err(failed);
@@ -123,29 +144,37 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
 /// # Errors
 /// The place can't be listed.
 pub(crate) fn list(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
+    show_warnings();
     let layers = tool::layers(BACKUP_LIST, flags, Protocol::Http)?;
     let json = wants_json(&layers)?;
     let missing = || Failure::usage("name a directory, or s3://BUCKET/PREFIX");
     let destination = Place::of(&layers, "place")?.ok_or_else(missing)?.destination(&layers)?;
-    let backups = place::backups_in(&*destination)?;
+    let mut counter = Counter::new(&*destination);
+    let backups = place::backups_in(&*destination)?.into_iter();
+    let backups = Vec::from_iter(backups.map(|(name, file)| (counter.count(&file), name, file)));
+    let keys = |counts: Option<KeyCounts>| counts.map(|it| it.keys);
+    let versioned = |counts: Option<KeyCounts>| counts?.versioned_keys;
     if json {
-        let object = |(Name { at_ms, index, cluster }, File { name, bytes })| {
+        let object = |(counts, Name { at_ms, index, cluster }, File { name, bytes })| {
             json!({
                 "name": name, "cluster": cluster, "at_ms": at_ms, "index": index, "bytes": bytes,
+                "keys": keys(counts), "versioned_keys": versioned(counts),
             })
         };
         let backups = Vec::from_iter(backups.into_iter().map(object));
         return Ok(writeln!(out, "{:#}", json!({ "backups": backups }))?);
     }
     if backups.is_empty() {
-        return Ok(writeln!(out, "{destination} has no scheduled backups")?);
+        return Ok(writeln!(out, "{destination} has no backups that Quorate has named")?);
     }
     let now_ms = quorate::env::real::env().clock.wall_ms();
-    let row = |(name, file): (Name, File)| {
-        vec![file.name, file.bytes.to_string(), moment::show(name.at_ms, now_ms)]
+    let number = |count: Option<u64>| count.map_or_else(|| "-".to_owned(), |it| it.to_string());
+    let row = |(counts, name, file): (Option<KeyCounts>, Name, File)| {
+        let (size, taken) = (size::rounded(file.bytes), moment::show(name.at_ms, now_ms));
+        vec![file.name, number(keys(counts)), number(versioned(counts)), size, taken]
     };
     let rows = Vec::from_iter(backups.into_iter().map(row));
-    let lines = table::lines(&["NAME", "BYTES", "TAKEN AT"], &rows);
+    let lines = table::lines(&["NAME", "KEYS", "VERSIONED", "SIZE", "TAKEN AT"], &rows);
     Ok(lines.iter().try_for_each(|line| writeln!(out, "{line}"))?)
 }
 
@@ -220,6 +249,7 @@ pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> 
     backup::check_place(&env, Path::new(&dir))
         .map_err(|error| Failure::other(error.to_string()))?;
     let backup = Input::of(&layers, Newest::OfOneCluster)?;
+    keys::warn_of_loss(&layers, &backup, &dir);
     if backup.name != STANDARD {
         // Checked first, so that nothing is changed if the backup is damaged.
         checked(&backup)?;
@@ -232,7 +262,8 @@ pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> 
     let restored = executor.run(restoring);
     drop(progress);
     let restored = restored.map_err(|error| unusable(&backup.name, &error))?;
-    let steps = next_steps(&dir, &id, config.cellar.kind().name());
+    let file = layers.get("config").map(|given| given.text);
+    let steps = next_steps(file, &quoted(&dir), &id, config.cellar.kind().name());
     let mut all = vec![
         ("data_dir", Value::from(dir)),
         ("id", id.into()),
@@ -249,12 +280,13 @@ pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> 
 }
 
 /// What to do after a restore. Users of etcd would restore on every machine.
-fn next_steps(dir: &str, id: &str, engine: &str) -> String {
+fn next_steps(config: Option<&str>, dir: &str, id: &str, engine: &str) -> String {
+    let config = config.map(|file| format!(" --config {}", quoted(file))).unwrap_or_default();
     format!(
         "\nRestored: a new cluster of one member. Do not restore on other machines: each would be \
          a cluster of its own.\n\
-         1. Start this node: quorate serve --data-dir {dir} --id {id} --engine {engine}, with its \
-         other settings.\n\
+         1. Start this node: `quorate serve --data-dir {dir} --id {id} --engine \
+         {engine}{config}`, with any other flags that it had.\n\
          2. Start the other nodes with empty data directories, and with --join and this node's \
          address, or with --bootstrap-expect and --peers as usual. They fetch the data from it.\n"
     )

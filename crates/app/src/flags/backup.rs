@@ -10,7 +10,7 @@ const INPUT: Flag = Flag::word(
     "file",
     "FILE",
     "The backup: a file, s3://BUCKET/KEY, or - for standard input. A directory or \
-     s3://BUCKET/PREFIX means the newest scheduled backup there.",
+     s3://BUCKET/PREFIX means the newest backup that `quorate backup list` shows there.",
 )
 .offer(Offer::File);
 const NODE_CONFIG: Flag =
@@ -31,7 +31,9 @@ pub(super) const CREATE: CommandTable = CommandTable {
                 Flag::word(
                     "file",
                     "FILE",
-                    "Where it goes: a file, s3://BUCKET/KEY, or - for standard output.",
+                    "Where it goes: a file, s3://BUCKET/KEY, or - for standard output. In a \
+                     directory or s3://BUCKET/PREFIX/ it gets a name, and retention leaves it \
+                     alone.",
                 )
                 .offer(Offer::File),
                 ADDR,
@@ -54,8 +56,9 @@ pub(super) const CREATE: CommandTable = CommandTable {
 
 pub(super) const LIST: CommandTable = CommandTable {
     name: "backup list",
-    about: "Lists the scheduled backups in a directory or in S3, the oldest first",
-    after: "It reads only their names and sizes; `quorate backup verify` checks a file.",
+    about: "Lists the backups in a directory or in S3 with their keys, the oldest first",
+    after: "It shows those that Quorate has named, and reads about a megabyte of each; `quorate \
+        backup verify` checks a whole file.",
     env_prefix: "QUORATE_",
     families: &[
         Family {
@@ -88,7 +91,8 @@ pub(super) const RESTORE: CommandTable = CommandTable {
         and the directory is a new node's then, without a cluster. Afterwards start the node with \
         `quorate serve --data-dir DIR --id NAME` and the same --engine, and others with --join. \
         The cluster has a new id and no members but this one; revisions go on far above those of \
-        the old cluster.",
+        the old cluster. Given a directory or a prefix, it warns if an earlier backup there has \
+        more than twice as many keys as the newest.",
     env_prefix: "QUORATE_",
     families: &[
         Family {

@@ -213,7 +213,7 @@ mod tests {
         let plan = Plan {
             destination: Arc::new(Directory::new(dir.path())),
             every: Duration::from_secs(60),
-            retention: Retention { count: 1, age: None },
+            retention: Retention { count: 1, ..Retention::default() },
         };
         let success = |at_ms| {
             let (name, place) = (name(at_ms).to_string(), plan.schedule().place());

@@ -26,6 +26,8 @@ pub(super) fn parse(backup: &mut Option<BackupStatus>, name: &str, value: &str) 
         "every_ms" => schedule.every = Duration::from_millis(value.parse().ok()?),
         "endpoint" => schedule.endpoint = text,
         "keep" => schedule.keep = value.parse().ok()?,
+        "keep_daily" => schedule.keep_daily = value.parse().ok()?,
+        "keep_weekly" => schedule.keep_weekly = value.parse().ok()?,
         "max_age_ms" => schedule.max_age = Some(Duration::from_millis(value.parse().ok()?)),
         "last_place" => history.last.get_or_insert_default().place = text,
         "overdue" => *is_overdue = value == "1",
@@ -48,6 +50,8 @@ fn difference(id: &str, schedule: &Schedule, other: &Report) -> Option<String> {
         ("s3-endpoint", its.endpoint != schedule.endpoint),
         ("backup-every", its.every != schedule.every),
         ("backup-keep", its.keep != schedule.keep),
+        ("backup-keep-daily", its.keep_daily != schedule.keep_daily),
+        ("backup-keep-weekly", its.keep_weekly != schedule.keep_weekly),
         ("backup-max-age", its.max_age != schedule.max_age),
     ];
     let (name, _) = settings.into_iter().find(|(_, differs)| *differs)?;
@@ -90,7 +94,7 @@ fn finding(answered: &[&Report]) -> Option<Finding> {
     let overdue = if backup.is_overdue { "overdue: " } else { "" };
     if (1..FORMAT).contains(&report.format) {
         let found = format!("{overdue}none are made before the cluster has format {FORMAT}");
-        let advice = "upgrade the other members; until then, use `quorate backup create`";
+        let advice = "upgrade the other members; until then, use `quorate backup create FILE`";
         return Some(Finding::new(WHAT, state, found, advice));
     }
     if let Some(failure) = &history.failure {
@@ -150,6 +154,7 @@ mod tests {
             (&[good, &with("endpoint:h:1")], State::Advice, "differ in s3-endpoint"),
             (&[good, &with("every_ms:1")], State::Advice, "differ in backup-every"),
             (&[good, &with("max_age_ms:1")], State::Advice, "differ in backup-max-age"),
+            (&[good, &with("keep_daily:7")], State::Advice, "differ in backup-keep-daily"),
             (&[&with("keep:1"), &failed], State::Wrong, "differ in backup-keep"),
             (&[&old], State::Advice, "format 3"),
         ] {

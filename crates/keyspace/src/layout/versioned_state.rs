@@ -39,11 +39,12 @@ impl State {
     };
 
     pub(crate) fn load(reader: &dyn Reader) -> Result<Self, EngineError> {
-        let Some(record) = reader.get(system_space::versioned_key().as_slice())? else {
-            return Ok(Self::UNUSED);
-        };
-        let [revision, compacted, cleaned, keys, history_bytes, rest @ ..] =
-            numbers::<10>(&record)?;
+        let record = reader.get(system_space::versioned_key().as_slice())?;
+        record.map_or(Ok(Self::UNUSED), |record| Self::decode(&record))
+    }
+
+    pub(crate) fn decode(record: &[u8]) -> Result<Self, EngineError> {
+        let [revision, compacted, cleaned, keys, history_bytes, rest @ ..] = numbers::<10>(record)?;
         let [leases, clock_ms, first_deadline_ms, import, is_importing] = rest;
         Ok(Self {
             revision,

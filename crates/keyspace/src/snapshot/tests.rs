@@ -33,6 +33,18 @@ fn refused(stream: &[u8]) -> String {
 }
 
 #[test]
+fn the_start_of_a_stream_counts_its_keys() {
+    let mut play = some_state();
+    let counts = |keys, versioned_keys| KeyCounts { keys, versioned_keys };
+    assert_eq!(KeyCounts::of(&play.snapshot()[..600]).unwrap(), counts(48, None));
+    assert_eq!(KeyCounts::of(&play.snapshot()[..2000]).unwrap(), counts(48, Some(0)));
+    // The records of flushed keys are still in the stream.
+    play.run("FLUSHALL");
+    play.run("VKV.PUT k v");
+    assert_eq!(KeyCounts::of(&play.snapshot()).unwrap(), counts(0, Some(1)));
+}
+
+#[test]
 fn a_stream_has_its_documented_frame() {
     let mut play = Play::default();
     play.run("SET k v");

@@ -30,10 +30,12 @@ const FORMAT: u32 = 2;
 /// The first format, which has no creation time.
 const TIMELESS: u32 = 1;
 const FULL: u64 = 1;
-/// Bytes of a block before they are compressed; only the last one is smaller.
+/// Bytes of a block before they are compressed; only the first and the last one are smaller.
 pub(super) const BLOCK_BYTES: usize = 1024 * 1024;
 /// More than zstd can make of a block. A longer block is damaged.
 const PACKED_BYTES_MAX: u32 = 2 * 1024 * 1024;
+/// The first full block ends within this many bytes of the file: zstd adds at most a 256th.
+pub const START_BYTES: u64 = (BLOCK_BYTES + BLOCK_BYTES / 64) as u64;
 const HEADER_BYTES_MAX: usize = 64 * 1024;
 const TRAILER_BYTES: usize = 24;
 /// etcd's clients pad a saved file to a multiple of this, and append a digest.

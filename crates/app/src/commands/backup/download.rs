@@ -4,13 +4,14 @@
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use quorate_client::http::Server;
 use quorate_client::progress::{Progress, Unit};
 use quorate_env::real::Executor;
 use quorate_env::{Net, Stream};
-use quorate_offline::backup::{self, BackupError, Checked};
+use quorate_offline::backup::{self, BackupError, Checked, Header};
 use tokio::io::AsyncReadExt as _;
 
 /// A node that sends nothing for this long counts as gone.
@@ -27,6 +28,7 @@ const SLOW_BYTES_PER_SECOND: u32 = 128 << 10;
 const AHEAD_BYTES_MAX: usize = 128 << 20;
 
 /// The node that sends the backup.
+#[derive(Clone)]
 pub(super) struct Source {
     pub(super) net: Arc<dyn Net>,
     pub(super) server: Server,
@@ -87,29 +89,54 @@ impl Read for Fetching<'_> {
     }
 }
 
-impl Source {
-    /// Fetches a backup into `sink`, and checks that it is complete. Another thread reads from the
-    /// node, so that a sink that stalls does not cost the connection.
+/// A backup on its way. Another thread reads from the node, so that a sink that stalls does not
+/// cost the connection. After a failure nobody waits for it: it ends with its next piece.
+pub(super) struct Transfer {
+    fetching: JoinHandle<Result<Checked, String>>,
+    pieces: Receiver<Vec<u8>>,
+    written: Sender<usize>,
+    /// What was taken from `pieces` for the header.
+    start: Vec<u8>,
+}
+
+fn outcome(fetching: JoinHandle<Result<Checked, String>>) -> Result<Checked, String> {
+    fetching.join().map_err(|_| "the check has panicked".to_owned())?
+}
+
+impl Transfer {
+    /// Waits for the header of the backup.
+    ///
+    /// # Errors
+    /// It could not be fetched; the text gives the reason.
+    pub(super) fn with_header(mut self) -> Result<(Self, Header), String> {
+        // The other thread ends if the header is wrong, so here it can only be incomplete.
+        while let Ok(piece) = self.pieces.recv() {
+            self.start.extend(piece);
+            if let Ok(header) = backup::header(&mut self.start.as_slice()) {
+                return Ok((self, header));
+            }
+        }
+        Err(outcome(self.fetching).err().unwrap_or_else(|| BackupError::Short.to_string()))
+    }
+
+    /// Writes the backup into `sink`, and checks that it is complete.
     ///
     /// # Errors
     /// It is not complete, or could not be fetched; the text gives the reason.
-    pub(super) fn fetch(
+    pub(super) fn write_to(
         self,
         sink: &mut dyn Write,
         is_stopped: &dyn Fn() -> bool,
     ) -> Result<Checked, String> {
-        let ((sender, pieces), (written, receiver)) = (mpsc::channel(), mpsc::channel());
-        // After a failure nobody waits for it. It ends with its next piece.
-        let fetching = std::thread::spawn(move || {
-            self.check(sender, receiver).map_err(|text| format!("{}: {text}", self.server.addr))
-        });
+        let Self { fetching, pieces, written, start } = self;
+        let mut start = Some(start).filter(|start| !start.is_empty());
         let unwritten = |error| format!("can't write the backup: {error}");
         let (mut progress, mut bytes) = (Progress::new(), 0);
         loop {
             if is_stopped() {
                 return Err("stopped by a signal".to_owned());
             }
-            let piece = match pieces.recv_timeout(TICK) {
+            let piece = match start.take().map_or_else(|| pieces.recv_timeout(TICK), Ok) {
                 Ok(piece) => piece,
                 Err(RecvTimeoutError::Timeout) => continue,
                 Err(RecvTimeoutError::Disconnected) => break,
@@ -120,8 +147,19 @@ impl Source {
             // The other thread ends before the last pieces are written.
             written.send(piece.len()).unwrap_or_default();
         }
-        let checked = fetching.join().map_err(|_| "the check has panicked".to_owned())??;
+        let checked = outcome(fetching)?;
         sink.flush().map(|()| checked).map_err(unwritten)
+    }
+}
+
+impl Source {
+    /// Asks the node for a backup.
+    pub(super) fn begin(self) -> Transfer {
+        let ((sender, pieces), (written, receiver)) = (mpsc::channel(), mpsc::channel());
+        let fetching = std::thread::spawn(move || {
+            self.check(sender, receiver).map_err(|text| format!("{}: {text}", self.server.addr))
+        });
+        Transfer { fetching, pieces, written, start: Vec::new() }
     }
 
     fn check(&self, pieces: Sender<Vec<u8>>, written: Receiver<usize>) -> Result<Checked, String> {

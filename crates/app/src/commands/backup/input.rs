@@ -5,7 +5,7 @@ use std::fs;
 use std::io::{self, BufReader, Read};
 use std::path::Path;
 
-use quorate_backup::{Destination, File};
+use quorate_backup::{Destination, File, Name};
 
 use super::place::{self, Place, failed};
 use crate::commands::destination::{STANDARD, within};
@@ -16,7 +16,9 @@ pub(super) struct Input {
     /// Its path or URL.
     pub(super) name: String,
     /// `None` for a file of this machine that was named, which may be a pipe.
-    stored: Option<(Box<dyn Destination>, File)>,
+    pub(super) stored: Option<(Box<dyn Destination>, File)>,
+    /// If it was chosen as the newest: the others, the oldest first.
+    pub(super) earlier: Vec<(Name, File)>,
 }
 
 /// Which backup is the newest, if there are some of several clusters.
@@ -35,7 +37,7 @@ impl Input {
         if let Place::Local(path) = &place
             && (path == STANDARD || !Path::new(path).is_dir())
         {
-            return Ok(Self { name: path.clone(), stored: None });
+            return Ok(Self { name: path.clone(), stored: None, earlier: Vec::new() });
         }
         let destination = place.destination(layers)?;
         let mut backups = place::backups_in(&*destination)?;
@@ -59,16 +61,16 @@ impl Input {
             )));
         }
         match backups.pop() {
-            Some((_, file)) => Ok(Self::stored(destination, file)),
+            Some((_, file)) => Ok(Self { earlier: backups, ..Self::stored(destination, file) }),
             None => Err(Failure::other(format!(
-                "{destination} is not a backup, and has no scheduled backups"
+                "{destination} is not a backup, and has no backups that Quorate has named"
             ))),
         }
     }
 
     fn stored(destination: Box<dyn Destination>, file: File) -> Self {
-        let name = format!("{}/{}", destination.to_string().trim_end_matches('/'), file.name);
-        Self { name, stored: Some((destination, file)) }
+        let name = place::within(&*destination, &file.name);
+        Self { name, stored: Some((destination, file)), earlier: Vec::new() }
     }
 
     /// Opens it for reading. Also returns its length, if known.

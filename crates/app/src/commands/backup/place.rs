@@ -1,10 +1,14 @@
 //! Where backups are kept, as settings and arguments name it: a directory, a file, or S3.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use quorate_backup::s3::{self, Bucket, Encryption, Location, Style};
-use quorate_backup::{Destination, Directory, File, Name, backups_among};
+use quorate_backup::{Destination, Directory, File, Name, all_backups_among};
+use quorate_offline::backup::Header;
 
+use crate::commands::destination::STANDARD;
 use crate::failure::Failure;
 use crate::settings::layers::Layers;
 use crate::settings::{self, path};
@@ -79,9 +83,14 @@ pub(super) fn find(destination: &dyn Destination, name: &str) -> Result<Option<F
     Ok(destination.list(name).map_err(failed)?.into_iter().find(|file| file.name == name))
 }
 
-/// The scheduled backups in `destination`, the oldest first.
+/// The path or URL of the file `name` in `destination`.
+pub(super) fn within(destination: &dyn Destination, name: &str) -> String {
+    format!("{}/{name}", destination.to_string().trim_end_matches('/'))
+}
+
+/// The backups in `destination` that Quorate has named, the oldest first.
 pub(super) fn backups_in(destination: &dyn Destination) -> Result<Vec<(Name, File)>, Failure> {
-    Ok(backups_among(&destination.list(Name::PREFIX).map_err(failed)?))
+    Ok(all_backups_among(&destination.list(Name::PREFIX).map_err(failed)?))
 }
 
 impl Place {
@@ -95,6 +104,42 @@ impl Place {
             return discreetly(layers, name, |_| Err(TWO_FORMS.to_owned()));
         }
         layers.parse(name, |text| path::resolve(text).map(Self::Local))
+    }
+
+    /// True if the argument FILE means a directory or a prefix: it ends with a slash, or is one
+    /// already. In S3, that is a prefix with backups.
+    pub(super) fn holds_files(&self, layers: &Layers) -> Result<bool, Failure> {
+        if layers.get("file").is_some_and(|given| given.text.ends_with('/')) {
+            return Ok(true);
+        }
+        match self {
+            Self::Local(path) => Ok(path != STANDARD && Path::new(path).is_dir()),
+            Self::S3(location) if location.path.is_empty() => Ok(true),
+            Self::S3(_) => match self.destination(layers)?.list(Name::PREFIX) {
+                Ok(files) => Ok(!all_backups_among(&files).is_empty()),
+                // A policy may allow only that one key.
+                Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(false),
+                Err(error) => Err(failed(error)),
+            },
+        }
+    }
+
+    /// A new file in this directory or prefix, for the backup with `header`.
+    pub(super) fn file_for(&self, layers: &Layers, header: &Header) -> Result<Self, Failure> {
+        let destination = self.destination(layers)?;
+        destination.prepare().map_err(failed)?;
+        let (cluster, index) = (header.cluster.to_string(), header.index.0);
+        let mut name = Name { at_ms: header.taken_ms, index, cluster };
+        if find(&*destination, &name.manual())?.is_some() {
+            // Names have whole seconds. Waiting keeps their order that of the backups.
+            std::thread::sleep(Duration::from_secs(1));
+            name.at_ms += 1000;
+        }
+        let file = within(&*destination, &name.manual());
+        match self {
+            Self::Local(_) => Ok(Self::Local(file)),
+            Self::S3(_) => Location::parse(&file).map(Self::S3).map_err(failed),
+        }
     }
 
     /// The place as one that holds files.

@@ -24,10 +24,6 @@ impl Target {
     /// The bucket can't be used, or has the object already.
     pub(super) fn of(layers: &Layers, location: &Location) -> Result<Self, Failure> {
         let (parent, name) = place::split(location);
-        if name.is_empty() || layers.get("file").is_some_and(|given| given.text.ends_with('/')) {
-            let advice = format!("name the file, too, as in {location}/backup.qbk");
-            return Err(Failure::usage(advice));
-        }
         let bucket = place::bucket(layers, parent)?;
         if place::find(&bucket, name)?.is_some() {
             return Err(failed(format!("{location} is there already; a backup replaces nothing")));

@@ -1,0 +1,102 @@
+//! The numbers of keys in stored backups, and the warning that the newest has lost most of them.
+
+use std::io::ErrorKind;
+use std::path::Path;
+
+use quorate_backup::{Destination, File, key_counts};
+use quorate_client::progress;
+use quorate_offline::backup::{BackupError, KeyCounts};
+
+use super::input::Input;
+use super::place;
+use crate::output::advice::quoted;
+use crate::output::moment;
+use crate::settings::layers::{Layers, Source};
+use crate::settings::path;
+
+/// An earlier backup has far more keys if it has more than this many times as many.
+const FAR_MORE: u64 = 2;
+/// A restore looks at this many earlier backups, because each may cost a megabyte.
+const EARLIER_MAX: usize = 200;
+
+/// Counts the keys of one backup after the other, and says why if it can't.
+pub(super) struct Counter<'a> {
+    destination: &'a dyn Destination,
+    /// The destination has failed. Each further attempt might take minutes.
+    has_given_up: bool,
+}
+
+impl<'a> Counter<'a> {
+    pub(super) fn new(destination: &'a dyn Destination) -> Self {
+        Self { destination, has_given_up: false }
+    }
+
+    pub(super) fn count(&mut self, file: &File) -> Option<KeyCounts> {
+        if self.has_given_up {
+            return None;
+        }
+        let counts = key_counts(self.destination, file).inspect_err(|error| {
+            self.has_given_up = matches!(error, BackupError::Io(it)
+                if !matches!(it.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied));
+            let others = if self.has_given_up { " and of the remaining backups" } else { "" };
+            progress::say(&format!("the keys of {}{others} are not counted: {error}", file.name));
+        });
+        counts.ok()
+    }
+}
+
+/// The kind of keys of which `earlier` has far more, with both numbers.
+fn loss(earlier: KeyCounts, newest: KeyCounts) -> Option<(&'static str, (u64, u64))> {
+    let versioned = earlier.versioned_keys.zip(newest.versioned_keys).unwrap_or_default();
+    let both = [("keys", (earlier.keys, newest.keys)), ("versioned keys", versioned)];
+    both.into_iter().find(|(_, (then, now))| *then > now.saturating_mul(FAR_MORE))
+}
+
+/// Warns if `backup` was chosen as the newest, and an earlier one has far more keys. `dir` is where
+/// it will be restored.
+pub(super) fn warn_of_loss(layers: &Layers, backup: &Input, dir: &str) {
+    let Some((destination, newest)) = &backup.stored else { return };
+    if backup.earlier.is_empty() {
+        return;
+    }
+    let mut counter = Counter::new(&**destination);
+    let Some(counts) = counter.count(newest) else { return };
+    let mut earlier = backup.earlier.iter().rev().take(EARLIER_MAX);
+    let found = earlier.find_map(|it| Some((it, loss(counter.count(&it.1)?, counts)?)));
+    let Some(((name, file), (kind, (then, now)))) = found else { return };
+    let taken = moment::show(name.at_ms, quorate::env::real::env().clock.wall_ms());
+    // This restore goes on, so its own directory will be occupied.
+    let dir = path::in_full(Path::new(dir)).display().to_string();
+    let dir = format!("{}-{}", dir.trim_end_matches('/'), name.index);
+    let command = restore_command(layers, &place::within(&**destination, &file.name), &dir);
+    progress::say(&format!(
+        "warning: an earlier backup has far more {kind}: {then} at {taken}. The newest, which is \
+         restored now, has {now}.\nIf they were removed by mistake, restore the earlier one into a \
+         directory of its own:\n  {command}"
+    ));
+}
+
+/// The command that was given, for another `file` and `dir`.
+fn restore_command(layers: &Layers, file: &str, dir: &str) -> String {
+    let mut command = format!("quorate backup restore {} --data-dir {}", quoted(file), quoted(dir));
+    let others = layers.table.flags().filter(|flag| !matches!(flag.name, "file" | "data-dir"));
+    let given = others.filter_map(|flag| layers.get(flag.name));
+    for given in given.filter(|given| *given.source == Source::Flag) {
+        command.extend([" ", given.place.as_str(), " ", quoted(given.text).as_str()]);
+    }
+    command
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn far_more_is_more_than_twice_as_many_keys_of_either_kind() {
+        let counts = |keys, versioned_keys| KeyCounts { keys, versioned_keys };
+        assert_eq!(loss(counts(10, None), counts(5, None)), None);
+        assert_eq!(loss(counts(11, Some(0)), counts(5, Some(99))), Some(("keys", (11, 5))));
+        assert_eq!(loss(counts(0, Some(9)), counts(0, Some(1))), Some(("versioned keys", (9, 1))));
+        assert_eq!(loss(counts(0, Some(9)), counts(0, None)), None);
+    }
+}

@@ -1,0 +1,147 @@
+//! Which of the backups beyond the limits stay as daily and weekly ones.
+//!
+//! A period keeps its backup with the most keys, so an empty one after a FLUSHALL never replaces a
+//! good one. Sizes would not tell: flushed keys are in a backup until they are cleared. Periods
+//! without a backup do not count, so a cluster that was off for a month loses nothing.
+
+use std::io;
+
+use quorate_offline::backup::KeyCounts;
+
+use super::Retention;
+use crate::{File, Name};
+
+const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+
+/// Counts the keys of a backup; `None` if it is damaged or gone.
+pub(crate) type Counter<'a> = &'a dyn Fn(&File) -> io::Result<Option<KeyCounts>>;
+
+fn day(name: &Name) -> u64 {
+    name.at_ms / DAY_MS
+}
+
+/// Weeks begin on Monday, and 1970 began on a Thursday.
+fn week(name: &Name) -> u64 {
+    (day(name) + 3) / 7
+}
+
+/// The files of `surplus`, which has the oldest first, that no day or week keeps. If a file can't
+/// be read, its whole period stays, and the error is returned, too.
+pub(super) fn unwanted(
+    retention: Retention,
+    mut surplus: &[(Name, File)],
+    count: Counter<'_>,
+) -> (Vec<File>, io::Result<()>) {
+    let (mut unwanted, mut outcome) = (Vec::new(), Ok(()));
+    for (periods, number) in [(retention.daily, day as fn(&Name) -> u64), (retention.weekly, week)]
+    {
+        let all = surplus.chunk_by(|one, other| number(&one.0) == number(&other.0));
+        for period in all.rev().take(periods) {
+            surplus = surplus.split_at(surplus.len() - period.len()).0;
+            match all_but_the_best(period, count) {
+                Ok(files) => unwanted.extend(files),
+                Err(error) => outcome = outcome.and(Err(error)),
+            }
+        }
+    }
+    unwanted.extend(surplus.iter().rev().map(|(_, file)| file.clone()));
+    (unwanted, outcome)
+}
+
+/// Among equals the latest is the best. A period with one backup, as most are, reads nothing.
+fn all_but_the_best(period: &[(Name, File)], count: Counter<'_>) -> io::Result<Vec<File>> {
+    if period.len() == 1 {
+        return Ok(Vec::new());
+    }
+    let counted = period.iter().map(|(_, file)| Ok((count(file)?, file.clone())));
+    let mut counted = counted.collect::<io::Result<Vec<_>>>()?;
+    counted.sort_by_key(|(counts, _)| *counts);
+    counted.pop();
+    Ok(counted.into_iter().map(|(_, file)| file).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+    use std::time::Duration;
+
+    use super::*;
+
+    const HOUR_MS: u64 = DAY_MS / 24;
+    /// Monday, 5 January 2026.
+    const MONDAY_MS: u64 = 20_458 * DAY_MS;
+
+    /// The file's size stands for its keys.
+    fn backup(hour: u64, keys: u64) -> (Name, File) {
+        let name = Name { at_ms: MONDAY_MS + hour * HOUR_MS, index: 1, cluster: "aa".to_owned() };
+        (name.clone(), File { name: name.to_string(), bytes: keys })
+    }
+
+    fn keys_of(file: &File) -> Option<KeyCounts> {
+        Some(KeyCounts { keys: file.bytes, versioned_keys: None })
+    }
+
+    /// Makes a backup in each of `hours`, and removes old ones before and after it, as a member
+    /// does. Returns the days and hours of those that are left.
+    fn run(
+        retention: Retention,
+        hours: impl Iterator<Item = u64>,
+        keys: impl Fn(u64) -> u64,
+    ) -> Vec<(u64, u64)> {
+        let (mut backups, reads) = (Vec::new(), Cell::new(0));
+        let count = |file: &File| {
+            reads.set(reads.get() + 1);
+            Ok(keys_of(file))
+        };
+        for hour in hours {
+            let new = backup(hour, keys(hour));
+            let (now_ms, before) = (new.0.at_ms, Retention { age: None, ..retention });
+            assert_eq!(before.surplus(&backups, now_ms, &count).0, [], "hour {hour}");
+            backups.push(new);
+            let (gone, outcome) = retention.surplus(&backups, now_ms, &count);
+            outcome.unwrap();
+            backups.retain(|(_, file)| !gone.contains(file));
+            assert!(backups.len() <= retention.count + retention.daily + retention.weekly);
+            assert!(reads.take() <= 4, "hour {hour}");
+        }
+        let hours = backups.iter().map(|(name, _)| (name.at_ms - MONDAY_MS) / HOUR_MS);
+        hours.map(|hour| (hour / 24, hour % 24)).collect()
+    }
+
+    const USUAL: Retention = Retention { count: 2, age: None, daily: 3, weekly: 2 };
+
+    #[test]
+    fn after_months_the_newest_backups_the_days_before_and_the_weeks_before_those_are_left() {
+        // The days 195 and 202 are Sundays.
+        let left = [(195, 23), (200, 23), (201, 23), (202, 23), (203, 9), (203, 10), (203, 11)];
+        assert_eq!(run(USUAL, 0..203 * 24 + 12, |hour| hour), left);
+        assert_eq!(run(USUAL, 0..203 * 24 + 12, |_| 7), left);
+        let by_age = Retention { count: 24, age: Some(Duration::from_secs(3600)), ..USUAL };
+        assert_eq!(run(by_age, 0..203 * 24 + 12, |hour| hour), left);
+    }
+
+    #[test]
+    fn empty_backups_do_not_replace_the_last_one_before_a_flush_in_its_day_or_its_week() {
+        let keys = |hour| if hour > 100 * 24 + 14 { 0 } else { 1000 + hour };
+        // Day 100 is a Wednesday. Its week stays until two later ones have left the days.
+        for day in 100..115 {
+            assert!(run(USUAL, 80 * 24..(day + 1) * 24, keys).contains(&(100, 14)), "day {day}");
+        }
+        assert!(!run(USUAL, 80 * 24..116 * 24, keys).contains(&(100, 14)));
+    }
+
+    #[test]
+    fn months_without_backups_do_not_count() {
+        let left = run(USUAL, (0..20 * 24).chain([200 * 24]), |hour| hour);
+        assert_eq!(left, [(13, 23), (16, 23), (17, 23), (18, 23), (19, 22), (19, 23), (200, 0)]);
+    }
+
+    #[test]
+    fn a_damaged_backup_is_not_chosen_and_one_that_can_not_be_read_keeps_its_period() {
+        let day = [backup(1, 5), backup(2, 9)];
+        let damaged = |file: &File| Ok(keys_of(file).filter(|it| it.keys != 9));
+        assert_eq!(unwanted(USUAL, &day, &damaged).0, [day[1].1.clone()]);
+        let (gone, outcome) = unwanted(USUAL, &day, &|_| Err(io::Error::other("503")));
+        assert!(gone.is_empty() && outcome.is_err());
+    }
+}
