@@ -2,8 +2,10 @@
 
 mod etcd;
 mod files;
+mod mapped;
 mod running;
 pub(crate) mod servers;
+mod users;
 mod verdicts;
 
 use std::fs::{self, File};

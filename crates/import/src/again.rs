@@ -38,9 +38,7 @@ impl Inexact {
         } else if is(args.at(0), "DEL") || is(args.at(0), "UNLINK") {
             args.iter_from(1).for_each(|key| self.0.remove((db, key)));
         } else if is_inexact || commands::keys(args).into_iter().any(|key| self.0.has((db, key))) {
-            for key in commands::written_keys(args) {
-                self.add(others().last().unwrap_or(db), key);
-            }
+            commands::written(db, args).into_iter().for_each(|(db, key)| self.add(db, key));
         }
     }
 

@@ -11,9 +11,10 @@ use quorate_client::halt::{Halt, Outcome, key_name};
 use quorate_rdb::Quoted;
 
 use super::blocks::{BYTES_MAX, BYTES_PER_ARG, Blocks};
+use super::mapping::Selection;
 use super::record::Position;
-use super::sink::{self, Sink, Skip};
-use super::{refusals, rewrite};
+use super::sink::{self, Sink};
+use super::{refusals, rewrite, translation};
 
 /// The longest header or comment.
 const LINE_BYTES_MAX: u64 = 4096;
@@ -45,6 +46,13 @@ pub(crate) struct Command<'a> {
     is_too_large: bool,
     /// The offset after it.
     pub(crate) end: u64,
+}
+
+impl Command<'_> {
+    /// True if some of its keys may be among the arguments that were dropped.
+    pub(crate) fn hides_keys(&self) -> bool {
+        self.is_too_large && translation::LISTS_OF_KEYS.iter().any(|name| is(self.args.at(0), name))
+    }
 }
 
 /// Reads commands.
@@ -170,24 +178,45 @@ pub(crate) fn keys(args: Args<'_>) -> Vec<&[u8]> {
     }
 }
 
-/// Those of [`keys`] that it may change.
-pub(crate) fn written_keys(args: Args<'_>) -> Vec<&[u8]> {
+/// Its [`keys`], each with whether it is only read.
+fn uses(args: Args<'_>) -> impl Iterator<Item = (&[u8], bool)> {
     let uses = command::lookup(args.at(0)).map_or(&[][..], |spec| spec.uses);
-    let is_read = |nth: usize| uses.get(nth).or(uses.last()).is_some_and(|it| it.starts_with("RO"));
-    let all = keys(args).into_iter().enumerate();
-    all.filter(|(nth, _)| !is_read(*nth)).map(|(_, key)| key).collect()
+    let is_read =
+        move |nth: usize| uses.get(nth).or(uses.last()).is_some_and(|it| it.starts_with("RO"));
+    keys(args).into_iter().enumerate().map(move |(nth, key)| (key, is_read(nth)))
 }
 
-/// The databases that a command names.
-pub(crate) fn other_databases(args: Args<'_>) -> impl Iterator<Item = u64> {
+/// The keys that a command in `db` only reads.
+pub(crate) fn read(db: u64, args: Args<'_>) -> Vec<(u64, &[u8])> {
+    uses(args).filter(|(_, is_read)| *is_read).map(|(key, _)| (db, key)).collect()
+}
+
+/// The keys that a command in `db` may change, with their databases.
+pub(crate) fn written(db: u64, args: Args<'_>) -> Vec<(u64, &[u8])> {
+    let to = other_databases(args).last().unwrap_or(db);
+    let moved = is(args.at(0), "MOVE").then(|| (db, args.at(1)));
+    uses(args).filter(|(_, is_read)| !is_read).map(|(key, _)| (to, key)).chain(moved).collect()
+}
+
+/// The places at which a command may name a database.
+pub(crate) fn database_places(args: Args<'_>) -> std::ops::Range<usize> {
     let name = args.at(0);
-    let places = match name {
+    match name {
         _ if is(name, "SWAPDB") => 1..3,
         _ if is(name, "MOVE") => 2..3,
         _ if is(name, "COPY") => 4..args.len(),
         _ => 0..0,
-    };
-    places.filter_map(move |at| number(args.at(at)))
+    }
+}
+
+/// The databases that a command names.
+pub(crate) fn other_databases(args: Args<'_>) -> impl Iterator<Item = u64> {
+    database_places(args).filter_map(move |at| number(args.at(at)))
+}
+
+/// True for a database that Quorate lacks.
+pub(crate) fn is_beyond(db: u64) -> bool {
+    db >= DATABASES.into()
 }
 
 /// Names a command and its key in a message.
@@ -218,58 +247,67 @@ pub(crate) enum Meaning {
     Same,
     Instead(OwnedArgs),
     Restore,
+    /// These databases of the cluster are emptied.
+    Flush(Vec<u64>),
 }
 
-/// Decides that, for a command in `db`.
+/// The meaning of a command that changes no key; `None` for the others.
+pub(crate) fn apart_from_keys(
+    args: Args<'_>,
+    origin: Origin,
+    selection: &Selection,
+) -> Outcome<Option<Meaning>> {
+    let is_any = |names: &[&str]| names.iter().any(|name| is(args.at(0), name));
+    let is_shard = origin != Origin::Whole;
+    Ok(Some(if let Some(db) = selected(args) {
+        Meaning::Select(db)
+    } else if is_any(&["MULTI"]) {
+        Meaning::Multi
+    } else if is_any(&["EXEC"]) {
+        Meaning::Exec
+    } else if is_any(&["PING", "REPLCONF", "PUBLISH", "SPUBLISH", "PFCOUNT", "PFDEBUG"]) {
+        // The last two change only how a HyperLogLog is written.
+        Meaning::Nothing
+    } else if is_any(&["XCFGSET", "XIDMPRECORD"]) {
+        selection.has_producers.store(true, SeqCst);
+        Meaning::Nothing
+    } else if is_shard
+        && is_any(&["RESTORE-ASKING", "CLUSTER", "TRIMSLOTS", "SFLUSH", "FLUSHALL", "FLUSHDB"])
+    {
+        return Err(Halt::Spoiled(format!(
+            "it has sent {}: slots were moved or flushed, which can't be followed",
+            Quoted(args.at(0))
+        )));
+    } else if origin == (Origin::Shard { is_first: false }) && is_any(&["FUNCTION"]) {
+        Meaning::Nothing
+    } else {
+        return Ok(None);
+    }))
+}
+
+/// Decides what a command in the source's `db` means.
 pub(crate) fn meaning(
     command: &Command<'_>,
     db: u64,
     origin: Origin,
-    skip: &Skip,
+    selection: &Selection,
 ) -> Outcome<Meaning> {
-    let args = command.args;
+    if let Some(meaning) = apart_from_keys(command.args, origin, selection)? {
+        return Ok(meaning);
+    }
+    let unfit = |why: &str| Err(Halt::Unfit(format!("{}: {why}", describe(db, command.args))));
+    let too_large = "it is larger than a command or a value of Quorate may be";
+    let to = selection.mapping.database(db);
+    if command.hides_keys() && to.is_some() && !selection.mapping.matches.is_empty() {
+        return unfit(too_large);
+    }
+    let translated = match translation::of(db, command.args, selection)? {
+        Meaning::Same => None,
+        Meaning::Instead(other) => Some(other),
+        other => return Ok(other),
+    };
+    let args = translated.as_ref().map_or(command.args, OwnedArgs::as_args);
     let is_any = |names: &[&str]| names.iter().any(|name| is(args.at(0), name));
-    if let Some(db) = selected(args) {
-        return Ok(Meaning::Select(db));
-    } else if is_any(&["MULTI"]) {
-        return Ok(Meaning::Multi);
-    } else if is_any(&["EXEC"]) {
-        return Ok(Meaning::Exec);
-    } else if is_any(&["PING", "REPLCONF", "PUBLISH", "SPUBLISH"]) {
-        return Ok(Meaning::Nothing);
-    } else if is_any(&["PFCOUNT", "PFDEBUG"]) {
-        // They change only how a HyperLogLog is written.
-        return Ok(Meaning::Nothing);
-    } else if is_any(&["XCFGSET", "XIDMPRECORD"]) {
-        skip.has_producers.store(true, SeqCst);
-        return Ok(Meaning::Nothing);
-    }
-    if let Origin::Shard { is_first } = origin {
-        if is_any(&["RESTORE-ASKING", "CLUSTER", "TRIMSLOTS", "SFLUSH", "FLUSHALL", "FLUSHDB"]) {
-            return Err(Halt::Spoiled(format!(
-                "it has sent {}: slots were moved or flushed, which can't be followed",
-                Quoted(args.at(0))
-            )));
-        } else if is_any(&["FUNCTION"]) && !is_first {
-            return Ok(Meaning::Nothing);
-        }
-    }
-    let unfit = |why: &str| Err(Halt::Unfit(format!("{}: {why}", describe(db, args))));
-    if !skip.patterns.is_empty() {
-        let written = written_keys(args);
-        if !written.is_empty() && written.iter().all(|key| skip.has(key)) {
-            return Ok(Meaning::Nothing);
-        } else if keys(args).iter().any(|key| skip.has(key)) && !is_any(&["DEL", "UNLINK"]) {
-            return unfit("--skip leaves out only some of its keys");
-        }
-    }
-    let is_beyond = |db: u64| db >= DATABASES.into();
-    // Whatever such a database had was left out.
-    if is_any(&["FLUSHDB"]) && is_beyond(db)
-        || is_any(&["SWAPDB"]) && other_databases(args).filter(|db| is_beyond(*db)).count() == 2
-    {
-        return Ok(Meaning::Nothing);
-    }
     let name = if is_restore(args.at(0)) { b"RESTORE" } else { args.at(0) };
     let Some(spec) = command::lookup(name) else { return unfit("Quorate has no such command") };
     let is_for_node = matches!(
@@ -277,47 +315,65 @@ pub(crate) fn meaning(
         Family::Transaction | Family::PubSub | Family::Connection | Family::Server
     );
     if command.is_too_large {
-        return unfit("it is larger than a command or a value of Quorate may be");
+        return unfit(too_large);
     } else if is_for_node || is_any(&["IMPORT"]) {
         return unfit("it is no write of Redis");
     } else if let Some(why) = refusals::of(spec, args) {
         return unfit(&why);
-    } else if is_beyond(db) && !is_any(&["FLUSHALL", "FUNCTION", "SWAPDB"]) {
+    } else if to.is_some_and(is_beyond) && !is_any(&["FLUSHALL", "FUNCTION", "SWAPDB"]) {
         return unfit(&format!("Quorate has {DATABASES} databases"));
+    } else if is_restore(name) {
+        return Ok(Meaning::Restore);
     }
-    Ok(if is_restore(name) { Meaning::Restore } else { rewrite::of(args, skip) })
+    Ok(match rewrite::of(args, selection) {
+        Meaning::Same => translated.map_or(Meaning::Same, Meaning::Instead),
+        other => other,
+    })
 }
 
 /// Gives `sink` the value of a RESTORE.
-pub(crate) fn restore(db: u64, args: Args<'_>, sink: &mut dyn Sink) -> Outcome<()> {
+pub(crate) fn restore(
+    db: u64,
+    args: Args<'_>,
+    selection: &Selection,
+    sink: &mut dyn Sink,
+) -> Outcome<()> {
     let is_absolute = args.iter_from(4).any(|word| is(word, "ABSTTL"));
     let from_ms = if is_absolute { 0 } else { super::job::now_ms() };
     let ttl = number(args.at(2)).filter(|ttl| *ttl > 0);
     let deadline_ms = ttl.map(|ttl| ttl.saturating_add(from_ms));
-    sink::dump((db, args.at(1)), deadline_ms, args.at(3), sink).map(drop)
+    sink::dump((db, args.at(1)), deadline_ms, args.at(3), selection, sink).map(drop)
+}
+
+/// Empties these databases of the cluster.
+pub(crate) fn flush(databases: &[u64], blocks: &mut Blocks) -> Outcome<()> {
+    databases.iter().try_for_each(|db| blocks.command(*db, OwnedArgs::new(["FLUSHDB"]).as_args()))
 }
 
 /// Puts `command` into `blocks`, with the position after it. `db` is the selected database.
 pub(crate) fn replay(
     command: &Command<'_>,
     db: &mut u64,
-    (origin, skip): (Origin, &Skip),
+    (origin, selection): (Origin, &Selection),
     blocks: &mut Blocks,
 ) -> Outcome<()> {
     let args = command.args;
-    // A command that needs no database may come while one is selected that Quorate lacks.
-    let known_db = if *db < DATABASES.into() { *db } else { 0 };
-    match meaning(command, *db, origin, skip) {
+    // A command that needs no database may come while one is selected that is not copied.
+    let known_db = selection.mapping.database(*db).filter(|db| !is_beyond(*db)).unwrap_or(0);
+    match meaning(command, *db, origin, selection) {
         Ok(Meaning::Nothing) => {}
         Ok(Meaning::Select(selected)) => *db = selected,
         Ok(Meaning::Multi) => blocks.begin_transaction()?,
         Ok(Meaning::Exec) => blocks.is_in_transaction = false,
         Ok(Meaning::Same) => blocks.command(known_db, args)?,
         Ok(Meaning::Instead(other)) => blocks.command(known_db, other.as_args())?,
-        Ok(Meaning::Restore) => restore(*db, args, blocks).map_err(|halt| match halt {
-            Halt::Failed(why) => Halt::Spoiled(why),
-            other => other,
-        })?,
+        Ok(Meaning::Flush(databases)) => flush(&databases, blocks)?,
+        Ok(Meaning::Restore) => {
+            restore(*db, args, selection, blocks).map_err(|halt| match halt {
+                Halt::Failed(why) => Halt::Spoiled(why),
+                other => other,
+            })?
+        }
         // It stays in the stream, whatever happens to its key later.
         Err(Halt::Unfit(why)) => return Err(Halt::Spoiled(format!("{why}; {}", sink::WAY_OUT))),
         Err(halt) => return Err(halt),
@@ -334,8 +390,8 @@ mod tests {
     fn meant(line: &str, origin: Origin) -> String {
         let bytes = encoded(&line.split(' ').collect::<Vec<_>>());
         let mut commands = Commands::new(bytes.as_slice(), 0);
-        let skip = Skip { patterns: vec!["tmp:*".to_owned()], ..Skip::default() };
-        match meaning(&commands.next().unwrap().unwrap(), 2, origin, &skip) {
+        let selection = Selection { skipped: vec!["tmp:*".to_owned()], ..Selection::default() };
+        match meaning(&commands.next().unwrap().unwrap(), 2, origin, &selection) {
             Ok(Meaning::Instead(other)) => {
                 let words: Vec<_> = other.as_args().iter_from(0).collect();
                 String::from_utf8(words.join(&b' ')).unwrap()
@@ -357,13 +413,13 @@ mod tests {
             ("XADD s IDMPAUTO p * f v", "Nothing"),
             ("JSON.SET tmp:1 $ 1", "Nothing"),
             ("XGROUP CREATE tmp:1 g 0", "Nothing"),
-            ("DEL tmp:1 k", "Same"),
+            ("DEL tmp:1 k", "DEL k"),
             ("SWAPDB 0 1", "Same"),
             ("SWAPDB 16 17", "Nothing"),
             ("SWAPDB 0 16", r#""SWAPDB": it names database 16"#),
             ("SORT k STORE tmp:1", "Nothing"),
             ("ZUNIONSTORE tmp:1 1 k", "Nothing"),
-            ("ZUNIONSTORE k 1 tmp:1", r#""ZUNIONSTORE" of key "k" of database 2: --skip"#),
+            ("ZUNIONSTORE k 1 tmp:1", r#""ZUNIONSTORE" of key "k" of database 2: --db, --match"#),
             ("HPEXPIREAT h 9 XX GT FIELDS 1 LT", "HPEXPIREAT h 9 GT FIELDS 1 LT"),
             ("HPEXPIREAT h 9 NX FIELDS 1 f NX", "HPEXPIREAT h 9 NX FIELDS 1 f"),
             ("BITFIELD k SET u8 #33554431 1", "Same"),
@@ -377,7 +433,7 @@ mod tests {
             ("QUIT", r#""QUIT": it is no write"#),
             ("IMPORT END", r#""IMPORT": it is no write"#),
             ("json.set k $ 1", r#""JSON.SET" of key "k" of database 2: Quorate has no such"#),
-            ("RENAME tmp:1 k", r#""RENAME" of key "tmp:1" of database 2: --skip leaves out only"#),
+            ("RENAME tmp:1 k", r#""RENAME" of key "tmp:1" of database 2: --db, --match or"#),
         ] {
             let meant = meant(line, Origin::Whole);
             assert!(meant.starts_with(expected), "{line}: {meant}");

@@ -11,6 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::commands;
 use super::job::now_ms;
+use super::mapping::Mapping;
 use super::options::Options;
 use super::probes::{Probe, Probes, Rule};
 use super::sink::{Pieces, Sink};
@@ -27,6 +28,7 @@ pub(crate) struct Comparison {
     pub(crate) target: Target,
     /// How many keys of each database are compared.
     pub(crate) keys_max: u64,
+    mapping: Mapping,
     merges: bool,
     /// By how much a deadline may differ, if the source tells only how long a key has left.
     pub(crate) tolerance_ms: u64,
@@ -50,7 +52,8 @@ impl Comparison {
         Self {
             target,
             keys_max: options.compared_max,
-            merges: options.merges,
+            mapping: options.selection.mapping.clone(),
+            merges: options.selection.merges,
             tolerance_ms: 0,
             compared: BTreeMap::new(),
             libraries: Vec::new(),
@@ -143,7 +146,7 @@ impl Comparison {
 
     /// Compares the numbers of keys with those of a snapshot, whose keys may have expired since.
     pub(crate) fn count(&mut self, snapshot: &BTreeMap<u64, Count>) -> Outcome<()> {
-        let mut sizes = self.target.sizes()?;
+        let mut sizes = self.target.sizes(&self.mapping, None)?;
         for db in snapshot.keys() {
             sizes.entry(*db).or_default();
         }
@@ -258,12 +261,12 @@ impl Touched {
         (usize::try_from(hash >> 32).unwrap_or_default() % Self::WORDS, 1 << (hash % 64))
     }
 
-    pub(crate) fn add(&mut self, args: Args<'_>) {
+    pub(crate) fn add(&mut self, args: Args<'_>, mapping: &Mapping) {
         let keys = commands::keys(args);
         let is_function = args.at(0).eq_ignore_ascii_case(b"FUNCTION");
         self.has_functions |= is_function;
         self.is_all |= keys.is_empty() && !is_function;
-        for (word, bit) in keys.into_iter().map(Self::place) {
+        for (word, bit) in keys.into_iter().map(|key| Self::place(&mapping.name(key))) {
             self.bits.get_mut(word).into_iter().for_each(|word| *word |= bit);
         }
     }

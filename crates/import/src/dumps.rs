@@ -14,8 +14,9 @@ use quorate_resp::Value;
 use super::board::{Board, Retries};
 use super::events::{Events, Keys};
 use super::job::now_ms;
+use super::mapping::Selection;
 use super::record::Position;
-use super::sink::{self, Sink, Skip};
+use super::sink::{self, Sink};
 
 /// Keys that are asked for at once. The server holds their dumps until they are read.
 const PAGE_KEYS: usize = 256;
@@ -24,7 +25,7 @@ const SEARCHED_KEYS: &str = "10000";
 
 pub(crate) struct Dumps<'a> {
     server: &'a Endpoint,
-    skip: &'a Skip,
+    selection: &'a Selection,
     connection: Connection,
     db: u64,
     /// It has PEXPIRETIME. Otherwise a deadline moves by the time that a reply takes.
@@ -34,13 +35,13 @@ pub(crate) struct Dumps<'a> {
 }
 
 impl<'a> Dumps<'a> {
-    pub(crate) fn open(server: &'a Endpoint, skip: &'a Skip) -> Outcome<Self> {
+    pub(crate) fn open(server: &'a Endpoint, selection: &'a Selection) -> Outcome<Self> {
         let mut connection = server.connect()?;
         let is_exact = match connection.call(&["PEXPIRETIME", "quorate"])? {
             Value::Error(why) => why.starts_with("MOVED") || why.starts_with("ASK"),
             _ => true,
         };
-        Ok(Self { server, skip, connection, db: 0, is_exact, events: None })
+        Ok(Self { server, selection, connection, db: 0, is_exact, events: None })
     }
 
     /// Does `work` in `db`, and again on a new connection if this one breaks.
@@ -64,14 +65,20 @@ impl<'a> Dumps<'a> {
         Ok(Some(info).filter(|info| info.0.contains("# Keyspace")))
     }
 
-    /// The databases that may have keys, and how many if the server tells that.
+    /// The databases that are copied and may have keys, and how many if the server tells that.
     pub(crate) fn databases(&mut self) -> Outcome<BTreeMap<u64, Option<u64>>> {
+        let mapping = &self.selection.mapping;
+        let is_copied = |db: &u64| mapping.database(*db).is_some();
         if let Some(info) = self.keyspace()? {
-            return Ok(info.databases("keys=").map(|(db, keys)| (db, Some(keys))).collect());
+            return Ok(info
+                .databases("keys=")
+                .filter(|(db, _)| is_copied(db))
+                .map(|(db, keys)| (db, Some(keys)))
+                .collect());
         }
         let mut databases = BTreeMap::new();
         // Beyond ours, so that keys there are reported.
-        for db in 0..u64::from(DATABASES) * 16 {
+        for db in (0..u64::from(DATABASES) * 16).filter(is_copied) {
             match self.retry(db, |it| it.connection.call(&["DBSIZE"])) {
                 Ok(Value::Int(keys)) => databases.insert(db, Some(keys.unsigned_abs())),
                 Ok(_) => databases.insert(db, None),
@@ -102,11 +109,11 @@ impl<'a> Dumps<'a> {
     ) -> Outcome<()> {
         for db in self.databases()?.into_keys().filter(|db| *db >= from[0]) {
             let mut cursor = if db == from[0] { from[1] } else { 0 };
-            while sink.wants(db) {
+            while sink::wants(sink, self.selection, db) {
                 let (next, mut keys) =
                     self.retry(db, |it| page(&mut it.connection, cursor, &[]))?;
                 board.done.fetch_add(keys.len() as u64, SeqCst);
-                keys.retain(|key| !self.skip.takes(key));
+                keys.retain(|key| !self.selection.passes_over((db, key)));
                 self.fetch(db, &keys, sink)?;
                 cursor = next;
                 sink.reach(Position::Scan { db: db + u64::from(cursor == 0), cursor });
@@ -129,7 +136,9 @@ impl<'a> Dumps<'a> {
                 for keys in keys.chunks(PAGE_KEYS) {
                     let mut groups = self.ask_of_each(db, &["XINFO", "GROUPS"], keys)?.into_iter();
                     let keys = keys.iter().filter(|_| groups.next() != Some(Value::Array(vec![])));
-                    let keys = Vec::from_iter(keys.filter(|key| !self.skip.has(key)).cloned());
+                    let keys = Vec::from_iter(
+                        keys.filter(|key| !self.selection.leaves_out((db, key))).cloned(),
+                    );
                     self.fetch(db, &keys, sink)?;
                 }
                 cursor = next;
@@ -141,7 +150,8 @@ impl<'a> Dumps<'a> {
         Ok(())
     }
 
-    /// Gives `sink` those of `keys` that exist and are not left out, and `gone` the others.
+    /// Gives `sink` those of `keys` that exist and are not left out, and `gone` the cluster's
+    /// names for the others.
     pub(crate) fn fetch_all<S: Sink>(
         &mut self,
         keys: Keys,
@@ -149,12 +159,17 @@ impl<'a> Dumps<'a> {
         gone: impl Fn(&mut S, u64, &[u8]) -> Outcome<()>,
     ) -> Outcome<()> {
         let mut by_database = BTreeMap::<u64, Vec<_>>::new();
-        for (db, key) in keys.into_iter().filter(|(_, key)| !self.skip.has(key)) {
+        for (db, key) in keys.into_iter().filter(|(db, key)| !self.selection.leaves_out((*db, key)))
+        {
             by_database.entry(db).or_default().push(key);
         }
+        let mapping = &self.selection.mapping;
         for (db, keys) in by_database {
+            let Some(to) = mapping.database(db) else { continue };
             for page in keys.chunks(PAGE_KEYS) {
-                self.fetch(db, page, sink)?.into_iter().try_for_each(|key| gone(sink, db, key))?;
+                self.fetch(db, page, sink)?
+                    .into_iter()
+                    .try_for_each(|key| gone(sink, to, &mapping.name(key)))?;
             }
         }
         Ok(())
@@ -181,9 +196,12 @@ impl<'a> Dumps<'a> {
             while let [key, others @ ..] = rest {
                 match (it.connection.answer()?, it.connection.answer()?) {
                     (Value::Nil, _) | (Value::Bulk(_), Value::Int(-2)) => gone.push(key.as_slice()),
-                    (Value::Bulk(payload), Value::Int(ms)) if sink.wants(db) => {
+                    (Value::Bulk(payload), Value::Int(ms))
+                        if sink::wants(sink, it.selection, db) =>
+                    {
                         let deadline_ms = u64::try_from(ms).ok().map(|ms| ms + from_ms);
-                        let kind = sink::dump((db, key), deadline_ms, &payload, sink)?;
+                        let kind =
+                            sink::dump((db, key), deadline_ms, &payload, it.selection, sink)?;
                         if let Some(events) = it.events.filter(|_| kind == Some(Kind::Stream)) {
                             events.add_stream((db, key))?;
                         }

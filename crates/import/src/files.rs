@@ -16,8 +16,9 @@ use super::board::{Board, Shard};
 use super::commands::{self, Commands, Meaning, Origin, Unreadable};
 use super::compare::{Comparison, Touched};
 use super::manifest;
+use super::mapping::Selection;
 use super::record::{Position, Record};
-use super::sink::{self, Counted, Sink, Skip};
+use super::sink::{self, Counted, Sink};
 use super::source::Source;
 use super::survey::Survey;
 
@@ -151,7 +152,7 @@ fn parts(path: &Path) -> Outcome<Vec<Part>> {
 
 pub(crate) struct Files<'a> {
     board: &'a Board,
-    skip: &'a Skip,
+    selection: &'a Selection,
     shards: [Arc<Shard>; 1],
     parts: Vec<Part>,
     fingerprint: u64,
@@ -162,7 +163,7 @@ pub(crate) struct Files<'a> {
 }
 
 impl<'a> Files<'a> {
-    pub(crate) fn open(path: &Path, board: &'a Board, skip: &'a Skip) -> Outcome<Self> {
+    pub(crate) fn open(path: &Path, board: &'a Board, selection: &'a Selection) -> Outcome<Self> {
         let (parts, mut hash) = (parts(path)?, Xxh3::new());
         if parts.iter().all(|part| part.end == 0) {
             return Err(failed(path, "it is empty"));
@@ -174,7 +175,7 @@ impl<'a> Files<'a> {
             }
         }
         let (shards, fingerprint) = ([Shard::new("")], hash.digest());
-        Ok(Self { board, skip, shards, parts, fingerprint, snapshot_bytes: 0, touched: None })
+        Ok(Self { board, selection, shards, parts, fingerprint, snapshot_bytes: 0, touched: None })
     }
 
     fn begin(&self, what: &'static str) {
@@ -188,7 +189,7 @@ impl<'a> Files<'a> {
             return Ok(0);
         }
         let mut input = first.read(0, self.board);
-        sink::snapshot(&mut input, [0, done], self.skip, sink)
+        sink::snapshot(&mut input, [0, done], self.selection, sink)
             .map_err(|halt| halt.within(first.path.display()))?;
         Ok(input.get_ref().0.at - input.buffer().len() as u64)
     }
@@ -213,7 +214,7 @@ impl<'a> Files<'a> {
                 }
                 Err(error) => return Err(error.at(offset)),
             };
-            match commands::meaning(&command, db, Origin::Whole, self.skip) {
+            match commands::meaning(&command, db, Origin::Whole, self.selection) {
                 Ok(Meaning::Select(selected)) => db = selected,
                 Ok(Meaning::Multi) => {
                     if let Some(open) = multi_at.replace(offset) {
@@ -222,11 +223,15 @@ impl<'a> Files<'a> {
                 }
                 Ok(Meaning::Exec) => multi_at = None,
                 Ok(Meaning::Nothing) => {}
-                Ok(meaning @ (Meaning::Same | Meaning::Instead(_) | Meaning::Restore)) => {
-                    survey.command(db, command.args, &meaning)?;
-                    touched.get_or_insert_default().add(command.args);
+                Ok(meaning) => {
+                    survey.command((db, command.args), &meaning, self.selection)?;
+                    touched.get_or_insert_default().add(command.args, &self.selection.mapping);
                 }
                 Err(Halt::Unfit(why)) => survey.unfit(why)?,
+                Err(Halt::Spoiled(why)) => {
+                    let advice = "import an RDB file, which the server's BGSAVE writes";
+                    return Err(Halt::Failed(format!("{why}; {advice}")));
+                }
                 Err(halt) => return Err(halt),
             }
         }
@@ -311,7 +316,7 @@ impl Source for Files<'_> {
                 let at = commands.offset - start;
                 let command = commands.next().map_err(|error| within(error.at(at)))?;
                 let Some(command) = command else { break };
-                commands::replay(&command, &mut db, (Origin::Whole, self.skip), blocks)
+                commands::replay(&command, &mut db, (Origin::Whole, self.selection), blocks)
                     .map_err(within)?;
             }
             start += part.end;

@@ -5,21 +5,24 @@ use std::io::BufReader;
 
 use super::commands::{self, Commands, Origin};
 use super::manifest;
-use super::sink::Skip;
+use super::mapping::{Mapping, Selection};
 
 /// The end and the meaning of each command after `from`, and why there are no more.
 fn read(file: &[u8], from: u64, buffer_bytes: usize) -> (Vec<(u64, String)>, String) {
     let rest = usize::try_from(from).ok().and_then(|from| file.get(from..));
     let input = BufReader::with_capacity(buffer_bytes, rest.expect("an offset is in the file"));
     let (mut commands, mut all) = (Commands::new(input, from), Vec::new());
-    let skip = Skip { patterns: vec!["tmp*".to_owned()], ..Skip::default() };
+    let (databases, prefix) = ([(0, 1), (2, 0)].into(), "p:".to_owned());
+    let selections = [Mapping::default(), Mapping { databases, prefix, matches: Vec::new() }]
+        .map(|mapping| Selection::new(mapping, vec!["tmp*".to_owned()], false));
     loop {
         let command = match commands.next() {
             Ok(Some(command)) => command,
             end => return (all, format!("{:?}", end.err())),
         };
-        let meanings = [Origin::Whole, Origin::Shard { is_first: false }]
-            .map(|origin| commands::meaning(&command, 0, origin, &skip));
+        let meanings = [Origin::Whole, Origin::Shard { is_first: false }].map(|origin| {
+            selections.each_ref().map(|it| commands::meaning(&command, 0, origin, it))
+        });
         let name = commands::describe(0, command.args);
         all.push((command.end, format!("{name}: {meanings:?}")));
     }

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::mpsc::sync_channel;
 use std::time::Instant;
 
+use quorate_api::limits::DATABASES;
 use quorate_client::halt::{Halt, Outcome};
 use quorate_client::progress::say;
 
@@ -14,6 +15,7 @@ use super::blocks::Blocks;
 use super::board::{Board, Shard, locked};
 use super::compare::Comparison;
 use super::files::Files;
+use super::obstacles::{self, NO_REPLAY, RESTART};
 use super::options::{Options, Place};
 use super::pause;
 use super::record::Record;
@@ -25,13 +27,13 @@ use super::source::Source;
 use super::spool;
 use super::survey::Survey;
 use super::target::{END, Status, Target};
+use super::users::Users;
 use super::writer::Writer;
 
 /// Blocks that wait for the writer.
 const QUEUED_MAX: usize = 4;
 /// The most characters of a reason that the record keeps.
 const REASON_CHARS_MAX: usize = 500;
-const RESTART: &str = "--restart removes what was copied, and begins again";
 
 pub(crate) fn now_ms() -> u64 {
     quorate::env::real::env().clock.wall_ms()
@@ -48,127 +50,153 @@ fn spool_of(options: &Options, run: u64) -> PathBuf {
 
 /// Imports, or checks.
 pub(crate) fn run(options: &Options, board: &Arc<Board>) -> Outcome<Report> {
-    let started = Instant::now();
     let mut target = Target::open(&options.cluster, &options.addrs)?;
-    let status = target.status()?;
-    let resumed = status.record.clone().filter(|_| !options.restarts && !options.checks);
-    let run = resumed.as_ref().map_or_else(random_step, |record| record.run);
-    if resumed.is_none() {
-        *locked(&board.spool) = Some(spool_of(options, run));
+    let (mut report, mut users) = (Report::default(), Users::default());
+    if let Some(chosen) = &options.users {
+        users = Users::plan((options, chosen), &mut target, &mut report.survey)?;
+        (report.users, report.is_without_keys) = (Some(users.count), chosen.are_alone);
+        if report.has_problems() && !options.checks {
+            let problems = report.survey.problems.lines();
+            return Err(Halt::Failed(format!("these users can't be copied:{problems}")));
+        }
     }
-    let mut source: Box<dyn Source> = match &options.source {
-        Place::Files(path) => Box::new(Files::open(path, board, &options.skip)?),
+    if !report.is_without_keys {
+        keys(options, board, (&mut target, &users), &mut report)?;
+    } else if !options.checks {
+        users.write(&mut target)?;
+    }
+    if report.survey.has_producers || options.selection.has_producers.load(SeqCst) {
+        let note = "Quorate has no XADD IDMP, so the requests that it remembers are not copied";
+        report.survey.notes.insert(0, note.to_owned());
+    }
+    Ok(report)
+}
+
+fn open<'a>(
+    options: &'a Options,
+    board: &'a Arc<Board>,
+    run: u64,
+    is_shared: bool,
+) -> Outcome<Box<dyn Source + 'a>> {
+    let source: Box<dyn Source> = match &options.source {
+        Place::Files(path) => Box::new(Files::open(path, board, &options.selection)?),
         Place::Server(server) if options.scans => Box::new(Scan::open(server, options, board)?),
         Place::Server(server) => {
-            Box::new(Replica::open(server, options, board, &spool_of(options, run))?)
+            Box::new(Replica::open(server, options, board, &spool_of(options, run), is_shared)?)
         }
     };
     if let (Place::Server(server), true) = (&options.source, options.follows) {
-        pause::check_rights(server, options.compared_max > 0)?;
+        pause::check_rights(server, options.compared_max > 0 || is_shared)?;
     }
-    let identity = match options.skip.patterns.as_slice() {
-        [] => source.identity(),
-        patterns => format!("{}, with --skip {}", source.identity(), patterns.join(",")),
+    Ok(source)
+}
+
+/// Imports the keys, or checks them. `users` are written once nothing stands in the way.
+fn keys(
+    options: &Options,
+    board: &Arc<Board>,
+    (target, users): (&mut Target, &Users),
+    report: &mut Report,
+) -> Outcome<()> {
+    let (started, status, selection) = (Instant::now(), target.status()?, &options.selection);
+    let resumed = status.record.clone().filter(|_| !options.restarts && !options.checks);
+    let run = resumed.as_ref().map_or_else(random_step, |record| record.run);
+    let is_shared = match resumed {
+        Some(_) => !status.holds_expiry,
+        None => {
+            *locked(&board.spool) = Some(spool_of(options, run));
+            obstacles::is_shared(options, target, &status)?
+        }
     };
-    let mut survey = Survey::default();
-    match obstacle(options, &mut target, &status, &identity)? {
+    let (mut source, survey) = (open(options, board, run, is_shared)?, &mut report.survey);
+    let identity = source.identity() + &selection.identity();
+    refuse(options, survey, obstacles::in_cluster(options, target, &status, &identity)?)?;
+    let (mapping, merges) = (selection.mapping.clone(), selection.merges);
+    let fresh = Record { run, source: identity, mapping, merges, ..Record::default() };
+    let (mut record, step) = (resumed.clone().unwrap_or(fresh), random_step());
+    if resumed.is_some() {
+        say("going on with the unfinished import");
+        record = take_over(target, run, step, |_| ())?;
+        *locked(&board.run) = Some(run);
+        *locked(&board.spool) = Some(spool_of(options, run));
+        source.prepare(&record, survey)?;
+    } else {
+        prepare(options, (target, &status, is_shared), (&mut *source, &record), survey)?;
+    }
+    report.skipped = selection.count.swap(0, SeqCst);
+    report.free_bytes = judge_memory(target, survey, options, resumed.is_some())?;
+    if options.checks {
+        spool::remove(board);
+        return Ok(());
+    } else if survey.problems.count > 0 {
+        let problems = survey.problems.lines();
+        return Err(Halt::Failed(format!("this can't be imported; {WAY_OUT}:{problems}")));
+    }
+    users.write(target)?;
+    if resumed.is_none() {
+        begin(options, target, &status, (step, &record), source.holds_expiry())?;
+        *locked(&board.run) = Some(run);
+    }
+    let ((step, record), notes) = copy(options, board, &*source, target, (step, record))?;
+    report.skipped = report.skipped.max(selection.count.load(SeqCst));
+
+    let mut comparison = Comparison::new(target.another(), options);
+    source.compare(survey, &mut comparison)?;
+    let compared = comparison.finish(&mut survey.notes)?;
+    let keys = target.sizes(&selection.mapping, None)?.values().sum();
+    target.step([step, step + 1], &record, false, &[END])?;
+    spool::remove(board);
+    if keys == 0 && !selection.mapping.is_whole() {
+        survey
+            .notes
+            .push(format!("the source has no key for {}", record.mapping.flags().join(" ")));
+    }
+    survey.notes.extend(notes);
+    report.copied = Some(Copied { keys, compared, took: started.elapsed() });
+    Ok(())
+}
+
+/// Ends an import for this reason, if there is one. A check notes it, and goes on.
+fn refuse(options: &Options, survey: &mut Survey, why: Option<String>) -> Outcome<()> {
+    match why {
         Some(why) if options.checks => survey.problems.add(why),
         Some(why) => return Err(Halt::Failed(why)),
         None => {}
     }
-    let fresh = Record { run, source: identity, merges: options.merges, ..Record::default() };
-    let (mut record, step) = (resumed.clone().unwrap_or(fresh), random_step());
-    if resumed.is_some() {
-        say("going on with the unfinished import");
-        record = take_over(&mut target, run, step, |_| ())?;
-        *locked(&board.run) = Some(run);
-        *locked(&board.spool) = Some(spool_of(options, run));
+    Ok(())
+}
+
+/// Prepares an import that begins, and looks at what the cluster has already.
+fn prepare(
+    options: &Options,
+    (target, status, is_shared): (&mut Target, &Status, bool),
+    (source, record): (&mut dyn Source, &Record),
+    survey: &mut Survey,
+) -> Outcome<()> {
+    let mut keys = obstacles::in_place(options, target, status)?;
+    // The way out is another one for a file with commands, and only reading it tells.
+    let may_have_commands = match &options.source {
+        Place::Files(path) => path.extension().is_none_or(|it| it != "rdb"),
+        Place::Server(_) => false,
+    };
+    if !may_have_commands {
+        refuse(options, survey, keys.take())?;
     }
-    source.prepare(&record, &mut survey)?;
+    source.prepare(record, survey)?;
+    if source.holds_expiry() && is_shared {
+        let who = if options.selection.merges {
+            "--merge"
+        } else {
+            "the cluster has keys, and an import"
+        };
+        keys = Some(format!("{who} {NO_REPLAY}"));
+    }
+    refuse(options, survey, keys)?;
     if status.record.is_none() {
-        survey.own_libraries(&target.retry(|it| it.demand(&["FUNCTION", "LIST"]))?);
+        let listed = target.retry(|it| it.demand(&["FUNCTION", "LIST", "WITHCODE"]))?;
+        survey.own_libraries(&listed, &options.selection);
     }
-    if source.holds_expiry() && options.merges {
-        let why = "--merge can't replay the commands of an append-only file: import an RDB file";
-        survey.problems.add(why.to_owned());
-    }
-    let skipped = options.skip.count.swap(0, SeqCst);
-    let free_bytes = judge_memory(&mut target, &mut survey, options, resumed.is_some())?;
-    if options.checks {
-        spool::remove(board);
-        return Ok(report(options, survey, skipped, free_bytes, None));
-    } else if survey.problems.count > 0 {
-        let problems = survey.problems.lines();
-        return Err(Halt::Failed(format!("this can't be imported; {WAY_OUT}:{problems}")));
-    } else if resumed.is_none() {
-        begin(options, &mut target, &status, (step, &record), source.holds_expiry())?;
-        *locked(&board.run) = Some(run);
-    }
-    let ((step, record), notes) = copy(options, board, &*source, &target, (step, record))?;
-    let skipped = skipped.max(options.skip.count.load(SeqCst));
-
-    let mut comparison = Comparison::new(target.another(), options);
-    source.compare(&survey, &mut comparison)?;
-    let compared = comparison.finish(&mut survey.notes)?;
-    let keys = target.sizes()?.values().sum();
-    target.step([step, step + 1], &record, false, &[END])?;
-    spool::remove(board);
-    survey.notes.extend(notes);
-    let copied = Some(Copied { keys, compared, took: started.elapsed() });
-    Ok(report(options, survey, skipped, free_bytes, copied))
-}
-
-fn report(
-    options: &Options,
-    mut survey: Survey,
-    skipped: u64,
-    free_bytes: Option<u64>,
-    copied: Option<Copied>,
-) -> Report {
-    if survey.has_producers || options.skip.has_producers.load(SeqCst) {
-        let note = "Quorate has no XADD IDMP, so the requests that it remembers are not copied";
-        survey.notes.insert(0, note.to_owned());
-    }
-    Report { survey, skipped, free_bytes, copied }
-}
-
-/// Why this cluster can't take this import.
-fn obstacle(
-    options: &Options,
-    target: &mut Target,
-    status: &Status,
-    identity: &str,
-) -> Outcome<Option<String>> {
-    if let Some(policy) =
-        target.info("memory")?.get("maxmemory_policy").filter(|it| *it != "noeviction")
-    {
-        return Ok(Some(format!(
-            "the cluster could evict a collection that is half copied: send CONFIG SET \
-             maxmemory-policy noeviction, and set it to {policy} again after the import"
-        )));
-    }
-    let unfinished = "the cluster has an unfinished import";
-    let ways = format!("{RESTART}; the Redis command IMPORT END keeps it as it is");
-    Ok(match &status.record {
-        None if status.step != 0 => {
-            Some(format!("{unfinished} of another program or version; IMPORT END forgets it"))
-        }
-        Some(Record { merges: true, .. }) if options.restarts && !options.merges => {
-            Some(format!("{unfinished} among keys of its own: give --merge, too"))
-        }
-        Some(_) if options.restarts => None,
-        Some(Record { spoiled: Some(why), .. }) => {
-            Some(format!("{unfinished} that can't go on ({why}). {ways}"))
-        }
-        Some(Record { source, .. }) if source != identity => {
-            Some(format!("{unfinished} of {source}, and this is one of {identity}. {ways}"))
-        }
-        Some(_) => None,
-        None if options.merges => None,
-        None => Some(target.sizes()?.values().sum::<u64>()).filter(|keys| *keys > 0).map(|keys| {
-            format!("the cluster has {keys} keys: remove them with FLUSHALL, or give --merge")
-        }),
-    })
+    Ok(())
 }
 
 /// Makes `step` the last one of the import `run`, whose record `change` gets. Blocks that an
@@ -226,13 +254,41 @@ fn begin(
     holds_expiry: bool,
 ) -> Outcome<()> {
     if let Some(old) = &status.record {
-        let last = random_step();
-        take_over(target, old.run, last, |_| ())?;
-        let removal: &[&[&str]] = &[&["FLUSHALL"], &["FUNCTION", "FLUSH"], END];
-        target.step([last, last + 1], old, false, if old.merges { &[END] } else { removal })?;
+        discard(target, old)?;
         spool::remove_dir(&spool_of(options, old.run));
     }
     target.step([0, step], record, holds_expiry, &[])
+}
+
+/// Ends the import `old`. Unless it was a merge, removes the keys in its place, and no others.
+fn discard(target: &mut Target, old: &Record) -> Outcome<()> {
+    let mut last = random_step();
+    // After a break in the middle, it must not go on without the keys that are gone.
+    let why = || "a --restart has begun to remove its keys".to_owned();
+    let old = take_over(target, old.run, last, |record| record.spoiled = Some(why()))?;
+    let mut step = |target: &mut Target, commands: &[&[&[u8]]]| {
+        last += 1;
+        target.step([last - 1, last], &old, false, commands)
+    };
+    let mapping = &old.mapping;
+    if old.merges {
+        return step(target, &[END]);
+    } else if mapping.is_whole() {
+        return step(target, &[&[b"FLUSHALL"], &[b"FUNCTION", b"FLUSH"], END]);
+    }
+    for db in (0..DATABASES.into()).filter(|db| mapping.source_database(*db).is_some()) {
+        let number = db.to_string();
+        let select: &[&[u8]] = &[b"SELECT", number.as_bytes()];
+        if mapping.has_whole_databases() {
+            step(target, &[select, &[b"FLUSHDB"]])?;
+            continue;
+        }
+        target.each_page(db, mapping, |target, keys| {
+            let words = [&b"UNLINK"[..]].into_iter().chain(keys.iter().map(Vec::as_slice));
+            step(target, &[select, &Vec::from_iter(words)]).map(|()| true)
+        })?;
+    }
+    step(target, &[END])
 }
 
 /// Copies all shards, and follows them until the cut-over. Returns the last step and its record,
@@ -269,6 +325,23 @@ fn copy(
     })
 }
 
+/// How the operator gets on with an import that `halt` has ended.
+fn way_on(options: &Options, halt: &Halt) -> String {
+    // The events during a break are lost.
+    if matches!(halt, Halt::Spoiled(_)) || options.scans && options.follows {
+        let restart = if options.selection.merges { "--restart begins again" } else { RESTART };
+        return format!("The import can't go on; {restart}.");
+    }
+    let command = if options.restarts { " without --restart" } else { "" };
+    let skip = match halt.to_string().contains(WAY_OUT) {
+        true => " With another --skip it needs --restart.",
+        false => "",
+    };
+    format!(
+        "The import is unfinished; once the cause is gone, the same command{command} goes on.{skip}"
+    )
+}
+
 /// Leaves source and cluster in order after `halt`; returns the message.
 pub(crate) fn give_up(options: &Options, board: &Board, halt: &Halt) -> String {
     let mut lines = vec![halt.to_string()];
@@ -289,13 +362,8 @@ pub(crate) fn give_up(options: &Options, board: &Board, halt: &Halt) -> String {
                 "The cluster could not be notified ({error}): do not go on with it."
             ));
         }
-        lines.push(format!("The import can't go on; {RESTART}."));
-    } else {
-        lines.push(
-            "The import is unfinished; once the cause is gone, the same command goes on."
-                .to_owned(),
-        );
     }
+    lines.push(way_on(options, halt));
     // One attempt: the cluster may be the reason for giving up.
     let status = target.and_then(|mut target| super::target::status(target.connection()?));
     if status.map_or(options.follows, |status| status.holds_expiry) {

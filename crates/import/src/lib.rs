@@ -10,12 +10,16 @@
 //! Each block stores the [position](record) that it reaches, and runs only after the block before
 //! it. So an import goes on after any break, and applies nothing twice.
 //!
+//! Sources have their own names and databases. Keys get those of the [mapping] on their way to a
+//! [sink], and commands in their [translation].
+//!
 //! Every link, every shard and the writer has a thread that blocks. The main thread draws the
 //! progress, and ends the process at the first failure of any of them.
 
 mod again;
 mod blocks;
 mod board;
+mod changed;
 mod commands;
 mod compare;
 mod dumps;
@@ -26,6 +30,8 @@ mod fuzzing;
 mod job;
 mod link;
 mod manifest;
+mod mapping;
+mod obstacles;
 mod options;
 mod pause;
 mod probes;
@@ -42,6 +48,8 @@ mod source;
 mod spool;
 mod survey;
 mod target;
+mod translation;
+mod users;
 mod writer;
 
 use std::sync::Arc;
@@ -54,9 +62,9 @@ use self::board::{Board, Display};
 pub use self::etcd::run as from_etcd;
 #[doc(hidden)]
 pub use self::fuzzing::check_append_only;
-pub use self::options::{Options, Place};
+pub use self::mapping::{Mapping, Selection};
+pub use self::options::{Options, Place, UserOptions};
 pub use self::report::Report;
-pub use self::sink::Skip;
 
 /// How often the main thread looks for a signal, and draws.
 const TICK: Duration = Duration::from_millis(100);

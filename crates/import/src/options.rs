@@ -4,15 +4,26 @@ use std::path::PathBuf;
 
 use quorate_client::redis::connection::Endpoint;
 
-use crate::sink::Skip;
+use crate::mapping::Selection;
 
 /// Where the data is.
 #[derive(Debug)]
 pub enum Place {
-    /// An RDB file, or a directory of append-only files.
+    /// An RDB file, a directory of append-only files, or a file with users.
     Files(PathBuf),
     /// A running server.
     Server(Endpoint),
+}
+
+/// Which users are copied, and how.
+#[derive(Debug)]
+pub struct UserOptions {
+    /// No keys are copied.
+    pub are_alone: bool,
+    /// A user that the cluster has with other rules gets those of the source.
+    pub replaces: bool,
+    /// The names of those that are left out.
+    pub skipped: Vec<String>,
 }
 
 /// The checked flags of `quorate import`.
@@ -29,9 +40,10 @@ pub struct Options {
     /// Nobody has to ask for the cut-over.
     pub cuts_over: bool,
     pub scans: bool,
-    pub merges: bool,
     pub restarts: bool,
-    pub skip: Skip,
+    pub selection: Selection,
+    /// `None` if no users are copied.
+    pub users: Option<UserOptions>,
     /// How many keys of each database are compared.
     pub compared_max: u64,
     pub spool_dir: PathBuf,

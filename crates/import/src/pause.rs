@@ -104,7 +104,7 @@ pub(crate) fn await_cut_over(options: &Options, board: &Arc<Board>, shards: &[Ar
 
 /// Finds what `server` would refuse at the cut-over. Rights are checked before arguments, so these
 /// commands do nothing.
-pub(crate) fn check_rights(server: &Endpoint, compares: bool) -> Outcome<()> {
+pub(crate) fn check_rights(server: &Endpoint, reads_keys: bool) -> Outcome<()> {
     let mut connection = server.connect()?;
     let mut refusal = |words: &[&str]| {
         Ok(match connection.call(words)? {
@@ -112,7 +112,7 @@ pub(crate) fn check_rights(server: &Endpoint, compares: bool) -> Outcome<()> {
             _ => None,
         })
     };
-    for words in [&["SCAN", "none"], &["DUMP", ""]].into_iter().filter(|_| compares) {
+    for words in [&["SCAN", "none"], &["DUMP", ""]].into_iter().filter(|_| reads_keys) {
         if let Some(why) = refusal(words)? {
             let addr = &server.addr;
             return Err(Halt::Failed(format!("{addr} refuses what the comparison needs: {why}")));

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use super::mapping::Mapping;
+
 /// How far one shard is copied. What was written beyond it is only part of one key, whose first
 /// piece replaces it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -64,7 +66,9 @@ pub(crate) struct Record {
     pub(crate) run: u64,
     /// What is imported, and how. Only the same can go on.
     pub(crate) source: String,
-    /// The cluster had keys of its own.
+    /// Where its keys are in the cluster.
+    pub(crate) mapping: Mapping,
+    /// The cluster had keys of its own there.
     pub(crate) merges: bool,
     /// Why it can't go on.
     pub(crate) spoiled: Option<String>,
@@ -82,12 +86,14 @@ impl Record {
             let (stage, first, second) = position.parts();
             json!([name, id, stage, first, second])
         });
-        let Self { run, source, merges, spoiled, .. } = self;
+        let Self { run, source, mapping, merges, spoiled, .. } = self;
         let shards: Vec<_> = shards.collect();
         let record = json!({
             "run": run,
             "source": source,
-            "merges": merges,
+            // Version 0.3.0 knows no mapping: without this, its --restart would flush all keys.
+            "merges": *merges || !mapping.is_whole(),
+            "mapping": { "of": mapping.encode(), "merges": merges },
             "spoiled": spoiled,
             "shards": shards,
         });
@@ -103,10 +109,15 @@ impl Record {
             let position = Position::of_parts(stage.as_str()?, first.as_u64()?, second.as_u64()?)?;
             Some((name.as_str()?.to_owned(), (id.as_str()?.to_owned(), position)))
         };
+        let (mapping, merges) = match record.get("mapping") {
+            Some(mapping) => (Mapping::decode(mapping.get("of")?)?, mapping.get("merges")?),
+            None => (Mapping::default(), record.get("merges")?),
+        };
         Some(Self {
             run: record.get("run")?.as_u64()?,
             source: record.get("source")?.as_str()?.to_owned(),
-            merges: record.get("merges")?.as_bool()?,
+            mapping,
+            merges: merges.as_bool()?,
             spoiled: record.get("spoiled")?.as_str().map(str::to_owned),
             shards: record.get("shards")?.as_array()?.iter().map(shard).collect::<Option<_>>()?,
         })
@@ -129,8 +140,17 @@ mod tests {
         ];
         let shards = positions.map(|position| (format!("{position:?}"), ("id".into(), position)));
         let (source, spoiled) = ("a \"file\"".to_owned(), Some("why".to_owned()));
-        let record = Record { run: 9, source, merges: true, spoiled, shards: shards.into() };
-        assert_eq!(Record::decode(record.encode().as_bytes()), Some(record));
+        let (databases, matches) = ([(20, 3)].into(), vec!["a*".to_owned()]);
+        let mapping = Mapping { databases, matches, prefix: "p:".to_owned() };
+        let record =
+            Record { run: 9, source, mapping, merges: false, spoiled, shards: shards.into() };
+        assert_eq!(Record::decode(record.encode().as_bytes()).as_ref(), Some(&record));
+        assert!(record.encode().contains(r#""merges":true"#));
+        let released = br#"{"run":9,"source":"","merges":true,"spoiled":null,"shards":[]}"#;
+        assert_eq!(
+            Record::decode(released),
+            Some(Record { run: 9, merges: true, ..Record::default() })
+        );
         assert_eq!(Record::decode(b"somebody else's"), None);
     }
 }

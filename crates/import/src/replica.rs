@@ -12,6 +12,7 @@ use quorate_client::redis::connection::{Connection, Endpoint};
 use super::again::Inexact;
 use super::blocks::Blocks;
 use super::board::{Board, Shard, locked};
+use super::changed::Changed;
 use super::commands::{self, Commands, Origin};
 use super::compare::Comparison;
 use super::dumps::Dumps;
@@ -33,6 +34,8 @@ pub(crate) struct Replica<'a> {
     options: &'a Options,
     board: &'a Arc<Board>,
     addr: String,
+    /// The cluster has other keys, so commands are not replayed.
+    is_shared: bool,
     servers: Servers,
     shards: Vec<Arc<Shard>>,
     spools: Vec<Arc<Spool>>,
@@ -48,6 +51,7 @@ impl<'a> Replica<'a> {
         options: &'a Options,
         board: &'a Arc<Board>,
         spool_dir: &Path,
+        is_shared: bool,
     ) -> Outcome<Self> {
         let servers = Servers::discover(server)?;
         let shards: Vec<_> = servers.shards.iter().map(|(name, _)| Shard::new(name)).collect();
@@ -56,6 +60,7 @@ impl<'a> Replica<'a> {
             options,
             board,
             addr: server.addr.clone(),
+            is_shared,
             spools: (0..shards.len()).map(spool).collect::<Outcome<_>>()?,
             servers,
             shards,
@@ -120,7 +125,8 @@ impl<'a> Replica<'a> {
     fn snapshot(&self, at: usize, done: u64, sink: &mut dyn Sink) -> Outcome<(u64, u64)> {
         let snapshot = locked(self.snapshots.get(at).ok_or(Halt::Elsewhere)?);
         let Some((base, part)) = &*snapshot else { return Ok((0, 0)) };
-        let db = sink::snapshot(part.read(0, self.board), [*base, done], &self.options.skip, sink);
+        let db =
+            sink::snapshot(part.read(0, self.board), [*base, done], &self.options.selection, sink);
         Ok((*base, db.map_err(|halt| halt.within(self.name(at)))?))
     }
 
@@ -135,12 +141,12 @@ impl<'a> Replica<'a> {
         }
         let primary = locked(&self.primaries).get(at).cloned().ok_or(Halt::Elsewhere)?;
         blocks.reach(Position::Again);
-        inexact.copy_again(&mut Dumps::open(&primary, &self.options.skip)?, blocks)?;
+        inexact.copy_again(&mut Dumps::open(&primary, &self.options.selection)?, blocks)?;
         // After the end of the pause, the copies may have writes that would be replayed, too.
         locked(&self.board.paused).as_ref().map(drop).ok_or(Halt::Elsewhere)
     }
 
-    /// Replays the commands of a shard until its spool is closed.
+    /// Follows the commands of a shard until its spool is closed.
     fn replay(&self, at: usize, (offset, mut db): (u64, u64), blocks: &mut Blocks) -> Outcome<()> {
         let Link { spool, shard, .. } = self.link(at)?;
         let is_first = at == 0;
@@ -155,10 +161,15 @@ impl<'a> Replica<'a> {
         if let Some((_, part)) = self.snapshots.get(at).and_then(|it| locked(it).take()) {
             std::fs::remove_file(&part.path).map_err(|error| failed(&part.path, error))?;
         }
-        let mut inexact = Inexact::default();
+        let (mut inexact, selection) = (Inexact::default(), &self.options.selection);
+        let server = self.servers.firsts().nth(at).filter(|_| self.is_shared);
+        let dumps = server.map(|server| Dumps::open(server, selection)).transpose()?;
+        let mut changed = dumps.map(|dumps| Changed::new(dumps, selection));
         loop {
             let (input, offset) = (&commands.input, commands.offset);
-            if !blocks.is_in_transaction
+            if let Some(changed) = &mut changed {
+                changed.copy((offset, db), (self.board, &shard), blocks)?;
+            } else if !blocks.is_in_transaction
                 && input.buffer().is_empty()
                 && input.get_ref().would_wait()
             {
@@ -166,14 +177,18 @@ impl<'a> Replica<'a> {
             }
             match commands.next() {
                 _ if spool.is_closed() => {
+                    changed.map_or(Ok(()), |changed| changed.finish(blocks))?;
                     self.copy_again(at, inexact, blocks)?;
                     blocks.reach(Position::Commands { offset, db });
                     return Ok(());
                 }
-                Ok(Some(command)) => {
-                    commands::replay(&command, &mut db, (origin, &self.options.skip), blocks)?;
-                    inexact.note(db, command.args);
-                }
+                Ok(Some(command)) => match &mut changed {
+                    Some(changed) => changed.note(&command, (&mut db, origin), blocks)?,
+                    None => {
+                        commands::replay(&command, &mut db, (origin, selection), blocks)?;
+                        inexact.note(db, command.args);
+                    }
+                },
                 Ok(None) => return Err(Halt::Spoiled("its spool has lost bytes".to_owned())),
                 Err(error) => return Err(error.at(offset)),
             }
@@ -195,7 +210,7 @@ impl Source for Replica<'_> {
     }
 
     fn prepare(&mut self, record: &Record, survey: &mut Survey) -> Outcome<()> {
-        survey.notes.extend(self.servers.notes()?);
+        survey.notes.extend(self.servers.notes(self.options)?);
         self.servers.check_slots()?;
         self.board.begin("received", Unit::Bytes, 0);
         let snapshots = self.board.each(self.shards.len(), |at| self.connect(at, record))?;
@@ -211,7 +226,7 @@ impl Source for Replica<'_> {
     }
 
     fn holds_expiry(&self) -> bool {
-        self.options.follows
+        self.options.follows && !self.is_shared
     }
 
     fn copy(&self, at: usize, from: Position, blocks: &mut Blocks) -> Outcome<()> {
@@ -252,7 +267,7 @@ impl Source for Replica<'_> {
                 comparison.notes.push(note.to_owned());
             }
             let primaries = locked(&self.primaries);
-            return scan::compare(&primaries, self.options, self.board, comparison);
+            return scan::compare((self, &primaries), self.options, self.board, comparison);
         }
         self.begin("compared");
         for at in (0..self.shards.len()).filter(|_| self.options.compared_max > 0) {

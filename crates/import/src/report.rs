@@ -8,21 +8,25 @@ use serde_json::json;
 use super::survey::Survey;
 
 /// What the source has, and what was copied.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Report {
     pub(crate) survey: Survey,
-    /// Keys that `--skip` has left out.
+    /// Keys that a pattern has left out.
     pub(crate) skipped: u64,
     /// What is left below the cluster's memory limit, if it has one.
     pub(crate) free_bytes: Option<u64>,
     /// `None` after `--check`.
     pub(crate) copied: Option<Copied>,
+    /// The source's users that the cluster has or would have; `None` if they were not asked for.
+    pub(crate) users: Option<u64>,
+    /// Only users were asked for.
+    pub(crate) is_without_keys: bool,
 }
 
 /// The result of an import.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Copied {
-    /// Keys in the cluster.
+    /// Keys in the import's place in the cluster.
     pub(crate) keys: u64,
     pub(crate) compared: u64,
     pub(crate) took: Duration,
@@ -48,7 +52,12 @@ impl Report {
 
     fn json(&self) -> serde_json::Value {
         let Survey { kinds, libraries, commands, memory_bytes, problems, notes, .. } = &self.survey;
-        match self.copied {
+        let mut json = match self.copied {
+            _ if self.is_without_keys => json!({
+                "problem_count": problems.count,
+                "problems": problems.listed,
+                "notes": notes,
+            }),
             Some(Copied { keys, compared, took }) => json!({
                 "keys": keys,
                 "compared": compared,
@@ -68,13 +77,20 @@ impl Report {
                 "problems": problems.listed,
                 "notes": notes,
             }),
+        };
+        if let Some((fields, users)) = json.as_object_mut().zip(self.users) {
+            fields.insert("users".to_owned(), users.into());
         }
+        json
     }
 
     fn table(&self, out: &mut dyn Write) -> std::io::Result<()> {
         let survey = &self.survey;
         let mut row = |name: &str, text: String| writeln!(out, "{name:<12}{text}");
-        if let Some(Copied { keys, compared, took }) = self.copied {
+        self.users.map_or(Ok(()), |users| row("users", users.to_string()))?;
+        if self.is_without_keys {
+            row("problems", format!("{}{}", survey.problems.count, survey.problems.lines()))?;
+        } else if let Some(Copied { keys, compared, took }) = self.copied {
             row("keys", keys.to_string())?;
             row("compared", format!("{compared} keys, no difference"))?;
             row("took", format!("{:.1} s", took.as_secs_f64()))?;

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use quorate_api::{Args, OwnedArgs};
 
 use super::commands::{Meaning, is, number};
-use super::sink::Skip;
+use super::mapping::Selection;
 
 /// HPEXPIREAT with XX and LT, which Valkey allows together. No single command has that effect.
 const SHORTEN: &str = "for at = 2, #ARGV do
@@ -16,9 +16,9 @@ const SHORTEN: &str = "for at = 2, #ARGV do
 end";
 
 /// What the cluster gets for `args`.
-pub(crate) fn of(args: Args<'_>, skip: &Skip) -> Meaning {
+pub(crate) fn of(args: Args<'_>, selection: &Selection) -> Meaning {
     match args.at(0).to_ascii_uppercase().as_slice() {
-        b"XADD" | b"XTRIM" => stream(args, skip),
+        b"XADD" | b"XTRIM" => stream(args, selection),
         b"HPEXPIREAT" => field_deadlines(args),
         b"SET" => one_of_each(args, 3),
         b"MSETEX" => one_of_each(args, count(args.at(1)).saturating_mul(2).saturating_add(2)),
@@ -105,13 +105,13 @@ pub(crate) fn stream_options(args: Args<'_>) -> impl Iterator<Item = std::ops::R
 
 /// XADD or XTRIM without the options that the cluster would refuse. Redis sends an approximate trim
 /// as an exact one but leaves its LIMIT in, which is an error from anybody else.
-fn stream(args: Args<'_>, skip: &Skip) -> Meaning {
+fn stream(args: Args<'_>, selection: &Selection) -> Meaning {
     let (mut kept, mut end, mut is_named) = (vec![0, 1], 2, false);
     for option in stream_options(args) {
         let name = args.at(option.start);
         end = option.end;
         if is(name, "IDMP") || is(name, "IDMPAUTO") {
-            skip.has_producers.store(true, SeqCst);
+            selection.has_producers.store(true, SeqCst);
             is_named = true;
         } else if !is(name, "LIMIT") {
             kept.extend(option);

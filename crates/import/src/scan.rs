@@ -16,9 +16,10 @@ use quorate_resp::Value;
 use super::blocks::Blocks;
 use super::board::{Board, Shard, locked};
 use super::compare::{CLOCKS_MS, Comparison};
-use super::dumps::{self, Dumps};
+use super::dumps::Dumps;
 use super::events::Events;
 use super::job::now_ms;
+use super::mapping::Mapping;
 use super::options::Options;
 use super::pause::{self, Pause};
 use super::record::{Position, Record};
@@ -57,11 +58,19 @@ impl<'a> Scan<'a> {
 }
 
 /// Removes a key that the source no longer has.
-fn delete(blocks: &mut Blocks, db: u64, key: &[u8]) -> Outcome<()> {
+pub(crate) fn delete(blocks: &mut Blocks, db: u64, key: &[u8]) -> Outcome<()> {
     match db < DATABASES.into() {
         true => blocks.command(db, OwnedArgs::new([b"DEL", key]).as_args()),
         false => Ok(()),
     }
+}
+
+/// Rests after a round that began at `started`, for as long as it took: a busy large key must not
+/// keep the source busy dumping it.
+pub(crate) fn rest(started: Instant, is_pausing: impl Fn() -> bool) {
+    let rested = Instant::now() + started.elapsed().clamp(REST_MIN, REST_MAX);
+    std::thread::sleep(REST_MIN);
+    pause::until(|| is_pausing() || Instant::now() >= rested);
 }
 
 impl Source for Scan<'_> {
@@ -75,7 +84,7 @@ impl Source for Scan<'_> {
     }
 
     fn prepare(&mut self, record: &Record, survey: &mut Survey) -> Outcome<()> {
-        survey.notes.extend(self.servers.notes()?);
+        survey.notes.extend(self.servers.notes(self.options)?);
         self.servers.check_slots()?;
         if self.options.follows && !record.shards.is_empty() {
             return Err(Halt::Spoiled("the source's events since the break are lost".to_owned()));
@@ -93,7 +102,7 @@ impl Source for Scan<'_> {
             if self.options.follows {
                 self.events.push(Events::subscribe(server, shard, self.board, &mut survey.notes)?);
             }
-            let mut dumps = Dumps::open(server, &self.options.skip)?;
+            let mut dumps = Dumps::open(server, &self.options.selection)?;
             let databases = dumps.databases()?;
             self.board.total.fetch_add(databases.values().flatten().sum(), SeqCst);
             if !dumps.libraries(survey)? {
@@ -120,7 +129,7 @@ impl Source for Scan<'_> {
     fn copy(&self, at: usize, from: Position, blocks: &mut Blocks) -> Outcome<()> {
         let (server, shard) =
             self.servers.firsts().zip(&self.shards).nth(at).ok_or(Halt::Elsewhere)?;
-        let mut dumps = Dumps::open(server, &self.options.skip)?;
+        let mut dumps = Dumps::open(server, &self.options.selection)?;
         dumps.events = self.events.get(at).map(Arc::as_ref);
         let from = if let Position::Scan { db, cursor } = from { [db, cursor] } else { [0, 0] };
         dumps.scan(from, self.board, blocks)?;
@@ -129,10 +138,7 @@ impl Source for Scan<'_> {
             dumps.fetch_all(keys, blocks, delete)?;
             blocks.reach(Position::Events { count });
             blocks.flush()?;
-            // As long as the round took: a busy large key must not keep the source busy dumping it.
-            let rested = Instant::now() + started.elapsed().clamp(REST_MIN, REST_MAX);
-            std::thread::sleep(REST_MIN);
-            pause::until(|| self.is_pausing.load(SeqCst) || Instant::now() >= rested);
+            rest(started, || self.is_pausing.load(SeqCst));
         }
         // Last, because no event tells when they change.
         dumps.libraries(blocks).map(drop)
@@ -167,7 +173,7 @@ impl Source for Scan<'_> {
     fn compare(&self, _: &Survey, comparison: &mut Comparison) -> Outcome<()> {
         self.servers.check_slots()?;
         let servers: Vec<_> = self.servers.firsts().cloned().collect();
-        compare(&servers, self.options, self.board, comparison)?;
+        compare((self, &servers), self.options, self.board, comparison)?;
         comparison.hint = match self.options.follows {
             true => "FLUSHDB, FLUSHALL and SWAPDB cause no keyspace notification.",
             false => "If the source is being written, stop that or give --follow.",
@@ -178,12 +184,13 @@ impl Source for Scan<'_> {
 
 /// Compares the cluster with what `servers`, the shards of a source, have now.
 pub(crate) fn compare(
-    servers: &[Endpoint],
+    (source, servers): (&dyn Source, &[Endpoint]),
     options: &Options,
     board: &Board,
     comparison: &mut Comparison,
 ) -> Outcome<()> {
-    let open = |server| Dumps::open(server, &options.skip);
+    let (selection, mapping) = (&options.selection, &options.selection.mapping);
+    let open = |server| Dumps::open(server, &options.selection);
     let mut shards = servers.iter().map(open).collect::<Outcome<Vec<_>>>()?;
     let mut sizes = BTreeMap::<u64, u64>::new();
     for dumps in &mut shards {
@@ -197,29 +204,30 @@ pub(crate) fn compare(
         dumps.libraries(comparison)?;
         dumps.scan([0, 0], board, comparison)?;
     }
-    let found = comparison.target.sizes()?;
-    for db in found.keys() {
-        sizes.entry(*db).or_default();
+    let found = comparison.target.sizes(mapping, None)?;
+    for db in found.keys().filter_map(|db| mapping.source_database(*db)) {
+        sizes.entry(db).or_default();
     }
     // While expiry is held back, the cluster has even the expired keys that the source counts.
-    let is_exact = !options.scans && options.skip.patterns.is_empty();
-    let lasting = match is_exact || !options.skip.patterns.is_empty() {
+    let is_exact = source.holds_expiry() && !selection.has_patterns();
+    let lasting = match is_exact || selection.has_patterns() {
         true => None,
         false => lasting_keys(&mut shards)?,
     };
     if !is_exact && lasting.is_none() && comparison.keys_max < u64::MAX {
         let note = "the numbers of keys are not compared, since the source does not report them or \
-                    --skip leaves some out: only a comparison of all keys finds missing ones";
+                    a pattern leaves some out: only a comparison of all keys finds missing ones";
         comparison.notes.push(note.to_owned());
     }
-    for (db, size) in sizes.into_iter().filter(|_| !options.merges) {
-        let found = found.get(&db).copied().unwrap_or(0);
+    for (db, size) in sizes.into_iter().filter(|_| !options.selection.merges) {
+        let Some(to) = mapping.database(db) else { continue };
+        let found = found.get(&to).copied().unwrap_or(0);
         let least = lasting.as_ref().and_then(|lasting| lasting.get(&db)).copied().unwrap_or(0);
         if found < least || (found != size && is_exact) {
-            comparison.differ_in_size(db, size, found);
+            comparison.differ_in_size(to, size, found);
         }
         if found > 0 && (found != size || !is_exact) && comparison.wants_keys() {
-            find_extras(db, &mut shards, comparison)?;
+            find_extras([db, to], mapping, &mut shards, comparison)?;
         }
     }
     Ok(())
@@ -241,29 +249,30 @@ fn lasting_keys(shards: &mut [Dumps<'_>]) -> Outcome<Option<BTreeMap<u64, u64>>>
     Ok(Some(lasting))
 }
 
-/// Looks for keys of `db` that only the cluster has.
-fn find_extras(db: u64, shards: &mut [Dumps<'_>], comparison: &mut Comparison) -> Outcome<()> {
-    let (number, mut cursor, mut seen) = (db.to_string(), 0, 0);
-    loop {
-        let (next, mut keys) = comparison.target.retry(|connection| {
-            connection.demand(&["SELECT", &number])?;
-            dumps::page(connection, cursor, &[])
-        })?;
+/// Looks for keys that the cluster has in its database `to`, and the source lacks in its `db`.
+fn find_extras(
+    [db, to]: [u64; 2],
+    mapping: &Mapping,
+    shards: &mut [Dumps<'_>],
+    comparison: &mut Comparison,
+) -> Outcome<()> {
+    let (Comparison { target, differences, keys_max, .. }, mut seen) = (comparison, 0);
+    target.each_page(to, mapping, |target, keys| {
         seen += keys.len() as u64;
+        let mut keys =
+            Vec::from_iter(keys.iter().filter_map(|it| mapping.source_name(it)).map(Vec::from));
         shards.iter_mut().try_for_each(|dumps| dumps.keep_missing(db, &mut keys))?;
+        let keys = Vec::from_iter(keys.iter().map(|key| mapping.name(key)));
         let mut commands = Vec::new();
-        put_command(&mut commands, &["SELECT", &number]);
+        put_command(&mut commands, &["SELECT", &to.to_string()]);
         keys.iter().for_each(|key| put_command(&mut commands, &[b"PEXPIRETIME", key.as_slice()]));
-        let deadlines = comparison.target.read(&commands, 1 + keys.len())?;
+        let deadlines = target.read(&commands, 1 + keys.len())?;
         let settled_ms = (now_ms() + CLOCKS_MS).cast_signed();
         for (key, deadline) in keys.iter().zip(deadlines.iter().skip(1)) {
             if matches!(deadline, Value::Int(ms) if *ms == -1 || *ms > settled_ms) {
-                comparison.differences.add(format!("{}: the source lacks it", key_name(db, key)));
+                differences.add(format!("{}: the source lacks it", key_name(to, key)));
             }
         }
-        cursor = next;
-        if cursor == 0 || seen >= comparison.keys_max {
-            return Ok(());
-        }
-    }
+        Ok(seen < *keys_max)
+    })
 }

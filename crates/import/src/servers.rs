@@ -8,6 +8,8 @@ use quorate_client::halt::{Halt, Outcome};
 use quorate_client::redis::connection::{Connection, Endpoint, items, text};
 use quorate_resp::Value;
 
+use super::options::Options;
+
 /// How long a chain of replicas may be.
 const CHAIN_MAX: usize = 8;
 
@@ -80,14 +82,15 @@ impl Servers {
         Ok(())
     }
 
-    /// What the source has or does that no import copies.
-    pub(crate) fn notes(&self) -> Outcome<Vec<String>> {
+    /// What the source has or does that is not copied.
+    pub(crate) fn notes(&self, options: &Options) -> Outcome<Vec<String>> {
         let mut connection = self.given.connect()?;
         let mut notes = Vec::new();
         let users = connection.call(&["ACL", "USERS"])?;
         let users = items(&users).iter().filter_map(text).filter(|name| name != "default").count();
-        if users > 0 {
-            notes.push(format!("the source's {users} users are not copied: see ACL LIST there"));
+        if users > 0 && options.users.is_none() {
+            let advice = "the same command with --only-users copies them";
+            notes.push(format!("the source's {users} users are not copied: {advice}"));
         }
         let missing = missing_commands(&mut connection)?;
         if !missing.is_empty() {

@@ -1,20 +1,20 @@
 //! The three passes over a source take its keys in the same way, and these are the ways to them.
 
 use std::io::{self, BufRead};
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::SeqCst;
-use std::sync::atomic::{AtomicBool, AtomicU64};
 
-use quorate_api::glob;
-use quorate_api::limits::DATABASES;
+use quorate_api::limits::{DATABASES, KEY_BYTES_MAX};
 use quorate_client::halt::{Halt, Outcome, key_name};
 use quorate_rdb::{Cause, Dump, Item, Key, Kind, Piece, Reader};
 
+use super::mapping::{Mapping, Selection};
 use super::record::Position;
 
 /// Gives the pieces of one value, and then `None`.
 pub(crate) type Pieces<'a> = &'a mut dyn FnMut() -> Outcome<Option<Piece>>;
 
-/// Takes what a source has.
+/// Takes what a source has, with the databases and names that it has in the cluster.
 pub(crate) trait Sink {
     /// A key, which replaces the one of that name.
     fn key(&mut self, key: &Key, pieces: Pieces<'_>) -> Outcome<()>;
@@ -41,50 +41,33 @@ pub(crate) trait Sink {
 
 pub(crate) const WAY_OUT: &str = "change or delete that at the source, or name its key with --skip";
 
-/// What is left out, and must be reported.
-#[derive(Debug, Default)]
-pub struct Skip {
-    /// The keys that the user leaves out.
-    pub(crate) patterns: Vec<String>,
-    /// Keys that were left out in the present pass.
-    pub(crate) count: AtomicU64,
-    /// A command was about the requests that XADD IDMP remembers.
-    pub(crate) has_producers: AtomicBool,
-}
-
-impl Skip {
-    /// Leaves out the keys that match one of `patterns`.
-    pub fn of(patterns: Vec<String>) -> Self {
-        Self { patterns, ..Self::default() }
+/// Gives `sink` the source's `key`, with the database and the name that it has in the cluster.
+fn give(sink: &mut dyn Sink, mapping: &Mapping, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
+    let named = |key: &Key| key_name(key.db, &key.name);
+    let Some(db) = mapping.database(key.db) else { return Ok(()) };
+    let mapped = (!mapping.is_whole()).then(|| Key { db, name: mapping.name(&key.name), ..*key });
+    let mapped = mapped.as_ref().unwrap_or(key);
+    if db >= DATABASES.into() {
+        let why =
+            format!("Quorate has {DATABASES} databases; --db FROM:TO gives one another number");
+        return sink.unfit(format!("{}: {why}", named(key)));
+    } else if mapped.name.len() > KEY_BYTES_MAX {
+        let why = format!("with its prefix it is too long: a key may have {KEY_BYTES_MAX} bytes");
+        return sink.unfit(format!("{}: {why}", named(key)));
     }
-
-    pub(crate) fn has(&self, key: &[u8]) -> bool {
-        self.patterns.iter().any(|pattern| glob::matches(pattern.as_bytes(), key))
-    }
-
-    /// As [`Skip::has`], and counts it.
-    pub(crate) fn takes(&self, key: &[u8]) -> bool {
-        let has = self.has(key);
-        if has {
-            self.count.fetch_add(1, SeqCst);
-        }
-        has
-    }
-}
-
-fn no_such_database(db: u64, key: &[u8]) -> Option<String> {
-    let why = || format!("{}: Quorate has {DATABASES} databases", key_name(db, key));
-    (db >= DATABASES.into()).then(why)
-}
-
-fn give(sink: &mut dyn Sink, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
-    if let Some(why) = no_such_database(key.db, &key.name) {
-        return sink.unfit(why);
-    }
-    match sink.key(key, pieces) {
-        Err(Halt::Unfit(why)) => sink.unfit(why),
+    match sink.key(mapped, pieces) {
+        // The way out needs the name at the source.
+        Err(Halt::Unfit(why)) => sink.unfit(match why.strip_prefix(&named(mapped)) {
+            Some(cause) if !why.starts_with(&named(key)) => named(key) + cause,
+            _ => why,
+        }),
         other => other,
     }
+}
+
+/// True if `sink` needs more keys of the source's `db`.
+pub(crate) fn wants(sink: &dyn Sink, selection: &Selection, db: u64) -> bool {
+    selection.mapping.database(db).is_some_and(|db| sink.wants(db))
 }
 
 /// Gives `sink` the snapshot at the start of `input`, without its first `done` items. `base` is for
@@ -92,7 +75,7 @@ fn give(sink: &mut dyn Sink, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
 pub(crate) fn snapshot(
     input: impl BufRead,
     [base, done]: [u64; 2],
-    skip: &Skip,
+    selection: &Selection,
     sink: &mut dyn Sink,
 ) -> Outcome<u64> {
     let halt = |error: quorate_rdb::Error| match error.is_passable() {
@@ -107,7 +90,8 @@ pub(crate) fn snapshot(
         // An error may be about the key before, whose pieces were passed over: that is counted.
         let before = skipped.take();
         let is_skipped = |key: &Option<(u64, Vec<u8>)>| {
-            key.is_some() && *key == before || key.iter().any(|it| skip.takes(&it.1))
+            key.is_some() && *key == before
+                || key.iter().any(|it| selection.passes_over((it.0, &it.1)))
         };
         match reader.next_item() {
             Ok(None) => break,
@@ -116,9 +100,11 @@ pub(crate) fn snapshot(
             }
             Err(error) if !error.is_passable() => return Err(halt(error)),
             _ if items <= done => continue,
-            Ok(Some(Item::Key(key))) if skip.takes(&key.name) => skipped = Some((key.db, key.name)),
-            Ok(Some(Item::Key(key))) if sink.wants(key.db) => {
-                give(sink, &key, &mut || reader.next_piece().map_err(halt))?;
+            Ok(Some(Item::Key(key))) if selection.passes_over((key.db, &key.name)) => {
+                skipped = Some((key.db, key.name))
+            }
+            Ok(Some(Item::Key(key))) if wants(sink, selection, key.db) => {
+                give(sink, &selection.mapping, &key, &mut || reader.next_piece().map_err(halt))?;
             }
             Ok(Some(Item::Library(code))) => sink.library(code)?,
             Ok(Some(Item::ModuleData(name))) => sink.module(name),
@@ -137,6 +123,7 @@ pub(crate) fn dump(
     (db, name): (u64, &[u8]),
     deadline_ms: Option<u64>,
     payload: &[u8],
+    selection: &Selection,
     sink: &mut dyn Sink,
 ) -> Outcome<Option<Kind>> {
     let why = |cause: &Cause| format!("{}: {cause}", key_name(db, name));
@@ -145,7 +132,9 @@ pub(crate) fn dump(
         Err(error) => return sink.unfit(why(&error.cause)).map(|()| None),
     };
     let key = Key { db, name: name.to_vec(), deadline_ms, kind: dump.kind() };
-    give(sink, &key, &mut || dump.next_piece().map_err(|error| Halt::Unfit(why(&error.cause))))?;
+    give(sink, &selection.mapping, &key, &mut || {
+        dump.next_piece().map_err(|error| Halt::Unfit(why(&error.cause)))
+    })?;
     Ok(Some(key.kind))
 }
 

@@ -12,6 +12,7 @@ use quorate_resp::Value;
 use quorate_script::portable;
 
 use super::commands::{self, Meaning, is};
+use super::mapping::Selection;
 use super::sink::{Pieces, Sink};
 
 /// How many problems are listed.
@@ -75,13 +76,18 @@ pub(crate) struct Survey {
 
 impl Survey {
     /// Counts a command of an append-only file, and looks into the value or the code that it has.
-    pub(crate) fn command(&mut self, db: u64, args: Args<'_>, meaning: &Meaning) -> Outcome<()> {
+    pub(crate) fn command(
+        &mut self,
+        (db, args): (u64, Args<'_>),
+        meaning: &Meaning,
+        selection: &Selection,
+    ) -> Outcome<()> {
         self.commands += 1;
         // Later commands may remove what this one adds, so it is not counted.
         let mut alone = Self::default();
         let is_function = |name| is(args.at(0), "FUNCTION") && is(args.at(1), name);
         if matches!(meaning, Meaning::Restore) {
-            commands::restore(db, args, &mut alone)?;
+            commands::restore(db, args, selection, &mut alone)?;
         } else if is_function("LOAD") {
             alone.library(args.at(args.len() - 1).to_vec())?;
         } else if is_function("RESTORE") {
@@ -93,8 +99,10 @@ impl Survey {
         alone.problems.listed.into_iter().try_for_each(|why| self.unfit(why))
     }
 
-    /// Looks at the libraries that the cluster has already, in a reply of FUNCTION LIST.
-    pub(crate) fn own_libraries(&mut self, listed: &Value) {
+    /// Looks at the libraries that the cluster has already, in a reply of FUNCTION LIST WITHCODE.
+    pub(crate) fn own_libraries(&mut self, listed: &Value, selection: &Selection) {
+        // No mapping keeps the libraries of two applications apart.
+        let replaces = selection.merges || selection.mapping.is_whole();
         let name = |of: &Value, name| match field(of, name) {
             Value::Bulk(name) => name.to_vec(),
             _ => Vec::new(),
@@ -103,16 +111,20 @@ impl Survey {
         let functions = BTreeSet::from_iter(functions.map(|it| it.name.to_ascii_lowercase()));
         for own in items(listed) {
             let library = name(own, "library_name");
-            if self.libraries.contains_key(&library) {
+            let text = format!("the cluster has the library {} already", Quoted(&library));
+            if let Some(new) = self.libraries.get(&library) {
+                if !replaces && new.code != name(own, "library_code") {
+                    self.problems.add(format!("{text}, with other code: --merge replaces it"));
+                }
                 continue;
             }
-            let text = format!("the cluster has the library {} already", Quoted(&library));
             let mut names = items(field(own, "functions")).iter().map(|it| name(it, "name"));
             if let Some(name) = names.find(|name| functions.contains(&name.to_ascii_lowercase())) {
                 self.problems.add(format!(
                     "{text}, and the source has its function {} in another one: send the cluster \
-                     FUNCTION DELETE",
-                    Quoted(&name)
+                     FUNCTION DELETE {}",
+                    Quoted(&name),
+                    library.escape_ascii()
                 ));
             } else if self.notes.len() < LISTED_MAX {
                 self.notes.push(format!("{text}, which is not in the source's snapshot"));

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use quorate::address::Address;
+use quorate_api::limits::DATABASES;
 use quorate_client::halt::{Halt, Outcome};
 use quorate_client::redis::Cluster;
 use quorate_client::redis::connection::{
@@ -12,7 +13,13 @@ use quorate_client::redis::connection::{
 use quorate_resp::Value;
 
 use super::board::Retries;
+use super::dumps;
+use super::mapping::Mapping;
 use super::record::Record;
+
+/// Keys that the cluster looks through at once. If all have the greatest length, one command can
+/// still name them.
+const PAGE_KEYS: &str = "500";
 
 /// The import that the cluster has.
 #[derive(Clone, Debug, Default)]
@@ -82,19 +89,60 @@ impl Target {
         self.retry(|connection| connection.info(section))
     }
 
-    /// The number of keys in each database that has some.
-    pub(crate) fn sizes(&mut self) -> Outcome<BTreeMap<u64, u64>> {
+    /// The number of keys in the place of `mapping`, for each database that has some. Those in the
+    /// place of `except` don't count.
+    pub(crate) fn sizes(
+        &mut self,
+        mapping: &Mapping,
+        except: Option<&Mapping>,
+    ) -> Outcome<BTreeMap<u64, u64>> {
         let mut sizes = BTreeMap::new();
-        for db in 0..quorate_api::limits::DATABASES {
+        for db in (0..DATABASES.into()).filter(|db| mapping.source_database(*db).is_some()) {
             let mut commands = encoded(&["SELECT", &db.to_string()]);
             put_command(&mut commands, &["DBSIZE"]);
-            match self.read(&commands, 2)?.pop() {
-                Some(Value::Int(0)) => {}
-                Some(Value::Int(keys)) => drop(sizes.insert(db.into(), keys.unsigned_abs())),
+            let mut size = match self.read(&commands, 2)?.pop() {
+                Some(Value::Int(keys)) => keys.unsigned_abs(),
                 other => return Err(Halt::Failed(format!("DBSIZE is answered with {other:?}"))),
+            };
+            let except = except.filter(|it| it.source_database(db).is_some());
+            if size == 0 || except.is_some_and(Mapping::has_whole_databases) {
+                continue;
+            } else if except.is_some() || !mapping.has_whole_databases() {
+                size = 0;
+                self.each_page(db, mapping, |_, keys| {
+                    let counts =
+                        |key: &&Vec<u8>| except.is_none_or(|it| it.source_name(key).is_none());
+                    size += keys.iter().filter(counts).count() as u64;
+                    Ok(true)
+                })?;
             }
+            sizes.extend((size > 0).then_some((db, size)));
         }
         Ok(sizes)
+    }
+
+    /// Gives `take` the keys of `db` in the place of `mapping`, as long as it returns true.
+    pub(crate) fn each_page(
+        &mut self,
+        db: u64,
+        mapping: &Mapping,
+        mut take: impl FnMut(&mut Self, Vec<Vec<u8>>) -> Outcome<bool>,
+    ) -> Outcome<()> {
+        let (number, pattern, mut cursor) = (db.to_string(), mapping.prefix_pattern() + "*", 0);
+        // No pattern matches the empty key.
+        let matched: &[&str] = if mapping.prefix.is_empty() { &[] } else { &["MATCH", &pattern] };
+        let options = [matched, &["COUNT", PAGE_KEYS]].concat();
+        loop {
+            let (next, mut keys) = self.retry(|connection| {
+                connection.demand(&["SELECT", &number])?;
+                dumps::page(connection, cursor, &options)
+            })?;
+            keys.retain(|key| mapping.source_name(key).is_some());
+            cursor = next;
+            if !(keys.is_empty() || take(self, keys)?) || cursor == 0 {
+                return Ok(());
+            }
+        }
     }
 
     pub(crate) fn status(&mut self) -> Outcome<Status> {
@@ -107,7 +155,7 @@ impl Target {
         [previous, step]: [u64; 2],
         record: &Record,
         holds_expiry: bool,
-        commands: &[&[&str]],
+        commands: &[&[&[u8]]],
     ) -> Outcome<()> {
         let ends = commands.contains(&END);
         let mut block = head([previous, step], record, holds_expiry);
@@ -132,7 +180,7 @@ impl Target {
 }
 
 /// Ends the import in the cluster.
-pub(crate) const END: &[&str] = &["IMPORT", "END"];
+pub(crate) const END: &[&[u8]] = &[b"IMPORT", b"END"];
 
 pub(crate) fn displaced() -> Halt {
     Halt::Failed("another import writes to this cluster, or IMPORT END has ended this one".into())

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
-use super::servers::{self, Redis, ask, assert_equal, text};
+use super::servers::{self, Redis, ask, assert_equal, assert_mapped, text};
 use super::{Import, assert_finished};
 use crate::client::{command, connect};
 use crate::cluster::Cluster;
@@ -14,7 +14,7 @@ use crate::patience::{LONG, until};
 
 /// Writes that would show if one were lost or repeated, and those that a server sends to its
 /// replicas as other commands. Each version refuses some.
-const WRITES: &str = "INCR count; RPUSH queue x; APPEND log x; INCRBYFLOAT float 0.1
+pub(super) const WRITES: &str = "INCR count; RPUSH queue x; APPEND log x; INCRBYFLOAT float 0.1
     ZINCRBY zset 1 a; SADD pool 1 2 3 4 5 6; SPOP pool 2
     SETEX lease 9999 v; GETEX text EX 8888; PFADD sketch d e; PFCOUNT sketch; PUBLISH channel m
     XADD stream MAXLEN ~ 5 LIMIT 200 * f v; XREADGROUP GROUP workers bob COUNT 1 STREAMS stream >
@@ -240,6 +240,14 @@ fn a_redis_cluster_is_followed_until_one_of_its_shards_is_flushed() {
     import.cut_over().succeeds();
     assert!(is_paused(first) && is_paused(second));
     assert_equal(&sources, cluster.addr(0));
+
+    shards.iter().for_each(|(shard, _)| shard.tell("CLIENT UNPAUSE"));
+    let beside =
+        [first.url.as_str(), "--follow", "--db", "0:2", "--match", "*:1*", "--add-prefix", "p:"];
+    let import = Import::start(&cluster, &beside).caught_up();
+    write();
+    import.cut_over().succeeds();
+    assert_mapped(&sources, cluster.addr(0), "p:", |_, key| key.contains(":1").then_some(2));
 }
 
 #[test]

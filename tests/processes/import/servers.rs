@@ -148,7 +148,7 @@ pub(crate) fn ask<T: FromRedisValue>(connection: &mut Connection, line: &str) ->
 }
 
 /// Every key of the servers at `addrs` with its value, read without the import's own comparison.
-fn contents(addrs: &[&str]) -> BTreeMap<String, String> {
+fn contents(addrs: &[&str]) -> BTreeMap<(u64, String), String> {
     let mut all = BTreeMap::new();
     for addr in addrs {
         let mut connection = connect(addr).unwrap();
@@ -157,7 +157,7 @@ fn contents(addrs: &[&str]) -> BTreeMap<String, String> {
                 break;
             }
             for key in ask::<Vec<Vec<u8>>>(&mut connection, "KEYS *") {
-                all.insert(format!("{db} {}", key.escape_ascii()), value(&mut connection, &key));
+                all.insert((db, key.escape_ascii().to_string()), value(&mut connection, &key));
             }
         }
     }
@@ -172,7 +172,7 @@ fn value(connection: &mut Connection, key: &[u8]) -> String {
         redis::from_redis_value(value).unwrap()
     }
     let content = match parsed::<String>(read(&["TYPE"], &[])).as_str() {
-        "string" if key.starts_with(b"sketch") => String::new(),
+        "string" if key.windows(6).any(|it| it == b"sketch") => String::new(),
         "string" => format!("{:?}", read(&["GET"], &[])),
         "list" => format!("{:?}", read(&["LRANGE"], &["0", "-1"])),
         "set" => {
@@ -205,10 +205,26 @@ fn value(connection: &mut Connection, key: &[u8]) -> String {
 /// Asserts that the node at `addr` has what the servers at `sources` have together.
 #[track_caller]
 pub(crate) fn assert_equal(sources: &[&str], addr: &str) {
-    let (expected, found) = (contents(sources), contents(&[addr]));
+    assert_mapped(sources, addr, "", |db, _| Some(db));
+}
+
+/// The same for its keys with `prefix`. `database` tells where a key of the sources goes.
+#[track_caller]
+pub(crate) fn assert_mapped(
+    sources: &[&str],
+    addr: &str,
+    prefix: &str,
+    database: impl Fn(u64, &str) -> Option<u64>,
+) {
+    let mapped = |((db, key), value): ((u64, String), String)| {
+        Some(((database(db, &key)?, format!("{prefix}{key}")), value))
+    };
+    let expected = BTreeMap::from_iter(contents(sources).into_iter().filter_map(mapped));
+    let mut found = contents(&[addr]);
+    found.retain(|(_, key), _| key.starts_with(prefix));
     assert!(!expected.is_empty());
     assert_eq!(Vec::from_iter(found.keys()), Vec::from_iter(expected.keys()));
     for (key, value) in expected {
-        assert!(found[&key] == value, "{key}: {:.500} instead of {value:.500}", found[&key]);
+        assert!(found[&key] == value, "{key:?}: {:.500} instead of {value:.500}", found[&key]);
     }
 }

@@ -1,16 +1,21 @@
 //! `quorate import`: checks the settings, runs the import, and shows its report.
 
+mod url;
+
+use std::collections::BTreeMap;
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate::address::{self, Address};
 use quorate::tls::{Connector, Pair, Secured};
+use quorate_api::limits::DATABASES;
 use quorate_client::Login;
+use quorate_client::progress::say;
 use quorate_client::redis::connection::Endpoint;
 use quorate_env::mux::Protocol;
-use quorate_import::{Options, Place, Skip};
+use quorate_import::{Mapping, Options, Place, Selection, UserOptions};
 
+use self::url::{FORMS, Url};
 use crate::failure::Failure;
 use crate::flags::IMPORT;
 use crate::output::{self, Output};
@@ -18,9 +23,6 @@ use crate::settings::layers::Layer;
 use crate::settings::layers::{Layers, items};
 use crate::settings::{path, secret, tool};
 use crate::stop;
-
-const REDIS_PORT: u16 = 6379;
-const ETCD_PORT: u16 = 2379;
 
 /// `quorate import`.
 ///
@@ -47,165 +49,187 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
 
 fn options(layers: &Layers) -> Result<Options, Failure> {
     let cuts_over = layers.is_on("cut-over")?;
+    let (follows, scans) = (cuts_over || layers.is_on("follow")?, layers.is_on("scan")?);
     let compared_max = layers.parse("compare", |text| match text {
         "all" => Ok(u64::MAX),
         text => text.parse().map_err(|_| "it must be all, or a number".to_owned()),
     })?;
     let text = |name| layers.get(name).map_or("", |given| given.text);
-    let options = Options {
-        source: source(layers, text("source"))?,
-        is_etcd: text("source").split_once("://").is_some_and(|(scheme, _)| is_etcd(scheme)),
-        cluster: tool::way_in(layers)?,
-        addrs: tool::addrs(layers)?,
-        checks: layers.is_on("check")?,
-        follows: cuts_over || layers.is_on("follow")?,
-        cuts_over,
-        scans: layers.is_on("scan")?,
-        merges: layers.is_on("merge")?,
-        restarts: layers.is_on("restart")?,
-        skip: Skip::of(items(text("skip")).map(str::to_owned).collect()),
-        compared_max: compared_max.unwrap_or(u64::MAX),
-        spool_dir: layers.parse("spool-dir", path::resolve)?.unwrap_or_default().into(),
-        psync: text("source-psync").to_owned(),
-    };
-    let is_partial = options.merges || items(text("skip")).next().is_some();
-    if options.is_etcd && (options.follows || options.scans || is_partial) {
+    let url = text("source").split_once("://").map(|(scheme, rest)| Url::parse(scheme, rest));
+    let url = url.transpose().map_err(|why| Failure::usage(format!("SOURCE: {why}")))?;
+    let (mapping, users) = (mapping(layers)?, users(layers, url.is_none())?);
+    let (skipped, merges) = (list(text("skip")), layers.is_on("merge")?);
+    let is_etcd = url.as_ref().is_some_and(|url| url.is_etcd);
+    let is_partial = merges || !skipped.is_empty() || !mapping.is_whole();
+    let picks_users =
+        users.as_ref().is_some_and(|it| it.are_alone || it.replaces || !it.skipped.is_empty());
+    if is_etcd && (follows || scans || is_partial || picks_users) {
         return Err(Failure::usage(
             "etcd is copied whole, at one revision: leave out --follow, --cut-over, --scan, \
-                 --merge and --skip",
+             --merge, and the flags that select keys or users",
         ));
-    }
-    if matches!(options.source, Place::Files(_)) && (options.follows || options.scans) {
+    } else if url.is_none() && (follows || scans) {
         return Err(Failure::usage(
             "--follow, --cut-over and --scan are for a running server: give redis://HOST:PORT",
         ));
     }
-    if options.follows && options.merges {
-        return Err(Failure::usage(
-            "--merge can't follow a server, whose FLUSHALL would remove the cluster's own keys",
-        ));
-    }
-    Ok(options)
-}
-
-fn is_etcd(scheme: &str) -> bool {
-    ["etcd", "etcds"].iter().any(|known| scheme.trim().eq_ignore_ascii_case(known))
-}
-
-/// No error repeats `text` of a server, because it may have a password.
-fn source(layers: &Layers, text: &str) -> Result<Place, Failure> {
-    let Some((scheme, rest)) = text.split_once("://") else {
-        return Ok(Place::Files(path::resolve(text).map_err(Failure::usage)?.into()));
+    let has_keys = users.as_ref().is_none_or(|it| !it.are_alone);
+    let source = match &url {
+        None => Place::Files(file(text("source"), users.is_some())?),
+        Some(url) => Place::Server(server(layers, url)?),
     };
-    let url = Url::parse(scheme, rest).map_err(|why| Failure::usage(format!("SOURCE: {why}")))?;
-    let password = layers.parse("source-password-file", secret::password)?.or(url.password);
-    let login = match (url.user, password) {
-        (None, None) => None,
+    let has_all_databases = has_keys && mapping.databases.is_empty();
+    url.iter().flat_map(|url| notes(url, has_all_databases)).for_each(|note| say(&note));
+    Ok(Options {
+        source,
+        is_etcd,
+        cluster: tool::way_in(layers)?,
+        addrs: tool::addrs(layers)?,
+        checks: layers.is_on("check")?,
+        follows: follows && has_keys,
+        cuts_over,
+        scans,
+        restarts: layers.is_on("restart")?,
+        selection: Selection::new(mapping, skipped, merges),
+        users,
+        compared_max: compared_max.unwrap_or(u64::MAX),
+        spool_dir: layers.parse("spool-dir", path::resolve)?.unwrap_or_default().into(),
+        psync: text("source-psync").to_owned(),
+    })
+}
+
+fn list(text: &str) -> Vec<String> {
+    items(text).map(str::to_owned).collect()
+}
+
+/// An empty value is refused: it is a variable that was not set, and would mean all keys.
+fn mapping(layers: &Layers) -> Result<Mapping, Failure> {
+    let empty = || "it must not be empty".to_owned();
+    let matches = |text: &str| Some(list(text)).filter(|it| !it.is_empty()).ok_or_else(empty);
+    let prefix = |text: &str| Some(text.to_owned()).filter(|it| !it.is_empty()).ok_or_else(empty);
+    Ok(Mapping {
+        databases: layers.parse("db", databases)?.unwrap_or_default(),
+        matches: layers.parse("match", matches)?.unwrap_or_default(),
+        prefix: layers.parse("add-prefix", prefix)?.unwrap_or_default(),
+    })
+}
+
+fn databases(text: &str) -> Result<BTreeMap<u64, u64>, String> {
+    let forms = || "it must be a database of the source, as in 0, or FROM:TO, as in 0:3".to_owned();
+    let mut all = BTreeMap::new();
+    for item in items(text) {
+        let (from, to) = item.split_once(':').unwrap_or((item, item));
+        let [from, to] = [from, to].map(|it| it.trim().parse::<u64>().map_err(|_| forms()));
+        let (from, to) = (from?, to?);
+        if to >= DATABASES.into() {
+            let last = DATABASES - 1;
+            return Err(format!("the cluster has the databases 0 to {last}: write {from}:TO"));
+        } else if all.iter().any(|(known, its)| (*known == from) != (*its == to)) {
+            return Err(
+                "each database of the source needs one of its own in the cluster".to_owned()
+            );
+        }
+        all.insert(from, to);
+    }
+    if all.is_empty() { Err(forms()) } else { Ok(all) }
+}
+
+/// A file has either keys or users.
+fn users(layers: &Layers, is_file: bool) -> Result<Option<UserOptions>, Failure> {
+    let (are_alone, replaces) = (layers.is_on("only-users")?, layers.is_on("replace-users")?);
+    let skipped = list(layers.get("skip-user").map_or("", |given| given.text));
+    if are_alone || layers.is_on("users")? {
+        Ok(Some(UserOptions { are_alone: are_alone || is_file, replaces, skipped }))
+    } else if replaces || !skipped.is_empty() {
+        Err(Failure::usage("--replace-users and --skip-user need --users"))
+    } else {
+        Ok(None)
+    }
+}
+
+/// A text that names no file may be a server with its password, which no error may repeat.
+fn file(text: &str, has_users: bool) -> Result<PathBuf, Failure> {
+    let path = PathBuf::from(path::resolve(text).map_err(Failure::usage)?);
+    let is_of_users = |path: &Path| path.extension().is_some_and(|it| it == "acl" || it == "conf");
+    if text.contains(['@', '=']) && !path.exists() {
+        return Err(Failure::usage(format!("SOURCE: there is no such file, and {FORMS}")));
+    } else if is_of_users(&path) && !has_users {
+        return Err(Failure::usage("SOURCE has no keys: give --users to copy its users"));
+    }
+    Ok(path)
+}
+
+/// Where the import does not do what the URL tells the application's client.
+fn notes(url: &Url, has_all_databases: bool) -> impl Iterator<Item = String> {
+    let db = url.db.filter(|_| has_all_databases).map(|db| {
+        let flag = if db < DATABASES.into() { db.to_string() } else { format!("{db}:0") };
+        format!("all databases are copied; --db {flag} copies only the one that SOURCE names")
+    });
+    let checks = (!url.checks.is_empty()).then(|| {
+        format!(
+            "SOURCE's {} changes nothing: with rediss:// the certificate is always checked. For \
+             one of your own, give --source-tls-ca, and perhaps --source-tls-name",
+            url.checks.join(", ")
+        )
+    });
+    let ignored = (!url.ignored.is_empty())
+        .then(|| format!("these options of SOURCE are ignored: {}", url.ignored.join(", ")));
+    [db, checks, ignored].into_iter().flatten().map(|note| format!("note: {note}"))
+}
+
+/// A flag counts before what the URL says.
+fn server(layers: &Layers, url: &Url) -> Result<Endpoint, Failure> {
+    let password = layers.parse("source-password-file", secret::password)?;
+    let login = match (url.user.as_deref(), password.or_else(|| url.password.clone())) {
+        (None | Some("default"), None) => None,
         (Some(_), None) => {
             return Err(Failure::usage(
-                "SOURCE has a user: give its password, too, with --source-password-file",
+                "SOURCE has a user: give its password, too, with --source-password-file. A \
+                 password without a user is written redis://:PASSWORD@HOST",
             ));
         }
         (user, Some(password)) => {
-            let usual = if is_etcd(scheme) { "root" } else { "default" };
-            Some(Login { user: user.unwrap_or_else(|| usual.to_owned()), password })
+            let usual = if url.is_etcd { "root" } else { "default" };
+            Some(Login { user: user.unwrap_or(usual).to_owned(), password })
         }
     };
-    let (mut net, addr) = (quorate::env::real::env().net, url.address.to_string());
-    let file = |name| layers.parse(name, path::resolve).map(|file| file.map(PathBuf::from));
-    let pair = match (file("source-tls-cert")?, file("source-tls-key")?) {
+    let (mut net, addr) = (quorate::env::real::env().net, url.addr());
+    let file = |name, in_url: &Option<String>| {
+        let file = layers.parse(name, path::resolve);
+        file.map(|file| file.or_else(|| in_url.clone()).map(PathBuf::from))
+    };
+    let pair = match (file("source-tls-cert", &url.certificate)?, file("source-tls-key", &url.key)?)
+    {
         (None, None) => None,
         (Some(certificate), Some(key)) => Some(Pair::new(certificate, key)),
         _ => return Err(Failure::usage("--source-tls-cert and --source-tls-key belong together")),
     };
-    let (ca, name) = (file("source-tls-ca")?, layers.get("source-tls-name"));
+    let (ca, name) = (file("source-tls-ca", &url.ca)?, layers.get("source-tls-name"));
     if url.has_tls {
         let connector = Connector::new(ca.as_deref(), pair.as_ref());
         let mut connector = connector.map_err(|error| Failure::usage(error.to_string()))?;
-        if is_etcd(scheme) {
+        if url.is_etcd {
             connector = connector.asking_for(quorate_etcd::ALPN);
         }
-        let name = name.map_or(url.address.host.as_str(), |given| given.text);
+        let name = name.map_or(url.host.as_str(), |given| given.text);
         net = Arc::new(Secured::new(net, connector.named_at(&addr, name)));
     } else if ca.is_some() || pair.is_some() || name.is_some() {
         return Err(Failure::usage(
             "the flags --source-tls-* need a SOURCE with rediss:// or etcds://",
         ));
     }
-    Ok(Place::Server(Endpoint { addr, net, login, flags: "--source-" }))
-}
-
-#[derive(Debug, PartialEq, Eq)]
-struct Url {
-    has_tls: bool,
-    user: Option<String>,
-    password: Option<String>,
-    address: Address,
-}
-
-impl Url {
-    fn parse(scheme: &str, rest: &str) -> Result<Self, String> {
-        let has_tls = match scheme.trim().to_ascii_lowercase().as_str() {
-            "redis" | "valkey" | "etcd" => false,
-            "rediss" | "valkeys" | "etcds" => true,
-            _ => {
-                return Err(
-                    "a server's address begins with redis://, rediss://, etcd:// or etcds://"
-                        .to_owned(),
-                );
-            }
-        };
-        let (login, place) = rest.trim().rsplit_once('@').unwrap_or(("", rest.trim()));
-        let (place, more) = place.split_at(place.find(['/', '?', '#']).unwrap_or(place.len()));
-        if !["", "/"].contains(&more) {
-            return Err("all databases are copied: leave out what follows the port".to_owned());
-        }
-        let (host, port) = address::split(place)?;
-        let (user, password) = login.split_once(':').unwrap_or((login, ""));
-        let part = |text: &str| (!text.is_empty()).then(|| unescaped(text)).transpose();
-        let port = port.unwrap_or(if is_etcd(scheme) { ETCD_PORT } else { REDIS_PORT });
-        let address = Address { host, port };
-        Ok(Self { has_tls, user: part(user)?, password: part(password)?, address })
-    }
-}
-
-fn unescaped(text: &str) -> Result<String, String> {
-    let wrong = || "write a % in a user or a password as %25".to_owned();
-    let mut parts = text.split('%');
-    let mut bytes = Vec::from(parts.next().unwrap_or_default());
-    for part in parts {
-        let (digits, rest) = part.split_at_checked(2).ok_or_else(wrong)?;
-        bytes.push(u8::from_str_radix(digits, 16).map_err(|_| wrong())?);
-        bytes.extend_from_slice(rest.as_bytes());
-    }
-    String::from_utf8(bytes).map_err(|_| wrong())
+    Ok(Endpoint { addr, net, login, flags: "--source-" })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn parsed(text: &str) -> String {
-        let (scheme, rest) = text.split_once("://").unwrap();
-        Url::parse(scheme, rest).map_or_else(
-            |why| why,
-            |url| format!("{} {:?} {:?} {}", url.has_tls, url.user, url.password, url.address),
-        )
-    }
-
     #[test]
-    fn an_address_is_read_as_applications_write_it() {
-        for (text, expected) in [
-            ("redis://cache", "false None None cache:6379"),
-            ("REDISS://[::1]:7000/", "true None None [::1]:7000"),
-            ("redis://:p%40ss@h:1", r#"false None Some("p@ss") h:1"#),
-            ("valkeys://app:a/b:c@d@h:1", r#"true Some("app") Some("a/b:c@d") h:1"#),
-            ("redis://h:1/2", "all databases are copied: leave out what follows the port"),
-            ("redis://:100%@h", "write a % in a user or a password as %25"),
-            ("http://h", "a server's address begins with redis://, rediss://, etcd:// or etcds://"),
-            ("etcds://root@h", r#"true Some("root") None h:2379"#),
-        ] {
-            assert_eq!(parsed(text), expected);
+    fn no_two_databases_become_one_and_none_becomes_two() {
+        assert_eq!(databases("0:1, 1:0,2,20:3,2"), Ok([(0, 1), (1, 0), (2, 2), (20, 3)].into()));
+        for wrong in ["", "db0", "0:", "-1", "16", "0:16", "0:1,1", "0:1,0:2", "0:1:2"] {
+            assert!(databases(wrong).is_err(), "{wrong}");
         }
     }
 }

@@ -8,6 +8,13 @@ const NAMES: &[(&[&str], &str, &str)] = &[
     (&["port", "host", "endpoints"], "addr", ", with HOST:PORT"),
     (&["requirepass", "password", "pass"], "password-file", ", with a file that has the password"),
     (&["cluster-secret", "masterauth"], "cluster-secret-file", ", with a file that has the secret"),
+    (
+        &["aclfile"],
+        "password-file",
+        " for the user default. The cluster keeps the other users itself: `quorate import \
+         users.acl --users` copies them into it",
+    ),
+    (&["prefix"], "add-prefix", ", or --match 'PREFIX*' to copy only such keys"),
     (&["dir"], "data-dir", ""),
     (&["name"], "id", ""),
     (&["maxmemory"], "max-memory", ""),

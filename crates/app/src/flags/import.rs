@@ -7,9 +7,10 @@ const OPTIONS: &[Flag] = &[
     Flag::word(
         "source",
         "SOURCE",
-        "An RDB file, an AOF directory, or redis://[USER[:PASSWORD]@]HOST[:PORT]. rediss:// is \
-         with TLS. Any node of a Redis Cluster stands for all of it. etcd:// and etcds:// name a \
-         member of etcd in the same way.",
+        "An RDB file, an AOF directory, or redis://[[USER]:PASSWORD@]HOST[:PORT][/DB] as your \
+         application has it. rediss:// is with TLS. Any node of a Redis Cluster stands for all of \
+         it. With --users, also an ACL file or a redis.conf. etcd:// and etcds:// name a member \
+         of etcd.",
     )
     .offer(Offer::File),
     Flag::switch("check", "Says what would not fit or can't be taken, and writes nothing.")
@@ -30,12 +31,10 @@ const OPTIONS: &[Flag] = &[
     .on_command_line_only(),
     Flag::switch(
         "restart",
-        "Begins an unfinished import again. Removes all keys and functions of the cluster first, \
-         unless that import was a --merge.",
+        "Begins an unfinished import again. Removes all keys and functions of the cluster first; \
+         only that import's keys if it had --db, --match or --add-prefix; none after a --merge.",
     )
     .on_command_line_only(),
-    Flag::list("skip", "PATTERN", "Leaves out the keys that match, as in KEYS.")
-        .on_command_line_only(),
     Flag::value(
         "compare",
         "KEYS",
@@ -46,6 +45,34 @@ const OPTIONS: &[Flag] = &[
     Flag::dir("spool-dir", "Where a server's snapshot and writes wait until they are copied.")
         .default("."),
     OUTPUT,
+];
+
+const KEYS: &[Flag] = &[
+    Flag::list(
+        "db",
+        "FROM[:TO]",
+        "Copies only this database, into the one of the same number or into TO. Default: all.",
+    )
+    .on_command_line_only(),
+    Flag::list("match", "PATTERN", "Copies only the keys that match, as in KEYS.")
+        .on_command_line_only(),
+    Flag::list("skip", "PATTERN", "Leaves out the keys that match, as in KEYS.")
+        .on_command_line_only(),
+    Flag::value(
+        "add-prefix",
+        "PREFIX",
+        "Puts this in front of each key, and of each pattern of keys in the rules of users.",
+    )
+    .on_command_line_only(),
+];
+
+const USERS: &[Flag] = &[
+    Flag::switch("users", "Also copies the users with their passwords, except default.")
+        .on_command_line_only(),
+    Flag::switch("only-users", "As --users, and copies no keys.").on_command_line_only(),
+    Flag::switch("replace-users", "Replaces users that the cluster has with other rules.")
+        .on_command_line_only(),
+    Flag::list("skip-user", "NAME", "Leaves out this user.").on_command_line_only(),
 ];
 
 const SOURCE: &[Flag] = &[
@@ -88,15 +115,18 @@ pub(super) const TABLE: CommandTable = CommandTable {
     name: "import",
     about: "Copies the data of Redis, Valkey or etcd into a cluster",
     after: "It copies all databases, with deadlines, stream groups and functions, and ends by \
-        comparing both sides. The cluster must be empty. After a break, the same command goes on \
-        where it was. The cut-over pauses the source's writes, copies the rest and compares; then \
-        point the application at the cluster. Exit code 0 when everything has arrived, 1 when not. \
-        From etcd it copies one revision into the versioned keys, with all revisions of keys and \
-        with leases, and then roles and users without their passwords; after a break it begins \
+        comparing both sides. The cluster must have no keys where the source's go, so --db or \
+        --add-prefix puts a second source beside the first. After a break, the same command goes \
+        on where it was. The cut-over pauses the source's writes, copies the rest and compares; \
+        then point the application at the cluster. Exit code 0 when everything has arrived, 1 when \
+        not. From etcd it copies one revision into the versioned keys, with all revisions of keys \
+        and with leases, and then roles and users without their passwords; after a break it begins \
         again.",
     env_prefix: "QUORATE_",
     families: &[
         Family { heading: "Options", flags: OPTIONS },
+        Family { heading: "Which keys, and where they go", flags: KEYS },
+        Family { heading: "Users", flags: USERS },
         Family { heading: "The source", flags: SOURCE },
         Family { heading: "The cluster", flags: CLUSTER },
     ],

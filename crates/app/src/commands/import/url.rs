@@ -1,0 +1,242 @@
+//! The URL of a source, as the client libraries of applications take it. No message repeats more of
+//! it than the name of an option, because any other part may be a piece of a password.
+
+use quorate::address::{self, Address};
+
+use crate::settings::layers::truth;
+
+const REDIS_PORT: u16 = 6379;
+const ETCD_PORT: u16 = 2379;
+
+pub(super) const FORMS: &str = "a server is written redis://[[USER]:PASSWORD@]HOST[:PORT][/DB], \
+    with TLS rediss://, or etcd:// or etcds://";
+const ESCAPES: &str = "in a password, write ? as %3F, @ as %40, & as %26 and # as %23";
+
+/// Options with which clients check a certificate less, or not at all.
+const CHECKS: [&str; 9] = [
+    "sslcertreqs",
+    "sslcheckhostname",
+    "sslverify",
+    "sslverifypeer",
+    "sslverifypeername",
+    "verifypeer",
+    "skipverify",
+    "insecureskipverify",
+    "rejectunauthorized",
+];
+
+#[derive(Default)]
+pub(super) struct Url {
+    pub(super) is_etcd: bool,
+    pub(super) has_tls: bool,
+    pub(super) user: Option<String>,
+    pub(super) password: Option<String>,
+    pub(super) host: String,
+    port: u16,
+    pub(super) db: Option<u64>,
+    /// The files for TLS.
+    pub(super) ca: Option<String>,
+    pub(super) certificate: Option<String>,
+    pub(super) key: Option<String>,
+    /// The options of [`CHECKS`] that it has. The certificate is checked whatever they say.
+    pub(super) checks: Vec<String>,
+    /// Options that concern only the application's client.
+    pub(super) ignored: Vec<String>,
+}
+
+impl Url {
+    pub(super) fn parse(scheme: &str, rest: &str) -> Result<Self, String> {
+        let scheme = scheme.trim().to_ascii_lowercase();
+        let has_tls = match scheme.as_str() {
+            "redis" | "valkey" | "tcp" | "etcd" => false,
+            "rediss" | "valkeys" | "tls" | "redis+ssl" | "redis+tls" | "etcds" => true,
+            _ if scheme.contains("sentinel") => {
+                return Err("it names sentinels: give redis://HOST:PORT of a replica that they \
+                            watch, or of its primary"
+                    .to_owned());
+            }
+            _ if scheme.contains("unix") || scheme.contains("socket") => {
+                return Err("a Unix socket can't be read: give redis://HOST:PORT, or the \
+                            server's RDB file"
+                    .to_owned());
+            }
+            _ => return Err(FORMS.to_owned()),
+        };
+        let is_etcd = scheme.starts_with("etcd");
+        let (login, rest) = rest.trim().rsplit_once('@').unwrap_or(("", rest.trim()));
+        if is_server_with_option(login) {
+            return Err(format!("it is unclear where its host is: {ESCAPES}"));
+        }
+        let (place, more) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+        if place.is_empty() || place.starts_with(':') || place.contains([',', ';']) {
+            return Err(format!("it must name one host: {FORMS}"));
+        } else if is_etcd && !["", "/"].contains(&more) {
+            return Err("all keys of etcd are copied: leave out what follows the port".to_owned());
+        }
+        let (host, port) = address::split(place)?;
+        let port = port.unwrap_or(if is_etcd { ETCD_PORT } else { REDIS_PORT });
+        let (user, password) = login.split_once(':').unwrap_or((login, ""));
+        let part = |text: &str| (!text.is_empty()).then(|| unescaped(text)).transpose();
+        let (user, password) = (part(user)?, part(password)?);
+        let mut url = Self { is_etcd, has_tls, user, password, host, port, ..Self::default() };
+        url.read_after_port(more)?;
+        Ok(url)
+    }
+
+    pub(super) fn addr(&self) -> String {
+        Address { host: self.host.clone(), port: self.port }.to_string()
+    }
+
+    fn read_after_port(&mut self, more: &str) -> Result<(), String> {
+        let (more, fragment) = more.split_once('#').unwrap_or((more, ""));
+        match fragment {
+            "" => {}
+            "insecure" => self.checks.push("#insecure".to_owned()),
+            _ => return Err(format!("it has a # after the host: {ESCAPES}")),
+        }
+        let (path, query) = more.split_once('?').unwrap_or((more, ""));
+        self.db = database(path.trim_matches('/'))?;
+        for option in query.split('&').filter(|option| !option.is_empty()) {
+            let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-.[]".contains(c);
+            let option = option.split_once('=').filter(|(name, _)| name.chars().all(is_plain));
+            let (name, value) = option.ok_or(format!("an option is not NAME=VALUE: {ESCAPES}"))?;
+            self.option(name, &unescaped(&value.replace('+', " "))?)?;
+        }
+        if !self.has_tls && [&self.ca, &self.certificate, &self.key].iter().any(|it| it.is_some()) {
+            return Err("it names files for TLS, so it must begin with rediss://".to_owned());
+        }
+        Ok(())
+    }
+
+    fn option(&mut self, name: &str, value: &str) -> Result<(), String> {
+        // Each library spells them in its own way.
+        let word = name.to_ascii_lowercase().replace(['_', '-', '.', '[', ']'], "");
+        let text = Some(value.to_owned()).filter(|value| !value.is_empty());
+        match word.as_str() {
+            "db" | "database" => agree(&mut self.db, database(value)?, "databases")?,
+            "user" | "username" => agree(&mut self.user, text, "users")?,
+            "password" | "auth" => agree(&mut self.password, text, "passwords")?,
+            "ssl" | "tls" => match truth(value).map_err(|why| format!("its {name}: {why}"))? {
+                false if self.has_tls => {
+                    return Err(format!("it both asks for TLS and turns it off: leave out {name}"));
+                }
+                has_tls => self.has_tls = has_tls,
+            },
+            "sslcacerts" | "sslcafile" => self.ca = text,
+            "sslcertfile" | "ssllocalcert" => self.certificate = text,
+            "sslkeyfile" | "ssllocalpk" => self.key = text,
+            word if CHECKS.contains(&word) => self.checks.push(name.to_owned()),
+            // It may ask for more than the import would check without it.
+            word if word.contains("ssl") || word.contains("tls") => {
+                return Err(format!(
+                    "its option {name} for TLS is not known: leave it out. With rediss://, \
+                     --source-tls-ca, --source-tls-name, --source-tls-cert and --source-tls-key \
+                     set up TLS"
+                ));
+            }
+            _ => self.ignored.push(name.to_owned()),
+        }
+        Ok(())
+    }
+}
+
+/// True if what stands before the last `@` may as well be a server, and the `@` in an option.
+fn is_server_with_option(login: &str) -> bool {
+    let (front, more) = login.split_at(login.find(['/', '?']).unwrap_or(login.len()));
+    more.split_once('?').is_some_and(|(_, query)| query.contains('='))
+        && address::split(front.rsplit('@').next().unwrap_or(front)).is_ok()
+}
+
+fn agree<T: PartialEq>(known: &mut Option<T>, new: Option<T>, what: &str) -> Result<(), String> {
+    if known.is_some() && new.is_some() && *known != new {
+        return Err(format!("it names two {what}: leave out one"));
+    }
+    *known = known.take().or(new);
+    Ok(())
+}
+
+fn database(text: &str) -> Result<Option<u64>, String> {
+    let wrong = |_| format!("its database must be a number: {FORMS}");
+    (!text.is_empty()).then(|| text.parse().map_err(wrong)).transpose()
+}
+
+fn unescaped(text: &str) -> Result<String, String> {
+    let wrong = || "write a % in a user, a password or an option as %25".to_owned();
+    let mut parts = text.split('%');
+    let mut bytes = Vec::from(parts.next().unwrap_or_default());
+    for part in parts {
+        let split = part.split_at_checked(2).filter(|_| !part.starts_with('+'));
+        let (digits, rest) = split.ok_or_else(wrong)?;
+        bytes.push(u8::from_str_radix(digits, 16).map_err(|_| wrong())?);
+        bytes.extend_from_slice(rest.as_bytes());
+    }
+    String::from_utf8(bytes).map_err(|_| wrong())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parsed(text: &str) -> Result<String, String> {
+        let (scheme, rest) = text.split_once("://").unwrap();
+        let url = Url::parse(scheme, rest)?;
+        let named = |name, text: &Option<String>| text.as_ref().map(|it| format!("{name}={it}"));
+        let facts = [
+            Some(url.addr()),
+            url.has_tls.then(|| "tls".to_owned()),
+            named("user", &url.user),
+            named("password", &url.password),
+            url.db.map(|db| format!("db={db}")),
+            named("ca", &url.ca),
+        ];
+        let checks = url.checks.iter().map(|name| format!("!{name}"));
+        let ignored = url.ignored.iter().map(|name| format!("-{name}"));
+        Ok(Vec::from_iter(facts.into_iter().flatten().chain(checks).chain(ignored)).join(" "))
+    }
+
+    #[test]
+    fn an_address_is_read_as_applications_write_it() {
+        for (text, expected) in [
+            ("redis://cache", "cache:6379"),
+            ("REDISS://[::1]:7000/", "[::1]:7000 tls"),
+            ("valkey://[::1]/2/", "[::1]:6379 db=2"),
+            ("redis://:p%40s+s@h:1/0", "h:1 password=p@s+s db=0"),
+            ("valkeys://app:a/b:c@d@h:1", "h:1 tls user=app password=a/b:c@d"),
+            ("redis://:a?b=c#@h", "h:6379 password=a?b=c#"),
+            ("redis://h?db=2&username=u&password=a%26+b", "h:6379 user=u password=a& b db=2"),
+            ("redis://h/1?db=1&family=0&dial_timeout=3s&", "h:6379 db=1 -family -dial_timeout"),
+            ("redis://h?ssl_ca_certs=%2Fca.pem&ssl=True", "h:6379 tls ca=/ca.pem"),
+            ("rediss://h/0?ssl_cert_reqs=CERT_NONE", "h:6379 tls db=0 !ssl_cert_reqs"),
+            ("rediss://h/#insecure", "h:6379 tls !#insecure"),
+            ("etcds://root@h", "h:2379 tls user=root"),
+        ] {
+            assert_eq!(parsed(text).as_deref(), Ok(expected), "{text}");
+        }
+    }
+
+    #[test]
+    fn what_can_not_be_meant_is_refused_without_a_piece_of_its_password() {
+        for (text, why) in [
+            ("redis://:secret%@h", "%25"),
+            ("http://:secret@h", "redis://"),
+            ("redis://:secret", "one host"),
+            ("redis://user:secret", "port"),
+            ("redis://user:1/secret", "must be a number"),
+            ("redis://a:1,b:2", "one host"),
+            ("redis://h:1?password=a@secret", "%40"),
+            ("redis://h?password=a&secret", "%26"),
+            ("redis://h?password=a#secret", "%23"),
+            ("redis://:secret@h?password=secret2", "two passwords"),
+            ("redis://h/1?db=2", "two databases"),
+            ("rediss://h?ssl=false", "turns it off"),
+            ("rediss://h?ssl_min_version=secret", "ssl_min_version"),
+            ("redis://h?ssl_ca_certs=ca.pem", "rediss://"),
+            ("redis-sentinel://:secret@h/0#master", "a replica"),
+            ("unix://:secret@/run/redis.sock", "Unix socket"),
+            ("etcd://h/0", "leave out"),
+        ] {
+            let said = parsed(text).unwrap_err();
+            assert!(said.contains(why) && !said.contains("secret"), "{text}: {said}");
+        }
+    }
+}

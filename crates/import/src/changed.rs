@@ -1,0 +1,100 @@
+//! Follows a server into a cluster that has other keys: its commands only tell which keys must be
+//! copied again.
+//!
+//! They can't be replayed there. That needs expiry to be held back, which would keep the other
+//! keys alive, too. A key that expires too early is copied again when it is renewed.
+
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::Instant;
+
+use quorate_client::halt::Outcome;
+
+use super::blocks::Blocks;
+use super::board::{Board, Shard, locked};
+use super::commands::{self, Command, Meaning, Origin};
+use super::dumps::Dumps;
+use super::events::Names;
+use super::mapping::Selection;
+use super::record::Position;
+use super::sink::Sink as _;
+use super::{scan, translation};
+
+pub(crate) struct Changed<'a> {
+    dumps: Dumps<'a>,
+    selection: &'a Selection,
+    keys: Names,
+    /// The offset from which on the keys are copied, without waiting for more commands.
+    round_end: u64,
+}
+
+impl<'a> Changed<'a> {
+    pub(crate) fn new(dumps: Dumps<'a>, selection: &'a Selection) -> Self {
+        Self { dumps, selection, keys: Names::default(), round_end: 0 }
+    }
+
+    /// Notes the keys of `command`. `db` is the selected database.
+    pub(crate) fn note(
+        &mut self,
+        command: &Command<'_>,
+        (db, origin): (&mut u64, Origin),
+        blocks: &mut Blocks,
+    ) -> Outcome<()> {
+        let (args, selection) = (command.args, self.selection);
+        let meaning = match commands::apart_from_keys(args, origin, selection)? {
+            None => translation::of_databases(*db, args, selection)?,
+            meaning => meaning,
+        };
+        match meaning {
+            Some(Meaning::Select(selected)) => *db = selected,
+            // It may remove copies that are newer than it. Their commands are still to come.
+            Some(Meaning::Flush(databases)) => commands::flush(&databases, blocks)?,
+            // SWAPDB would move such copies, and no command would tell of them again.
+            Some(Meaning::Same | Meaning::Instead(_)) => {
+                return Err(translation::unfollowable(args, "the cluster has other keys"));
+            }
+            Some(_) => {}
+            None if command.hides_keys() && selection.mapping.database(*db).is_some() => {
+                let why = "it is larger than a command of Quorate may be";
+                return Err(translation::unfollowable(args, why));
+            }
+            None => {
+                for key in commands::written(*db, args) {
+                    if !selection.leaves_out(key) && !self.keys.add(key) {
+                        self.round_end = 0;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Copies the keys, if the commands up to `offset` end a round.
+    ///
+    /// Invariant: the position moves only here, so the commands after it name all keys that the
+    /// cluster may lack.
+    pub(crate) fn copy(
+        &mut self,
+        (offset, db): (u64, u64),
+        (board, shard): (&Board, &Shard),
+        blocks: &mut Blocks,
+    ) -> Outcome<()> {
+        if offset < self.round_end {
+            return Ok(());
+        }
+        let (started, keys) = (Instant::now(), std::mem::take(&mut self.keys).into_keys());
+        let has_keys = !keys.is_empty();
+        self.dumps.fetch_all(keys, blocks, scan::delete)?;
+        blocks.reach(Position::Commands { offset, db });
+        blocks.flush()?;
+        if has_keys {
+            scan::rest(started, || locked(&board.paused).as_ref().is_none_or(|it| !it.is_empty()));
+        }
+        self.round_end = shard.received.load(SeqCst);
+        Ok(())
+    }
+
+    /// Copies the libraries. None is removed, because others may use it, too.
+    pub(crate) fn finish(mut self, blocks: &mut Blocks) -> Outcome<()> {
+        self.dumps.libraries(blocks).map(drop)
+    }
+}

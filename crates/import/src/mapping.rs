@@ -1,0 +1,152 @@
+//! Which keys of the source are copied, and the database and the name that each gets.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+
+use quorate_api::glob;
+use quorate_client::shown;
+use serde_json::{Value, json};
+
+/// The import's place in the cluster. It counts, changes and removes no key outside of it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Mapping {
+    /// The source's databases, each with another one of the cluster. Empty: all keep their numbers.
+    pub databases: BTreeMap<u64, u64>,
+    /// Patterns for the source's keys. Empty: all keys.
+    pub matches: Vec<String>,
+    /// What is put in front of each key.
+    pub prefix: String,
+}
+
+impl Mapping {
+    /// True if its place is the whole cluster.
+    pub fn is_whole(&self) -> bool {
+        self.databases.is_empty() && self.has_whole_databases()
+    }
+
+    /// True if it shares no database with other keys.
+    pub(crate) fn has_whole_databases(&self) -> bool {
+        self.matches.is_empty() && self.prefix.is_empty()
+    }
+
+    /// The cluster's database for the source's `db`, if that is copied.
+    pub(crate) fn database(&self, db: u64) -> Option<u64> {
+        if self.databases.is_empty() { Some(db) } else { self.databases.get(&db).copied() }
+    }
+
+    /// The reverse of [`Mapping::database`].
+    pub(crate) fn source_database(&self, db: u64) -> Option<u64> {
+        let found = self.databases.iter().find(|(_, to)| **to == db).map(|(from, _)| *from);
+        found.or(self.databases.is_empty().then_some(db))
+    }
+
+    /// The cluster's name for the source's `key`.
+    pub(crate) fn name(&self, key: &[u8]) -> Vec<u8> {
+        [self.prefix.as_bytes(), key].concat()
+    }
+
+    /// The reverse of [`Mapping::name`]; `None` if no key of the source gets this name.
+    pub(crate) fn source_name<'a>(&self, name: &'a [u8]) -> Option<&'a [u8]> {
+        name.strip_prefix(self.prefix.as_bytes()).filter(|key| self.is_matched(key))
+    }
+
+    fn is_matched(&self, key: &[u8]) -> bool {
+        self.matches.is_empty() || matches_any(&self.matches, key)
+    }
+
+    /// The pattern that matches the prefix, and nothing else.
+    pub(crate) fn prefix_pattern(&self) -> String {
+        let escaped = |letter| ["*?[]\\".contains(letter).then_some('\\'), Some(letter)];
+        self.prefix.chars().flat_map(escaped).flatten().collect()
+    }
+
+    /// The flags that make it.
+    pub(crate) fn flags(&self) -> Vec<String> {
+        let databases = self.databases.iter().map(|(from, to)| format!("--db {from}:{to}"));
+        let matches = self.matches.iter().map(|pattern| ("--match", pattern));
+        let prefix = Some(("--add-prefix", &self.prefix)).filter(|_| !self.prefix.is_empty());
+        let flag =
+            |(flag, text): (&str, &String)| format!("{flag} {}", shown::plain(text.as_bytes()));
+        databases.chain(matches.chain(prefix).map(flag)).collect()
+    }
+
+    pub(crate) fn encode(&self) -> Value {
+        let databases = Vec::from_iter(self.databases.iter().map(|(from, to)| [from, to]));
+        json!([databases, self.matches, self.prefix])
+    }
+
+    pub(crate) fn decode(value: &Value) -> Option<Self> {
+        let (databases, matches, prefix): (Vec<(u64, u64)>, _, _) =
+            serde_json::from_value(value.clone()).ok()?;
+        Some(Self { databases: databases.into_iter().collect(), matches, prefix })
+    }
+}
+
+fn matches_any(patterns: &[String], key: &[u8]) -> bool {
+    patterns.iter().any(|pattern| glob::matches(pattern.as_bytes(), key))
+}
+
+/// What is copied, and what was left out and must be reported.
+#[derive(Debug, Default)]
+pub struct Selection {
+    pub(crate) mapping: Mapping,
+    /// Patterns for the keys that the user leaves out.
+    pub(crate) skipped: Vec<String>,
+    /// The import's place may have other keys, too.
+    pub(crate) merges: bool,
+    /// Keys that a pattern has left out in the present pass.
+    pub(crate) count: AtomicU64,
+    /// A command was about the requests that XADD IDMP remembers.
+    pub(crate) has_producers: AtomicBool,
+}
+
+impl Selection {
+    /// The keys of `mapping`, without those that match one of `skipped`.
+    pub fn new(mapping: Mapping, skipped: Vec<String>, merges: bool) -> Self {
+        Self { mapping, skipped, merges, ..Self::default() }
+    }
+
+    /// True if a database that is copied may have keys that are not.
+    pub(crate) fn has_patterns(&self) -> bool {
+        !self.skipped.is_empty() || !self.mapping.matches.is_empty()
+    }
+
+    pub(crate) fn leaves_out(&self, (db, key): (u64, &[u8])) -> bool {
+        self.mapping.database(db).is_none()
+            || !self.mapping.is_matched(key)
+            || matches_any(&self.skipped, key)
+    }
+
+    /// As [`Selection::leaves_out`], and counts it. A scan never sees the other databases, so
+    /// their keys don't count.
+    pub(crate) fn passes_over(&self, (db, key): (u64, &[u8])) -> bool {
+        let is_left_out = self.leaves_out((db, key));
+        if is_left_out && self.mapping.database(db).is_some() {
+            self.count.fetch_add(1, SeqCst);
+        }
+        is_left_out
+    }
+
+    /// What an import that goes on must have again. Empty without any such flag.
+    pub(crate) fn identity(&self) -> String {
+        let mut flags = self.mapping.flags();
+        flags.extend(
+            (!self.skipped.is_empty()).then(|| format!("--skip {}", self.skipped.join(","))),
+        );
+        if flags.is_empty() { String::new() } else { format!(", with {}", flags.join(" ")) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_prefix_is_taken_letter_by_letter_also_in_a_pattern() {
+        let mapping = Mapping { prefix: r"[a]*\?".to_owned(), ..Mapping::default() };
+        let pattern = mapping.prefix_pattern() + "*";
+        assert!(glob::matches(pattern.as_bytes(), &mapping.name(b"k")));
+        assert!(!glob::matches(pattern.as_bytes(), b"ax?k"));
+    }
+}

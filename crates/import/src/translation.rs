@@ -1,0 +1,236 @@
+//! Gives a command the databases and names that its keys have in the cluster. What would change a
+//! key outside of the import's place there, or needs a key that is not copied, is refused.
+
+use quorate_api::{Args, OwnedArgs, command};
+use quorate_client::halt::{Halt, Outcome};
+use quorate_rdb::Quoted;
+
+use super::commands::{self, Meaning, is, is_beyond, number};
+use super::mapping::{Mapping, Selection};
+
+/// Their keys have nothing to do with each other, and may be any number.
+pub(crate) const LISTS_OF_KEYS: [&str; 5] = ["DEL", "UNLINK", "MSET", "MSETNX", "MSETEX"];
+
+/// What becomes of `args`, which were executed in the source's `db`.
+pub(crate) fn of(db: u64, args: Args<'_>, selection: &Selection) -> Outcome<Meaning> {
+    if let Some(meaning) = of_databases(db, args, selection)? {
+        return Ok(meaning);
+    }
+    let mapping = &selection.mapping;
+    if mapping.is_whole() && !selection.has_patterns() {
+        return Ok(Meaning::Same);
+    }
+    let is_any = |names: &[&str]| names.iter().any(|name| is(args.at(0), name));
+    let unfit = |why: &str| Halt::Unfit(format!("{}: {why}", commands::describe(db, args)));
+    let flushes = is(args.at(1), "FLUSH") || is(args.at(1), "RESTORE") && is(args.at(3), "FLUSH");
+    if !mapping.is_whole() && is_any(&["FUNCTION"]) && flushes {
+        return Err(unfollowable(args, "it would remove all libraries of the cluster"));
+    } else if !mapping.is_whole() && is_any(&["EVAL", "EVALSHA", "FCALL"]) {
+        return Err(unfollowable(args, "a script may name any key, in any database"));
+    }
+    let is_left_out = |key: &(u64, &[u8])| selection.leaves_out(*key);
+    let (written, read) = (commands::written(db, args), commands::read(db, args));
+    if !written.is_empty() && written.iter().all(is_left_out) {
+        return Ok(Meaning::Nothing);
+    }
+    let some = "--db, --match or --skip leaves out only some of its keys";
+    let part = match written.iter().chain(&read).any(is_left_out) {
+        true => Some(part_of(db, args, selection).ok_or_else(|| unfit(some))?),
+        false => None,
+    };
+    if !sort_patterns(args).is_empty() {
+        if !mapping.matches.is_empty() {
+            return Err(unfit("its BY or GET may read keys that --match leaves out"));
+        } else if mapping.prefix.contains('*') {
+            return Err(unfit("its BY or GET would take the * of --add-prefix for its own"));
+        }
+    }
+    let renamed = renamed(part.as_ref().map_or(args, OwnedArgs::as_args), mapping);
+    Ok(renamed.or(part).map_or(Meaning::Same, Meaning::Instead))
+}
+
+/// The failure for a command that no flag lets through.
+pub(crate) fn unfollowable(args: Args<'_>, why: &str) -> Halt {
+    let name = args.at(0).to_ascii_uppercase();
+    Halt::Spoiled(format!("its {} can't be followed: {why}", Quoted(&name)))
+}
+
+/// The same for FLUSHALL, FLUSHDB and SWAPDB; `None` for other commands.
+pub(crate) fn of_databases(
+    db: u64,
+    args: Args<'_>,
+    selection: &Selection,
+) -> Outcome<Option<Meaning>> {
+    let (name, mapping) = (args.at(0), &selection.mapping);
+    // Whatever a database beyond Quorate's had was left out.
+    let copied = |db| mapping.database(db).filter(|db| !is_beyond(*db));
+    let meaning = if is(name, "FLUSHALL") {
+        match mapping.databases.is_empty() {
+            true => Meaning::Same,
+            false => Meaning::Flush(mapping.databases.values().copied().collect()),
+        }
+    } else if is(name, "FLUSHDB") {
+        copied(db).map_or(Meaning::Nothing, |db| Meaning::Flush(vec![db]))
+    } else if is(name, "SWAPDB") {
+        let mut both = commands::other_databases(args);
+        match (both.next(), both.next()) {
+            (Some(one), Some(other)) if one == other || copied(one).or(copied(other)).is_none() => {
+                Meaning::Nothing
+            }
+            (Some(one), Some(other))
+                if mapping.database(one).and(mapping.database(other)).is_none() =>
+            {
+                return Err(unfollowable(args, "--db names only one of its two databases"));
+            }
+            _ => renamed(args, mapping).map_or(Meaning::Same, Meaning::Instead),
+        }
+    } else {
+        return Ok(None);
+    };
+    if !matches!(meaning, Meaning::Nothing) && (selection.merges || !mapping.has_whole_databases())
+    {
+        let why =
+            "with --add-prefix, --match or --merge it would hit the cluster's other keys, too";
+        return Err(unfollowable(args, why));
+    }
+    Ok(Some(meaning))
+}
+
+/// What the command does to the keys that are copied, if that does not depend on the others. A
+/// source passes on only what has succeeded there.
+fn part_of(db: u64, args: Args<'_>, selection: &Selection) -> Option<OwnedArgs> {
+    let is_any = |names: &[&str]| names.iter().any(|name| is(args.at(0), name));
+    let is_left_out = |at: &usize| selection.leaves_out((db, args.at(*at)));
+    if is_any(&["MOVE", "RENAME", "RENAMENX"]) && !is_left_out(&1) {
+        return Some(OwnedArgs::new([b"DEL", args.at(1)]));
+    } else if !is_any(&LISTS_OF_KEYS) {
+        return None;
+    }
+    let keys = Vec::from_iter(command::lookup(args.at(0))?.key_positions(args));
+    let width = if is_any(&["DEL", "UNLINK"]) { 1 } else { 2 };
+    let kept = Vec::from_iter(keys.iter().copied().filter(|at| !is_left_out(at)));
+    let count = kept.len().to_string();
+    let head = [args.at(0)].into_iter().chain(is_any(&["MSETEX"]).then_some(count.as_bytes()));
+    let rest = kept.iter().flat_map(|at| *at..at + width).chain(keys.last()? + width..args.len());
+    Some(OwnedArgs::new(head.chain(rest.map(|at| args.at(at)))))
+}
+
+/// `args` with the cluster's names and databases; `None` if those are the same.
+fn renamed(args: Args<'_>, mapping: &Mapping) -> Option<OwnedArgs> {
+    // The key of a RESTORE is mapped when its dump is taken apart.
+    let spec = command::lookup(args.at(0)).filter(|_| !is(args.at(0), "RESTORE"))?;
+    let mut changes = Vec::new();
+    if !mapping.prefix.is_empty() {
+        let names = spec.key_positions(args).chain(sort_patterns(args));
+        changes.extend(names.map(|at| (at, mapping.name(args.at(at)))));
+    }
+    for at in commands::database_places(args).filter(|_| !mapping.databases.is_empty()) {
+        let db = number(args.at(at)).and_then(|db| mapping.database(db));
+        changes.extend(db.map(|db| (at, db.to_string().into_bytes())));
+    }
+    if changes.is_empty() {
+        return None;
+    }
+    let mut words = Vec::from_iter(args.iter_from(0));
+    for (at, new) in &changes {
+        words.get_mut(*at).into_iter().for_each(|word| *word = new.as_slice());
+    }
+    Some(OwnedArgs::new(words))
+}
+
+/// The places of the patterns with which a SORT reads other keys. Without a `*` one reads none.
+fn sort_patterns(args: Args<'_>) -> Vec<usize> {
+    let (mut places, mut at) = (Vec::new(), 2);
+    while let Some(word) = args.get(at).filter(|_| is(args.at(0), "SORT")) {
+        let is_pattern = is(word, "BY") || is(word, "GET");
+        places.extend((is_pattern && args.at(at + 1).contains(&b'*')).then_some(at + 1));
+        at += 1 + usize::from(is_pattern || is(word, "STORE"));
+    }
+    places
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn translated(db: u64, line: &str, mapping: &Mapping) -> String {
+        let selection = Selection::new(mapping.clone(), vec!["tmp*".to_owned()], false);
+        match of(db, OwnedArgs::new(line.split(' ')).as_args(), &selection) {
+            Ok(Meaning::Instead(other)) => {
+                String::from_utf8(Vec::from_iter(other.as_args().iter_from(0)).join(&b' ')).unwrap()
+            }
+            Ok(other) => format!("{other:?}"),
+            Err(halt) => format!("refused: {halt}"),
+        }
+    }
+
+    fn assert_all(mapping: &Mapping, cases: &[(u64, &str, &str)]) {
+        for (db, line, expected) in cases {
+            let found = translated(*db, line, mapping);
+            let is_refused = found.starts_with("refused") && found.contains(expected);
+            assert!(found == *expected || is_refused, "{line} in {db}: {found}");
+        }
+    }
+
+    #[test]
+    fn a_command_names_the_databases_of_the_cluster_and_no_others() {
+        let mapping = Mapping { databases: [(0, 3), (20, 0)].into(), ..Mapping::default() };
+        let cases = [
+            (0, "INCR n", "Same"),
+            (3, "INCR n", "Nothing"),
+            (0, "MOVE k 20", "MOVE k 0"),
+            (0, "MOVE k 3", "DEL k"),
+            (3, "MOVE k 0", "only some of its keys"),
+            (20, "COPY a 0 DB 0 REPLACE", "COPY a 0 DB 3 REPLACE"),
+            (0, "COPY a a DB 3", "Nothing"),
+            (3, "COPY a a DB 0", "only some of its keys"),
+            (3, "SWAPDB 0 20", "SWAPDB 3 0"),
+            (0, "SWAPDB 3 4", "Nothing"),
+            (0, "SWAPDB 0 3", "only one of its two databases"),
+            (3, "FLUSHDB", "Nothing"),
+            (20, "FLUSHDB ASYNC", "Flush([0])"),
+            (3, "FLUSHALL", "Flush([3, 0])"),
+            (3, "FUNCTION LOAD code", "Same"),
+            (3, "FUNCTION FLUSH", "all libraries"),
+            (3, "EVAL code 0", "any key"),
+        ];
+        assert_all(&mapping, &cases);
+    }
+
+    #[test]
+    fn every_key_of_a_command_gets_the_prefix_and_no_other_word() {
+        let mapping = Mapping { prefix: "p:".to_owned(), ..Mapping::default() };
+        let cases = [
+            (0, "MSET a b tmp c d tmp", "MSET p:a b p:d tmp"),
+            (0, "MSETEX 3 tmp 1 a 2 tmp2 3 PXAT 9", "MSETEX 1 p:a 2 PXAT 9"),
+            (0, "UNLINK tmp a", "UNLINK p:a"),
+            (0, "RENAME a tmp", "DEL p:a"),
+            (0, "RENAME tmp a", "only some of its keys"),
+            (0, "XGROUP CREATE s g 0", "XGROUP CREATE p:s g 0"),
+            (0, "BITOP AND to a b", "BITOP AND p:to p:a p:b"),
+            (0, "ZUNIONSTORE to 2 a b WEIGHTS 1 2", "ZUNIONSTORE p:to 2 p:a p:b WEIGHTS 1 2"),
+            (
+                0,
+                "SORT l BY w* GET # GET h*->f STORE *",
+                "SORT p:l BY p:w* GET # GET p:h*->f STORE p:*",
+            ),
+            (0, "FLUSHDB", "other keys"),
+            (0, "FLUSHALL", "other keys"),
+            (0, "SWAPDB 0 1", "other keys"),
+        ];
+        assert_all(&mapping, &cases);
+    }
+
+    #[test]
+    fn a_command_that_needs_a_key_which_does_not_match_is_refused() {
+        let mapping = Mapping { matches: vec!["a*".to_owned()], ..Mapping::default() };
+        let cases = [
+            (0, "SUNIONSTORE b a", "Nothing"),
+            (0, "SUNIONSTORE a b", "only some of its keys"),
+            (0, "LMOVE b a LEFT LEFT", "only some of its keys"),
+            (0, "SORT a BY w* STORE a2", "BY or GET"),
+            (0, "SORT a BY nosort STORE a2", "Same"),
+        ];
+        assert_all(&mapping, &cases);
+    }
+}

@@ -1,0 +1,163 @@
+//! The users in an ACL file, or in a `redis.conf`. No message shows a line, which may have a
+//! password.
+
+use std::io::Read as _;
+use std::path::Path;
+
+use quorate_api::acl::DEFAULT_USER;
+use quorate_client::halt::Outcome;
+use quorate_client::shown;
+use quorate_rdb::Quoted;
+
+use super::Listed;
+use crate::commands::is;
+use crate::files::failed;
+
+const BYTES_MAX: u64 = 16 * 1024 * 1024;
+const NO_USERS: &str = "it has no users: --users takes an ACL file, a redis.conf or a running \
+    server. Import keys from a file without --users";
+
+/// Only the name tells them apart: to pass over the other lines of an ACL file would lose a user
+/// with a typo, and only a `redis.conf` has quotes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Acl,
+    Conf,
+}
+
+pub(super) fn read(path: &Path, notes: &mut Vec<String>) -> Outcome<Listed> {
+    if path.is_dir() {
+        return Err(failed(path, NO_USERS));
+    }
+    let mut bytes = Vec::new();
+    let read =
+        std::fs::File::open(path).and_then(|it| it.take(BYTES_MAX + 1).read_to_end(&mut bytes));
+    read.map_err(|error| failed(path, error))?;
+    let name = path.file_name().unwrap_or_default().to_string_lossy().to_ascii_lowercase();
+    let kind = if name.contains(".conf") { Kind::Conf } else { Kind::Acl };
+    parse(&bytes, kind, notes).map_err(|why| failed(path, why))
+}
+
+fn parse(bytes: &[u8], kind: Kind, notes: &mut Vec<String>) -> Result<Listed, String> {
+    let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
+    if [&b"REDIS0"[..], b"VALKEY0", b"*"].iter().any(|head| bytes.starts_with(head)) {
+        return Err(NO_USERS.to_owned());
+    } else if bytes.contains(&0) {
+        return Err("it is no text in UTF-8. If it is in UTF-16, save it as UTF-8".to_owned());
+    } else if bytes.len() as u64 > BYTES_MAX {
+        return Err("it is too long for a file of users".to_owned());
+    }
+    let (mut users, mut password, mut has_channels) = (Listed::new(), None, false);
+    let end = if bytes.contains(&b'\n') { b'\n' } else { b'\r' };
+    let lines = bytes.split(|byte| *byte == end).map(<[u8]>::trim_ascii).zip(1..);
+    for (line, number) in lines.filter(|(line, _)| !matches!(line, [] | [b'#', ..])) {
+        let wrong = |why: &str| format!("line {number}: {why}");
+        let words = match kind {
+            Kind::Conf => {
+                quorate_resp::words_of(line).ok_or_else(|| wrong("a quote is not closed"))?
+            }
+            Kind::Acl => {
+                let words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
+                words.map(Vec::from).collect()
+            }
+        };
+        match words.as_slice() {
+            [first, name, rules @ ..] if is(first, "user") => {
+                if users.insert(name.clone(), rules.to_vec()).is_some() {
+                    return Err(wrong(&format!("the user {} is there twice", Quoted(name))));
+                }
+            }
+            [first, ..] if kind == Kind::Acl || is(first, "user") => {
+                return Err(wrong(
+                    "it must be `user NAME RULES`. A file with other settings, too, needs .conf \
+                     in its name",
+                ));
+            }
+            [first, file] if is(first, "aclfile") && !file.is_empty() => {
+                let file = shown::plain(file);
+                return Err(wrong(&format!("its users are in {file}: import that file")));
+            }
+            [first, file] if is(first, "include") => {
+                notes.push(format!(
+                    "users in the included file {} are not read",
+                    shown::plain(file)
+                ));
+            }
+            [first, word] if is(first, "requirepass") => password = Some(word.clone()),
+            [first, word] if is(first, "acl-pubsub-default") => {
+                has_channels = is(word, "allchannels")
+            }
+            _ => {}
+        }
+    }
+    if has_channels {
+        users.values_mut().for_each(|words| *words = with_all_channels(words));
+    }
+    if let Some(password) = password.filter(|it| !it.is_empty()) {
+        let rules = [&b"on"[..], &[b">", password.as_slice()].concat(), b"~*", b"&*", b"+@all"]
+            .map(Vec::from);
+        users.entry(DEFAULT_USER.to_vec()).or_insert_with(|| rules.into());
+    }
+    if users.is_empty() { Err(NO_USERS.to_owned()) } else { Ok(users) }
+}
+
+/// The rules with `allchannels` wherever a set of rules begins, as `acl-pubsub-default` has it.
+fn with_all_channels(words: &[Vec<u8>]) -> Vec<Vec<u8>> {
+    let mut all = vec![b"allchannels".to_vec()];
+    for word in words {
+        match word.strip_prefix(b"(") {
+            Some(rest) => all.push([b"(allchannels ", rest].concat()),
+            None if is(word, "reset") => all.extend([word.clone(), b"allchannels".to_vec()]),
+            None => all.push(word.clone()),
+        }
+    }
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parsed(text: &str, kind: Kind) -> String {
+        let line = |(name, rules): (Vec<u8>, Vec<Vec<u8>>)| {
+            String::from_utf8([name, rules.join(&b'|')].join(&b':')).unwrap()
+        };
+        parse(text.as_bytes(), kind, &mut Vec::new())
+            .map_or_else(|why| why, |users| Vec::from_iter(users.into_iter().map(line)).join(" "))
+    }
+
+    #[test]
+    fn an_acl_file_is_read_as_editors_save_it_and_a_quote_is_part_of_a_password() {
+        for text in [
+            "user a on >p\"w\nuser b off\n",
+            "\u{feff}# users\r\n\r\n  USER\ta  on >p\"w \r\nuser b off",
+            "user a on >p\"w\ruser b off\r",
+        ] {
+            assert_eq!(parsed(text, Kind::Acl), "a:on|>p\"w b:off");
+        }
+    }
+
+    #[test]
+    fn a_redis_conf_has_quotes_and_settings_that_concern_users() {
+        let text =
+            "port 1\nuser a on \">p w\" (+get)\nacl-pubsub-default allchannels\nrequirepass x";
+        let expected = "a:allchannels|on|>p w|(allchannels +get) default:on|>x|~*|&*|+@all";
+        assert_eq!(parsed(text, Kind::Conf), expected);
+    }
+
+    #[test]
+    fn a_file_that_would_lose_a_user_is_refused_without_showing_its_line() {
+        for (text, kind, why) in [
+            ("user a on\nusr b >secret", Kind::Acl, "line 2: it must be"),
+            ("user a on\nuser a >secret", Kind::Acl, "twice"),
+            ("user a \">secret", Kind::Conf, "quote"),
+            ("aclfile /etc/users.acl", Kind::Conf, "/etc/users.acl: import that file"),
+            ("u\0s\0e\0r\0", Kind::Acl, "UTF-16"),
+            ("REDIS0011\0", Kind::Acl, "no users"),
+            ("port 1", Kind::Conf, "no users"),
+        ] {
+            let said = parsed(text, kind);
+            assert!(said.contains(why) && !said.contains("secret"), "{text}: {said}");
+        }
+    }
+}

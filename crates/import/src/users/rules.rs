@@ -1,0 +1,131 @@
+//! The rules that a user of the source gets in the cluster. No message shows a word that may be a
+//! password.
+
+use quorate_api::acl::{self, User, Wrong};
+use quorate_api::limits::{USER_BYTES_MAX, USER_NAME_BYTES_MAX};
+use quorate_client::shown;
+
+use crate::commands::{is, number};
+use crate::mapping::Mapping;
+
+/// Categories of modules, and of types that Quorate lacks. Any other one that is unknown may have
+/// commands that Quorate has, so a user would gain rights without its `-@`.
+const FOREIGN_CATEGORIES: [&str; 10] =
+    ["array", "bloom", "cms", "cuckoo", "graph", "json", "search", "tdigest", "timeseries", "topk"];
+
+pub(super) struct Translated {
+    /// For ACL SETUSER, with hashes instead of passwords.
+    pub(super) rules: Vec<Vec<u8>>,
+    /// As ACL LIST shows them.
+    pub(super) text: Vec<u8>,
+    /// The rules that were left out, because they name no command of Quorate.
+    pub(super) unknown: Vec<String>,
+}
+
+/// A name as a word of a command line.
+pub(super) fn for_shell(name: &[u8]) -> String {
+    let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_.:@".contains(byte);
+    match shown::text(name) {
+        text if name.iter().all(is_plain) => text,
+        text => format!("'{}'", text.replace('\'', r"'\''")),
+    }
+}
+
+pub(super) fn translate(
+    name: &[u8],
+    words: &[Vec<u8>],
+    mapping: &Mapping,
+) -> Result<Translated, String> {
+    if name.len() > USER_NAME_BYTES_MAX || !acl::is_name(name) {
+        return Err(format!("a name has no spaces, and at most {USER_NAME_BYTES_MAX} bytes"));
+    }
+    let merged = acl::merge(words.iter().map(Vec::as_slice));
+    let merged = merged.map_err(|_| "a parenthesis is not closed".to_owned())?;
+    let (mut user, mut rules, mut unknown) = (User::default(), Vec::new(), Vec::new());
+    for (rule, nth) in merged.iter().zip(1..) {
+        let wrong = |why| format!("its rule number {nth} can't be taken: {why}");
+        let rule = match rule.as_slice() {
+            [b'>', password @ ..] => format!("#{}", acl::digest(password)).into_bytes(),
+            [b'<', password @ ..] => format!("!{}", acl::digest(password)).into_bytes(),
+            [b'(', inner @ .., b')'] => {
+                let inner = inner.split(u8::is_ascii_whitespace);
+                let inner = inner.map(|rule| mapped(rule, mapping, &mut unknown).map_err(wrong));
+                [b"(", &*inner.collect::<Result<Vec<_>, _>>()?.join(&b' '), b")"].concat()
+            }
+            rule => mapped(rule, mapping, &mut unknown).map_err(wrong)?,
+        };
+        user.set(&rule).map_err(|why| wrong(why.to_string()))?;
+        rules.extend((!rule.is_empty()).then_some(rule));
+    }
+    if user.encode().len() > USER_BYTES_MAX {
+        return Err(format!("its rules have more than {USER_BYTES_MAX} bytes"));
+    }
+    Ok(Translated { rules, text: user.text(), unknown })
+}
+
+/// One rule for keys, channels or commands; empty if it is left out.
+fn mapped(rule: &[u8], mapping: &Mapping, unknown: &mut Vec<String>) -> Result<Vec<u8>, String> {
+    let lower = rule.to_ascii_lowercase();
+    let rule = if lower == b"allkeys" { b"~*" } else { rule };
+    let pattern_at = rule.iter().position(|byte| *byte == b'~').map(|at| at + 1);
+    if let (Some(b'~' | b'%'), Some(at)) = (rule.first(), pattern_at) {
+        if !acl::is_name(mapping.prefix.as_bytes()) {
+            return Err("a pattern of keys can't have the space of --add-prefix".to_owned());
+        }
+        let (access, pattern) = rule.split_at(at);
+        return Ok([access, mapping.prefix_pattern().as_bytes(), pattern].concat());
+    } else if let Some(db) = lower.strip_prefix(b"+select|").and_then(number) {
+        return Ok(mapping
+            .database(db)
+            .map(|db| format!("+select|{db}"))
+            .unwrap_or_default()
+            .into());
+    } else if lower == b"alldbs" {
+        return Ok(Vec::new());
+    } else if lower == b"resetdbs" || lower.starts_with(b"db=") {
+        return Err("Quorate can't limit a user to databases".to_owned());
+    } else if User::default().set(rule) != Err(Wrong::Unknown) {
+        return Ok(rule.to_vec());
+    }
+    let shown = shown::plain(rule);
+    let is_foreign = |name| FOREIGN_CATEGORIES.iter().any(|known| is(name, known));
+    if rule.strip_prefix(b"-@").is_some_and(|name| !is_foreign(name)) {
+        return Err(format!("Quorate does not know what {shown} forbids"));
+    }
+    unknown.push(shown);
+    Ok(Vec::new())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn translated(line: &str) -> Result<(String, Vec<String>), String> {
+        let (databases, prefix) = ([(0, 3)].into(), "a[1]:".to_owned());
+        let mapping = Mapping { databases, prefix, matches: Vec::new() };
+        let found = translate(b"ann", &Vec::from_iter(line.split(' ').map(Vec::from)), &mapping)?;
+        Ok((String::from_utf8(found.rules.join(&b' ')).unwrap(), found.unknown))
+    }
+
+    #[test]
+    fn patterns_and_databases_follow_the_mapping_also_in_a_selector() {
+        let line = "on allkeys &c +select|0 +select|1 alldbs +json.get (%R~k~* -@search +get)";
+        let rules = r"on ~a\[1\]:* &c +select|3 (%R~a\[1\]:k~*  +get)".to_owned();
+        assert_eq!(translated(line), Ok((rules, vec!["+json.get".into(), "-@search".into()])));
+    }
+
+    #[test]
+    fn a_user_gains_no_right_by_a_rule_that_is_not_understood_and_no_password_is_shown() {
+        for (line, why) in [
+            ("on +@all -@dangerus", "what -@dangerus forbids"),
+            ("on db=0,1 +@all", "can't limit a user to databases"),
+            ("on >my secret", "rule number 3"),
+            ("on #secret", "64 characters"),
+            ("on (>secret)", "rule number 2"),
+            ("on (secret +get", "not closed"),
+        ] {
+            let said = translated(line).unwrap_err();
+            assert!(said.contains(why) && !said.contains("secret"), "{line}: {said}");
+        }
+    }
+}
