@@ -7,8 +7,10 @@ use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use crate::acl::{AclVersion, Roster};
+use crate::audit::Sender;
 use crate::backup::{self, Backing};
 use crate::channels::Channels;
 use crate::tracking::{Invalidations, Tracker, TrackingFigures};
@@ -99,8 +101,14 @@ pub trait Session {
     /// Declares the rights under which later submissions were checked. Until the first call, the
     /// session is trusted (`AclVersion::TRUSTED`).
     fn act_under(&mut self, acl_version: AclVersion);
+    /// Names the client of later submissions, for the reports of their flushes.
+    fn act_as(&mut self, sender: Sender);
     /// The highest log index whose effects this session has seen in an answer.
     fn seen_index(&self) -> u64;
+    /// How long the command of an answer that was taken has been executed, without any waiting; 0
+    /// names the last one. It is zero below a millisecond, and for work that was short enough for
+    /// the loop, which is not timed.
+    fn execution_time(&self, answers_ago: u64) -> Duration;
     /// True while a blocking command such as BLPOP waits for data. Dropping the session ends the
     /// wait, and nothing more is popped for it. Don't submit further commands until it is answered:
     /// they would overtake it.

@@ -5,9 +5,11 @@ use std::cell::OnceCell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use quorate_api::acl::{AclVersion, Roster};
 use quorate_api::api::{Administering, CatchingUp};
+use quorate_api::audit::Sender;
 use quorate_api::backup::{Backing, Export};
 use quorate_api::channels::NoChannels;
 use quorate_api::status::Role;
@@ -98,6 +100,7 @@ impl Api for Member {
                 refused: 0,
                 consistency: None,
                 acl_version: None,
+                sender: None,
                 session: None,
             }),
         }
@@ -206,6 +209,7 @@ struct Early {
     refused: usize,
     consistency: Option<Consistency>,
     acl_version: Option<AclVersion>,
+    sender: Option<Sender>,
     session: Option<Box<dyn Session>>,
 }
 
@@ -215,6 +219,7 @@ impl Early {
             self.session = self.member.node().map(Api::open);
             if let Some(session) = &mut self.session {
                 session.set_consistency(self.consistency);
+                self.sender.take().into_iter().for_each(|sender| session.act_as(sender));
                 if let Some(acl_version) = self.acl_version {
                     session.act_under(acl_version);
                 }
@@ -263,11 +268,22 @@ impl Session for Early {
         self.session().ok_or_else(Error::loading)?.track(queue)
     }
 
+    fn act_as(&mut self, sender: Sender) {
+        match &mut self.session {
+            Some(session) => session.act_as(sender),
+            None => self.sender = Some(sender),
+        }
+    }
+
     fn act_under(&mut self, acl_version: AclVersion) {
         self.acl_version = Some(acl_version);
         if let Some(session) = &mut self.session {
             session.act_under(acl_version);
         }
+    }
+
+    fn execution_time(&self, answers_ago: u64) -> Duration {
+        self.session.as_ref().map_or(Duration::ZERO, |session| session.execution_time(answers_ago))
     }
 
     fn seen_index(&self) -> u64 {

@@ -3,8 +3,10 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use quorate_api::acl::AclVersion;
+use quorate_api::audit::Sender;
 use quorate_api::tracking::{Invalidations, Tracker};
 use quorate_api::{Answer, Call, Consistency, Error, Session, Transaction};
 use quorate_replica::{Follow, Pipeline};
@@ -69,6 +71,10 @@ impl Session for NodeSession {
         self.pipeline.set_consistency(consistency);
     }
 
+    fn act_as(&mut self, sender: Sender) {
+        self.pipeline.act_as(sender);
+    }
+
     fn act_under(&mut self, acl_version: AclVersion) {
         self.pipeline.act_under(acl_version);
     }
@@ -79,6 +85,10 @@ impl Session for NodeSession {
 
     fn seen_index(&self) -> u64 {
         self.pipeline.seen()
+    }
+
+    fn execution_time(&self, answers_ago: u64) -> Duration {
+        self.pipeline.execution_time(answers_ago)
     }
 
     fn is_waiting(&self) -> bool {

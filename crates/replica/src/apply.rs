@@ -31,7 +31,6 @@ use crate::entry::EntryCost;
 use crate::local::{Local, reserve};
 use crate::observer::Applied;
 use crate::replica::Replica;
-use crate::session::Waiter;
 
 /// Steps of freeing memory between two looks at the clock.
 const MAINTAIN_STEPS: usize = 64;
@@ -226,14 +225,13 @@ impl Replica {
         let mut addressees = Addressees::new(own, writes, entry);
         let index = entry.index.0;
         let (mut attempted, mut waiting) = (Vec::new(), Vec::new());
-        let (mut changes, mut authors, mut views) = (None, Vec::new(), Vec::new());
+        let (mut changes, mut views) = (None, Vec::new());
         let applied = by(machine, &mut |owner, told| {
             let waiter = match told {
                 Told::Batch(count) => return addressees.begin(writes, owner, count, began),
-                Told::Wrote(revisions) => {
-                    let author = addressees.peek(owner).and_then(Waiter::signature);
-                    return authors.extend(author.map(|author| (revisions, author)));
-                }
+                Told::Flushed(them) => return addressees.note_flushes(owner, entry.index, them),
+                Told::Wrote(revisions) => return addressees.note_author(owner, revisions),
+                Told::Took(took) => return addressees.note_time(owner, took),
                 _ => addressees.next(owner),
             };
             match (owner, told) {
@@ -251,7 +249,7 @@ impl Replica {
                     waiting.extend(waiter.map(|waiter| (waiter, ticket, part)));
                 }
                 (_, Told::View(view)) => views.extend(waiter.map(|waiter| (waiter, view))),
-                (_, Told::Wrote(_) | Told::Batch(_)) => unreachable!("it is no answer"),
+                _ => unreachable!("it is no answer"),
             }
             if let Owner::Origin { node, .. } = owner
                 && (was_leading && node != own)
@@ -270,7 +268,8 @@ impl Replica {
         addressees.messages.into_iter().for_each(|it| self.local.effects.push(Effect::Publish(it)));
         self.writes.refuse_overtaken(&mut self.local, addressees.overtaken);
         self.tickets.entry_applied(&mut self.local, entry, attempted, waiting);
-        self.spread_changes(authors);
+        self.spread_changes(addressees.authors);
+        self.local.effects.push_flushes(addressees.flushes, self.told_to);
         self.users.spread(&mut self.local, entry.index, changes);
         self.note_times(began, cleaned_since, addressees.answered);
         if let Some(observer) = &self.local.observer {

@@ -51,6 +51,8 @@ pub enum Frame {
     Scrubbed { index: Index, hash: u64 },
     /// Batch `number` is not lost: it waits for a script, its own or another batch's.
     Trying { number: u64 },
+    /// The forwarded write `number` has run for so many microseconds in its trial.
+    Executed { number: u64, us: u64 },
     /// The answer to [`Frame::AdminAsk`].
     AdminAnswer { number: u64, answer: Bytes },
     /// A message for subscribers.
@@ -184,6 +186,7 @@ impl Frame {
             Self::Behind { .. } => head(41, &[]),
             Self::TransferAsk { transfer } => head(42, &[*transfer]),
             Self::TransferAt { transfer, offset } => head(43, &[*transfer, *offset]),
+            Self::Executed { number, us } => head(44, &[*number, *us]),
         }
         match self {
             Self::Forward { parts: rest, .. }
@@ -274,6 +277,7 @@ impl Frame {
             41 => Self::Behind { text: reader.text()? },
             42 => Self::TransferAsk { transfer: reader.varint()? },
             43 => Self::TransferAt { transfer: reader.varint()?, offset: reader.varint()? },
+            44 => Self::Executed { number: reader.varint()?, us: reader.varint()? },
             other => return Err(DecodeError::Tag(other.into())),
         };
         Ok((group, frame))
@@ -322,6 +326,7 @@ mod tests {
             Frame::Refused { number: 300, why: Refusal::Busy },
             Frame::Refused { number: 301, why: Refusal::Script },
             Frame::Trying { number: 300 },
+            Frame::Executed { number: 300, us: 25_000 },
             Frame::ReadAsk { number: 1, lease: true, term: Term(4) },
             Frame::ReadAnswer { number: 1, index: Index(5), now_ms: 77, term: Term(4) },
             Frame::Committed { index: Index(9), term: Term(4) },

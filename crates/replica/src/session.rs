@@ -6,7 +6,9 @@
 //! *held*, with all later commands, while writes are unfinished. Likewise a write is held while
 //! reads are unfinished.
 
+mod executed;
 mod read_order;
+mod senders;
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -14,12 +16,16 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
 use quorate_api::acl::AclVersion;
+use quorate_api::audit::Sender;
 use quorate_api::limits::UNREAD_BYTES_MAX;
 use quorate_api::{Answer, Consistency, Error, Reply};
 pub(crate) use quorate_keyspace::reply_size::bytes_of;
 
+use self::executed::Executed;
+pub(crate) use self::executed::Stopwatch;
 use self::read_order::ReadOrder;
 pub(crate) use self::read_order::Retracted;
+use self::senders::Senders;
 
 /// A command that waits for the session's earlier ones, encoded as a part.
 #[derive(Debug)]
@@ -180,6 +186,8 @@ struct State {
     /// The rights of its user, if it has one.
     acl_version: Option<AclVersion>,
     signature: Option<u64>,
+    senders: Senders,
+    executed: Executed,
 }
 
 /// A session's state, shared by its connection and its waiters.
@@ -301,6 +309,12 @@ impl Pipeline {
     /// Its commands are judged by the rights of `acl_version` from now on.
     pub fn act_under(&self, acl_version: AclVersion) {
         self.0.borrow_mut().acl_version = Some(acl_version);
+    }
+
+    /// Its commands are those of `sender` from now on.
+    pub fn act_as(&self, sender: Sender) {
+        let state = &mut *self.0.borrow_mut();
+        state.senders.add(sender, state.base, state.base + state.answers.len() as u64);
     }
 
     /// Sets the number that marks this session as the author of its writes, in the changes that
@@ -511,6 +525,11 @@ impl Waiter {
 
     pub(crate) fn kind(&self) -> CommandKind {
         self.kind
+    }
+
+    /// The client that has sent its command, if the session has named one.
+    pub(crate) fn sender(&self) -> Option<Rc<Sender>> {
+        self.pipeline.0.borrow().senders.of(self.number)
     }
 
     pub(crate) fn signature(&self) -> Option<u64> {

@@ -1,5 +1,7 @@
 //! The work of each tick (deadlines, expiry, limits), and the work after a change of role.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use quorate_consensus::codec::Reader;
 use quorate_consensus::peers::LinkKind;
@@ -71,6 +73,7 @@ impl Replica {
             node = self.local.name,
             ?role,
             term = term.0,
+            leader_name = leader.map(|leader| self.local.name_of(leader)),
             leader = leader.map_or(0, |leader| leader.0),
             "role"
         );
@@ -167,6 +170,7 @@ impl Replica {
             Frame::TimestampRequest { timestamp_ms } => self.timestamp_request(from, timestamp_ms),
             Frame::Tickets { message } => self.tickets.hear(on, from, message),
             Frame::Trying { number } => writes.wait_on(number, on.now()),
+            Frame::Executed { number, us } => writes.executed(number, Duration::from_micros(us)),
             Frame::UsersAsk { index } => self.users.asked(from, index),
             Frame::UsersHave { index } => self.users.had(from, index),
             Frame::Usage { applied, bytes, reads } => {

@@ -56,6 +56,7 @@ impl Session for Answers {
     }
     fn set_consistency(&mut self, _: Option<Consistency>) {}
     fn act_under(&mut self, _: AclVersion) {}
+    fn act_as(&mut self, _: quorate_api::audit::Sender) {}
     fn may_be_served(&self) -> bool {
         false
     }
@@ -66,6 +67,10 @@ impl Session for Answers {
         false
     }
     fn cut_short(&mut self) {}
+    fn execution_time(&self, _: u64) -> std::time::Duration {
+        std::time::Duration::ZERO
+    }
+
     fn seen_index(&self) -> u64 {
         0
     }

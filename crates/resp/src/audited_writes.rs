@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
 use quorate_api::acl::AclVersion;
-use quorate_api::audit::{Audit, OpenRecord, Outcome, Record};
+use quorate_api::audit::{Audit, OpenRecord, Outcome, Record, Sender};
 use quorate_api::tracking::{Invalidations, Tracker};
 use quorate_api::{Answer, Call, CommandId, Consistency, Error, Reply, Session, Transaction};
 
@@ -95,12 +95,20 @@ impl Session for AuditedSession {
         self.node.set_consistency(consistency);
     }
 
+    fn act_as(&mut self, sender: Sender) {
+        self.node.act_as(sender);
+    }
+
     fn act_under(&mut self, acl_version: AclVersion) {
         self.node.act_under(acl_version);
     }
 
     fn track(&mut self, queue: Rc<Invalidations>) -> Result<Box<dyn Tracker>, Error> {
         self.node.track(queue)
+    }
+
+    fn execution_time(&self, answers_ago: u64) -> std::time::Duration {
+        self.node.execution_time(answers_ago)
     }
 
     fn seen_index(&self) -> u64 {

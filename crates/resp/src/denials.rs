@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::Reply;
+use quorate_api::audit::{Actor, Record};
 use quorate_env::Mono;
 
 use crate::access::Access;
 use crate::diagnostics::REDACTED;
 use crate::diagnostics::sight::{HIDDEN_ADDR, Kind, Sight};
+use crate::server::Server;
 
 /// Rows that are kept by default, as in Redis.
 const ROWS_MAX: usize = 128;
@@ -189,6 +191,27 @@ impl Denials {
             ])
         };
         Reply::Array(self.rows.borrow().iter().take(count).map(one).collect())
+    }
+}
+
+impl Server {
+    /// Adds a denial of another front-end to ACL LOG. `record` is its line for the audit log.
+    pub fn note_denial(&self, record: Record) {
+        let Some(Actor { protocol, addr, user }) = record.actor else { return };
+        let (reason, object) = match (record.detail.as_deref(), record.targets.first()) {
+            (Some("key"), Some(key)) => (Reason::Key, key),
+            _ => (Reason::Command, &record.action),
+        };
+        self.denials.note(Denial {
+            reason,
+            context: "toplevel",
+            object: object.clone().into(),
+            is_versioned: record.action.starts_with("vkv."),
+            user: user.unwrap_or_default(),
+            client: format!("addr={addr} cmd={} protocol={protocol}", record.action),
+            at: self.env.clock.now(),
+            wall_ms: self.env.clock.wall_ms(),
+        });
     }
 }
 

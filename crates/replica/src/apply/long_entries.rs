@@ -9,6 +9,7 @@
 //! If the engine has no read-only copy, the loop applies the entry.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use quorate_api::limits::{UNREAD_BYTES_FREE, UNREAD_BYTES_MAX};
 use quorate_api::{Error, Reply};
@@ -19,7 +20,7 @@ use crate::apply::machine::{Machine, Owner, Told};
 
 use crate::jobs::Job;
 use crate::local::Local;
-use crate::session::bytes_of;
+use crate::session::{Stopwatch, bytes_of};
 use crate::write::batch::{Proposed, Writes};
 use crate::write::placed::Interposed;
 
@@ -38,8 +39,17 @@ pub(super) fn apply_on_lane(
     let is_ours = |one: &Proposed| (one.index, one.term) == (entry.index, entry.term);
     let is_proposer = writes.proposed.iter().any(is_ours);
     let mut kept = KeptAnswers::new(on.node, is_proposer, on.settings.max_memory_bytes);
+    let clock = Arc::clone(&on.env.clock);
     on.jobs.run(&*on.lanes.long_entries, move || {
-        let applied = machine.apply(&entry, &placed, &mut |owner, told| kept.push(owner, told));
+        let mut stopwatch = Stopwatch::start(&*clock);
+        let applied = machine.apply(&entry, &placed, &mut |owner, told| {
+            if let Told::Answer(_) = told
+                && let Some(took) = stopwatch.lap()
+            {
+                kept.push(owner, Told::Took(took));
+            }
+            kept.push(owner, told);
+        });
         if applied.is_ok() {
             // Reset the work count: this ran on a lane, and must not use up the loop's turn.
             machine.keyspace_mut().take_spent();

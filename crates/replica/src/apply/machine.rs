@@ -8,7 +8,7 @@ use quorate_api::command::Flags;
 use quorate_api::{Answer, CommandId, Reply};
 use quorate_consensus::{Body, Committed, Configuration, Index, NodeId, Term};
 use quorate_engine::{Background, Engine, EngineError};
-use quorate_keyspace::{Budget, Keyspace, Moment, Read, blocked_on};
+use quorate_keyspace::{Budget, Flush, Keyspace, Moment, Read, blocked_on};
 
 use crate::apply::carry;
 use crate::apply::error::ApplyError;
@@ -50,8 +50,12 @@ pub(crate) enum Told {
     /// No answer yet: the revisions of the commands in the part that is answered next. This is sent
     /// only while all changes are recorded.
     Wrote(std::ops::Range<u64>),
+    /// No answer yet: the flushes of the part that is answered next.
+    Flushed(Vec<Flush>),
     /// No answer yet: a forwarded batch with this many writes follows.
     Batch(u64),
+    /// No answer yet: how long the part that is answered next has taken on a lane.
+    Took(std::time::Duration),
 }
 
 /// The members, the voters and the cluster format.
@@ -451,9 +455,7 @@ impl Machine {
                     let bytes = start..parts.position();
                     let first = tells_revisions.then(|| self.keyspace.position());
                     let told = self.apply_part((&parts, &part), name.take(), bytes)?;
-                    if let Some(first) = first {
-                        answers(owner, Told::Wrote(self.keyspace.revisions_since(first)));
-                    }
+                    self.tell_of_changes(first, owner, answers);
                     answers(owner, told);
                 }
             }
@@ -469,6 +471,17 @@ impl Machine {
         self.spans = parts.into_spans();
         self.writes += self.keyspace.position();
         Ok(housekeep)
+    }
+
+    /// Tells what the last part has done: its flushes, and its revisions from position `first` on.
+    #[inline]
+    fn tell_of_changes(&mut self, first: Option<u64>, owner: Owner, answers: Answers<'_>) {
+        if let Some(first) = first {
+            answers(owner, Told::Wrote(self.keyspace.revisions_since(first)));
+        }
+        if let Some(flushes) = self.keyspace.take_flushes() {
+            answers(owner, Told::Flushed(flushes));
+        }
     }
 
     /// Applies the command of a blocked client again.

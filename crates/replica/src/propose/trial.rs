@@ -25,6 +25,7 @@ mod serving;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::acl::{AclVersion, Known};
@@ -46,6 +47,7 @@ use crate::propose::carried::Carrier;
 use crate::propose::free_space::{self, FreeSpace};
 use crate::rights;
 use crate::scripts::node::ScriptNode;
+use crate::session::Stopwatch;
 
 /// Bytes that a script must leave free in its entry, for housekeeping and the heads of parts.
 const SPARE_BYTES: usize = 64 * 1024;
@@ -55,6 +57,8 @@ pub(crate) struct Inputs<'a> {
     /// Set if the trial runs on the loop: the clock, and when the trial began. Scripts that take
     /// long are stopped there.
     pub(crate) loop_since: Option<(&'a dyn Clock, Mono)>,
+    /// Set if the trial runs on a lane, where its requests are timed.
+    pub(crate) lane_clock: Option<&'a dyn Clock>,
     /// Somebody has asked for the end of the script.
     pub(crate) killed: &'a AtomicBool,
     /// Nobody wants the entry any more.
@@ -80,6 +84,8 @@ pub(crate) struct Made {
     pub(crate) kept: Option<usize>,
     pub(crate) bounds: free_space::Bounds,
     pub(crate) served: Served,
+    /// The requests that have taken long, by their places in the input.
+    pub(crate) took: Vec<(usize, Duration)>,
 }
 
 /// Why a run does not go on.
@@ -130,6 +136,8 @@ pub(crate) fn make_entry(
                 ending: None,
                 user: None,
                 growth: 0,
+                stopwatch: inputs.lane_clock.map(Stopwatch::start),
+                took: Vec::new(),
             };
             let kept = match run.run(scripts) {
                 Ok(()) => None,
@@ -141,7 +149,7 @@ pub(crate) fn make_entry(
             let growth = untried.saturating_add(calls.keyspace.growth(0));
             let bounds = free_space::Bounds { growth, renames: true };
             let messages = std::mem::take(&mut calls.messages);
-            Ok(Made { entry: run.out, messages, kept, bounds, served: run.served })
+            Ok(Made { entry: run.out, messages, kept, bounds, served: run.served, took: run.took })
         })
     });
     inputs.node.end_run(made.is_ok());
@@ -191,6 +199,8 @@ struct Run<'a, 's, 'c, 't> {
     user: Option<Arc<Known>>,
     /// About how many bytes the parts so far have added to the data.
     growth: u64,
+    stopwatch: Option<Stopwatch<'c>>,
+    took: Vec<(usize, Duration)>,
 }
 
 impl Run<'_, '_, '_, '_> {
@@ -258,6 +268,9 @@ impl Run<'_, '_, '_, '_> {
         if let Err(Break::Refused(refusal)) = &taken {
             self.go_back(before);
             self.put_refusal((parts, part), refusal);
+        }
+        if let Some(took) = self.stopwatch.as_mut().and_then(Stopwatch::lap) {
+            self.took.push((self.requests, took));
         }
         self.requests += 1;
         taken?;

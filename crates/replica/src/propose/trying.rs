@@ -71,6 +71,22 @@ impl Trying {
     }
 }
 
+/// Tells the node of its client how long the `nth` request of a trial has taken.
+fn tell_time(on: &Local, taken: &Taken, nth: usize, took: Duration) {
+    let Some(mut nth) = nth.checked_sub(taken.batch.writes()) else {
+        return taken.batch.executed(nth, took);
+    };
+    for one in &taken.inbound {
+        if nth < one.answers {
+            let number = one.number.wrapping_add(nth as u64);
+            let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+            on.send_frame(one.from, LinkKind::Control, &Frame::Executed { number, us });
+            return;
+        }
+        nth -= one.answers;
+    }
+}
+
 impl Scripts {
     /// Starts a trial of what was taken. `None`: it continues later, after a fetch or on the lane.
     pub(crate) fn try_entry(
@@ -117,6 +133,7 @@ impl Scripts {
         let lua = limited(&mut self.lua, limits);
         let inputs = Inputs {
             loop_since: Some((&*env.clock, env.clock.now())),
+            lane_clock: None,
             killed: &AtomicBool::new(false),
             is_given_up: &AtomicBool::new(false),
             time_us: &self.time_us,
@@ -166,10 +183,12 @@ impl Scripts {
         self.time_us.set(time_us + count as u64);
         let (node, limits) =
             (ScriptNode::of(on, &self.shared), limits(on.settings.max_memory_bytes));
+        let clock = Arc::clone(&on.env.clock);
         on.jobs.run(&*on.lanes.scripts, move || {
             let Plan { bytes, space, known, clients } = plan;
             let inputs = Inputs {
                 loop_since: None,
+                lane_clock: Some(&*clock),
                 killed: &asked,
                 is_given_up: &dropped,
                 time_us: &Cell::new(time_us),
@@ -199,6 +218,12 @@ impl Scripts {
         let is_current = trying.is_current(on);
         let is_deferred = made.as_ref().is_err_and(ApplyError::is_deferred);
         debug_assert!(!is_deferred, "a trial that is deferred on its lane starts again for ever");
+        // The attempts of blocked clients are tried alone.
+        if let Ok(made) = &made
+            && trying.taken.attempts.is_empty()
+        {
+            made.took.iter().for_each(|(nth, took)| tell_time(on, &trying.taken, *nth, *took));
+        }
         let made = if is_deferred { Ok(None) } else { made.map(|it| is_current.then_some(it)) };
         Some(Outcome { taken: trying.taken, made })
     }

@@ -18,6 +18,7 @@ use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::{Args, Error};
 use quorate_consensus::planted::{self, Planted};
 use quorate_engine::{Deferral, EngineError};
+use quorate_env::Clock;
 use quorate_keyspace::{Budget, FetchedRecords, Frozen, Read};
 
 use super::PendingRead;
@@ -28,7 +29,7 @@ use crate::local::Local;
 use crate::read::outcome::outcome_of;
 use crate::read::reads::{ReadBatch, Reads};
 use crate::scripts::reads::{ReadState, ScriptRead};
-use crate::session::{Waiter, bytes_of};
+use crate::session::{Stopwatch, Waiter, bytes_of};
 use crate::write::placed::PlacedView;
 
 /// Reads that one job answers.
@@ -56,6 +57,8 @@ struct Done {
     weight: usize,
     /// The offset at which its part ends.
     end: usize,
+    /// How long it has run, if that is long.
+    took: Option<Duration>,
 }
 
 /// The result of one job.
@@ -198,7 +201,10 @@ impl DeferredReads {
         self.last_number += 1;
         let (number, bytes) = (self.last_number, batch.parts.clone());
         self.running.insert(number, Running { batch, now_ms, patience, killed });
-        on.jobs.run(lane, move || Job::Read(number, answer(view, route, &bytes, now_ms, &budget)));
+        let clock = Arc::clone(&on.env.clock);
+        on.jobs.run(lane, move || {
+            Job::Read(number, answer(view, route, &bytes, now_ms, &budget, &*clock))
+        });
     }
 
     /// On each tick: fails overdue reads, and continues for clients that have taken their answers.
@@ -255,7 +261,10 @@ impl Reads {
             return self.deferred.start_long(on);
         };
         let mut start = 0;
-        for (waiter, Done { outcome, weight, end }) in batch.waiters.into_iter().zip(reads) {
+        for (waiter, Done { outcome, weight, end, took }) in batch.waiters.into_iter().zip(reads) {
+            if let Some(took) = took {
+                waiter.executed(took);
+            }
             let part = batch.parts.get(std::mem::replace(&mut start, end)..end).unwrap_or_default();
             let mut read = PendingRead { waiter, part, now_ms };
             match (outcome, &view) {
@@ -303,10 +312,12 @@ fn answer(
     bytes: &[u8],
     now_ms: u64,
     budget: &Budget,
+    clock: &dyn Clock,
 ) -> Result<Answered, EngineError> {
     let frozen = view.lock().unwrap_or_else(PoisonError::into_inner);
     let mut parts = Parts::bare(bytes, Vec::new());
     let (mut reads, mut returned, few) = (Vec::new(), 0, Budget::of_a_turn());
+    let mut stopwatch = Stopwatch::start(clock);
     // Decoding can't fail: this node has encoded these bytes itself.
     while let Ok(Some(part)) = parts.next() {
         // Past the limit, use a small budget: large reads are deferred to another lane, and short
@@ -325,7 +336,7 @@ fn answer(
             outcome => (0, Some(outcome?)),
         };
         returned += weight;
-        reads.push(Done { outcome, weight, end: parts.position() });
+        reads.push(Done { outcome, weight, end: parts.position(), took: stopwatch.lap() });
     }
     drop(frozen);
     if matches!(route, Route::Short(_)) && reads.iter().any(|read| read.outcome.is_none()) {

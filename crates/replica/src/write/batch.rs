@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::Message;
@@ -319,6 +320,13 @@ impl Batch {
     /// How many writes it has, each transaction counted as one.
     pub(crate) fn writes(&self) -> usize {
         self.waiters.len() - self.placed.as_ref().map_or(0, |placed| placed.len())
+    }
+
+    /// Its `nth` write has been executed for so long.
+    pub(crate) fn executed(&self, nth: usize, took: Duration) {
+        if let Some(waiter) = self.waiters.iter().filter(|it| !it.is_placed()).nth(nth) {
+            waiter.executed(took);
+        }
     }
 
     /// True when the batch is full. A read costs as much as a write of its size, so both count.
@@ -694,6 +702,13 @@ impl Writes {
     pub(crate) fn wait_on(&mut self, number: u64, now: Mono) {
         if let Some(sent) = self.sent.get_mut(&number) {
             sent.since = now;
+        }
+    }
+
+    /// The leader has executed the forwarded write `number` for so long.
+    pub(crate) fn executed(&self, number: u64, took: Duration) {
+        if let Some((first, sent)) = self.sent.range(..=number).next_back() {
+            sent.batch.executed(usize::try_from(number - first).unwrap_or(usize::MAX), took);
         }
     }
 

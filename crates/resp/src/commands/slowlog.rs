@@ -14,10 +14,10 @@ use crate::words::is;
 /// How many entries are returned, unless the client says otherwise.
 const DEFAULT_COUNT: usize = 10;
 
-/// The optional count after a subcommand; -1 for all.
-fn count(container: &str, args: Args<'_>) -> Result<usize, Reply> {
+/// The optional count after a subcommand; -1 for all. So many `options` may follow it.
+fn count(container: &str, args: Args<'_>, options: usize) -> Result<usize, Reply> {
     match args.get(2).map(integer) {
-        _ if args.len() > 3 => {
+        _ if args.len() > 3 + options => {
             let name = format!("{container}|{}", args.at(1).to_ascii_lowercase().escape_ascii());
             Err(error::wrong_arity(&name))
         }
@@ -27,8 +27,8 @@ fn count(container: &str, args: Args<'_>) -> Result<usize, Reply> {
     }
 }
 
-fn slow_entry(sight: Sight, id: u64, entry: &Entry) -> Reply {
-    let Entry { at_s, took, spec, words, addr, name } = entry;
+fn slow_entry(sight: Sight, id: u64, entry: &Entry) -> Vec<Reply> {
+    let Entry { at_s, took, spec, words, addr, name, .. } = entry;
     let mut words: Vec<_> = words.iter().cloned().map(Reply::Bulk).collect();
     if !sight.has_arguments_of(spec) && words.len() > 1 {
         words.splice(1.., [Reply::bulk(REDACTED)]);
@@ -36,7 +36,7 @@ fn slow_entry(sight: Sight, id: u64, entry: &Entry) -> Reply {
     let name = if sight.has(Kind::Clients) { name } else { "" };
     let [addr, name] = [sight.addr(addr), name].map(|text| Reply::bulk(text.as_bytes()));
     let words = Reply::Array(words);
-    Reply::Array(vec![number(id), number(*at_s), number(took.as_micros()), words, addr, name])
+    vec![number(id), number(*at_s), number(took.as_micros()), words, addr, name]
 }
 
 impl Session {
@@ -44,11 +44,17 @@ impl Session {
     pub(crate) fn slowlog(&self, args: Args<'_>) -> Result<Reply, Reply> {
         let mut log = self.server.diagnostics.slow_log.borrow_mut();
         Ok(if is(args.at(1), "GET") {
-            let entries = log.entries().take(count("slowlog", args)?);
+            let with_execution = is(args.at(3), "WITHEXECUTION");
+            let entries = log.latest(count("slowlog", args, with_execution.into())?);
             let sight = Sight::of(&self.access);
-            Reply::Array(entries.map(|(id, entry)| slow_entry(sight, id, entry)).collect())
+            let reply = |(id, entry): &(u64, Entry)| {
+                let mut fields = slow_entry(sight, *id, entry);
+                fields.extend(with_execution.then(|| number(entry.executed.as_micros())));
+                Reply::Array(fields)
+            };
+            Reply::Array(entries.into_iter().map(reply).collect())
         } else if is(args.at(1), "LEN") {
-            number(log.entries().len())
+            number(log.len())
         } else if is(args.at(1), "RESET") {
             log.clear();
             Reply::Ok
@@ -68,6 +74,6 @@ impl Session {
             let key = Reply::Bulk(key.into());
             named([("db", number(db)), ("key", key), ("commands", number(commands))])
         };
-        Ok(Reply::Array(known.take(count("hotkeys", args)?).map(row).collect()))
+        Ok(Reply::Array(known.take(count("hotkeys", args, 0)?).map(row).collect()))
     }
 }

@@ -1,10 +1,13 @@
 //! The latest commands for which a client has waited long.
+//!
+//! A slow disk makes every write wait, and would soon replace all commands that are slow by
+//! themselves. So in a full log, the commands that only waited have a quarter of the places.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_api::Spec;
+use quorate_api::{CommandId, Spec};
 
 /// SLOWLOG GET makes its reply in one turn, whatever `slowlog-max-len` is.
 const BYTES_MAX: usize = 2 * 1024 * 1024;
@@ -15,6 +18,8 @@ pub(crate) struct Entry {
     /// Unix time.
     pub(crate) at_s: u64,
     pub(crate) took: Duration,
+    /// The part of `took` in which it was executed.
+    pub(crate) executed: Duration,
     pub(crate) spec: &'static Spec,
     pub(crate) words: Vec<Bytes>,
     pub(crate) addr: String,
@@ -32,7 +37,10 @@ impl Entry {
 pub(crate) struct SlowLog {
     /// `None`: nothing is logged.
     pub(crate) threshold: Option<Duration>,
-    entries: VecDeque<Entry>,
+    /// The commands whose execution alone has reached the threshold, with their numbers.
+    executed: VecDeque<(u64, Entry)>,
+    /// The others, and the polls of monitoring.
+    waited: VecDeque<(u64, Entry)>,
     entries_max: u64,
     bytes: usize,
     /// Entries since the start.
@@ -41,27 +49,69 @@ pub(crate) struct SlowLog {
 
 impl SlowLog {
     pub(crate) fn add(&mut self, entry: Entry) {
-        self.added += 1;
+        let is_poll =
+            matches!(entry.spec.id, CommandId::Info | CommandId::Client | CommandId::Slowlog);
+        let is_slow = !is_poll && self.threshold.is_some_and(|it| entry.executed >= it);
         self.bytes += entry.bytes();
-        self.entries.push_front(entry);
+        let entries = if is_slow { &mut self.executed } else { &mut self.waited };
+        entries.push_front((self.added, entry));
+        self.added += 1;
         self.limit(self.entries_max);
     }
 
     pub(crate) fn limit(&mut self, entries_max: u64) {
         self.entries_max = entries_max;
-        while (self.entries.len() as u64 > entries_max || self.bytes > BYTES_MAX)
-            && let Some(oldest) = self.entries.pop_back()
-        {
+        while self.len() as u64 > entries_max || self.bytes > BYTES_MAX {
+            let [waited, executed] = [&self.waited, &self.executed].map(VecDeque::back);
+            let is_oldest = waited.zip(executed).is_some_and(|(one, other)| one.0 < other.0);
+            let gives_way = is_oldest || 4 * self.waited.len() > self.len();
+            let entries = if gives_way { &mut self.waited } else { &mut self.executed };
+            let Some((_, oldest)) = entries.pop_back() else { return };
             self.bytes -= oldest.bytes();
         }
     }
 
-    /// The entries with their numbers, the newest first.
-    pub(crate) fn entries(&self) -> impl ExactSizeIterator<Item = (u64, &Entry)> {
-        self.entries.iter().enumerate().map(|(at, entry)| (self.added - 1 - at as u64, entry))
+    pub(crate) fn len(&self) -> usize {
+        self.executed.len() + self.waited.len()
+    }
+
+    /// The latest `count` entries with their numbers, the newest first.
+    pub(crate) fn latest(&self, count: usize) -> Vec<&(u64, Entry)> {
+        let mut all = Vec::from_iter(self.executed.iter().take(count));
+        all.extend(self.waited.iter().take(count));
+        all.sort_by_key(|(id, _)| std::cmp::Reverse(*id));
+        all.truncate(count);
+        all
     }
 
     pub(crate) fn clear(&mut self) {
-        (self.entries, self.bytes) = (VecDeque::new(), 0);
+        (self.executed, self.waited, self.bytes) = (VecDeque::new(), VecDeque::new(), 0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commands_that_only_waited_and_polls_do_not_replace_the_slow_ones() {
+        let took = Duration::from_millis(10);
+        let mut log = SlowLog { threshold: Some(took), entries_max: 8, ..SlowLog::default() };
+        let mut add = |id, executed, count| {
+            for _ in 0..count {
+                let (spec, (words, addr, name)) =
+                    (quorate_api::command::spec(id), Default::default());
+                log.add(Entry { at_s: 0, took, executed, spec, words, addr, name });
+            }
+            Vec::from_iter(log.latest(usize::MAX).into_iter().map(|(id, _)| *id))
+        };
+        add(CommandId::Keys, took, 2);
+        assert_eq!(add(CommandId::Set, Duration::ZERO, 98), [99, 98, 97, 96, 95, 94, 1, 0]);
+        assert_eq!(add(CommandId::Info, took, 10), [109, 108, 107, 106, 105, 104, 1, 0]);
+        assert_eq!(add(CommandId::Keys, took, 10), [119, 118, 117, 116, 115, 114, 113, 112]);
+        assert_eq!(
+            add(CommandId::Set, Duration::ZERO, 5),
+            [124, 123, 119, 118, 117, 116, 115, 114]
+        );
     }
 }

@@ -1,9 +1,11 @@
 //! The beginnings of a connection's commands, kept until they are answered, for the slow log.
 //!
 //! The clock is read once a turn. So the commands that are answered together have one duration:
-//! the time since the reply before them, or since the first of them came. It is given to the first
-//! that can be slow by itself, and the others count as 0.
+//! the time since the reply before them, or since the first of them came. It is given to the one
+//! that the node has executed longest, or else to the first that may have waited for the node. The
+//! others count with their own execution.
 
+use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -46,6 +48,26 @@ fn is_costly(spec: &Spec) -> bool {
     spec.flags.has(Flags::WALKS.with(Flags::TRIED))
         || spec.id == CommandId::Exec
         || !spec.flags.has(Flags::READ.with(Flags::WRITE).with(Flags::FAST))
+}
+
+/// True for the commands whose last answer comes from the node.
+fn is_for_node(spec: &Spec) -> bool {
+    spec.flags.has(Flags::READ.with(Flags::WRITE).with(Flags::TRIED)) || spec.id == CommandId::Exec
+}
+
+/// True for the commands whose time is spent in this front-end, and not with a disk or a member.
+fn never_waits(spec: &Spec) -> bool {
+    use CommandId as Id;
+    matches!(spec.id, Id::Info | Id::Client | Id::Command | Id::Slowlog | Id::Debug | Id::Lcs)
+}
+
+/// A command that has taken long.
+pub(crate) struct Slow {
+    pub(crate) spec: &'static Spec,
+    pub(crate) words: Vec<Bytes>,
+    pub(crate) took: Duration,
+    /// The part of `took` in which it was executed.
+    pub(crate) executed: Duration,
 }
 
 impl Unanswered {
@@ -98,20 +120,33 @@ impl Unanswered {
     }
 
     /// The first `count` commands, which `took` so long together, if they reach `threshold`.
+    /// `execution_time` is the node's, for the answer with that number.
     pub(crate) fn slow(
         &self,
         count: usize,
-        took: Duration,
-        threshold: Duration,
-    ) -> impl Iterator<Item = (&'static Spec, Vec<Bytes>, Duration)> {
+        (took, threshold): (Duration, Duration),
+        execution_time: impl Fn(u64) -> Duration,
+    ) -> impl Iterator<Item = Slow> {
         let commands = self.commands.iter().take(count);
-        let culprit = commands.clone().position(|noted| is_costly(noted.spec)).unwrap_or(0);
+        let executed = move |noted: &Noted| {
+            if is_for_node(noted.spec) { execution_time(noted.answers) } else { Duration::ZERO }
+        };
+        let rank = |(at, noted): &(usize, &Noted)| {
+            let spec = noted.spec;
+            let may_be = matches!(spec.id, CommandId::Debug | CommandId::Lcs) || !never_waits(spec);
+            (executed(noted), may_be, is_costly(spec), Reverse(*at))
+        };
+        let culprit = commands.clone().enumerate().max_by_key(rank).map_or(0, |(at, _)| at);
         let mut end = 0;
         commands.enumerate().filter_map(move |(at, noted)| {
             end += noted.bytes;
-            let took = if at == culprit { took } else { Duration::ZERO };
+            let (spec, executed) = (noted.spec, executed(noted).min(took));
+            let took = if at == culprit { took } else { executed };
+            // INFO does little. If it takes long, it has waited for the processor.
+            let is_work = never_waits(spec) && spec.id != CommandId::Info;
+            let executed = if is_work { took } else { executed };
             let words = self.words.get(end - noted.bytes..end).unwrap_or_default();
-            (took >= threshold).then(|| (noted.spec, shown(noted, words), took))
+            (took >= threshold).then(|| Slow { spec, words: shown(noted, words), took, executed })
         })
     }
 
@@ -177,7 +212,8 @@ mod tests {
 
     fn slow(unanswered: &Unanswered, count: usize, threshold: Duration) -> Vec<String> {
         let line = |words: Vec<Bytes>| String::from_utf8(words.join(&b' ')).unwrap();
-        unanswered.slow(count, MS, threshold).map(|(_, words, _)| line(words)).collect()
+        let slow = unanswered.slow(count, (MS, threshold), |_| Duration::ZERO);
+        slow.map(|slow| line(slow.words)).collect()
     }
 
     #[test]
@@ -188,6 +224,16 @@ mod tests {
         assert_eq!(slow(&unanswered, 2, Duration::ZERO), ["GET a", "SET b 1"]);
         unanswered.forget(3);
         assert_eq!(slow(&unanswered, 2, MS), ["GET c"]);
+    }
+
+    #[test]
+    fn the_time_goes_to_what_was_executed_longest_and_not_to_a_poll_behind_a_write() {
+        let unanswered = noted(&["SET a 1", "INFO", "KEYS a", "KEYS b", "KEYS c"], false);
+        assert_eq!(slow(&unanswered, 2, MS), ["SET a 1"]);
+        let execution_time = |answer| MS * [0, 0, 0, 0, 7, 2][usize::try_from(answer).unwrap()];
+        let slow = unanswered.slow(5, (10 * MS, MS), execution_time);
+        let times = Vec::from_iter(slow.map(|it| (it.words[1].clone(), it.took, it.executed)));
+        assert_eq!(times, [("b".into(), 10 * MS, 7 * MS), ("c".into(), 2 * MS, 2 * MS)]);
     }
 
     #[test]

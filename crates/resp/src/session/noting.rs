@@ -10,7 +10,7 @@ use super::Session;
 use crate::blocked::Blocked;
 use crate::commands::subcommands;
 use crate::diagnostics::slow_log::Entry;
-use crate::diagnostics::unanswered::ARGUMENTS_MAX;
+use crate::diagnostics::unanswered::{ARGUMENTS_MAX, Slow};
 use crate::stats;
 
 /// The name of a client is cut to this length in the slow log.
@@ -45,7 +45,9 @@ impl Session {
 
     #[inline(never)]
     fn sample_key(&self, spec: &'static Spec, args: Args<'_>) {
-        let is_data = spec.flags.has(Flags::READ.with(Flags::WRITE));
+        // A search for the largest keys must not make them the hottest.
+        let is_data =
+            spec.flags.has(Flags::READ.with(Flags::WRITE)) && spec.id != CommandId::Memory;
         let key = spec.key_positions(args).next().filter(|_| is_data).map(|at| args.at(at));
         self.server.diagnostics.hot_keys.sample(self.db, key, self.server.env.clock.now());
     }
@@ -110,7 +112,10 @@ impl Session {
         let (at_s, threshold) =
             (self.server.env.clock.wall_ms() / 1000, diagnostics.threshold.get());
         let mut slow_log = diagnostics.slow_log.borrow_mut();
-        for (spec, words, took) in self.unanswered.slow(count, took, threshold) {
+        let execution_time =
+            |answer| self.node.execution_time(self.replies.taken.saturating_sub(answer));
+        for slow in self.unanswered.slow(count, (took, threshold), execution_time) {
+            let Slow { spec, words, took, executed } = slow;
             let is_fast = spec.flags.has(Flags::FAST) && spec.id != CommandId::Exec;
             let event = if is_fast { "fast-command" } else { "command" };
             diagnostics.spikes.borrow_mut().note(event, at_s, took);
@@ -119,6 +124,7 @@ impl Session {
                 slow_log.add(Entry {
                     at_s,
                     took,
+                    executed,
                     spec,
                     words,
                     addr: self.profile.addr.clone(),

@@ -82,7 +82,7 @@ impl Default for Play {
 fn reply(told: Told) -> Option<Reply> {
     match told {
         Told::Answer(answer) => Some(answer.unwrap()),
-        Told::Batch(_) => None,
+        Told::Batch(_) | Told::Took(_) | Told::Flushed(_) => None,
         Told::Waits { .. } => panic!("nobody waits"),
         Told::Everywhere(_) => panic!("nobody changes users"),
         Told::View(_) => panic!("no read is placed"),
@@ -132,6 +132,7 @@ impl Play {
         entry::seal(&mut input, self.timestamp_ms, 0x5eed);
         let inputs = Inputs {
             loop_since: clock.map(|clock| (clock, clock.now())),
+            lane_clock: None,
             killed,
             is_given_up: &self.is_given_up,
             time_us: &Cell::new(self.timestamp_ms * 1000),

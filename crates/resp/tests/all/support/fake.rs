@@ -218,12 +218,17 @@ impl quorate_api::Session for FakeSession {
         self.fake.consistencies.borrow_mut().push(consistency);
     }
     fn act_under(&mut self, _: AclVersion) {}
+    fn act_as(&mut self, _: quorate_api::audit::Sender) {}
     fn may_be_served(&self) -> bool {
         false
     }
     fn track(&mut self, _: Rc<Invalidations>) -> Result<Box<dyn Tracker>, Error> {
         Err(Error::not_applied("this member tracks no keys"))
     }
+    fn execution_time(&self, _: u64) -> std::time::Duration {
+        std::time::Duration::ZERO
+    }
+
     fn seen_index(&self) -> u64 {
         self.fake.revision.get()
     }

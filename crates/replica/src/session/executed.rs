@@ -1,0 +1,60 @@
+//! How long commands were executed, for the slow log.
+//!
+//! Only work on a lane is timed. The loop has a budget for each command, so all that takes long is
+//! on a lane, and a short command does not pay for reading the clock.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use quorate_env::{Clock, Mono};
+
+use super::{Pipeline, Waiter};
+
+/// A shorter time is not worth a note, or a message to another member.
+const TIME_MIN: Duration = Duration::from_millis(1);
+/// A session keeps the times of so many commands.
+const COMMANDS_MAX: usize = 64;
+
+/// The numbers and times of a session's latest long commands.
+#[derive(Debug, Default)]
+pub(super) struct Executed(VecDeque<(u64, Duration)>);
+
+/// Times commands that run one after the other.
+pub(crate) struct Stopwatch<'a> {
+    clock: &'a dyn Clock,
+    since: Mono,
+}
+
+impl<'a> Stopwatch<'a> {
+    pub(crate) fn start(clock: &'a dyn Clock) -> Self {
+        Self { clock, since: clock.now() }
+    }
+
+    /// A command has ended. Returns its time, if that is long.
+    pub(crate) fn lap(&mut self) -> Option<Duration> {
+        let now = self.clock.now();
+        Some(now.since(std::mem::replace(&mut self.since, now))).filter(|took| *took >= TIME_MIN)
+    }
+}
+
+impl Waiter {
+    /// Adds to the time of its command, which may run on several lanes in turn.
+    #[cold]
+    pub(crate) fn executed(&self, took: Duration) {
+        let Executed(times) = &mut self.pipeline.0.borrow_mut().executed;
+        if times.len() == COMMANDS_MAX {
+            times.pop_front();
+        }
+        times.push_back((self.number, took));
+    }
+}
+
+impl Pipeline {
+    /// How long the command of an answer that was taken has run on lanes; 0 names the last one.
+    pub fn execution_time(&self, answers_ago: u64) -> Duration {
+        let state = self.0.borrow();
+        let number = state.base.checked_sub(answers_ago.saturating_add(1));
+        let times = state.executed.0.iter().filter(|(of, _)| Some(*of) == number);
+        times.map(|(_, took)| *took).fold(Duration::ZERO, Duration::saturating_add)
+    }
+}
