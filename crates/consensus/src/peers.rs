@@ -192,10 +192,27 @@ impl Peers {
         self.links.borrow().get(&(to, link_kind)).map_or(0, |link| link.queued_bytes())
     }
 
-    /// Serves a connection that a peer has opened, until it ends.
-    pub async fn serve(&self, stream: Box<dyn Stream>) {
+    /// Serves a connection that a peer has opened, until it ends. One that passes on a request of a
+    /// client is returned instead.
+    pub async fn serve(&self, stream: Box<dyn Stream>) -> Option<Box<dyn Stream>> {
         let Self { env, secret, admission, inbox, beat_every, .. } = self;
-        accept(env, secret, &**admission, inbox, *beat_every, stream).await;
+        accept(env, secret, &**admission, inbox, *beat_every, stream).await
+    }
+
+    /// Opens a connection to the member `to`, for a request of a client.
+    ///
+    /// # Errors
+    /// Why there is none, for people.
+    pub async fn relay(&self, to: NodeId, addr: &str) -> Result<Box<dyn Stream>, String> {
+        let hello = Hello { to, ..Hello::to_anyone(self.admission.info(), Purpose::Relay) };
+        match dial(&self.env, &self.secret, addr, hello).await {
+            Ok(dialled) => Ok(dialled.stream),
+            // This is how versions up to 0.3.0 refuse a purpose that they don't know.
+            Err(DialError::Stranger(why)) if why.starts_with("malformed handshake") => {
+                Err("its version is older than 0.4.0, and answers only its own clients".to_owned())
+            }
+            Err(error) => Err(format!("{addr}: {error}")),
+        }
     }
 
     /// Asks the node at `addr` for its info, or to add us to its cluster (`Purpose::Join`).

@@ -127,7 +127,11 @@ async fn serve(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Fronts
     };
     let Some((Some(Some(client)), _place)) = opened else { return };
     if client.protocol == Protocol::Peer {
-        return serve_peer(&env, &fronts.member, client.stream).await;
+        if let Some(stream) = serve_peer(&env, &fronts.member, client.stream).await {
+            let serving = within(&env, GOODBYE_TIME, fronts.http.serve_relayed(stream));
+            pacer.pace(Box::pin(serving).as_mut()).await;
+        }
+        return;
     }
     pacer.pace(pin!(serve_client(env, client, fronts))).await;
 }
@@ -174,6 +178,29 @@ pub(crate) fn accept_pipes(env: &Env, mut pipes: mpsc::Receiver<Pipe>, fronts: &
     })
 }
 
+/// Opens the connections over which HTTP requests go to other members.
+pub(crate) fn dial_members(env: &Env, fronts: &Fronts) -> Task {
+    let (tasks, member) = (Arc::clone(&env.tasks), fronts.member.clone());
+    let mut dials = fronts.http.dials();
+    Box::pin(async move {
+        while let Some((name, asker)) = dials.recv().await {
+            // A node that loads its data takes no such requests.
+            let Some(node) = member.node().cloned() else { continue };
+            tasks.spawn(Box::pin(async move { drop(asker.send(node.relay_to(&name).await)) }));
+        }
+    })
+}
+
+/// Brings the denials of HTTP requests into ACL LOG.
+pub(crate) fn note_denials(fronts: &Fronts) -> Task {
+    let (resp, mut denials) = (Rc::clone(&fronts.resp), fronts.http.denials());
+    Box::pin(async move {
+        while let Some(record) = denials.recv().await {
+            resp.note_denial(record);
+        }
+    })
+}
+
 /// Completes the handshake of a connection, and finds its protocol.
 async fn open(listen: &Listen, mut stream: Box<dyn Stream>, audit: &Audit) -> Option<Detected> {
     // Order matters: the front-ends ask for the client's certificate before they read.
@@ -195,10 +222,13 @@ async fn open(listen: &Listen, mut stream: Box<dyn Stream>, audit: &Audit) -> Op
     }
 }
 
-async fn serve_peer(env: &Env, member: &Member, stream: Box<dyn Stream>) {
-    if let Some(node) = node_within(env, member, MEMBER_TIME).await {
-        node.serve_peer(stream).await;
-    }
+/// Returns the connection if a member passes an HTTP request on over it.
+async fn serve_peer(
+    env: &Env,
+    member: &Member,
+    stream: Box<dyn Stream>,
+) -> Option<Box<dyn Stream>> {
+    node_within(env, member, MEMBER_TIME).await?.serve_peer(stream).await
 }
 
 /// The node, if it has loaded its data within `time`.
@@ -228,7 +258,8 @@ async fn turn_away(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Fr
     };
     if protocol == Protocol::Peer {
         if let Some(_place) = capacity.members.take() {
-            serve_peer(&env, &fronts.member, stream).await;
+            // These places are for Raft, so a request that is passed on is not answered.
+            drop(serve_peer(&env, &fronts.member, stream).await);
         }
         return;
     }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
@@ -29,6 +29,7 @@ use crate::options::{Certificates, Options};
 use crate::peer::Peer;
 use crate::pipe::Pipe;
 use crate::rights::{self, Denial, Verdict};
+use crate::server::relay::Relays;
 use crate::{audit, idempotency};
 use quorate_api::{Figures, Histogram};
 
@@ -40,6 +41,7 @@ pub(crate) const LARGE_BYTES: usize = 256 * 1024;
 pub(crate) struct Client {
     handle: Handle,
     pipes: Option<mpsc::Sender<Pipe>>,
+    pub(crate) outlets: Arc<Outlets>,
     /// Our version.
     pub(crate) version: Arc<str>,
     /// Figures of this front-end.
@@ -57,6 +59,8 @@ pub(crate) struct Client {
     /// For the events of watches, so that slow watchers take no memory from other answers.
     pub(crate) events: Budget,
     pub(crate) audit: Audit,
+    /// Where requests for settings go, if the node's program takes them.
+    pub(crate) settings: Arc<OnceLock<mpsc::Sender<crate::settings::Question>>>,
     /// The node's default for reads.
     consistency: Consistency,
     logins: Arc<Logins>,
@@ -64,6 +68,14 @@ pub(crate) struct Client {
     caller: Caller,
     /// The users as they are now: a caller may have lost rights since its request began.
     users: Option<watch::Receiver<Arc<Users>>>,
+}
+
+/// The ways to other parts of the process, once they are served.
+#[derive(Debug, Default)]
+pub(crate) struct Outlets {
+    pub(crate) relays: OnceLock<Relays>,
+    /// For ACL LOG.
+    pub(crate) denials: OnceLock<mpsc::Sender<Record>>,
 }
 
 /// The client for the caller of one request. Every handler takes it.
@@ -128,6 +140,7 @@ impl Client {
         Self {
             handle,
             pipes: options.pipes.clone(),
+            outlets: Arc::default(),
             version: options.version.as_str().into(),
             stats: Arc::default(),
             history: watch::Sender::default(),
@@ -140,6 +153,7 @@ impl Client {
             worker: Arc::default(),
             events: Budget::new(options.pending_bytes_max),
             audit: options.audit.clone(),
+            settings: Arc::default(),
             consistency: options.consistency,
             logins: Arc::new(Logins::new(options.password.as_deref(), options.is_unlocked)),
             peer: Arc::default(),
@@ -205,7 +219,14 @@ impl Client {
     }
 
     fn deny(&self, Denial { problem, record }: Denial) -> Problem {
-        self.audit.note(Outcome::Failed, || record.by(self.actor()));
+        let record = record.by(self.actor());
+        if let Some(denials) = self.outlets.denials.get()
+            && record.subject == Subject::Denial
+        {
+            // ACL LOG keeps only the latest denials, so it can do without some of a flood.
+            drop(denials.try_send(record.clone()));
+        }
+        self.audit.note(Outcome::Failed, || record);
         problem
     }
 
@@ -415,6 +436,11 @@ impl Client {
         Ok(self.administer(request).await??)
     }
 
+    /// Begins this client's line in the audit log.
+    pub(crate) fn begin_record(&self, record: Record) -> Result<OpenRecord, Problem> {
+        Ok(self.audit.begin(|| record.by(self.actor()))?)
+    }
+
     /// The node's answer to a request, or the problem for which the request was not sent.
     async fn administer(
         &self,
@@ -423,8 +449,7 @@ impl Client {
         let record = audit::record(&request);
         let is_change = record.as_ref().is_some_and(|record| record.subject == Subject::Members);
         self.confirm(is_change, |known| rights::check_request(known, &request)).await?;
-        let record =
-            record.map(|record| self.audit.begin(|| record.by(self.actor()))).transpose()?;
+        let record = record.map(|record| self.begin_record(record)).transpose()?;
         let answer = self.handle.administer(request).await;
         record.unwrap_or_default().end(audit::outcome(&answer));
         Ok(answer)

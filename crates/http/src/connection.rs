@@ -36,18 +36,23 @@ const LINGER_TIME: Duration = Duration::from_secs(5);
 /// Any executor can run the future. Dropping it closes the connection. The client then gets no
 /// answer to its current request, but the request may still take effect.
 pub async fn serve(server: Arc<Server>, stream: Box<dyn Stream>) {
-    serve_as(Service::All, server, stream).await;
+    serve_as(Service::All, server, Peer::of(&stream), stream).await;
+}
+
+/// As [`serve`], for a client that is not the other end of `stream`.
+pub(crate) async fn serve_for(server: Arc<Server>, peer: Peer, stream: Box<dyn Stream>) {
+    serve_as(Service::All, server, peer, stream).await;
 }
 
 /// Answers one request on `stream` and closes it: `/livez` and `/readyz` as usual, others with 503
 /// and the reason.
 pub async fn turn_away(server: Arc<Server>, stream: Box<dyn Stream>, why: Refusal) {
-    serve_as(Service::Refusal(why), server, stream).await;
+    serve_as(Service::Refusal(why), server, Peer::of(&stream), stream).await;
 }
 
 /// Answers one health check or request for `/metrics` on `stream`, for anybody, and closes it.
 pub async fn serve_probe(server: Arc<Server>, stream: Box<dyn Stream>, is_loading: bool) {
-    serve_as(Service::Probe { is_loading }, server, stream).await;
+    serve_as(Service::Probe { is_loading }, server, Peer::of(&stream), stream).await;
 }
 
 #[derive(Clone, Copy)]
@@ -66,8 +71,8 @@ pub enum Refusal {
     Loading,
 }
 
-async fn serve_as(offer: Service, server: Arc<Server>, stream: Box<dyn Stream>) {
-    let peer = &Arc::new(Peer::of(&stream));
+async fn serve_as(offer: Service, server: Arc<Server>, peer: Peer, stream: Box<dyn Stream>) {
+    let peer = &Arc::new(peer);
     let progress = Arc::new(Progress::of(Arc::clone(peer)));
     let _open = Open::new(Arc::clone(&server.client.stats));
     let mut shut_down = pin!(shut_down(server.shutdown.clone()));

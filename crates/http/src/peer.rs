@@ -10,9 +10,11 @@ use bytes::Bytes;
 use hyper::body::Frame;
 use quorate_api::audit::Actor;
 use quorate_env::Stream;
+use serde::{Deserialize, Serialize};
 
-/// What is known about the client of a connection.
-#[derive(Debug, Default)]
+/// What is known about the client of a connection. It travels with a request that is passed on to
+/// another member.
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Peer {
     /// Its `host:port`.
     pub addr: String,
@@ -23,6 +25,7 @@ pub struct Peer {
     /// True if it uses TLS.
     pub is_encrypted: bool,
     /// How many `OpenEnded` exist.
+    #[serde(skip)]
     open_ended: AtomicUsize,
 }
 

@@ -1,5 +1,7 @@
 //! The whole front-end: the checks, then the router.
 
+pub(crate) mod relay;
+
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, UNIX_EPOCH};
@@ -10,8 +12,10 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use quorate_api::acl::{AclVersion, Caller};
+use quorate_api::audit::Record;
 use quorate_api::{Error, Figures, Handle};
 use quorate_env::browsers;
+use tokio::sync::mpsc;
 use tower::ServiceExt;
 use tracing::Instrument;
 
@@ -25,8 +29,11 @@ use crate::options::Options;
 use crate::peer::Peer;
 use crate::{
     backup, cluster, commands, dashboard, doctor, events, health, history, index, keys, log,
-    metrics, v1, versioned,
+    metrics, settings, v1, versioned,
 };
+
+/// Denials that wait to be noted.
+const DENIALS_MAX: usize = 128;
 
 /// Answers HTTP requests for one node; shared by all of its connections.
 pub struct Server {
@@ -64,6 +71,13 @@ impl Server {
     /// Keeps the samples of `/v1/history`. It never ends, unless there is no clock.
     pub fn keep_history(&self) -> impl Future<Output = ()> + use<> {
         history::keep(Arc::clone(&self.client))
+    }
+
+    /// The requests that are denied from now on, for ACL LOG. Only the first caller gets any.
+    pub fn denials(&self) -> mpsc::Receiver<Record> {
+        let (sender, denials) = mpsc::channel(DENIALS_MAX);
+        self.client.outlets.denials.get_or_init(|| sender);
+        denials
     }
 
     /// Answers one request.
@@ -183,6 +197,9 @@ impl Server {
                 let path = head.uri.path();
                 if path == commands::PATH || path.starts_with(versioned::PREFIX) {
                     head.extensions.insert(Arc::clone(peer));
+                } else if path.starts_with(relay::PREFIX) {
+                    head.extensions.insert(Arc::clone(peer));
+                    head.extensions.insert(self.router.clone());
                 }
                 if let Some(probe) = probe {
                     head.extensions.insert(probe);
@@ -230,8 +247,10 @@ fn routes() -> Router<Arc<Client>> {
         .merge(versioned::routes())
         .merge(backup::routes())
         .merge(cluster::routes())
+        .merge(settings::routes())
         .merge(events::routes())
         .merge(history::routes())
+        .merge(relay::routes())
         .merge(log::routes())
         .merge(doctor::routes())
         .merge(health::routes())

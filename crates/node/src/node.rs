@@ -1,5 +1,7 @@
 //! The public face of a member: start it, open sessions on it, hand it peers' connections, stop it.
 
+mod settings;
+
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::rc::Rc;
@@ -135,21 +137,24 @@ impl Node {
         act(&mut self.driver.borrow_mut())
     }
 
-    /// Changes this node's limit of memory: writes that grow the data beyond it are refused. The
-    /// other members keep to the smallest limit that they hear of.
-    pub fn limit_memory(&self, bytes: u64) {
-        let driver = &mut *self.driver.borrow_mut();
-        driver.health.gossip.limit_memory(&mut driver.replica, bytes);
+    /// Serves a connection whose first bytes are a peer's. One on which a member passes on an HTTP
+    /// request is returned instead.
+    pub async fn serve_peer(&self, stream: Box<dyn Stream>) -> Option<Box<dyn Stream>> {
+        self.peers.serve(stream).await
     }
 
-    /// Changes [`Config::busy_reply_threshold`] until the node restarts.
-    pub fn set_busy_reply_threshold(&self, threshold: Duration) {
-        self.driver.borrow_mut().replica.set_busy_reply_threshold(threshold);
-    }
-
-    /// Serves a connection whose first bytes are a peer's.
-    pub async fn serve_peer(&self, stream: Box<dyn Stream>) {
-        self.peers.serve(stream).await;
+    /// Opens a connection on which an HTTP request can be passed on to the member `name`.
+    ///
+    /// # Errors
+    /// Why there is none, for people.
+    pub async fn relay_to(&self, name: &str) -> Result<Box<dyn Stream>, String> {
+        let found = self.with(|Driver { replica, membership, .. }| {
+            let node = replica.members().find(name)?;
+            Some((node, membership.addresses.peer_addr(replica, node)?))
+        });
+        let (node, addr) =
+            found.filter(|(_, addr)| !addr.is_empty()).ok_or("its address is not known")?;
+        self.peers.relay(node, &addr).await
     }
 
     /// Prepares for the end: hands leadership over, then waits for writes that are under way.

@@ -46,11 +46,13 @@ pub enum Purpose {
     Probe,
     /// To be added to the cluster.
     Join,
+    /// To pass on a request of a client. After the verdict the connection belongs to the caller.
+    Relay,
 }
 
 impl Purpose {
-    const ALL: [(u8, Self); 4] =
-        [(1, Self::Control), (2, Self::Bulk), (3, Self::Probe), (4, Self::Join)];
+    const ALL: [(u8, Self); 5] =
+        [(1, Self::Control), (2, Self::Bulk), (3, Self::Probe), (4, Self::Join), (5, Self::Relay)];
 }
 
 /// The first message of the dialling side.

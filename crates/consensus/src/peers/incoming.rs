@@ -28,7 +28,8 @@ const READ_BYTES: usize = 64 * 1024;
 /// How much is read at once when frames are large.
 const READ_BYTES_MAX: usize = 1024 * 1024;
 
-/// Serves one connection until it ends. Each end sends something every `beat_every`.
+/// Serves one connection until it ends. Each end sends something every `beat_every`. A connection
+/// for [`Purpose::Relay`] is returned after its handshake instead.
 pub async fn accept(
     env: &Env,
     secret: &Secret,
@@ -36,15 +37,12 @@ pub async fn accept(
     inbox: &Inbox,
     beat_every: Duration,
     stream: Box<dyn Stream>,
-) {
+) -> Option<Box<dyn Stream>> {
     let addr = stream.peer_addr();
     let shaken = within(env, HANDSHAKE_TIME, shake(env, secret, admission, stream)).await;
-    let (hello, mut stream) = match shaken {
-        Some(Ok(Some(admitted))) => admitted,
-        Some(Ok(None)) => return,
-        Some(Err(error)) => return tracing::debug!(%addr, %error, "handshake failed"),
-        None => return tracing::debug!(%addr, "handshake timed out"),
-    };
+    let shaken = shaken.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()));
+    let (hello, mut stream) =
+        shaken.inspect_err(|error| tracing::debug!(%addr, %error, "handshake failed")).ok()??;
     match hello.purpose {
         Purpose::Control | Purpose::Bulk => {
             let beat = Beat::new(env, beat_every);
@@ -63,7 +61,19 @@ pub async fn accept(
             }
         }
         Purpose::Probe => {}
+        Purpose::Relay => return Some(stream),
     }
+    None
+}
+
+/// Requests are taken only from this cluster, and only by the member for which they are meant.
+fn admit_relay(admission: &dyn Admission, hello: &Hello) -> Result<(), String> {
+    let own = admission.info();
+    if own.cluster.0 == 0 || (own.cluster, own.node) != (hello.info.cluster, hello.to) {
+        return Err(format!("another node answers at its address: {}", own.name));
+    }
+    let is_heard = admission.listens_to(&hello.info);
+    is_heard.then_some(()).ok_or_else(|| format!("{} is no longer a member", hello.info.name))
 }
 
 /// The handshake; `None` when the peer was refused.
@@ -92,6 +102,7 @@ async fn shake(
     let verdict = match hello.purpose {
         Purpose::Control | Purpose::Bulk => admission.admit(hello.clone()).await,
         Purpose::Probe => Ok(()),
+        Purpose::Relay => admit_relay(admission, &hello),
         // The result follows when the entry is committed.
         Purpose::Join => return Ok(Some((hello, stream))),
     };

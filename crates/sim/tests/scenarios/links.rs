@@ -105,7 +105,7 @@ async fn live(env: Env, own: u64, other: u64, seen: Seen) {
 async fn accept(env: Env, mut listener: Box<dyn Listener>, peers: Rc<Peers>) {
     while let Ok(stream) = poll_fn(|cx| listener.poll_accept(cx)).await {
         let peers = Rc::clone(&peers);
-        env.tasks.spawn(Box::pin(async move { peers.serve(stream).await }));
+        env.tasks.spawn(Box::pin(async move { drop(peers.serve(stream).await) }));
     }
 }
 

@@ -1,0 +1,260 @@
+//! `/v1/nodes/<member>/...`: a request that another member answers (`docs/decisions/0064`).
+//!
+//! It goes to that member's port for peers, on a connection of its own: first what is known about
+//! the client, then the request with the client's login. The member checks login and rights itself.
+
+use std::future::poll_fn;
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::request::Parts;
+use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header};
+use axum::response::Response;
+use axum::routing::{get, post};
+use bytes::Bytes;
+use quorate_api::{duration, size};
+use quorate_env::{Env, Stream};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::sync::{Semaphore, mpsc, oneshot};
+use tower::ServiceExt as _;
+
+use super::Server;
+use crate::budget::Reserved;
+use crate::client::{Client, Through};
+use crate::error::{Problem, ProblemKind};
+use crate::peer::Peer;
+use crate::{body, connection, path};
+
+/// The beginning of its paths.
+pub(super) const PREFIX: &str = "/v1/nodes/";
+
+/// Its routes: those whose answers differ from member to member, and end soon.
+pub(super) fn routes() -> Router<Arc<Client>> {
+    Router::new()
+        .route("/v1/nodes/{member}/commands", post(answer))
+        .route("/v1/nodes/{member}/history", get(answer))
+        .route("/v1/nodes/{member}/settings", get(answer))
+        .route("/v1/nodes/{member}/settings/{name}", post(answer))
+        .route("/v1/nodes/{member}/settings/{name}/reset", post(answer))
+}
+
+/// From the end of the handshake to the end of the answer.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// Each needs a connection that no limit on clients counts.
+const REQUESTS_MAX: usize = 32;
+const BODY_BYTES_MAX: usize = 1024 * 1024;
+/// Room for the CLIENT LIST of a node with all its clients.
+const ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
+const READ_BYTES: usize = 16 * 1024;
+/// The headers of a request that are passed on.
+const HEADERS: [&str; 3] = ["authorization", "content-type", "idempotency-key"];
+
+/// The name of a member, and who waits for a connection to it or for the reason why there is none.
+type Dial = (String, oneshot::Sender<Result<Box<dyn Stream>, String>>);
+
+/// The way to the other members.
+#[derive(Debug)]
+pub(crate) struct Relays {
+    dials: mpsc::Sender<Dial>,
+    places: Semaphore,
+}
+
+impl Server {
+    /// The connections to other members that requests need from now on. Only the first caller gets
+    /// any.
+    pub fn dials(&self) -> mpsc::Receiver<Dial> {
+        let (dials, wanted) = mpsc::channel(REQUESTS_MAX);
+        let places = Semaphore::new(REQUESTS_MAX);
+        self.client.outlets.relays.get_or_init(|| Relays { dials, places });
+        wanted
+    }
+
+    /// Answers the request that a member passes on over `stream`, unless this node has no HTTP
+    /// clients. The member must have proved that it is one, because it names the certificate of the
+    /// client.
+    pub async fn serve_relayed(self: Arc<Self>, mut stream: Box<dyn Stream>) {
+        if self.client.outlets.relays.get().is_none() {
+            return;
+        }
+        let reading = async {
+            let mut json = vec![0; stream.read_u16_le().await?.into()];
+            stream.read_exact(&mut json).await?;
+            Ok::<Peer, io::Error>(serde_json::from_slice(&json)?)
+        };
+        match reading.await {
+            Ok(mut peer) => {
+                peer.local_addr = stream.local_addr();
+                connection::serve_for(self, peer, stream).await;
+            }
+            Err(error) => tracing::debug!(%error, "a member has passed on no request"),
+        }
+    }
+}
+
+async fn answer(Through(client): Through, request: Request) -> Result<Response, Problem> {
+    let (mut head, body) = request.into_parts();
+    let target = head.uri.path_and_query().and_then(|it| it.as_str().strip_prefix(PREFIX));
+    let (name, rest) = target.and_then(|it| it.split_once('/')).unwrap_or_default();
+    let name = String::from_utf8_lossy(&path::decode(name).unwrap_or_default()).into_owned();
+    head.uri = format!("/v1/{rest}").parse().map_err(|_| Problem::unexpected_reply())?;
+    let status = client.status().await?;
+    if name == status.id {
+        let router = head.extensions.remove::<Router>().ok_or_else(Problem::unexpected_reply)?;
+        let answer = router.oneshot(Request::from_parts(head, body)).await;
+        return Ok(answer.unwrap_or_else(|never| match never {}));
+    }
+    let members = Vec::from_iter(status.members.iter().map(|member| member.id.as_str()));
+    if !members.contains(&name.as_str()) {
+        let detail = format!("No member is called {name}. The members are {}.", members.join(", "));
+        return Err(Problem::new(ProblemKind::NoSuchPath, detail));
+    }
+    let body = body::read(&client, body, BODY_BYTES_MAX).await?;
+    pass_on(&client, &name, &encoded(&head, &body.bytes)?).await
+}
+
+/// The client, and its request in HTTP/1.0, whose answer ends with the connection.
+fn encoded(head: &Parts, body: &[u8]) -> Result<Vec<u8>, Problem> {
+    let peer = head.extensions.get::<Arc<Peer>>().and_then(|it| serde_json::to_vec(&**it).ok());
+    let peer = peer.ok_or_else(Problem::unexpected_reply)?;
+    let length = u16::try_from(peer.len()).map_err(|_| Problem::unexpected_reply())?;
+    let method = if head.method == Method::POST { "POST" } else { "GET" };
+    let line = format!("{method} {} HTTP/1.0\r\ncontent-length: {}\r\n", head.uri, body.len());
+    let mut bytes = [&length.to_le_bytes()[..], &peer, line.as_bytes()].concat();
+    for name in HEADERS {
+        if let Some(value) = head.headers.get(name) {
+            bytes.extend([name.as_bytes(), b": ", value.as_bytes(), b"\r\n"].concat());
+        }
+    }
+    bytes.extend_from_slice(b"\r\n");
+    bytes.extend_from_slice(body);
+    Ok(bytes)
+}
+
+async fn pass_on(client: &Client, name: &str, request: &[u8]) -> Result<Response, Problem> {
+    let unreached = |why: &str| {
+        let detail = format!("Nothing was changed: {name} can't be asked: {why}.");
+        Problem::new(ProblemKind::NotApplied, detail)
+    };
+    let (Some(Relays { dials, places }), Some(env)) = (client.outlets.relays.get(), &client.env)
+    else {
+        return Err(unreached("this node passes nothing on"));
+    };
+    let (asker, dialled) = oneshot::channel();
+    let busy = || unreached("this node waits for too many answers of other members");
+    let _place = places.try_acquire().map_err(|_| busy())?;
+    dials.try_send((name.to_owned(), asker)).map_err(|_| busy())?;
+    let dialled = dialled.await.unwrap_or_else(|_| Err("this node has been shut down".to_owned()));
+    let stream = dialled.map_err(|why| unreached(&why))?;
+    let answer = within(env, exchange(stream, request, client.reserve_for_answer())).await;
+    let response = answer.and_then(|answer| decoded(&answer)).map_err(|why| {
+        let detail = format!("{name} has not answered: {why}. A change may have taken effect.");
+        Problem::new(ProblemKind::Unknown, detail)
+    })?;
+    if response.status() == StatusCode::UNAUTHORIZED {
+        // A browser would ask for another password, although this node has taken the present one.
+        return Err(unreached("it does not take this login; compare the nodes' passwords"));
+    }
+    Ok(response)
+}
+
+/// Closes the result after `PATIENCE`. The timer has a task of its own, because it is bound to its
+/// thread, and a handler must not be.
+fn deadline(env: &Env) -> oneshot::Receiver<()> {
+    let (mut running, ended) = oneshot::channel();
+    let mut timer = env.clock.sleep(PATIENCE);
+    env.tasks.spawn(Box::pin(async move {
+        poll_fn(|cx| match running.poll_closed(cx) {
+            Poll::Ready(()) => Poll::Ready(()),
+            Poll::Pending => timer.as_mut().poll(cx),
+        })
+        .await;
+    }));
+    ended
+}
+
+async fn within(env: &Env, work: impl Future<Output = io::Result<Bytes>>) -> Result<Bytes, String> {
+    let (mut deadline, mut work) = (pin!(deadline(env)), pin!(work));
+    let late = |_| Err(format!("nothing has come within {}", duration::show(PATIENCE)));
+    poll_fn(|cx| match work.as_mut().poll(cx) {
+        Poll::Ready(done) => Poll::Ready(done.map_err(|error| error.to_string())),
+        Poll::Pending => deadline.as_mut().poll(cx).map(late),
+    })
+    .await
+}
+
+/// An answer, which counts in the memory for answers until it is sent.
+struct Held(Vec<u8>, Reserved);
+
+impl AsRef<[u8]> for Held {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+async fn exchange(
+    mut stream: Box<dyn Stream>,
+    request: &[u8],
+    reserved: Reserved,
+) -> io::Result<Bytes> {
+    stream.write_all(request).await?;
+    stream.flush().await?;
+    let mut held = Held(Vec::new(), reserved);
+    loop {
+        held.0.reserve(READ_BYTES);
+        let count = stream.read_buf(&mut held.0).await?;
+        if count == 0 {
+            return Ok(Bytes::from_owner(held));
+        }
+        if held.0.len() > ANSWER_BYTES_MAX {
+            let limit = size::rounded(ANSWER_BYTES_MAX as u64);
+            return Err(io::Error::other(format!("its answer has more than {limit}")));
+        }
+        if !held.1.grow(count) {
+            return Err(io::Error::other("this node has no memory for its answer"));
+        }
+    }
+}
+
+/// The status, the type and the body of an answer, if it is complete.
+fn decoded(bytes: &Bytes) -> Result<Response, String> {
+    let parse = || {
+        let end = bytes.windows(4).position(|four| four == b"\r\n\r\n")?;
+        let mut lines = str::from_utf8(bytes.get(..end)?).ok()?.split("\r\n");
+        let body = bytes.slice(end + 4..);
+        let (length, mut response) = (body.len(), Response::new(Body::from(body)));
+        *response.status_mut() = lines.next()?.split(' ').nth(1)?.parse().ok()?;
+        for line in lines {
+            let (name, value) = line.split_once(": ")?;
+            let name = HeaderName::try_from(name).ok()?;
+            if name == header::CONTENT_LENGTH && value.parse() != Ok(length) {
+                return None;
+            }
+            if name == header::CONTENT_TYPE || name == header::RETRY_AFTER {
+                response.headers_mut().insert(name, HeaderValue::try_from(value).ok()?);
+            }
+        }
+        Some(response)
+    };
+    parse().ok_or_else(|| "it has closed the connection".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_that_is_cut_off_is_none() {
+        let whole = "HTTP/1.0 403 Forbidden\r\ncontent-type: a/b\r\ncontent-length: 2\r\n\r\n{}";
+        let response = decoded(&whole.into()).unwrap();
+        assert_eq!((response.status().as_u16(), response.headers().len()), (403, 1));
+        for end in 0..whole.len() {
+            assert!(decoded(&Bytes::from(whole).slice(..end)).is_err(), "{end}");
+        }
+    }
+}
