@@ -8,6 +8,7 @@ pub mod encoding;
 pub mod halt;
 pub mod http;
 mod login;
+pub mod members;
 mod nodes;
 pub mod progress;
 pub mod redis;

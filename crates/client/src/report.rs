@@ -1,16 +1,31 @@
 //! What a node reports about itself and its cluster: `INFO raft`, read over the Redis protocol.
 
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::Poll;
 use std::time::Duration;
 
+use quorate_api::duration;
 use quorate_env::Env;
 pub use quorate_http::doctor::{Member, Report};
 use quorate_resp::{Client, Value};
 
 use crate::http::Server;
-use crate::{Login, Nodes, Visit, advice};
+use crate::{Login, advice};
 
 /// A node that needs longer than this to connect or to answer counts as unreachable.
 pub const PATIENCE: Duration = Duration::from_secs(3);
+
+/// The next address is tried when the one before it has been silent for this long.
+const HEAD_START: Duration = Duration::from_millis(500);
+
+/// A connection that has logged in, and what its node has reported on it.
+#[derive(Debug)]
+pub(crate) struct Opened {
+    pub(crate) client: Client,
+    pub(crate) report: Report,
+}
 
 /// The report of the first of `addrs` that knows a leader and serves, or else of the first that
 /// answers; and that address.
@@ -22,14 +37,45 @@ pub async fn of_first(
     addrs: &[String],
     login: Option<&Login>,
 ) -> Result<(String, Report), String> {
-    let visit = async |addr: &str| match ask(env, addr, login, PATIENCE).await {
-        Ok(report) if report.leader != 0 && report.trouble.is_empty() => {
-            Visit::Done((addr.to_owned(), report))
+    open_first(env, addrs, login).await.map(|(addr, opened)| (addr, opened.report))
+}
+
+/// As [`of_first`], with the connection.
+pub(crate) async fn open_first(
+    env: &Env,
+    addrs: &[String],
+    login: Option<&Login>,
+) -> Result<(String, Opened), String> {
+    let (mut untried, mut trying) = (addrs.iter().enumerate(), Vec::new());
+    let (mut weak, mut failures) = (BTreeMap::new(), BTreeMap::new());
+    while untried.len() > 0 || !trying.is_empty() {
+        trying.extend(untried.next().map(|(at, addr)| {
+            Box::pin(async move { (at, addr.clone(), open(env, addr, login, PATIENCE).await) })
+        }));
+        match tokio::time::timeout(HEAD_START, next_of(&mut trying)).await {
+            Ok((_, addr, Ok(it))) if it.report.leader != 0 && it.report.trouble.is_empty() => {
+                return Ok((addr, it));
+            }
+            Ok((at, addr, Ok(it))) => drop(weak.insert(at, (addr, it))),
+            Ok((at, _, Err(why))) => drop(failures.insert(at, why)),
+            Err(_) => {}
         }
-        Ok(report) => Visit::Weak((addr.to_owned(), report)),
-        Err(text) => Visit::Failed(text),
-    };
-    Nodes::new(addrs.to_vec()).on_any(visit).await
+    }
+    weak.into_values().next().ok_or_else(|| Vec::from_iter(failures.into_values()).join("; "))
+}
+
+/// Runs all `futures` until one is done, and takes that one out.
+pub async fn next_of<F: Future>(futures: &mut Vec<Pin<Box<F>>>) -> F::Output {
+    let (at, output) = poll_fn(|cx| {
+        let done = futures.iter_mut().enumerate().find_map(|(at, it)| match it.as_mut().poll(cx) {
+            Poll::Ready(output) => Some((at, output)),
+            Poll::Pending => None,
+        });
+        done.map_or(Poll::Pending, Poll::Ready)
+    })
+    .await;
+    drop(futures.remove(at));
+    output
 }
 
 /// Asks the node at `addr`.
@@ -42,10 +88,20 @@ pub async fn ask(
     login: Option<&Login>,
     patience: Duration,
 ) -> Result<Report, String> {
+    open(env, addr, login, patience).await.map(|opened| opened.report)
+}
+
+/// As [`ask`], with the connection.
+pub(crate) async fn open(
+    env: &Env,
+    addr: &str,
+    login: Option<&Login>,
+    patience: Duration,
+) -> Result<Opened, String> {
     match tokio::time::timeout(patience, exchange(env, addr, login)).await {
-        Ok(Ok(report)) => Ok(report),
+        Ok(Ok(opened)) => Ok(opened),
         Ok(Err(text)) => Err(format!("{addr}: {text}")),
-        Err(_) => Err(format!("{addr}: no answer within {} ms", patience.as_millis())),
+        Err(_) => Err(format!("{addr}: no answer within {}", duration::show(patience))),
     }
 }
 
@@ -56,9 +112,9 @@ enum Unanswered {
     Other(String),
 }
 
-async fn exchange(env: &Env, addr: &str, login: Option<&Login>) -> Result<Report, String> {
+async fn exchange(env: &Env, addr: &str, login: Option<&Login>) -> Result<Opened, String> {
     let text = match over_redis(env, addr, login).await {
-        Ok(report) => return Ok(report),
+        Ok(opened) => return Ok(opened),
         Err(Unanswered::Other(text)) => return Err(text),
         Err(Unanswered::NoRedis(text)) => text,
     };
@@ -76,12 +132,12 @@ async fn exchange(env: &Env, addr: &str, login: Option<&Login>) -> Result<Report
     )
 }
 
-async fn over_redis(env: &Env, addr: &str, login: Option<&Login>) -> Result<Report, Unanswered> {
+async fn over_redis(env: &Env, addr: &str, login: Option<&Login>) -> Result<Opened, Unanswered> {
     let stream = env.net.connect(addr).await;
     let stream = stream.map_err(|error| Unanswered::Other(advice::unreachable(&error)))?;
     let mut client = Client::new(stream);
     if let Some(login) = login {
-        let reply = client.call(["HELLO", "3", "AUTH", &login.user, &login.password]).await;
+        let reply = client.call(["HELLO", "2", "AUTH", &login.user, &login.password]).await;
         if let Value::Error(text) = reply.map_err(|error| Unanswered::NoRedis(error.to_string()))? {
             return Err(Unanswered::Other(advised(&text)));
         }
@@ -89,8 +145,9 @@ async fn over_redis(env: &Env, addr: &str, login: Option<&Login>) -> Result<Repo
     let reply = client.call(["INFO", "raft", "server", "clients", "memory"]).await;
     let stranger = || Unanswered::Other("this is no Quorate node".to_owned());
     match reply.map_err(|error| Unanswered::NoRedis(error.to_string()))? {
-        Value::Bulk(bytes) | Value::Verbatim(_, bytes) => {
-            Report::parse(&String::from_utf8_lossy(&bytes)).ok_or_else(stranger)
+        Value::Bulk(bytes) => {
+            let report = Report::parse(&String::from_utf8_lossy(&bytes)).ok_or_else(stranger)?;
+            Ok(Opened { client, report })
         }
         Value::Error(text) => Err(Unanswered::Other(advised(&text))),
         _ => Err(stranger()),

@@ -1,6 +1,7 @@
-//! `quorate status`: a cluster as one of its members sees it, and as its leader sees it if that can
-//! be reached.
+//! `quorate status`: a cluster as one of its members sees it, as its leader sees it if that can be
+//! reached, and what each member says about itself.
 
+pub(crate) mod own;
 #[cfg(test)]
 pub(crate) mod reports;
 
@@ -9,16 +10,19 @@ use std::time::Duration;
 
 use quorate_api::duration::{self, SECOND};
 use quorate_client::Login;
-use quorate_client::report::{self, Member, Report};
+use quorate_client::members::Members;
+use quorate_client::report::{Member, Report};
 use quorate_env::Env;
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
 use quorate_http::doctor::ReportedAlarm;
 use serde_json::json;
 
+use self::own::Row;
 use crate::commands::watch;
 use crate::failure::Failure;
 use crate::flags::STATUS;
+use crate::output::advice::Advice;
 use crate::output::table;
 use crate::output::{self, Output};
 use crate::settings::layers::{Layer, Layers};
@@ -30,6 +34,8 @@ pub(crate) struct Question {
     pub(crate) addrs: Vec<String>,
     /// The user and its password.
     pub(crate) login: Option<Login>,
+    /// The only member that is to be shown.
+    pub(crate) node: Option<String>,
     /// The format of the answer.
     pub(crate) output: Output,
     /// The pause between two updates; `None`: shows the status only once.
@@ -41,16 +47,17 @@ pub(crate) struct Question {
 /// # Errors
 /// The flags are wrong, the node can't be reached, or the cluster has no leader.
 pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
+    let advice = Advice::of(STATUS, &flags);
     let layers = tool::layers(STATUS, flags, Protocol::Resp)?;
     let question = check(&layers)?;
     let executor = Executor::new()?;
     let env = tls::env(&layers)?;
     if let Some(interval) = question.interval {
-        return executor.run(watch::run(&env, &question, interval, out));
+        return executor.run(watch::run(&env, &question, &advice, interval, out));
     }
     let view = executor.run(View::ask(&env, &question))?;
     match question.output {
-        Output::Table => view.lines().iter().try_for_each(|line| writeln!(out, "{line}"))?,
+        Output::Table => writeln!(out, "{}", advice.completed(&view.lines().join("\n")))?,
         Output::Json => writeln!(out, "{:#}", view.json())?,
     }
     view.trouble().map_or(Ok(()), |text| Err(Failure::Other(text)))
@@ -62,7 +69,9 @@ fn check(layers: &Layers) -> Result<Question, Failure> {
         duration::parse(text, Some(SECOND), SECOND..=Duration::from_hours(1))
     })?;
     let interval = interval.filter(|_| layers.is_on("watch") == Ok(true));
-    Ok(Question { addrs: tool::addrs(layers)?, login: tool::login(layers)?, output, interval })
+    let (addrs, login) = (tool::addrs(layers)?, tool::login(layers)?);
+    let node = layers.get("node").map(|given| given.text.to_owned());
+    Ok(Question { addrs, login, node, output, interval })
 }
 
 /// What is shown of a cluster.
@@ -72,33 +81,38 @@ pub(crate) struct View {
     asked: Report,
     /// The report of its leader, if that is another node and has answered.
     leader: Option<Report>,
+    /// The members that were asked about themselves.
+    rows: Vec<Row>,
 }
 
 impl View {
     async fn ask(env: &Env, question: &Question) -> Result<Self, Failure> {
-        let login = question.login.as_ref();
-        let asked = report::of_first(env, &question.addrs, login).await;
-        let (_, asked) = asked.map_err(Failure::unanswered)?;
-        let mut leader = None;
-        if !asked.is_leaders() && !asked.leader_addr.is_empty() {
-            // Without the leader's report, that of the asked node is shown.
-            let found = report::ask(env, &asked.leader_addr, login, report::PATIENCE).await;
-            leader =
-                found.ok().filter(|found| found.is_leaders() && found.cluster == asked.cluster);
-        }
-        Ok(Self { asked, leader })
+        let found = Members::find(env, &question.addrs, question.login.as_ref()).await;
+        let mut members = found.map_err(Failure::unanswered)?;
+        let rows =
+            own::ask(&mut members, question.node.as_deref()).await.map_err(Failure::Other)?;
+        let asked = members.report().clone();
+        let leads = |it: &&Report| it.is_leaders() && it.node == asked.leader;
+        let leader = rows.iter().filter_map(Row::report).find(leads).cloned();
+        Ok(Self { asked, leader, rows })
     }
 
     /// The view with the report of only one node.
     pub(crate) fn of(report: Report) -> Self {
-        Self { asked: report, leader: None }
+        Self { asked: report, leader: None, rows: Vec::new() }
     }
 
     /// The members, by name.
     fn members(&self) -> Vec<&Member> {
         let mut members: Vec<&Member> = self.best().members.iter().collect();
+        // Where one member was asked, only that one is shown.
+        members.retain(|it| self.rows.len() != 1 || self.row_of(it).is_some());
         members.sort_by(|a, b| a.id.cmp(&b.id));
         members
+    }
+
+    fn row_of(&self, member: &Member) -> Option<&Row> {
+        self.rows.iter().find(|row| row.id == member.id)
     }
 
     /// The report of the node that knows most: the leader, if possible.
@@ -126,7 +140,10 @@ impl View {
             String::new(),
         ];
         let rows: Vec<Vec<String>> = self.members().into_iter().map(|it| self.row(it)).collect();
-        lines.extend(table::lines(&["ID", "ADDRESS", "ROLE", "ENTRY", "BEHIND", "ALIVE"], &rows));
+        let mut headings = vec!["ID", "ADDRESS", "ROLE", "ENTRY", "BEHIND", "ALIVE"];
+        headings.extend(own::HEADINGS.iter().filter(|_| !self.rows.is_empty()));
+        lines.extend(table::lines(&headings, &rows));
+        lines.extend(self.rows.iter().filter_map(Row::silence));
         let alarms = self.alarms();
         lines.extend(alarms.iter().flat_map(|alarm| [String::new(), alarm.to_string()]));
         // Older versions have no alarms.
@@ -156,15 +173,20 @@ impl View {
             if member.matched == 0 { "-".to_owned() } else { number.to_string() }
         };
         let alive = if member.alive { "yes" } else { "no" };
-        vec![
+        let row = self.row_of(member);
+        // Only a candidate itself knows that it is one.
+        let is_candidate = row.and_then(Row::report).is_some_and(|it| it.role == "candidate");
+        let mut cells = vec![
             member.id.clone(),
             member.addr.clone(),
-            role(member).to_owned(),
+            if is_candidate { "candidate" } else { role(member) }.to_owned(),
             known(member.matched),
             // Only the leader knows how many entries the others lack.
             if self.best().is_leaders() { known(member.lag) } else { "-".to_owned() },
             alive.to_owned(),
-        ]
+        ];
+        cells.extend(row.into_iter().flat_map(Row::cells));
+        cells
     }
 
     /// The same for programs.
@@ -172,6 +194,8 @@ impl View {
         let best = self.best();
         let number = |member: &Member, number: u64| (member.matched != 0).then_some(number);
         let describe = |member: &Member| {
+            let answer = self.row_of(member).map(|row| row.own.as_ref());
+            let own = answer.and_then(Result::ok);
             json!({
                 "node": member.node,
                 "id": member.id,
@@ -180,6 +204,11 @@ impl View {
                 "entry": number(member, member.matched),
                 "behind": number(member, member.lag).filter(|_| best.is_leaders()),
                 "alive": member.alive,
+                "unanswered": answer.and_then(Result::err),
+                "engine": own.map(|it| &it.engine),
+                "version": own.map(|it| &it.report.version),
+                "memory_bytes": own.map(|it| it.report.memory.0),
+                "disk_free_bytes": own.and_then(|it| it.disk_free_bytes),
             })
         };
         json!({

@@ -3,17 +3,19 @@
 use std::io::{IsTerminal as _, Write};
 use std::time::Duration;
 
-use quorate_client::Login;
-use quorate_client::report::{self, Report};
+use quorate_api::size;
+use quorate_client::members::Members;
+use quorate_client::report::Report;
 use quorate_env::Env;
 use quorate_http::doctor::ReportedAlarm;
 use serde_json::{Value, json};
 
 use crate::commands::status::Question;
+use crate::commands::status::own::{self, Own, Row};
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::output::advice::Advice;
 use crate::output::table;
-use quorate_api::size;
 
 /// Moves the cursor to the corner and clears the rest of the screen. Earlier text is overwritten,
 /// not cleared first, so that nothing flickers.
@@ -24,7 +26,7 @@ const CLEAR: &str = "\x1b[H\x1b[J";
 struct Look {
     /// The report that names the members.
     from: Report,
-    rows: Vec<(String, String, Result<Report, String>)>,
+    rows: Vec<Row>,
     /// The rates since the round before; `None` in the first one.
     rates: Option<Rates>,
 }
@@ -60,6 +62,7 @@ impl Rates {
 pub(crate) async fn run(
     env: &Env,
     question: &Question,
+    advice: &Advice,
     interval: Duration,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
@@ -67,42 +70,39 @@ pub(crate) async fn run(
     let mut first = true;
     let mut before: Option<Look> = None;
     loop {
-        let mut found = look(env, &known, question.login.as_ref()).await;
+        let next = env.clock.now() + interval;
+        let mut found = look(env, &known, question).await;
         match (&mut found, first) {
             (Err(text), true) => return Err(Failure::unanswered(text.clone())),
             (Ok(look), _) => {
                 look.rates = before.as_ref().map(|before| Rates::between(before, look));
                 // The node that was asked first may be removed, but the others know as much.
                 known.clone_from(&question.addrs);
-                let members = look.rows.iter().map(|(_, addr, _)| addr.clone());
+                let members = look.from.members.iter().map(|member| member.addr.clone());
                 known.extend(members.filter(|addr| !question.addrs.contains(addr)));
             }
             (Err(_), false) => {}
         }
         first = false;
-        show(found.as_ref(), question.output, out)?;
+        show(found.as_ref(), question.output, advice, out)?;
         out.flush()?;
         before = found.ok();
-        env.clock.sleep(interval).await;
+        env.clock.sleep_until(next).await;
     }
 }
 
-async fn look(env: &Env, known: &[String], login: Option<&Login>) -> Result<Look, String> {
-    let (_, from) = report::of_first(env, known, login).await?;
-    let mut rows = Vec::new();
-    for member in &from.members {
-        let own = if member.node == from.node {
-            Ok(from.clone())
-        } else {
-            report::ask(env, &member.addr, login, report::PATIENCE).await
-        };
-        rows.push((member.id.clone(), member.addr.clone(), own));
-    }
-    rows.sort_by(|a, b| a.0.cmp(&b.0));
-    Ok(Look { from, rows, rates: None })
+async fn look(env: &Env, known: &[String], question: &Question) -> Result<Look, String> {
+    let mut members = Members::find(env, known, question.login.as_ref()).await?;
+    let rows = own::ask(&mut members, question.node.as_deref()).await?;
+    Ok(Look { from: members.report().clone(), rows, rates: None })
 }
 
-fn show(look: Result<&Look, &String>, output: Output, out: &mut dyn Write) -> Result<(), Failure> {
+fn show(
+    look: Result<&Look, &String>,
+    output: Output,
+    advice: &Advice,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
     match output {
         Output::Json => {
             let value = look.map_or_else(|text| json!({ "trouble": text }), Look::json);
@@ -115,7 +115,7 @@ fn show(look: Result<&Look, &String>, output: Output, out: &mut dyn Write) -> Re
             let lines =
                 look.map_or_else(|text| vec![format!("nobody answers: {text}")], Look::lines);
             for line in lines {
-                writeln!(out, "{line}")?;
+                writeln!(out, "{}", advice.completed(&line))?;
             }
             if std::io::stdout().is_terminal() {
                 writeln!(out, "\nCtrl-C ends this.")?;
@@ -128,12 +128,12 @@ fn show(look: Result<&Look, &String>, output: Output, out: &mut dyn Write) -> Re
 impl Look {
     /// The reports of the members that have answered.
     fn reports(&self) -> impl Iterator<Item = &Report> {
-        self.rows.iter().filter_map(|(_, _, report)| report.as_ref().ok())
+        self.rows.iter().filter_map(Row::report)
     }
 
     /// The highest entry that any member has.
     fn last(&self) -> u64 {
-        self.reports().map(|report| report.log_last).max().unwrap_or_default()
+        self.reports().chain([&self.from]).map(|report| report.log_last).max().unwrap_or_default()
     }
 
     fn lines(&self) -> Vec<String> {
@@ -145,55 +145,36 @@ impl Look {
         }
         let last = self.last();
         let rows: Vec<_> = self.rows.iter().map(|row| cells(row, last)).collect();
-        let heads = [
-            "ID",
-            "ROLE",
-            "TERM",
-            "COMMIT",
-            "APPLIED",
-            "LAG",
-            "LOG",
-            "SNAPSHOT",
-            "FSYNC-P99",
-            "MEMORY",
-        ];
+        let heads =
+            ["ID", "ROLE", "TERM", "COMMIT", "APPLIED", "LAG", "LOG", "SNAPSHOT", "FSYNC-P99"];
         let mut lines = vec![head, String::new()];
-        lines.extend(table::lines(&heads, &rows));
-        for (id, _, report) in &self.rows {
-            match report {
-                Err(why) => lines.push(format!("{id} does not answer: {why}")),
-                Ok(report) => {
-                    for trouble in
-                        [&report.stopped, &report.trouble, &report.read_only, &report.disk_slow]
-                    {
-                        if !trouble.is_empty() {
-                            lines.push(format!("{id}: {trouble}"));
-                        }
-                    }
-                    lines.extend(report.split().map(|(split, _)| split));
-                }
-            }
+        lines.extend(table::lines(&[&heads[..], &own::HEADINGS].concat(), &rows));
+        lines.extend(self.rows.iter().filter_map(Row::silence));
+        for report in self.reports() {
+            let Report { id, stopped, trouble, read_only, disk_slow, .. } = report;
+            let troubles = [stopped, trouble, read_only, disk_slow].into_iter();
+            lines.extend(troubles.filter(|it| !it.is_empty()).map(|it| format!("{id}: {it}")));
+            lines.extend(report.split().map(|(split, _)| split));
         }
         lines.extend(self.alarms().iter().map(ToString::to_string));
         lines
     }
 
     fn alarms(&self) -> Vec<&ReportedAlarm> {
-        let answered = self.rows.iter().filter_map(|(_, _, report)| report.as_ref().ok());
-        ReportedAlarm::among(&Vec::from_iter(answered))
+        ReportedAlarm::among(&Vec::from_iter(self.reports()))
     }
 
     fn json(&self) -> Value {
         let last = self.last();
-        let describe = |(id, addr, report): &(String, String, Result<Report, String>)| match report
-        {
+        let describe = |Row { id, addr, own }: &Row| match own {
             Err(why) => json!({ "id": id, "addr": addr, "trouble": why }),
-            Ok(it) => json!({
+            Ok(Own { report: it, engine, disk_free_bytes }) => json!({
                 "id": id, "addr": addr, "role": it.role, "term": it.term, "commit": it.commit,
                 "applied": it.applied, "lag": last.saturating_sub(it.applied),
                 "log_bytes": it.log_bytes,
                 "snapshot_bytes": it.snapshot_bytes, "fsync_p99_us": it.fsync_p99_us,
-                "memory_bytes": it.memory.0, "version": it.version,
+                "memory_bytes": it.memory.0, "version": it.version, "engine": engine,
+                "disk_free_bytes": disk_free_bytes,
                 "stopped": Some(&it.stopped).filter(|text| !text.is_empty()),
                 "read_only": Some(&it.read_only).filter(|text| !text.is_empty()),
                 "disk_slow": Some(&it.disk_slow).filter(|text| !text.is_empty()),
@@ -214,35 +195,22 @@ impl Look {
 }
 
 /// A member's line.
-fn cells((id, _, report): &(String, String, Result<Report, String>), last: u64) -> Vec<String> {
-    let Ok(it) = report else {
-        let dashes = std::iter::repeat_n("-".to_owned(), 9);
-        return std::iter::once(id.clone()).chain(dashes).collect();
+fn cells(row: &Row, last: u64) -> Vec<String> {
+    let figures = |it: &Report| {
+        let us = it.fsync_p99_us;
+        [
+            it.role.clone(),
+            it.term.to_string(),
+            it.commit.to_string(),
+            it.applied.to_string(),
+            last.saturating_sub(it.applied).to_string(),
+            size::rounded(it.log_bytes),
+            size::rounded(it.snapshot_bytes),
+            format!("{}.{:02}ms", us / 1000, us % 1000 / 10),
+        ]
     };
-    vec![
-        id.clone(),
-        it.role.clone(),
-        it.term.to_string(),
-        it.commit.to_string(),
-        it.applied.to_string(),
-        last.saturating_sub(it.applied).to_string(),
-        rounded(it.log_bytes),
-        rounded(it.snapshot_bytes),
-        format!("{} ms", thousandths(it.fsync_p99_us)),
-        rounded(it.memory.0),
-    ]
-}
-
-/// Microseconds as milliseconds.
-fn thousandths(us: u64) -> String {
-    format!("{}.{:02}", us / 1000, us % 1000 / 10)
-}
-
-/// Bytes in the largest unit that is not above them.
-fn rounded(bytes: u64) -> String {
-    let units = [("tb", 40), ("gb", 30), ("mb", 20), ("kb", 10)];
-    let fits = units.into_iter().find(|(_, shift)| bytes >= 1 << shift);
-    fits.map_or_else(|| size::show(bytes), |(unit, shift)| format!("{}{unit}", bytes >> shift))
+    let figures = row.report().map_or_else(|| ["-"; 8].map(str::to_owned), figures);
+    [row.id.clone()].into_iter().chain(figures).chain(row.cells()).collect()
 }
 
 #[cfg(test)]
@@ -262,7 +230,13 @@ mod tests {
         };
         let slow =
             Report { disk_slow: "the log's disk takes 900 ms for a write".to_owned(), ..slow };
-        let row = |id: &str, report| (id.to_owned(), format!("{id}:1"), report);
+        let own =
+            |report| Own { report, engine: "disk".to_owned(), disk_free_bytes: Some(3 << 29) };
+        let row = |id: &str, report: Result<_, _>| Row {
+            id: id.to_owned(),
+            addr: format!("{id}:1"),
+            own: report.map(own),
+        };
         let rows = vec![
             row("n1", Ok(leader.clone())),
             row("n2", Ok(slow)),
@@ -274,7 +248,14 @@ mod tests {
     #[test]
     fn every_member_has_a_line_and_trouble_one_of_its_own() {
         let lines = look().lines().join("\n");
-        for words in ["leader n1", "FSYNC-P99", "1.23 ms", "128mb", "n3 does not answer: refused"] {
+        for words in [
+            "leader n1",
+            "FSYNC-P99",
+            "1.23ms",
+            "128 MiB",
+            "1.5 GiB",
+            "n3 does not answer: refused",
+        ] {
             assert!(lines.contains(words), "{lines}");
         }
         assert!(lines.contains("n2: the log's disk takes 900 ms"), "{lines}");
@@ -286,8 +267,8 @@ mod tests {
     fn writes_are_counted_once_and_reads_where_they_are_served() {
         let (before, mut now) = (look(), look());
         assert!(!before.lines()[0].contains("writes/s"), "there is nothing to compare with");
-        for (_, _, report) in &mut now.rows {
-            if let Ok(report) = report {
+        for row in &mut now.rows {
+            if let Ok(Own { report, .. }) = &mut row.own {
                 report.wall_us += 2_000_000;
                 report.commands = (report.commands.0 + 20, report.commands.1 + 10);
             }
@@ -303,11 +284,5 @@ mod tests {
         assert_eq!(json["members"][1]["lag"], 11);
         assert_eq!(json["members"][2]["trouble"], "refused");
         assert!(!json.to_string().contains('\n'));
-    }
-
-    #[test]
-    fn sizes_are_rounded_down() {
-        assert_eq!(rounded(0), size::show(0));
-        assert_eq!(rounded((3 << 20) + 5), "3mb");
     }
 }

@@ -1,0 +1,154 @@
+//! `quorate slowlog` and `quorate clients`: lists of which each member has its own part.
+
+pub(crate) mod clients;
+pub(crate) mod slowlog;
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use quorate_client::members::{Asked, Members};
+use quorate_client::redis::unexpected;
+use quorate_client::shown;
+use quorate_resp::Value;
+use serde_json::json;
+
+use crate::failure::Failure;
+use crate::output::{self, Output, table};
+use crate::settings::layers::Layers;
+use crate::settings::{self, tls, tool};
+
+/// The rows of a table, unless the user says otherwise.
+const ROWS: usize = 20;
+
+/// An entry of a list, or a total, with the fields that programs get.
+type Row = serde_json::Value;
+
+/// A heading, the field of a row, and how people read it.
+type Column<'a> = (&'a str, &'a str, fn(&Row) -> String);
+
+/// The members that the user means.
+async fn members(layers: &Layers) -> Result<Members, Failure> {
+    let (env, addrs, login) = (tls::env(layers)?, tool::addrs(layers)?, tool::login(layers)?);
+    let found = Members::find(&env, &addrs, login.as_ref()).await;
+    let mut members = found.map_err(Failure::unanswered)?;
+    if let Some(given) = layers.get("node") {
+        members.keep_only(given.text).map_err(Failure::Other)?;
+    }
+    Ok(members)
+}
+
+/// What the user wants to see of a list.
+struct Wanted {
+    output: Output,
+    /// The field by which rows are added up.
+    by: Option<&'static str>,
+    limit: usize,
+}
+
+impl Wanted {
+    fn of(layers: &Layers, groups: &[&'static str]) -> Result<Self, Failure> {
+        let output = output::chosen(layers)?;
+        let groups = Vec::from_iter(groups.iter().map(|it| (*it, *it)));
+        let by = layers.parse("by", |text| settings::choice(text, &groups))?;
+        let limit =
+            layers.parse("limit", |text| text.parse().map_err(|_| "it must be a number".into()))?;
+        let limit = limit.or((output == Output::Table).then_some(ROWS)).filter(|it| *it > 0);
+        Ok(Self { output, by, limit: limit.unwrap_or(usize::MAX) })
+    }
+}
+
+/// The rows of all members.
+struct List {
+    rows: Vec<Row>,
+    /// The members without rows, and why.
+    unanswered: Vec<(String, String)>,
+}
+
+impl List {
+    /// `read` makes rows of a member's name and replies, or returns the reply that it can't read.
+    fn of(
+        all: Vec<Asked>,
+        read: impl for<'a> Fn(&str, &'a [Value]) -> Result<Vec<Row>, &'a Value>,
+    ) -> Result<Self, Failure> {
+        let (count, mut list) = (all.len(), Self { rows: Vec::new(), unanswered: Vec::new() });
+        for Asked { id, answer, .. } in all {
+            let rows = answer.map_err(|silence| silence.why).and_then(|answer| {
+                read(&id, &answer.replies).map_err(|reply| unexpected(reply).to_string())
+            });
+            match rows {
+                Ok(rows) => list.rows.extend(rows),
+                Err(why) => list.unanswered.push((id, why)),
+            }
+        }
+        if list.unanswered.len() < count {
+            return Ok(list);
+        }
+        let reasons =
+            Vec::from_iter(list.unanswered.iter().map(|(id, why)| format!("{id}: {why}")));
+        Err(Failure::other(reasons.join("; ")))
+    }
+
+    /// Replaces the rows by one for each value of `by`, with their `count` and these `sums`. A sum
+    /// is null if no row has a figure for it.
+    fn add_up(&mut self, by: &str, sums: &[&str]) {
+        let mut groups = BTreeMap::<_, Vec<_>>::new();
+        for row in &self.rows {
+            groups.entry(row[by].as_str()).or_default().push(row);
+        }
+        let total = |(name, rows): (Option<&str>, Vec<&Row>)| {
+            let sum = |field: &&str| {
+                let figures = rows.iter().filter_map(|row| row[*field].as_u64());
+                ((*field).to_owned(), json!(figures.reduce(u64::saturating_add)))
+            };
+            let own = [(by.to_owned(), json!(name)), ("count".to_owned(), json!(rows.len()))];
+            Row::Object(own.into_iter().chain(sums.iter().map(sum)).collect())
+        };
+        self.rows = groups.into_iter().map(total).collect();
+    }
+
+    /// Puts the rows with the highest figures in these fields first. Where `first` is not known,
+    /// `second` stands for it.
+    fn sort(&mut self, [first, second]: [&str; 2]) {
+        self.rows.sort_by_cached_key(|row| {
+            let second = row[second].as_u64();
+            std::cmp::Reverse((row[first].as_u64().or(second), second))
+        });
+    }
+
+    fn show(
+        mut self,
+        wanted: &Wanted,
+        columns: &[Column<'_>],
+        out: &mut dyn Write,
+    ) -> Result<(), Failure> {
+        let more = self.rows.len().saturating_sub(wanted.limit);
+        self.rows.truncate(wanted.limit);
+        if wanted.output == Output::Json {
+            let unanswered = self.unanswered.iter().map(|(id, why)| json!({"id": id, "why": why}));
+            let unanswered = Vec::from_iter(unanswered);
+            let all = json!({ "rows": self.rows, "more": more, "unanswered": unanswered });
+            return Ok(writeln!(out, "{all:#}")?);
+        }
+        let cells = |row: &Row| columns.iter().map(|(_, field, show)| show(&row[*field])).collect();
+        let headings = Vec::from_iter(columns.iter().map(|(heading, ..)| *heading));
+        let mut lines = table::lines(&headings, &Vec::from_iter(self.rows.iter().map(cells)));
+        lines.extend((more > 0).then(|| format!("and {more} more; --limit 0 shows all")));
+        lines
+            .extend(self.unanswered.iter().map(|(id, why)| format!("{id} does not answer: {why}")));
+        lines.iter().try_for_each(|line| Ok(writeln!(out, "{line}")?))
+    }
+}
+
+/// A client is known by its name. Without one, by its host: each connection has another port.
+fn client<'a>(name: &'a str, addr: &'a str) -> &'a str {
+    if name.is_empty() { addr.rsplit_once(':').map_or(addr, |(host, _)| host) } else { name }
+}
+
+/// A number, or a text that a client has chosen.
+fn plain(field: &Row) -> String {
+    match field {
+        Row::String(text) if !text.is_empty() => shown::plain(text.as_bytes()),
+        Row::Number(number) => number.to_string(),
+        _ => "-".to_owned(),
+    }
+}

@@ -1,0 +1,67 @@
+//! What only a member itself knows: its engine, its version, its memory and its free disk.
+
+use quorate_api::size;
+use quorate_client::members::{Answer, Asked, Members};
+use quorate_client::redis::connection::{Info, text};
+use quorate_client::report::Report;
+
+/// Of [`Row::cells`].
+pub(crate) const HEADINGS: [&str; 4] = ["ENGINE", "VERSION", "MEMORY", "DISK-FREE"];
+
+/// A member's answer.
+#[derive(Clone, Debug)]
+pub(crate) struct Own {
+    pub(crate) report: Report,
+    pub(crate) engine: String,
+    /// `None` if it can't tell.
+    pub(crate) disk_free_bytes: Option<u64>,
+}
+
+/// A member that was asked.
+#[derive(Debug)]
+pub(crate) struct Row {
+    pub(crate) id: String,
+    pub(crate) addr: String,
+    /// Its answer, or why there is none.
+    pub(crate) own: Result<Own, String>,
+}
+
+/// Asks all `members`, or `only` one.
+///
+/// # Errors
+/// No member has that name.
+pub(crate) async fn ask(members: &mut Members, only: Option<&str>) -> Result<Vec<Row>, String> {
+    only.map_or(Ok(()), |name| members.keep_only(name))?;
+    let own = |Answer { report, replies }| {
+        let info = Info(replies.first().and_then(text).unwrap_or_default());
+        let engine = info.get("engine").unwrap_or("-").to_owned();
+        Own { report, engine, disk_free_bytes: info.number("disk_free_bytes") }
+    };
+    let row = |Asked { id, addr, answer }| Row {
+        id,
+        addr,
+        own: answer.map(own).map_err(|silence| silence.why),
+    };
+    Ok(members.ask(&[&["INFO", "memory", "metrics"]]).await.into_iter().map(row).collect())
+}
+
+impl Row {
+    pub(crate) fn report(&self) -> Option<&Report> {
+        self.own.as_ref().ok().map(|own| &own.report)
+    }
+
+    pub(crate) fn cells(&self) -> [String; 4] {
+        let Ok(own) = &self.own else { return ["-"; 4].map(str::to_owned) };
+        [
+            own.engine.clone(),
+            own.report.version.clone(),
+            size::rounded(own.report.memory.0),
+            own.disk_free_bytes.map_or_else(|| "-".to_owned(), size::rounded),
+        ]
+    }
+
+    /// The line that marks it, if it has not answered.
+    pub(crate) fn silence(&self) -> Option<String> {
+        self.own.as_ref().err().map(|why| format!("{} does not answer: {why}", self.id))
+    }
+}

@@ -1,0 +1,173 @@
+//! Sends the same commands to every member of a cluster, all at the same time.
+//!
+//! The node that names the members is asked on the connection on which it did so: behind a load
+//! balancer, its address may lead to another node next time. The others are asked at the addresses
+//! that they advertise, and only after they have said that they are that member of that cluster.
+
+use std::fmt;
+use std::time::Duration;
+
+use quorate_api::duration;
+use quorate_env::Env;
+use quorate_resp::Value;
+
+use crate::Login;
+use crate::report::{self, Member, Opened, PATIENCE, Report, next_of};
+
+/// For a member that the cluster does not hear from either.
+const SHORT_PATIENCE: Duration = Duration::from_millis(500);
+
+/// The members of a cluster, by name, and the connections to them.
+#[derive(Debug)]
+pub struct Members {
+    env: Env,
+    login: Option<Login>,
+    /// That of the node which has named them.
+    report: Report,
+    all: Vec<(Member, Option<Opened>)>,
+}
+
+/// What has come of asking one member.
+#[derive(Clone, Debug)]
+pub struct Asked {
+    /// Its name.
+    pub id: String,
+    /// The address that it advertises.
+    pub addr: String,
+    /// Its answer, or why there is none.
+    pub answer: Result<Answer, Silence>,
+}
+
+/// The answer of a member.
+#[derive(Clone, Debug)]
+pub struct Answer {
+    /// What it has reported about itself when the connection was opened.
+    pub report: Report,
+    /// One for each command, in RESP2. Errors are values.
+    pub replies: Vec<Value>,
+}
+
+/// Why a member has not answered.
+#[derive(Clone, Debug)]
+pub struct Silence {
+    /// The reason, with the address.
+    pub why: String,
+    /// True if the commands may have taken effect.
+    pub was_sent: bool,
+}
+
+impl fmt::Display for Silence {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.why)
+    }
+}
+
+impl Members {
+    /// Asks one of `addrs` for the members. A node that is in no cluster counts as the only one.
+    ///
+    /// # Errors
+    /// None can be reached; the text gives the reasons.
+    pub async fn find(env: &Env, addrs: &[String], login: Option<&Login>) -> Result<Self, String> {
+        let (addr, opened) = report::open_first(env, addrs, login).await?;
+        let report = opened.report.clone();
+        let mut members = report.members.clone();
+        if members.iter().all(|it| it.node != report.node) {
+            let (node, id) = (report.node, report.id.clone());
+            members.push(Member { node, id, addr, alive: true, ..Member::default() });
+        }
+        members.sort_by(|a, b| a.id.cmp(&b.id));
+        let mut opened = Some(opened);
+        let all = members.into_iter().map(|member| {
+            let own = opened.take_if(|_| member.node == report.node);
+            (member, own)
+        });
+        let all = all.collect();
+        Ok(Self { env: env.clone(), login: login.cloned(), report, all })
+    }
+
+    /// The report of the node that has named the members.
+    pub fn report(&self) -> &Report {
+        &self.report
+    }
+
+    /// From now on, only the member with this name or address is asked.
+    ///
+    /// # Errors
+    /// There is none; the text names the members.
+    pub fn keep_only(&mut self, name: &str) -> Result<(), String> {
+        let is_it = |member: &Member| member.id == name || member.addr == name;
+        if !self.all.iter().any(|(member, _)| is_it(member)) {
+            let names = Vec::from_iter(self.all.iter().map(|(member, _)| member.id.as_str()));
+            return Err(format!(
+                "no member is called {name}; the members are {}",
+                names.join(", ")
+            ));
+        }
+        self.all.retain(|(member, _)| is_it(member));
+        Ok(())
+    }
+
+    /// Sends `commands` to each member, once. The answers are in the order of the names.
+    pub async fn ask(&mut self, commands: &[&[&str]]) -> Vec<Asked> {
+        let Self { env, login, report, all } = self;
+        let way_in = WayIn { env, login: login.as_ref(), cluster: &report.cluster };
+        let asking = all.iter_mut().map(|(member, opened)| {
+            Box::pin(async move {
+                let answer = way_in.ask(member, opened, commands).await;
+                Asked { id: member.id.clone(), addr: member.addr.clone(), answer }
+            })
+        });
+        let (mut asking, mut answers) = (Vec::from_iter(asking), Vec::new());
+        while !asking.is_empty() {
+            answers.push(next_of(&mut asking).await);
+        }
+        answers.sort_by(|a, b| a.id.cmp(&b.id));
+        answers
+    }
+}
+
+#[derive(Clone, Copy)]
+struct WayIn<'a> {
+    env: &'a Env,
+    login: Option<&'a Login>,
+    cluster: &'a str,
+}
+
+impl WayIn<'_> {
+    async fn open(self, member: &Member) -> Result<Opened, String> {
+        let patience = if member.alive { PATIENCE } else { SHORT_PATIENCE };
+        let opened = report::open(self.env, &member.addr, self.login, patience).await?;
+        let Report { id, cluster, .. } = &opened.report;
+        // A node that loads its data does not know its cluster yet.
+        if *id != member.id || !(cluster == self.cluster || cluster.is_empty()) {
+            let whose = if cluster == self.cluster { "" } else { ", which is not in this cluster" };
+            return Err(format!("{}: another node answers there: {id}{whose}", member.addr));
+        }
+        Ok(opened)
+    }
+
+    /// A connection that has failed is not kept: a late reply would be taken for the next one.
+    async fn ask(
+        self,
+        member: &Member,
+        kept: &mut Option<Opened>,
+        commands: &[&[&str]],
+    ) -> Result<Answer, Silence> {
+        let mut opened = match kept.take() {
+            Some(opened) => opened,
+            None => self.open(member).await.map_err(|why| Silence { why, was_sent: false })?,
+        };
+        let exchange = async {
+            let mut replies = Vec::new();
+            for command in commands {
+                replies.push(opened.client.call(*command).await.map_err(|it| it.to_string())?);
+            }
+            Ok::<_, String>(replies)
+        };
+        let late = |_| Err(format!("no answer within {}", duration::show(PATIENCE)));
+        let replies = tokio::time::timeout(PATIENCE, exchange).await.unwrap_or_else(late);
+        let silence = |why| Silence { why: format!("{}: {why}", member.addr), was_sent: true };
+        let replies = replies.map_err(silence)?;
+        Ok(Answer { report: kept.insert(opened).report.clone(), replies })
+    }
+}
