@@ -121,6 +121,15 @@ async function request(path, options, silence) {
 }
 
 /**
+ * The path at which a member answers what this node answers at `path`.
+ *
+ * @param {string | undefined} id Empty for the node that serves the page.
+ * @param {string} path
+ */
+export const pathOn = (id, path) =>
+  id ? `v1/nodes/${encodeURIComponent(id)}/${path.replace(/^v1\//, "")}` : path;
+
+/**
  * @param {string} path
  * @param {Record<string, Bytes | number | null | undefined>} [parameters]
  */
@@ -151,12 +160,13 @@ export function send(method, path, body, signal = AbortSignal.timeout(4 * PATIEN
  * The replies to commands, with errors among them.
  *
  * @param {Command[]} commands
- * @param {{db?: number, transaction?: boolean, watch?: Watch[]}} [options]
+ * @param {{db?: number, transaction?: boolean, watch?: Watch[], on?: string}} [options] `on` names a member.
  * @param {AbortSignal} [signal]
  * @returns {Promise<Reply[]>}
  */
-export async function run(commands, options = {}, signal) {
-  return (await send("POST", "v1/commands", { ...options, commands }, signal)).replies;
+export async function run(commands, { on, ...options } = {}, signal) {
+  const path = pathOn(on, "v1/commands");
+  return (await send("POST", path, { ...options, commands }, signal)).replies;
 }
 
 /**
@@ -171,7 +181,7 @@ export const call = async (commands, options) => checked(await run(commands, opt
  * The same for commands that change nothing, so that a lack of an answer leaves no doubt.
  *
  * @param {Command[]} commands
- * @param {{db?: number}} [options]
+ * @param {{db?: number, on?: string}} [options]
  * @param {RegExp} [expected] Errors that are returned instead.
  */
 export async function query(commands, options, expected) {

@@ -16,6 +16,7 @@ import { here, link, onMember } from "./place.js";
 import { Plots } from "./plots.js";
 import { Poll } from "./poll.js";
 import { Queues } from "./queues.js";
+import { Settings } from "./settings.js";
 import { SlowLog } from "./slowlog.js";
 import { Users } from "./users.js";
 import { Versioned } from "./versioned.js";
@@ -39,6 +40,7 @@ const VIEWS = /** @type {const} */ ([
   ["slowlog", "Slow log", SlowLog],
   ["log", "Raft log", Log],
   ["users", "Users", Users],
+  ["settings", "Settings", Settings],
   ["backups", "Backups", Backups],
 ]);
 
@@ -151,6 +153,7 @@ function Frame({ status }) {
             <span class="muted">${isGone ? "no answer" : node?.role}</span>
           </p>
           <${Poll} load=${loadAbout}>${about}<//>
+          <p><a href="docs/HTTP.md" target="_blank">HTTP reference</a></p>
           ${
             !isSecureContext &&
             html`

@@ -1,29 +1,31 @@
-// The Redis clients of this node.
+// The Redis clients of all members.
 
 import { call, query } from "./api.js";
 import { ask } from "./dialog.js";
-import { count, counted, duration, size } from "./format.js";
-import { Card, Empty, Heading, loaded, table, typed } from "./parts.js";
-import { Poll } from "./poll.js";
-import { Component, html } from "./view.js";
+import { count, duration, size } from "./format.js";
+import { clientOf, ListView } from "./totals.js";
+import { html } from "./view.js";
 
-/** @typedef {Record<string, string>} Client The fields of a line of CLIENT LIST. */
+/** @typedef {Record<string, string>} Client The fields of a line of CLIENT LIST, and `node`. */
+/** @typedef {import("./parts.js").Column<Client>} Column */
 
-const SHOWN_MAX = 200;
-
-/** @returns {Promise<Client[]>} */
-async function load() {
-  const [own, list] = await query([
+/**
+ * @param {string} node
+ * @returns {Promise<Client[]>}
+ */
+async function load(node) {
+  const commands = [
     ["CLIENT", "ID"],
     ["CLIENT", "LIST"],
-  ]);
+  ];
+  const [own, list] = await query(commands, { on: node });
   const text = typeof list === "string" ? list : atob(list.base64);
   const fields = (/** @type {string} */ line) =>
     Object.fromEntries(line.split(" ").map((it) => it.split(/=(.*)/s, 2)));
   return text
     .split("\n")
     .filter(Boolean)
-    .map(fields)
+    .map((line) => ({ ...fields(line), node }))
     .filter((it) => it.id !== String(own));
 }
 
@@ -41,68 +43,80 @@ function State({ flags, sub, psub, ssub }) {
  * @param {Client} client
  * @param {() => void} done
  */
-const askKill = ({ id, addr }, done) =>
+const askKill = ({ id, addr, node }, done) =>
   ask({
     title: "Disconnect the client",
     body: html`<p>Its connection from ${addr} is closed. Most clients connect again.</p>`,
     action: "Disconnect",
     isDangerous: true,
-    submit: () => call([["CLIENT", "KILL", "ID", id]]).then(done),
+    submit: () => call([["CLIENT", "KILL", "ID", id]], { on: node }).then(done),
   });
 
-/** @extends {Component<import("./app.js").ViewProps, {filter: string}>} */
-export class Clients extends Component {
-  state = { filter: "" };
+/**
+ * @param {string} title
+ * @param {string} kind
+ * @param {(client: Client) => string} read
+ * @returns {Column}
+ */
+const text = (title, kind, read) => ({ title, kind, cell: read, order: read });
 
-  /**
-   * @param {Client[]} all
-   * @param {() => void} refresh
-   */
-  list(all, refresh) {
-    const filter = this.state.filter.toLowerCase();
-    const clients = all.filter((it) => Object.values(it).join(" ").toLowerCase().includes(filter));
-    /** @type {import("./parts.js").Column<Client>[]} */
-    const columns = [
-      { title: "Address", kind: "mono", cell: (it) => it.addr },
-      { title: "Name", kind: "data", cell: (it) => html`${it.name} <${State} ...${it} />` },
-      { title: "User", kind: "data optional", cell: (it) => it.user },
-      {
-        title: "Library",
-        kind: "data optional",
-        cell: (it) => `${it["lib-name"]} ${it["lib-ver"]}`,
-      },
-      { title: "Last command", kind: "mono optional", cell: (it) => it.cmd },
-      { title: "Age", kind: "number optional", cell: (it) => duration(Number(it.age) * 1000) },
-      { title: "Idle", kind: "number optional", cell: (it) => duration(Number(it.idle) * 1000) },
-      { title: "Memory", kind: "number optional", cell: (it) => size(Number(it["tot-mem"])) },
-      {
-        title: "Actions",
-        kind: "actions",
-        cell: (it) => html`
-          <button type="button" class="quiet" aria-label="Disconnect ${it.addr}"
-            onClick=${() => askKill(it, refresh)}>Disconnect</button>`,
-      },
-    ];
-    const cut =
-      clients.length > SHOWN_MAX && html`<span class="muted">The first ${count(SHOWN_MAX)}</span>`;
-    return html`
-      <${Card} title=${counted(clients.length, "client")} tools=${cut}>
-        ${
-          clients.length > 0
-            ? table(clients.slice(0, SHOWN_MAX), columns, (it) => it.id)
-            : html`<${Empty}>${all.length > 0 ? "No client matches." : "No client is connected."}<//>`
-        }
-      <//>`;
-  }
+/**
+ * @param {string} title
+ * @param {string} field
+ * @param {(figure: number) => string} show
+ * @returns {Column}
+ */
+const figure = (title, field, show) => ({
+  title,
+  kind: "number optional",
+  cell: (it) => show(Number(it[field])),
+  order: (it) => Number(it[field]),
+});
 
-  render() {
-    const show = (/** @type {import("./poll.js").Polled<Client[]>} */ it) =>
-      loaded(it, (all) => this.list(all, it.refresh));
-    return html`
-      <${Heading} title="Clients" about="Redis connections to ${this.props.node?.id ?? "this node"}.">
-        <input type="search" aria-label="Filter" placeholder="Filter"
-          onInput=${(/** @type {Event} */ it) => this.setState({ filter: typed(it) })} />
-      <//>
-      <${Poll} load=${load} every=${3000}>${show}<//>`;
-  }
-}
+/** @type {import("./totals.js").List<Client>} */
+const LIST = {
+  title: "Clients",
+  about: "Connections in Redis' protocol.",
+  noun: "client",
+  none: "No client is connected.",
+  every: 3000,
+  load,
+  identity: (it) => `${it.node}/${it.id}`,
+  text: (it) => Object.values(it).join(" "),
+  columns: (_, refresh) => [
+    text("Node", "optional", (it) => it.node),
+    text("Address", "mono", (it) => it.addr),
+    {
+      ...text("Name", "data", (it) => it.name),
+      cell: (it) => html`${it.name} <${State} ...${it} />`,
+    },
+    text("User", "mono optional", (it) => it.user),
+    text("Library", "data optional", (it) => `${it["lib-name"]} ${it["lib-ver"]}`),
+    text("Last command", "mono optional", (it) => it.cmd),
+    figure("Age", "age", (seconds) => duration(seconds * 1000)),
+    figure("Idle", "idle", (seconds) => duration(seconds * 1000)),
+    figure("Memory", "tot-mem", size),
+    {
+      title: "Actions",
+      kind: "actions",
+      cell: (it) => html`
+        <button type="button" class="quiet" aria-label="Disconnect ${it.addr}"
+          onClick=${() => askKill(it, refresh)}>Disconnect</button>`,
+    },
+  ],
+  // An order that does not change, so that no button moves away under the pointer.
+  first: ["Address", "Count"],
+  groups: {
+    Command: (it) => it.cmd,
+    Client: (it) => clientOf(it.name, it.addr),
+    User: (it) => it.user,
+    Node: (it) => it.node,
+  },
+  sums: [
+    ["Blocked", (it) => Number(it.flags.includes("b")), count],
+    ["Memory", (it) => Number(it["tot-mem"]), size],
+  ],
+};
+
+/** @param {import("./app.js").ViewProps} props */
+export const Clients = ({ node }) => html`<${ListView} node=${node} list=${LIST} />`;

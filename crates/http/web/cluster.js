@@ -6,12 +6,14 @@ import { Events } from "./cluster/events.js";
 import { Members } from "./cluster/members.js";
 import { Picture } from "./cluster/picture.js";
 import { Summary } from "./cluster/summary.js";
+import { Everyone } from "./everyone.js";
 import { counted } from "./format.js";
-import { loadHistory } from "./history.js";
+import { loadHistory, samplesOf } from "./history.js";
 import { Card, Heading, loaded } from "./parts.js";
 import { Poll } from "./poll.js";
 import { html } from "./view.js";
 
+/** @import {Sample} from "./history.js" */
 /** @import {Polled} from "./poll.js" */
 
 /**
@@ -19,13 +21,16 @@ import { html } from "./view.js";
  * @property {import("./api.js").NodeStatus} node
  * @property {import("./api.js").Cluster} cluster The leader's view, or else this node's.
  * @property {boolean} hasLeader Only the leader knows how far each member's log reaches.
- * @property {import("./history.js").Sample[]} samples
+ * @property {Sample[]} samples This node's.
+ * @property {Map<string, Sample>} latest Of each member that answers.
  */
 
 /** A node that has lost its leader waits for the next one. The page shows the election instead. */
 const LEADER_PATIENCE_MS = 2000;
 
-/** @returns {Promise<Overview>} */
+/** @typedef {Omit<Overview, "samples" | "latest">} Membership */
+
+/** @returns {Promise<Membership>} */
 async function load() {
   const node = await get("v1/node");
   const askLeader = () =>
@@ -33,25 +38,34 @@ async function load() {
       if (isProblem(error, "not-applied", "unknown", "stopped", "unreachable")) return null;
       throw error;
     });
-  const [cluster, samples] = await Promise.all([node.leader && askLeader(), loadHistory()]);
-  return { node, cluster: cluster ?? node, hasLeader: cluster !== null, samples };
+  const cluster = node.leader && (await askLeader());
+  return { node, cluster: cluster ?? node, hasLeader: cluster !== null };
 }
 
-/** @param {import("./app.js").ViewProps} props */
-export function Cluster({ node }) {
-  const about = node?.cluster && `${node.cluster} · ${counted(node.members.length, "member")}`;
-  const show = (/** @type {Polled<Overview>} */ polled) =>
-    loaded(
-      polled,
-      (overview) => html`
+/** @param {Membership & {onChange: () => void}} props */
+function Cards({ onChange, ...membership }) {
+  const show = (/** @type {import("./everyone.js").Answer<Sample[]>[]} */ answers) => {
+    const latest = new Map(
+      answers.flatMap(({ id, value }) => (value ?? []).slice(-1).map((it) => [id, it])),
+    );
+    const overview = { ...membership, samples: samplesOf(membership.node.id), latest };
+    return html`
       <${Summary} ...${overview} />
       <div class="overview">
         <${Card} title="Members and links"><${Picture} ...${overview} /><//>
         <${Advice} />
       </div>
-      <${Members} ...${overview} onChange=${polled.refresh} />
-      <${Events} />`,
-    );
+      <${Members} ...${overview} onChange=${onChange} />
+      <${Events} />`;
+  };
+  return html`<${Everyone} node=${membership.node} load=${loadHistory} every=${1000}>${show}<//>`;
+}
+
+/** @param {import("./app.js").ViewProps} props */
+export function Cluster({ node }) {
+  const about = node?.cluster && `${node.cluster} · ${counted(node.members.length, "member")}`;
+  const show = (/** @type {Polled<Membership>} */ polled) =>
+    loaded(polled, (it) => html`<${Cards} ...${it} onChange=${polled.refresh} />`);
   return html`
     <${Heading} title="Cluster" about=${about} />
     <${Poll} load=${load} every=${1000}>${show}<//>`;

@@ -72,18 +72,46 @@ export function duration(ms) {
   return largest.map((part) => part.join(" ")).join(" ");
 }
 
+/** The units in milliseconds, the largest first, as in `crates/api/src/duration.rs`. */
+const UNITS = /** @type {const} */ ([
+  [604_800_000n, "w|wk|weeks?"],
+  [86_400_000n, "d|days?"],
+  [3_600_000n, "h|hrs?|hours?"],
+  [60_000n, "m|mins?|minutes?"],
+  [1000n, "s|secs?|seconds?"],
+  [1n, "ms|msec|milliseconds?"],
+]);
+const NUMBER = "(\\d+)(?:\\.(\\d+))?";
+/** Each unit at most once, and in that order: `1m30m` is a typo. */
+const DURATION = new RegExp(
+  `^${UNITS.map(([, names]) => `(?:${NUMBER}\\s*(?:${names})\\s*)?`).join("")}$`,
+  "i",
+);
+/** A hundred years. */
+const LONGEST_MS = 100n * 365n * 86_400_000n;
+
 /**
- * Reads a duration as the API's `ttl` does: seconds, or a number with a unit.
+ * Reads a duration as the API's `ttl` does: seconds, or numbers with units.
  *
  * @param {string} text
+ * @returns {number} Milliseconds.
  */
 export function parseDuration(text) {
-  /** @type {Record<string, number>} */
-  const units = { "": 1000, ms: 1, s: 1000, m: 60_000, min: 60_000, h: 3_600_000, d: 86_400_000 };
-  const [, number, unit] = /^(\d+) *(ms|s|min|m|h|d|)$/.exec(text.trim()) ?? [];
-  const ms = Number(number) * units[unit];
-  if (ms > 0 && Number.isSafeInteger(ms)) return ms;
-  throw new Error("The TTL must be a whole number above zero, with a unit: 30s, 5m, 2h or 1d.");
+  if (/\d\s*M(?![a-zA-Z])/.test(text)) {
+    throw new Error("M could be minutes or months: write m for minutes, d for days.");
+  }
+  const found = DURATION.exec(text.trim().replace(/^[\d.]+$/, "$&s"));
+  let ms = 0n;
+  for (const [at, [unit]] of UNITS.entries()) {
+    const [whole = "0", decimals = ""] = found?.slice(2 * at + 1) ?? [];
+    const [scaled, scale] = [BigInt(whole + decimals) * unit, 10n ** BigInt(decimals.length)];
+    if (scaled % scale !== 0n) throw new Error("The TTL must be whole milliseconds.");
+    ms += scaled / scale;
+  }
+  if (ms > 0n && ms <= LONGEST_MS) return Number(ms);
+  throw new Error(
+    "The TTL must be a time above zero and up to 100 years, as in 30m, 1.5h or 1h30m.",
+  );
 }
 
 /**

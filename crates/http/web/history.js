@@ -1,6 +1,6 @@
-// The node's samples of the last 15 minutes. Each is fetched once.
+// The members' samples of the last 15 minutes. Each is fetched once.
 
-import { get } from "./api.js";
+import { get, pathOn } from "./api.js";
 
 /**
  * @typedef {object} Sample
@@ -29,17 +29,37 @@ import { get } from "./api.js";
 
 export const KEPT_MS = 15 * 60_000;
 
-/** @type {Sample[]} */
-let samples = [];
+/** @type {Map<string, Sample[]>} */
+const kept = new Map();
 
-/** All samples, the oldest first. Those from before a restart of the node stay. */
-export async function loadHistory() {
+/**
+ * What was fetched of a member, the oldest first. Samples from before its restart stay.
+ *
+ * @param {string} id
+ */
+export const samplesOf = (id) => kept.get(id) ?? [];
+
+/** @param {string} id */
+export async function loadHistory(id) {
   /** @type {{samples: Sample[]}} */
-  const answer = await get("v1/history", { after: samples.at(-1)?.at_ms });
+  const answer = await get(pathOn(id, "v1/history"), { after: samplesOf(id).at(-1)?.at_ms });
   // Another view may have fetched some of them in the meantime.
-  const known = samples.at(-1)?.at_ms ?? 0;
-  const all = [...samples, ...answer.samples.filter((it) => it.at_ms > known)];
+  const known = samplesOf(id).at(-1)?.at_ms ?? 0;
+  const all = [...samplesOf(id), ...answer.samples.filter((it) => it.at_ms > known)];
   const oldest = (all.at(-1)?.at_ms ?? 0) - KEPT_MS;
-  samples = all.filter((it) => it.at_ms >= oldest);
+  const samples = all.filter((it) => it.at_ms >= oldest);
+  kept.set(id, samples);
   return samples;
 }
+
+/**
+ * The rates of the whole cluster, from one sample of each member. Each member applies all writes,
+ * but serves only its own reads.
+ *
+ * @param {Sample[]} samples
+ */
+export const ratesOf = (samples) => ({
+  reads: samples.reduce((sum, it) => sum + it.reads, 0),
+  writes: Math.max(0, ...samples.map((it) => it.writes)),
+  errors: samples.reduce((sum, it) => sum + it.errors, 0),
+});

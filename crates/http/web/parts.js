@@ -3,7 +3,7 @@
 import { isProblem } from "./api.js";
 import { count } from "./format.js";
 import { DATABASES, go } from "./place.js";
-import { html } from "./view.js";
+import { Component, html } from "./view.js";
 
 /** @import {View} from "./view.js" */
 
@@ -54,22 +54,26 @@ export function loaded({ value, error }, show) {
  * @property {string} title
  * @property {(row: T) => View} cell
  * @property {string} [kind] Classes: "number", "data" for users' bytes, "actions", "optional".
+ * @property {(row: T) => string | number} [order] What a `SortedTable` sorts by.
  */
+
+/** @param {{title: string, kind?: string}} column */
+const plainHead = ({ title, kind }) =>
+  html`<th scope="col" class=${kind}>${kind === "actions" ? html`<span class="unseen">${title}</span>` : title}</th>`;
 
 /**
  * @template T
  * @param {T[]} rows
  * @param {Column<T>[]} columns
  * @param {(row: T) => string | number} identity Keeps the focus on its row when rows come and go.
+ * @param {(column: Column<T>) => View} head
  */
-export function table(rows, columns, identity) {
-  const title = (/** @type {Column<T>} */ it) =>
-    it.kind === "actions" ? html`<span class="unseen">${it.title}</span>` : it.title;
+export function table(rows, columns, identity, head = plainHead) {
   return html`
     <div class="table">
       <table>
         <thead>
-          <tr>${columns.map((it) => html`<th scope="col" class=${it.kind}>${title(it)}</th>`)}</tr>
+          <tr>${columns.map(head)}</tr>
         </thead>
         <tbody>
           ${rows.map(
@@ -81,6 +85,46 @@ export function table(rows, columns, identity) {
         </tbody>
       </table>
     </div>`;
+}
+
+/**
+ * A table that is sorted by the column `first`, until the user chooses another one. Large numbers
+ * come first, and texts in their order; a second click turns that round. It shows `max` rows.
+ *
+ * @template T
+ * @extends {Component<
+ *   {rows: T[], columns: Column<T>[], identity: (row: T) => string | number, first: string, max?: number},
+ *   {title: string, isTurned: boolean}
+ * >}
+ */
+export class SortedTable extends Component {
+  state = { title: this.props.first, isTurned: false };
+
+  render() {
+    const { rows, columns, identity, max = Infinity } = this.props;
+    const { title, isTurned } = this.state;
+    const order = columns.find((it) => it.title === title)?.order ?? (() => 0);
+    const isNumber = rows.length > 0 && typeof order(rows[0]) === "number";
+    const sign = isNumber === isTurned ? 1 : -1;
+    const sorted = rows.toSorted((one, other) => {
+      const [a, b] = [order(one), order(other)];
+      return sign * (Number(a > b) - Number(a < b));
+    });
+    const head = (/** @type {Column<T>} */ it) => {
+      const isChosen = it.title === title;
+      const choose = () => this.setState({ title: it.title, isTurned: isChosen && !isTurned });
+      const way = sign > 0 ? "ascending" : "descending";
+      return it.order
+        ? html`
+          <th scope="col" class=${it.kind} aria-sort=${isChosen ? way : undefined}>
+            <button type="button" onClick=${choose}>${it.title}</button>
+          </th>`
+        : plainHead(it);
+    };
+    return html`
+      ${table(sorted.slice(0, max), columns, identity, head)}
+      ${rows.length > max && html`<footer class="muted">The first ${count(max)} of ${count(rows.length)}</footer>`}`;
+  }
 }
 
 /** @param {{share: number, tone?: string}} props */

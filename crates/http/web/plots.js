@@ -1,25 +1,77 @@
-// This node's last 15 minutes.
+// The last 15 minutes of all members, or of one in more detail.
 
+import { chosen, Everyone, NodeChoice, Silent } from "./everyone.js";
 import { micros, short, size } from "./format.js";
-import { KEPT_MS, loadHistory } from "./history.js";
-import { Empty, Heading, loaded } from "./parts.js";
+import { KEPT_MS, loadHistory, ratesOf, samplesOf } from "./history.js";
+import { Empty, Heading } from "./parts.js";
 import { Plot } from "./plots/plot.js";
-import { Poll } from "./poll.js";
 import { Component, html } from "./view.js";
 
 /** @import {Sample} from "./history.js" */
-/** @import {Chart, Line} from "./plots/plot.js" */
+/** @import {Chart, Line, Moment, Point} from "./plots/plot.js" */
 
 const SPANS_MS = [60_000, 5 * 60_000, KEPT_MS];
-/** A longer time between samples is drawn as a gap: the node was down. */
-const GAP_MS = 5000;
+/** A sample counts for so long. Then there is a gap: the node was down. */
+const GAP_MS = 3000;
+
+/** @typedef {Exclude<keyof Sample, "leader" | "members">} Field */
+
+/** @param {Moment} moment */
+const single = (moment) => moment.values().next().value;
 
 /**
+ * Of the one member that is shown.
+ *
  * @param {string} label
- * @param {Exclude<keyof Sample, "leader" | "members">} field
+ * @param {Field} field
  * @returns {Line}
  */
-const line = (label, field) => ({ label, read: (sample) => sample[field] });
+const line = (label, field) => ({ label, read: (moment) => single(moment)?.[field] ?? null });
+
+/** @type {Chart} */
+const OPERATIONS = {
+  title: "Operations per second",
+  format: short,
+  lines: /** @type {const} */ (["reads", "writes", "errors"]).map((label) => ({
+    label,
+    read: (/** @type {Moment} */ moment) => ratesOf([...moment.values()])[label],
+    colour: label === "errors" ? "bad" : undefined,
+  })),
+};
+
+/**
+ * Each figure with a line for each member.
+ *
+ * @param {string[]} ids
+ * @returns {Chart[]}
+ */
+function chartsOfAll(ids) {
+  /** @param {Field} field */
+  const each = (field) =>
+    ids.map((id) => ({
+      label: id,
+      read: (/** @type {Moment} */ moment) => moment.get(id)?.[field] ?? null,
+    }));
+  // The leader knows which entries a member lacks, and the member which it has not applied.
+  const lag = (/** @type {string} */ id) => ({
+    label: id,
+    read: (/** @type {Moment} */ moment) => {
+      const seen = [...moment.values()].flatMap((it) => it.members).filter((it) => it.id === id);
+      const known = [moment.get(id), ...seen].flatMap((it) => it?.lag ?? []);
+      return known.length > 0 ? Math.max(...known) : null;
+    },
+  });
+  return [
+    OPERATIONS,
+    { title: "Latency", note: "p99", format: micros, lines: each("latency_p99_us") },
+    { title: "Reads per second", format: short, lines: each("reads") },
+    { title: "Fsync", note: "p99", format: micros, lines: each("fsync_p99_us") },
+    { title: "Lag in entries", format: short, lines: ids.map(lag) },
+    { title: "Memory", note: "of the data", format: size, lines: each("memory_bytes") },
+    { title: "Free disk", format: size, lines: each("disk_free_bytes") },
+    { title: "Connections", format: short, lines: each("connections") },
+  ];
+}
 
 /**
  * A line for each member for which `field` is known at some time.
@@ -32,28 +84,20 @@ function byMember(samples, field) {
   const known = samples.flatMap((it) => it.members).filter((it) => it[field] !== null);
   return [...new Set(known.map((it) => it.id))].sort().map((id) => ({
     label: id,
-    read: (sample) => sample.members.find((it) => it.id === id)?.[field] ?? null,
+    read: (moment) => single(moment)?.members.find((it) => it.id === id)?.[field] ?? null,
   }));
 }
 
 /**
  * @param {Sample[]} samples
- * @param {string | undefined} own This node's name.
+ * @param {string} own The member whose samples these are.
  * @returns {Chart[]}
  */
-function charts(samples, own) {
+function chartsOfOne(samples, own) {
   const followers = byMember(samples, "lag").filter((it) => it.label !== own);
   const free = samples.at(-1)?.disk_free_bytes;
   return [
-    {
-      title: "Operations per second",
-      format: short,
-      lines: [
-        line("reads", "reads"),
-        line("writes", "writes"),
-        { ...line("errors", "errors"), colour: "bad" },
-      ],
-    },
+    OPERATIONS,
     {
       title: "Latency",
       format: micros,
@@ -76,7 +120,7 @@ function charts(samples, own) {
       title: "Lag in entries",
       note: followers.length > 0 ? "" : "The leader also shows the others",
       format: short,
-      lines: [line(own ?? "this node", "lag"), ...followers],
+      lines: [line(own || "this node", "lag"), ...followers],
     },
     {
       title: "Memory",
@@ -97,50 +141,81 @@ function charts(samples, own) {
 /**
  * The times at which a leader of a new term was first seen.
  *
- * @param {Sample[]} samples
+ * @param {Sample[]} samples Of all members.
  */
 function elections(samples) {
-  const led = samples.filter((it) => it.leader !== null);
-  const won = led.filter((it, index) => index > 0 && it.term !== led[index - 1].term);
-  return won.map((it) => ({ at_ms: it.at_ms, label: `${it.leader} elected` }));
+  const led = samples.filter((it) => it.leader !== null).sort((a, b) => a.at_ms - b.at_ms);
+  const marks = [];
+  let term = led.at(0)?.term ?? 0;
+  for (const sample of led) {
+    if (sample.term > term) marks.push({ at_ms: sample.at_ms, label: `${sample.leader} elected` });
+    term = Math.max(term, sample.term);
+  }
+  return marks;
 }
 
 /**
- * @param {Sample[]} samples
- * @returns {import("./plots/plot.js").Point[]}
+ * One for each second. The members take their samples at different moments within it.
+ *
+ * @param {string[]} ids
+ * @param {number} start
+ * @param {number} end
+ * @returns {Point[]}
  */
-const withGaps = (samples) =>
-  samples.flatMap((sample, index) => {
-    const point = { at_ms: sample.at_ms, sample };
-    const isAfterGap = index > 0 && sample.at_ms - samples[index - 1].at_ms > GAP_MS;
-    return isAfterGap ? [{ at_ms: sample.at_ms - 1, sample: null }, point] : [point];
+function points(ids, start, end) {
+  const cursors = ids.map((id) => ({ id, samples: samplesOf(id), next: 0 }));
+  const length = Math.floor((end - start) / 1000) + 1;
+  return Array.from({ length }, (_, nth) => {
+    const at_ms = end - (length - 1 - nth) * 1000;
+    /** @type {Moment} */
+    const moment = new Map();
+    for (const it of cursors) {
+      while (it.next < it.samples.length && it.samples[it.next].at_ms <= at_ms) it.next++;
+      const latest = it.samples[it.next - 1];
+      if (latest && at_ms - latest.at_ms < GAP_MS) moment.set(it.id, latest);
+    }
+    return { at_ms, sample: moment.size > 0 ? moment : null };
   });
+}
 
-/** @extends {Component<import("./app.js").ViewProps, {spanMs: number}>} */
+/** @extends {Component<import("./app.js").ViewProps, {spanMs: number, only: string}>} */
 export class Plots extends Component {
-  state = { spanMs: KEPT_MS };
+  state = { spanMs: KEPT_MS, only: chosen };
 
-  /** @param {Sample[]} all */
-  grid(all) {
-    const end = all.at(-1)?.at_ms;
-    if (end === undefined) return html`<${Empty}>The first sample comes in a second.<//>`;
-    // A node that has just started fills the width sooner.
-    const start = Math.min(end - SPANS_MS[0], Math.max(all[0].at_ms, end - this.state.spanMs));
-    const samples = all.filter((it) => it.at_ms >= start);
-    const shared = { start, end, points: withGaps(samples), marks: elections(samples) };
+  /** @param {import("./everyone.js").Answer<unknown>[]} answers */
+  grid(answers) {
+    const ids = answers.map((it) => it.id);
+    const histories = ids.map(samplesOf).filter((it) => it.length > 0);
+    if (histories.length === 0) {
+      return (
+        answers.some((it) => !it.error) && html`<${Empty}>The first sample comes in a second.<//>`
+      );
+    }
+    const ends = histories.map((it) => it[it.length - 1].at_ms);
+    // Whole seconds, so that the charts are drawn once a second, and not for each answer.
+    const end = Math.ceil(Math.max(...ends) / 1000) * 1000;
+    // A cluster that has just started fills the width sooner.
+    const first = Math.min(...histories.map((it) => it[0].at_ms));
+    const start = Math.min(end - SPANS_MS[0], Math.max(first, end - this.state.spanMs));
+    const samples = histories.flat().filter((it) => it.at_ms >= start);
+    const shared = { start, end, points: points(ids, start, end), marks: elections(samples) };
     const plot = (/** @type {Chart} */ chart) => {
-      const key = [chart.title, ...chart.lines.map((it) => it.label)].join();
+      const key = [...ids, chart.title, ...chart.lines.map((it) => it.label)].join();
       return html`<${Plot} key=${key} chart=${chart} ...${shared} />`;
     };
-    return html`<div class="plots">${charts(samples, this.props.node?.id).map(plot)}</div>`;
+    const charts = ids.length > 1 ? chartsOfAll(ids) : chartsOfOne(samples, ids[0]);
+    return html`<div class="plots">${charts.map(plot)}</div>`;
   }
 
   render() {
-    const about = `As ${this.props.node?.id ?? "this node"} saw each second. A dashed line marks an election.`;
-    const show = (/** @type {import("./poll.js").Polled<Sample[]>} */ it) =>
-      loaded(it, (all) => this.grid(all));
+    const { node } = this.props;
+    const { only } = this.state;
+    const show = (/** @type {import("./everyone.js").Answer<unknown>[]} */ answers) =>
+      html`<${Silent} answers=${answers} node=${node} />${this.grid(answers)}`;
     return html`
-      <${Heading} title="Plots" about=${about}>
+      <${Heading} title="Plots" about="Second by second. A dashed line marks an election.">
+        <${NodeChoice} node=${node} only=${only}
+          onChoose=${(/** @type {string} */ only) => this.setState({ only })} />
         <div class="choices" role="group" aria-label="Time span">
           ${SPANS_MS.map(
             (spanMs) => html`
@@ -149,6 +224,6 @@ export class Plots extends Component {
           )}
         </div>
       <//>
-      <${Poll} load=${loadHistory} every=${1000}>${show}<//>`;
+      <${Everyone} node=${node} only=${only} load=${loadHistory} every=${1000}>${show}<//>`;
   }
 }

@@ -1,59 +1,121 @@
-// The commands for which clients of this node have waited longest.
+// The commands for which clients have waited longest, on all members.
 
 import { call, query } from "./api.js";
 import { commandLine, shown } from "./bytes.js";
 import { ask } from "./dialog.js";
-import { counted, micros, time } from "./format.js";
-import { Bar, Card, Empty, Heading, loaded, table } from "./parts.js";
-import { Poll } from "./poll.js";
+import { askEach } from "./everyone.js";
+import { micros, time } from "./format.js";
+import { Bar } from "./parts.js";
+import { clientOf, ListView } from "./totals.js";
 import { html } from "./view.js";
 
 /** @import {Bytes} from "./bytes.js" */
-/** @typedef {[id: number, seconds: number, us: number, args: Bytes[], addr: string, name: Bytes]} Entry */
-
-/** @returns {Promise<Entry[]>} */
-const load = async () => (await query([["SLOWLOG", "GET", 128]]))[0];
 
 /**
- * @param {Entry[]} entries
- * @param {() => void} refresh
+ * @typedef {object} Entry
+ * @property {string} node
+ * @property {number} id
+ * @property {number} at_ms
+ * @property {number} executing Microseconds.
+ * @property {number} waiting
+ * @property {string} command
+ * @property {string} line
+ * @property {string} client
+ * @property {string} addr
  */
-function list(entries, refresh) {
-  const longest = Math.max(...entries.map(([, , us]) => us));
-  /** @type {import("./parts.js").Column<Entry>[]} */
-  const columns = [
-    { title: "Time", kind: "optional", cell: ([, seconds]) => time(seconds * 1000) },
-    {
-      title: "Duration",
-      cell: ([, , us]) => html`<${Bar} share=${us / longest} tone="warn" />${micros(us)}`,
-    },
-    { title: "Command", kind: "data wide", cell: ([, , , args]) => commandLine(args) },
+
+/**
+ * @param {string} node
+ * @returns {Promise<Entry[]>}
+ */
+async function load(node) {
+  /** @type {[number, number, number, Bytes[], string, Bytes, number][][]} */
+  const [entries] = await query([["SLOWLOG", "GET", -1, "WITHEXECUTION"]], { on: node });
+  return entries.map(([id, seconds, us, args, addr, name, executing]) => ({
+    node,
+    id,
+    at_ms: seconds * 1000,
+    executing,
+    waiting: us - executing,
+    command: shown(args[0]).toUpperCase(),
+    line: commandLine(args),
+    client: clientOf(name === "" ? "" : shown(name, 40), addr),
+    addr,
+  }));
+}
+
+/**
+ * The node does not time what is shorter.
+ *
+ * @param {number} us
+ */
+const took = (us) => (us < 1000 ? html`<span class="muted">${"< 1 ms"}</span>` : micros(us));
+
+/** @type {import("./totals.js").List<Entry>["columns"]} */
+function columns(entries) {
+  const longest = Math.max(1, ...entries.flatMap((it) => [it.executing, it.waiting]));
+  /**
+   * @param {string} title
+   * @param {(entry: Entry) => number} order
+   * @param {string} tone
+   * @returns {import("./parts.js").Column<Entry>}
+   */
+  const bar = (title, order, tone) => ({
+    title,
+    order,
+    kind: "timed",
+    cell: (it) => html`<${Bar} share=${order(it) / longest} tone=${tone} />${took(order(it))}`,
+  });
+  return [
+    { title: "Time", kind: "optional", cell: (it) => time(it.at_ms), order: (it) => it.at_ms },
+    { title: "Node", kind: "optional", cell: (it) => it.node, order: (it) => it.node },
+    bar("Executing", (it) => it.executing, "warn"),
+    bar("Waiting", (it) => it.waiting, ""),
+    { title: "Command", kind: "data wide", cell: (it) => it.line, order: (it) => it.line },
     {
       title: "Client",
       kind: "mono optional",
-      cell: ([, , , , addr, name]) => (name ? shown(name, 40) : addr),
+      cell: (it) => html`<span title=${it.addr}>${it.client}</span>`,
+      order: (it) => it.client,
     },
   ];
-  const clear = () =>
-    ask({
-      title: "Clear the slow log",
-      body: html`<p>This node forgets its entries.</p>`,
-      action: "Clear",
-      submit: () => call([["SLOWLOG", "RESET"]]).then(refresh),
-    });
-  const tools = html`<button type="button" disabled=${entries.length === 0} onClick=${clear}>Clear</button>`;
-  return html`
-    <${Card} title=${counted(entries.length, "command")} tools=${tools}>
-      ${entries.length > 0 ? table(entries, columns, ([id]) => id) : html`<${Empty}>No command was slow.<//>`}
-    <//>`;
 }
 
-/** @param {import("./app.js").ViewProps} props */
-export function SlowLog({ node }) {
-  const about = html`What took longer than <code>slowlog-log-slower-than</code> on ${node?.id ?? "this node"}, the newest first.`;
-  const show = (/** @type {import("./poll.js").Polled<Entry[]>} */ it) =>
-    loaded(it, (entries) => list(entries, it.refresh));
-  return html`
-    <${Heading} title="Slow log" about=${about} />
-    <${Poll} load=${load} every=${2000}>${show}<//>`;
+/**
+ * @param {string[]} ids
+ * @param {() => void} refresh
+ */
+function tools(ids, refresh) {
+  const submit = async () => {
+    const answers = await askEach(ids, (on) => call([["SLOWLOG", "RESET"]], { on }));
+    refresh();
+    const failed = answers.find((it) => it.error);
+    if (failed) throw failed.error;
+  };
+  const body = html`<p>The entries of ${ids.join(", ") || "this node"} are forgotten.</p>`;
+  const clear = () => ask({ title: "Clear the slow log", body, action: "Clear", submit });
+  return html`<button type="button" disabled=${ids.length === 0} onClick=${clear}>Clear</button>`;
 }
+
+/** @type {import("./totals.js").List<Entry>} */
+const LIST = {
+  title: "Slow log",
+  about: "Executing is a command's own work. Waiting is for the disk, the majority or others.",
+  noun: "command",
+  none: "No command was slow.",
+  every: 2000,
+  load,
+  identity: (it) => `${it.node}/${it.id}`,
+  text: (it) => `${it.line} ${it.client} ${it.addr}`,
+  columns,
+  first: ["Executing", "Executing"],
+  groups: { Command: (it) => it.command, Client: (it) => it.client, Node: (it) => it.node },
+  sums: [
+    ["Executing", (it) => it.executing, took],
+    ["Waiting", (it) => it.waiting, took],
+  ],
+  tools,
+};
+
+/** @param {import("./app.js").ViewProps} props */
+export const SlowLog = ({ node }) => html`<${ListView} node=${node} list=${LIST} />`;

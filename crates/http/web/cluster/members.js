@@ -1,11 +1,12 @@
 // The table of members, with what `quorate member` does. The cluster decides what is allowed, and
 // its reasons are shown as they come.
 
-import { isProblem, send } from "../api.js";
+import { isProblem, query, send } from "../api.js";
 import { ask, Field, textIn } from "../dialog.js";
-import { count, duration, NONE } from "../format.js";
+import { Everyone, Silent } from "../everyone.js";
+import { count, duration, NONE, size } from "../format.js";
 import { Icon } from "../icons.js";
-import { Bar, Card, table } from "../parts.js";
+import { Card, table } from "../parts.js";
 import { onMember } from "../place.js";
 import { html } from "../view.js";
 import { roleOf } from "./picture.js";
@@ -15,8 +16,6 @@ import { roleOf } from "./picture.js";
 
 /** @type {Record<string, string>} */
 const ROLE_TONES = { leader: "accent", candidate: "warn", learner: "teal" };
-/** The lag that fills a bar, unless a member has more. */
-const LAG_SCALE = 100;
 
 /** @param {Member} member */
 const pathOf = (member) => `v1/cluster/members/${encodeURIComponent(member.id)}`;
@@ -95,10 +94,28 @@ function actionsFor({ voter, leader }) {
   return [...(leader ? [] : ["Make leader"]), "Demote", "Replace", "Remove"];
 }
 
-/** @param {import("../cluster.js").Overview & {onChange: () => void}} props */
-export function Members({ onChange, ...overview }) {
-  const { node, cluster, hasLeader } = overview;
-  const scale = Math.max(LAG_SCALE, ...cluster.members.map((it) => it.lag));
+/** @typedef {import("../cluster.js").Overview & {onChange: () => void}} Props */
+/** @typedef {import("../everyone.js").Answer<Record<string, string>>[]} Infos */
+
+/** @param {string} id */
+async function loadInfo(id) {
+  const [text] = await query([["INFO", "server", "memory"]], { on: id });
+  const lines = String(typeof text === "string" ? text : atob(text.base64)).split("\r\n");
+  return Object.fromEntries(lines.map((it) => it.split(/:(.*)/, 2)));
+}
+
+/** @param {Props} props */
+export function Members(props) {
+  const show = (/** @type {Infos} */ infos) => html`<${Table} ...${props} infos=${infos} />`;
+  return html`<${Everyone} node=${props.node} load=${loadInfo} every=${5000}>${show}<//>`;
+}
+
+/** @param {Props & {infos: Infos}} props */
+function Table({ onChange, infos, ...overview }) {
+  const { node, cluster, hasLeader, latest } = overview;
+  const info = (/** @type {Member} */ { id }) => infos.find((it) => it.id === id)?.value;
+  // The column State marks the members that are silent.
+  const alive = infos.filter(({ id }) => node.members.some((it) => it.id === id && it.alive));
   // A new leader knows nothing about the log of a member that has not answered it.
   const isKnown = (/** @type {Member} */ it) => hasLeader && it.matched > 0;
   const open = (/** @type {Question} */ question) =>
@@ -127,15 +144,32 @@ export function Members({ onChange, ...overview }) {
         ${it.alive ? "answers" : `silent for ${duration(it.silent_ms)}`}`,
     },
     { title: "Address", kind: "mono optional", cell: (it) => it.addr },
+    { title: "Engine", kind: "optional", cell: (it) => info(it)?.engine ?? NONE },
     {
-      title: "Log index",
+      title: "Version",
+      kind: "optional",
+      cell: (it) => {
+        const version = info(it)?.quorate_version;
+        return html`<span title=${version}>${version?.split("+")[0] ?? NONE}</span>`;
+      },
+    },
+    {
+      title: "Memory",
       kind: "number optional",
-      cell: (it) => (isKnown(it) ? count(it.matched) : NONE),
+      cell: (it) => size(latest.get(it.id)?.memory_bytes),
+    },
+    {
+      title: "Free disk",
+      kind: "number optional",
+      cell: (it) => size(latest.get(it.id)?.disk_free_bytes),
     },
     {
       title: "Lag",
+      kind: "number",
       cell: (it) =>
-        isKnown(it) ? html`<${Bar} share=${it.lag / scale} tone="warn" />${count(it.lag)}` : NONE,
+        isKnown(it)
+          ? html`<span title="At index ${count(it.matched)}">${count(it.lag)}</span>`
+          : NONE,
     },
     {
       title: "Actions",
@@ -151,6 +185,7 @@ export function Members({ onChange, ...overview }) {
   const tools = html`<button type="button" onClick=${() => open(add())}><${Icon} name="add" />Add a member</button>`;
   return html`
     <${Card} title="Members" tools=${tools}>
+      <${Silent} answers=${alive} node=${node} />
       <div class="members">${table(cluster.members, columns, (it) => it.node)}</div>
     <//>`;
 }

@@ -17,8 +17,7 @@ const NAME_MAX = 9;
 export function roleOf(member, { node, hasLeader }) {
   if (member.leader && hasLeader) return "leader";
   if (member.id === node.id && node.role === "candidate") return "candidate";
-  if (!member.voter) return "learner";
-  return hasLeader ? "follower" : "voter";
+  return member.voter ? "follower" : "learner";
 }
 
 /**

@@ -1,6 +1,7 @@
 // The figures that answer "is all well?".
 
-import { count, duration, micros, NONE, size } from "../format.js";
+import { count, counted, duration, micros, NONE, size } from "../format.js";
+import { ratesOf } from "../history.js";
 import { html } from "../view.js";
 
 /** @import {View} from "../view.js" */
@@ -49,17 +50,18 @@ function Backup({ node: { backup, alarms }, now }) {
 
 /** @param {import("../cluster.js").Overview} overview */
 export function Summary(overview) {
-  const { node, cluster, hasLeader, samples } = overview;
+  const { node, cluster, hasLeader, samples, latest } = overview;
   const last = samples.at(-1);
-  const p99 = last?.latency_p99_us;
+  const { reads, writes } = ratesOf([...latest.values()]);
+  const p99 = Math.max(0, ...[...latest.values()].map((it) => it.latency_p99_us ?? 0));
   const limit = last?.memory_limit_bytes;
   const isFull = node.alarms.some((it) => it.kind === "memory-full");
   return html`
     <div class="tiles">
       <${State} ...${overview} />
       <${Tile} title="Leader" value=${hasLeader ? cluster.id : NONE}>term ${count(cluster.term)}<//>
-      <${Tile} title="Requests / s" value=${count(last && Math.round(last.reads + last.writes))}>
-        on ${node.id}${p99 ? `, p99 ${micros(p99)}` : ""}
+      <${Tile} title="Requests / s" value=${count(latest.size > 0 ? reads + writes : null)}>
+        ${p99 ? `p99 ${micros(p99)}` : `on ${counted(latest.size, "node")}`}
       <//>
       <${Tile} title="Keys" value=${count(last?.keys)}>${node.engine.kind} engine<//>
       <${Tile} title="Memory" value=${size(last?.memory_bytes)} tone=${isFull ? "bad" : undefined}>

@@ -7,16 +7,17 @@ import { Component, createRef, html } from "../view.js";
 /** @import {Sample} from "../history.js" */
 
 /**
- * @typedef {{label: string, read: (sample: Sample) => number | null, colour?: string}} Line
+ * @typedef {Map<string, Sample>} Moment The sample of each member that has one at that time.
+ * @typedef {{label: string, read: (sample: Moment) => number | null, colour?: string}} Line
  * @typedef {{title: string, note?: string, format: (value?: number | null) => string, lines: Line[]}} Chart
- * @typedef {{at_ms: number, sample: Sample | null}} Point
+ * @typedef {{at_ms: number, sample: Moment | null}} Point
  * @typedef {{chart: Chart, points: Point[], marks: {at_ms: number, label: string}[], start: number, end: number}} Props
  */
 
 /** The library is a classic script, which defines a global. */
 const UPlot = /** @type {typeof uPlot} */ (Reflect.get(window, "uPlot"));
 
-const COLOURS = ["accent", "teal", "violet", "warn", "good", "muted"];
+const COLOURS = ["accent", "teal", "violet", "warn", "good", "muted", "bad"];
 const HEIGHT = 170;
 const FONT = "Inter, system-ui, sans-serif";
 /** Steps of an axis, which are round numbers in their units. */

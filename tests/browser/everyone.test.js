@@ -1,0 +1,77 @@
+// Members, slow log, clients and plots of the whole cluster, on the page of one node.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { connect } from "node:net";
+import { test } from "node:test";
+import { parseDuration } from "../../crates/http/web/format.js";
+import { checkLooks, open, until } from "./browser.js";
+import { startCluster } from "./nodes.js";
+import { card, click, confirm, sees } from "./page.js";
+
+const BUSY = "local sum = 0 for i = 1, 2000000 do sum = sum + i end";
+
+test("a TTL is read in the forms that the node takes", () => {
+  const forms = { 90: 9e4, 1.5: 1500, "1h30m": 54e5, " 2 Days 1ms": 172_800_001, "1.5w": 9072e5 };
+  for (const [text, ms] of Object.entries(forms)) assert.equal(parseDuration(text), ms, text);
+  for (const text of ["", "0", "-1s", "1m30m", "1s1h", "1M", "1h30", "0.5ms", "1.", "9999w", "1y"])
+    assert.throws(() => parseDuration(text), /TTL|months/, text);
+});
+
+test("one page shows all members, and marks the one that does not answer", async (t) => {
+  const [leader, near, far] = await startCluster(t);
+  for (const node of [leader, far]) {
+    await node.run(["CONFIG", "SET", "slowlog-log-slower-than", 0], ["SLOWLOG", "RESET"]);
+    await node.run(["SET", "greeting", "hello"]);
+    await node.run(["EVAL", BUSY, 0]);
+    await node.run(["CONFIG", "SET", "slowlog-log-slower-than", 100_000_000]);
+  }
+  await near.run(["CONFIG", "SET", "slowlog-log-slower-than", 100_000_000], ["SLOWLOG", "RESET"]);
+  const sockets = [leader, far].map((node) => {
+    const socket = connect(Number(new URL(node.url).port), "127.0.0.1").resume();
+    socket.on("error", () => socket.destroy());
+    socket.write("CLIENT SETNAME mail-worker\r\nBLPOP mail 0\r\n");
+    return socket;
+  });
+  const page = await open(t, near.url, { failures: /status of 503/ });
+  const choose = (/** @type {string} */ name, /** @type {string} */ label) =>
+    page.getByRole("combobox", { name }).selectOption({ label });
+  const row = (/** @type {RegExp} */ name) => page.getByRole("row", { name });
+  await row(new RegExp(`^${far.id} .* memory \\d+\\.\\d+\\S* [\\d.]+ \\w+ [\\d.]+ .iB`)).waitFor();
+
+  await page.getByRole("link", { name: "Slow log" }).click();
+  await row(new RegExp(`${far.id} .* EVAL`)).waitFor();
+  await row(new RegExp(`${leader.id} < 1 ms .* SET greeting`)).waitFor();
+  await choose("Totals", "Totals by command");
+  await row(/^EVAL 2 [\d.]+ m?s/).waitFor();
+  await click(page, "Command");
+  await click(page, "Command");
+  await until("the order is turned", async () =>
+    (await page.getByRole("row").nth(1).innerText()).startsWith("S"),
+  );
+  await choose("Members", far.id);
+  await row(/^EVAL 1 /).waitFor();
+  await choose("Members", "All members");
+
+  await page.getByRole("link", { name: "Clients" }).click();
+  await choose("Totals", "Totals by client");
+  await row(/^mail-worker 2 2 /).waitFor();
+  await choose("Totals", "Each client");
+  const closed = once(sockets[0], "close");
+  await click(page, `Disconnect 127.0.0.1:${sockets[0].localPort}`);
+  await confirm(page, "Disconnect");
+  await closed;
+
+  await page.getByRole("link", { name: "Plots" }).click();
+  await sees(card(page, "Free disk"), new RegExp(`${far.id} [\\d.]+ .iB`));
+  await choose("Members", far.id);
+  await card(page, "Round trips to members").waitFor();
+  await choose("Members", "All members");
+
+  far.process?.kill("SIGSTOP");
+  await sees(page.getByRole("status"), `Without ${far.id}.`);
+  await page.getByRole("link", { name: "Slow log" }).click();
+  await row(new RegExp(`${leader.id} .* EVAL`)).waitFor();
+  await sees(page.getByRole("status"), `Without ${far.id}.`);
+  await checkLooks(page, "slowlog-silent");
+});
