@@ -4,6 +4,9 @@
 image: ""
 imagePullSecrets: []
 
+# The name of the StatefulSet, its pods, Services and volumes. It can't change after the installation. Default: RELEASE-quorate.
+fullnameOverride: ""
+
 # 3 or 5. Before you go from 5 to 3, run `quorate member remove` for the last two pods.
 replicas: 3
 
@@ -33,6 +36,9 @@ backup:
   profile: ""
   every: 1h
   keep: 24
+  # Besides those, one backup for each of so many days and weeks.
+  keepDaily: 0
+  keepWeekly: 0
   maxAge: ""
   # Default: Amazon's server of the region.
   endpoint: ""
@@ -64,6 +70,7 @@ resources:
 
 # required: each pod has a machine of its own. preferred: pods may share one, whose loss can then be that of a majority.
 antiAffinity: required
+priorityClassName: ""
 nodeSelector: {}
 tolerations: []
 podAnnotations: {}

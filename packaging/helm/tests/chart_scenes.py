@@ -39,8 +39,26 @@ BAD_VALUES = {
     "backup.to=/data/backups": "backup",
     "backup.to=s3://bucket": "needs backup.existingSecret",
     "backup.every=hourly": "every",
+    "backup.every=0s": "every",
+    "backup.maxAge=1M": "maxAge",
+    "settings.history-time=1m1h": "history-time",
+    "settings.max-memory=1.5b": "max-memory",
+    "fullnameOverride=Kv": "fullnameOverride",
     "memberNames.other-3=a": "none of the pods",
     f"memberNames.{POD[3]}={POD[0]}": "two pods would be",
+}
+# Values in the forms that the flags take, and what each becomes.
+GOOD_VALUES = {
+    "fullnameOverride=store": "serviceName: store-headless",
+    "priorityClassName=high": 'priorityClassName: "high"',
+    "settings.io-threads=2": "--io-threads=2",
+    "settings.history-time=5m0s": "--history-time=5m0s",
+    "settings.watch-progress-interval=1.5 Minutes": "--watch-progress-interval=1.5 Minutes",
+    "settings.busy-reply-threshold=1s500ms": "--busy-reply-threshold=1s500ms",
+    "settings.max-memory=0.5 GiB": "--max-memory=0.5 GiB",
+    "backup.to=s3://bucket,backup.existingSecret=s3,backup.every=1h30min": '"1h30min"',
+    "backup.maxAge=4w": '"4w"',
+    "backup.keepDaily=7": "QUORATE_BACKUP_KEEP_DAILY",
 }
 
 
@@ -150,11 +168,14 @@ def lint(api: ControlPlane) -> None:
     api.helm("lint", "--strict", CHART, image, "--set=replicas=5,existingSecret=a,tls.existingSecret=b,serviceMonitor.enabled=true")
     for value, refusal in BAD_VALUES.items():
         api.helm("template", "kv", CHART, image, f"--set={value}", refusal=refusal)
+    rendered = api.helm("template", "kv", CHART, image, f"--set={','.join(GOOD_VALUES)}")
+    assert all(text in rendered for text in GOOD_VALUES.values()), rendered
 
 
 def bootstrap(release: Release) -> None:
     """three pods bootstrap one cluster, which answers under all its names"""
     notes = release.upgrade()
+    release.upgrade("--set=fullnameOverride=other", refusal=f"Set fullnameOverride={NAME}")
     password = base64.b64decode(release.api.call("GET", f"{SECRETS}/{NAME}")["data"]["password"]).decode()
     release.application = Application(release.kubelet, SERVICE, password, ssl.create_default_context(cafile=release.api.work / "tls-ca.crt"))
     release.expect_whole(3)

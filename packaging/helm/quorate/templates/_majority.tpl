@@ -8,6 +8,14 @@ but not for those below, and it never asks the disruption budget.
 {{- $chart := first . -}}
 {{- $name := include "quorate.name" $chart -}}
 {{- $old := lookup "apps/v1" "StatefulSet" $chart.Release.Namespace $name -}}
+{{- if and $chart.Release.IsUpgrade (not $old) -}}
+{{- range dig "items" list (lookup "apps/v1" "StatefulSet" $chart.Release.Namespace "") -}}
+  {{- $labels := .spec.selector.matchLabels | default dict -}}
+  {{- if and (eq (get $labels "app.kubernetes.io/name") "quorate") (eq (get $labels "app.kubernetes.io/instance") $chart.Release.Name) -}}
+    {{- fail (printf "the name can't change: pods called %s would have new, empty volumes. Set fullnameOverride=%s" $name .metadata.name) -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
 {{- if $old -}}
 {{- $count := int $old.spec.replicas -}}
 {{- $isNew := or (ne (dig "metadata" "annotations" "checksum/pods" "" $old) (last .)) (eq $old.spec.updateStrategy.type "OnDelete") -}}

@@ -1,7 +1,7 @@
 {{/* At most 52 characters: Kubernetes adds 11 to make a label of a StatefulSet's name. */}}
 {{- define "quorate.name" -}}
 {{- $name := ternary .Release.Name (printf "%s-quorate" .Release.Name) (contains "quorate" .Release.Name) -}}
-{{- $name | trunc 52 | trimSuffix "-" -}}
+{{- .Values.fullnameOverride | default $name | trunc 52 | trimSuffix "-" -}}
 {{- end -}}
 
 {{/* The name of all ready pods, for clients. */}}

@@ -12,6 +12,9 @@
         {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ quote . }}
+      {{- end }}
       automountServiceAccountToken: false
       # The variables for a Service called quorate-something would look like settings.
       enableServiceLinks: false
@@ -97,7 +100,7 @@
             - name: QUORATE_S3_CA
               value: /etc/quorate/s3/ca.crt
             {{- end }}
-            {{- range $variable, $value := dict "BACKUP_TO" $backup.to "BACKUP_EVERY" $backup.every "BACKUP_KEEP" $backup.keep "BACKUP_MAX_AGE" $backup.maxAge "S3_ENDPOINT" $backup.endpoint "S3_REGION" $backup.region "S3_URL_STYLE" $backup.urlStyle "S3_PROFILE" $backup.profile "S3_SSE" $backup.sse "S3_SSE_KMS_KEY_ID" $backup.sseKmsKeyId }}
+            {{- range $variable, $value := dict "BACKUP_TO" $backup.to "BACKUP_EVERY" $backup.every "BACKUP_KEEP" $backup.keep "BACKUP_KEEP_DAILY" $backup.keepDaily "BACKUP_KEEP_WEEKLY" $backup.keepWeekly "BACKUP_MAX_AGE" $backup.maxAge "S3_ENDPOINT" $backup.endpoint "S3_REGION" $backup.region "S3_URL_STYLE" $backup.urlStyle "S3_PROFILE" $backup.profile "S3_SSE" $backup.sse "S3_SSE_KMS_KEY_ID" $backup.sseKmsKeyId }}
             {{- with $value }}
             - name: QUORATE_{{ $variable }}
               value: {{ quote . }}
