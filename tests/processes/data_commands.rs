@@ -1,4 +1,6 @@
-//! `quorate get`, `set`, `del`, `keys` and `shell`.
+//! `quorate get`, `set`, `del`, `keys`, `shell` and `leases`.
+
+mod versioned;
 
 use std::io::Write as _;
 use std::process::{Output, Stdio};
@@ -33,6 +35,12 @@ fn a_key_is_set_read_and_deleted_through_the_first_node_that_serves() {
     assert_eq!(quorate::done(&on(&["keys", "two*"])), "\"two words\"\n");
     assert_eq!([(); 2].map(|()| quorate::done(&on(&["del", "k"]))), ["1\n", "0\n"]);
     assert!(quorate::refused(&on(&["get", "k"])).contains("there is no key k"));
+    quorate::done(&on(&["set", "a,b", "v", "--ttl", "1h"]));
+    let left = quorate::done(&on(&["shell", "TTL", "a,b"]));
+    let left: u32 = left.trim().trim_start_matches("(integer) ").parse().unwrap();
+    assert!((3000..=3600).contains(&left), "{left}");
+    assert_eq!(quorate::done(&on(&["del", "a,b", "none", "two words"])), "2\n");
+    quorate::done(&on(&["set", "k", "v"]));
     assert_eq!(cluster.ask::<i64>(cluster.leader(), &["DBSIZE"]), 0);
 }
 
@@ -72,6 +80,8 @@ fn the_shell_runs_the_lines_of_its_input_until_one_fails() {
     assert!(said.starts_with("(integer) 1\n1# \"a b\" => \"\\x1b\"\n(error) WRONGTYPE"), "{said}");
     assert!(String::from_utf8(ended.stderr).unwrap().contains("stopped at line 5"));
     assert_eq!((ended.status.code(), cluster.ask::<i64>(0, &["DBSIZE"])), (Some(1), 1));
+    let one = |command| quorate::run(&["shell", command, "h", "--addr", cluster.addr(0)]);
+    assert_eq!((one("HGETALL").out.lines().count(), one("GET").code), (1, Some(1)));
 }
 
 #[test]

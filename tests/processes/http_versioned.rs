@@ -220,6 +220,9 @@ fn a_lease_is_renewed_listed_and_takes_its_keys_with_it() {
     let mut watch = Pending::send(addr, "GET watch?from=4", "");
     assert_eq!(watch.event("change").1["events"], json!([{"type": "delete", "key": "left"}]));
     assert_eq!(done(addr, "GET leases", "")["leases"], json!([kept]));
+    let minute = done(addr, "POST leases", r#"{"ttl":"1m"}"#);
+    assert_eq!(minute["ttl"], 60);
+    done(addr, &format!("DELETE leases/{}", minute["id"].as_str().unwrap()), "");
     done(addr, &format!("DELETE leases/{kept}"), "");
     assert_eq!(watch.event("change").1["events"][0]["key"], "kept");
     for line in

@@ -83,6 +83,17 @@ fn watch_prints_every_change_once_when_its_node_is_killed() {
 }
 
 #[test]
+fn a_silent_watch_says_that_its_key_was_set_among_redis_keys() {
+    let cluster = Cluster::of(1);
+    let (addr, out) = (cluster.addr(0), cluster.dir().join("errors"));
+    let mut command = quorate::command(&["watch", "config/", "--prefix", "--addr", addr]);
+    command.stdin(Stdio::null()).stderr(File::create(&out).unwrap());
+    let watch = Running { child: command.spawn().unwrap(), out };
+    quorate::done(&["set", "config/a", "1", "--addr", addr]);
+    assert!(watch.lines(1)[0].contains("`quorate set --versioned`"));
+}
+
+#[test]
 fn lock_gives_the_command_its_token_and_has_its_exit_code() {
     let cluster = Cluster::of(1);
     let addr = cluster.addr(0);
@@ -96,6 +107,7 @@ fn lock_gives_the_command_its_token_and_has_its_exit_code() {
     nohup.args([env!("CARGO_BIN_EXE_quorate"), "lock", "job", "--addr", addr, "--", "sh", "-c"]);
     assert!(nohup.arg("kill -HUP $PPID $$").output().unwrap().status.success());
     assert_eq!(lock(&["--", "/no/such/program"]).code, Some(127));
+    assert_eq!(lock(&["--ttl", "30s", "--wait", "1m", "--", "true"]).code, Some(0));
     assert_eq!(lock(&["--ttl", "1", "--", "true"]).code, Some(2));
 
     let args = ["lock", "job", "--addr", addr, "--", "sh", "-c", "echo in; exec sleep 600"];
@@ -106,6 +118,12 @@ fn lock_gives_the_command_its_token_and_has_its_exit_code() {
     }
     let mut waiter = Running::start(cluster.dir(), "waiter", &args);
     wait_for_waiters(addr, "job", 1);
+    let (held, locks) =
+        (done(addr, "GET locks/job", ""), quorate::json(&["locks", "--addr", addr]));
+    let [listed] = &locks["locks"].as_array().unwrap()[..] else { panic!("{locks}") };
+    assert_eq!((&listed["name"], &listed["waiting"]), (&"job".into(), &1.into()));
+    assert_eq!(listed["token"], held["holder"]["create_revision"]);
+    assert_eq!(quorate::done(&["locks", "other", "--addr", addr]).lines().count(), 1);
     for running in [&mut waiter, &mut holder] {
         running.terminate();
         assert_eq!(running.code(), Some(143));

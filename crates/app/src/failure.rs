@@ -2,8 +2,9 @@
 
 use std::fmt;
 
-use quorate_client::advice;
+use quorate_api::versioned::Refusal;
 use quorate_client::halt::Halt;
+use quorate_client::{advice, shown};
 
 /// Why a command failed. This also decides its exit code.
 #[derive(Debug, PartialEq, Eq)]
@@ -60,6 +61,18 @@ impl From<std::io::Error> for Failure {
             std::io::ErrorKind::BrokenPipe => Self::OutputClosed,
             _ => Self::other(format!("can't write the output: {error}")),
         }
+    }
+}
+
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Self {
+        let advice = match &refusal {
+            Refusal::PermissionDenied(why) if why.ends_with("' command") => {
+                "; the rule +@versioned allows it, and +@all does not"
+            }
+            _ => "",
+        };
+        Self::Other(shown::text(refusal.to_string().as_bytes()) + advice)
     }
 }
 

@@ -1,26 +1,36 @@
-//! `quorate get`, `set` and `del`: one key, without another program.
+//! `quorate get`, `set` and `del`: keys of either key space, without another program.
 
 pub(crate) mod keys;
+pub(crate) mod leases;
 mod prompt;
+pub(super) mod selection;
 pub(crate) mod shell;
+mod versioned;
 
 use std::io::{self, IsTerminal as _, Read as _, Write};
 use std::time::Duration;
 
 use quorate_api::duration::{self, MILLISECOND, SECOND};
 use quorate_api::limits::VALUE_BYTES_MAX;
-use quorate_client::redis::unexpected;
+use quorate_api::versioned::Put;
+use quorate_client::progress::say;
+use quorate_client::redis::{Cluster, unexpected};
 use quorate_client::shown;
 use quorate_env::mux::Protocol;
 use quorate_resp::Value;
 
+use self::selection::{Selection, hint, is_versioned, words};
 use crate::failure::Failure;
 use crate::flags::{DEL, GET, SET};
-use crate::settings::layers::{Layer, Layers};
+use crate::settings::layers::Layer;
 use crate::settings::tool;
 
-fn key(layers: &Layers) -> &[u8] {
-    layers.get("key").map_or("", |given| given.text).as_bytes()
+fn print(value: &[u8], out: &mut dyn Write) -> io::Result<()> {
+    if io::stdout().is_terminal() {
+        writeln!(out, "{}", shown::text(value))
+    } else {
+        out.write_all(value)
+    }
 }
 
 /// `quorate get`.
@@ -29,21 +39,32 @@ fn key(layers: &Layers) -> &[u8] {
 /// There is no such string.
 pub(crate) fn get(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = tool::layers(GET, flags, Protocol::Resp)?;
-    let name = shown::plain(key(&layers));
-    match tool::redis(&layers)?.read(&[b"GET", key(&layers)])? {
-        Value::Bulk(value) if io::stdout().is_terminal() => {
-            writeln!(out, "{}", shown::text(&value))?;
-        }
-        Value::Bulk(value) => out.write_all(&value)?,
-        Value::Nil => return Err(Failure::other(format!("there is no key {name}"))),
-        Value::Error(why) if why.starts_with("WRONGTYPE") => {
-            return Err(Failure::other(format!(
-                "{name} is no string: `quorate shell` reads all types"
-            )));
-        }
-        other => return Err(unexpected(&other).into()),
+    let (key, is_prefix) = (words(&layers, "key")?.concat(), layers.is_on("prefix")?);
+    let (keys, mut nodes) = (Selection::of_key(key.clone(), is_prefix), tool::redis(&layers)?);
+    let is_found = if is_versioned(&layers)? {
+        versioned::get(&layers, &mut nodes, keys.range.clone(), out)?
+    } else {
+        get_string(&mut nodes, &key, out)?
+    };
+    if is_found {
+        return Ok(());
     }
-    Ok(())
+    let which = if is_prefix { "that begins with " } else { "" };
+    let hint = hint(&layers, &mut nodes, &[keys]).map(|hint| format!("; but {hint}"));
+    let (name, hint) = (shown::plain(&key), hint.unwrap_or_default());
+    Err(Failure::other(format!("there is no key {which}{name}{hint}")))
+}
+
+fn get_string(nodes: &mut Cluster, key: &[u8], out: &mut dyn Write) -> Result<bool, Failure> {
+    match nodes.read(&[b"GET", key])? {
+        Value::Bulk(value) => Ok(print(&value, out).map(|()| true)?),
+        Value::Nil => Ok(false),
+        Value::Error(why) if why.starts_with("WRONGTYPE") => Err(Failure::other(format!(
+            "{} is no string: `quorate shell` reads all types",
+            shown::plain(key)
+        ))),
+        other => Err(unexpected(&other).into()),
+    }
 }
 
 /// `quorate set`.
@@ -51,15 +72,19 @@ pub(crate) fn get(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
 /// # Errors
 /// It has not taken effect, or may not have.
 pub(crate) fn set(flags: Layer) -> Result<(), Failure> {
-    let given = flags.get("value").map(Vec::from);
     let layers = tool::layers(SET, flags, Protocol::Resp)?;
+    let (key, mut nodes) = (words(&layers, "key")?.concat(), tool::redis(&layers)?);
+    let value = || words(&layers, "value")?.pop().map_or_else(standard_input, Ok);
+    if is_versioned(&layers)? {
+        let lease = versioned::Lease::of(&layers)?;
+        return versioned::set(&mut nodes, Put::new(key, value()?), &lease);
+    }
     let ttl = layers.parse("ttl", |text| {
         let range = MILLISECOND..=Duration::from_secs(u32::MAX.into());
         duration::parse(text, Some(SECOND), range).map(|time| time.as_millis().to_string())
     })?;
-    let mut nodes = tool::redis(&layers)?;
-    let value = given.map_or_else(standard_input, Ok)?;
-    let mut words = vec![b"SET", key(&layers), &value];
+    let value = value()?;
+    let mut words: Vec<&[u8]> = vec![b"SET", &key, &value];
     words.extend(ttl.iter().flat_map(|ms| [b"PX", ms.as_bytes()]));
     match nodes.write(&words)? {
         Value::Simple(_) => Ok(()),
@@ -85,8 +110,25 @@ fn standard_input() -> Result<Vec<u8>, Failure> {
 /// It has not taken effect, or may not have.
 pub(crate) fn del(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = tool::layers(DEL, flags, Protocol::Resp)?;
-    match tool::redis(&layers)?.write(&[b"DEL", key(&layers)])? {
-        Value::Int(count) => Ok(writeln!(out, "{count}")?),
-        other => Err(unexpected(&other).into()),
+    let (keys, is_prefix) = (words(&layers, "key")?, layers.is_on("prefix")?);
+    let selected = Vec::from_iter(keys.iter().map(|key| Selection::of_key(key.clone(), is_prefix)));
+    let mut nodes = tool::redis(&layers)?;
+    let count = if is_versioned(&layers)? {
+        // In a script, that is what a variable without a value gives.
+        if is_prefix && keys.iter().any(Vec::is_empty) {
+            return Err(Failure::usage("KEY is empty, and would delete all keys: give a prefix"));
+        }
+        versioned::del(&mut nodes, &selected)?
+    } else {
+        let words = [b"DEL".as_slice()].into_iter().chain(keys.iter().map(Vec::as_slice));
+        match nodes.write(&Vec::from_iter(words))? {
+            Value::Int(count) => count,
+            other => return Err(unexpected(&other).into()),
+        }
+    };
+    writeln!(out, "{count}")?;
+    if let Some(hint) = (count == 0).then(|| hint(&layers, &mut nodes, &selected)).flatten() {
+        say(&format!("nothing was deleted; but {hint}"));
     }
+    Ok(())
 }

@@ -28,11 +28,12 @@ pub(crate) enum Offer {
     Directory,
 }
 
-/// Stands between the words of a [`Flag::rest`]. No argument of a process can contain it.
+/// Stands between the words of a [`Flag::many`]. No argument of a process can contain it.
 pub(crate) const REST_SEPARATOR: &str = "\0";
 
 /// One flag.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent properties, set by name")]
 pub(crate) struct Flag {
     /// Its name, without the dashes.
     pub(crate) name: &'static str,
@@ -46,6 +47,8 @@ pub(crate) struct Flag {
     pub(crate) default: &'static str,
     /// True for a word without a default that may be left out.
     pub(crate) is_optional: bool,
+    /// True for a word that may be repeated.
+    pub(crate) is_many: bool,
     /// True for all the words after `--`.
     pub(crate) is_rest: bool,
     /// True when it may be given only on the command line.
@@ -69,6 +72,7 @@ impl Flag {
             offer,
             default: "",
             is_optional: false,
+            is_many: false,
             is_rest: false,
             on_command_line_only: false,
             help,
@@ -93,7 +97,12 @@ impl Flag {
 
     /// All the words after `--`.
     pub(super) const fn rest(name: &'static str, value: &'static str, help: &'static str) -> Self {
-        Self { is_rest: true, ..Self::word(name, value, help) }
+        Self { is_rest: true, ..Self::many(name, value, help) }
+    }
+
+    /// Several words. Flags may stand between them.
+    pub(super) const fn many(name: &'static str, value: &'static str, help: &'static str) -> Self {
+        Self { is_many: true, ..Self::word(name, value, help) }
     }
 
     /// A value that is the name of a file.

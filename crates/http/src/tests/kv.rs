@@ -123,6 +123,8 @@ fn a_ttl_becomes_milliseconds_and_the_expiry_a_header() {
     assert_eq!(world.send("PUT /v1/kv/k?ttl=500ms", &[], b"v").status, 204);
     assert_eq!(world.node.calls, ["KV.PUT k v  10000", "KV.PUT k v  500"]);
     assert_eq!(world.get("GET /v1/kv/k").header("quorate-expires-at-ms"), Some("500"));
+    assert_eq!(world.send("PUT /v1/kv/k?ttl=1h30m", &[], b"v").status, 204);
+    assert_eq!(world.node.calls.last().unwrap(), "KV.PUT k v  5400000");
     for query in ["ttl=0", "ttl=soon", "tll=10", "ttl=", "ttl=1&ttl=2"] {
         world.send(&format!("PUT /v1/kv/k?{query}"), &[], b"v").problem(400, "bad-request");
     }

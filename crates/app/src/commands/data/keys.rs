@@ -1,10 +1,11 @@
 //! `quorate keys`: all keys, the largest, or the hottest.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Write;
+use std::io::{BufWriter, Write};
 use std::ops::ControlFlow;
 
 use quorate_api::glob;
+use quorate_api::versioned::RangeRequest;
 use quorate_client::progress::say;
 use quorate_client::redis::connection::{Info, field, items, put_command, text};
 use quorate_client::redis::{Cluster, unexpected};
@@ -12,10 +13,12 @@ use quorate_client::shown;
 use quorate_env::mux::Protocol;
 use quorate_resp::Value;
 
+use super::selection::{Selection, hint, is_versioned, words};
+use super::versioned;
 use crate::failure::Failure;
 use crate::flags::KEYS;
 use crate::output::table;
-use crate::settings::layers::Layer;
+use crate::settings::layers::{Layer, Layers};
 use crate::settings::tool;
 
 /// How many of the largest or hottest are shown, unless the user says otherwise.
@@ -26,14 +29,33 @@ const TOP: usize = 20;
 /// # Errors
 /// The list is incomplete.
 pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
+    let has_word = flags.get("pattern").is_some();
     let layers = tool::layers(KEYS, flags, Protocol::Resp)?;
-    let pattern = layers.get("pattern").map_or("*", |given| given.text).as_bytes();
+    let (word, is_versioned) = (words(&layers, "pattern")?.concat(), is_versioned(&layers)?);
+    let keys = if has_word && layers.is_on("prefix")? {
+        Selection::of_key(word, true)
+    } else {
+        Selection::of_pattern(word)
+    };
+    let pattern = &keys.pattern;
     let limit =
         layers.parse("limit", |text| text.parse().map_err(|_| "it must be a number".into()))?;
     let mut nodes = tool::redis(&layers)?;
     let (headings, rows) = match (layers.is_on("largest")?, layers.is_on("hottest")?) {
         (true, true) => return Err(Failure::usage("give either --largest or --hottest")),
-        (false, false) => return list(&mut nodes, pattern, limit.unwrap_or(usize::MAX), out),
+        (false, false) => {
+            let most = limit.unwrap_or(usize::MAX);
+            let is_found = if is_versioned {
+                list_versioned(&layers, &mut nodes, &keys, most, out)?
+            } else {
+                list(&mut nodes, pattern, most, out)?
+            };
+            let is_missed = !is_found && most > 0;
+            if let Some(hint) = is_missed.then(|| hint(&layers, &mut nodes, &[keys])).flatten() {
+                say(&format!("no key was found; but {hint}"));
+            }
+            return Ok(());
+        }
         (true, false) => (["BYTES", "KEY"], largest(&mut nodes, pattern, limit.unwrap_or(TOP))?),
         (false, true) => (["COMMANDS", "KEY"], hottest(&mut nodes, pattern)?),
     };
@@ -67,18 +89,42 @@ fn bytes(value: &Value) -> Option<&[u8]> {
     if let Value::Bulk(bytes) = value { Some(bytes) } else { None }
 }
 
+/// False if it has printed nothing.
 fn list(
     nodes: &mut Cluster,
     pattern: &[u8],
-    mut left: usize,
+    most: usize,
     out: &mut dyn Write,
-) -> Result<(), Failure> {
+) -> Result<bool, Failure> {
+    let mut left = most;
     scan(nodes, pattern, |_, keys| {
         let lines: String = keys.iter().take(left).map(|key| shown::plain(key) + "\n").collect();
         out.write_all(lines.as_bytes())?;
         left = left.saturating_sub(keys.len());
         Ok(if left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
-    })
+    })?;
+    Ok(left < most)
+}
+
+fn list_versioned(
+    layers: &Layers,
+    nodes: &mut Cluster,
+    keys: &Selection,
+    most: usize,
+    out: &mut dyn Write,
+) -> Result<bool, Failure> {
+    let revision = versioned::revision(layers)?;
+    let request = RangeRequest { revision, ..versioned::names(keys.range.clone()) };
+    let (mut out, mut left) = (BufWriter::new(out), most);
+    versioned::each(nodes, request, |kv| {
+        if left > 0 && glob::matches(&keys.pattern, &kv.key) {
+            writeln!(out, "{}", shown::plain(&kv.key))?;
+            left -= 1;
+        }
+        Ok(if left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+    })?;
+    out.flush()?;
+    Ok(left < most)
 }
 
 fn largest(nodes: &mut Cluster, pattern: &[u8], limit: usize) -> Result<Ranked, Failure> {

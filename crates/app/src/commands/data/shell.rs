@@ -1,4 +1,4 @@
-//! `quorate shell`: commands from a terminal, or from the lines of standard input.
+//! `quorate shell`: commands from a terminal or the lines of standard input, or one as arguments.
 
 use std::io::{self, IsTerminal as _, Write};
 use std::path::PathBuf;
@@ -16,6 +16,7 @@ use rustyline::history::FileHistory;
 use rustyline::{CompletionType, Config, Editor};
 
 use super::prompt::{self, Prompt};
+use super::selection::words;
 use crate::failure::Failure;
 use crate::flags::SHELL;
 use crate::settings::layers::Layer;
@@ -56,6 +57,13 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let mut shell =
         Shell { nodes: tool::redis(&layers)?, is_greeted: false, transaction: Transaction::None };
     shell.connection()?;
+    let command = words(&layers, "command")?;
+    if !command.is_empty() {
+        return match shell.run_words(&command, out)? {
+            Ran::Failed => Err(Failure::Told),
+            Ran::Well | Ran::Quit => shell.end(),
+        };
+    }
     if io::stdin().is_terminal() {
         return shell.converse(out);
     }
@@ -68,12 +76,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
             Ran::Failed => return Err(Failure::other(format!("stopped at line {number}"))),
         }
     }
-    if shell.transaction != Transaction::None {
-        return Err(Failure::other(
-            "the input ends without EXEC: the transaction was not executed",
-        ));
-    }
-    Ok(())
+    shell.end()
 }
 
 fn has_password(line: &str) -> bool {
@@ -96,6 +99,15 @@ fn next_reply(connection: &mut Connection) -> Outcome<Value> {
 }
 
 impl Shell {
+    fn end(&self) -> Result<(), Failure> {
+        if self.transaction != Transaction::None {
+            return Err(Failure::other(
+                "the input ends without EXEC: the transaction was not executed",
+            ));
+        }
+        Ok(())
+    }
+
     fn converse(&mut self, out: &mut dyn Write) -> Result<(), Failure> {
         let failed = |error: ReadlineError| Failure::other(format!("the terminal: {error}"));
         let config = Config::builder().completion_type(CompletionType::List);
@@ -166,6 +178,10 @@ impl Shell {
             writeln!(out, "(error) a quote is not closed, or is closed within a word")?;
             return Ok(Ran::Failed);
         };
+        self.run_words(&words, out)
+    }
+
+    fn run_words(&mut self, words: &[Vec<u8>], out: &mut dyn Write) -> Result<Ran, Failure> {
         let texts = Vec::from_iter(words.iter().map(|word| str::from_utf8(word).unwrap_or("")));
         match texts.split_first().map(|(name, rest)| (name.to_ascii_lowercase(), rest)) {
             None => Ok(Ran::Well),
@@ -185,7 +201,7 @@ impl Shell {
                     "the transaction is lost: nothing is sent up to EXEC or DISCARD",
                 ))
             }
-            Some(_) => self.execute(&words, out),
+            Some(_) => self.execute(words, out),
         }
     }
 

@@ -1,9 +1,12 @@
 //! `quorate watch`: reads the server-sent events of `/v1/versioned/watch`.
 
+use std::cell::Cell;
+use std::future::pending;
 use std::io::{self, Write};
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use quorate_api::versioned::first;
 use quorate_client::http::Cluster;
 use quorate_client::http::{self, Server};
 use quorate_client::progress;
@@ -16,6 +19,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::time::{sleep, timeout};
 
 use super::{PAUSE, text};
+use crate::commands::data::selection::wants_hint;
 use crate::failure::Failure;
 use crate::flags::WATCH;
 use crate::output::{self, Output};
@@ -30,6 +34,9 @@ const LINE_BYTES_MAX: usize = 1 << 30;
 const PROBLEM_BYTES_MAX: u64 = 1 << 20;
 /// The pause after all nodes have failed.
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
+/// While a watch is silent, Redis' keys are looked at so often: the user may set one meanwhile.
+const LOOK_PAUSE: Duration = Duration::from_secs(2);
+const LOOKS_MAX: usize = 300;
 
 type Reader = BufReader<Box<dyn Stream>>;
 
@@ -57,6 +64,8 @@ struct Watch<'a> {
     out: &'a mut dyn Write,
     /// Failures since a node has last served the watch; `None` before the first one has.
     failures: Option<usize>,
+    /// True until a change is printed.
+    may_hint: &'a Cell<bool>,
 }
 
 /// Runs the command.
@@ -67,18 +76,52 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = tool::layers(WATCH, flags, Protocol::Http)?;
     let number =
         |name| layers.parse(name, |text| settings::number(text, 1..=i64::MAX.unsigned_abs()));
-    let key = layers.get("key").map(|given| http::segment(given.text));
-    let kind = if layers.is_on("prefix")? || key.is_none() { "prefix" } else { "key" };
+    let key = layers.get("key").map(|given| given.text);
+    let (is_prefix, key) = (layers.is_on("prefix")? || key.is_none(), key.unwrap_or_default());
+    let may_hint = Cell::new(wants_hint(&layers));
     let mut watch = Watch {
-        query: format!("{kind}={}", key.unwrap_or_default()),
+        query: format!("{}={}", if is_prefix { "prefix" } else { "key" }, http::segment(key)),
         from: number("from")?,
         left: number("count")?.unwrap_or(u64::MAX),
         output: output::chosen(&layers)?,
         out,
         failures: None,
+        may_hint: &may_hint,
     };
     let cluster = tool::http(&layers)?;
-    Executor::new()?.run(watch.on_any(&cluster))
+    let hint = async {
+        if is_only_in_redis(&cluster, (key, is_prefix), &may_hint).await == Some(true) {
+            progress::say(
+                "only Redis' keys have one of that name, and their changes are not shown here. \
+                 `quorate set --versioned` writes a key that can be watched",
+            );
+        }
+        pending().await
+    };
+    Executor::new()?.run(first(watch.on_any(&cluster), hint))
+}
+
+/// Waits until Redis' keys have one of those that are watched, and tells whether the versioned keys
+/// have none. `None` if that can't be found out, or no longer matters.
+async fn is_only_in_redis(
+    cluster: &Cluster,
+    (key, is_prefix): (&str, bool),
+    may_hint: &Cell<bool>,
+) -> Option<bool> {
+    let has = async |path: &str| {
+        may_hint.get().then_some(())?;
+        let line = format!("GET {path}limit=1&prefix={}", http::segment(key));
+        let page = cluster.ask_any(&line, &Value::Null, SILENCE_MAX).await.ok()?.success().ok()?;
+        // A key comes first among those that begin with it.
+        Some(page.pointer("/keys/0/key").is_some_and(|first| is_prefix || first == key))
+    };
+    for _ in 0..LOOKS_MAX {
+        if has("/v1/keys?").await? {
+            return Some(!has("/v1/versioned/keys?keys_only=true&").await?);
+        }
+        sleep(LOOK_PAUSE).await;
+    }
+    None
 }
 
 impl Watch<'_> {
@@ -149,6 +192,7 @@ impl Watch<'_> {
         if name == b"change" {
             self.print(revision, data).map_err(|error| End::Over(Err(error.into())))?;
             self.left -= 1;
+            self.may_hint.set(false);
         }
         if self.left == 0 { Err(End::Over(Ok(()))) } else { Ok(()) }
     }

@@ -1,0 +1,144 @@
+//! The keys that a command is about, and the hint that they exist in the other key space.
+
+use std::io::{self, IsTerminal as _};
+
+use quorate_api::glob;
+use quorate_api::versioned::{KeyRange, RangeRequest};
+use quorate_client::redis::Cluster;
+use quorate_client::redis::connection::items;
+use quorate_resp::Value;
+
+use super::versioned;
+use crate::failure::Failure;
+use crate::flags::table::REST_SEPARATOR;
+use crate::settings::layers::{Layers, Source};
+
+/// A hint is not worth a search through all keys, so it looks at so many keys or pages.
+const LOOKS_MAX: usize = 10;
+
+/// The words that were given as `name`.
+///
+/// # Errors
+/// With `--quoted-input`, one has wrong quotes.
+pub(super) fn words(layers: &Layers, name: &str) -> Result<Vec<Vec<u8>>, Failure> {
+    let Some(given) = layers.get(name) else { return Ok(Vec::new()) };
+    let is_quoted = layers.is_on("quoted-input")?;
+    let word = |text: &str| {
+        if !is_quoted || !text.starts_with('"') {
+            return Ok(Vec::from(text));
+        }
+        let one = quorate_resp::words_of(text.as_bytes()).filter(|words| words.len() == 1);
+        one.and_then(|mut words| words.pop()).ok_or_else(|| {
+            Failure::usage(format!("{} is {text:?}: its quote must close at its end", given.place))
+        })
+    };
+    given.text.split(REST_SEPARATOR).map(word).collect()
+}
+
+/// Whether the command is about versioned keys.
+///
+/// # Errors
+/// It has a flag for the other key space.
+pub(super) fn is_versioned(layers: &Layers) -> Result<bool, Failure> {
+    let is_versioned = layers.is_on("versioned")?;
+    let (names, advice) = if is_versioned {
+        (&["db", "largest", "hottest"][..], "Redis' keys: leave out --versioned, or this flag")
+    } else {
+        (&["revision", "history", "prefix", "lease"][..], "versioned keys: add --versioned")
+    };
+    // A variable or a file may name a database for all commands.
+    match names.iter().filter_map(|name| layers.get(name)).find(|it| *it.source == Source::Flag) {
+        Some(given) => Err(Failure::usage(format!("{} is for {advice}", given.place))),
+        None => Ok(is_versioned),
+    }
+}
+
+/// Whether the other key space is looked at. A named user may lack the right, and each refusal is
+/// a record in the audit log, which a script would fill.
+pub(crate) fn wants_hint(layers: &Layers) -> bool {
+    layers.get("user").is_none() || io::stderr().is_terminal()
+}
+
+/// Some keys, in the forms of both key spaces.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Selection {
+    /// It has them all, and maybe others.
+    pub(super) range: KeyRange,
+    /// It matches exactly them.
+    pub(super) pattern: Vec<u8>,
+}
+
+impl Selection {
+    /// The key `word`; or, with `is_prefix`, all that begin with it.
+    pub(super) fn of_key(word: Vec<u8>, is_prefix: bool) -> Self {
+        let escaped =
+            |byte: &u8| b"*?[\\".contains(byte).then_some(b'\\').into_iter().chain([*byte]);
+        let pattern = word.iter().flat_map(escaped).chain(is_prefix.then_some(b'*')).collect();
+        Self {
+            range: if is_prefix { KeyRange::prefix(word) } else { KeyRange::key(word) },
+            pattern,
+        }
+    }
+
+    /// The keys that match. Its range is small, because a user needs the right to all of that.
+    pub(super) fn of_pattern(pattern: Vec<u8>) -> Self {
+        let start = glob::literal_prefix(&pattern).to_vec();
+        let is_prefix = start != pattern;
+        Self { pattern, ..Self::of_key(start, is_prefix) }
+    }
+
+    fn is_in_versioned(&self, nodes: &mut Cluster) -> bool {
+        let request = RangeRequest { limit: 1000, ..versioned::names(self.range.clone()) };
+        let Ok(Ok(page)) = versioned::read(nodes, &request) else { return false };
+        page.kvs.iter().any(|kv| glob::matches(&self.pattern, &kv.key))
+    }
+
+    fn is_in_redis(&self, nodes: &mut Cluster) -> bool {
+        if self.range.is_single() {
+            return nodes.read(&[b"EXISTS", &self.range.key]) == Ok(Value::Int(1));
+        }
+        let mut cursor = b"0".to_vec();
+        for _ in 0..LOOKS_MAX {
+            let scan: [&[u8]; 6] = [b"SCAN", &cursor, b"MATCH", &self.pattern, b"COUNT", b"1000"];
+            let page = nodes.read(&scan).unwrap_or(Value::Nil);
+            let [Value::Bulk(next), keys] = items(&page) else { break };
+            if !items(keys).is_empty() || next == "0" {
+                return !items(keys).is_empty();
+            }
+            cursor = next.to_vec();
+        }
+        false
+    }
+}
+
+/// The way to `missed`, if the other key space has some of them. The command has its result
+/// already, so a failure here only means that there is no hint.
+pub(super) fn hint(
+    layers: &Layers,
+    nodes: &mut Cluster,
+    missed: &[Selection],
+) -> Option<&'static str> {
+    let mut missed = missed.iter().take(if wants_hint(layers) { LOOKS_MAX } else { 0 });
+    if is_versioned(layers).ok()? {
+        let text = "Redis' keys have one of that name, which is reached without --versioned";
+        missed.any(|keys| keys.is_in_redis(nodes)).then_some(text)
+    } else {
+        let text = "the versioned keys have one of that name: add --versioned";
+        missed.any(|keys| keys.is_in_versioned(nodes)).then_some(text)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn range_and_pattern_have_the_same_keys() {
+        let prefix = Selection::of_key(b"a*[".to_vec(), true);
+        assert!(glob::matches(&prefix.pattern, b"a*[x") && !glob::matches(&prefix.pattern, b"ab["));
+        let range = |pattern: &str| Selection::of_pattern(pattern.into()).range;
+        assert_eq!(range("*"), KeyRange::all());
+        assert_eq!(range("app/*/size"), KeyRange::prefix("app/"));
+        assert_eq!(range("app"), KeyRange::key("app"));
+    }
+}
