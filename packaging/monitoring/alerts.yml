@@ -35,7 +35,7 @@ groups:
         annotations:
           summary: >-
             Writes are refused.
-            {{ if eq $labels.kind "memory-full" }}Delete keys, or raise max-memory on {{ $labels.members }}.
+            {{ if eq $labels.kind "memory-full" }}The lowest limit is on {{ $labels.members }}. Delete keys, or run `quorate config set max-memory SIZE`.
             {{- else if eq $labels.kind "disk-full" }}Free disk space on {{ $labels.members }}, or delete data.
             {{- else }}`quorate doctor` says why, and what to do.{{ end }}
       - alert: QuorateMemberSilent

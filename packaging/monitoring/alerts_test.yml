@@ -45,7 +45,7 @@ tests:
         eval_time: 2m
         exp_alerts:
           - exp_labels: {severity: critical, job: q, kind: memory-full, members: n2}
-            exp_annotations: {summary: "Writes are refused. Delete keys, or raise max-memory on n2."}
+            exp_annotations: {summary: "Writes are refused. The lowest limit is on n2. Delete keys, or run `quorate config set max-memory SIZE`."}
       - {alertname: QuorateReadOnly, eval_time: 8m, exp_alerts: []}
   - interval: 1m
     input_series:

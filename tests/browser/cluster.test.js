@@ -89,7 +89,7 @@ test("the buttons do what quorate member does", async (t) => {
   const waiting = (/** @type {string} */ id) =>
     new Node(t, id, ["--bootstrap=false"]).start().answers("livez");
   const [fourth, fifth] = [await waiting("n4"), await waiting("n5")];
-  const page = await open(t, follower.url, { failures: /status of (400|503)/ });
+  const page = await open(t, follower.url, { failures: /status of (400|404|503)/ });
 
   await click(page, `Make leader: ${follower.id}`);
   await confirm(page, "Transfer");
@@ -151,7 +151,7 @@ test("a full store and backups beside the data show on every view", async (t) =>
   const backups = mkdtempSync(join(tmpdir(), "quorate-browser-"));
   const [leader, follower, other] = await startCluster(t, ["--backup-to", backups]);
   t.after(() => rmSync(backups, { recursive: true }));
-  const page = await open(t, follower.url);
+  const page = await open(t, follower.url, { failures: /status of 503/ });
   await sees(card(page, "State"), "Available");
   await sees(card(page, "Backup"), "Not safe");
 
@@ -160,7 +160,7 @@ test("a full store and backups beside the data show on every view", async (t) =>
   await sees(card(page, "State"), "No writes");
   const banner = page.getByRole("alert");
   await sees(banner, `lowest max-memory, 4 MiB on ${other.id}`);
-  await sees(banner, `raise max-memory on ${other.id}`);
+  await sees(banner, "quorate config set max-memory");
   await sees(banner, "on the volume of the data");
   await sees(card(page, "Doctor"), `4 MiB on ${other.id}`);
   await checkLooks(page, "store-full");

@@ -92,7 +92,9 @@ pub(crate) fn shows(cluster: &Cluster, kind: &str, words: &str, provoke: impl Fn
             let logged = last_logged(cluster, node, kind);
             must("log", logged.contains("WARN") && logged.contains("To end it"), &logged)?;
             let status = quorate::run(&["status", "--addr", addr]);
-            let is_told = status.out.contains(words) && status.out.contains(&text("advice"));
+            // The commands between backticks get the flags of this one.
+            let has_advice = text("advice").split('`').step_by(2).all(|it| status.out.contains(it));
+            let is_told = status.out.contains(words) && has_advice;
             must("status", is_told, &status)?;
             let doctor = quorate::run(&["doctor", "--addr", addr]);
             let is_wrong = |it: &str| {

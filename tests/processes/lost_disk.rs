@@ -64,6 +64,7 @@ fn one_command_puts_an_empty_node_in_the_place_of_the_member_of_its_name() {
 
         done(&["member", "replace", "n3", "--addr", &addr]);
         votes_as(&cluster, 2, 4);
+        cluster.wait_for_log(0, "n3 came back with an empty disk, and copies the data");
         load.go_on(30);
         load.stop().verify(&cluster);
         cluster.wait_until_equal();

@@ -7,6 +7,7 @@ use crate::patience::{LONG, until};
 use crate::process::free_addr;
 use crate::quorate::{done, refused, run};
 use crate::seed::Random;
+use crate::tool;
 
 #[test]
 fn of_several_addresses_one_that_serves_is_asked() {
@@ -59,6 +60,32 @@ fn every_command_takes_the_port_for_http_clients_and_the_nodes_own_file() {
             assert!(done(&[&["member", "list"], how].concat()).contains("leader"));
             assert!(run(&[&["doctor"], how].concat()).out.contains("n1 leads"));
         }
+        follow_advice_on_memory(&config);
         assert!(refused(&["status", "--addr", http]).contains("--password-file"));
     }
+}
+
+/// Fills the store, and pastes the command that the doctor prints into a shell.
+fn follow_advice_on_memory(config: &str) {
+    let on = |words: &[&'static str]| [words, &["--config", config]].concat();
+    if !done(&on(&["shell", "INFO"])).contains("engine:memory") {
+        return;
+    }
+    done(&on(&["shell", "SETRANGE", "large", "3000000", "v"]));
+    done(&on(&["shell", "CONFIG", "SET", "maxmemory", "2mb"]));
+    let printed = |tool| {
+        until("advice", LONG, || {
+            let said = run(&on(&[tool])).out;
+            let command = said.split('`').find(|it| it.contains("config set max-memory "));
+            command.map(str::to_owned).ok_or_else(|| said.clone())
+        })
+    };
+    assert!(printed("status").ends_with(config));
+    refused(&on(&["set", "k", "v"]));
+    let pasted = printed("doctor").replacen("quorate", "\"$0\"", 1);
+    tool::output_of(&["sh", "-c", &pasted, env!("CARGO_BIN_EXE_quorate")], "", LONG);
+    until("a write", LONG, || {
+        let ended = run(&on(&["set", "k", "v"]));
+        if ended.code == Some(0) { Ok(()) } else { Err(ended.err) }
+    });
 }

@@ -138,9 +138,26 @@ pub struct Alarm {
     pub advice: String,
 }
 
+/// The command that raises a memory limit which `used` bytes have reached, or nearly. It adds only
+/// a quarter, because the default limit already has three quarters of the machine's memory.
+pub fn raising_memory(used: u64, limit: u64) -> String {
+    let wanted = used.max(limit).saturating_mul(5) / 4;
+    let step = (wanted.next_power_of_two() / 16).max(1 << 20);
+    format!("`quorate config set max-memory {}`", crate::size::show(wanted.next_multiple_of(step)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_advised_limit_is_a_round_size_above_the_data_and_the_old_limit() {
+        for (used, limit, advised) in
+            [(0, 1 << 20, "2mb"), (67_111_123, 32 << 20, "88mb"), (11 << 30, 12 << 30, "15gb")]
+        {
+            assert!(raising_memory(used, limit).ends_with(&format!(" {advised}`")), "{advised}");
+        }
+    }
 
     #[test]
     fn each_kind_has_its_documented_bit_and_a_word_of_its_own() {

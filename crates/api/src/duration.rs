@@ -70,6 +70,21 @@ pub fn show(time: Duration) -> String {
     if text.is_empty() { "0s".to_owned() } else { text }
 }
 
+/// Formats a measured time, rounded down to a few digits: `0.35 ms`, `1.5 s`, `5 min`.
+pub fn rounded(time: Duration) -> String {
+    let (us, seconds) = (time.subsec_micros(), time.as_secs());
+    match seconds {
+        0 if us == 0 => "0 s".to_owned(),
+        0 if us < 10_000 && us % 1000 > 0 => format!("{}.{:02} ms", us / 1000, us % 1000 / 10),
+        0 => format!("{} ms", us / 1000),
+        1..10 if us >= 100_000 => format!("{seconds}.{} s", us / 100_000),
+        1..120 => format!("{seconds} s"),
+        120..7_200 => format!("{} min", seconds / 60),
+        7_200..172_800 => format!("{} h", seconds / 3_600),
+        172_800.. => format!("{} days", seconds / 86_400),
+    }
+}
+
 /// The milliseconds in numbers with units. The units must fall: `1m30m` is a typo.
 fn sum(text: &str) -> Result<u64, String> {
     let (mut rest, mut units, mut all) = (text, UNITS.iter(), 0_u64);
@@ -160,6 +175,14 @@ mod tests {
         }
         let fraction = parse_seconds("1500ms", None, SECOND..=LONGEST);
         assert_eq!(fraction, Err("it must be whole seconds".to_owned()));
+    }
+
+    #[test]
+    fn measured_times_have_the_unit_that_fits() {
+        let short = [0, 357, 2000, 61_900, 1_550_000, 12_900_000].map(Duration::from_micros);
+        assert_eq!(short.map(rounded), ["0 s", "0.35 ms", "2 ms", "61 ms", "1.5 s", "12 s"]);
+        let long = [3, 7_199, 7_200, 864_000].map(Duration::from_secs);
+        assert_eq!(long.map(rounded), ["3 s", "119 min", "2 h", "10 days"]);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! The output of commands.
 
+pub(crate) mod advice;
 pub(crate) mod moment;
 pub(crate) mod table;
 

@@ -17,7 +17,7 @@ use axum::http::Uri;
 use axum::response::Response;
 use axum::routing::get;
 use quorate_api::figures::{CLOCK_AHEAD, DISK_DELAY};
-use quorate_api::{AdminReply, AdminRequest, Figures};
+use quorate_api::{AdminReply, AdminRequest, Figures, duration};
 use serde_json::json;
 
 pub use self::finding::{Finding, State};
@@ -102,7 +102,7 @@ fn disks_of_others(figures: &Figures) -> impl Iterator<Item = Finding> {
                 "free some disk space; it goes on by itself",
             );
         }
-        let found = format!("its slowest recent write took {} ms", delay.as_millis());
+        let found = format!("its slowest recent write took {}", duration::rounded(delay));
         rules::judged_fsync(&what, u64::try_from(delay.as_micros()).unwrap_or(u64::MAX), found)
     })
 }

@@ -29,7 +29,7 @@ pub(crate) fn unfinished(env: &Env, dir: &Path) -> Option<String> {
     let there = is_recovering(env, dir).unwrap_or_default();
     there.then(|| {
         format!(
-            "a recovery of {0} was interrupted; finish it: quorate recover --data-dir {0} --yes",
+            "a recovery of {0} was interrupted; finish it: `quorate recover --data-dir {0} --yes`",
             dir.display()
         )
     })

@@ -65,8 +65,9 @@ pub(crate) async fn join(node: Node) {
         let addr = node.with(|driver| driver.local.info(&driver.replica)).peer_addr;
         tracing::info!(
             "this node is in no cluster and waits until a member adds it: \
-             quorate member add {addr} --addr HOST:PORT (of a member). \
-             To create a cluster of its own: quorate serve --bootstrap"
+             `quorate member add {addr} --addr HOST:PORT`, with the address of a member. \
+             To create a cluster of its own, start it with the setting bootstrap, as in \
+             `quorate serve --bootstrap`"
         );
     }
     let mut addrs: VecDeque<String> = VecDeque::new();

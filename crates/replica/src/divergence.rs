@@ -70,7 +70,8 @@ impl Replica {
         let agrees = ours == theirs;
         let before = told.agrees.replace(agrees);
         if !agrees && before != Some(false) {
-            tracing::error!(node = from.0, index = index.0, ours, theirs, "state digests differ");
+            let (member, node) = (self.name_of(from), from.0);
+            tracing::error!(member, node, index = index.0, ours, theirs, "state digests differ");
             self.found_difference();
         }
     }
@@ -89,7 +90,8 @@ impl Replica {
         let other = others.find(|(_, (at, theirs))| *at == index && *theirs != ours);
         let Some((node, (_, theirs))) = other else { return };
         if self.divergence.since.is_none() {
-            tracing::error!(node = node.0, index = index.0, ours, theirs, "contents differ");
+            let (member, node) = (self.name_of(*node), node.0);
+            tracing::error!(member, node, index = index.0, ours, theirs, "contents differ");
             self.found_difference();
         }
     }

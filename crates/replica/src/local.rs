@@ -224,6 +224,11 @@ impl Local {
         self.machine.catalog().members()
     }
 
+    /// What operators call `node`. Before its first snapshot, a new member knows only numbers.
+    pub fn name_of(&self, node: NodeId) -> String {
+        self.members().get(node).map_or_else(|| format!("number {node}"), |it| it.name.clone())
+    }
+
     /// The cluster format in force.
     pub fn format(&self) -> u64 {
         self.machine.catalog().format()

@@ -230,7 +230,7 @@ impl Scrub {
             what,
             "damage was found. This node stops as soon as all other voters can be reached; its \
              next start fetches the state from them. Alone, it goes on: take a backup now \
-             (`quorate backup create`)"
+             (`quorate backup create FILE`)"
         );
         self.damage = Some(what);
     }

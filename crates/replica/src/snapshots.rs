@@ -35,14 +35,6 @@ pub use self::file::{Loading, Restored, note_of, place_of, read, read_telling};
 /// snapshots can be sent.
 const REPORTS_FORMAT: u64 = 3;
 
-/// A size for operators, rounded down.
-fn show_bytes(bytes: u64) -> String {
-    match bytes >> 20 {
-        0..10 => format!("{} KiB", bytes >> 10),
-        mebibytes => format!("{mebibytes} MiB"),
-    }
-}
-
 /// The work of the entries since the last snapshot or flush, in records. A restart would have to
 /// repeat this work.
 #[derive(Default)]

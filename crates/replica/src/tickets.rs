@@ -351,11 +351,15 @@ impl Tickets {
         }
         let tickets = match read_tickets(tickets) {
             Ok(tickets) => tickets,
-            Err(error) => return tracing::warn!(from = from.0, %error, "malformed tickets"),
+            Err(error) => {
+                let member = on.name_of(from);
+                return tracing::warn!(member, from = from.0, %error, "malformed tickets");
+            }
         };
         for (ticket, part) in tickets {
             if let Err(error) = self.queue.enter(ticket, from, &part, on.machine.keyspace_mut()) {
-                tracing::warn!(from = from.0, %error, "a malformed command of a blocked client");
+                let (member, from) = (on.name_of(from), from.0);
+                tracing::warn!(member, from, %error, "a malformed command of a blocked client");
             }
         }
         on.wake();

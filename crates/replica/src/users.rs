@@ -132,7 +132,13 @@ impl UserChanges {
         let any = !done.is_empty();
         for Spreading { waiter, reply, missing, .. } in done {
             if !missing.is_empty() {
-                tracing::warn!(?missing, "members have not applied a change of users in time");
+                let members =
+                    Vec::from_iter(missing.iter().map(|node| on.name_of(*node))).join(", ");
+                tracing::warn!(
+                    members,
+                    ?missing,
+                    "members have not applied a change of users in time"
+                );
             }
             on.answer(waiter, Ok(reply));
         }

@@ -8,6 +8,7 @@ use std::io::Write;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use quorate_api::duration;
 use quorate_client::Login;
 use quorate_client::advice;
 use quorate_client::report::{self, Report};
@@ -20,6 +21,7 @@ use serde_json::json;
 
 use crate::failure::Failure;
 use crate::flags::DOCTOR;
+use crate::output::advice::Advice;
 use crate::output::table;
 use crate::output::{self, Output};
 use crate::settings::layers::Layer;
@@ -42,6 +44,7 @@ struct MemberReport {
 /// # Errors
 /// The flags are wrong, the node can't be asked, or there is a problem.
 pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
+    let advice = Advice::of(DOCTOR, &flags);
     let layers = tool::layers(DOCTOR, flags, Protocol::Resp)?;
     let addrs = tool::addrs(&layers)?;
     let login = tool::login(&layers)?;
@@ -64,6 +67,10 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     findings.push(open_files());
     if let Some(dir) = dir {
         findings.extend(disk(Path::new(&dir)));
+    }
+    for finding in &mut findings {
+        finding.found = advice.completed(&finding.found);
+        finding.advice = advice.completed(&finding.advice);
     }
     show(&findings, output, out)?;
     let wrong = findings.iter().filter(|finding| finding.state == State::Wrong).count();
@@ -180,16 +187,16 @@ fn cluster(from: &Report, met: &[MemberReport]) -> Vec<Finding> {
 fn another_node(from: &Report, met: &MemberReport) -> Option<Finding> {
     let (report, id) = (met.report.as_ref().ok()?, &met.id);
     let (found, advice) = if report.cluster.is_empty() {
-        let advice = format!("let it take the place of {id}: quorate member replace {id}");
+        let advice = format!("let it take the place of {id}: `quorate member replace {id}`");
         ("is in no cluster".to_owned(), advice)
     } else if report.cluster != from.cluster {
         let advice = format!(
             "if it is meant to be {id}: stop it, empty its data directory, start it without \
-             --bootstrap, and run: quorate member replace {id}"
+             --bootstrap, and run: `quorate member replace {id}`"
         );
         (format!("is in another cluster, {}", report.cluster), advice)
     } else if report.node != met.node && report.id != *id {
-        let advice = format!("if {id} is gone for good: quorate member remove {id}");
+        let advice = format!("if {id} is gone for good: `quorate member remove {id}`");
         ("is another member".to_owned(), advice)
     } else {
         return None;
@@ -236,7 +243,8 @@ fn disk(dir: &Path) -> Vec<Finding> {
             };
             let (p50, p99) = (at(50).unwrap_or_default(), at(99).unwrap_or_default());
             let us = u64::try_from(p99.as_micros()).unwrap_or(u64::MAX);
-            judged_fsync(&what, us, format!("p50 {p50:.1?}, p99 {p99:.1?} ({SYNCS} of 4 KiB)"))
+            let [p50, p99] = [p50, p99].map(duration::rounded);
+            judged_fsync(&what, us, format!("p50 {p50}, p99 {p99} ({SYNCS} of 4 KiB)"))
         }
         Err(error) => Finding::new(
             &what,
@@ -382,7 +390,7 @@ mod tests {
             .unwrap();
         let out = String::from_utf8(out).unwrap();
         assert_eq!(out.matches("63.8 MiB of 64 MiB used").count(), 2, "{out}");
-        assert_eq!(out.matches("raise max-memory").count(), 1, "{out}");
+        assert_eq!(out.matches("`quorate config set max-memory 80mb`").count(), 1, "{out}");
         assert!(out.contains("n1 memory, n2 memory: at the limit"), "{out}");
     }
 

@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
+use quorate_api::size;
 use quorate_env::real::Executor;
 use quorate_offline::inspect::{self, InspectError, Member, Owner};
 use serde_json::{Value, json};
@@ -75,11 +76,12 @@ fn members_json(members: &[Member]) -> Value {
 
 fn members_lines(members: &[Member]) -> Vec<String> {
     let row = |member: &Member| {
-        let voter = if member.voter { "voter" } else { "learner" };
-        vec![member.id.clone(), member.node.to_string(), voter.to_owned(), member.peer_addr.clone()]
+        let votes = if member.voter { "yes" } else { "no" };
+        vec![member.id.clone(), member.node.to_string(), votes.to_owned(), member.peer_addr.clone()]
     };
     let rows: Vec<_> = members.iter().map(row).collect();
-    table::lines(&["MEMBER", "NUMBER", "ROLE", "ADDRESS"], &rows)
+    // A directory does not know who leads. Entries of the log name members by their numbers.
+    table::lines(&["ID", "NUMBER", "VOTES", "ADDRESS"], &rows)
 }
 
 fn print(lines: &[String], out: &mut dyn Write) -> Result<(), Failure> {
@@ -128,14 +130,20 @@ pub(crate) fn log(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         } else {
             format!("entries {} to {}, committed to {}", view.first, view.last, view.commit)
         },
-        format!("term {}, vote {}", view.term, view.vote),
-        format!("{} segments, {} bytes", view.segments, view.bytes),
+        match view.vote {
+            0 => format!("term {}, has not voted", view.term),
+            own if own == view.owner.node => format!("term {}, has voted for itself", view.term),
+            other => format!("term {}, has voted for number {other}", view.term),
+        },
+        format!("{} segments, {}", view.segments, size::rounded(view.bytes)),
     ];
     for (file, offset, reason) in &view.cuts {
         lines.push(format!("a start would cut {} at byte {offset}: {reason}", file.display()));
     }
     if let Some(index) = view.in_doubt {
-        lines.push(format!("the end is in doubt: it may have reached entry {index}"));
+        lines.push(format!(
+            "a power failure may have cut the log, which may have reached entry {index}"
+        ));
     }
     let row = |(index, term, kind, data): &(u64, u64, &str, String)| {
         let mut data: String = data.chars().take(CONTENT_CHARS + 1).collect();
@@ -173,7 +181,7 @@ pub(crate) fn snapshot(flags: Layer, out: &mut dyn Write) -> Result<(), Failure>
     }
     let mut lines = vec![
         owner_line(&view.owner),
-        format!("{}: {} bytes, whole", view.file.display(), view.bytes),
+        format!("{}: {}, not damaged", view.file.display(), size::rounded(view.bytes)),
         format!("entry {}, term {}", view.index, view.term),
         format!("{} keys, {} records", view.keys, view.records),
         String::new(),
@@ -214,10 +222,13 @@ pub(crate) fn engine(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let about = if view.estimated { "about " } else { "" };
     let mut lines = vec![
         owner_line(&view.owner),
-        format!("engine {}: what it kept at entry {}, and the log", view.engine, view.snapshot),
+        format!(
+            "engine {}: its state at entry {}, and the log after that",
+            view.engine, view.snapshot
+        ),
         format!("applied to entry {}, digest {:016x}", view.applied, view.digest),
         format!("last write {}", moment::show(view.timestamp_ms, now_ms)),
-        format!("{}{} records, {} bytes", about, view.records, view.payload_bytes),
+        format!("{}{} records, {}", about, view.records, size::rounded(view.payload_bytes)),
         String::new(),
     ];
     let row = |(db, keys, expiring): &(u8, u64, u64)| {

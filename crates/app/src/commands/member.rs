@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::time::Duration;
 
+use quorate_api::duration;
 use quorate_client::Nodes;
 use quorate_client::http::{Server, segment};
 use quorate_client::progress::{Progress, Unit};
@@ -13,6 +14,7 @@ use serde_json::{Value, json};
 
 use crate::failure::Failure;
 use crate::flags::table::CommandTable;
+use crate::output::advice::Advice;
 use crate::output::table;
 use crate::output::{self, Output};
 use crate::settings::layers::{Layer, Layers};
@@ -58,6 +60,7 @@ pub(crate) fn run(
     flags: Layer,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
+    let advice = Advice::of(table, &flags);
     let layers = tool::layers(table, flags, Protocol::Http)?;
     let (addrs, login) = (tool::addrs(&layers)?, tool::login(&layers)?);
     let output = output::chosen(&layers)?;
@@ -73,7 +76,7 @@ pub(crate) fn run(
             order = self::order(&layers, Some(addr))?;
         }
         match order {
-            None => list(&env, &server, output, out).await,
+            None => list(&env, &server, &advice, output, out).await,
             Some(order) => carry_out(&env, &server, &order, losing_vote, output, out).await,
         }
     })
@@ -271,10 +274,10 @@ async fn wait(
         }
         if env.clock.now().since(moved_at) > STALLED {
             return Err(Failure::Other(format!(
-                "{name} has not moved on for {} s. The change is still ordered: it takes effect \
+                "{name} has made no progress for {}. The change is still ordered: it takes effect \
                  when {name} can be reached and has caught up. Look at `quorate member list` and \
                  at the node's log",
-                STALLED.as_secs()
+                duration::rounded(STALLED)
             )));
         }
         env.clock.sleep(PAUSE).await;
@@ -302,6 +305,7 @@ fn as_known_to(node: &Value, trouble: &str) -> (Value, Option<String>) {
 async fn list(
     env: &Env,
     server: &Server,
+    advice: &Advice,
     output: Output,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
@@ -315,7 +319,7 @@ async fn list(
             Ok(_) | Err(_) => return Err(Failure::unanswered(trouble)),
         },
     };
-    let advice = remedies(&view, &server.addr);
+    let advice = Vec::from_iter(remedies(&view).iter().map(|text| advice.completed(text)));
     match output {
         Output::Json => {
             if let Some(map) = view.as_object_mut() {
@@ -347,45 +351,44 @@ fn lines(view: &Value) -> Vec<String> {
     let name_of = |node: &Value| {
         members(view)
             .find(|it| it["node"] == *node)
-            .map_or_else(|| text(node), |it| text(&it["id"]))
+            .map_or_else(|| "a member that has left".to_owned(), |it| text(&it["id"]))
     };
-    let role = |it: &Value| match (
-        &it["leader"],
-        &it["voter"],
-        it["wish"] == "learner",
-        &it["replaces"],
-    ) {
-        (Value::Bool(true), ..) => "leader".to_owned(),
-        (_, Value::Bool(true), ..) => "voter".to_owned(),
-        (_, _, true, _) => "learner".to_owned(),
-        (_, _, _, Value::Null) => "learner, gets a vote".to_owned(),
-        (.., replaces) => format!("learner, replaces {}", name_of(replaces)),
+    let role = |it: &Value| match (it["leader"] == true, it["voter"] == true) {
+        (true, _) => "leader",
+        (false, true) => "follower",
+        (false, false) => "learner",
+    };
+    let votes = |it: &Value| match &it["replaces"] {
+        _ if it["voter"] == true => "yes".to_owned(),
+        _ if it["wish"] == "learner" => "no".to_owned(),
+        Value::Null => "when caught up".to_owned(),
+        replaces => format!("when caught up, in place of {}", name_of(replaces)),
     };
     let row = |it: &Value| {
-        let silent_ms = it["silent_ms"].as_u64().unwrap_or_default();
+        let silent = Duration::from_secs(it["silent_ms"].as_u64().unwrap_or_default() / 1000);
         let alive = if it["alive"] == true {
             "yes".to_owned()
         } else {
-            format!("not for {} s", silent_ms / 1000)
+            format!("not for {}", duration::rounded(silent))
         };
         vec![
             text(&it["id"]),
-            text(&it["node"]),
             text(&it["addr"]),
-            role(it),
+            role(it).to_owned(),
+            votes(it),
             if it["matched"] == 0 { "-".to_owned() } else { text(&it["lag"]) },
             alive,
         ]
     };
     let rows: Vec<_> = members(view).map(row).collect();
-    table::lines(&["ID", "NUMBER", "ADDRESS", "ROLE", "BEHIND", "ALIVE"], &rows)
+    table::lines(&["ID", "ADDRESS", "ROLE", "VOTES", "BEHIND", "ALIVE"], &rows)
 }
 
 /// A member that was silent for this long is mentioned.
 const SILENT_MS: u64 = 10_000;
 
 /// Advice about present problems.
-fn remedies(view: &Value, addr: &str) -> Vec<String> {
+fn remedies(view: &Value) -> Vec<String> {
     let mut advice = Vec::new();
     let voters = members(view).filter(|it| it["voter"] == true).count();
     let alive = members(view).filter(|it| it["voter"] == true && it["alive"] == true).count();
@@ -396,24 +399,25 @@ fn remedies(view: &Value, addr: &str) -> Vec<String> {
         return vec![format!(
             "{} can't be reached, so that no majority of the {voters} voters decides anything. \
              Bring them back; if they are gone for good, stop a survivor and see what it has: \
-             quorate recover --data-dir DIR --dry-run",
+             `quorate recover --data-dir DIR --dry-run`",
             gone.join(", ")
         )];
     }
-    for it in members(view).filter(|it| it["silent_ms"].as_u64() > Some(SILENT_MS)) {
-        let (id, silent_s) = (text(&it["id"]), it["silent_ms"].as_u64().unwrap_or_default() / 1000);
-        advice.push(if it["voter"] == true {
+    for is_voter in [true, false] {
+        let silent = members(view).filter(|it| it["silent_ms"].as_u64() > Some(SILENT_MS));
+        let ids = silent.filter(|it| it["voter"] == is_voter).map(|it| text(&it["id"]));
+        let ids = Vec::from_iter(ids);
+        let Some(id) = ids.first() else { continue };
+        let gone = format!("{} can't be reached. If {id} is gone for good", ids.join(", "));
+        advice.push(if is_voter {
             format!(
-                "{id} has been silent for {silent_s} s. If it is gone for good, start a new node \
-                 (quorate serve --id NAME --listen HOST:PORT --data-dir DIR), and say: quorate \
-                 member replace {id} HOST:PORT --addr {addr}. If it has only lost its disk, start \
-                 it as before, and leave HOST:PORT out"
+                "{gone}, start a new node (`quorate serve --id NAME --listen HOST:PORT --data-dir \
+                 DIR`, with the settings of the others), and run `quorate member replace {id} \
+                 HOST:PORT`. If it has only lost its disk, start it as before, and leave HOST:PORT \
+                 out"
             )
         } else {
-            format!(
-                "{id} has been silent for {silent_s} s. If it is gone for good: quorate member \
-                 remove {id} --addr {addr}"
-            )
+            format!("{gone}: `quorate member remove {id}`")
         });
     }
     if voters > 2 && alive == voters / 2 + 1 {
@@ -490,13 +494,23 @@ mod tests {
     #[test]
     fn a_silent_member_is_pointed_out_with_the_command_that_replaces_it() {
         let mut view = view();
-        let said = remedies(&view, "h:1").join("\n");
-        assert!(said.contains("n3 has been silent for 12 s"), "{said}");
-        assert!(said.contains("quorate member replace n3 HOST:PORT --addr h:1"), "{said}");
+        let said = remedies(&view).join("\n");
+        assert!(said.starts_with("n3 can't be reached"), "{said}");
+        assert!(said.contains("`quorate member replace n3 HOST:PORT`"), "{said}");
         assert!(said.contains("One more voter lost"), "{said}");
         view["members"][2]["silent_ms"] = 0.into();
         view["members"][2]["alive"] = true.into();
-        assert_eq!(remedies(&view, "h:1"), Vec::<String>::new());
+        assert_eq!(remedies(&view), Vec::<String>::new());
+    }
+
+    #[test]
+    fn several_silent_members_get_one_advice() {
+        let mut view = view();
+        let silent = |id| json!({ "id": id, "voter": false, "alive": false, "silent_ms": 60_000 });
+        view["members"].as_array_mut().unwrap().extend(["n4", "n5"].map(silent));
+        let said = remedies(&view).join("\n");
+        assert!(said.contains("n4, n5 can't be reached"), "{said}");
+        assert_eq!(said.matches("quorate member remove").count(), 1, "{said}");
     }
 
     #[test]
@@ -513,7 +527,7 @@ mod tests {
         let mut view = view();
         view["members"][1]["silent_ms"] = 30_000.into();
         view["members"][1]["alive"] = false.into();
-        let said = remedies(&view, "h:1").join("\n");
+        let said = remedies(&view).join("\n");
         assert!(
             said.starts_with("n2, n3 can't be reached") && said.contains("quorate recover"),
             "{said}"
@@ -527,7 +541,8 @@ mod tests {
         view["members"][1]["voter"] = false.into();
         view["members"][1]["replaces"] = 3.into();
         let lines = lines(&view).join("\n");
-        assert!(lines.contains("learner, replaces n3"), "{lines}");
+        assert!(lines.contains("learner   when caught up, in place of n3"), "{lines}");
+        assert!(lines.contains("follower  yes"), "{lines}");
         assert!(lines.contains("not for 12 s"), "{lines}");
     }
 }

@@ -115,7 +115,7 @@ fn lines(it: &Survivor, now_ms: u64) -> Vec<String> {
         format!("last entry     {} of term {}", it.last, it.term),
         format!("last write     {}", moment::show(it.stamp_ms, now_ms)),
         format!("keys           {}", it.keys),
-        format!("committed      {} at least, as it knows", it.commit),
+        format!("committed      at least {}", it.commit),
         String::new(),
     ];
     let unsure = it.last.saturating_sub(it.commit);

@@ -1,17 +1,17 @@
 //! Times of the wall clock, as people read them.
 
+use std::time::Duration;
+
+use quorate_api::duration;
 use quorate_env::calendar;
 
 /// How long ago `timestamp_ms` was; `never` for 0.
 pub(crate) fn age(timestamp_ms: u64, now_ms: u64) -> String {
-    let seconds = now_ms.saturating_sub(timestamp_ms) / 1000;
-    match seconds {
-        _ if timestamp_ms == 0 => "never".to_owned(),
-        0..120 => format!("{seconds} s ago"),
-        120..7_200 => format!("{} min ago", seconds / 60),
-        7_200..172_800 => format!("{} h ago", seconds / 3_600),
-        172_800.. => format!("{} days ago", seconds / 86_400),
+    if timestamp_ms == 0 {
+        return "never".to_owned();
     }
+    let seconds = now_ms.saturating_sub(timestamp_ms) / 1000;
+    format!("{} ago", duration::rounded(Duration::from_secs(seconds)))
 }
 
 /// Date, time and age of Unix milliseconds, in UTC; 0 means that the time is not known.

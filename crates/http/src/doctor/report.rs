@@ -281,9 +281,9 @@ impl Report {
         if !self.is_leaders() || ahead_ms.unsigned_abs() <= TIMESTAMPS_APART_MS {
             return None;
         }
+        // Up to whole minutes: an hour must not be shown as 59 minutes.
         let minutes = ahead_ms.unsigned_abs().div_ceil(60_000);
-        let apart =
-            if minutes < 120 { format!("{minutes} min") } else { format!("{} h", minutes / 60) };
+        let apart = quorate_api::duration::rounded(std::time::Duration::from_mins(minutes));
         let id = &self.id;
         if ahead_ms < 0 {
             let found =
@@ -293,8 +293,11 @@ impl Report {
             return Some((found, advice.to_owned()));
         }
         let voters = self.members.iter().filter(|member| member.voter).count();
-        let at_once =
-            if voters > 1 { "quorate member transfer".to_owned() } else { format!("restart {id}") };
+        let at_once = if voters > 1 {
+            "`quorate member transfer`".to_owned()
+        } else {
+            format!("restart {id}")
+        };
         let found = format!("keys expire by a time that is {apart} behind the wall clock of {id}");
         let advice = format!(
             "The clock was set, or the machine was paused with its clocks. Expiry catches up by \

@@ -1,8 +1,10 @@
 //! The rules of the doctor. `quorate doctor` applies them to the reports of all members, and
 //! `/v1/doctor` to what one node knows.
 
-use quorate_api::alarm::AlarmKind;
-use quorate_api::size;
+use std::time::Duration;
+
+use quorate_api::alarm::{AlarmKind, raising_memory};
+use quorate_api::{duration, size};
 use quorate_env::Expiry;
 
 use super::finding::{Finding, State};
@@ -61,24 +63,21 @@ pub fn leader(from: &Report) -> Finding {
         }
         // A new member learns the names with its first snapshot.
         None if from.leader != 0 => {
-            Finding::well("leader", format!("node {} leads in term {}", from.leader, from.term))
+            Finding::well("leader", format!("another member leads in term {}", from.term))
         }
         None if from.node == 0 => Finding::new(
             "leader",
             State::Wrong,
             format!("{} is in no cluster, and waits: {}", from.id, from.waits_for),
             "fix what it waits for. A node that neither bootstraps nor joins a cluster is added \
-             through a member: quorate member add HOST:PORT --addr MEMBER",
+             through a member: `quorate member add HOST:PORT --addr MEMBER`",
         ),
-        None => Finding::new(
-            "leader",
-            State::Wrong,
-            "nobody leads",
-            "bring voters back until a majority is reachable; if one is lost for good: \
-             quorate recover --dry-run",
-        ),
+        None => Finding::new("leader", State::Wrong, "nobody leads", BRING_BACK),
     }
 }
+
+const BRING_BACK: &str = "bring voters back until a majority is reachable; if they are lost for \
+    good: `quorate recover --data-dir DIR --dry-run`";
 
 /// Whether `from` reaches enough voters.
 pub fn voters(from: &Report) -> Finding {
@@ -87,23 +86,18 @@ pub fn voters(from: &Report) -> Finding {
     let (all, needed) = (voters.len(), voters.len() / 2 + 1);
     let found = format!("{alive} of {all} voters are there, {needed} are needed");
     let spare = alive.saturating_sub(needed);
-    let silent = voters.iter().find(|member| !member.alive);
-    match (silent, all) {
+    let silent = Vec::from_iter(voters.iter().filter(|it| !it.alive).map(|it| it.id.as_str()));
+    match (silent.first(), all) {
         // Without a majority, no member can be replaced.
-        (Some(_), _) if alive < needed => Finding::new(
-            "voters",
-            State::Wrong,
-            found,
-            "bring voters back until a majority is reachable; if they are lost for good: \
-             quorate recover --data-dir DIR --dry-run",
-        ),
-        (Some(silent), _) => Finding::new(
+        (Some(_), _) if alive < needed => Finding::new("voters", State::Wrong, found, BRING_BACK),
+        (Some(first), _) => Finding::new(
             "voters",
             if spare == 0 { State::Wrong } else { State::Advice },
             found,
             format!(
-                "bring {0} back, or replace it: quorate member replace {0} HOST:PORT",
-                silent.id
+                "bring {} back, or replace what is gone for good: \
+                 `quorate member replace {first} HOST:PORT`",
+                silent.join(", ")
             ),
         ),
         (None, 0) => Finding::new(
@@ -189,7 +183,9 @@ fn clocks(known: &[Clock<'_>]) -> Finding {
     };
     let apart = ahead(last).abs_diff(ahead(first));
     let unsure = first.1.1 + last.1.1;
-    let found = format!("{apart} ms apart, {} ahead of {} (+-{unsure} ms)", last.0, first.0);
+    let shown = |ms| duration::rounded(Duration::from_millis(ms));
+    let found =
+        format!("{} apart, {} ahead of {} (+-{})", shown(apart), last.0, first.0, shown(unsure));
     let advice = "synchronize the machines' clocks (chrony, NTP): TTLs are judged by the leader's, \
         and a node far off the majority's does not lead";
     if apart > CLOCKS_FAR_MS + unsure {
@@ -197,7 +193,7 @@ fn clocks(known: &[Clock<'_>]) -> Finding {
     } else if apart > CLOCKS_APART_MS + unsure {
         Finding::new("clocks", State::Advice, found, advice)
     } else {
-        Finding::well("clocks", format!("within {} ms", apart.max(1)))
+        Finding::well("clocks", format!("within {}", shown(apart.max(1))))
     }
 }
 
@@ -239,8 +235,8 @@ fn disk_of(report: &Report) -> Finding {
             device, at its size and at who else uses it";
         return Finding::new(&what, State::Wrong, &report.disk_slow, advice);
     }
-    let (whole, part) = (report.fsync_p99_us / 1000, report.fsync_p99_us % 1000 / 10);
-    judged_fsync(&what, report.fsync_p99_us, format!("fsync p99 {whole}.{part:02} ms"))
+    let p99 = duration::rounded(Duration::from_micros(report.fsync_p99_us));
+    judged_fsync(&what, report.fsync_p99_us, format!("fsync p99 {p99}"))
 }
 
 fn certificates_of(report: &Report) -> Vec<Finding> {
@@ -257,6 +253,9 @@ fn certificates_of(report: &Report) -> Vec<Finding> {
     report.certificates.iter().map(judge).collect()
 }
 
+/// The most that the setting takes.
+const CONNECTIONS_MAX: u64 = 1_000_000;
+
 fn limits_of(report: &Report) -> Vec<Finding> {
     let mut findings = Vec::new();
     let (used, most) = report.memory;
@@ -267,8 +266,11 @@ fn limits_of(report: &Report) -> Vec<Finding> {
             &format!("{} memory", report.id),
             State::Advice,
             format!("{} of {} used", size::rounded(used), size::rounded(most)),
-            "at the limit writes that grow the data are refused: raise max-memory on all \
-             members, or delete",
+            format!(
+                "at the limit writes that grow the data are refused: delete keys, or run {} if \
+                 the machines have that much memory",
+                raising_memory(used, most)
+            ),
         ));
     }
     let (open, most) = report.clients;
@@ -277,7 +279,11 @@ fn limits_of(report: &Report) -> Vec<Finding> {
             &format!("{} connections", report.id),
             State::Advice,
             format!("{open} of {most} used"),
-            "raise max-connections, and the limit of open files with it",
+            format!(
+                "close those that are not needed, or run `quorate config set max-connections {}`; \
+                 the limit of open files must allow them",
+                most.saturating_mul(2).min(CONNECTIONS_MAX)
+            ),
         ));
     }
     findings

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use quorate_api::EventKind;
+use quorate_api::{EventKind, duration};
 use quorate_consensus::Index;
 use quorate_env::Mono;
 use quorate_replica::Replica;
@@ -87,7 +87,7 @@ impl DiskWatch {
                 "the disk is full or too small for more data, or was a moment ago".to_owned(),
             );
         }
-        let text = || format!("a write of the log takes up to {} ms", delay.as_millis());
+        let text = || format!("a write of the log takes up to {}", duration::rounded(delay));
         (delay >= SLOW).then(text)
     }
 
@@ -134,7 +134,8 @@ impl DiskWatch {
         let worth_it = delay / FASTER;
         let target = gossip.successor_that(replica, |node| gossip.disk_delay(node) <= worth_it);
         if let Some(target) = target {
-            tracing::warn!(to = target.0, trouble, "handing leadership over");
+            let member = replica.name_of(target);
+            tracing::warn!(member, to = target.0, trouble, "handing leadership over");
             self.for_disk_at = Some(now);
             replica.transfer(target);
         }

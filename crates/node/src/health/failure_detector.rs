@@ -66,8 +66,8 @@ impl FailureDetector {
             silent.pointed_out = true;
             let text = format!(
                 "{name} can't be reached for {} s; if it is gone for good, start a new node that \
-                 neither bootstraps nor joins by itself, and run: quorate member replace {name} \
-                 HOST:PORT. If it has only lost its disk, start it as before, and leave the \
+                 neither bootstraps nor joins by itself, and run: `quorate member replace {name} \
+                 HOST:PORT`. If it has only lost its disk, start it as before, and leave the \
                  address out",
                 POINTED_OUT_AFTER.as_secs()
             );

@@ -231,7 +231,8 @@ impl Gossip {
         replica.watch_memory();
         let in_force = replica.memory_limit();
         if in_force < bytes {
-            tracing::info!(bytes, in_force, "another member's limit of memory is lower");
+            let lower = quorate_api::size::rounded(in_force);
+            tracing::info!(bytes, in_force, "another member's limit of memory is lower: {lower}");
         }
     }
 

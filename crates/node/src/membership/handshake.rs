@@ -51,7 +51,8 @@ impl Membership {
         }
         let member = replica.members().get(info.node);
         if member.is_some_and(|member| member.instance != info.instance) {
-            return Err(format!("node {} has another data directory than the caller", info.node));
+            let name = replica.name_of(info.node);
+            return Err(format!("the member {name} has another data directory than the caller"));
         }
         self.processes.check_duplicate(info.node, info)?;
         self.check_log(replica, info)?;
@@ -77,9 +78,10 @@ impl Membership {
         let seen = group.progress().into_iter().find(|progress| progress.node == info.node);
         match seen {
             Some(seen) if info.last.0 < seen.matched && !info.in_doubt => Err(format!(
-                "node {} has acknowledged entries up to {}, but its log ends at {}: its disk has \
-                 gone back. Empty its data directory, start it, and run: quorate member replace {}",
-                info.node, seen.matched, info.last.0, info.name
+                "{0} has acknowledged entries up to {1}, but its log ends at {2}: its disk has \
+                 gone back. Empty its data directory, start it, and run: \
+                 `quorate member replace {0}`",
+                info.name, seen.matched, info.last.0
             )),
             _ => {
                 if self.processes.let_in(info) {

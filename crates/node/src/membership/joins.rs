@@ -116,7 +116,7 @@ impl Membership {
         if let Some((_, Member { name, .. })) = staying.find(is_there) {
             return Err(format!(
                 "member {name:?} has the address {addr}; give the new node its own, or let it take \
-                 that member's place: quorate member replace {name}"
+                 that member's place: `quorate member replace {name}`"
             ));
         }
         if members.len() >= MEMBERS_MAX {
@@ -145,7 +145,7 @@ impl Membership {
             let command = format!("quorate member replace {name} {addr}");
             return Err(refused(format!(
                 "{NAME_IS_TAKEN} {name:?} already; give the new node another id. If that member \
-                 has lost its data, let the new node take its place: {}",
+                 has lost its data, let the new node take its place: `{}`",
                 command.trim_end()
             )));
         }
@@ -198,7 +198,7 @@ impl Membership {
             let gone = members.get(old).map_or("the other", |member| member.name.as_str());
             let text = format!(
                 "{name} is a voter already, and can't replace another one: give the address of a \
-                 node without one, or go on with fewer voters (quorate member remove {gone})"
+                 node without one, or go on with fewer voters (`quorate member remove {gone}`)"
             );
             return give(asker, refused(text));
         }
@@ -254,8 +254,8 @@ pub(crate) fn is_no_learner(replica: &Replica, info: &NodeInfo) -> Option<String
     (member.instance == info.instance && !stays).then(|| {
         let name = &member.name;
         format!(
-            "{name} is a member that has a vote, or is about to get one; quorate member demote \
-                 {name} makes it a learner"
+            "{name} is a member that has a vote, or is about to get one; \
+             `quorate member demote {name}` makes it a learner"
         )
     })
 }
@@ -268,7 +268,7 @@ fn desired_role_of(replica: &Replica, info: &NodeInfo) -> Result<DesiredRole, St
     }
     let members = replica.members();
     let Some(member) = members.get(old) else {
-        return Err(format!("node {old}, which is to be replaced, is no member"));
+        return Err("the node that is to be replaced is no member any more".to_owned());
     };
     if !replica.configuration().is_voter(old) {
         let name = &member.name;

@@ -46,7 +46,7 @@ impl Processes {
             None => Ok(()),
             Some(other) => Err(format!(
                 "another process runs as {} at {}; stop one of them, and never start a copy of a \
-                 data directory (quorate inspect shows what is in it)",
+                 data directory (`quorate inspect` shows what is in it)",
                 info.name, other.addr
             )),
         }

@@ -20,14 +20,11 @@ pub(crate) fn check_majority_without(
     if caution == Caution::Force || missing.is_empty() {
         return Ok(());
     }
-    let name = |node: NodeId| {
-        let member = replica.members().get(node);
-        member.map_or_else(|| format!("node {node}"), |member| member.name.clone())
-    };
+    let name = |node| replica.name_of(node);
     let names: Vec<_> = missing.into_iter().map(name).collect();
     Err(format!(
         "without {} no majority of the voters would be reachable, because {} can't be reached now; \
-         bring the others back first, or replace them (quorate member replace). With force \
+         bring the others back first, or replace them (`quorate member replace`). With force \
          (`quorate member ... --force`, ?force=true over HTTP) it is done anyway: then nothing is \
          answered until a majority is back, and if they never come back, only `quorate recover` \
          helps",

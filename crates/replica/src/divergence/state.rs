@@ -15,7 +15,7 @@ pub const FRESH: Duration = Duration::from_secs(5);
 
 pub(super) const DISPUTED: &str = "this node's state differs from another member's at the same \
     index, and no majority agrees on one. It answers nobody until a majority agrees with it; if \
-    none can, remove the member that you trust less (quorate member remove NAME)";
+    none can, remove the member that you trust less (`quorate member remove NAME`)";
 
 /// The file of the verdict.
 const FILE: &str = "differs";

@@ -226,7 +226,8 @@ impl Reads {
         let of_member = self.forwarded.taken.iter().filter(|taken| taken.from == from).count();
         let refusal = match entry::check_passed(part) {
             Err(error) => {
-                tracing::warn!(from = from.0, %error, "malformed read from a member");
+                let member = on.name_of(from);
+                tracing::warn!(member, from = from.0, %error, "malformed read from a member");
                 Some(Error::not_applied("the leader can't read what was passed to it"))
             }
             Ok(()) if of_member >= TAKEN_MAX => {

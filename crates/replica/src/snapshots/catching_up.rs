@@ -9,12 +9,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use quorate_api::size;
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{Group, Index, NodeId, Progress};
 use quorate_env::Mono;
 
 use super::sending::SnapshotSender;
-use super::{Durability, REPORTS_FORMAT, show_bytes};
+use super::{Durability, REPORTS_FORMAT};
 use crate::frames::Frame;
 use crate::local::{Local, reserve};
 
@@ -121,9 +122,8 @@ impl CatchingUp {
         if named == self.named && !is_due {
             return;
         }
-        let sentence = |(node, why): &(NodeId, String)| match on.members().get(*node) {
-            Some(member) => format!("{} does not catch up: {why}", member.name),
-            None => format!("node {node} does not catch up: {why}"),
+        let sentence = |(node, why): &(NodeId, String)| {
+            format!("{} does not catch up: {why}", on.name_of(*node))
         };
         for reason in reasons.iter().filter(|(node, _)| !self.named.contains(node)) {
             tracing::warn!("{}", sentence(reason));
@@ -220,7 +220,7 @@ impl Member {
         if taken >= written || self.needs_after >= then.last {
             (self.since, self.too_slow) = (sample, None);
         } else if written - taken >= LOST_BYTES_MIN {
-            let [taken, written] = [taken, written].map(|it| show_bytes(it / time.as_secs()));
+            let [taken, written] = [taken, written].map(|it| size::rounded(it / time.as_secs()));
             let why = format!(
                 "it takes {taken} a second, but {written} are written. Give it a faster link or \
                  disk, or write less"
@@ -279,7 +279,7 @@ fn no_space(on: &Local) -> String {
         "the leader could not keep the log that was written meanwhile, and begins again with a \
          snapshot: its disk has space for {}{}. Give the leader more space, make the link faster, \
          or write less",
-        show_bytes(bytes_max),
+        size::rounded(bytes_max),
         memory.unwrap_or_default()
     )
 }

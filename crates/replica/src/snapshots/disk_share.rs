@@ -12,6 +12,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use quorate_api::size;
 use quorate_consensus::{Group, Index, NodeId, SnapshotMark};
 use quorate_engine::EngineStats;
 use quorate_env::Mono;
@@ -239,7 +240,10 @@ impl Local {
             tracing::warn!(
                 state_bytes = stats.payload_bytes,
                 volume_bytes = volume,
-                "the disk is too small for more data: only writes that free space are accepted"
+                "the disk is too small for more data: only writes that free space are accepted. \
+                 The data has {}, the volume {}",
+                size::rounded(stats.payload_bytes),
+                size::rounded(volume),
             );
         }
         if share.is_sparing {

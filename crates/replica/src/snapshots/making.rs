@@ -3,6 +3,7 @@
 use super::Replay;
 use std::time::Duration;
 
+use quorate_api::size;
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::snapshot::{SnapshotError, SnapshotStore};
 use quorate_consensus::{Group, Index, SnapshotMark};
@@ -154,7 +155,7 @@ impl SnapshotFiles {
         if on.offer_to_members(mark) {
             on.cut_log(mark.index)?;
         }
-        tracing::info!(index = mark.index.0, bytes, "snapshot made");
+        tracing::info!(index = mark.index.0, size = size::rounded(bytes), bytes, "snapshot made");
         Ok(())
     }
 

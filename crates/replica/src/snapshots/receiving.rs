@@ -87,7 +87,11 @@ impl SnapshotReceiver {
         let piece = match Piece::decode(payload) {
             Ok(piece) if piece.group == on.id => piece,
             _ => {
-                tracing::warn!(from = from.0, "malformed piece of a snapshot");
+                tracing::warn!(
+                    member = on.name_of(from),
+                    from = from.0,
+                    "malformed piece of a snapshot"
+                );
                 return false;
             }
         };
@@ -196,11 +200,18 @@ impl SnapshotReceiver {
             }
             Err(NotTaken { why, no_space: true }) => {
                 on.disk_share.no_space_at = Some(on.now());
-                tracing::warn!(from = from.0, error = why, "a snapshot was not taken: {NO_SPACE}");
+                let member = on.name_of(from);
+                tracing::warn!(
+                    member,
+                    from = from.0,
+                    error = why,
+                    "a snapshot was not taken: {NO_SPACE}"
+                );
                 report(on, (from, transfer), NO_SPACE.replace("this node's", "the member's"));
             }
             Err(NotTaken { why, .. }) => {
-                tracing::warn!(from = from.0, error = why, "a snapshot was not taken");
+                let member = on.name_of(from);
+                tracing::warn!(member, from = from.0, error = why, "a snapshot was not taken");
                 report(on, (from, transfer), why);
             }
         }

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_api::size;
 use quorate_consensus::peers::{FrameKind, LinkKind};
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::snapshot::{Piece, decode_done};
@@ -17,9 +18,9 @@ use crate::frames::Frame;
 use crate::jobs::Job;
 use crate::local::Local;
 use crate::scrub::Scrub;
+use crate::snapshots::Durability;
 use crate::snapshots::source::{ReadPiece, Source, Unreadable};
 use crate::snapshots::window::Window;
-use crate::snapshots::{Durability, show_bytes};
 
 /// A transfer has failed if no piece is sent for so long, and the receiver does not say that it is
 /// at work.
@@ -113,7 +114,7 @@ impl SnapshotSender {
     /// Ends the transfer to `to`, if there is one. The next one begins after a pause.
     pub(super) fn give_up(&mut self, on: &Local, to: NodeId, why: String) {
         if self.is_sending_to(to) {
-            tracing::warn!(to = to.0, why, "a snapshot is given up");
+            tracing::warn!(member = on.name_of(to), to = to.0, why, "a snapshot is given up");
         }
         self.sending.retain(|sending| sending.to != to);
         self.refused.retain(|(node, _)| *node != to);
@@ -176,7 +177,12 @@ impl SnapshotSender {
         };
         self.begun += 1;
         let transfer = on.epoch.wrapping_add(self.begun);
-        tracing::info!(to = to.0, index = mark.index.0, "sending snapshot");
+        tracing::info!(
+            member = on.name_of(to),
+            to = to.0,
+            index = mark.index.0,
+            "sending snapshot"
+        );
         // Reporting an earlier refusal now would make Raft think that this transfer has failed.
         self.refused.retain(|(node, _)| *node != to);
         on.group.iter_mut().for_each(|group| group.snapshot_begun(to, mark.index));
@@ -268,7 +274,7 @@ impl SnapshotSender {
         if offset == 0 || !(skips || sending.window.rewind(offset)) {
             return self.break_off(on, from);
         }
-        tracing::info!(to = from.0, offset, "a snapshot resumes");
+        tracing::info!(member = on.name_of(from), to = from.0, offset, "a snapshot resumes");
         sending.asks_at = None;
         if std::mem::replace(&mut sending.resumed_from, offset) < offset {
             sending.progressed_at = on.now();
@@ -282,7 +288,7 @@ impl SnapshotSender {
             failure.why = Some(format!(
                 "its snapshot has broken off again, after {}. Look at the link, and whether it \
                  restarts for lack of memory",
-                show_bytes(broken.window.end())
+                size::rounded(broken.window.end())
             ));
         };
         self.failures.entry(node).and_modify(again).or_default();

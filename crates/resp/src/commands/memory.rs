@@ -61,8 +61,10 @@ impl Session {
         if status.engine == "memory" && used > limit / 10 * 9 && !status.eviction.policy.evicts() {
             lines.push(format!(
                 "The data is near the limit of {}, at which writes that grow it are refused. \
-                 Delete keys (`quorate keys --largest`), or raise maxmemory on all members.",
-                human(limit)
+                 Delete keys (`quorate keys --largest`), or run {} if the machines have that much \
+                 memory.",
+                human(limit),
+                quorate_api::alarm::raising_memory(used, limit)
             ));
         }
         if status.engine_waiting_bytes > NOTABLE_BYTES {

@@ -1,6 +1,6 @@
 //! What an alarm says: what is wrong, on which members, and the way out.
 
-use quorate_api::alarm::{Alarm, AlarmKind, AlarmScope};
+use quorate_api::alarm::{Alarm, AlarmKind, AlarmScope, raising_memory};
 use quorate_api::backup::History;
 use quorate_api::{CommandId, command, size};
 use quorate_consensus::NodeId;
@@ -33,16 +33,17 @@ pub(super) fn alarm(
             format!("the last attempt, by {}, reports: {}", failure.by, failure.reason),
             TRIED_AGAIN.to_owned(),
         ),
-        None => cause_and_advice(kind, &members.join(", "), replica),
+        None => cause_and_advice(kind, &members, (local, replica)),
     };
     if kind == AlarmKind::MemoryFull {
         let mut silent = gossip.with_smallest_memory(replica);
         silent.retain(|node| *node != replica.node() && !replica.is_reachable(*node));
-        if !silent.is_empty() {
-            let who = names(replica, &silent).join(", ");
+        let silent = names(replica, &silent);
+        if let Some(first) = silent.first() {
             advice += &format!(
-                ". There is no answer from {who}: start it with a higher max-memory, or run \
-                 `quorate member remove`"
+                ". There is no answer from {}: start it with a higher max-memory, or run \
+                 `quorate member remove {first}`",
+                silent.join(", ")
             );
         }
     }
@@ -67,29 +68,35 @@ pub(super) fn alarm(
 const TRIED_AGAIN: &str = "remove the cause; the members try again by themselves";
 
 fn names(replica: &Replica, nodes: &[NodeId]) -> Vec<String> {
-    let name = |node: &NodeId| match replica.members().get(*node) {
-        Some(member) => member.name.clone(),
-        None => format!("node {}", node.0),
-    };
-    let mut names = Vec::from_iter(nodes.iter().map(name));
+    let mut names = Vec::from_iter(nodes.iter().map(|node| replica.name_of(*node)));
     names.sort();
     names
 }
 
-/// `who` names the members where the cause is.
-fn cause_and_advice(kind: AlarmKind, who: &str, replica: &Replica) -> (String, String) {
+/// The cause is on `members`.
+fn cause_and_advice(
+    kind: AlarmKind,
+    members: &[String],
+    (local, replica): (&LocalNode, &Replica),
+) -> (String, String) {
+    let who = &members.join(", ");
     let plain = |cause: &str, advice: &str| (cause.to_owned(), advice.to_owned());
     match kind {
         AlarmKind::NoLeader => plain(
             &format!("no leader can be reached from {who}"),
             "bring voters back or fix the network, until a majority is reachable; if they are \
-             lost for good: quorate recover --data-dir DIR --dry-run",
+             lost for good: `quorate recover --data-dir DIR --dry-run`",
         ),
-        AlarmKind::NotServing => (
-            format!("no client is served by {who}"),
-            format!("do what `quorate status` says on {who}"),
-        ),
-        AlarmKind::MemoryFull => memory_full(who, replica),
+        AlarmKind::NotServing => {
+            let first = members.first().and_then(|name| replica.members().by_name(name));
+            let addr = first.map(|(_, it)| it.client_addr.as_str()).filter(|it| !it.is_empty());
+            let addr = addr.unwrap_or("HOST:PORT");
+            (
+                format!("no client is served by {who}"),
+                format!("do what `quorate status --addr {addr}` says"),
+            )
+        }
+        AlarmKind::MemoryFull => memory_full(who, local, replica),
         AlarmKind::DiskFull => (
             format!("the disk of {who} is full, or too small for more data"),
             format!("free space on the volume of {who}, enlarge it, or delete data"),
@@ -121,7 +128,7 @@ fn cause_and_advice(kind: AlarmKind, who: &str, replica: &Replica) -> (String, S
         AlarmKind::BackupOverdue => plain(
             "there was no good one for two intervals",
             if replica.format() < command::spec(CommandId::BackupRecord).format {
-                "upgrade the other members; until then, use `quorate backup create`"
+                "upgrade the other members; until then, use `quorate backup create FILE`"
             } else {
                 "remove the cause that the members' logs name; a backup needs a majority, and \
                  must take less time than its interval"
@@ -135,22 +142,24 @@ fn cause_and_advice(kind: AlarmKind, who: &str, replica: &Replica) -> (String, S
     }
 }
 
-fn memory_full(who: &str, replica: &Replica) -> (String, String) {
+fn memory_full(who: &str, local: &LocalNode, replica: &Replica) -> (String, String) {
     let policy = replica.keyspace().eviction_policy();
     let (eviction, or_else) = if !policy.evicts() {
-        (String::new(), "; a cache can evict instead: CONFIG SET maxmemory-policy allkeys-lru")
+        let or_else =
+            "; a cache can evict instead: `quorate config set max-memory-policy allkeys-lru`";
+        (String::new(), or_else)
     } else if replica.keyspace().can_evict() {
         (", and eviction does not keep up".to_owned(), "; or write less at a time")
     } else {
         let or_else = if policy.is_volatile() { "; only keys with a TTL are evicted" } else { "" };
         (format!(", and {} finds no key to evict", policy.name()), or_else)
     };
+    // The memory of a disk engine is its cache, which says nothing about the data.
+    let stats = (!local.config.keeps_on_disk()).then(|| replica.keyspace().engine().stats());
+    let raise = raising_memory(stats.map_or(0, |it| it.memory_bytes), replica.memory_limit());
     let limit = size::rounded(replica.memory_limit());
     (
         format!("the data has reached the lowest max-memory, {limit} on {who}{eviction}"),
-        format!(
-            "delete keys, or raise max-memory on {who} (CONFIG SET maxmemory there lasts until a \
-             restart){or_else}"
-        ),
+        format!("delete keys, or run {raise} if the machines have that much memory{or_else}"),
     )
 }

@@ -7,13 +7,13 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use quorate_api::size;
 use quorate_consensus::Index;
 use quorate_consensus::snapshot::{Piece, PieceReader, Sink, SnapshotError, SnapshotStore};
 use quorate_engine::{EngineError, EngineFactory};
 use quorate_env::DiskFile;
 
 use crate::snapshots::file::{Loading, Restored, note_of};
-use crate::snapshots::show_bytes;
 
 /// What a [`Landing`] is made from.
 pub(super) struct Site {
@@ -95,7 +95,7 @@ impl Site {
                 let why = format!(
                     "the data take more than {} of memory, far beyond the member's max-memory. \
                      Raise that, delete data, or replace this member by one with the disk engine",
-                    show_bytes(memory_max)
+                    size::rounded(memory_max)
                 );
                 return Err(NotTaken::of(why, None));
             }

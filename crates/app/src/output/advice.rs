@@ -1,0 +1,97 @@
+//! Completes the commands that advice names, so that they reach the cluster as this one has.
+//!
+//! A node does not know how it was reached, and neither do the doctor's rules. They only put a
+//! command between backticks.
+
+#[cfg(test)]
+mod tests;
+
+use std::ffi::OsString;
+
+use crate::cli;
+use crate::failure::Failure;
+use crate::flags::s3::S3;
+use crate::flags::table::{CommandTable, Flag, ValueKind};
+use crate::settings::layers::Layer;
+
+/// The flags that lead to a cluster. Those of [`S3`] lead to its backups.
+const WAY_IN: [&str; 10] = [
+    "config",
+    "addr",
+    "db",
+    "user",
+    "password-file",
+    "tls",
+    "tls-ca",
+    "tls-name",
+    "tls-cert",
+    "tls-key",
+];
+
+/// The names of such flags on the command line, each with the words for a shell. Variables are
+/// left out, because the next command has them, too.
+#[derive(Debug, Default)]
+pub(crate) struct Advice(Vec<(&'static str, String)>);
+
+/// `serve` has flags with the same names, which mean something else.
+fn is_client(table: &CommandTable) -> bool {
+    table.name != "serve"
+}
+
+/// `text` as one word for a shell.
+pub(crate) fn quoted(text: &str) -> String {
+    let is_plain = |letter: char| letter.is_alphanumeric() || "-_./:,=@%+".contains(letter);
+    if !text.is_empty() && text.chars().all(is_plain) {
+        return text.to_owned();
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+impl Advice {
+    /// For the command `table`, which was given `flags`.
+    pub(crate) fn of(table: &CommandTable, flags: &Layer) -> Self {
+        let leads_in = |flag: &&Flag| {
+            WAY_IN.contains(&flag.name) || S3.flags.iter().any(|it| it.name == flag.name)
+        };
+        let spelled = |Flag { name, kind, .. }: &Flag| {
+            let words = match (kind, flags.get(name)?) {
+                (ValueKind::Switch, "true") => format!("--{name}"),
+                (_, text) if *kind == ValueKind::Switch || text.starts_with('-') => {
+                    format!("--{name}={}", quoted(text))
+                }
+                (_, text) => format!("--{name} {}", quoted(text)),
+            };
+            Some((*name, words)).filter(|_| is_client(table))
+        };
+        Self(table.flags().filter(leads_in).filter_map(spelled).collect())
+    }
+
+    /// `text`, in which each whole command has the flags that it takes and lacks. A command that
+    /// is only mentioned, without its arguments, stays as it is.
+    pub(crate) fn completed(&self, text: &str) -> String {
+        let mut parts = text.split("`quorate ");
+        let mut all = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let (command, rest) = part.split_at(part.find('`').unwrap_or(0));
+            all.extend(["`quorate ", command, &self.lacked_by(command), rest]);
+        }
+        all
+    }
+
+    /// The same for the message of a failure.
+    pub(crate) fn on(&self, failure: Failure) -> Failure {
+        match failure {
+            Failure::Other(text) => Failure::Other(self.completed(&text)),
+            Failure::Code(code, text) => Failure::Code(code, text.map(|it| self.completed(&it))),
+            other => other,
+        }
+    }
+
+    fn lacked_by(&self, command: &str) -> String {
+        let words = ["quorate"].into_iter().chain(command.split(' ')).map(OsString::from);
+        let Ok(cli::Invocation { table, flags }) = cli::parse(words) else { return String::new() };
+        let lacks =
+            |name| is_client(table) && table.flag(name).is_some() && flags.get(name).is_none();
+        self.0.iter().filter(|(name, _)| lacks(name)).flat_map(|(_, words)| [" ", words]).collect()
+    }
+}
