@@ -77,7 +77,7 @@ fn sighup_puts_the_log_level_of_the_file_into_force() {
     node.process.says("SIGHUP: nothing was changed: log-level in ");
     std::fs::write(&config, "log-level = \"info,quorate=debug\"\n").unwrap();
     node.process.signal(Signal::HUP);
-    node.process.says("the log level is info,quorate=debug");
+    node.process.says("SIGHUP: log-level is now \"info,quorate=debug\"");
     std::fs::write(&config, "log-level = \"error\"\n").unwrap();
     node.process.signal(Signal::HUP);
     // It is in force before it could be told of: the end of the node is not told either.

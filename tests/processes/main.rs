@@ -29,6 +29,7 @@ mod data_commands;
 mod directory;
 mod engine;
 mod etcd;
+mod every_member;
 mod every_type;
 mod expiry;
 mod export;

@@ -108,6 +108,7 @@ fn arg(table: &CommandTable, flag: &'static Flag) -> Arg {
     match flag.kind {
         ValueKind::Word if flag.is_rest => arg.required(true).last(true).num_args(1..),
         ValueKind::Word => {
+            let arg = if flag.is_many { arg.num_args(1..) } else { arg };
             arg.required(flag.default.is_empty() && !flag.is_optional).allow_negative_numbers(true)
         }
         ValueKind::Switch => arg.num_args(0..=1).require_equals(true).default_missing_value("true"),
@@ -144,6 +145,17 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
         && word == "version"
     {
         *word = "--version".into();
+    }
+    if args.get(1).is_some_and(|word| word == "config") {
+        match args.get(2).map(|word| word.to_str().unwrap_or_default()) {
+            Some("show" | "set" | "reset" | "-h" | "--help") => {}
+            // As in Redis.
+            Some("get") => drop(args.splice(2..3, ["show".into()])),
+            None => args.push("show".into()),
+            // Flags may come before a word that changes something.
+            Some(_) if args.iter().any(|word| word == "set" || word == "reset") => {}
+            Some(_) => args.insert(2, "show".into()),
+        }
     }
     let matches = match tree(Use::Parse).try_get_matches_from(&args) {
         Ok(matches) => matches,
@@ -208,7 +220,7 @@ fn layer(table: &CommandTable, matches: &ArgMatches) -> Layer {
     for flag in table.flags() {
         if let Some(values) = matches.get_many::<String>(flag.name) {
             let values: Vec<&str> = values.map(String::as_str).collect();
-            layer.put(flag.name, values.join(if flag.is_rest { REST_SEPARATOR } else { "," }));
+            layer.put(flag.name, values.join(if flag.is_many { REST_SEPARATOR } else { "," }));
         }
     }
     layer

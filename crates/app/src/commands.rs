@@ -1,6 +1,7 @@
 //! The commands that ask a cluster, or look at the directory of a stopped node.
 
 pub(crate) mod backup;
+pub(crate) mod config;
 pub(crate) mod data;
 pub(crate) mod destination;
 pub(crate) mod doctor;
@@ -8,6 +9,7 @@ pub(crate) mod export;
 pub(crate) mod health;
 pub(crate) mod import;
 pub(crate) mod inspect;
+pub(crate) mod lists;
 pub(crate) mod member;
 pub(crate) mod recover;
 pub(crate) mod shell;

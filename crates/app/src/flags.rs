@@ -3,6 +3,9 @@
 //! `QUORATE_DATA_DIR`, `data-dir`.
 
 mod backup;
+#[cfg(test)]
+mod chart;
+mod config;
 mod data;
 mod demo;
 mod doctor;
@@ -27,11 +30,16 @@ use self::table::CommandTable;
 
 /// Runs a node.
 pub(crate) const SERVE: &CommandTable = &serve::TABLE;
+/// Keys of a node's file that only the commands read which ask that node.
+pub(crate) const FOR_TOOLS: &CommandTable = &CommandTable {
+    families: &[table::Family { heading: "Options", flags: &[shared::TLS_CA, shared::TLS_NAME] }],
+    ..serve::TABLE
+};
 /// Prints a value.
 pub(crate) const GET: &CommandTable = &data::GET;
 /// Sets a value.
 pub(crate) const SET: &CommandTable = &data::SET;
-/// Deletes a key.
+/// Deletes keys.
 pub(crate) const DEL: &CommandTable = &data::DEL;
 /// Lists keys.
 pub(crate) const KEYS: &CommandTable = &data::KEYS;
@@ -41,8 +49,16 @@ pub(crate) const SHELL: &CommandTable = &data::SHELL;
 pub(crate) const WATCH: &CommandTable = &versioned::WATCH;
 /// Runs a command under a lock.
 pub(crate) const LOCK: &CommandTable = &versioned::LOCK;
+/// Lists leases.
+pub(crate) const LEASES: &CommandTable = &data::LEASES;
+/// Lists locks.
+pub(crate) const LOCKS: &CommandTable = &data::LOCKS;
 /// Shows a cluster.
 pub(crate) const STATUS: &CommandTable = &status::TABLE;
+/// Shows the slow commands of all members.
+pub(crate) const SLOWLOG: &CommandTable = &status::SLOWLOG;
+/// Shows the clients of all members.
+pub(crate) const CLIENTS: &CommandTable = &status::CLIENTS;
 /// Asks a node whether it is healthy.
 pub(crate) const HEALTH: &CommandTable = &health::TABLE;
 /// Looks for problems of a cluster.
@@ -83,7 +99,11 @@ pub(crate) const COMMANDS: &[&CommandTable] = &[
     SHELL,
     WATCH,
     LOCK,
+    LOCKS,
+    LEASES,
     STATUS,
+    SLOWLOG,
+    CLIENTS,
     &member::LIST,
     &member::ADD,
     &member::REMOVE,
@@ -91,6 +111,9 @@ pub(crate) const COMMANDS: &[&CommandTable] = &[
     &member::DEMOTE,
     &member::TRANSFER,
     &member::REPLACE,
+    &config::SHOW,
+    &config::SET,
+    &config::RESET,
     HEALTH,
     DOCTOR,
     BACKUP_CREATE,
@@ -110,6 +133,7 @@ pub(crate) const COMMANDS: &[&CommandTable] = &[
 /// Commands with the same first word, and what they are for.
 pub(crate) const GROUPS: &[(&str, &str)] = &[
     ("member", "Shows and changes the members of a cluster"),
+    ("config", "Shows and changes the settings of all members"),
     ("backup", "Makes, lists, checks and restores backups"),
     ("inspect", "Shows what a stopped node's directory holds, and changes nothing"),
 ];

@@ -17,7 +17,7 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 use commands::{
-    backup, data, doctor, export, health, import, inspect, member, recover, shell, status,
+    backup, config, data, doctor, export, health, import, inspect, member, recover, shell, status,
     versioned,
 };
 use failure::Failure;
@@ -50,6 +50,7 @@ pub fn run(version: &'static str) -> ExitCode {
         private::make_new_files_private();
     }
     let for_programs = output::is_for_programs(table, &invocation.flags);
+    let advice = output::advice::Advice::of(table, &invocation.flags);
     let mut out = output::Said::new(std::io::stdout().lock());
     let outcome = match table.name {
         "serve" if is_demo_node => demo::child::run(invocation.flags, version, &mut out),
@@ -61,11 +62,16 @@ pub fn run(version: &'static str) -> ExitCode {
         "shell" => data::shell::run(invocation.flags, &mut out),
         "watch" => versioned::watch::run(invocation.flags, &mut out),
         "lock" => versioned::lock::run(invocation.flags),
+        "locks" => data::leases::locks(invocation.flags, &mut out),
+        "leases" => data::leases::leases(invocation.flags, &mut out),
         "status" => status::run(invocation.flags, &mut out),
+        "slowlog" => commands::lists::slowlog::run(invocation.flags, &mut out),
+        "clients" => commands::lists::clients::run(invocation.flags, &mut out),
         "health" => health::run(invocation.flags, &mut out),
         "doctor" => doctor::run(invocation.flags, &mut out),
         "recover" => recover::run(invocation.flags, &mut out),
         name if name.starts_with("member ") => member::run(table, invocation.flags, &mut out),
+        name if name.starts_with("config ") => config::run(table, invocation.flags, &mut out),
         "backup create" => backup::create(invocation.flags, &mut out),
         "backup list" => backup::list(invocation.flags, &mut out),
         "backup verify" => backup::verify(invocation.flags, &mut out),
@@ -79,7 +85,7 @@ pub fn run(version: &'static str) -> ExitCode {
         "man" => shell::man(invocation.flags, &mut out),
         _ => demo::run(invocation.flags, &mut out),
     };
-    let outcome = outcome.and_then(|()| out.flush().map_err(Failure::from));
+    let outcome = outcome.and_then(|()| Ok(out.flush()?)).map_err(|failure| advice.on(failure));
     if let Err(failure @ (Failure::Usage(_) | Failure::Other(_))) = &outcome
         && for_programs
     {

@@ -7,6 +7,7 @@ pub(crate) mod defaults;
 #[cfg(feature = "failpoints")]
 pub(crate) mod failpoints;
 pub(crate) mod joining;
+mod keeper;
 pub(crate) mod logging;
 pub(crate) mod memory;
 pub(crate) mod notify;
@@ -18,14 +19,18 @@ use std::path::Path;
 
 use quorate::tls::{MemberFiles, Renewal, Tls};
 use quorate::{AuditLog, End, Env, IdentityError, ServeError, Server, StartError};
-use quorate_backup::Plan;
+use quorate_api::versioned::first;
+use quorate_backup::{Plan, Schedules};
 use quorate_client::progress;
+use tokio::sync::mpsc;
 
+use self::keeper::{Keeper, Running, Sources};
 use crate::commands::inspect;
 use crate::failure::Failure;
-use crate::flags::SERVE;
+use crate::flags::{FOR_TOOLS, SERVE};
 use crate::settings::Settings;
 use crate::settings::layers::{Layer, Layers};
+use crate::settings::stored::Stored;
 use crate::settings::{file, path};
 use crate::stop::Stop;
 use crate::{private, stop};
@@ -58,12 +63,15 @@ pub(crate) fn run_in(
     version: &'static str,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    let given = flags.clone();
-    let layers = layers(flags, |name| std::env::var_os(name))?;
+    let base = layers(flags.clone(), |name| std::env::var_os(name))?;
+    let on_disk = Stored::read(&Settings::check(&base)?.server.node.data_dir)?;
+    let (stored, mut warnings) = on_disk.still_holding(&base);
+    let layers = stored.over(&base);
+    warnings.extend(layers.warnings());
     let settings = Settings::check(&layers)?;
     if layers.is_on("print-config")? {
         out.write_all(layers.as_toml().as_bytes())?;
-        layers.warnings().iter().try_for_each(|warning| writeln!(out, "# {warning}"))?;
+        warnings.iter().try_for_each(|warning| writeln!(out, "# {warning}"))?;
         let strange = variables::strange();
         return Ok(strange.iter().try_for_each(|name| writeln!(out, "# ignored: {name}"))?);
     }
@@ -78,39 +86,29 @@ pub(crate) fn run_in(
         tracing::warn!("not settings of this version, ignored: {}", strange.join(", "));
     }
     let readable = private::warnings(&layers, &path::in_full(&server.node.data_dir));
-    for warning in layers.warnings().iter().chain(&readable) {
+    for warning in warnings.iter().chain(&readable) {
         tracing::warn!("{warning}");
+    }
+    if let (Some(ca), None) = (layers.get("tls-ca"), layers.get("tls-client-ca")) {
+        let place = ca.place;
+        tracing::info!("{place} is for commands that ask this node; tls-client-ca checks clients");
     }
     let renewal = Renewal::default();
     if let Some(tls) = &mut tls {
         tls.renewal = renewal.clone();
     }
     let members = members.map(|files| (files, renewal.clone()));
+    let (hangup, hangups) = mpsc::channel(1);
     let reload = Box::new(move || {
-        reload(&given, &refilter);
+        // If one is waiting already, that one will read the newest settings.
+        hangup.try_send(()).unwrap_or_default();
         renewal.now();
     });
     let stop = stop::on_signals(stop_on_eof, Some(reload));
     let stop = stop.map_err(|error| told(&format!("can't listen for signals: {error}")))?;
-    let served =
-        quorate_env::real::run(serve(server, (tls, members), audit, backups, stop, harness));
+    let live = (Sources { flags, base, stored, on_disk, hangups }, refilter, backups);
+    let served = quorate_env::real::run(serve(server, (tls, members), audit, live, stop, harness));
     served.map_err(|error| told(&format!("can't start the runtime: {error}")))?
-}
-
-/// SIGHUP: reads the settings again and changes the log level. Wrong settings change nothing.
-fn reload(flags: &Layer, refilter: &logging::Refilter) {
-    let read = layers(flags.clone(), |name| std::env::var_os(name));
-    let read = read.and_then(|layers| Settings::check(&layers).map(|settings| (layers, settings)));
-    let outcome = read.map_err(|failure| failure.to_string()).and_then(|(layers, settings)| {
-        refilter(settings.logging.filter).map_err(|error| error.to_string())?;
-        Ok(layers.get("log-level").map(|given| given.text.to_owned()).unwrap_or_default())
-    });
-    match outcome {
-        Ok(level) => {
-            tracing::info!("SIGHUP: the log level is {level}; other settings need a restart");
-        }
-        Err(why) => tracing::error!("SIGHUP: nothing was changed: {why}"),
-    }
 }
 
 /// A test build can pretend to be another version, which supports other cluster formats: `1-2` in
@@ -137,7 +135,7 @@ fn layers(
 ) -> Result<Layers, Failure> {
     let env = Layer::of_env(SERVE, &variable)?;
     let config = flags.get("config").or(env.get("config"));
-    let file = config.map(|name| file::read(&[SERVE], name)).transpose()?;
+    let file = config.map(|name| file::read(&[SERVE, FOR_TOOLS], name)).transpose()?;
     let credentials = variable("CREDENTIALS_DIRECTORY").map(|dir| credentials::layer(dir.as_ref()));
     let given = [Some(flags), Some(env), file, credentials];
     let mut layers = Layers::new(SERVE, given.into_iter().flatten().collect());
@@ -151,7 +149,7 @@ async fn serve(
     mut config: quorate::ServerConfig,
     (tls, members): (Option<Tls>, Option<(MemberFiles, Renewal)>),
     audit: Option<AuditLog>,
-    backups: Option<Plan>,
+    (sources, refilter, plan): (Sources, logging::Refilter, Option<Plan>),
     stop: Stop,
     harness: Option<&dyn Harness>,
 ) -> Result<(), Failure> {
@@ -175,9 +173,9 @@ async fn serve(
     #[cfg(feature = "failpoints")]
     let env = failpoints::armed(env, &config.node.data_dir)?;
     let audit = audit.map(|log| log.open(&env, &id)).transpose();
-    let audit = audit.map_err(|error| told(&error.to_string()))?;
+    let audit = audit.map_err(|error| told(&error.to_string()))?.unwrap_or_default();
     let on_data_volume = config.node.backups_on_data_volume.clone();
-    let server = Server::start_audited(&env, config, audit.unwrap_or_default()).await;
+    let server = Server::start_audited(&env, config, audit.clone()).await;
     let server = server.map_err(|error| {
         let failure = if is_of_settings(&error) { Failure::Settings } else { Failure::Told };
         ended(&dir, &advice::on(&error), failure)
@@ -189,9 +187,11 @@ async fn serve(
         "listening on {}",
         server.addrs().join(", ")
     );
-    let scheduled =
-        backups.map_or(Ok(()), |plan| plan.start(server.handle(), dir.clone(), on_data_volume));
+    let mut backups = Schedules::new(server.handle(), dir.clone(), on_data_volume);
+    let scheduled = backups.follow(plan);
     scheduled.map_err(|error| told(&format!("can't start the thread for backups: {error}")))?;
+    let running = Running::new(&server, refilter, backups);
+    let keeper = Keeper::start(sources, running, dir.clone(), audit);
     if let Some(harness) = harness {
         harness.attach(&env, &server);
     }
@@ -199,7 +199,7 @@ async fn serve(
     if progress::is_shown() {
         env.tasks.spawn(Box::pin(joining::show(env.clone(), server.api())));
     }
-    match run_until(&server, stop, harness).await {
+    match first(run_until(&server, stop, harness), keeper).await {
         End::ShutDown => {
             drop(server);
             tracing::info!("shut down");

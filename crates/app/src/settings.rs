@@ -6,8 +6,10 @@ pub(crate) mod audit;
 pub(crate) mod file;
 pub(crate) mod layers;
 pub(crate) mod listeners;
+pub(crate) mod live;
 pub(crate) mod path;
 pub(crate) mod secret;
+pub(crate) mod stored;
 pub(crate) mod tls;
 pub(crate) mod tool;
 
@@ -50,9 +52,6 @@ pub(crate) struct Settings {
 }
 
 const MB: u64 = 1 << 20;
-const HISTORY_BYTES: std::ops::RangeInclusive<u64> = 64 * 1024..=u64::MAX;
-/// Even an empty node needs this much.
-const MAX_MEMORY_BYTES: std::ops::RangeInclusive<u64> = MB..=u64::MAX;
 const SNAPSHOT_LOG_BYTES: std::ops::RangeInclusive<u64> = 1024..=u64::MAX;
 /// On every member, a segment must be large enough for the largest entry. Offsets must fit into 32
 /// bits.
@@ -61,10 +60,7 @@ const _: () = assert!(quorate_api::limits::ENTRY_BYTES_MAX as u64 + 8 * MB <= 64
 /// With a shorter tick, a busy machine could cause elections. With a longer one, a crash would mean
 /// a long outage.
 const TICK: std::ops::RangeInclusive<Duration> = Duration::from_millis(5)..=SECOND;
-const BUSY: std::ops::RangeInclusive<Duration> =
-    Duration::ZERO..=Duration::from_millis(i64::MAX.unsigned_abs());
 const PERIOD: std::ops::RangeInclusive<Duration> = SECOND..=Duration::from_hours(24 * 1_000_000);
-const CONNECTIONS: std::ops::RangeInclusive<u64> = 1..=1_000_000;
 const IO_THREADS: std::ops::RangeInclusive<u64> = 0..=64;
 /// Every initial member is a voter.
 const EXPECTED: std::ops::RangeInclusive<u64> = 1..=quorate_api::limits::VOTERS_MAX as u64;
@@ -102,25 +98,26 @@ impl Settings {
         server.node.secret = secrets(layers, cluster_secret)?;
         joining(layers, &mut server)?;
         for_clients(layers, &mut server)?;
-        history(layers, &mut server)?;
+        server.node.history_time = layers.require("history-time", period, "say how long")?;
+        server.node.history_bytes = live::history_bytes(layers)?;
         let cache_bytes = layers.parse("cache-size", cache_size)?.unwrap_or_default();
         if layers.parse("engine", on_disk)? == Some(true) {
             server.node.keep_on_disk(cache_bytes);
         }
-        set(layers, "max-memory", MAX_MEMORY_BYTES, &mut server.node.max_memory_bytes)?;
+        server.node.max_memory_bytes = live::max_memory(layers)?;
         let policy =
             layers.parse("max-memory-policy", |text| choice(text, EvictionPolicy::NAMES))?;
         server.node.eviction_policy = policy.unwrap_or_default();
         set(layers, "snapshot-log-size", SNAPSHOT_LOG_BYTES, &mut server.node.snapshot_log_bytes)?;
         set(layers, "segment-size", SEGMENT_BYTES, &mut server.node.segment_bytes)?;
-        if let Some(tick) = layers.parse("tick-ms", |text| milliseconds(text, TICK))? {
+        let tick =
+            layers.parse("tick-ms", |text| duration::parse(text, Some(MILLISECOND), TICK))?;
+        if let Some(tick) = tick {
             server.node.pace = Pace { tick, ..Pace::default() };
         }
-        if let Some(time) = layers.parse("busy-reply-threshold", |text| milliseconds(text, BUSY))? {
-            server.node.busy_reply_threshold = time;
-        }
+        server.node.busy_reply_threshold = live::busy_threshold(layers)?;
         let logging = Logging {
-            filter: layers.parse("log-level", filter)?.unwrap_or_default(),
+            filter: live::log_filter(layers)?,
             format: layers
                 .parse("log-format", |text| choice(text, Format::NAMES))?
                 .unwrap_or_default(),
@@ -161,9 +158,7 @@ fn for_clients(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure
     if let Some(consistency) = layers.parse("read-mode", read_mode)? {
         server.node.consistency = consistency;
     }
-    if let Some(most) = layers.parse("max-connections", |text| number(text, CONNECTIONS))? {
-        server.connections_max = usize::try_from(most).unwrap_or(usize::MAX);
-    }
+    server.connections_max = live::connections(layers)?;
     if let Some(threads) = layers.parse("io-threads", |text| number(text, IO_THREADS))? {
         server.node.io_threads = usize::try_from(threads).unwrap_or(usize::MAX);
     }
@@ -314,18 +309,6 @@ fn advice_on_levels() -> String {
 /// What it must be.
 pub(crate) fn period(text: &str) -> Result<Duration, String> {
     duration::parse_seconds(text, None, PERIOD)
-}
-
-fn milliseconds(text: &str, range: std::ops::RangeInclusive<Duration>) -> Result<Duration, String> {
-    duration::parse(text, Some(MILLISECOND), range)
-}
-
-fn history(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure> {
-    server.node.history_time = layers.require("history-time", period, "say how long")?;
-    let mut bytes = 0;
-    set(layers, "history-size", HISTORY_BYTES, &mut bytes)?;
-    server.node.history_bytes = (bytes > 0).then_some(bytes);
-    Ok(())
 }
 
 /// Sets `target` to the size in the setting `name`, if that is given.

@@ -50,45 +50,56 @@ impl Plan {
             every: self.every,
             keep: self.retention.count,
             max_age: self.retention.age,
+            keep_daily: self.retention.daily,
+            keep_weekly: self.retention.weekly,
         }
     }
+}
 
-    /// Follows the plan on a new thread, until `node` has stopped. Keeps `on_data_volume` true
-    /// while the destination is on the volume of `data_dir`.
+/// Follows a member's plan, which may change, until the node has stopped.
+#[derive(Debug)]
+pub struct Schedules {
+    node: Handle,
+    volume: DataVolume,
+    /// To the thread, which starts with the first plan.
+    plans: Option<mpsc::Sender<Option<Plan>>>,
+}
+
+impl Schedules {
+    /// Without a plan yet. Keeps `on_data_volume` true while the destination is on the volume of
+    /// `data_dir`.
+    pub fn new(node: Handle, data_dir: PathBuf, on_data_volume: Arc<AtomicBool>) -> Self {
+        Self { node, volume: DataVolume { data_dir, has_backups: on_data_volume }, plans: None }
+    }
+
+    /// Follows `plan` from now on. A backup that is under way ends by the earlier plan, or is given
+    /// up if there is no new one.
     ///
     /// # Errors
     /// The thread can't be started.
-    pub fn start(
-        self,
-        node: Handle,
-        data_dir: PathBuf,
-        on_data_volume: Arc<AtomicBool>,
-    ) -> io::Result<()> {
-        let record = Record::new(node)?;
-        let volume = DataVolume { data_dir, has_backups: on_data_volume };
-        // Each member notes early what is mounted. A destination that hangs holds only this thread.
-        let (destination, early) = (Arc::clone(&self.destination), volume.clone());
-        thread::Builder::new().name("backup-work".to_owned()).spawn(move || {
-            if let Err(error) = destination.prepare() {
-                tracing::warn!("scheduled backups will fail: {error}");
-            }
-            early.compare(&*destination);
-        })?;
+    pub fn follow(&mut self, plan: Option<Plan>) -> io::Result<()> {
+        if let Some(plans) = &self.plans {
+            return plans.send(plan).map_err(|_| io::Error::other("the node has stopped"));
+        }
+        let Some(plan) = plan else { return Ok(()) };
         let scheduler = Scheduler {
-            plan: self,
-            record,
-            volume,
+            plan,
+            record: Record::new(self.node.clone())?,
+            volume: self.volume.clone(),
             worker: None,
             pruned_for: None,
             has_seen_own_place: false,
         };
-        thread::Builder::new().name("backup-schedule".to_owned()).spawn(|| scheduler.run())?;
+        let (sender, plans) = mpsc::channel();
+        let thread = thread::Builder::new().name("backup-schedule".to_owned());
+        thread.spawn(move || scheduler.run(&plans))?;
+        self.plans = Some(sender);
         Ok(())
     }
 }
 
 /// The volume of the node's data.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 struct DataVolume {
     data_dir: PathBuf,
     has_backups: Arc<AtomicBool>,
@@ -109,8 +120,8 @@ struct Scheduler {
     worker: Option<JoinHandle<()>>,
     /// The backup after which retention was last applied.
     pruned_for: Option<Success>,
-    /// Until a backup has gone to this member's place, one is due. It is never reset, or members
-    /// with different places would answer each other's backups without end.
+    /// Until a backup has gone to this member's place, one is due. Only a new place resets it, or
+    /// members with different places would answer each other's backups without end.
     has_seen_own_place: bool,
 }
 
@@ -122,15 +133,53 @@ enum As {
 }
 
 impl Scheduler {
-    fn run(mut self) {
+    /// Notes early what is mounted. A destination that hangs holds only a thread of its own.
+    fn prepare(&self) {
+        let (destination, volume) = (Arc::clone(&self.plan.destination), self.volume.clone());
+        let spawned = thread::Builder::new().name("backup-work".to_owned()).spawn(move || {
+            if let Err(error) = destination.prepare() {
+                tracing::warn!("scheduled backups will fail: {error}");
+            }
+            volume.compare(&*destination);
+        });
+        if let Err(error) = spawned {
+            tracing::warn!("can't look at the place for backups: {error}");
+        }
+    }
+
+    /// Waits until it is time to look at the record, and takes the newest of `plans`. Returns false
+    /// if the node has stopped.
+    fn wait(&mut self, plans: &mpsc::Receiver<Option<Plan>>) -> bool {
+        let mut next = match plans.recv_timeout(turn::poll(self.plan.every)) {
+            Ok(next) => next,
+            Err(error) => return error == RecvTimeoutError::Timeout,
+        };
+        let plan = loop {
+            match plans.try_iter().last().unwrap_or(next) {
+                Some(plan) => break plan,
+                None => {
+                    let Ok(later) = plans.recv() else { return false };
+                    next = later;
+                }
+            }
+        };
+        let before = std::mem::replace(&mut self.plan, plan);
+        if before.schedule().place() != self.plan.schedule().place() {
+            self.has_seen_own_place = false;
+            self.prepare();
+        }
+        true
+    }
+
+    fn run(mut self, plans: &mpsc::Receiver<Option<Plan>>) {
+        self.prepare();
         let format = command::spec(CommandId::BackupRecord).format;
-        let (every_ms, mut has_warned) = (self.plan.schedule().every_ms(), false);
-        let (place, mut has_caught_up) = (self.plan.schedule().place(), false);
+        let (mut has_warned, mut has_caught_up) = (false, false);
         // The version of the record, and since when a backup is due with it.
         let mut due: Option<(u64, Instant)> = None;
-        loop {
-            thread::sleep(turn::poll(self.plan.every));
-            let Ok((status, backup)) = self.record.read() else { return };
+        while self.wait(plans) {
+            let (every_ms, place) = (self.plan.schedule().every_ms(), self.plan.schedule().place());
+            let Ok((status, backup)) = self.record.read() else { continue };
             if (1..format).contains(&status.format) && !has_warned && backup.is_overdue {
                 tracing::warn!("no scheduled backups until the cluster has format {format}");
                 has_warned = true;

@@ -125,14 +125,21 @@ pub struct Server {
     env: Env,
     node: Node,
     resp: Rc<quorate_resp::Server>,
+    http: Http,
     handle: Handle,
     addrs: Vec<String>,
-    http_shutdown: watch::Sender<bool>,
-    http_open: Rc<Cell<usize>>,
     /// Sending on it or dropping it closes the ports.
     listening: watch::Sender<()>,
     /// Dropping it ends the other tasks.
     _serving: watch::Sender<()>,
+}
+
+/// The HTTP front-end.
+struct Http {
+    server: Arc<quorate_http::Server>,
+    shutdown: watch::Sender<bool>,
+    /// How many connections it has.
+    open: Rc<Cell<usize>>,
 }
 
 impl std::fmt::Debug for Server {
@@ -326,7 +333,8 @@ impl Server {
         let addrs = ports().map(|(_, listener)| listener.local_addr()).collect();
         let listening = accept_all(env, bound, for_probes, &fronts);
         let (env, start) = (env.clone(), start_record(&node));
-        let Fronts { http_open, etcd, .. } = fronts;
+        let Fronts { http, http_open, etcd, .. } = fronts;
+        let http = Http { server: http, shutdown: http_shutdown, open: http_open };
         let server = move |node: Node| {
             show_users(&node, password, http_users);
             member.starts(node.clone());
@@ -334,7 +342,7 @@ impl Server {
             tasks.push(Box::pin(follow_topology(changes, Rc::clone(&resp), etcd)));
             tasks.extend(begin_audit(&env, &node, audit, start));
             let _serving = spawn_all(&env, tasks);
-            Self { env, node, resp, handle, addrs, http_shutdown, http_open, listening, _serving }
+            Self { env, node, resp, http, handle, addrs, listening, _serving }
         };
         Ok((node, server))
     }
@@ -356,6 +364,12 @@ impl Server {
         &self.node
     }
 
+    /// The front-ends, whose settings the binary keeps.
+    #[doc(hidden)]
+    pub fn front_ends(&self) -> (Rc<quorate_resp::Server>, Arc<quorate_http::Server>) {
+        (Rc::clone(&self.resp), Arc::clone(&self.http.server))
+    }
+
     /// Opens sessions on this thread.
     pub fn api(&self) -> Rc<dyn Api> {
         Rc::new(self.node.clone())
@@ -373,7 +387,7 @@ impl Server {
             // the port is closed, but many programs end at an error in place of their login.
             self.listening.send_replace(());
             self.resp.drain();
-            self.http_shutdown.send_replace(true);
+            self.http.shutdown.send_replace(true);
             self.wait_for_connections().await;
             self.node.close();
         });
@@ -408,7 +422,7 @@ impl Server {
 
     async fn wait_for_connections(&self) {
         let deadline = self.env.clock.now() + DRAIN_TIME;
-        let open = || self.resp.stats().connections + self.http_open.get();
+        let open = || self.resp.stats().connections + self.http.open.get();
         while open() > 0 && self.env.clock.now() < deadline {
             self.env.clock.sleep(DRAIN_PAUSE).await;
         }
@@ -438,9 +452,14 @@ fn tasks_for_http(
     fronts: &Fronts,
     pipes: mpsc::Receiver<Pipe>,
     mounted: mpsc::Receiver<Mounted>,
-) -> [Task; 3] {
-    let history = Box::pin(fronts.http.keep_history());
-    [history, listen::accept_pipes(env, pipes, fronts), etcd::serve_gateway(env, mounted, fronts)]
+) -> [Task; 5] {
+    [
+        Box::pin(fronts.http.keep_history()),
+        listen::accept_pipes(env, pipes, fronts),
+        listen::dial_members(env, fronts),
+        listen::note_denials(fronts),
+        etcd::serve_gateway(env, mounted, fronts),
+    ]
 }
 
 /// Accepts connections at all ports, until the result is dropped.

@@ -42,6 +42,7 @@ mod pipe;
 mod query;
 mod rights;
 mod server;
+pub mod settings;
 mod status;
 mod v1;
 mod versioned;

@@ -18,11 +18,12 @@ pub(crate) fn join(id: Option<String>, addr: String) -> Result<AdminRequest, Pro
 /// `addr` is not an address.
 pub(crate) fn join_as(
     id: Option<String>,
-    addr: String,
+    mut addr: String,
     place: Place,
 ) -> Result<AdminRequest, Problem> {
     check_addr(&addr)?;
-    Ok(AdminRequest::Join { id, addr: addr.trim().to_owned(), place })
+    addr.retain(|letter| !letter.is_whitespace());
+    Ok(AdminRequest::Join { id, addr, place })
 }
 
 /// Checks that `addr` is `host:port`.

@@ -372,7 +372,7 @@ pub(crate) fn replay(
             restore(*db, args, selection, blocks).map_err(|halt| match halt {
                 Halt::Failed(why) => Halt::Spoiled(why),
                 other => other,
-            })?
+            })?;
         }
         // It stays in the stream, whatever happens to its key later.
         Err(Halt::Unfit(why)) => return Err(Halt::Spoiled(format!("{why}; {}", sink::WAY_OUT))),

@@ -101,7 +101,7 @@ pub(crate) fn snapshot(
             Err(error) if !error.is_passable() => return Err(halt(error)),
             _ if items <= done => continue,
             Ok(Some(Item::Key(key))) if selection.passes_over((key.db, &key.name)) => {
-                skipped = Some((key.db, key.name))
+                skipped = Some((key.db, key.name));
             }
             Ok(Some(Item::Key(key))) if wants(sink, selection, key.db) => {
                 give(sink, &selection.mapping, &key, &mut || reader.next_piece().map_err(halt))?;

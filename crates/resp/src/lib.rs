@@ -9,6 +9,7 @@ mod access;
 mod audited_writes;
 mod blocked;
 mod calls;
+mod changeable;
 pub mod client;
 mod commands;
 mod confirmation;

@@ -63,3 +63,21 @@ pub(crate) fn why_fixed(name: &str) -> &'static str {
         None => "it is chosen when the node starts",
     }
 }
+
+/// The flag that somebody means who sends CONFIG SET for the unknown `name`.
+pub(crate) fn flag_for(name: &str) -> Option<&'static str> {
+    let flags = [
+        "max-memory",
+        "max-memory-policy",
+        "max-connections",
+        "history-size",
+        "log-level",
+        "backup-every",
+        "backup-keep",
+        "backup-keep-daily",
+        "backup-keep-weekly",
+        "backup-max-age",
+    ];
+    let letters = |name: &str| name.replace(['-', '_'], "").to_ascii_lowercase();
+    flags.into_iter().find(|flag| letters(flag) == letters(name))
+}

@@ -13,9 +13,10 @@ pub(super) const TABLE: CommandTable = CommandTable {
         Sizes are numbers of bytes, with or without a unit: 1kb (or 1kib, 1ki) is 1024, 1k is \
         1000; likewise mb, gb, tb. Times have the units ms, s, m, h, d or w: 30m, 1.5h, 1h30m.\n\n\
         SIGTERM or SIGINT: the node hands leadership over, finishes what is under way and exits \
-        with 0. A second signal ends it at once. SIGHUP: it reads its settings again and applies \
-        the log level. Exit codes: 0 after a shutdown, 2 for wrong settings, 3 if the node was \
-        removed from its cluster for good, 1 for everything else.",
+        with 0. A second signal ends it at once. SIGHUP: it reads its settings again, and applies \
+        the log level, the limits of memory, history and connections, and all about backups. \
+        `quorate config set` changes these on all members. Exit codes: 0 after a shutdown, 2 for \
+        wrong settings, 3 if the node was removed from its cluster for good, 1 for everything else.",
     env_prefix: "QUORATE_",
     families: &[NODE, ADDRESSES, ACCESS, TLS, AUDIT, DATA, BACKUPS, S3, BEHAVIOUR, LOGGING],
 };
@@ -355,9 +356,23 @@ const BACKUPS: Family = Family {
         )
         .default("24"),
         Flag::value(
+            "backup-keep-daily",
+            "NUMBER",
+            "Of the backups that --backup-keep or --backup-max-age would remove, one for each of \
+             this many days stays: that with the most keys. Days are those of UTC.",
+        )
+        .default("0"),
+        Flag::value(
+            "backup-keep-weekly",
+            "NUMBER",
+            "The same for this many weeks before those days. Weeks begin on Monday.",
+        )
+        .default("0"),
+        Flag::value(
             "backup-max-age",
             "TIME",
-            "Backups that are older than this are removed, too, except for the newest.",
+            "Backups that are older than this are removed, too, except for the newest, the daily \
+             and the weekly ones.",
         ),
     ],
 };
@@ -411,8 +426,9 @@ const BEHAVIOUR: Family = Family {
         Flag::value(
             "busy-reply-threshold",
             "MS",
-            "When a script or a function has run for so long on this node as the leader, writes get \
-             BUSY instead of waiting for it. A number alone is milliseconds. 0: they always wait.",
+            "When a script or a function has run for so long on this node as the leader, writes \
+             get BUSY instead of waiting for it. A number alone is milliseconds. 0: they always \
+             wait.",
         )
         .default("5000"),
         Flag::value(

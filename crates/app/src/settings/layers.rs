@@ -5,14 +5,18 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
+use std::fmt;
 
 use crate::failure::Failure;
+use crate::flags::FOR_TOOLS;
 use crate::flags::table::{CommandTable, Offer, ValueKind};
 use crate::settings::path;
 
 /// The source of a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
+    /// `quorate config set`.
+    Stored,
     /// The command line.
     Flag,
     /// The environment.
@@ -21,6 +25,18 @@ pub(crate) enum Source {
     File(String),
     /// The default.
     Default,
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Stored => "quorate config set",
+            Self::Flag => "flag",
+            Self::Env => "variable",
+            Self::File(file) => file,
+            Self::Default => "default",
+        })
+    }
 }
 
 /// The settings from one source.
@@ -94,7 +110,7 @@ pub(crate) struct Given<'a> {
 }
 
 /// All sources, the strongest first.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Layers {
     /// The command with these flags.
     pub(crate) table: &'static CommandTable,
@@ -110,6 +126,11 @@ impl Layers {
     /// Adds a source that is weaker than all others.
     pub(crate) fn push(&mut self, layer: Layer) {
         self.layers.push(layer);
+    }
+
+    /// These sources below a stronger one.
+    pub(crate) fn below(&self, layer: Layer) -> Self {
+        Self::new(self.table, [layer].into_iter().chain(self.layers.clone()).collect())
     }
 
     /// The value of `name` from the strongest source that has one.
@@ -130,6 +151,7 @@ impl Layers {
         let place = match (&layer.source, self.table.flag(name)) {
             (Source::Env, Some(flag)) => self.table.env(flag),
             (Source::File(file), _) => format!("{name} in {file}"),
+            (Source::Stored, _) => name.to_owned(),
             // It has no name on the command line.
             (_, Some(flag)) if flag.kind == ValueKind::Word => flag.value.to_owned(),
             _ => format!("--{name}"),
@@ -179,7 +201,7 @@ impl Layers {
                 let warning = |name| format!("{name} in {file} is empty, and counts as not set");
                 layer.empty.iter().map(warning).collect()
             }
-            Source::Flag | Source::Env | Source::Default => Vec::new(),
+            Source::Stored | Source::Flag | Source::Env | Source::Default => Vec::new(),
         };
         self.layers.iter().flat_map(of_layer).collect()
     }
@@ -188,6 +210,7 @@ impl Layers {
     pub(crate) fn as_toml(&self) -> String {
         let mut text = String::new();
         let flags = self.table.flags().filter(|flag| !flag.on_command_line_only);
+        let flags = flags.chain(FOR_TOOLS.flags().filter(|flag| self.get(flag.name).is_some()));
         for flag in flags.filter(|flag| flag.name != "config") {
             let Some(given) = self.get(flag.name) else {
                 text.push_str(&format!("# {} is not set\n", flag.name));
@@ -204,12 +227,7 @@ impl Layers {
                     format!("[{}]", items.join(", "))
                 }
             };
-            let origin = match given.source {
-                Source::Flag | Source::Env => given.place,
-                Source::File(file) => file.clone(),
-                Source::Default => "default".to_owned(),
-            };
-            text.push_str(&format!("{} = {value} # {origin}\n", flag.name));
+            text.push_str(&format!("{} = {value} # {}\n", flag.name, given.origin()));
         }
         text
     }
@@ -225,6 +243,14 @@ impl Given<'_> {
         parse: impl FnOnce(&str) -> Result<T, String>,
     ) -> Result<T, Failure> {
         parse(self.text).map_err(|advice| self.refused(&advice))
+    }
+
+    /// The flag, the variable or the file that has it.
+    pub(crate) fn origin(&self) -> String {
+        match self.source {
+            Source::Flag | Source::Env => self.place.clone(),
+            source => source.to_string(),
+        }
     }
 
     /// The error for a value that is not allowed.

@@ -12,7 +12,7 @@ use quorate_env::mux::Protocol;
 use crate::failure::Failure;
 use crate::flags::s3::S3;
 use crate::flags::table::CommandTable;
-use crate::flags::{BACKUP_RESTORE, SERVE};
+use crate::flags::{BACKUP_RESTORE, FOR_TOOLS, SERVE};
 use crate::settings::layers::{Layer, Layers, Source};
 use crate::settings::{self, file, secret, tls};
 
@@ -29,7 +29,7 @@ pub(crate) fn layers(
     let config = flags.get("config").map(str::to_owned);
     let mut layers = Layers::new(table, vec![flags, env]);
     if let Some(name) = config {
-        let file = file::read(&[table, SERVE], &name)?;
+        let file = file::read(&[table, SERVE, FOR_TOOLS], &name)?;
         let mut layer = of_file(&file, &name, &layers, protocol);
         if table.name == BACKUP_RESTORE.name {
             // The node will start with this file, and refuses a directory that differs from it.

@@ -41,7 +41,8 @@ impl Record {
         self.clock.0.saturating_add(passed_ms)
     }
 
-    /// The node's status, with the record as the node has applied it. Fails once it has stopped.
+    /// The node's status, with the record as the node has applied it. Fails once it has stopped,
+    /// and while it has no schedule.
     pub(super) fn read(&mut self) -> Result<(Status, BackupStatus), String> {
         let mut status = loop {
             match self.executor.run(self.node.status()) {
@@ -52,7 +53,7 @@ impl Record {
         if status.stamp_ms > self.now_ms() {
             self.clock = (status.stamp_ms, Instant::now());
         }
-        let backup = status.backup.take().expect("the node was given the schedule");
+        let backup = status.backup.take().ok_or("backups were turned off on this node")?;
         Ok((status, backup))
     }
 

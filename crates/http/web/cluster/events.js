@@ -17,11 +17,24 @@ const TONES = {
   "format-raised": "",
   "member-silent": "bad",
   "disk-slow": "warn",
+  flushed: "warn",
+  swapped: "warn",
 };
 const KEPT = 100;
+const FLUSHES_KEPT = 32;
 /** An id from no run of the node, which asks for all events that it has. */
 const BEGINNING = "0-0";
 const RETRY_MS = 2000;
+
+/**
+ * The newest events. Flushes have a limit of their own, or an application's tests would push all others out.
+ * @param {ClusterEvent[]} events
+ */
+function kept(events) {
+  const flushes = events.filter(({ kind }) => kind === "flushed" || kind === "swapped");
+  const old = flushes.slice(FLUSHES_KEPT);
+  return events.filter((event) => !old.includes(event)).slice(0, KEPT);
+}
 
 /** @extends {Component<{}, {events: ClusterEvent[]}>} */
 export class Events extends Component {
@@ -55,7 +68,7 @@ export class Events extends Component {
     for (const kind of Object.keys(TONES)) {
       source.addEventListener(kind, ({ data, lastEventId }) => {
         const event = { ...JSON.parse(data), id: lastEventId, kind };
-        this.setState(({ events }) => ({ events: [event, ...events].slice(0, KEPT) }));
+        this.setState(({ events }) => ({ events: kept([event, ...events]) }));
       });
     }
     // The browser would repeat the old `after`, and give up while a node loads its data.

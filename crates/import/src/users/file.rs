@@ -63,7 +63,8 @@ fn parse(bytes: &[u8], kind: Kind, notes: &mut Vec<String>) -> Result<Listed, St
         };
         match words.as_slice() {
             [first, name, rules @ ..] if is(first, "user") => {
-                if users.insert(name.clone(), rules.to_vec()).is_some() {
+                let earlier = users.insert(name.clone(), rules.to_vec());
+                if earlier.is_some() {
                     return Err(wrong(&format!("the user {} is there twice", Quoted(name))));
                 }
             }
@@ -85,7 +86,7 @@ fn parse(bytes: &[u8], kind: Kind, notes: &mut Vec<String>) -> Result<Listed, St
             }
             [first, word] if is(first, "requirepass") => password = Some(word.clone()),
             [first, word] if is(first, "acl-pubsub-default") => {
-                has_channels = is(word, "allchannels")
+                has_channels = is(word, "allchannels");
             }
             _ => {}
         }

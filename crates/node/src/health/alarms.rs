@@ -86,6 +86,8 @@ pub(crate) struct Alarms {
     next: Mono,
     kinds: BTreeMap<AlarmKind, (Debounce, Logged)>,
     raised: Vec<Alarm>,
+    /// The lowest `max-memory` at the last look.
+    memory_limit: u64,
 }
 
 /// The causes that this node has at this moment.
@@ -165,6 +167,10 @@ impl Alarms {
         }
         self.next = now + PERIOD;
         let (seen, mut own) = (look(local, replica, isolation), AlarmKinds::default());
+        // If it were held, the alarm would say that the new limit is reached.
+        if std::mem::replace(&mut self.memory_limit, replica.memory_limit()) < self.memory_limit {
+            self.kinds.entry(AlarmKind::MemoryFull).or_default().0 = Debounce::default();
+        }
         self.raised.clear();
         for kind in AlarmKind::ALL {
             let (debounce, logged) = self.kinds.entry(kind).or_default();

@@ -1,8 +1,5 @@
 //! CONFIG: shows and changes the settings of this node, and those that all nodes share.
 
-use std::cell::Cell;
-use std::ops::RangeInclusive;
-
 use bytes::Bytes;
 use quorate_api::audit::{OpenRecord, Outcome, Record, Subject};
 use quorate_api::status::Role;
@@ -17,23 +14,8 @@ use crate::session::Session;
 use crate::settings;
 use crate::words::{fits_name, is, shown};
 
-const MAXCLIENTS: &str = "maxclients";
-const TRACKED_KEYS: &str = "tracking-table-max-keys";
 /// A setting, and the older name that Redis still knows for it.
 const ALIAS: (&str, &str) = ("busy-reply-threshold", "lua-time-limit");
-/// More connections than any machine has ports.
-const MAXCLIENTS_MAX: usize = 1_000_000;
-/// ACL LOG makes its reply in one turn. The audit log is for longer histories.
-const ACL_LOG_ROWS_MAX: usize = 10_000;
-/// As Redis.
-const TIMEOUT_SECONDS_MAX: usize = i32::MAX as usize;
-
-/// A setting that the front-end itself keeps.
-struct Own<'a> {
-    name: &'static str,
-    value: &'a Cell<usize>,
-    range: RangeInclusive<usize>,
-}
 
 /// True for a CONFIG SET that applies to all nodes.
 pub(crate) fn sets_shared(args: Args<'_>) -> bool {
@@ -70,17 +52,6 @@ impl Session {
         } else {
             help::help("CONFIG")
         }
-    }
-
-    fn own(&self) -> [Own<'_>; 4] {
-        let server = &self.server;
-        let own = |name, value, range| Own { name, value, range };
-        [
-            own("acllog-max-len", &server.denials.rows_max, 0..=ACL_LOG_ROWS_MAX),
-            own(MAXCLIENTS, &server.connections_max, 1..=MAXCLIENTS_MAX),
-            own("timeout", &server.idle_seconds_max, 0..=TIMEOUT_SECONDS_MAX),
-            own(TRACKED_KEYS, &server.tracked_keys_max, 0..=isize::MAX.cast_unsigned()),
-        ]
     }
 
     /// CONFIG SET of a setting that all nodes share. It goes through the log.
@@ -184,7 +155,7 @@ impl Session {
         let is_wanted = |name: &str| args.iter_from(2).any(|pattern| fits_name(pattern, name));
         let settings = self.server.settings.borrow();
         let told = settings.iter().map(|setting| (setting.name.as_str(), setting.value.clone()));
-        let own = self.own().map(|own| (own.name, own.value.get().to_string()));
+        let own = self.server.own().map(|own| (own.name, own.value.get().to_string()));
         let alias = told.clone().filter(|(name, _)| *name == ALIAS.0).map(|it| (ALIAS.1, it.1));
         let mut wanted: Vec<_> =
             told.chain(alias).chain(own).filter(|(name, _)| is_wanted(name)).collect();
@@ -221,11 +192,11 @@ impl Session {
         let record = self.begin_record(pairs)?;
         let mut undo: Vec<(&str, String)> = Vec::new();
         for (name, value) in pairs {
-            match self.set(name, value) {
+            match self.server.set(name, value) {
                 Ok(old) => undo.push((name, old)),
                 Err(reason) => {
                     for (name, old) in undo.into_iter().rev() {
-                        if let Err(reason) = self.set(name, &old) {
+                        if let Err(reason) = self.server.set(name, &old) {
                             tracing::warn!(name, reason, "could not restore setting");
                         }
                     }
@@ -241,7 +212,12 @@ impl Session {
     fn pairs(&self, args: Args<'_>) -> Result<Vec<Pair>, Reply> {
         let unknown = |name: &[u8]| {
             let name = shown(name);
-            Reply::err(format!("Unknown option or number of arguments for CONFIG SET - '{name}'"))
+            let hint = settings::flag_for(&name).map_or_else(String::new, |flag| {
+                format!(". `quorate config set {flag} VALUE` changes it on all members")
+            });
+            Reply::err(format!(
+                "Unknown option or number of arguments for CONFIG SET - '{name}'{hint}"
+            ))
         };
         if args.len() % 2 == 1 {
             return Err(Reply::syntax());
@@ -256,7 +232,7 @@ impl Session {
             };
             let settings = self.server.settings.borrow();
             let known = settings.iter().find(|setting| setting.name == text);
-            if known.is_none() && !self.own().iter().any(|own| own.name == text) {
+            if known.is_none() && !self.server.own().iter().any(|own| own.name == text) {
                 return Err(unknown(name));
             }
             if pairs.iter().any(|(other, _)| *other == text) {
@@ -277,47 +253,6 @@ impl Session {
             pairs.push((text, value.to_owned()));
         }
         Ok(pairs)
-    }
-
-    /// Changes one setting and returns its old value.
-    fn set(&self, name: &str, value: &str) -> Result<String, String> {
-        if let Some(own) = self.own().into_iter().find(|own| own.name == name) {
-            let number =
-                value.parse().map_err(|_| "argument couldn't be parsed into an integer")?;
-            if !own.range.contains(&number) {
-                let (low, high) = own.range.into_inner();
-                return Err(format!("argument must be between {low} and {high} inclusive"));
-            }
-            if own.name == MAXCLIENTS {
-                let raise_file_limit = self.server.raise_file_limit.as_ref();
-                let possible =
-                    raise_file_limit.map_or(number, |raise_file_limit| raise_file_limit(number));
-                if possible < number {
-                    return Err(format!(
-                        "The operating system is not able to handle the specified number of \
-                         clients, try with {possible}"
-                    ));
-                }
-            }
-            if own.name == TRACKED_KEYS {
-                self.server.api.limit_tracking(number);
-            }
-            let old = own.value.replace(number);
-            // Idle connections must see the new limit, too.
-            self.server.registry.all().iter().for_each(|profile| profile.wake());
-            return Ok(old.to_string());
-        }
-        let change = {
-            let settings = self.server.settings.borrow();
-            settings.iter().find(|setting| setting.name == name).and_then(|it| it.change.clone())
-        };
-        // A fixed setting gets here only with its present value, and the log changes a shared one.
-        let Some(change) = change else { return Ok(value.to_owned()) };
-        let value = change(value)?;
-        let mut settings = self.server.settings.borrow_mut();
-        let setting = settings.iter_mut().find(|setting| setting.name == name);
-        let setting = setting.ok_or("the setting has gone")?;
-        Ok(std::mem::replace(&mut setting.value, value))
     }
 }
 

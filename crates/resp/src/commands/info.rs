@@ -357,6 +357,8 @@ fn backups(lines: &mut Lines, backup: &BackupStatus) {
     lines.put("backup_endpoint", &backup.schedule.endpoint);
     lines.put("backup_every_ms", backup.schedule.every_ms());
     lines.put("backup_keep", backup.schedule.keep);
+    lines.put("backup_keep_daily", backup.schedule.keep_daily);
+    lines.put("backup_keep_weekly", backup.schedule.keep_weekly);
     if let Some(age) = backup.schedule.max_age {
         lines.put("backup_max_age_ms", age.as_millis());
     }

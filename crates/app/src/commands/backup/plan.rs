@@ -5,10 +5,11 @@ use quorate_backup::{Plan, Retention};
 use super::place::{self, Place};
 use crate::failure::Failure;
 use crate::flags::SERVE;
-use crate::settings::layers::{Layer, Layers};
+use crate::settings::layers::{Layer, Layers, Source};
 use crate::settings::{self, period};
 
 const KEPT: std::ops::RangeInclusive<u64> = 1..=100_000;
+const PERIODS: std::ops::RangeInclusive<u64> = 0..=10_000;
 
 /// The plan of a node; `None` if it makes no backups. The destination is not touched: its outage
 /// must not keep the database from starting.
@@ -20,10 +21,18 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Plan>, Failure> {
     place::style(layers)?;
     place::encryption(layers)?;
     let Some(place) = Place::of(layers, "backup-to")? else {
-        let names = ["backup-every", "backup-keep", "backup-max-age"];
+        let names = [
+            "backup-every",
+            "backup-keep",
+            "backup-keep-daily",
+            "backup-keep-weekly",
+            "backup-max-age",
+        ];
         // A file that `--print-config` has written names the defaults, too.
         let defaults = Layer::of_defaults(SERVE);
-        let changed = |name| layers.get(name).filter(|it| Some(it.text) != defaults.get(name));
+        // A stored value must outlast a pause of the backups, or the next one removes too many.
+        let given = |name| layers.get(name).filter(|it| *it.source != Source::Stored);
+        let changed = |name| given(name).filter(|it| Some(it.text) != defaults.get(name));
         return match names.into_iter().find_map(changed) {
             Some(given) => Err(given.refused("it needs --backup-to: say where the backups go")),
             None => Ok(None),
@@ -32,8 +41,37 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Plan>, Failure> {
     let every = layers.require("backup-every", period, "say how often")?;
     let count = layers.require("backup-keep", |it| settings::number(it, KEPT), "say how many")?;
     let count = usize::try_from(count).unwrap_or(usize::MAX);
-    let retention = Retention { count, age: layers.parse("backup-max-age", period)? };
+    let periods = |name| {
+        let number = layers.require(name, |it| settings::number(it, PERIODS), "say how many");
+        number.map(|number| usize::try_from(number).unwrap_or(usize::MAX))
+    };
+    let (daily, weekly) = (periods("backup-keep-daily")?, periods("backup-keep-weekly")?);
+    let age = layers.parse("backup-max-age", period)?;
+    let retention = Retention { count, age, daily, weekly };
     Ok(Some(Plan { destination: place.destination(layers)?.into(), every, retention }))
+}
+
+/// Refuses a `plan` that removes backups sooner than `least`, that of the node's own settings. With
+/// a stolen password, one could otherwise empty the store and then remove its backups.
+///
+/// # Errors
+/// It does, or there are no backups.
+pub(crate) fn check_keeps(plan: Option<&Plan>, least: Option<&Plan>) -> Result<(), Failure> {
+    let (Some(plan), Some(least)) = (plan, least) else {
+        return Err(Failure::usage("it needs --backup-to: say where the backups go"));
+    };
+    let keeps = |Plan { every, retention: it, .. }: &Plan| {
+        let [count, daily, weekly] = [it.count, it.daily, it.weekly].map(|number| number as u64);
+        let age = it.age.map_or(u64::MAX, |age| age.as_secs());
+        [count, daily, weekly, age, every.as_secs().saturating_mul(count)]
+    };
+    if keeps(plan).into_iter().zip(keeps(least)).all(|(wanted, least)| wanted >= least) {
+        return Ok(());
+    }
+    Err(Failure::usage(
+        "backups would be removed sooner than by the node's flags, variables and file; only an \
+         edit there allows that. For a shorter backup-every, raise backup-keep first",
+    ))
 }
 
 #[cfg(test)]
@@ -50,11 +88,31 @@ mod tests {
     }
 
     #[test]
+    fn a_request_may_keep_more_backups_but_not_fewer() {
+        let with = |flags: &[(&'static str, &'static str)]| {
+            plan(&[flags, &[("backup-to", "/b")]].concat()).unwrap()
+        };
+        let (daily, often) = (("backup-keep-daily", "7"), ("backup-every", "30m"));
+        for (flags, is_allowed) in [
+            (&[daily][..], true),
+            (&[daily, often, ("backup-keep", "48")], true),
+            (&[daily, often], false),
+            (&[daily, ("backup-every", "99d"), ("backup-keep", "1")], false),
+            (&[daily, ("backup-max-age", "1d")], false),
+            (&[], false),
+        ] {
+            let checked = check_keeps(with(flags).as_ref(), with(&[daily]).as_ref());
+            assert_eq!(checked.is_ok(), is_allowed, "{flags:?}");
+        }
+    }
+
+    #[test]
     fn a_destination_alone_makes_a_plan() {
         assert!(plan(&[]).unwrap().is_none());
         let plan = plan(&[("backup-to", "/b"), ("backup-max-age", "2d")]).unwrap().unwrap();
         let age = Some(Duration::from_secs(2 * 86_400));
-        assert_eq!((plan.every.as_secs(), plan.retention), (3600, Retention { count: 24, age }));
+        let retention = Retention { count: 24, age, daily: 0, weekly: 0 };
+        assert_eq!((plan.every.as_secs(), plan.retention), (3600, retention));
     }
 
     #[test]

@@ -108,7 +108,7 @@ pub(super) fn get(
 ) -> Result<bool, Failure> {
     let request = RangeRequest { revision: revision(layers)?, ..RangeRequest::new(range) };
     if layers.is_on("history")? {
-        return history(nodes, request, out);
+        return history(nodes, &request, out);
     }
     let (is_single, mut is_found) = (request.range.is_single(), false);
     each(nodes, request, |kv| {
@@ -127,7 +127,7 @@ pub(super) fn get(
 /// the history of all keys, because only that leads to a key that was deleted.
 fn history(
     nodes: &mut Cluster,
-    request: RangeRequest,
+    request: &RangeRequest,
     out: &mut dyn Write,
 ) -> Result<bool, Failure> {
     let present = read(nodes, &RangeRequest { limit: 1, keys_only: true, ..request.clone() })??;

@@ -1,0 +1,191 @@
+//! `quorate config`: shows and changes the settings of all members. One node passes the requests
+//! on, so the others need not be reachable from here.
+
+mod answers;
+
+use std::io::Write;
+use std::time::Duration;
+
+use quorate_client::http::{self, Cluster, Server};
+use quorate_client::report::next_of;
+use quorate_env::mux::Protocol;
+use quorate_env::real::Executor;
+use quorate_http::settings::{Change, Settings};
+use serde_json::{Value, json};
+
+use self::answers::{Answers, Miss};
+use crate::failure::Failure;
+use crate::flags::table::CommandTable;
+use crate::output::{self, Output};
+use crate::settings::layers::{Layer, Layers};
+use crate::settings::{live, tool};
+
+/// Longer than a node waits for another one, or for a leader.
+const PATIENCE: Duration = Duration::from_secs(15);
+/// For a member that the cluster counts as not alive.
+const SHORT_PATIENCE: Duration = Duration::from_millis(500);
+
+const OLDER: &str =
+    "the node at --addr is too old to tell settings; ask a newer one, or use CONFIG GET and SET";
+
+/// The members, and the node through which they are asked.
+struct Members {
+    cluster: Cluster,
+    through: Server,
+    /// Their names, and how long each may take.
+    all: Vec<(String, Duration)>,
+}
+
+/// Runs one of the commands.
+///
+/// # Errors
+/// No node answers, or a change is refused, or has not reached all members.
+pub(crate) fn run(
+    table: &'static CommandTable,
+    flags: Layer,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let layers = tool::layers(table, flags, Protocol::Http)?;
+    let (output, cluster) = (output::chosen(&layers)?, tool::http(&layers)?);
+    let name = layers.get("name").map(|given| live::name_of(given.text)).unwrap_or_default();
+    let is_change = table.name != "config show";
+    let answers = Executor::new()?.run(async {
+        let mut members = Members::find(cluster, &layers).await?;
+        if is_change { members.change(&name, &layers).await } else { members.show(&name).await }
+    })?;
+    match output {
+        Output::Json => writeln!(out, "{:#}", answers.as_json())?,
+        Output::Table => {
+            answers.lines(is_change).iter().try_for_each(|it| writeln!(out, "{it}"))?;
+        }
+    }
+    match answers.missing() {
+        missing if is_change && !missing.is_empty() => Err(Failure::other(format!(
+            "{} may still have the old {name}; repeat this command when that is fixed",
+            missing.join(", ")
+        ))),
+        _ => Ok(()),
+    }
+}
+
+impl Members {
+    async fn find(cluster: Cluster, layers: &Layers) -> Result<Self, Failure> {
+        let answer = cluster.ask_any("GET /v1/node", &Value::Null, PATIENCE).await;
+        let node = answer.map_err(Failure::unanswered)?.success().map_err(Failure::other)?;
+        let id = |it: &Value| it.get("id").and_then(Value::as_str).unwrap_or_default().to_owned();
+        let members = node.get("members").and_then(Value::as_array).into_iter().flatten();
+        let is_silent = |it: &Value| it.get("alive") == Some(&Value::Bool(false));
+        let patience = |it: &Value| if is_silent(it) { SHORT_PATIENCE } else { PATIENCE };
+        let others = members.filter(|it| id(it) != id(&node)).map(|it| (id(it), patience(it)));
+        let mut all = Vec::from_iter(others.chain([(id(&node), PATIENCE)]));
+        all.sort();
+        if let Some(only) = layers.get("node") {
+            let names = Vec::from_iter(all.iter().map(|(id, _)| id.as_str())).join(", ");
+            all.retain(|(id, _)| id == only.text);
+            if all.is_empty() {
+                return Err(only.refused(&format!("the members are {names}")));
+            }
+        }
+        let through = cluster.server(cluster.nodes.after(cluster.nodes.changes()));
+        Ok(Self { cluster, through, all })
+    }
+
+    /// Sends a request for `/v1/settings` and `rest` to all members at once.
+    async fn ask(&self, method: &str, rest: &str, body: &Value) -> Answers {
+        let ask = |(id, patience): &(String, Duration)| {
+            let line = format!("{method} /v1/nodes/{}/settings{rest}", http::segment(id));
+            let (id, patience) = (id.clone(), *patience);
+            Box::pin(async move {
+                let asking = self.through.exchange(&self.cluster.env, &line, body);
+                let late = |_| Err("it does not answer".to_owned());
+                let answer = tokio::time::timeout(patience, asking).await.unwrap_or_else(late);
+                (id, answer.map_err(Miss::Silent).and_then(settings_in))
+            })
+        };
+        let (mut asking, mut answers) =
+            (Vec::from_iter(self.all.iter().map(ask)), Answers::default());
+        while !asking.is_empty() {
+            let (id, answer) = next_of(&mut asking).await;
+            answers.0.insert(id, answer);
+        }
+        answers
+    }
+
+    /// The settings that have `part` in their name.
+    async fn show(&self, part: &str) -> Result<Answers, Failure> {
+        let mut answers = self.ask("GET", "", &Value::Null).await;
+        answers.check_any()?;
+        answers.retain(|setting| setting.name.contains(part));
+        if answers.settings().next().is_none() {
+            let text = format!("there is no setting {part:?}; `quorate config` lists them");
+            return Err(Failure::usage(text));
+        }
+        Ok(answers)
+    }
+
+    async fn change(&mut self, name: &str, layers: &Layers) -> Result<Answers, Failure> {
+        let mut before = self.show(name).await?;
+        before.retain(|setting| setting.name == name);
+        let value = layers.get("value").map(|given| given.text);
+        if before.settings().any(|(_, setting)| setting.change == Change::Cluster) {
+            return self.change_shared(name, value, layers).await;
+        }
+        let (action, body) =
+            value.map_or(("/reset", Value::Null), |it| ("", json!({ "value": it })));
+        let rest = format!("/{}{action}?force={}", http::segment(name), layers.is_on("force")?);
+        // A member that is silent would cost its time again, and was not asked whether it agrees.
+        self.all.retain(|(id, _)| before.has_answer_of(id));
+        let checked = self.ask("POST", &format!("{rest}&check=true"), &body).await;
+        if let Some(refusals) = checked.refusals() {
+            return Err(Failure::other(format!("nothing was changed. {refusals}")));
+        }
+        let changed = self.ask("POST", &rest, &body).await;
+        changed.check_any()?;
+        before.0.extend(changed.0);
+        Ok(before)
+    }
+
+    /// Changes a setting that is in the log.
+    async fn change_shared(
+        &self,
+        name: &str,
+        value: Option<&str>,
+        layers: &Layers,
+    ) -> Result<Answers, Failure> {
+        let (Some(value), None) = (value, layers.get("node")) else {
+            return Err(Failure::usage(format!(
+                "all members share {name}: give it a value with `quorate config set`, without --node"
+            )));
+        };
+        let body = json!({ "commands": [["CONFIG", "SET", live::in_config(name), value]] });
+        let answer = self.cluster.ask("POST /v1/commands", &body, PATIENCE).await;
+        let answer =
+            answer.map_err(|why| Failure::other(format!("{name} may be changed: {why}")))?;
+        let replies = answer.success().map_err(Failure::other)?;
+        if let Some(error) = replies.pointer("/replies/0/error").and_then(Value::as_str) {
+            return Err(Failure::other(error));
+        }
+        // Other members may not have applied it yet, but all will.
+        let own = self.through.ask(&self.cluster.env, "GET /v1/settings", &Value::Null).await;
+        let own = own.and_then(|it| serde_json::from_value(it).map_err(|it| it.to_string()));
+        let own: Settings =
+            own.map_err(|why| Failure::other(format!("{name} is changed; {why}")))?;
+        let all = self.all.iter().map(|(id, _)| (id.clone(), Ok(own.clone())));
+        let mut answers = Answers(all.collect());
+        answers.retain(|setting| setting.name == name);
+        Ok(answers)
+    }
+}
+
+fn settings_in(answer: http::Answer) -> Result<Settings, Miss> {
+    match answer.status {
+        404 => Err(Miss::Silent(OLDER.to_owned())),
+        status => {
+            let miss = if status < 500 { Miss::Refused } else { Miss::Silent };
+            // That is true of this member only.
+            let of_member = |why: String| miss(why.replace("Nothing was changed: ", ""));
+            let body = answer.success().map_err(of_member)?;
+            serde_json::from_value(body).map_err(|error| Miss::Silent(error.to_string()))
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! The flags of `quorate config ...`.
+
+use super::shared::{
+    ADDR, CONFIG, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER,
+};
+use super::table::{CommandTable, Family, Flag};
+
+const NAME: Flag = Flag::word("name", "NAME", "The setting, as its flag or CONFIG calls it.");
+const NODE: Flag = Flag::value("node", "NAME", "Only this member.").on_command_line_only();
+const FORCE: Flag = Flag::switch(
+    "force",
+    "Lower max-memory even below what the data takes: writes then fail, or keys are evicted.",
+)
+.on_command_line_only();
+const CLUSTER: Family = Family {
+    heading: "Options",
+    flags: &[NODE, ADDR, CONFIG, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY, OUTPUT],
+};
+
+const AFTER_CHANGE: &str = "All members are asked first, and if one refuses, none is changed. Each \
+    stores the value in its data directory. It counts instead of the node's flag, variable or \
+    file, also after a restart, until the setting is changed there. A member that is down or joins \
+    later does not get it. Exit code 0 when all members have it, 1 if not, 2 for wrong usage.";
+
+pub(super) const SHOW: CommandTable = CommandTable {
+    name: "config show",
+    about: "Shows each setting on all members, where it comes from, and what differs",
+    after: "`quorate config` alone does the same. Any member can be asked; it asks the others.",
+    env_prefix: "QUORATE_",
+    families: &[
+        Family {
+            heading: "Options",
+            flags: &[
+                Flag::word("name", "NAME", "Only settings with this in their name.").optional()
+            ],
+        },
+        CLUSTER,
+    ],
+};
+
+pub(super) const SET: CommandTable = CommandTable {
+    name: "config set",
+    about: "Changes a setting on all members, while they run",
+    after: AFTER_CHANGE,
+    env_prefix: "QUORATE_",
+    families: &[
+        Family {
+            heading: "Options",
+            flags: &[NAME, Flag::word("value", "VALUE", "Its new value."), FORCE],
+        },
+        CLUSTER,
+    ],
+};
+
+pub(super) const RESET: CommandTable = CommandTable {
+    name: "config reset",
+    about: "Gives a setting the value of each member's flags, variables or file again",
+    after: "It undoes `quorate config set` and CONFIG SET. Exit code 0 when all members have done \
+        so, 1 if not, 2 for wrong usage.",
+    env_prefix: "QUORATE_",
+    families: &[Family { heading: "Options", flags: &[NAME, FORCE] }, CLUSTER],
+};

@@ -1,0 +1,95 @@
+//! The parts of a running node that settings change.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use quorate::Server;
+use quorate_api::{Api as _, size};
+use quorate_backup::{Plan, Schedules};
+use quorate_node::Node;
+
+use crate::flags::SERVE;
+use crate::serve::logging::Refilter;
+use crate::settings::live::{self, Effect};
+
+/// A running node.
+pub(crate) struct Running {
+    node: Node,
+    pub(super) resp: Rc<quorate_resp::Server>,
+    pub(super) http: Arc<quorate_http::Server>,
+    refilter: Refilter,
+    backups: Schedules,
+    /// The values of CONFIG at the start.
+    defaults: BTreeMap<String, String>,
+    /// The values that CONFIG has, unless a client has sent CONFIG SET.
+    pub(super) applied: BTreeMap<String, String>,
+}
+
+impl Running {
+    pub(crate) fn new(server: &Server, refilter: Refilter, backups: Schedules) -> Self {
+        let (node, (resp, http)) = (server.node().clone(), server.front_ends());
+        let defaults = resp.own_settings();
+        Self { node, resp, http, refilter, backups, applied: defaults.clone(), defaults }
+    }
+
+    /// The settings of this node that only CONFIG has.
+    pub(super) fn names_without_flag(&self) -> Vec<String> {
+        let names = self.defaults.keys().filter(|name| SERVE.flag(&live::name_of(name)).is_none());
+        names.cloned().collect()
+    }
+
+    /// The default of one of those.
+    pub(super) fn default(&self, name: &str) -> String {
+        self.defaults.get(name).cloned().unwrap_or_default()
+    }
+
+    /// Refuses what this member can't do although others may.
+    pub(super) fn check(&self, effect: &Effect, is_forced: bool) -> Result<(), String> {
+        let status = self.node.status();
+        let used = status.engine_memory_bytes.saturating_sub(status.engine_waiting_bytes);
+        let is_lower = |bytes| status.max_memory_bytes == 0 || bytes < status.max_memory_bytes;
+        match *effect {
+            // Only an attempt shows whether the limit on open files can be raised.
+            Effect::Config(ref name, ref value) if name == "maxclients" => {
+                self.resp.set(name, &self.resp.set(name, value)?).map(drop)
+            }
+            Effect::Memory(_) if is_forced || self.is_on_disk() => Ok(()),
+            // `4mb` for `4gb` would empty a cache.
+            Effect::Memory(bytes) if bytes < used && is_lower(bytes) => Err(format!(
+                "the data takes {}, so with a max-memory of {} {}. If that is meant, add --force",
+                size::rounded(used),
+                size::show(bytes),
+                if status.eviction.policy.evicts() { "keys are evicted" } else { "writes fail" }
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    fn is_on_disk(&self) -> bool {
+        self.node.status().engine == "disk"
+    }
+
+    /// Puts a setting into force.
+    pub(super) fn apply(&mut self, effect: Effect) -> Result<(), String> {
+        match effect {
+            // CONFIG shows no limit for it, but it bounds large replies.
+            Effect::Memory(bytes) if self.is_on_disk() => self.node.limit_memory(bytes),
+            Effect::Memory(bytes) => {
+                self.apply(Effect::Config("maxmemory".to_owned(), bytes.to_string()))?;
+            }
+            Effect::History(bytes) => self.node.limit_history(bytes),
+            Effect::Log(filter) => (self.refilter)(*filter).map_err(|error| error.to_string())?,
+            Effect::Backups(plan) => {
+                let schedule = plan.as_ref().map(Plan::schedule);
+                self.backups.follow(plan).map_err(|error| error.to_string())?;
+                self.node.set_backups(schedule);
+            }
+            Effect::Config(name, value) => {
+                self.resp.set(&name, &value)?;
+                self.applied.extend(self.resp.own_settings().remove_entry(&name));
+            }
+        }
+        Ok(())
+    }
+}

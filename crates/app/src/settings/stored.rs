@@ -1,0 +1,185 @@
+//! The settings that `quorate config set` has given to a node, and their file in its directory.
+//!
+//! The later change wins. A stored value replaces that of the flags, variables and file only until
+//! somebody changes it there; otherwise that edit would be ignored without a word.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::Path;
+
+use quorate_api::size;
+use quorate_http::settings::Change;
+use serde::{Deserialize, Serialize};
+
+use crate::failure::Failure;
+use crate::flags::SERVE;
+use crate::serve::memory;
+use crate::settings::layers::{Layer, Layers, Source};
+use crate::settings::live::{self, Effect};
+
+const FILE: &str = "settings.json";
+
+/// The stored settings by name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Stored(BTreeMap<String, Entry>);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Entry {
+    value: String,
+    /// What flags, variables and file said when it was set.
+    instead_of: Option<String>,
+}
+
+/// Defaults don't count: they depend on the version and the machine.
+fn given(base: &Layers, name: &str) -> Option<String> {
+    let given = base.get(name).filter(|given| *given.source != Source::Default);
+    given.map(|given| live::normal(name, given.text))
+}
+
+impl Stored {
+    /// Those in the data directory `dir`.
+    ///
+    /// # Errors
+    /// The file can't be read. To go on without it could remove backups that were to be kept.
+    pub(crate) fn read(dir: &Path) -> Result<Self, Failure> {
+        let file = dir.join(FILE);
+        // If something is wrong with the directory, opening it will report that.
+        if !file.exists() {
+            return Ok(Self::default());
+        }
+        let read = fs::read(&file).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+        read.map_err(|error| {
+            Failure::usage(format!(
+                "{} can't be read: {error}. It has the values of `quorate config set`: remove it, \
+                 and set them again",
+                file.display()
+            ))
+        })
+    }
+
+    /// Replaces the file in `dir`, atomically and durably.
+    ///
+    /// # Errors
+    /// It can't be written.
+    pub(crate) fn write(&self, dir: &Path) -> io::Result<()> {
+        let temporary = dir.join(format!("{FILE}.tmp"));
+        let mut file = File::create(&temporary)?;
+        file.write_all(&serde_json::to_vec_pretty(self)?)?;
+        file.sync_all()?;
+        fs::rename(temporary, dir.join(FILE))?;
+        File::open(dir)?.sync_all()
+    }
+
+    /// The value of `name`.
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(|entry| entry.value.as_str())
+    }
+
+    /// These settings with `value` for `name`, or without `name`.
+    pub(crate) fn with(&self, name: &str, value: Option<&str>, base: &Layers) -> Self {
+        let mut all = self.0.clone();
+        all.remove(name);
+        let entry = |value: &str| Entry { value: value.to_owned(), instead_of: given(base, name) };
+        all.extend(value.map(|value| (name.to_owned(), entry(value))));
+        Self(all)
+    }
+
+    /// `base` with these settings as its strongest source.
+    pub(crate) fn over(&self, base: &Layers) -> Layers {
+        let mut layer = Layer::new(Source::Stored);
+        for flag in SERVE.flags().filter(|flag| live::change(flag.name) == Change::Node) {
+            self.get(flag.name).into_iter().for_each(|value| layer.put(flag.name, value));
+        }
+        base.below(layer)
+    }
+
+    /// The effect of the flag `name`, with these settings over `base`. May read files.
+    ///
+    /// # Errors
+    /// Its value is not valid.
+    pub(crate) fn effect(&self, name: &str, base: &Layers) -> Result<Effect, Failure> {
+        let (effect, most) = (live::effect(name, &self.over(base))?, memory::in_all());
+        match (&effect, self.get(name)) {
+            // The kernel would end this node, and all others at the same time.
+            (Effect::Memory(bytes), Some(text)) if *bytes > most => Err(Failure::usage(format!(
+                "max-memory is {text:?}, but this machine has only {}",
+                size::rounded(most)
+            ))),
+            _ => Ok(effect),
+        }
+    }
+
+    /// Those that still hold with `base`, which must be valid, and a warning for each other one.
+    pub(crate) fn still_holding(&self, base: &Layers) -> (Self, Vec<String>) {
+        let (mut holding, mut warnings) = (Self::default(), Vec::new());
+        for (name, entry) in &self.0 {
+            let with = holding.with(name, Some(&entry.value), base);
+            let why = if given(base, name) != entry.instead_of {
+                Some("it has since been changed in the node's flags, variables or file".to_owned())
+            } else if SERVE.flag(name).is_some() {
+                with.effect(name, base).err().map(|failure| failure.to_string())
+            } else {
+                None
+            };
+            match why {
+                None => holding = with,
+                Some(why) => warnings.push(format!(
+                    "`quorate config set {name} {}` no longer counts: {why}",
+                    entry.value
+                )),
+            }
+        }
+        (holding, warnings)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn base(values: &[(&'static str, &str)]) -> Layers {
+        let mut file = Layer::new(Source::File("q.toml".to_owned()));
+        values.iter().for_each(|(name, text)| file.put(name, *text));
+        Layers::new(SERVE, vec![file, Layer::of_defaults(SERVE)])
+    }
+
+    #[test]
+    fn a_stored_value_holds_until_the_setting_is_changed_elsewhere() {
+        let stored =
+            Stored::default().with("max-memory", Some("8mb"), &base(&[("max-memory", "4mb")]));
+        let same = base(&[("max-memory", "4096kb"), ("log-level", "debug")]);
+        assert_eq!(stored.still_holding(&same), (stored.clone(), vec![]));
+        assert_eq!(stored.over(&same).get("max-memory").unwrap().text, "8mb");
+        for changed in [base(&[("max-memory", "6mb")]), base(&[])] {
+            let (holding, warnings) = stored.still_holding(&changed);
+            assert_eq!((holding, warnings.len()), (Stored::default(), 1));
+        }
+    }
+
+    #[test]
+    fn a_stored_value_that_has_become_impossible_does_not_keep_a_node_from_starting() {
+        let stored = Stored::default().with("max-memory", Some("999tb"), &base(&[]));
+        let (holding, warnings) = stored.still_holding(&base(&[]));
+        assert!(holding == Stored::default() && warnings[0].contains("has only"), "{warnings:?}");
+    }
+
+    #[test]
+    fn the_number_of_backups_to_keep_outlasts_a_time_without_backups() {
+        let with_backups = base(&[("backup-to", "/b")]);
+        let stored = Stored::default().with("backup-keep", Some("500"), &with_backups);
+        assert_eq!(stored.still_holding(&base(&[])), (stored.clone(), vec![]));
+    }
+
+    #[test]
+    fn the_file_reads_back_and_a_damaged_one_is_named() {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(Stored::read(dir.path()), Ok(Stored::default()));
+        let stored = Stored::default().with("timeout", Some("60"), &base(&[]));
+        stored.write(dir.path()).unwrap();
+        assert_eq!(Stored::read(dir.path()), Ok(stored));
+        fs::write(dir.path().join(FILE), "{").unwrap();
+        let why = Stored::read(dir.path()).unwrap_err().to_string();
+        assert!(why.contains("settings.json can't be read") && why.contains("remove it"), "{why}");
+    }
+}

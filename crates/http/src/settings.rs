@@ -1,0 +1,145 @@
+//! `/v1/settings`: this node's settings, and changes of them. The program that has read the
+//! settings answers; this front-end checks the rights and keeps the audit log.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::http::Uri;
+use axum::response::Response;
+use axum::routing::{get, post};
+use quorate_api::audit::{Outcome, Record, Subject};
+use quorate_api::{CommandId, Error};
+use serde::{Deserialize, Serialize};
+use tokio::sync::{mpsc, oneshot};
+
+use crate::client::{Client, Through};
+use crate::error::{Problem, ProblemKind};
+use crate::query::Parameters;
+use crate::{Server, answer, json, path, query};
+
+/// One setting of one node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Setting {
+    /// The name of its flag, or else its name in CONFIG.
+    pub name: String,
+    /// The value in force; empty if it is not set.
+    pub value: String,
+    /// Where that comes from: a flag, a variable, a file or a command.
+    pub source: String,
+    /// The value that a restart would bring, if it is another one.
+    pub after_restart: Option<String>,
+    /// What it takes to change it.
+    pub change: Change,
+    /// Members are expected to differ in it, as in their names and addresses.
+    pub per_node: bool,
+}
+
+/// What it takes to change a setting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Change {
+    /// A request to each node.
+    Node,
+    /// CONFIG SET at any node: all members share it through the log.
+    Cluster,
+    /// The node's file, and SIGHUP.
+    Sighup,
+    /// A restart.
+    #[serde(other)]
+    Restart,
+}
+
+/// The body of an answer.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Settings {
+    /// All settings, or the one that was changed.
+    pub settings: Vec<Setting>,
+    /// Why a change that is in force could not be stored.
+    pub warning: Option<String>,
+}
+
+/// A request to change a setting.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Changing {
+    /// The setting.
+    pub name: String,
+    /// `None`: it gets the value of the node's flags, variables and file again.
+    pub value: Option<String>,
+    /// Nothing is changed; the request only asks whether it would be refused.
+    pub is_check: bool,
+    /// It is made even if it stops writes or evicts keys.
+    pub is_forced: bool,
+}
+
+/// A change, or `None` for a look at all settings; and where the answer or the refusal goes.
+pub type Question = (Option<Changing>, oneshot::Sender<Result<Settings, String>>);
+
+impl Server {
+    /// Sends the requests for settings to `keeper` from now on. Only the first call counts.
+    pub fn send_settings_to(&self, keeper: mpsc::Sender<Question>) {
+        self.client.settings.get_or_init(|| keeper);
+    }
+}
+
+/// Its routes.
+pub(crate) fn routes() -> Router<Arc<Client>> {
+    Router::new()
+        .route("/v1/settings", get(all))
+        .route("/v1/settings/{name}", post(set))
+        .route("/v1/settings/{name}/reset", post(reset))
+}
+
+async fn all(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+    query::none(&uri)?;
+    client.may_run(CommandId::Config, &[b"GET", b"*"])?;
+    answer::json(&client, &ask(&client, None).await?)
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Set {
+    value: String,
+}
+
+async fn set(Through(client): Through, request: Request) -> Result<Response, Problem> {
+    let (head, body) = request.into_parts();
+    client.may_run(CommandId::Config, &[b"SET", b"settings", b""])?;
+    let expected = r#"{"value":"4gb"}, with the value in quotes"#;
+    let Set { value } = json::read(&client, body, json::ADMIN_BYTES_MAX, expected).await?;
+    change(&client, &head.uri, Some(value)).await
+}
+
+async fn reset(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+    client.may_run(CommandId::Config, &[b"SET", b"settings", b""])?;
+    change(&client, &uri, None).await
+}
+
+async fn change(client: &Client, uri: &Uri, value: Option<String>) -> Result<Response, Problem> {
+    let action = if value.is_some() { "" } else { "/reset" };
+    let name = path::text(path::segment_before(uri, "/v1/settings/", action)?)?;
+    let given = Parameters::of(uri, &["check", "force"])?;
+    let (is_check, is_forced) = (given.is_on("check")?, given.is_on("force")?);
+    let record = match &value {
+        Some(value) => Record::new(Subject::Settings, "config|set").with(format!("{name}={value}")),
+        None => Record::new(Subject::Settings, "config|reset"),
+    };
+    let record = (!is_check).then(|| client.begin_record(record.on([&name]))).transpose()?;
+    let answer = ask(client, Some(Changing { name, value, is_check, is_forced })).await;
+    record.unwrap_or_default().end(if answer.is_ok() { Outcome::Ok } else { Outcome::Failed });
+    answer::json(client, &answer?)
+}
+
+async fn ask(client: &Client, changing: Option<Changing>) -> Result<Settings, Problem> {
+    let keeper = client.settings.get().ok_or_else(|| {
+        let detail = "This node is part of a program, which chooses its settings. Use CONFIG GET \
+                      and CONFIG SET.";
+        Problem::new(ProblemKind::Refused, detail)
+    })?;
+    let (sender, answer) = oneshot::channel();
+    keeper.try_send((changing, sender)).map_err(|_| Error::Overloaded {
+        reason: "too many requests wait for this node's settings".into(),
+    })?;
+    let stopped = |_| Error::Stopped { reason: "this node has been shut down".into() };
+    answer.await.map_err(stopped)?.map_err(|why| Problem::new(ProblemKind::Refused, why))
+}

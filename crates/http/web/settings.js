@@ -1,0 +1,176 @@
+// The settings of all members: where each comes from, what differs, and changes while they run.
+
+import { call, get, isProblem, pathOn, send } from "./api.js";
+import { ask, Field, textIn } from "./dialog.js";
+import { askEach, Everyone, Silent } from "./everyone.js";
+import { IconButton } from "./icons.js";
+import { Card, Empty, Heading, table, typed } from "./parts.js";
+import { Component, html } from "./view.js";
+
+/**
+ * @typedef {object} Setting
+ * @property {string} name
+ * @property {string} value
+ * @property {string} source
+ * @property {string | null} after_restart
+ * @property {"node" | "cluster" | "sighup" | "restart"} change
+ * @property {boolean} per_node
+ *
+ * @typedef {{id: string, value: Setting[] | null, error: Error | null}} Answer
+ * @typedef {Setting & {ids: string[]}} Group Members that agree in all about a setting.
+ * @typedef {{name: string, groups: Group[], differs: boolean}} Row
+ */
+
+const NEEDS = { node: "", cluster: "", sighup: "SIGHUP", restart: "restart" };
+
+/**
+ * @param {string} id
+ * @returns {Promise<Setting[]>}
+ */
+const load = async (id) => (await get(pathOn(id, "v1/settings"))).settings;
+
+/**
+ * What differs comes first, then what somebody has set.
+ *
+ * @param {Answer[]} answers
+ * @returns {Row[]}
+ */
+function rowsOf(answers) {
+  /** @type {Map<string, Map<string, Group>>} */
+  const names = new Map();
+  for (const { id, value } of answers) {
+    for (const setting of value ?? []) {
+      const groups = names.get(setting.name) ?? new Map();
+      const key = JSON.stringify(setting);
+      groups.set(key, { ...setting, ids: [...(groups.get(key)?.ids ?? []), id] });
+      names.set(setting.name, groups);
+    }
+  }
+  const rows = [...names].map(([name, found]) => {
+    const groups = [...found.values()];
+    const differs = !groups[0].per_node && groups.some((it) => it.value !== groups[0].value);
+    return { name, groups, differs };
+  });
+  const rank = (/** @type {Row} */ { differs, groups }) =>
+    differs ? 0 : groups.some((it) => it.source !== "default") ? 1 : 2;
+  return rows.sort((a, b) => rank(a) - rank(b));
+}
+
+/**
+ * Asks all members first, so that a refusal by one changes none.
+ *
+ * @param {string[]} ids
+ * @param {string} name
+ * @param {string} value Empty: that of the members' own flags, variables or files.
+ * @param {boolean} force
+ */
+async function change(ids, name, value, force) {
+  const path = `v1/settings/${encodeURIComponent(name)}${value ? "" : "/reset"}?force=${force}`;
+  const post = (/** @type {string} */ more) =>
+    askEach(ids, (id) => send("POST", pathOn(id, path + more), value ? { value } : undefined));
+  const refusal = (await post("&check=true")).find((it) => isProblem(it.error, "refused"));
+  if (refusal) throw new Error(`Nothing was changed. ${refusal.id}: ${refusal.error?.message}`);
+  const troubles = (await post("")).flatMap(({ id, value, error }) => {
+    const why = error?.message ?? value?.warning;
+    return why ? [`${id}: ${why}`] : [];
+  });
+  if (troubles.length > 0) throw new Error(`Not all members have it. ${troubles.join(" ")}`);
+}
+
+/**
+ * @param {Row} row
+ * @param {string[]} ids
+ * @param {() => void} done
+ */
+function askValue({ name, groups: [first] }, ids, done) {
+  const isShared = first.change === "cluster";
+  let value = "";
+  const apply = (/** @type {boolean} */ force) =>
+    (isShared
+      ? call([["CONFIG", "SET", name.replace("max-memory", "maxmemory"), value]])
+      : change(ids, name, value, force)
+    ).finally(done);
+  const hint = isShared
+    ? "All members share it. It outlasts restarts, and new members get it."
+    : "It outlasts restarts; a new member does not get it. Empty: each member's own flag, variable or file counts again.";
+  ask({
+    title: `Change ${name} on all members`,
+    body: html`<${Field} label="Value" name="value" defaultValue=${first.value} hint=${hint} />`,
+    action: "Change",
+    submit: (form) => {
+      value = textIn(form, "value");
+      return apply(false);
+    },
+    override: {
+      after: (error) => error.message.includes("--force"),
+      action: "Force it",
+      submit: () => apply(true),
+    },
+  });
+}
+
+/**
+ * @param {Group} group
+ * @param {boolean} isAlone
+ */
+const valueLine = ({ ids, value, source, after_restart }, isAlone) => html`
+  <div>
+    ${!isAlone && html`<b>${ids.join(", ")}</b>${": "}`}
+    <code>${value || "not set"}</code>${" "}
+    <span class="muted">${source}</span>${" "}
+    ${after_restart !== null && html`<span class="badge warn">after a restart: ${after_restart || "not set"}</span>`}
+  </div>`;
+
+/**
+ * @param {Row[]} rows
+ * @param {(row: Row) => void} edit
+ */
+const settingsTable = (rows, edit) =>
+  table(
+    rows,
+    [
+      {
+        title: "Setting",
+        cell: (it) =>
+          html`${it.name} ${it.differs && html`<span class="badge warn">differs</span>`}`,
+      },
+      {
+        title: "Value, and where it comes from",
+        kind: "wide",
+        cell: ({ groups }) => groups.map((it) => valueLine(it, groups.length === 1)),
+      },
+      {
+        title: "Change",
+        kind: "actions",
+        cell: (it) =>
+          NEEDS[it.groups[0].change]
+            ? html`<span class="muted">${NEEDS[it.groups[0].change]}</span>`
+            : html`<${IconButton} name="edit" label="Change: ${it.name}" onClick=${() => edit(it)} />`,
+      },
+    ],
+    (it) => it.name,
+  );
+
+/** @extends {Component<import("./app.js").ViewProps, {search: string}>} */
+export class Settings extends Component {
+  state = { search: "" };
+
+  render() {
+    const { node } = this.props;
+    const tools = html`<input type="search" aria-label="Search" placeholder="Name"
+      onInput=${(/** @type {Event} */ it) => this.setState({ search: typed(it).trim() })} />`;
+    const show = (/** @type {Answer[]} */ answers, /** @type {() => void} */ refresh) => {
+      const rows = rowsOf(answers).filter((it) => it.name.includes(this.state.search));
+      const ids = answers.map((it) => it.id);
+      const none = answers.some((it) => it.value) && html`<${Empty}>No setting matches.<//>`;
+      return html`
+        <${Silent} answers=${answers} node=${node} />
+        <${Card} title="Settings of all members" tools=${tools}>
+          ${rows.length > 0 ? settingsTable(rows, (row) => askValue(row, ids, refresh)) : none}
+        <//>`;
+    };
+    return html`
+      <${Heading} title="Settings" about=${html`The same as <code>quorate config</code> shows and changes.`} />
+      <${Everyone} node=${node} only="" every=${5000} load=${load}>${show}<//>`;
+  }
+}

@@ -1,0 +1,31 @@
+//! The settings that change while a node runs. Each change lasts until the node restarts.
+
+use std::time::Duration;
+
+use quorate_api::backup::Schedule;
+
+use super::Node;
+
+impl Node {
+    /// Changes this node's limit of memory: writes that grow the data beyond it are refused. The
+    /// other members keep to the smallest limit that they hear of.
+    pub fn limit_memory(&self, bytes: u64) {
+        let driver = &mut *self.driver.borrow_mut();
+        driver.health.gossip.limit_memory(&mut driver.replica, bytes);
+    }
+
+    /// Changes [`crate::Config::busy_reply_threshold`].
+    pub fn set_busy_reply_threshold(&self, threshold: Duration) {
+        self.driver.borrow_mut().replica.set_busy_reply_threshold(threshold);
+    }
+
+    /// Changes [`crate::Config::history_bytes`].
+    pub fn limit_history(&self, bytes: Option<u64>) {
+        self.driver.borrow_mut().local.config.history_bytes = bytes;
+    }
+
+    /// Changes [`crate::Config::backups`].
+    pub fn set_backups(&self, schedule: Option<Schedule>) {
+        self.driver.borrow_mut().local.config.backups = schedule;
+    }
+}
