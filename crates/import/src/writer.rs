@@ -131,7 +131,8 @@ fn await_block(connection: &mut Connection, block: &Block) -> Outcome<()> {
             })
         }
         Value::Error(why) if why.contains("OOM") => {
-            Err(Halt::Failed(format!("{}; give the nodes a larger --max-memory", refused(0, &why))))
+            let advice = "raise the limit with `quorate config set max-memory SIZE`";
+            Err(Halt::Failed(format!("{}; {advice}", refused(0, &why))))
         }
         Value::Error(why) => Err(Halt::Failed(refused(0, &why))),
         _ => Err(connection.broken("a transaction of the import was out of order")),

@@ -127,7 +127,8 @@ fn an_import_that_ran_out_of_memory_within_a_list_goes_on_and_doubles_nothing() 
     };
     for source in [redis.save(), text(&redis.path("appendonlydir"))] {
         limit("4000000");
-        Import::start(&cluster, &[&source]).fails_with(&["--max-memory", "the same command goes"]);
+        Import::start(&cluster, &[&source])
+            .fails_with(&["config set max-memory", "the same command goes"]);
         assert!(cluster.ask::<i64>(0, &["LLEN", "list"]) > 0);
         Import::start(&cluster, &[&redis.url]).fails_with(&["unfinished import of files"]);
         limit("1000000000");
