@@ -154,7 +154,8 @@ impl Members {
     ) -> Result<Answers, Failure> {
         let (Some(value), None) = (value, layers.get("node")) else {
             return Err(Failure::usage(format!(
-                "all members share {name}: give it a value with `quorate config set`, without --node"
+                "all members share {name}: give it a value with `quorate config set`, without \
+                 --node"
             )));
         };
         let body = json!({ "commands": [["CONFIG", "SET", live::in_config(name), value]] });

@@ -92,7 +92,8 @@ impl Answers {
             Ok(it) => json!({ "id": id, "settings": it.settings, "warning": it.warning }),
             Err(miss) => json!({ "id": id, "error": miss.why() }),
         };
-        json!({ "members": Vec::from_iter(self.0.iter().map(member)), "different": self.different() })
+        let members = Vec::from_iter(self.0.iter().map(member));
+        json!({ "members": members, "different": self.different() })
     }
 
     /// Members that agree in all about a setting share a row.
@@ -147,7 +148,8 @@ impl Answers {
         } else if first.change == Change::Cluster {
             "It outlasts restarts, and new members get it."
         } else {
-            "It outlasts restarts. A new member gets only what is in its own flags, variables or file."
+            "It outlasts restarts. A new member gets only what is in its own flags, variables or \
+             file."
         })
     }
 }
