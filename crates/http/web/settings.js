@@ -117,7 +117,7 @@ const valueLine = ({ ids, value, source, after_restart }, isAlone) => html`
   <div>
     ${!isAlone && html`<b>${ids.join(", ")}</b>${": "}`}
     <code>${value || "not set"}</code>${" "}
-    <span class="muted">${source}</span>${" "}
+    <span class="muted">(${source})</span>${" "}
     ${after_restart !== null && html`<span class="badge warn">after a restart: ${after_restart || "not set"}</span>`}
   </div>`;
 

@@ -1,5 +1,7 @@
 //! `quorate status --watch`: asks every member again and again, and shows one table.
 
+mod plot;
+
 use std::io::{IsTerminal as _, Write};
 use std::time::Duration;
 
@@ -10,6 +12,7 @@ use quorate_env::Env;
 use quorate_http::doctor::ReportedAlarm;
 use serde_json::{Value, json};
 
+use self::plot::Plot;
 use crate::commands::status::Question;
 use crate::commands::status::own::{self, Own, Row};
 use crate::failure::Failure;
@@ -69,6 +72,7 @@ pub(crate) async fn run(
     let mut known = question.addrs.clone();
     let mut first = true;
     let mut before: Option<Look> = None;
+    let (mut writes, mut reads) = (Plot::default(), Plot::default());
     loop {
         let next = env.clock.now() + interval;
         let mut found = look(env, &known, question).await;
@@ -84,7 +88,10 @@ pub(crate) async fn run(
             (Err(_), false) => {}
         }
         first = false;
-        show(found.as_ref(), question.output, advice, out)?;
+        let rates = found.as_ref().ok().and_then(|look| look.rates);
+        writes.push(rates.map(|rates| rates.writes));
+        reads.push(rates.map(|rates| rates.reads));
+        show(found.as_ref(), [&writes, &reads], question.output, advice, out)?;
         out.flush()?;
         before = found.ok();
         env.clock.sleep_until(next).await;
@@ -99,6 +106,7 @@ async fn look(env: &Env, known: &[String], question: &Question) -> Result<Look, 
 
 fn show(
     look: Result<&Look, &String>,
+    [writes, reads]: [&Plot; 2],
     output: Output,
     advice: &Advice,
     out: &mut dyn Write,
@@ -118,6 +126,7 @@ fn show(
                 writeln!(out, "{}", advice.completed(&line))?;
             }
             if std::io::stdout().is_terminal() {
+                writeln!(out, "\n{}\n{}", writes.line("writes/s"), reads.line("reads/s"))?;
                 writeln!(out, "\nCtrl-C ends this.")?;
             }
         }

@@ -35,7 +35,8 @@ const FALLBACK_ID: &str = "n1";
 /// defaults. `strange` are variables that look like settings but are not.
 pub(crate) fn below(given: &Layers, strange: &[String]) -> Vec<Layer> {
     let mut defaults = Layer::of_defaults(SERVE);
-    defaults.put("max-memory", size::show(memory::default_limit()));
+    // In whole megabytes, so that it can be read.
+    defaults.put("max-memory", size::show(memory::default_limit() >> 20 << 20));
     defaults.put("id", host_name());
     let dir = given.get("data-dir").map(|given| given.text).or(defaults.get("data-dir"));
     let dir = dir.unwrap_or_default().to_owned();

@@ -168,7 +168,7 @@ mod tests {
     fn the_number_of_backups_to_keep_outlasts_a_time_without_backups() {
         let with_backups = base(&[("backup-to", "/b")]);
         let stored = Stored::default().with("backup-keep", Some("500"), &with_backups);
-        assert_eq!(stored.still_holding(&base(&[])), (stored.clone(), vec![]));
+        assert_eq!(stored.still_holding(&base(&[])), (stored, vec![]));
     }
 
     #[test]
