@@ -127,7 +127,7 @@ test("a string is edited, renamed, given a TTL and deleted", async (t) => {
 
   await click(page, "Set TTL");
   await submit(page, "Save", { ttl: "soon" });
-  await sees(page.getByRole("dialog"), "must be a whole number");
+  await sees(page.getByRole("dialog"), "must be a time");
   await confirm(page, "Save", { ttl: "" });
   assert.equal(await leader.run(["TTL", "k"]), -1);
 
