@@ -6,9 +6,10 @@ pub(crate) mod audit;
 pub(crate) mod file;
 pub(crate) mod layers;
 pub(crate) mod listeners;
+pub(crate) mod live;
 pub(crate) mod path;
 pub(crate) mod secret;
-pub(crate) mod size;
+pub(crate) mod stored;
 pub(crate) mod tls;
 pub(crate) mod tool;
 
@@ -19,7 +20,8 @@ use quorate::address::{self, Address};
 use quorate::guard::{Guards, check_name};
 use quorate::tls::{MemberFiles, Tls};
 use quorate::{AuditLog, JoinMode, Pace, Secret, ServerConfig};
-use quorate_api::{Consistency, EvictionPolicy};
+use quorate_api::duration::{self, MILLISECOND, SECOND};
+use quorate_api::{Consistency, EvictionPolicy, size};
 use quorate_backup::Plan;
 use tracing_subscriber::EnvFilter;
 
@@ -50,10 +52,6 @@ pub(crate) struct Settings {
 }
 
 const MB: u64 = 1 << 20;
-const UNITS: [(char, u64); 4] = [('s', 1), ('m', 60), ('h', 60 * 60), ('d', 24 * 60 * 60)];
-const HISTORY_BYTES: std::ops::RangeInclusive<u64> = 64 * 1024..=u64::MAX;
-/// Even an empty node needs this much.
-const MAX_MEMORY_BYTES: std::ops::RangeInclusive<u64> = MB..=u64::MAX;
 const SNAPSHOT_LOG_BYTES: std::ops::RangeInclusive<u64> = 1024..=u64::MAX;
 /// On every member, a segment must be large enough for the largest entry. Offsets must fit into 32
 /// bits.
@@ -61,9 +59,8 @@ const SEGMENT_BYTES: std::ops::RangeInclusive<u64> = 64 * MB..=1024 * MB;
 const _: () = assert!(quorate_api::limits::ENTRY_BYTES_MAX as u64 + 8 * MB <= 64 * MB);
 /// With a shorter tick, a busy machine could cause elections. With a longer one, a crash would mean
 /// a long outage.
-const TICK_MS: std::ops::RangeInclusive<u64> = 5..=1000;
-const BUSY_MS: std::ops::RangeInclusive<u64> = 0..=i64::MAX.unsigned_abs();
-const CONNECTIONS: std::ops::RangeInclusive<u64> = 1..=1_000_000;
+const TICK: std::ops::RangeInclusive<Duration> = Duration::from_millis(5)..=SECOND;
+const PERIOD: std::ops::RangeInclusive<Duration> = SECOND..=Duration::from_hours(24 * 1_000_000);
 const IO_THREADS: std::ops::RangeInclusive<u64> = 0..=64;
 /// Every initial member is a voter.
 const EXPECTED: std::ops::RangeInclusive<u64> = 1..=quorate_api::limits::VOTERS_MAX as u64;
@@ -101,25 +98,26 @@ impl Settings {
         server.node.secret = secrets(layers, cluster_secret)?;
         joining(layers, &mut server)?;
         for_clients(layers, &mut server)?;
-        history(layers, &mut server)?;
+        server.node.history_time = layers.require("history-time", period, "say how long")?;
+        server.node.history_bytes = live::history_bytes(layers)?;
         let cache_bytes = layers.parse("cache-size", cache_size)?.unwrap_or_default();
         if layers.parse("engine", on_disk)? == Some(true) {
             server.node.keep_on_disk(cache_bytes);
         }
-        set(layers, "max-memory", MAX_MEMORY_BYTES, &mut server.node.max_memory_bytes)?;
+        server.node.max_memory_bytes = live::max_memory(layers)?;
         let policy =
             layers.parse("max-memory-policy", |text| choice(text, EvictionPolicy::NAMES))?;
         server.node.eviction_policy = policy.unwrap_or_default();
         set(layers, "snapshot-log-size", SNAPSHOT_LOG_BYTES, &mut server.node.snapshot_log_bytes)?;
         set(layers, "segment-size", SEGMENT_BYTES, &mut server.node.segment_bytes)?;
-        if let Some(tick) = layers.parse("tick-ms", |text| number(text, TICK_MS))? {
-            server.node.pace = Pace { tick: Duration::from_millis(tick), ..Pace::default() };
+        let tick =
+            layers.parse("tick-ms", |text| duration::parse(text, Some(MILLISECOND), TICK))?;
+        if let Some(tick) = tick {
+            server.node.pace = Pace { tick, ..Pace::default() };
         }
-        if let Some(ms) = layers.parse("busy-reply-threshold", |text| number(text, BUSY_MS))? {
-            server.node.busy_reply_threshold = Duration::from_millis(ms);
-        }
+        server.node.busy_reply_threshold = live::busy_threshold(layers)?;
         let logging = Logging {
-            filter: layers.parse("log-level", filter)?.unwrap_or_default(),
+            filter: live::log_filter(layers)?,
             format: layers
                 .parse("log-format", |text| choice(text, Format::NAMES))?
                 .unwrap_or_default(),
@@ -160,16 +158,14 @@ fn for_clients(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure
     if let Some(consistency) = layers.parse("read-mode", read_mode)? {
         server.node.consistency = consistency;
     }
-    if let Some(most) = layers.parse("max-connections", |text| number(text, CONNECTIONS))? {
-        server.connections_max = usize::try_from(most).unwrap_or(usize::MAX);
-    }
+    server.connections_max = live::connections(layers)?;
     if let Some(threads) = layers.parse("io-threads", |text| number(text, IO_THREADS))? {
         server.node.io_threads = usize::try_from(threads).unwrap_or(usize::MAX);
     }
     server.node.metrics_addr =
         layers.parse("metrics-listen", Address::parse)?.map(|address| address.to_string());
     server.node.watch_progress_interval =
-        layers.require("watch-progress-interval", duration, "say how often")?;
+        layers.require("watch-progress-interval", period, "say how often")?;
     server.node.cluster_mode = layers.is_on("cluster-mode")?;
     if let Some(name) = layers.parse("master-name", id)? {
         server.node.master_name = name;
@@ -307,24 +303,12 @@ fn advice_on_levels() -> String {
     )
 }
 
-/// A number with a unit of time.
+/// A time of whole seconds. It needs a unit: `--backup-every 60` could mean minutes as well.
 ///
 /// # Errors
 /// What it must be.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    let seconds = UNITS.iter().find_map(|(unit, seconds)| {
-        Some(number(text.strip_suffix(*unit)?, 1..=1_000_000).ok()? * seconds)
-    });
-    let advice = "it must be a number and s, m, h or d, as in 30m or 7d";
-    seconds.map(Duration::from_secs).ok_or_else(|| advice.to_owned())
-}
-
-fn history(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure> {
-    server.node.history_time = layers.require("history-time", duration, "say how long")?;
-    let mut bytes = 0;
-    set(layers, "history-size", HISTORY_BYTES, &mut bytes)?;
-    server.node.history_bytes = (bytes > 0).then_some(bytes);
-    Ok(())
+pub(crate) fn period(text: &str) -> Result<Duration, String> {
+    duration::parse_seconds(text, None, PERIOD)
 }
 
 /// Sets `target` to the size in the setting `name`, if that is given.
@@ -477,7 +461,9 @@ mod tests {
             ("snapshot-log-size", "1", "at least 1kb"),
             ("segment-size", "1mb", "from 64mb to 1gb"),
             ("segment-size", "2gb", "from 64mb to 1gb"),
-            ("tick-ms", "1", "from 5 to 1000"),
+            ("tick-ms", "1", "from 5ms to 1s"),
+            ("history-time", "60", "as in 30m"),
+            ("busy-reply-threshold", "soon", "as in 30m"),
             ("max-connections", "0", "from 1 to 1000000"),
             ("io-threads", "65", "from 0 to 64"),
             ("log-level", "=loud=", "error, warn"),
@@ -556,8 +542,8 @@ mod tests {
             ("tick-ms", "50"),
             ("max-connections", "12"),
             ("io-threads", "3"),
-            ("busy-reply-threshold", "70"),
-            ("history-time", "10m"),
+            ("busy-reply-threshold", "0.07s"),
+            ("history-time", "10m0s"),
             ("history-size", "3mb"),
         ];
         let server = check(&flags, &[]).unwrap().server;
