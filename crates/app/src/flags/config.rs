@@ -1,21 +1,14 @@
 //! The flags of `quorate config ...`.
 
-use super::shared::{
-    ADDR, CONFIG, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER,
-};
+use super::shared::MEMBERS;
 use super::table::{CommandTable, Family, Flag};
 
 const NAME: Flag = Flag::word("name", "NAME", "The setting, as its flag or CONFIG calls it.");
-const NODE: Flag = Flag::value("node", "NAME", "Only this member.").on_command_line_only();
 const FORCE: Flag = Flag::switch(
     "force",
     "Lower max-memory even below what the data takes: writes then fail, or keys are evicted.",
 )
 .on_command_line_only();
-const CLUSTER: Family = Family {
-    heading: "Options",
-    flags: &[NODE, ADDR, CONFIG, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY, OUTPUT],
-};
 
 const AFTER_CHANGE: &str = "All members are asked first, and if one refuses, none is changed. Each \
     stores the value in its data directory. It counts instead of the node's flag, variable or \
@@ -34,7 +27,7 @@ pub(super) const SHOW: CommandTable = CommandTable {
                 Flag::word("name", "NAME", "Only settings with this in their name.").optional()
             ],
         },
-        CLUSTER,
+        MEMBERS,
     ],
 };
 
@@ -48,7 +41,7 @@ pub(super) const SET: CommandTable = CommandTable {
             heading: "Options",
             flags: &[NAME, Flag::word("value", "VALUE", "Its new value."), FORCE],
         },
-        CLUSTER,
+        MEMBERS,
     ],
 };
 
@@ -58,5 +51,5 @@ pub(super) const RESET: CommandTable = CommandTable {
     after: "It undoes `quorate config set` and CONFIG SET. Exit code 0 when all members have done \
         so, 1 if not, 2 for wrong usage.",
     env_prefix: "QUORATE_",
-    families: &[Family { heading: "Options", flags: &[NAME, FORCE] }, CLUSTER],
+    families: &[Family { heading: "Options", flags: &[NAME, FORCE] }, MEMBERS],
 };

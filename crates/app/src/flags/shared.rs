@@ -1,6 +1,6 @@
 //! Flags and values that several commands have.
 
-use super::table::{Flag, Offer};
+use super::table::{Family, Flag, Offer};
 
 /// The output format, for every command that shows something.
 pub(super) const OUTPUT: Flag = Flag::value("output", "FORMAT", "table, or json for programs.")
@@ -59,3 +59,9 @@ pub(super) const TLS_CERT: Flag =
 pub(super) const TLS_KEY: Flag = Flag::file("tls-key", "Its private key.");
 /// The engines for the keys.
 pub(super) const ENGINES: Offer = Offer::OneOf(&["memory", "disk"]);
+const NODE: Flag = Flag::value("node", "NAME", "Only this member.").on_command_line_only();
+/// The flags of a command that asks every member, or one.
+pub(super) const MEMBERS: Family = Family {
+    heading: "Options",
+    flags: &[NODE, ADDR, CONFIG, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY, OUTPUT],
+};

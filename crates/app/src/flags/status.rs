@@ -1,21 +1,14 @@
 //! The flags of `quorate status`, `slowlog` and `clients`, which ask every member.
 
-use super::shared::{
-    ADDR, CONFIG, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER,
-};
+use super::shared::MEMBERS;
 use super::table::{CommandTable, Family, Flag, Offer};
 
-const NODE: Flag = Flag::value("node", "NAME", "Only this member.").on_command_line_only();
 const LIMIT: Flag = Flag::value(
     "limit",
     "NUMBER",
     "The most rows; 0 for all. Default: 20 in a table, all in json.",
 )
 .on_command_line_only();
-const CLUSTER: Family = Family {
-    heading: "Options",
-    flags: &[NODE, ADDR, CONFIG, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY, OUTPUT],
-};
 
 pub(super) const TABLE: CommandTable = CommandTable {
     name: "status",
@@ -26,7 +19,7 @@ pub(super) const TABLE: CommandTable = CommandTable {
         asked, 2 for wrong usage; `quorate doctor` also fails on an alarm. Flags can also be given \
         as environment variables (QUORATE_ADDR for --addr).",
     env_prefix: "QUORATE_",
-    families: &[CLUSTER, Family {
+    families: &[MEMBERS, Family {
         heading: "Options",
         flags: &[
             Flag::switch(
@@ -66,7 +59,7 @@ pub(super) const SLOWLOG: CommandTable = CommandTable {
                 LIMIT,
             ],
         },
-        CLUSTER,
+        MEMBERS,
     ],
 };
 
@@ -89,6 +82,6 @@ pub(super) const CLIENTS: CommandTable = CommandTable {
                 LIMIT,
             ],
         },
-        CLUSTER,
+        MEMBERS,
     ],
 };
