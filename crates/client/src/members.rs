@@ -4,7 +4,6 @@
 //! balancer, its address may lead to another node next time. The others are asked at the addresses
 //! that they advertise, and only after they have said that they are that member of that cluster.
 
-use std::fmt;
 use std::time::Duration;
 
 use quorate_api::duration;
@@ -35,7 +34,7 @@ pub struct Asked {
     /// The address that it advertises.
     pub addr: String,
     /// Its answer, or why there is none.
-    pub answer: Result<Answer, Silence>,
+    pub answer: Result<Answer, String>,
 }
 
 /// The answer of a member.
@@ -45,21 +44,6 @@ pub struct Answer {
     pub report: Report,
     /// One for each command, in RESP2. Errors are values.
     pub replies: Vec<Value>,
-}
-
-/// Why a member has not answered.
-#[derive(Clone, Debug)]
-pub struct Silence {
-    /// The reason, with the address.
-    pub why: String,
-    /// True if the commands may have taken effect.
-    pub was_sent: bool,
-}
-
-impl fmt::Display for Silence {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.why)
-    }
 }
 
 impl Members {
@@ -152,10 +136,10 @@ impl WayIn<'_> {
         member: &Member,
         kept: &mut Option<Opened>,
         commands: &[&[&str]],
-    ) -> Result<Answer, Silence> {
+    ) -> Result<Answer, String> {
         let mut opened = match kept.take() {
             Some(opened) => opened,
-            None => self.open(member).await.map_err(|why| Silence { why, was_sent: false })?,
+            None => self.open(member).await?,
         };
         let exchange = async {
             let mut replies = Vec::new();
@@ -166,8 +150,7 @@ impl WayIn<'_> {
         };
         let late = |_| Err(format!("no answer within {}", duration::show(PATIENCE)));
         let replies = tokio::time::timeout(PATIENCE, exchange).await.unwrap_or_else(late);
-        let silence = |why| Silence { why: format!("{}: {why}", member.addr), was_sent: true };
-        let replies = replies.map_err(silence)?;
+        let replies = replies.map_err(|why| format!("{}: {why}", member.addr))?;
         Ok(Answer { report: kept.insert(opened).report.clone(), replies })
     }
 }

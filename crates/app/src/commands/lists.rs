@@ -72,7 +72,7 @@ impl List {
     ) -> Result<Self, Failure> {
         let (count, mut list) = (all.len(), Self { rows: Vec::new(), unanswered: Vec::new() });
         for Asked { id, answer, .. } in all {
-            let rows = answer.map_err(|silence| silence.why).and_then(|answer| {
+            let rows = answer.and_then(|answer| {
                 read(&id, &answer.replies).map_err(|reply| unexpected(reply).to_string())
             });
             match rows {

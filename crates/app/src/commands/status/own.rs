@@ -37,11 +37,7 @@ pub(crate) async fn ask(members: &mut Members, only: Option<&str>) -> Result<Vec
         let engine = info.get("engine").unwrap_or("-").to_owned();
         Own { report, engine, disk_free_bytes: info.number("disk_free_bytes") }
     };
-    let row = |Asked { id, addr, answer }| Row {
-        id,
-        addr,
-        own: answer.map(own).map_err(|silence| silence.why),
-    };
+    let row = |Asked { id, addr, answer }| Row { id, addr, own: answer.map(own) };
     Ok(members.ask(&[&["INFO", "memory", "metrics"]]).await.into_iter().map(row).collect())
 }
 
