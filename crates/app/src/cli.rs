@@ -152,7 +152,7 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
             // As in Redis.
             Some("get") => drop(args.splice(2..3, ["show".into()])),
             None => args.push("show".into()),
-            // Flags may come before a word that changes something.
+            // `config --addr A set ...` must fail, and not look like a search for "set".
             Some(_) if args.iter().any(|word| word == "set" || word == "reset") => {}
             Some(_) => args.insert(2, "show".into()),
         }

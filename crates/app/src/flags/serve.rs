@@ -15,9 +15,9 @@ pub(super) const TABLE: CommandTable = CommandTable {
         SIGTERM or SIGINT: the node hands leadership over, finishes what is under way and exits \
         with 0. A second signal ends it at once. SIGHUP: it reads its settings again, and applies \
         the log level, the limits of memory, history and connections, and all about backups. \
-        `quorate config set` changes these on all members. Exit codes: 0 after a shutdown, 2 for \
-        wrong settings, 3 if the node was removed from its cluster for good, 1 for everything \
-        else.",
+        `quorate config set` changes these on all members, except for the place of the backups. \
+        Exit codes: 0 after a shutdown, 2 for wrong settings, 3 if the node was removed from its \
+        cluster for good, 1 for everything else.",
     env_prefix: "QUORATE_",
     families: &[NODE, ADDRESSES, ACCESS, TLS, AUDIT, DATA, BACKUPS, S3, BEHAVIOUR, LOGGING],
 };
