@@ -127,6 +127,12 @@ fn class(mut rest: &[u8], mut list: impl FnMut(u8, u8)) -> &[u8] {
     }
 }
 
+/// The pattern that matches `text`, and nothing else.
+pub fn escaped(text: &[u8]) -> Vec<u8> {
+    let of_byte = |byte: &u8| [b"*?[]\\".contains(byte).then_some(b'\\'), Some(*byte)];
+    text.iter().flat_map(of_byte).flatten().collect()
+}
+
 /// The beginning of every text that matches `pattern`: the pattern up to its first special byte.
 pub fn literal_prefix(pattern: &[u8]) -> &[u8] {
     let special = |byte: &u8| matches!(byte, b'*' | b'?' | b'[' | b'\\');

@@ -45,6 +45,15 @@ pub fn text(bytes: &[u8]) -> String {
     escaped(bytes, |letter| is_harmless(letter) || "\n\t".contains(letter))
 }
 
+/// A text as one word for a shell.
+pub fn for_shell(word: impl AsRef<[u8]>) -> String {
+    let is_plain = |letter: char| letter.is_alphanumeric() || "-_./:,=@%+".contains(letter);
+    match text(word.as_ref()) {
+        word if !word.is_empty() && word.chars().all(is_plain) => word,
+        word => format!("'{}'", word.replace('\'', r"'\''")),
+    }
+}
+
 /// A reply, much as redis-cli shows it. Its later lines begin with `indent` spaces.
 pub fn reply(value: &Value, indent: usize) -> String {
     let list = |count: usize, mark: char, item: &dyn Fn(usize, usize) -> String| {

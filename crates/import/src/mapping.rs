@@ -57,8 +57,7 @@ impl Mapping {
 
     /// The pattern that matches the prefix, and nothing else.
     pub(crate) fn prefix_pattern(&self) -> String {
-        let escaped = |letter| ["*?[]\\".contains(letter).then_some('\\'), Some(letter)];
-        self.prefix.chars().flat_map(escaped).flatten().collect()
+        String::from_utf8_lossy(&glob::escaped(self.prefix.as_bytes())).into_owned()
     }
 
     /// The flags that make it.

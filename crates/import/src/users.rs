@@ -10,6 +10,7 @@ use quorate_api::acl::DEFAULT_USER;
 use quorate_api::limits::USERS_MAX;
 use quorate_client::halt::{Halt, Outcome};
 use quorate_client::redis::connection::{Connection, items};
+use quorate_client::shown;
 use quorate_rdb::Quoted;
 use quorate_resp::Value;
 
@@ -83,7 +84,7 @@ impl Users {
         let (mut users, mapping) = (Self::default(), &options.selection.mapping);
         for (name, words) in wanted {
             let user = format!("the user {}", Quoted(&name));
-            let skip = format!("--skip-user {}", rules::for_shell(&name));
+            let skip = format!("--skip-user {}", shown::for_shell(&name));
             let Translated { rules, text, unknown } = match rules::translate(&name, &words, mapping)
             {
                 Ok(translated) => translated,
@@ -135,7 +136,7 @@ impl Users {
                 return Err(Halt::Failed(format!(
                     "the cluster refuses the user {}: {why}. Change that, or give --skip-user {}",
                     Quoted(name),
-                    rules::for_shell(name)
+                    shown::for_shell(name)
                 )));
             }
         }

@@ -18,6 +18,7 @@ use quorate_backup::s3::Location;
 use quorate_backup::{File, Name};
 use quorate_client::http::Server;
 use quorate_client::progress::{self, Progress, Unit};
+use quorate_client::shown::for_shell;
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
 use quorate_offline::backup::{self, Checked, KeyCounts, RestoreError, Verified};
@@ -31,7 +32,6 @@ use self::upload::{Target, is_unread};
 use crate::commands::destination::{self, STANDARD};
 use crate::failure::Failure;
 use crate::flags::{BACKUP_CREATE, BACKUP_LIST, BACKUP_RESTORE, BACKUP_VERIFY};
-use crate::output::advice::quoted;
 use crate::output::{self, moment, table};
 use crate::settings::layers::{Layer, Layers};
 use crate::settings::{self, path, tls, tool};
@@ -263,7 +263,7 @@ pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> 
     drop(progress);
     let restored = restored.map_err(|error| unusable(&backup.name, &error))?;
     let file = layers.get("config").map(|given| given.text);
-    let steps = next_steps(file, &quoted(&dir), &id, config.cellar.kind().name());
+    let steps = next_steps(file, &for_shell(&dir), &id, config.cellar.kind().name());
     let mut all = vec![
         ("data_dir", Value::from(dir)),
         ("id", id.into()),
@@ -281,7 +281,7 @@ pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> 
 
 /// What to do after a restore. Users of etcd would restore on every machine.
 fn next_steps(config: Option<&str>, dir: &str, id: &str, engine: &str) -> String {
-    let config = config.map(|file| format!(" --config {}", quoted(file))).unwrap_or_default();
+    let config = config.map(|file| format!(" --config {}", for_shell(file))).unwrap_or_default();
     format!(
         "\nRestored: a new cluster of one member. Do not restore on other machines: each would be \
          a cluster of its own.\n\

@@ -8,6 +8,8 @@ mod tests;
 
 use std::ffi::OsString;
 
+use quorate_client::shown::for_shell;
+
 use crate::cli;
 use crate::failure::Failure;
 use crate::flags::s3::S3;
@@ -38,15 +40,6 @@ fn is_client(table: &CommandTable) -> bool {
     table.name != "serve"
 }
 
-/// `text` as one word for a shell.
-pub(crate) fn quoted(text: &str) -> String {
-    let is_plain = |letter: char| letter.is_alphanumeric() || "-_./:,=@%+".contains(letter);
-    if !text.is_empty() && text.chars().all(is_plain) {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
-}
-
 impl Advice {
     /// For the command `table`, which was given `flags`.
     pub(crate) fn of(table: &CommandTable, flags: &Layer) -> Self {
@@ -57,9 +50,9 @@ impl Advice {
             let words = match (kind, flags.get(name)?) {
                 (ValueKind::Switch, "true") => format!("--{name}"),
                 (_, text) if *kind == ValueKind::Switch || text.starts_with('-') => {
-                    format!("--{name}={}", quoted(text))
+                    format!("--{name}={}", for_shell(text))
                 }
-                (_, text) => format!("--{name} {}", quoted(text)),
+                (_, text) => format!("--{name} {}", for_shell(text)),
             };
             Some((*name, words)).filter(|_| is_client(table))
         };

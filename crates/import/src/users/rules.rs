@@ -22,15 +22,6 @@ pub(super) struct Translated {
     pub(super) unknown: Vec<String>,
 }
 
-/// A name as a word of a command line.
-pub(super) fn for_shell(name: &[u8]) -> String {
-    let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_.:@".contains(byte);
-    match shown::text(name) {
-        text if name.iter().all(is_plain) => text,
-        text => format!("'{}'", text.replace('\'', r"'\''")),
-    }
-}
-
 pub(super) fn translate(
     name: &[u8],
     words: &[Vec<u8>],

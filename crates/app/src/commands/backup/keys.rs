@@ -5,11 +5,11 @@ use std::path::Path;
 
 use quorate_backup::{Destination, File, key_counts};
 use quorate_client::progress;
+use quorate_client::shown::for_shell;
 use quorate_offline::backup::{BackupError, KeyCounts};
 
 use super::input::Input;
 use super::place;
-use crate::output::advice::quoted;
 use crate::output::moment;
 use crate::settings::layers::{Layers, Source};
 use crate::settings::path;
@@ -78,11 +78,12 @@ pub(super) fn warn_of_loss(layers: &Layers, backup: &Input, dir: &str) {
 
 /// The command that was given, for another `file` and `dir`.
 fn restore_command(layers: &Layers, file: &str, dir: &str) -> String {
-    let mut command = format!("quorate backup restore {} --data-dir {}", quoted(file), quoted(dir));
+    let mut command =
+        format!("quorate backup restore {} --data-dir {}", for_shell(file), for_shell(dir));
     let others = layers.table.flags().filter(|flag| !matches!(flag.name, "file" | "data-dir"));
     let given = others.filter_map(|flag| layers.get(flag.name));
     for given in given.filter(|given| *given.source == Source::Flag) {
-        command.extend([" ", given.place.as_str(), " ", quoted(given.text).as_str()]);
+        command.extend([" ", given.place.as_str(), " ", for_shell(given.text).as_str()]);
     }
     command
 }

@@ -71,9 +71,8 @@ pub(super) struct Selection {
 impl Selection {
     /// The key `word`; or, with `is_prefix`, all that begin with it.
     pub(super) fn of_key(word: Vec<u8>, is_prefix: bool) -> Self {
-        let escaped =
-            |byte: &u8| b"*?[\\".contains(byte).then_some(b'\\').into_iter().chain([*byte]);
-        let pattern = word.iter().flat_map(escaped).chain(is_prefix.then_some(b'*')).collect();
+        let mut pattern = glob::escaped(&word);
+        pattern.extend(is_prefix.then_some(b'*'));
         Self {
             range: if is_prefix { KeyRange::prefix(word) } else { KeyRange::key(word) },
             pattern,
