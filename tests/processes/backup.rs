@@ -24,7 +24,7 @@ pub(crate) fn quorate(words: &[&str]) -> Said {
 }
 
 /// Runs the binary, with `input` at its standard input.
-fn quorate_with(words: &[&str], input: &[u8]) -> Said {
+pub(crate) fn quorate_with(words: &[&str], input: &[u8]) -> Said {
     let mut command = crate::quorate::command(words);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().unwrap();

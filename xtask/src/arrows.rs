@@ -105,6 +105,8 @@ const HOMES: &[Home] = &[
     Home { dependency: "rustls", crates: &["tls"] },
     Home { dependency: "rustls-native-certs", crates: &["tls"] },
     Home { dependency: "rustls-webpki", crates: &["tls"] },
+    Home { dependency: "age", crates: &["backup"] },
+    Home { dependency: "age-core", crates: &["backup"] },
     Home { dependency: "rusty-s3", crates: &["backup"] },
     Home { dependency: "md-5", crates: &["backup"] },
     Home { dependency: "roxmltree", crates: &["backup"] },

@@ -9,6 +9,7 @@ mod config;
 mod data;
 mod demo;
 mod doctor;
+pub(crate) mod encryption;
 mod export;
 pub(crate) mod foreign;
 mod health;
@@ -73,6 +74,8 @@ pub(crate) const BACKUP_LIST: &CommandTable = &backup::LIST;
 pub(crate) const BACKUP_VERIFY: &CommandTable = &backup::VERIFY;
 /// Makes a new cluster from a backup.
 pub(crate) const BACKUP_RESTORE: &CommandTable = &backup::RESTORE;
+/// Makes a key for backups.
+pub(crate) const BACKUP_KEYGEN: &CommandTable = &backup::KEYGEN;
 /// Copies the data of Redis into a cluster.
 pub(crate) const IMPORT: &CommandTable = &import::TABLE;
 /// Writes the data of a cluster to a file for Redis.
@@ -120,6 +123,7 @@ pub(crate) const COMMANDS: &[&CommandTable] = &[
     BACKUP_LIST,
     BACKUP_VERIFY,
     BACKUP_RESTORE,
+    BACKUP_KEYGEN,
     IMPORT,
     EXPORT,
     RECOVER,

@@ -76,6 +76,7 @@ pub fn run(version: &'static str) -> ExitCode {
         "backup list" => backup::list(invocation.flags, &mut out),
         "backup verify" => backup::verify(invocation.flags, &mut out),
         "backup restore" => backup::restore(invocation.flags, &mut out),
+        "backup keygen" => backup::encryption::keygen(invocation.flags, &mut out),
         "import" => import::run(invocation.flags, &mut out),
         "export" => export::run(invocation.flags, &mut out),
         "inspect log" => inspect::log(invocation.flags, &mut out),

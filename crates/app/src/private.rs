@@ -13,7 +13,8 @@ const OTHERS_READ: u32 = 0o004;
 const OTHERS_ENTER: u32 = 0o001;
 
 /// The settings that name files with secrets.
-const SECRETS: [&str; 3] = ["password-file", "cluster-secret-file", "s3-credentials-file"];
+const SECRETS: [&str; 4] =
+    ["password-file", "cluster-secret-file", "s3-credentials-file", "backup-key-file"];
 /// Those that name private keys; there may be several.
 const KEYS: [&str; 2] = ["tls-key", "peer-key"];
 

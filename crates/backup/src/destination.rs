@@ -6,22 +6,31 @@ use std::path::Path;
 
 use quorate_offline::backup::{self, BackupError, KeyCounts, START_BYTES};
 
+use crate::encryption::stored_bytes_max;
+
 /// A file in a destination.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct File {
     /// Its name there.
     pub name: String,
-    /// Its size.
+    /// Its size as it is stored. The content of an encrypted file is shorter.
     pub bytes: u64,
+}
+
+impl File {
+    /// The same, of which at most `bytes` are fetched.
+    pub(crate) fn start(&self, bytes: u64) -> Self {
+        Self { name: self.name.clone(), bytes: self.bytes.min(bytes) }
+    }
 }
 
 /// A file that is being written. Dropping it before [`Upload::finish`] removes what was written.
 pub trait Upload: Write {
-    /// Makes the file complete and durable.
+    /// Makes the file complete and durable. Returns its size as it is stored.
     ///
     /// # Errors
     /// It may not be.
-    fn finish(self: Box<Self>) -> io::Result<()>;
+    fn finish(self: Box<Self>) -> io::Result<u64>;
 }
 
 /// Where backups are stored, listed and removed. It is displayed as users write it.
@@ -34,6 +43,11 @@ pub trait Destination: Debug + Display + Send + Sync {
     /// The host and port of its server, if one was named.
     fn endpoint(&self) -> Option<&str> {
         None
+    }
+
+    /// As [`Keys::ids`](crate::Keys::ids).
+    fn key_ids(&self) -> String {
+        String::new()
     }
 
     /// True if it is known to be on the file system that has `path`.
@@ -92,6 +106,5 @@ pub trait Destination: Debug + Display + Send + Sync {
 /// # Errors
 /// That start can't be read, or is not that of a backup.
 pub fn key_counts(destination: &dyn Destination, file: &File) -> Result<KeyCounts, BackupError> {
-    let start = File { name: file.name.clone(), bytes: file.bytes.min(START_BYTES) };
-    backup::key_counts(&mut *destination.open(&start)?)
+    backup::key_counts(&mut *destination.open(&file.start(stored_bytes_max(START_BYTES)))?)
 }

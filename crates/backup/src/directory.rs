@@ -158,10 +158,11 @@ impl Write for Writing {
 }
 
 impl Upload for Writing {
-    fn finish(mut self: Box<Self>) -> io::Result<()> {
+    fn finish(mut self: Box<Self>) -> io::Result<u64> {
         self.flush()?;
+        let bytes = self.file.metadata().map_err(within(&self.path))?.len();
         self.is_finished = true;
-        Ok(())
+        Ok(bytes)
     }
 }
 

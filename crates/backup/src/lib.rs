@@ -6,6 +6,7 @@
 
 mod destination;
 mod directory;
+mod encryption;
 mod name;
 mod retention;
 pub mod s3;
@@ -13,6 +14,7 @@ mod schedule;
 
 pub use destination::{Destination, File, Upload, key_counts};
 pub use directory::Directory;
+pub use encryption::{Encrypted, Encrypting, Keys};
 pub use name::{Name, all_backups_among, backups_among};
 pub use retention::Retention;
 pub use schedule::{Plan, Schedules};

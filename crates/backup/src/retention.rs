@@ -9,6 +9,7 @@ use quorate_offline::backup::BackupError;
 
 use self::periods::Counter;
 use crate::destination::{Destination, File, key_counts};
+use crate::encryption::HEADER_BYTES_MAX;
 use crate::name::{Name, backups_among};
 
 /// A backup is removed when it is beyond either limit, unless a day or a week keeps it. The newest
@@ -44,11 +45,14 @@ impl Retention {
         let is_left = |name: &str| Name::parse_partial(name).is_some_and(|it| it.at_ms <= now_ms);
         let mut backups = backups_among(&files);
         backups.retain(|(name, _)| name.at_ms <= now_ms);
+        self.pass_over_refused(destination, &mut backups, now_ms)?;
         let count = |file: &File| match key_counts(destination, file) {
             // Another member may have removed it just now.
             Err(BackupError::Io(error)) if error.kind() != ErrorKind::NotFound => Err(error),
-            // After an upgrade that is not complete, it may be the best one.
-            Err(error @ BackupError::Version(_)) => Err(io::Error::other(error)),
+            // After an upgrade that is not complete, or with another key, it may be the best one.
+            Err(error @ (BackupError::Version(_) | BackupError::Key(_))) => {
+                Err(io::Error::other(error))
+            }
             counted => Ok(counted.ok()),
         };
         // Asking may read a whole file, so it is done only while something could be removed.
@@ -73,6 +77,38 @@ impl Retention {
         outcome
     }
 
+    /// Takes the files that the keys refuse out of the newest `backups`. They stay for now, and
+    /// displace none that can be restored.
+    fn pass_over_refused(
+        self,
+        destination: &dyn Destination,
+        backups: &mut Vec<(Name, File)>,
+        now_ms: u64,
+    ) -> io::Result<()> {
+        if destination.key_ids().is_empty() || backups.len() <= self.count {
+            return Ok(());
+        }
+        let mut accepted = Vec::new();
+        for _ in 0..OPENED_MAX {
+            let is_within = |(name, _): &mut (Name, File)| {
+                accepted.len() < self.count && self.is_young(name, now_ms)
+            };
+            let Some((name, file)) = backups.pop_if(is_within) else { break };
+            match destination.open(&file.start(HEADER_BYTES_MAX)).map_err(BackupError::from) {
+                Err(BackupError::Io(it)) if it.kind() != ErrorKind::NotFound => return Err(it),
+                Err(BackupError::Key(_) | BackupError::Io(_)) => {}
+                Ok(_) | Err(_) => accepted.push((name, file)),
+            }
+        }
+        backups.extend(accepted.into_iter().rev());
+        Ok(())
+    }
+
+    fn is_young(self, name: &Name, now_ms: u64) -> bool {
+        let age = Duration::from_millis(now_ms.saturating_sub(name.at_ms));
+        self.age.is_none_or(|most| age <= most)
+    }
+
     /// Which of `backups`, the oldest first, are to be removed, and why some could not be judged.
     fn surplus(
         self,
@@ -80,10 +116,7 @@ impl Retention {
         now_ms: u64,
         count: Counter<'_>,
     ) -> (Vec<File>, io::Result<()>) {
-        let is_young = |(name, _): &&(Name, File)| {
-            let age = Duration::from_millis(now_ms.saturating_sub(name.at_ms));
-            self.age.is_none_or(|most| age <= most)
-        };
+        let is_young = |(name, _): &&(Name, File)| self.is_young(name, now_ms);
         let within = backups.iter().rev().take(self.count).take_while(is_young).count().max(1);
         periods::unwanted(self, backups.split_at(backups.len().saturating_sub(within)).0, count)
     }
@@ -91,11 +124,13 @@ impl Retention {
 
 /// Each failure may take several timeouts.
 const FAILURES_MAX: usize = 3;
+/// The keys are tried on so many files, each with a request. Older ones count by their names.
+const OPENED_MAX: usize = 100;
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Directory;
+    use crate::{Directory, Encrypted, Keys};
 
     fn name(cluster: &str, second: u64) -> String {
         Name { at_ms: second * 1000, index: 1, cluster: cluster.to_owned() }.to_string()
@@ -129,6 +164,26 @@ mod tests {
         let retention = limits(1, Some(1));
         assert_eq!(left(retention, 99, &names), names[1..]);
         assert_eq!(left(retention, 99, &names[2..]), names[2..]);
+    }
+
+    #[test]
+    fn files_that_the_key_refuses_displace_no_backup_and_go_in_their_turn() {
+        let dir = tempfile::tempdir().unwrap();
+        let with = |keys| Encrypted::new(Box::new(Directory::new(dir.path())), keys);
+        let fresh = || Keys::parse(&Keys::generate()).unwrap();
+        let [own, other, plain] = [fresh(), fresh(), Keys::default()].map(with);
+        for (place, second) in [&plain, &other, &own, &plain, &other, &own].into_iter().zip(1..) {
+            place.create(&name("aa", second), 0).unwrap().finish().unwrap();
+        }
+        let left = |retention: Retention| {
+            retention.apply(&own, "aa", 6000, &|_, _| true).unwrap();
+            Vec::from_iter((1..=6).filter(|it| dir.path().join(name("aa", *it)).exists()))
+        };
+        // Nobody knows which of the first two has more keys.
+        assert_eq!(left(Retention { daily: 1, ..limits(2, None) }), [1, 2, 3, 4, 5, 6]);
+        assert_eq!(left(limits(2, None)), [3, 4, 5, 6]);
+        assert_eq!(left(limits(2, Some(1))), [5, 6]);
+        assert_eq!(left(limits(1, None)), [6]);
     }
 
     #[test]

@@ -47,6 +47,7 @@ impl Plan {
         Schedule {
             destination: self.destination.to_string(),
             endpoint: self.destination.endpoint().unwrap_or_default().to_owned(),
+            key_ids: self.destination.key_ids(),
             every: self.every,
             keep: self.retention.count,
             max_age: self.retention.age,

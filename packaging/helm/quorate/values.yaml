@@ -34,6 +34,8 @@ backup:
   existingSecret: ""
   # The profile in that file. Default: default.
   profile: ""
+  # A Secret whose key `key` is a file from `quorate backup keygen`. Default: backups are not encrypted.
+  keySecret: ""
   every: 1h
   keep: 24
   # Besides those, one backup for each of so many days and weeks.

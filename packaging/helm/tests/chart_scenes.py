@@ -284,8 +284,10 @@ def rolling_upgrade(release: Release) -> None:
     poll("the API server knows ServiceMonitors", lambda: api.has(MONITORS) and api.has("/apis/monitoring.coreos.com/v1"))
     settings = {"max-connections": 1000000, "cluster-mode": True, "http-host": "kv.example"}
     api.call("POST", SECRETS, {"metadata": {"name": "s3"}, "data": encoded({"credentials": "aws_access_key_id=a\naws_secret_access_key=b"})})
+    key = release.run(POD[0], "quorate", "backup", "keygen", "-").decode()
+    api.call("POST", SECRETS, {"metadata": {"name": "backup-key"}, "data": encoded({"key": key})})
     # Nothing listens there. A pod that gets as far as dialling has its settings and credentials.
-    backup = {"to": "s3://bucket/kv", "existingSecret": "s3", "endpoint": "http://127.0.0.1:1", "keep": 100000}
+    backup = {"to": "s3://bucket/kv", "existingSecret": "s3", "keySecret": "backup-key", "endpoint": "http://127.0.0.1:1", "keep": 100000}
     release.upgrade(tls={"existingSecret": "tls"}, serviceMonitor={"enabled": True}, settings=settings, antiAffinity="preferred", backup=backup)
 
     def is_done() -> bool:
@@ -298,6 +300,7 @@ def rolling_upgrade(release: Release) -> None:
     release.get(SERVICE, "/v1/node", "kv.example")
     release.until("a backup is tried", lambda: "at 127.0.0.1:1: " in release.get(SERVICE, "/v1/node"))
     release.run(POD[0], "quorate", "status")
+    assert release.run(POD[0], "quorate", "backup", "create", "-").startswith(b"age-encryption.org/v1\n")
     [endpoint] = api.call("GET", f"{MONITORS}/{NAME}")["spec"]["endpoints"]
     assert "quorate_has_leader" in release.get(endpoint["tlsConfig"]["serverName"], endpoint["path"], release.kubelet.pods[POD[0]].ip)
 
@@ -349,11 +352,13 @@ def restore(release: Release) -> None:
     """all volumes are lost, and a backup is restored"""
     kept = list(release.application.acknowledged)
     backup = release.run(POD[0], "quorate", "backup", "create", "-")
+    key = release.api.work / "backup-key"
+    key.write_bytes(base64.b64decode(release.api.call("GET", f"{SECRETS}/backup-key")["data"]["key"]))
     release.uninstall()
     release.delete_claims(POD)
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "8Gi"}}}
     release.api.call("POST", CLAIMS, {"metadata": {"name": f"data-{POD[0]}"}, "spec": spec})
-    release.kubelet.rescue(POD[0], "backup", "restore", "-", "--id", POD[0], stdin=backup)
+    release.kubelet.rescue(POD[0], "backup", "restore", "-", "--id", POD[0], f"--backup-key-file={key}", stdin=backup)
     release.cluster, release.application.acknowledged = "", kept
     release.upgrade()
     release.expect_whole(5)

@@ -18,6 +18,8 @@ pub struct Schedule {
     pub destination: String,
     /// The host and port of the S3 server, if one was named; otherwise empty.
     pub endpoint: String,
+    /// The ids of the keys, with commas between them. The last one encrypts. Empty without a key.
+    pub key_ids: String,
     /// The interval.
     pub every: Duration,
     /// How many backups are kept.
@@ -32,10 +34,13 @@ pub struct Schedule {
 
 impl Schedule {
     /// The destination as the record has it. Two servers may have buckets of the same name.
+    /// Another key makes it another place, so that a backup with that key is due at once.
     pub fn place(&self) -> String {
-        let Self { destination, endpoint, .. } = self;
+        let Self { destination, endpoint, key_ids, .. } = self;
         let at = if endpoint.is_empty() { "" } else { " at " };
-        cut(&format!("{destination}{at}{endpoint}")).to_owned()
+        let key = key_ids.rsplit(',').next().unwrap_or_default();
+        let with = if key.is_empty() { "" } else { " with the key " };
+        cut(&format!("{destination}{at}{endpoint}{with}{key}")).to_owned()
     }
 
     /// The interval in milliseconds, at least 1.

@@ -2,6 +2,7 @@
 //! file.
 
 mod download;
+pub(crate) mod encryption;
 mod input;
 mod keys;
 mod place;
@@ -87,7 +88,7 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let json = wants_json(&layers)?;
     let missing = || Failure::usage("name a file or a directory, or - for standard output");
     let target = Place::of(&layers, "file")?.ok_or_else(missing)?;
-    let addrs = tool::addrs(&layers)?;
+    let (addrs, keys) = (tool::addrs(&layers)?, encryption::keys(&layers)?);
     let stale = layers
         .parse("stale", |text| settings::choice(text, &[("true", true), ("false", false)]))?;
     let (env, executor) = (tls::env(&layers)?, Executor::new()?);
@@ -104,7 +105,7 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     };
     let fetch = |sink: &mut dyn Write, stop: Option<&Stop>| {
         let transfer = begun.unwrap_or_else(|| source.begin());
-        transfer.write_to(sink, &|| stop.is_some_and(Stop::is_asked)).map_err(Failure::other)
+        transfer.write_to(sink, &keys, &|| stop.is_some_and(Stop::is_asked)).map_err(Failure::other)
     };
     // What is unfinished is removed before the command ends.
     let on_signals = || stop::on_signals(false, None).map_err(failed);
@@ -115,7 +116,7 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
             (destination::write(&path, "a backup", out, fill)?, path)
         }
         Place::S3(location) => {
-            let target = Target::of(&layers, &location)?;
+            let target = Target::of(&layers, &location, keys.clone())?;
             // If the node has a problem, the request for the backup reports it.
             let node = executor.run(server.ask(&env, "GET /v1/node", &Value::Null)).ok();
             let bytes = node.and_then(|node| node.pointer("/engine/payload_bytes")?.as_u64());
@@ -126,7 +127,7 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     };
     let Some(checked) = checked else { return Ok(()) };
     let Checked { header, file_bytes, raw_bytes } = checked;
-    let facts = [
+    let mut facts = vec![
         ("file", Value::from(target)),
         ("cluster", header.cluster.to_string().into()),
         ("index", header.index.0.into()),
@@ -136,6 +137,9 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         ("bytes", file_bytes.into()),
         ("bytes_restored", raw_bytes.into()),
     ];
+    facts.extend(
+        keys.ids().rsplit(',').next().filter(|id| !id.is_empty()).map(|id| ("key_id", id.into())),
+    );
     show(&facts, json, out)
 }
 
@@ -193,7 +197,7 @@ fn facts(backup: &Input, verified: &Verified) -> Vec<(&'static str, Value)> {
         ("last_write_ms", header.timestamp_ms.into()),
         ("keys", verified.keys.into()),
         ("records", verified.records.into()),
-        ("bytes", verified.file_bytes.into()),
+        ("bytes", backup.bytes().unwrap_or(verified.file_bytes).into()),
         ("bytes_restored", verified.raw_bytes.into()),
     ]
 }
@@ -201,15 +205,14 @@ fn facts(backup: &Input, verified: &Verified) -> Vec<(&'static str, Value)> {
 /// Reads the whole backup, and checks that it is complete.
 fn checked(backup: &Input) -> Result<Verified, Failure> {
     let read = || {
-        let (mut input, bytes) = backup.open()?;
-        let mut progress = Progress::new();
+        let (mut progress, bytes) = (Progress::new(), backup.bytes());
         let mut tell = |done| progress.show("checked", Unit::Bytes, done, bytes);
-        Ok::<_, Failure>(backup::verify(&mut *input, &mut tell))
+        backup::verify(&mut *backup.open()?, &mut tell)
     };
     let is_remote = backup.name.starts_with(Location::SCHEME);
-    let verified = match read()? {
+    let verified = match read() {
         // A byte that has changed on its way here must not condemn a good backup.
-        Err(RestoreError::Backup(error)) if is_remote && !is_unread(&error) => read()?,
+        Err(RestoreError::Backup(error)) if is_remote && !is_unread(&error) => read(),
         verified => verified,
     };
     verified.map_err(|error| unusable(&backup.name, &error))
@@ -254,8 +257,8 @@ pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> 
         // Checked first, so that nothing is changed if the backup is damaged.
         checked(&backup)?;
     }
-    let (mut input, bytes) = backup.open()?;
-    let mut progress = Progress::new();
+    let mut input = backup.open().map_err(|error| unusable(&backup.name, &error.into()))?;
+    let (mut progress, bytes) = (Progress::new(), backup.bytes());
     let executor = Executor::new()?;
     let mut tell = |done| progress.show("restored", Unit::Bytes, done, bytes);
     let restoring = backup::restore(&env, &mut *input, &config, &mut tell);

@@ -1,5 +1,6 @@
 //! The flags of `quorate backup`.
 
+use super::encryption::{DECRYPTION, KEY_FILE};
 use super::s3::S3;
 use super::shared::{
     ADDR, CONFIG, ENGINES, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER,
@@ -13,9 +14,11 @@ const INPUT: Flag = Flag::word(
      s3://BUCKET/PREFIX means the newest backup that `quorate backup list` shows there.",
 )
 .offer(Offer::File);
-const NODE_CONFIG: Flag =
-    Flag::file("config", "A node's file with settings, of which those for S3 are used.")
-        .on_command_line_only();
+const NODE_CONFIG: Flag = Flag::file(
+    "config",
+    "A node's file with settings, of which those for S3 and the key are used.",
+)
+.on_command_line_only();
 
 pub(super) const CREATE: CommandTable = CommandTable {
     name: "backup create",
@@ -47,6 +50,7 @@ pub(super) const CREATE: CommandTable = CommandTable {
                 TLS_KEY,
                 Flag::switch("stale", "Takes what the node has, without asking the others.")
                     .on_command_line_only(),
+                KEY_FILE,
                 OUTPUT,
             ],
         },
@@ -70,6 +74,7 @@ pub(super) const LIST: CommandTable = CommandTable {
                 OUTPUT,
             ],
         },
+        DECRYPTION,
         S3,
     ],
 };
@@ -80,7 +85,11 @@ pub(super) const VERIFY: CommandTable = CommandTable {
     after: "Needs little memory, however large the backup is. Exit code 0 when it is whole, 1 when \
         it is not.",
     env_prefix: "QUORATE_",
-    families: &[Family { heading: "Options", flags: &[INPUT, NODE_CONFIG, OUTPUT] }, S3],
+    families: &[
+        Family { heading: "Options", flags: &[INPUT, NODE_CONFIG, OUTPUT] },
+        DECRYPTION,
+        S3,
+    ],
 };
 
 pub(super) const RESTORE: CommandTable = CommandTable {
@@ -101,8 +110,8 @@ pub(super) const RESTORE: CommandTable = CommandTable {
                 INPUT,
                 Flag::file(
                     "config",
-                    "The new node's file with settings. Its data-dir, id, engine and settings for \
-                     S3 are used.",
+                    "The new node's file with settings. Its data-dir, id, engine, key and \
+                     settings for S3 are used.",
                 )
                 .on_command_line_only(),
                 Flag::dir("data-dir", "The new node's directory, which holds no node yet."),
@@ -113,6 +122,22 @@ pub(super) const RESTORE: CommandTable = CommandTable {
                 OUTPUT,
             ],
         },
+        DECRYPTION,
         S3,
     ],
+};
+
+pub(super) const KEYGEN: CommandTable = CommandTable {
+    name: "backup keygen",
+    about: "Makes a key with which backups are encrypted",
+    after: "Give its file to the nodes and to the commands as --backup-key-file, and keep a copy \
+        in another place: without it, nobody can read the backups. To change keys, append a new \
+        one to that file. The program age decrypts with the same file.",
+    env_prefix: "QUORATE_",
+    families: &[Family {
+        heading: "Options",
+        flags: &[
+            Flag::word("file", "FILE", "A new file, or - for standard output.").offer(Offer::File)
+        ],
+    }],
 };

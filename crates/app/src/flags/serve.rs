@@ -1,5 +1,6 @@
 //! The flags of `quorate serve`, by family.
 
+use super::encryption::KEY_FILE;
 use super::s3::S3;
 use super::shared::ENGINES;
 use super::table::{CommandTable, Family, Flag, Offer};
@@ -344,6 +345,7 @@ const BACKUPS: Family = Family {
             "Make backups on a schedule, to this directory or to s3://BUCKET/PREFIX. Give all \
              members the same settings; one of them makes each backup.",
         ),
+        KEY_FILE,
         Flag::value(
             "backup-every",
             "TIME",

@@ -16,8 +16,8 @@ use crate::flags::s3::S3;
 use crate::flags::table::{CommandTable, Flag, ValueKind};
 use crate::settings::layers::Layer;
 
-/// The flags that lead to a cluster. Those of [`S3`] lead to its backups.
-const WAY_IN: [&str; 10] = [
+/// The flags that lead to a cluster, and into its backups. Those of [`S3`] lead to them.
+const WAY_IN: [&str; 11] = [
     "config",
     "addr",
     "db",
@@ -28,6 +28,7 @@ const WAY_IN: [&str; 10] = [
     "tls-name",
     "tls-cert",
     "tls-key",
+    "backup-key-file",
 ];
 
 /// The names of such flags on the command line, each with the words for a shell. Variables are

@@ -7,7 +7,8 @@ use crate::settings::layers::{Layer, Source};
 
 /// Settings that name a file with a secret, and the name of that file in systemd's directory. This
 /// consists of the credential's name and the file's name in the operator's directory.
-const SECRETS: [(&str, &str); 3] = [
+const SECRETS: [(&str, &str); 4] = [
+    ("backup-key-file", "quorate_backup-key"),
     ("s3-credentials-file", "quorate_s3-credentials"),
     ("password-file", "quorate_password"),
     ("cluster-secret-file", "quorate_cluster-secret"),

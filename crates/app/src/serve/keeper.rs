@@ -77,7 +77,13 @@ struct Reloaded {
     effects: Vec<(&'static str, Effect)>,
 }
 
-fn read_again(flags: Layer, stored: &Stored, old: &Layers) -> Result<Reloaded, Failure> {
+/// `key_ids` are those of the keys with which backups are made now.
+fn read_again(
+    flags: Layer,
+    stored: &Stored,
+    old: &Layers,
+    key_ids: &str,
+) -> Result<Reloaded, Failure> {
     let base = super::layers(flags, |name| std::env::var_os(name))?;
     Settings::check(&base)?;
     let (stored, warnings) = stored.still_holding(&base);
@@ -86,6 +92,11 @@ fn read_again(flags: Layer, stored: &Stored, old: &Layers) -> Result<Reloaded, F
         if matches!(live::change(name), Change::Node | Change::Sighup) {
             effects.push((name, live::effect(name, &new)?));
         }
+    }
+    // A file of the same name may have other keys.
+    let plan = plan::of_node(&new)?.filter(|plan| plan.destination.key_ids() != key_ids);
+    if plan.is_some() && !effects.iter().any(|(_, effect)| matches!(effect, Effect::Backups(_))) {
+        effects.push(("backup-key-file", Effect::Backups(plan)));
     }
     for warning in warnings {
         tracing::warn!("SIGHUP: {warning}");
@@ -211,7 +222,8 @@ impl Keeper {
     async fn reload(&mut self) -> Result<(), String> {
         let Sources { flags, base, stored, .. } = &self.sources;
         let (flags, stored, old) = (flags.clone(), stored.clone(), stored.over(base));
-        let read = move || read_again(flags, &stored, &old).map_err(|it| it.to_string());
+        let key_ids = self.running.key_ids();
+        let read = move || read_again(flags, &stored, &old, &key_ids).map_err(|it| it.to_string());
         let Reloaded { base, stored, effects } = elsewhere(read).await?;
         let (new, mut changed) = (stored.over(&base), Vec::new());
         (self.sources.base, self.sources.stored) = (base, stored);

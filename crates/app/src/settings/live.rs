@@ -52,10 +52,12 @@ pub(crate) enum Effect {
 
 /// What it takes to change the flag `name`. No request can name a place for backups: whoever has
 /// stolen a password could write files on the machine, or sign requests with its credentials.
+/// Nor can one change their key, or turn encryption off.
 pub(crate) fn change(name: &str) -> Change {
     match name {
         "max-memory-policy" => Change::Cluster,
-        _ if name == "backup-to" || name.starts_with("s3-") => Change::Sighup,
+        "backup-to" | "backup-key-file" => Change::Sighup,
+        _ if name.starts_with("s3-") => Change::Sighup,
         "max-memory"
         | "max-connections"
         | "busy-reply-threshold"

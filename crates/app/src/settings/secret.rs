@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use quorate_backup::Keys;
 use quorate_client::encoding;
 
 use crate::settings::path;
@@ -54,6 +55,14 @@ pub(crate) fn cluster_secret(file: &str) -> Result<Vec<u8>, String> {
         ));
     }
     Ok(secret.to_vec())
+}
+
+/// The keys of backups in `file`.
+///
+/// # Errors
+/// It has none, or something else.
+pub(crate) fn backup_keys(file: &str) -> Result<Keys, String> {
+    Keys::parse(encoding::text(&read(file)?)?)
 }
 
 #[cfg(test)]

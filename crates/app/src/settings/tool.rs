@@ -110,7 +110,9 @@ fn of_file(file: &Layer, name: &str, given: &Layers, protocol: Protocol) -> Laye
     }
     put("tls", file.get("tls-cert").map(|_| "true"));
     put("tls-ca", file.get("tls-client-ca").or(file.get("peer-ca")));
-    for name in ["addr", "db", "user", "password-file", "tls", "tls-ca", "tls-name"] {
+    for name in
+        ["addr", "db", "user", "password-file", "tls", "tls-ca", "tls-name", "backup-key-file"]
+    {
         put(name, file.get(name));
     }
     S3.flags.iter().for_each(|flag| put(flag.name, file.get(flag.name)));

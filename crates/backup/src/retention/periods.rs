@@ -6,7 +6,7 @@
 
 use std::io;
 
-use quorate_offline::backup::KeyCounts;
+use quorate_offline::backup::{BackupError, KeyCounts};
 
 use super::Retention;
 use crate::{File, Name};
@@ -49,12 +49,20 @@ pub(super) fn unwanted(
 }
 
 /// Among equals the latest is the best. A period with one backup, as most are, reads nothing.
+/// Files that the keys refuse stay beside the best, until their period goes.
 fn all_but_the_best(period: &[(Name, File)], count: Counter<'_>) -> io::Result<Vec<File>> {
     if period.len() == 1 {
         return Ok(Vec::new());
     }
-    let counted = period.iter().map(|(_, file)| Ok((count(file)?, file.clone())));
-    let mut counted = counted.collect::<io::Result<Vec<_>>>()?;
+    let mut counted = Vec::new();
+    for (_, file) in period {
+        match count(file).map_err(BackupError::from) {
+            Ok(counts) => counted.push((counts, file.clone())),
+            Err(BackupError::Key(_)) => {}
+            Err(BackupError::Io(error)) => return Err(error),
+            Err(error) => return Err(io::Error::other(error)),
+        }
+    }
     counted.sort_by_key(|(counts, _)| *counts);
     counted.pop();
     Ok(counted.into_iter().map(|(_, file)| file).collect())

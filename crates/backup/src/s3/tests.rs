@@ -63,7 +63,7 @@ fn answer(status: u16, body: String) -> Answer {
 fn write(bucket: &Bucket, bytes: &[u8]) -> io::Result<()> {
     let mut upload = bucket.create("a", 0)?;
     upload.write_all(bytes)?;
-    upload.finish()
+    upload.finish().map(drop)
 }
 
 #[test]

@@ -145,13 +145,15 @@ impl Write for Uploading<'_> {
 }
 
 impl Upload for Uploading<'_> {
-    fn finish(self: Box<Self>) -> io::Result<()> {
+    fn finish(self: Box<Self>) -> io::Result<u64> {
         if let Some(mut multipart) = self.multipart {
             multipart.write(self.part)?;
-            return multipart.complete();
+            let bytes = multipart.bytes;
+            return multipart.complete().map(|()| bytes);
         }
+        let bytes = self.part.len() as u64;
         let request = self.client.creating("write", Method::Put, self.key);
-        self.client.send(&with_content(request, self.part)).map(drop)
+        self.client.send(&with_content(request, self.part)).map(|_| bytes)
     }
 }
 

@@ -145,12 +145,10 @@ pub(super) fn store(
     expected_bytes: u64,
     progress: &Progress,
 ) -> io::Result<File> {
-    let mut file = File { name: name.partial(), bytes: 0 };
-    let mut upload = destination.create(&file.name, expected_bytes)?;
+    let mut upload = destination.create(&name.partial(), expected_bytes)?;
     let mut copy = || {
         while let Some(piece) = progress.next_piece()? {
             upload.write_all(&piece)?;
-            file.bytes += piece.len() as u64;
         }
         io::Result::Ok(())
     };
@@ -158,7 +156,7 @@ pub(super) fn store(
     // Order matters: aborting an upload may take long.
     progress.stop_reading();
     copied?;
-    upload.finish()?;
+    let file = File { name: name.partial(), bytes: upload.finish()? };
     verify(destination, name, &file, progress).inspect_err(|_| {
         // If this fails, too, the next attempt removes the file.
         drop(destination.remove(&file.name));
@@ -176,8 +174,8 @@ fn verify(
     let mut input = Watched(destination.open(file)?, progress);
     let verified = quorate_offline::backup::verify(&mut input, &mut |_| {});
     let verified = verified.map_err(|error| failed(error.to_string()))?;
-    let found = (verified.header.cluster.to_string(), verified.header.index.0, verified.file_bytes);
-    if found != (name.cluster.clone(), name.index, file.bytes) {
+    let found = (verified.header.cluster.to_string(), verified.header.index.0);
+    if found != (name.cluster.clone(), name.index) {
         return Err(failed(format!("{} is another backup", file.name)));
     }
     Ok(())

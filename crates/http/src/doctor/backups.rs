@@ -25,6 +25,7 @@ pub(super) fn parse(backup: &mut Option<BackupStatus>, name: &str, value: &str) 
         "destination" => schedule.destination = text,
         "every_ms" => schedule.every = Duration::from_millis(value.parse().ok()?),
         "endpoint" => schedule.endpoint = text,
+        "key_ids" => schedule.key_ids = text,
         "keep" => schedule.keep = value.parse().ok()?,
         "keep_daily" => schedule.keep_daily = value.parse().ok()?,
         "keep_weekly" => schedule.keep_weekly = value.parse().ok()?,
@@ -48,6 +49,7 @@ fn difference(id: &str, schedule: &Schedule, other: &Report) -> Option<String> {
     let settings = [
         ("backup-to", its.destination != schedule.destination),
         ("s3-endpoint", its.endpoint != schedule.endpoint),
+        ("backup-key-file", its.key_ids != schedule.key_ids),
         ("backup-every", its.every != schedule.every),
         ("backup-keep", its.keep != schedule.keep),
         ("backup-keep-daily", its.keep_daily != schedule.keep_daily),

@@ -66,7 +66,7 @@ pub struct Header {
 pub enum BackupError {
     /// It can't be read.
     #[error("can't read the backup: {0}")]
-    Io(#[from] io::Error),
+    Io(#[source] io::Error),
     /// The file is not a Quorate backup.
     #[error("this is no backup of Quorate")]
     Foreign,
@@ -79,6 +79,16 @@ pub enum BackupError {
     /// The file is truncated.
     #[error("the backup is not whole: it ends early")]
     Short,
+    /// The keys that were given do not fit the file, which may be good.
+    #[error("{0}")]
+    Key(String),
+}
+
+/// A reader that decrypts can only fail with an [`io::Error`], so it puts its finding into one.
+impl From<io::Error> for BackupError {
+    fn from(error: io::Error) -> Self {
+        error.downcast().unwrap_or_else(Self::Io)
+    }
 }
 
 fn damage(what: impl Into<String>) -> BackupError {

@@ -355,6 +355,7 @@ fn keyspace(facts: &Facts<'_>, lines: &mut Lines) {
 fn backups(lines: &mut Lines, backup: &BackupStatus) {
     lines.put("backup_destination", one_line(&backup.schedule.destination));
     lines.put("backup_endpoint", &backup.schedule.endpoint);
+    lines.put("backup_key_ids", &backup.schedule.key_ids);
     lines.put("backup_every_ms", backup.schedule.every_ms());
     lines.put("backup_keep", backup.schedule.keep);
     lines.put("backup_keep_daily", backup.schedule.keep_daily);

@@ -93,6 +93,10 @@
             - name: QUORATE_ADDR
               value: $(POD_NAME).{{ include "quorate.headlessHost" . }}
             {{- end }}
+            {{- if $backup.keySecret }}
+            - name: QUORATE_BACKUP_KEY_FILE
+              value: /etc/quorate/backup-key/key
+            {{- end }}
             {{- if $backup.to }}
             - name: QUORATE_S3_CREDENTIALS_FILE
               value: /etc/quorate/s3/credentials
@@ -151,6 +155,9 @@
             {{- if $tls }}
             - { name: tls, mountPath: /etc/quorate/tls, readOnly: true }
             {{- end }}
+            {{- if $backup.keySecret }}
+            - { name: backup-key, mountPath: /etc/quorate/backup-key, readOnly: true }
+            {{- end }}
             {{- if $backup.to }}
             - { name: s3, mountPath: /etc/quorate/s3, readOnly: true }
             {{- end }}
@@ -175,6 +182,14 @@
               - { key: tls.crt, path: tls.crt }
               - { key: tls.key, path: tls.key }
               - { key: ca.crt, path: ca.crt }
+        {{- end }}
+        {{- with $backup.keySecret }}
+        - name: backup-key
+          secret:
+            secretName: {{ quote . }}
+            defaultMode: 288
+            items:
+              - { key: key, path: key }
         {{- end }}
         {{- if $backup.to }}
         - name: s3

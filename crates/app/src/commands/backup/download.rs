@@ -7,6 +7,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use quorate_backup::Keys;
 use quorate_client::http::Server;
 use quorate_client::progress::{Progress, Unit};
 use quorate_env::real::Executor;
@@ -119,18 +120,21 @@ impl Transfer {
         Err(outcome(self.fetching).err().unwrap_or_else(|| BackupError::Short.to_string()))
     }
 
-    /// Writes the backup into `sink`, and checks that it is complete.
+    /// Writes the backup into `sink`, and checks that it is complete. Its `file_bytes` are those
+    /// that `sink` has got.
     ///
     /// # Errors
     /// It is not complete, or could not be fetched; the text gives the reason.
     pub(super) fn write_to(
         self,
         sink: &mut dyn Write,
+        keys: &Keys,
         is_stopped: &dyn Fn() -> bool,
     ) -> Result<Checked, String> {
         let Self { fetching, pieces, written, start } = self;
         let mut start = Some(start).filter(|start| !start.is_empty());
         let unwritten = |error| format!("can't write the backup: {error}");
+        let mut sink = keys.encrypt(sink).map_err(unwritten)?;
         let (mut progress, mut bytes) = (Progress::new(), 0);
         loop {
             if is_stopped() {
@@ -148,7 +152,8 @@ impl Transfer {
             written.send(piece.len()).unwrap_or_default();
         }
         let checked = outcome(fetching)?;
-        sink.flush().map(|()| checked).map_err(unwritten)
+        let (sink, file_bytes) = sink.end().map_err(unwritten)?;
+        sink.flush().map(|()| Checked { file_bytes, ..checked }).map_err(unwritten)
     }
 }
 

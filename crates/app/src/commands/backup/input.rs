@@ -5,10 +5,12 @@ use std::fs;
 use std::io::{self, BufReader, Read};
 use std::path::Path;
 
-use quorate_backup::{Destination, File, Name};
+use quorate_backup::{Destination, File, Keys, Name};
+use quorate_offline::backup::BackupError;
 
-use super::place::{self, Place, failed};
-use crate::commands::destination::{STANDARD, within};
+use super::encryption;
+use super::place::{self, Place};
+use crate::commands::destination::STANDARD;
 use crate::failure::Failure;
 use crate::settings::layers::Layers;
 
@@ -19,6 +21,8 @@ pub(super) struct Input {
     pub(super) stored: Option<(Box<dyn Destination>, File)>,
     /// If it was chosen as the newest: the others, the oldest first.
     pub(super) earlier: Vec<(Name, File)>,
+    /// For a file that is not `stored`.
+    keys: Keys,
 }
 
 /// Which backup is the newest, if there are some of several clusters.
@@ -37,7 +41,8 @@ impl Input {
         if let Place::Local(path) = &place
             && (path == STANDARD || !Path::new(path).is_dir())
         {
-            return Ok(Self { name: path.clone(), stored: None, earlier: Vec::new() });
+            let keys = encryption::keys(layers)?;
+            return Ok(Self { name: path.clone(), stored: None, earlier: Vec::new(), keys });
         }
         let destination = place.destination(layers)?;
         let mut backups = place::backups_in(&*destination)?;
@@ -46,9 +51,9 @@ impl Input {
             && backups.is_empty()
         {
             let (parent, name) = place::split(location);
-            let parent = place::bucket(layers, parent)?;
-            if let Some(file) = place::find(&parent, name)? {
-                return Ok(Self::stored(Box::new(parent), file));
+            let parent = Place::S3(parent).destination(layers)?;
+            if let Some(file) = place::find(&*parent, name)? {
+                return Ok(Self::stored(parent, file));
             }
         }
         let by_cluster: BTreeMap<_, _> =
@@ -70,20 +75,27 @@ impl Input {
 
     fn stored(destination: Box<dyn Destination>, file: File) -> Self {
         let name = place::within(&*destination, &file.name);
-        Self { name, stored: Some((destination, file)), earlier: Vec::new() }
+        Self { name, stored: Some((destination, file)), earlier: Vec::new(), keys: Keys::default() }
     }
 
-    /// Opens it for reading. Also returns its length, if known.
-    pub(super) fn open(&self) -> Result<(Box<dyn Read>, Option<u64>), Failure> {
-        if let Some((destination, file)) = &self.stored {
-            return Ok((destination.open(file).map_err(failed)?, Some(file.bytes)));
+    /// Its size as it is stored, if that is known.
+    pub(super) fn bytes(&self) -> Option<u64> {
+        match &self.stored {
+            Some((_, file)) => Some(file.bytes),
+            None if self.name == STANDARD => None,
+            None => fs::metadata(&self.name).ok().filter(fs::Metadata::is_file).map(|it| it.len()),
         }
-        if self.name == STANDARD {
-            return Ok((Box::new(io::stdin().lock()), None));
-        }
-        let path = Path::new(&self.name);
-        let file = fs::File::open(path).map_err(|error| within(path, &error))?;
-        let bytes = file.metadata().ok().filter(fs::Metadata::is_file).map(|file| file.len());
-        Ok((Box::new(BufReader::with_capacity(1 << 20, file)), bytes))
+    }
+
+    /// Opens its content for reading.
+    pub(super) fn open(&self) -> Result<Box<dyn Read>, BackupError> {
+        Ok(match &self.stored {
+            Some((destination, file)) => destination.open(file)?,
+            None if self.name == STANDARD => self.keys.decrypt(Box::new(io::stdin().lock()))?,
+            None => {
+                let file = BufReader::with_capacity(1 << 20, fs::File::open(&self.name)?);
+                self.keys.decrypt(Box::new(file))?
+            }
+        })
     }
 }

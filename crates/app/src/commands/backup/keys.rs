@@ -83,7 +83,9 @@ fn restore_command(layers: &Layers, file: &str, dir: &str) -> String {
     let others = layers.table.flags().filter(|flag| !matches!(flag.name, "file" | "data-dir"));
     let given = others.filter_map(|flag| layers.get(flag.name));
     for given in given.filter(|given| *given.source == Source::Flag) {
-        command.extend([" ", given.place.as_str(), " ", for_shell(given.text).as_str()]);
+        // A switch takes its value only in this form.
+        let between = if matches!(given.text, "true" | "false") { "=" } else { " " };
+        command.extend([" ", given.place.as_str(), between, for_shell(given.text).as_str()]);
     }
     command
 }

@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_backup::s3::{self, Bucket, Encryption, Location, Style};
-use quorate_backup::{Destination, Directory, File, Name, all_backups_among};
+use quorate_backup::{Destination, Directory, Encrypted, File, Name, all_backups_among};
 use quorate_offline::backup::Header;
 
+use super::encryption;
 use crate::commands::destination::STANDARD;
 use crate::failure::Failure;
 use crate::settings::layers::Layers;
@@ -142,11 +143,12 @@ impl Place {
         }
     }
 
-    /// The place as one that holds files.
+    /// The place as one that holds files, which are written and read with the keys.
     pub(super) fn destination(&self, layers: &Layers) -> Result<Box<dyn Destination>, Failure> {
-        Ok(match self {
+        let stored: Box<dyn Destination> = match self {
             Self::Local(path) => Box::new(Directory::new(path::in_full(Path::new(path)))),
             Self::S3(location) => Box::new(bucket(layers, location.clone())?),
-        })
+        };
+        Ok(Box::new(Encrypted::new(stored, encryption::keys(layers)?)))
     }
 }

@@ -2,6 +2,7 @@
 
 use quorate_backup::{Plan, Retention};
 
+use super::encryption;
 use super::place::{self, Place};
 use crate::failure::Failure;
 use crate::flags::SERVE;
@@ -20,6 +21,7 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Plan>, Failure> {
     // A typo must not wait until there is a bucket.
     place::style(layers)?;
     place::encryption(layers)?;
+    encryption::keys(layers)?;
     let Some(place) = Place::of(layers, "backup-to")? else {
         let names = [
             "backup-every",
@@ -129,6 +131,9 @@ mod tests {
             (&[("backup-to", "me:hunter2@nas:/srv")], "/mnt/backups, or s3://BUCKET"),
             (&[("backup-to", "s3://me:hunter2@abc")], "without credentials"),
             (&[s3, ("s3-endpoint", "http://me:hunter2@localhost")], "without credentials"),
+            (&[("backup-key-file", "AGE-SECRET-KEY-1hunter2")], "name of a file"),
+            (&[dir, ("backup-key-file", "/no/such")], "No such file"),
+            (&[dir, ("backup-key-file", "/dev/null")], "has no key"),
             (&[s3, ("s3-region", "a/b")], "eu-west-1"),
             (&[s3, ("s3-credentials-file", "/no/such")], "No such file"),
         ] {

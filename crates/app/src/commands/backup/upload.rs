@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind, Read, Write};
 
 use quorate_backup::s3::{Bucket, Location};
-use quorate_backup::{Destination as _, File};
+use quorate_backup::{Destination as _, File, Keys};
 use quorate_client::progress::{self, Progress, Unit};
 use quorate_offline::backup::{self, BackupError, Checked};
 
@@ -17,21 +17,24 @@ pub(super) struct Target {
     bucket: Bucket,
     name: String,
     url: String,
+    /// For reading back.
+    keys: Keys,
 }
 
 impl Target {
     /// # Errors
     /// The bucket can't be used, or has the object already.
-    pub(super) fn of(layers: &Layers, location: &Location) -> Result<Self, Failure> {
+    pub(super) fn of(layers: &Layers, location: &Location, keys: Keys) -> Result<Self, Failure> {
         let (parent, name) = place::split(location);
         let bucket = place::bucket(layers, parent)?;
         if place::find(&bucket, name)?.is_some() {
             return Err(failed(format!("{location} is there already; a backup replaces nothing")));
         }
-        Ok(Self { bucket, name: name.to_owned(), url: location.to_string() })
+        Ok(Self { bucket, name: name.to_owned(), url: location.to_string(), keys })
     }
 
-    /// Has `fetch` write the object, which appears only if that succeeds.
+    /// Has `fetch` write the object, which appears only if that succeeds. It returns the size
+    /// of the object as `file_bytes`.
     pub(super) fn upload(
         mut self,
         expected_bytes: u64,
@@ -73,7 +76,9 @@ impl Target {
         let (url, file) = (&self.url, File { name: self.name.clone(), bytes: sent.file_bytes });
         let read = || {
             let (object, progress) = (self.bucket.open(&file)?, Progress::new());
-            backup::check(&mut Shown { object, progress, done: 0, total: file.bytes })
+            let object = Box::new(Shown { object, progress, done: 0, total: file.bytes });
+            let found = backup::check(&mut self.keys.decrypt(object)?);
+            found.map(|found| Checked { file_bytes: file.bytes, ..found })
         };
         // The way back may change a byte, too.
         let outcome = read().or_else(|it| if is_unread(&it) { Err(it) } else { read() });

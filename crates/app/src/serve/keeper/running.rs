@@ -66,6 +66,11 @@ impl Running {
         }
     }
 
+    /// The ids of the keys with which backups are made.
+    pub(super) fn key_ids(&self) -> String {
+        self.node.status().backup.map(|backup| backup.schedule.key_ids).unwrap_or_default()
+    }
+
     fn is_on_disk(&self) -> bool {
         self.node.status().engine == "disk"
     }

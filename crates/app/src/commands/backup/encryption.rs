@@ -1,0 +1,43 @@
+//! The keys that the settings give, and `quorate backup keygen`.
+
+use std::io::Write;
+
+use quorate_backup::Keys;
+use quorate_client::progress;
+
+use crate::commands::destination::{self, STANDARD};
+use crate::failure::Failure;
+use crate::flags::BACKUP_KEYGEN;
+use crate::flags::encryption::KEY_FILE;
+use crate::settings::layers::{Layer, Layers};
+use crate::settings::secret;
+
+/// The keys of `--backup-key-file`; none without it.
+pub(super) fn keys(layers: &Layers) -> Result<Keys, Failure> {
+    let Some(given) = layers.get(KEY_FILE.name) else { return Ok(Keys::default()) };
+    // Any other error would repeat the value.
+    if given.text.to_ascii_uppercase().contains(&format!("{}1", Keys::PREFIX)) {
+        let place = given.place;
+        return Err(Failure::usage(format!("{place} is a key: give the name of a file with it")));
+    }
+    let keys = given.parse(secret::backup_keys)?;
+    Ok(if layers.is_on("accept-unencrypted")? { keys.accepting_unencrypted() } else { keys })
+}
+
+/// `quorate backup keygen`.
+///
+/// # Errors
+/// The file exists, or can't be written.
+pub(crate) fn keygen(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
+    let name = destination::name(&Layers::new(BACKUP_KEYGEN, vec![flags]))?;
+    let fill = |sink: &mut dyn Write| Ok(sink.write_all(Keys::generate().as_bytes())?);
+    if name == STANDARD {
+        return fill(out);
+    }
+    destination::write(&name, "a new key", out, fill)?;
+    progress::say(&format!(
+        "{name} has a new key. Keep a copy in another place: without it, nobody can read the \
+         backups"
+    ));
+    Ok(())
+}

@@ -1,0 +1,230 @@
+//! Encrypts files in age's format (`docs/decisions/0066`): one at a time, or all that pass to and
+//! from a destination.
+//!
+//! Errors about a file's keys or bytes are a [`BackupError`] inside an [`io::Error`].
+
+mod keys;
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+use std::io::{self, Cursor, ErrorKind, Read, Write};
+use std::iter;
+use std::path::Path;
+
+use age::stream::{StreamReader, StreamWriter};
+use age::{DecryptError, Decryptor, Encryptor};
+use quorate_offline::backup::BackupError;
+
+pub use self::keys::Keys;
+use crate::destination::{Destination, File, Upload};
+
+const MAGIC: &[u8] = b"age-encryption.org/";
+/// Ours has a few hundred bytes. The library would read one of any length into memory.
+pub(crate) const HEADER_BYTES_MAX: u64 = 16 * 1024;
+/// The content is encrypted in chunks, each with a tag. A chunk is decrypted whole or not at all.
+const CHUNK_BYTES: u64 = 64 * 1024;
+const TAG_BYTES: u64 = 16;
+
+/// The first `bytes` of a file's content can be read from so many of its stored bytes.
+pub(crate) fn stored_bytes_max(bytes: u64) -> u64 {
+    HEADER_BYTES_MAX + bytes.div_ceil(CHUNK_BYTES) * (CHUNK_BYTES + TAG_BYTES)
+}
+
+fn not_authentic(part: &str) -> BackupError {
+    BackupError::Damage(format!("its {part} was changed or cut after it was encrypted"))
+}
+
+impl Keys {
+    /// True if a file that begins with `start` is in age's format.
+    pub fn is_encrypted(start: &[u8]) -> bool {
+        start.starts_with(MAGIC)
+    }
+
+    /// Encrypts with the last key what is written to `output`. Without keys it passes as it is.
+    ///
+    /// # Errors
+    /// `output` does not take the header.
+    pub fn encrypt<W: Write>(&self, output: W) -> io::Result<Encrypting<W>> {
+        let output = Counted { output, bytes: 0 };
+        let Some(key) = self.encrypting() else { return Ok(Encrypting(Output::Plain(output))) };
+        let encryptor = Encryptor::with_recipients(iter::once(key)).map_err(io::Error::other)?;
+        Ok(Encrypting(Output::Age(encryptor.wrap_output(output)?)))
+    }
+
+    /// The content of the file `input`. Every byte that it returns is authentic, but only its end
+    /// shows that the file is whole.
+    ///
+    /// # Errors
+    /// The header can't be read, is damaged, or does not fit the keys.
+    pub fn decrypt(&self, mut input: Box<dyn Read>) -> io::Result<Box<dyn Read>> {
+        let mut start = Vec::new();
+        input.by_ref().take(HEADER_BYTES_MAX).read_to_end(&mut start)?;
+        if !Self::is_encrypted(&start) {
+            self.check_unencrypted().map_err(io::Error::other)?;
+            return Ok(Box::new(Cursor::new(start).chain(input)));
+        }
+        let refused = |error| match error {
+            DecryptError::Io(error) if error.kind() != ErrorKind::UnexpectedEof => error,
+            _ => io::Error::other(not_authentic("header")),
+        };
+        Decryptor::new_buffered(start.as_slice()).map_err(refused)?;
+        let decryptor = Decryptor::new(Stored(Cursor::new(start).chain(input))).map_err(refused)?;
+        let content = decryptor.decrypt(iter::once(self as _)).map_err(refused)?;
+        Ok(Box::new(Decrypting(content)))
+    }
+}
+
+/// Marks the errors of the stored file, which pass through the library. They must not be taken for
+/// damage: a backup would be condemned because a server was away.
+struct Stored<R>(R);
+
+impl<R: Read> Read for Stored<R> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        self.0.read(into).map_err(|error| io::Error::new(error.kind(), BackupError::Io(error)))
+    }
+}
+
+struct Decrypting<R>(StreamReader<Stored<R>>);
+
+impl<R: Read> Read for Decrypting<R> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        self.0.read(into).map_err(|error| match error.downcast() {
+            Ok(BackupError::Io(error)) => error,
+            Ok(_) | Err(_) => io::Error::other(not_authentic("content")),
+        })
+    }
+}
+
+struct Counted<W> {
+    output: W,
+    bytes: u64,
+}
+
+impl<W: Write> Write for Counted<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.output.write(bytes).inspect(|written| self.bytes += *written as u64)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.output.flush()
+    }
+}
+
+enum Output<W> {
+    Plain(Counted<W>),
+    Age(StreamWriter<Counted<W>>),
+}
+
+/// A file that is being written. Without [`Encrypting::end`], no reader takes it for whole.
+pub struct Encrypting<W>(Output<W>);
+
+impl<W> fmt::Debug for Encrypting<W> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Encrypting")
+    }
+}
+
+impl<W: Write> Encrypting<W> {
+    /// Writes the last chunk. Returns the output, and how many bytes it has got.
+    ///
+    /// # Errors
+    /// The output failed.
+    pub fn end(self) -> io::Result<(W, u64)> {
+        let Counted { output, bytes } = match self.0 {
+            Output::Plain(output) => output,
+            Output::Age(writer) => writer.finish()?,
+        };
+        Ok((output, bytes))
+    }
+
+    fn writer(&mut self) -> &mut dyn Write {
+        match &mut self.0 {
+            Output::Plain(output) => output,
+            Output::Age(writer) => writer,
+        }
+    }
+}
+
+impl<W: Write> Write for Encrypting<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.writer().write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.writer().flush()
+    }
+}
+
+impl Upload for Encrypting<Box<dyn Upload + '_>> {
+    fn finish(self: Box<Self>) -> io::Result<u64> {
+        self.end()?.0.finish()
+    }
+}
+
+/// A destination whose files are written and read with [`Keys`]. Without any key it still tells an
+/// encrypted file from a damaged one.
+#[derive(Debug)]
+pub struct Encrypted {
+    stored: Box<dyn Destination>,
+    keys: Keys,
+}
+
+impl Encrypted {
+    /// The files of `stored`.
+    pub fn new(stored: Box<dyn Destination>, keys: Keys) -> Self {
+        Self { stored, keys }
+    }
+}
+
+impl fmt::Display for Encrypted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.stored, f)
+    }
+}
+
+impl Destination for Encrypted {
+    fn is_directory(&self) -> bool {
+        self.stored.is_directory()
+    }
+
+    fn endpoint(&self) -> Option<&str> {
+        self.stored.endpoint()
+    }
+
+    fn key_ids(&self) -> String {
+        self.keys.ids()
+    }
+
+    fn is_on_volume_of(&self, path: &Path) -> bool {
+        self.stored.is_on_volume_of(path)
+    }
+
+    fn prepare(&self) -> io::Result<()> {
+        self.stored.prepare()
+    }
+
+    fn list(&self, prefix: &str) -> io::Result<Vec<File>> {
+        self.stored.list(prefix)
+    }
+
+    fn create(&self, name: &str, expected_bytes: u64) -> io::Result<Box<dyn Upload + '_>> {
+        Ok(Box::new(self.keys.encrypt(self.stored.create(name, expected_bytes)?)?))
+    }
+
+    fn open(&self, file: &File) -> io::Result<Box<dyn Read>> {
+        self.keys.decrypt(self.stored.open(file)?)
+    }
+
+    fn rename(&self, file: &File, to: &str) -> io::Result<()> {
+        self.stored.rename(file, to)
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        self.stored.remove(name)
+    }
+
+    fn abort_uploads(&self, prefix: &str, chosen: &dyn Fn(&str) -> bool) -> io::Result<()> {
+        self.stored.abort_uploads(prefix, chosen)
+    }
+}

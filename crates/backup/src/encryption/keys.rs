@@ -1,0 +1,165 @@
+//! The keys of backups, and the proof in each file's header that its writer had one.
+//!
+//! Whoever knows the public half of a key can make a file that age decrypts. So each header has a
+//! stanza of our own, which takes the secret half to make. It depends on the file key, on which
+//! every other byte of the file depends. Other programs ignore it.
+
+use std::collections::HashSet;
+use std::fmt;
+use std::io;
+
+use age::secrecy::ExposeSecret as _;
+use age::{DecryptError, EncryptError, Identity, Recipient, x25519};
+use age_core::format::{FileKey, Stanza};
+use age_core::primitives::{aead_decrypt, aead_encrypt, hkdf};
+use quorate_offline::backup::BackupError;
+
+const STANZA: &str = "quorate-v1";
+const ID_LABEL: &[u8] = b"quorate/v1/id";
+const PROOF_LABEL: &[u8] = b"quorate/v1/proof";
+const ID_DIGITS: usize = 8;
+/// Their ids are in every status.
+const KEYS_MAX: usize = 64;
+
+#[derive(Clone)]
+struct Key {
+    identity: x25519::Identity,
+    /// Names it in headers and messages, and tells nothing about it.
+    id: String,
+}
+
+impl Key {
+    fn new(identity: x25519::Identity) -> Self {
+        let [a, b, c, d, ..] = derived(&identity, &[], ID_LABEL);
+        Self { identity, id: format!("{:0ID_DIGITS$x}", u32::from_be_bytes([a, b, c, d])) }
+    }
+
+    fn proof_key(&self, file_key: &FileKey) -> [u8; 32] {
+        derived(&self.identity, file_key.expose_secret(), PROOF_LABEL)
+    }
+}
+
+fn derived(identity: &x25519::Identity, salt: &[u8], label: &[u8]) -> [u8; 32] {
+    hkdf(salt, label, identity.to_string().expose_secret().as_bytes())
+}
+
+impl Recipient for Key {
+    fn wrap_file_key(
+        &self,
+        file_key: &FileKey,
+    ) -> Result<(Vec<Stanza>, HashSet<String>), EncryptError> {
+        let (mut stanzas, labels) = self.identity.to_public().wrap_file_key(file_key)?;
+        let body = aead_encrypt(&self.proof_key(file_key), &[]);
+        stanzas.push(Stanza { tag: STANZA.to_owned(), args: vec![self.id.clone()], body });
+        Ok((stanzas, labels))
+    }
+}
+
+/// The keys of a file with keys; none by default. The last one encrypts, and all decrypt.
+#[derive(Clone, Default)]
+pub struct Keys {
+    all: Vec<Key>,
+    accepts_unencrypted: bool,
+}
+
+impl fmt::Debug for Keys {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Keys({})", self.ids())
+    }
+}
+
+impl Keys {
+    /// How every key begins.
+    pub const PREFIX: &str = "AGE-SECRET-KEY-";
+
+    /// The text of a file with a new key.
+    pub fn generate() -> String {
+        #[expect(deprecated, reason = "the program age reads the newer kind only from 1.3 on")]
+        let Key { identity, id } = Key::new(x25519::Identity::generate());
+        format!("# The key {id} for backups of Quorate\n{}\n", identity.to_string().expose_secret())
+    }
+
+    /// The keys in `text`, one on each line, as `age-keygen` writes them.
+    ///
+    /// # Errors
+    /// The reason, which repeats nothing of the text.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let advice = "`quorate backup keygen FILE` makes one";
+        let lines = text.lines().map(str::trim).zip(1..);
+        let lines = lines.filter(|(line, _)| !line.is_empty() && !line.starts_with('#'));
+        let key = |(line, number): (&str, u64)| {
+            let what = if line.starts_with("age1") { "only a public key" } else { "no key" };
+            line.parse().map(Key::new).map_err(|_| {
+                format!("line {number} is {what}. A key begins with {}1; {advice}", Self::PREFIX)
+            })
+        };
+        let all = lines.map(key).collect::<Result<Vec<_>, _>>()?;
+        match all.len() {
+            0 => Err(format!("the file has no key; {advice}")),
+            1..=KEYS_MAX => Ok(Self { all, accepts_unencrypted: false }),
+            _ => Err(format!("the file has more than {KEYS_MAX} keys: remove the oldest")),
+        }
+    }
+
+    /// The same keys, which also let files pass that are not encrypted.
+    #[must_use]
+    pub fn accepting_unencrypted(self) -> Self {
+        Self { accepts_unencrypted: true, ..self }
+    }
+
+    /// Their ids, with commas between them.
+    pub fn ids(&self) -> String {
+        Vec::from_iter(self.all.iter().map(|key| key.id.as_str())).join(",")
+    }
+
+    pub(super) fn encrypting(&self) -> Option<&dyn Recipient> {
+        self.all.last().map(|key| key as _)
+    }
+
+    pub(super) fn check_unencrypted(&self) -> Result<(), BackupError> {
+        if self.all.is_empty() || self.accepts_unencrypted {
+            return Ok(());
+        }
+        Err(BackupError::Key(
+            "it is not encrypted, so anybody could have written it. If it is from before the key, \
+             the flag accept-unencrypted reads it"
+                .to_owned(),
+        ))
+    }
+
+    fn file_key(&self, stanzas: &[Stanza]) -> Result<FileKey, BackupError> {
+        let Some(Stanza { args, body, .. }) = stanzas.iter().find(|it| it.tag == STANZA) else {
+            return Err(BackupError::Key(
+                "another program has encrypted it, so it has no proof of who wrote it. If you \
+                 trust it, decrypt it with age -d, and read the result without a key"
+                    .to_owned(),
+            ));
+        };
+        let forged = || super::not_authentic("header");
+        let id = args.first().filter(|id| id.len() == ID_DIGITS).ok_or_else(forged)?;
+        let mut fitting = self.all.iter().filter(|key| key.id == *id).peekable();
+        if fitting.peek().is_none() {
+            let advice = match self.ids().as_str() {
+                "" => ": give its file as backup-key-file".to_owned(),
+                ids => format!(", and the backup-key-file has only {ids}"),
+            };
+            return Err(BackupError::Key(format!("it is encrypted with the key {id}{advice}")));
+        }
+        let proven = |key: &Key| {
+            let file_key = key.identity.unwrap_stanzas(stanzas)?.ok()?;
+            aead_decrypt(&key.proof_key(&file_key), 0, body).is_ok().then_some(file_key)
+        };
+        fitting.find_map(proven).ok_or_else(forged)
+    }
+}
+
+impl Identity for Keys {
+    /// No stanza is enough by itself.
+    fn unwrap_stanza(&self, _: &Stanza) -> Option<Result<FileKey, DecryptError>> {
+        None
+    }
+
+    fn unwrap_stanzas(&self, stanzas: &[Stanza]) -> Option<Result<FileKey, DecryptError>> {
+        Some(self.file_key(stanzas).map_err(|error| DecryptError::Io(io::Error::other(error))))
+    }
+}

@@ -1,0 +1,181 @@
+//! Backups with a key: what is stored, who can read it, and how keys change.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::Command;
+
+use rustix::process::Signal;
+
+use super::s3::{PREFIX, Server};
+use super::{contents, fill, names, next_backup, only_has, restored, shown};
+use crate::backup::{quorate as binary, quorate_with};
+use crate::cluster::{Cluster, ENGINES, JoinMode};
+use crate::import::servers::text;
+use crate::{http, quorate, tool};
+
+const KEY: &str = "--backup-key-file";
+
+/// Makes a file with a key, and returns its name and the key's id.
+fn keygen(dir: &Path, name: &str) -> (String, String) {
+    let file = text(&dir.join(name));
+    quorate::done(&["backup", "keygen", &file]);
+    let id = fs::read_to_string(&file).unwrap().split(' ').nth(3).unwrap().to_owned();
+    (file, id)
+}
+
+fn is_encrypted(file: &Path) -> bool {
+    fs::read(file).unwrap().starts_with(b"age-encryption.org/v1\n")
+}
+
+#[test]
+fn only_its_key_opens_a_backup_and_only_a_backup_of_that_key_is_opened() {
+    let cluster = Cluster::of(1);
+    let (dir, addr) = (cluster.dir(), cluster.addr(0));
+    let [(key, id), (other, other_id)] = ["key", "other"].map(|name| keygen(dir, name));
+    assert_eq!(fs::metadata(&key).unwrap().permissions().mode() & 0o777, 0o600);
+    assert!(quorate::refused(&["backup", "keygen", &key]).contains("is there already"));
+    fill(&cluster, 0, 2);
+    let [file, plain, data] = ["file", "plain", "data"].map(|name| text(&dir.join(name)));
+    let created = quorate::json(&["backup", "create", &file, "--addr", addr, KEY, &key]);
+    let bytes = fs::read(&file).unwrap();
+    assert_eq!((&created["bytes"], &created["key_id"]), (&bytes.len().into(), &id.clone().into()));
+    assert_eq!(quorate::json(&["backup", "verify", &file, KEY, &key])["bytes"], bytes.len());
+    for engine in ENGINES {
+        assert!(contents(&restored(&[&file, KEY, &key], engine), 0) == contents(&cluster, 0));
+    }
+    let piped = binary(&["backup", "create", "-", "--addr", addr, KEY, &key]).out;
+    assert_eq!(quorate_with(&["backup", "verify", "-", KEY, &key], &piped).code, Some(0));
+    assert!(quorate_with(&["backup", "verify", "-"], &piped).err.contains("is encrypted"));
+
+    quorate::done(&["backup", "create", &plain, "--addr", addr]);
+    let [changed, cut] = ["changed", "cut"].map(|name| text(&dir.join(name)));
+    let (start, end) = bytes.split_at(bytes.len() - 100);
+    fs::write(&changed, [start, &[!end[0]], &end[1..]].concat()).unwrap();
+    fs::write(&cut, start).unwrap();
+    for (source, why) in [
+        (&[&*file][..], format!("encrypted with the key {id}: give its file as backup-key-file")),
+        (
+            &[&file, KEY, &other],
+            format!("the key {id}, and the backup-key-file has only {other_id}"),
+        ),
+        (&[&plain, KEY, &key], "it is not encrypted".to_owned()),
+        (&[&changed, KEY, &key], "is damaged".to_owned()),
+        (&[&cut, KEY, &key], "is damaged".to_owned()),
+    ] {
+        for command in [&["verify"][..], &["restore", "--data-dir", &data, "--id", "n1"]] {
+            let said = quorate::refused(&[&["backup"], command, source].concat());
+            assert!(said.contains(&why) && said.contains(source[0]), "{said}");
+        }
+        assert!(!Path::new(&data).exists());
+    }
+    quorate::done(&["backup", "verify", &plain, KEY, &key, "--accept-unencrypted"]);
+}
+
+#[test]
+fn the_program_age_decrypts_a_backup_and_makes_keys_but_no_backups() {
+    if !tool::is_there(&["age", "--version"]) {
+        return;
+    }
+    let cluster = Cluster::of(1);
+    fill(&cluster, 0, 1);
+    let run = |program: &str, words: &[&str]| {
+        let ended = Command::new(program).args(words).output().unwrap();
+        assert!(ended.status.success(), "{program} {words:?}: {ended:?}");
+    };
+    let path = |name: &str| text(&cluster.dir().join(name));
+    run("age-keygen", &["-o", &path("theirs")]);
+    for key in [keygen(cluster.dir(), "ours").0, path("theirs")] {
+        let [file, plain, again] = ["qbk", "plain", "age"].map(|end| format!("{key}.{end}"));
+        quorate::done(&["backup", "create", &file, "--addr", cluster.addr(0), KEY, &key]);
+        run("age", &["-d", "-i", &key, "-o", &plain, &file]);
+        assert_eq!(quorate::json(&["backup", "verify", &plain])["keys"], 4);
+        run("age", &["-e", "-i", &key, "-o", &again, &plain]);
+        let said = quorate::refused(&["backup", "verify", &again, KEY, &key]);
+        assert!(said.contains("another program has encrypted it"), "{said}");
+    }
+}
+
+#[test]
+fn a_new_key_makes_a_backup_due_and_no_request_changes_or_shows_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let [(key, old_id), (new, new_id)] = ["key", "new"].map(|name| keygen(dir.path(), name));
+    let (place, old) = (text(&dir.path().join("backups")), fs::read_to_string(&key).unwrap());
+    let flags = ["--backup-to", &place, "--backup-every", "999999d", "--log-level", "debug"];
+    let mut cluster = Cluster::with_flags(1, &flags);
+    shown(&cluster, 0, "a plain backup", |it| it["last"].is_object());
+    let newest_with = |cluster: &Cluster, id: &str| {
+        let has_it = |it: &serde_json::Value| it["last"]["place"].to_string().contains(id);
+        let last = shown(cluster, 0, "a backup with that key", has_it)["last"].take();
+        let file = Path::new(&place).join(last["name"].as_str().unwrap());
+        assert!(is_encrypted(&file) && last["bytes"] == fs::metadata(&file).unwrap().len());
+    };
+    cluster.tell(0, &["SET", "a", "1"]);
+    cluster.recipe_mut(0).flags.extend([KEY.to_owned(), key.clone()]);
+    cluster.restart_after_kill(0);
+    newest_with(&cluster, &old_id);
+
+    cluster.tell(0, &["SET", "b", "2"]);
+    fs::write(&key, "").unwrap();
+    cluster.process(0).signal(Signal::HUP);
+    cluster.wait_for_log(0, "the file has no key");
+    fs::write(&key, old.clone() + &fs::read_to_string(&new).unwrap()).unwrap();
+    cluster.process(0).signal(Signal::HUP);
+    newest_with(&cluster, &new_id);
+    let counted = |flags: &[&str]| {
+        let listed = quorate::json(&[&["backup", "list", &place], flags].concat());
+        Vec::from_iter(listed["backups"].as_array().unwrap().iter().map(|it| it["keys"].as_u64()))
+    };
+    assert_eq!(counted(&[]), [Some(0), None, None]);
+    assert_eq!(counted(&[KEY, &new]), [None, None, Some(2)]);
+    assert_eq!(counted(&[KEY, &key, "--accept-unencrypted"]), [Some(0), Some(1), Some(2)]);
+    let config = text(&dir.path().join("quorate.toml"));
+    fs::write(&config, format!("backup-key-file = {key:?}")).unwrap();
+    assert_eq!(counted(&["--config", &config]), [None, Some(1), Some(2)]);
+
+    let addr = cluster.addr(0).to_owned();
+    for change in [&["set", "backup-key-file", &new][..], &["reset", "backup-key-file"]] {
+        let ended = quorate::run(&[&["config"], change, &["--addr", &addr]].concat());
+        assert!(ended.code != Some(0), "{ended:?}");
+        assert!((ended.err + &ended.out).contains("changes only on the machine"));
+    }
+    let mut told = cluster.log_text(0) + &cluster.ask::<String>(0, &["INFO", "everything"]);
+    for path in ["/v1/node", "/v1/settings", "/v1/doctor", "/metrics"] {
+        told += &http::get(&addr, path).unwrap().text();
+    }
+    assert!(told.contains(&key) && told.contains(&new_id) && !told.contains("AGE-SECRET"));
+
+    let without =
+        |recipe: &mut crate::process::Recipe| recipe.flags.retain(|it| it != KEY && *it != key);
+    cluster.add_as(JoinMode::Join, without);
+    cluster.wait_until_ready();
+    let doctor = quorate::run(&["doctor", "--addr", &addr]);
+    assert!(doctor.out.contains("differ in backup-key-file"), "{doctor:?}");
+}
+
+#[test]
+fn in_s3_backups_of_several_parts_are_encrypted_counted_removed_and_restored() {
+    let Some(server) = Server::start(&[]) else { return };
+    let dir = tempfile::tempdir().unwrap();
+    let (endpoint, credentials) = (format!("http://{}", server.addr), server.credentials());
+    let key = keygen(dir.path(), "key").0;
+    let s3 = ["--s3-endpoint", &endpoint, "--s3-credentials-file", &credentials, KEY, &key];
+    let plan = ["--backup-to", PREFIX, "--backup-every", "2s", "--backup-keep", "1"];
+    let mut cluster = Cluster::with_flags(1, &[&s3[..], &plan].concat());
+    fill(&cluster, 0, 9);
+    next_backup(&cluster, 0);
+    only_has(&server.objects(), 1, &[]);
+    let own = format!("{PREFIX}/own");
+    quorate::done(&[&["backup", "create", &own, "--addr", cluster.addr(0)], &s3[..]].concat());
+    let expected = contents(&cluster, 0);
+    cluster.kill(&[0]);
+    let mut whole = names(&server.objects());
+    whole.retain(|name| name == "own" || name.ends_with(".qbk"));
+    assert!(whole.len() > 1 && whole.iter().all(|it| is_encrypted(&server.objects().join(it))));
+    let listed = quorate::json(&[&["backup", "list", PREFIX], &s3[..]].concat());
+    assert_eq!(listed["backups"][0]["keys"], 36, "{listed}");
+    assert!(contents(&restored(&[&[PREFIX], &s3[..]].concat(), &[]), 0) == expected);
+    assert_eq!(quorate::json(&[&["backup", "verify", &own], &s3[..]].concat())["keys"], 36);
+    let said = quorate::refused(&[&["backup", "verify", &own], &s3[..4]].concat());
+    assert!(said.contains("is encrypted with the key"), "{said}");
+}
