@@ -1,5 +1,6 @@
 //! `quorate import`, from real servers and their files.
 
+mod backups;
 mod etcd;
 mod files;
 mod mapped;
@@ -25,10 +26,14 @@ struct Import {
 }
 
 impl Import {
-    /// Imports through the node `node`, with the cluster's directory for the spool.
     fn through(cluster: &Cluster, node: usize, args: &[&str]) -> Self {
+        Self::at(cluster, cluster.addr(node), args)
+    }
+
+    /// Imports through `addr`, with the cluster's directory for the spool.
+    fn at(cluster: &Cluster, addr: &str, args: &[&str]) -> Self {
         let (log, path) = tempfile::NamedTempFile::new_in(cluster.dir()).unwrap().keep().unwrap();
-        let mut command = quorate::command(&["import", "--addr", cluster.addr(node)]);
+        let mut command = quorate::command(&["import", "--addr", addr]);
         command.args(args).current_dir(cluster.dir()).stdin(Stdio::null());
         command.stdout(File::try_clone(&log).unwrap()).stderr(log);
         Self { child: command.spawn().unwrap(), log: path }

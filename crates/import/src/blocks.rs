@@ -13,8 +13,8 @@ use super::record::Position;
 use super::sink::{Pieces, Sink};
 
 /// A block is full at these. With more arguments, nodes would apply it beside their loop.
-const ARGS_TARGET: usize = 8000;
-const BYTES_TARGET: usize = 1024 * 1024;
+pub(crate) const ARGS_TARGET: usize = 8000;
+pub(crate) const BYTES_TARGET: usize = 1024 * 1024;
 /// What a block may have at most, beside its step and its SELECTs. A node counts 8 bytes for each
 /// argument.
 pub(crate) const BYTES_MAX: usize = COMMAND_BYTES_MAX - 2 * IMPORT_POSITION_BYTES_MAX;

@@ -16,7 +16,7 @@ use quorate_client::redis::connection::Endpoint;
 use super::report::Report;
 
 /// How long a server may be unreachable, or without a leader, before the import gives up.
-const OUTAGE_MAX: Duration = Duration::from_secs(120);
+pub(crate) const OUTAGE_MAX: Duration = Duration::from_secs(120);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How often the progress is logged when there is no terminal.
 const LOG_EVERY: Duration = Duration::from_secs(10);

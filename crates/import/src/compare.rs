@@ -11,8 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::commands;
 use super::job::now_ms;
-use super::mapping::Mapping;
-use super::options::Options;
+use super::mapping::{Mapping, Selection};
 use super::probes::{Probe, Probes, Rule};
 use super::sink::{Pieces, Sink};
 use super::survey::{Count, Findings};
@@ -42,18 +41,20 @@ pub(crate) struct Comparison {
     number: u64,
     reported: u64,
     pub(crate) differences: Findings,
+    /// If it is set, the keys that the cluster lacks are here, and not among the `differences`.
+    pub(crate) missing: Option<Findings>,
     /// A likely cause of differences.
     pub(crate) hint: &'static str,
     pub(crate) notes: Vec<String>,
 }
 
 impl Comparison {
-    pub(crate) fn new(target: Target, options: &Options) -> Self {
+    pub(crate) fn new(target: Target, selection: &Selection, keys_max: u64) -> Self {
         Self {
             target,
-            keys_max: options.compared_max,
-            mapping: options.selection.mapping.clone(),
-            merges: options.selection.merges,
+            keys_max,
+            mapping: selection.mapping.clone(),
+            merges: selection.merges,
             tolerance_ms: 0,
             compared: BTreeMap::new(),
             libraries: Vec::new(),
@@ -62,6 +63,7 @@ impl Comparison {
             number: 0,
             reported: 0,
             differences: Findings::default(),
+            missing: None,
             hint: "",
             notes: Vec::new(),
         }
@@ -80,7 +82,8 @@ impl Comparison {
         Ok(())
     }
 
-    fn flush(&mut self) -> Outcome<()> {
+    /// Sends the reads that wait, and judges their replies.
+    pub(crate) fn flush(&mut self) -> Outcome<()> {
         let (mut commands, mut selected, mut places) = (Vec::new(), None, Vec::new());
         put_command(&mut commands, &["TIME"]);
         let mut count = 1;
@@ -106,7 +109,12 @@ impl Comparison {
             let has_expired = probe.deadline_ms.is_some_and(|ms| ms <= settled_ms);
             if !self.agrees(&probe, &found, during) && !has_expired && self.reported != number {
                 self.reported = number;
-                self.differences.add(difference(db, &probe, &found));
+                match (&mut self.missing, &found, probe.words.as_slice()) {
+                    (Some(missing), Value::Simple(kind), [_, key]) if kind == "none" => {
+                        missing.add(key_name(db, key));
+                    }
+                    _ => self.differences.add(difference(db, &probe, &found)),
+                }
             }
         }
         self.batch_bytes = 0;
@@ -189,7 +197,8 @@ impl Comparison {
     }
 }
 
-fn time_ms(reply: &Value) -> Option<i64> {
+/// The time in a reply of TIME.
+pub(crate) fn time_ms(reply: &Value) -> Option<i64> {
     let number = |at: usize| text(items(reply).get(at)?)?.parse::<i64>().ok();
     Some(number(0)? * 1000 + number(1)? / 1000)
 }
@@ -218,6 +227,9 @@ impl Sink for Comparison {
         self.number += 1;
         *self.compared.entry(key.db).or_default() += 1;
         let mut probes = Probes::new(key, now_ms() + CLOCKS_MS);
+        if self.missing.is_some() {
+            probes.add_type();
+        }
         while let Some(piece) = pieces()? {
             let bytes = key.name.len() + piece.bytes() + piece.elements() * size_of::<Value>();
             self.add(key.db, probes.of(piece), bytes)?;

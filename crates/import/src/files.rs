@@ -93,10 +93,7 @@ impl Part {
             | [0x28, 0xb5, 0x2f, 0xfd, ..]
             | [b'P', b'K', ..]
             | [0xfd, b'7', ..] => "it is compressed: unpack it first",
-            _ => {
-                "it is no RDB file and no append-only file. (`quorate backup restore` takes the \
-                  backups of Quorate.)"
-            }
+            _ => "it is no RDB file, no append-only file and no backup of Quorate",
         };
         Err(failed(&self.path, why))
     }

@@ -40,7 +40,7 @@ pub(crate) fn now_ms() -> u64 {
 }
 
 /// A step from which no other process counts. Higher steps still fit into a signed integer.
-fn random_step() -> u64 {
+pub(crate) fn random_step() -> u64 {
     (quorate::env::real::env().rng.next_u64() >> 2) + 1
 }
 
@@ -140,7 +140,7 @@ fn keys(
     let ((step, record), notes) = copy(options, board, &*source, target, (step, record))?;
     report.skipped = report.skipped.max(selection.count.load(SeqCst));
 
-    let mut comparison = Comparison::new(target.another(), options);
+    let mut comparison = Comparison::new(target.another(), selection, options.compared_max);
     source.compare(survey, &mut comparison)?;
     let compared = comparison.finish(&mut survey.notes)?;
     let keys = target.sizes(&selection.mapping, None)?.values().sum();

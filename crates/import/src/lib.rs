@@ -1,5 +1,5 @@
 //! `quorate import`: copies the data of Redis or Valkey into a cluster, as a client of both.
-//! An import from etcd has [a way of its own](from_etcd).
+//! An import from etcd has [a way of its own](from_etcd), and so has one from a [backup].
 //!
 //! ```text
 //!  files    RDB file, AOF directory ----+              +--> survey    what is there, what is unfit
@@ -17,6 +17,7 @@
 //! progress, and ends the process at the first failure of any of them.
 
 mod again;
+pub mod backup;
 mod blocks;
 mod board;
 mod changed;

@@ -167,6 +167,12 @@ impl<'a> Probes<'a> {
         })
     }
 
+    /// Adds a probe that tells a missing key from a different one, whatever its deadline.
+    pub(crate) fn add_type(&mut self) {
+        let kind = Value::Simple(self.key.kind.name().to_owned());
+        self.add(&["TYPE"], Vec::new(), "type", kind).deadline_ms = None;
+    }
+
     /// The probes for the next piece.
     pub(crate) fn of(&mut self, piece: Piece) -> Vec<Probe> {
         let (from, count) = (self.length, piece.elements());

@@ -162,21 +162,43 @@ impl Target {
         commands.iter().for_each(|words| put_command(&mut block, words));
         put_command(&mut block, &["EXEC"]);
         self.retry(|connection| {
-            connection.send(&block)?;
-            let replies = (0..commands.len() + 3).map(|_| connection.answer());
-            let replies = replies.collect::<Outcome<Vec<_>>>()?;
-            let mut all = replies.iter().chain(replies.last().map_or(&[][..], items));
-            if let Some(Value::Error(why)) = all.find(|it| matches!(it, Value::Error(_))) {
-                return Err(Halt::Failed(format!("{}: {why}", connection.addr)));
-            }
-            // An earlier attempt may have taken effect.
-            let wanted = if ends { 0 } else { step };
-            if replies.last() == Some(&Value::Nil) && status(connection)?.step != wanted {
-                return Err(displaced());
-            }
-            Ok(())
+            let Some(replies) = execute(connection, &block, commands.len())? else {
+                // An earlier attempt may have taken effect.
+                let wanted = if ends { 0 } else { step };
+                return if status(connection)?.step == wanted { Ok(()) } else { Err(displaced()) };
+            };
+            replies.iter().try_for_each(|reply| accepted(connection, reply))
         })
     }
+}
+
+/// Sends `block`: a [`head`], `count` commands, and EXEC. Returns the replies to the step and to
+/// those commands, or `None` if the block has not run.
+pub(crate) fn execute(
+    connection: &mut Connection,
+    block: &[u8],
+    count: usize,
+) -> Outcome<Option<Vec<Value>>> {
+    connection.send(block)?;
+    let mut reply = Value::Nil;
+    for _ in 0..count + 3 {
+        reply = connection.answer()?;
+        accepted(connection, &reply)?;
+    }
+    Ok(if let Value::Array(replies) = reply { Some(replies) } else { None })
+}
+
+fn accepted(connection: &Connection, reply: &Value) -> Outcome<()> {
+    let Value::Error(why) = reply else { return Ok(()) };
+    Err(refusal(why.clone()).within(&connection.addr))
+}
+
+/// The failure for an error of the cluster, with the way out if it is full.
+pub(crate) fn refusal(mut why: String) -> Halt {
+    if why.contains("OOM") {
+        why += "; raise the limit with `quorate config set max-memory SIZE`";
+    }
+    Halt::Failed(why)
 }
 
 /// Ends the import in the cluster.

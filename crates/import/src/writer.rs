@@ -130,11 +130,7 @@ fn await_block(connection: &mut Connection, block: &Block) -> Outcome<()> {
                 _ => Ok(()),
             })
         }
-        Value::Error(why) if why.contains("OOM") => {
-            let advice = "raise the limit with `quorate config set max-memory SIZE`";
-            Err(Halt::Failed(format!("{}; {advice}", refused(0, &why))))
-        }
-        Value::Error(why) => Err(Halt::Failed(refused(0, &why))),
+        Value::Error(why) => Err(target::refusal(refused(0, &why))),
         _ => Err(connection.broken("a transaction of the import was out of order")),
     }
 }

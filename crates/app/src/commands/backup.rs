@@ -3,7 +3,7 @@
 
 mod download;
 pub(crate) mod encryption;
-mod input;
+pub(crate) mod input;
 mod keys;
 mod place;
 pub(crate) mod plan;
@@ -44,7 +44,7 @@ const CACHE_BYTES: u64 = 1024 * 1024;
 const GUESSED_BYTES: u64 = 256 << 30;
 
 /// Shows the warnings that a node would log: a transfer may wait for S3 for minutes.
-fn show_warnings() {
+pub(crate) fn show_warnings() {
     struct Said;
     impl Write for Said {
         fn write(&mut self, line: &[u8]) -> io::Result<usize> {
@@ -226,7 +226,7 @@ pub(crate) fn verify(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     show_warnings();
     let layers = tool::layers(BACKUP_VERIFY, flags, Protocol::Http)?;
     let json = wants_json(&layers)?;
-    let backup = Input::of(&layers, Newest::OfAll)?;
+    let backup = Input::of(&layers, "file", Newest::OfAll)?;
     let verified = checked(&backup)?;
     show(&facts(&backup, &verified), json, out)
 }
@@ -251,7 +251,7 @@ pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> 
     let env = crate::serve::failpoints::armed(env, Path::new(&dir))?;
     backup::check_place(&env, Path::new(&dir))
         .map_err(|error| Failure::other(error.to_string()))?;
-    let backup = Input::of(&layers, Newest::OfOneCluster)?;
+    let backup = Input::of(&layers, "file", Newest::OfOneCluster)?;
     keys::warn_of_loss(&layers, &backup, &dir);
     if backup.name != STANDARD {
         // Checked first, so that nothing is changed if the backup is damaged.

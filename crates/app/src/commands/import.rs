@@ -1,5 +1,7 @@
 //! `quorate import`: checks the settings, runs the import, and shows its report.
 
+mod backup;
+mod scratch;
 mod url;
 
 use std::collections::BTreeMap;
@@ -22,7 +24,7 @@ use crate::output::{self, Output};
 use crate::settings::layers::Layer;
 use crate::settings::layers::{Layers, items};
 use crate::settings::{path, secret, tool};
-use crate::stop;
+use crate::stop::{self, Stop};
 
 /// `quorate import`.
 ///
@@ -30,10 +32,11 @@ use crate::stop;
 /// Not everything has arrived, or `--check` has found something.
 pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = tool::layers(IMPORT, flags, Protocol::Resp)?;
-    let (options, as_json) = (options(&layers)?, output::chosen(&layers)? == Output::Json);
-    let stop = stop::on_signals(false, None);
-    let stop =
-        stop.map_err(|error| Failure::other(format!("can't listen for signals: {error}")))?;
+    let as_json = output::chosen(&layers)? == Output::Json;
+    if backup::is_source(&layers)? {
+        return backup::run(&layers, as_json, out);
+    }
+    let (options, stop) = (options(&layers)?, on_signals()?);
     let is_stopped = || stop.is_asked();
     if let (Place::Server(etcd), true) = (&options.source, options.is_etcd) {
         return output::show(
@@ -47,7 +50,15 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     if report.has_problems() { Err(Failure::Told) } else { Ok(()) }
 }
 
+fn on_signals() -> Result<Stop, Failure> {
+    let stop = stop::on_signals(false, None);
+    stop.map_err(|error| Failure::other(format!("can't listen for signals: {error}")))
+}
+
 fn options(layers: &Layers) -> Result<Options, Failure> {
+    if let Some(given) = layers.get("missing") {
+        return Err(Failure::usage(format!("{} is for a backup, and SOURCE is none", given.place)));
+    }
     let cuts_over = layers.is_on("cut-over")?;
     let (follows, scans) = (cuts_over || layers.is_on("follow")?, layers.is_on("scan")?);
     let compared_max = layers.parse("compare", |text| match text {

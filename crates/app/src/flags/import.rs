@@ -1,5 +1,7 @@
 //! The flags of `quorate import`.
 
+use super::encryption::DECRYPTION;
+use super::s3::S3;
 use super::shared::{CONFIG, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER};
 use super::table::{CommandTable, Family, Flag, Offer};
 
@@ -10,11 +12,16 @@ const OPTIONS: &[Flag] = &[
         "An RDB file, an AOF directory, or redis://[[USER]:PASSWORD@]HOST[:PORT][/DB] as your \
          application has it. rediss:// is with TLS. Any node of a Redis Cluster stands for all of \
          it. With --users, also an ACL file or a redis.conf. etcd:// and etcds:// name a member \
-         of etcd.",
+         of etcd. Or a backup of Quorate: its file, or a directory or s3://BUCKET/PREFIX for the \
+         newest one there.",
     )
     .offer(Offer::File),
-    Flag::switch("check", "Says what would not fit or can't be taken, and writes nothing.")
-        .on_command_line_only(),
+    Flag::switch(
+        "check",
+        "Says what would not fit or can't be taken, and writes nothing. Of a backup, it says which \
+         keys are missing, different and equal.",
+    )
+    .on_command_line_only(),
     Flag::switch(
         "follow",
         "Goes on copying the server's writes until the cut-over. Enter or SIGUSR1 begins that.",
@@ -30,6 +37,11 @@ const OPTIONS: &[Flag] = &[
     )
     .on_command_line_only(),
     Flag::switch(
+        "missing",
+        "Of a backup, writes only the keys that the cluster lacks, and leaves all others alone.",
+    )
+    .on_command_line_only(),
+    Flag::switch(
         "restart",
         "Begins an unfinished import again. Removes all keys and functions of the cluster first; \
          only that import's keys if it had --db, --match or --add-prefix; none after a --merge.",
@@ -42,8 +54,11 @@ const OPTIONS: &[Flag] = &[
     )
     .offer(Offer::Also(&["all"]))
     .default("all"),
-    Flag::dir("spool-dir", "Where a server's snapshot and writes wait until they are copied.")
-        .default("."),
+    Flag::dir(
+        "spool-dir",
+        "Where a server's snapshot and writes, or a backup's keys, wait until they are copied.",
+    )
+    .default("."),
     OUTPUT,
 ];
 
@@ -113,7 +128,7 @@ const CLUSTER: &[Flag] = &[
 
 pub(super) const TABLE: CommandTable = CommandTable {
     name: "import",
-    about: "Copies the data of Redis, Valkey or etcd into a cluster",
+    about: "Copies the data of Redis, Valkey or etcd, or keys of a backup, into a cluster",
     after: "It copies all databases, with deadlines, stream groups and functions, and ends by \
         comparing both sides. The cluster must have no keys where the source's go, so --db or \
         --add-prefix puts a second source beside the first. After a break, the same command goes \
@@ -121,7 +136,9 @@ pub(super) const TABLE: CommandTable = CommandTable {
         then point the application at the cluster. Exit code 0 when everything has arrived, 1 when \
         not. From etcd it copies one revision into the versioned keys, with all revisions of keys \
         and with leases, and then roles and users without their passwords; after a break it begins \
-        again.",
+        again. From a backup it needs --check, --missing or --merge. Each key appears at once and \
+        whole, while the cluster serves its clients. Versioned keys, users and functions come back \
+        only with `quorate backup restore`.",
     env_prefix: "QUORATE_",
     families: &[
         Family { heading: "Options", flags: OPTIONS },
@@ -129,5 +146,7 @@ pub(super) const TABLE: CommandTable = CommandTable {
         Family { heading: "Users", flags: USERS },
         Family { heading: "The source", flags: SOURCE },
         Family { heading: "The cluster", flags: CLUSTER },
+        DECRYPTION,
+        S3,
     ],
 };

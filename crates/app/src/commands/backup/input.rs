@@ -14,9 +14,9 @@ use crate::commands::destination::STANDARD;
 use crate::failure::Failure;
 use crate::settings::layers::Layers;
 
-pub(super) struct Input {
+pub(crate) struct Input {
     /// Its path or URL.
-    pub(super) name: String,
+    pub(crate) name: String,
     /// `None` for a file of this machine that was named, which may be a pipe.
     pub(super) stored: Option<(Box<dyn Destination>, File)>,
     /// If it was chosen as the newest: the others, the oldest first.
@@ -27,17 +27,17 @@ pub(super) struct Input {
 
 /// Which backup is the newest, if there are some of several clusters.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Newest {
+pub(crate) enum Newest {
     OfAll,
     /// None. After a disaster, the newest may be that of a new, empty cluster.
     OfOneCluster,
 }
 
 impl Input {
-    /// The backup that the argument FILE means.
-    pub(super) fn of(layers: &Layers, newest: Newest) -> Result<Self, Failure> {
+    /// The backup that the argument `word` means.
+    pub(crate) fn of(layers: &Layers, word: &str, newest: Newest) -> Result<Self, Failure> {
         let missing = || Failure::usage("name a backup, or - for standard input");
-        let place = Place::of(layers, "file")?.ok_or_else(missing)?;
+        let place = Place::of(layers, word)?.ok_or_else(missing)?;
         if let Place::Local(path) = &place
             && (path == STANDARD || !Path::new(path).is_dir())
         {
@@ -79,7 +79,7 @@ impl Input {
     }
 
     /// Its size as it is stored, if that is known.
-    pub(super) fn bytes(&self) -> Option<u64> {
+    pub(crate) fn bytes(&self) -> Option<u64> {
         match &self.stored {
             Some((_, file)) => Some(file.bytes),
             None if self.name == STANDARD => None,
@@ -88,7 +88,7 @@ impl Input {
     }
 
     /// Opens its content for reading.
-    pub(super) fn open(&self) -> Result<Box<dyn Read>, BackupError> {
+    pub(crate) fn open(&self) -> Result<Box<dyn Read>, BackupError> {
         Ok(match &self.stored {
             Some((destination, file)) => destination.open(file)?,
             None if self.name == STANDARD => self.keys.decrypt(Box::new(io::stdin().lock()))?,

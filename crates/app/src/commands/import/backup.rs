@@ -1,0 +1,151 @@
+//! `quorate import` from a backup of Quorate: loads its state, and gives the keys to the cluster.
+
+use std::fs;
+use std::io::{self, Read, Write};
+use std::path::Path;
+
+use quorate::NodeConfig;
+use quorate_backup::s3::Location;
+use quorate_backup::{Destination as _, Directory, Keys, Name};
+use quorate_client::progress::{Progress, Unit};
+use quorate_import::Selection;
+use quorate_import::backup::{Mode, Receiver, Tally};
+use quorate_offline::backup::{self, BackupError, KeysFile};
+use serde_json::Value;
+
+use super::scratch::Scratch;
+use crate::commands::backup::input::{Input, Newest};
+use crate::commands::backup::show_warnings;
+use crate::commands::destination::{STANDARD, within};
+use crate::failure::Failure;
+use crate::output;
+use crate::settings::layers::{Layers, Source};
+use crate::settings::{path, tool};
+use crate::stop::Stop;
+
+/// The cache of the disk engine, which holds the state so that it needs little memory.
+const CACHE_BYTES: u64 = 32 << 20;
+/// A file's kind shows within so many bytes.
+const START_BYTES: u64 = 64;
+/// The flags for other sources.
+const FOREIGN: [&str; 9] = [
+    "follow",
+    "cut-over",
+    "scan",
+    "restart",
+    "compare",
+    "users",
+    "only-users",
+    "replace-users",
+    "skip-user",
+];
+
+/// True if SOURCE is a backup, or a place with backups.
+pub(super) fn is_source(layers: &Layers) -> Result<bool, Failure> {
+    let text = layers.get("source").map_or("", |given| given.text);
+    if text == STANDARD || text.starts_with(Location::SCHEME) {
+        return Ok(true);
+    }
+    // What is wrong with it is reported as for any other source.
+    let Ok(path) = path::resolve(text) else { return Ok(false) };
+    let path = Path::new(&path);
+    if path.is_dir() {
+        let files = Directory::new(path).list(Name::PREFIX);
+        return Ok(files.is_ok_and(|files| !quorate_backup::all_backups_among(&files).is_empty()));
+    }
+    let mut start = Vec::new();
+    if path.is_file() {
+        let read = fs::File::open(path).and_then(|it| it.take(START_BYTES).read_to_end(&mut start));
+        read.map_err(|error| within(path, &error))?;
+    }
+    let is_foreign = matches!(backup::header(&mut start.as_slice()), Err(BackupError::Foreign));
+    Ok(Keys::is_encrypted(&start) || !is_foreign)
+}
+
+fn mode(layers: &Layers) -> Result<Mode, Failure> {
+    if let Some(given) =
+        FOREIGN.iter().find_map(|it| layers.get(it).filter(|it| *it.source == Source::Flag))
+    {
+        return Err(Failure::usage(format!("SOURCE is a backup: leave out {}", given.place)));
+    }
+    match (layers.is_on("check")?, layers.is_on("missing")?, layers.is_on("merge")?) {
+        (true, ..) => Ok(Mode::Check),
+        (_, true, false) => Ok(Mode::Missing),
+        (_, false, true) => Ok(Mode::Merge),
+        _ => Err(Failure::usage(
+            "SOURCE is a backup, so give one of these: --check compares its keys with the \
+             cluster's, --missing writes those that the cluster lacks, and --merge also replaces \
+             the others",
+        )),
+    }
+}
+
+/// Ends at a signal.
+struct Stoppable<'a>(&'a mut dyn Read, &'a Stop);
+
+impl Read for Stoppable<'_> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let read = self.0.read(into);
+        // Order matters: a signal also removes the files that are read.
+        if self.1.is_asked() { Err(io::Error::other("stopped by a signal")) } else { read }
+    }
+}
+
+/// The name of the source, and its keys.
+fn load(layers: &Layers, scratch: &Scratch, stop: &Stop) -> Result<(String, KeysFile), Failure> {
+    let input = Input::of(layers, "source", Newest::OfOneCluster)?;
+    let mut config = NodeConfig::new("scratch", &scratch.path);
+    config.keep_on_disk(CACHE_BYTES);
+    let (mut progress, bytes) = (Progress::new(), input.bytes());
+    let mut tell = |done| progress.show("loaded", Unit::Bytes, done, bytes);
+    let loaded = input.open().map_err(Into::into).and_then(|mut content| {
+        KeysFile::load(&mut Stoppable(&mut content, stop), &config, &mut tell)
+    });
+    let keys = loaded.map_err(|error| Failure::other(format!("{}: {error}", input.name)))?;
+    Ok((input.name, keys))
+}
+
+fn notes(keys: &KeysFile, tally: &Tally) -> Vec<String> {
+    let left_out =
+        [(keys.versioned_keys(), "versioned keys"), (tally.libraries, "libraries of functions")];
+    let left_out = left_out.into_iter().filter(|(count, _)| *count > 0).map(|(count, what)| {
+        format!(
+            "{count} {what} are left out: they come back only with a whole `quorate backup restore`"
+        )
+    });
+    let none = "the source has no such key; `quorate backup list` shows how many each backup has";
+    (tally.keys == 0).then(|| none.to_owned()).into_iter().chain(left_out).collect()
+}
+
+/// # Errors
+/// Not all keys were compared or written.
+pub(super) fn run(layers: &Layers, as_json: bool, out: &mut dyn Write) -> Result<(), Failure> {
+    show_warnings();
+    let mode = mode(layers)?;
+    let skipped = super::list(layers.get("skip").map_or("", |given| given.text));
+    let selection = Selection::new(super::mapping(layers)?, skipped, true);
+    let parent = layers.require("spool-dir", path::resolve, "name a directory")?;
+    let cluster = Receiver::open(&tool::way_in(layers)?, &tool::addrs(layers)?, mode)?;
+    let stop = super::on_signals()?;
+    let scratch = Scratch::within(Path::new(&parent), stop.clone()).map_err(|error| {
+        Failure::other(format!(
+            "{parent}: {error}; --spool-dir names another directory for the keys"
+        ))
+    })?;
+    let (name, mut keys) = load(layers, &scratch, &stop)?;
+    let tally = cluster.take(&mut Stoppable(&mut keys, &stop), &selection, mode)?;
+    let (header, notes) = (keys.header, notes(&keys, &tally));
+    let mut facts = vec![
+        ("source", Value::from(name)),
+        ("cluster", header.cluster.to_string().into()),
+        ("index", header.index.0.into()),
+        ("last_write_ms", header.timestamp_ms.into()),
+    ];
+    facts.extend(tally.facts(as_json));
+    if as_json {
+        facts.push(("notes", notes.into()));
+        return output::show(&facts, true, out);
+    }
+    output::show(&facts, false, out)?;
+    Ok(notes.iter().try_for_each(|note| writeln!(out, "note: {note}"))?)
+}

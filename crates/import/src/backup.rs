@@ -1,0 +1,190 @@
+//! Brings keys of a backup back into a cluster that serves its clients (`docs/decisions/0035`).
+//!
+//! The keys come as an RDB file. Each appears whole or not at all, so nothing is left to go on
+//! with: after a break, the same command begins again.
+
+mod restoring;
+
+use std::io::{BufReader, Read};
+use std::time::Instant;
+
+use quorate_client::halt::{Halt, Outcome};
+use quorate_client::progress::{Progress, Unit};
+use quorate_client::redis::connection::Endpoint;
+use quorate_rdb::{Key, Piece};
+use serde_json::Value;
+
+use self::restoring::Restoring;
+use crate::compare::{self, Comparison};
+use crate::mapping::Selection;
+use crate::sink::{self, Pieces, Sink};
+use crate::survey::Findings;
+use crate::target::Target;
+
+/// What is done with each key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    /// It is compared with the cluster's.
+    Check,
+    /// It is written unless the cluster has a key of that name.
+    Missing,
+    /// It is written.
+    Merge,
+}
+
+/// What has become of the keys.
+#[derive(Debug, Default)]
+pub struct Tally {
+    /// The keys that were selected.
+    pub keys: u64,
+    /// The libraries of functions, which are never copied.
+    pub libraries: u64,
+    /// How many keys had each outcome, and the first ones if those are listed.
+    outcomes: Vec<(&'static str, Findings)>,
+}
+
+impl Tally {
+    /// The outcomes by their names.
+    pub fn facts(self, as_json: bool) -> Vec<(&'static str, Value)> {
+        let mut facts = Vec::new();
+        for (name, keys) in self.outcomes {
+            let list = match name {
+                "missing" => Some("first_missing"),
+                "different" => Some("first_different"),
+                _ => None,
+            };
+            if list.is_some() && !as_json {
+                facts.push((name, format!("{}{}", keys.count, keys.lines()).into()));
+            } else {
+                facts.push((name, keys.count.into()));
+                facts.extend(list.map(|list| (list, keys.listed.into())));
+            }
+        }
+        facts
+    }
+}
+
+fn unlisted(count: u64) -> Findings {
+    Findings { count, listed: Vec::new() }
+}
+
+/// The cluster's time, by which its keys expire.
+#[derive(Clone, Copy)]
+struct Clock {
+    ms: u64,
+    read_at: Instant,
+}
+
+impl Clock {
+    fn of(target: &mut Target) -> Outcome<Self> {
+        let ms = compare::time_ms(&target.retry(|it| it.demand(&["TIME"]))?);
+        let ms = ms.ok_or_else(|| Halt::Failed("the cluster does not answer TIME".to_owned()))?;
+        Ok(Self { ms: ms.unsigned_abs(), read_at: Instant::now() })
+    }
+
+    fn now_ms(self) -> u64 {
+        self.ms + u64::try_from(self.read_at.elapsed().as_millis()).unwrap_or_default()
+    }
+}
+
+/// The cluster that gets the keys.
+pub struct Receiver(Target);
+
+impl std::fmt::Debug for Receiver {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Receiver")
+    }
+}
+
+impl Receiver {
+    /// Connects, before a long backup is read for nothing.
+    ///
+    /// # Errors
+    /// No node answers, or the cluster can't take the import now.
+    pub fn open(way_in: &Endpoint, addrs: &[String], mode: Mode) -> Outcome<Self> {
+        let mut target = Target::open(way_in, addrs)?;
+        if mode != Mode::Check {
+            restoring::earlier_run(&mut target)?;
+        }
+        Ok(Self(target))
+    }
+
+    /// Compares or writes the keys of `selection` in the RDB file `input`.
+    ///
+    /// # Errors
+    /// Not all were done. The text says how to go on.
+    pub fn take(self, input: &mut dyn Read, selection: &Selection, mode: Mode) -> Outcome<Tally> {
+        let Self(mut target) = self;
+        let clock = Clock::of(&mut target)?;
+        let mut give = |sink: &mut dyn Sink| {
+            let (tally, progress) = (Tally::default(), Progress::new());
+            let mut living = Living { sink, clock, tally, expired: 0, progress };
+            sink::snapshot(BufReader::new(&mut *input), [0, 0], selection, &mut living)?;
+            Ok::<_, Halt>((living.tally, living.expired))
+        };
+        if mode == Mode::Check {
+            let mut comparison = Comparison::new(target, selection, u64::MAX);
+            comparison.missing = Some(Findings::default());
+            let (tally, expired) = give(&mut comparison)?;
+            comparison.flush()?;
+            let (missing, different) =
+                (comparison.missing.unwrap_or_default(), comparison.differences);
+            let equal = unlisted(tally.keys - expired - missing.count - different.count);
+            let outcomes = vec![
+                ("missing", missing),
+                ("different", different),
+                ("equal", equal),
+                ("expired", unlisted(expired)),
+            ];
+            return Ok(Tally { outcomes, ..tally });
+        }
+        let mut restoring = Restoring::begin(target, clock, mode)?;
+        let given = give(&mut restoring).and_then(|given| restoring.finish().map(|()| given));
+        let (tally, expired) = given.map_err(|halt| restoring.give_up(&halt))?;
+        let mut outcomes = vec![("restored", unlisted(restoring.restored))];
+        outcomes.extend((mode == Mode::Missing).then(|| ("left_alone", unlisted(restoring.left))));
+        outcomes.push(("expired", unlisted(expired + restoring.expired)));
+        Ok(Tally { outcomes, ..tally })
+    }
+}
+
+/// Gives `sink` the keys and the fields whose deadlines have not passed. A key that has expired
+/// must not replace, and so remove, one that was written since.
+struct Living<'a> {
+    sink: &'a mut dyn Sink,
+    clock: Clock,
+    tally: Tally,
+    expired: u64,
+    progress: Progress,
+}
+
+impl Sink for Living<'_> {
+    fn key(&mut self, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
+        self.tally.keys += 1;
+        self.progress.show("done", Unit::Keys, self.tally.keys, None);
+        let now_ms = self.clock.now_ms();
+        let lives = |deadline_ms: Option<u64>| deadline_ms.is_none_or(|ms| ms > now_ms);
+        let mut next = || loop {
+            match pieces()? {
+                Some(Piece::Hash(mut fields)) => {
+                    fields.retain(|field| lives(field.deadline_ms));
+                    if !fields.is_empty() {
+                        return Ok(Some(Piece::Hash(fields)));
+                    }
+                }
+                other => return Outcome::Ok(other),
+            }
+        };
+        let mut first = if lives(key.deadline_ms) { next()? } else { None };
+        if first.is_none() {
+            self.expired += 1;
+            return Ok(());
+        }
+        self.sink.key(key, &mut || first.take().map_or_else(&mut next, |piece| Ok(Some(piece))))
+    }
+
+    fn library(&mut self, _: Vec<u8>) -> Outcome<()> {
+        self.tally.libraries += 1;
+        Ok(())
+    }
+}

@@ -1,0 +1,344 @@
+//! Writes keys among those of running clients, each in one step that all see at once.
+//!
+//! A small key is written within one block. A large one grows under a temporary name, and is then
+//! renamed. Blocks are steps of an import, so none is applied twice.
+
+use std::mem::take;
+
+use quorate_api::limits::DATABASES;
+use quorate_client::halt::{Halt, Outcome, key_name};
+use quorate_client::redis::connection::{Connection, encoded, put_command};
+use quorate_rdb::{Fill, Key, Kind, Piece, Rebuild};
+use quorate_resp::Value;
+
+use super::{Clock, Mode};
+use crate::blocks::{ARGS_TARGET, BYTES_TARGET};
+use crate::board::OUTAGE_MAX;
+use crate::job::random_step;
+use crate::record::Record;
+use crate::sink::{Pieces, Sink};
+use crate::target::{self, END, Target};
+
+/// What the cluster's record says that is imported.
+const SOURCE: &str = "a backup";
+/// A collection beyond either of these is large. The commands of a small one fit into a block.
+const SMALL_ELEMENTS_MAX: usize = 2 * Fill::ELEMENTS_MAX;
+const SMALL_BYTES_MAX: usize = BYTES_TARGET / 2;
+/// The temporary key expires so long after its last piece, in case this process is killed.
+const ABANDONED_AFTER_MS: u64 = OUTAGE_MAX.as_secs() * 1000;
+
+fn temporary_name(run: u64) -> Vec<u8> {
+    format!("quorate-import:{run:016x}").into_bytes()
+}
+
+/// Encoded commands.
+#[derive(Default)]
+struct Commands {
+    bytes: Vec<u8>,
+    count: usize,
+    args: usize,
+}
+
+impl Commands {
+    fn put(&mut self, words: &[&[u8]]) {
+        put_command(&mut self.bytes, words);
+        self.count += 1;
+        self.args += words.len();
+    }
+
+    /// Adds the command for a piece of `key`, with `option` after it.
+    fn put_piece(
+        &mut self,
+        (key, piece): (&Key, &Piece),
+        rebuild: &mut Rebuild<'_>,
+        option: Option<&[u8]>,
+    ) -> Outcome<()> {
+        let unfit = |cause| Halt::Unfit(format!("{}: {cause}", key_name(key.db, &key.name)));
+        if let Some(command) = rebuild.command(piece).map_err(unfit)? {
+            self.put(&Vec::from_iter(command.as_args().iter_from(0).chain(option)));
+        }
+        Ok(())
+    }
+
+    fn append(&mut self, mut more: Self) {
+        self.bytes.append(&mut more.bytes);
+        self.count += more.count;
+        self.args += more.args;
+    }
+}
+
+/// True if a block of `args` and `bytes` can take `more`. An empty one takes anything.
+fn fits([args, bytes]: [usize; 2], more: &Commands) -> bool {
+    args == 0 || (args + more.args <= ARGS_TARGET && bytes + more.bytes.len() <= BYTES_TARGET)
+}
+
+/// The number of an import of this kind that the cluster has, and that a new one ends.
+///
+/// # Errors
+/// The cluster has one of another kind, which may go on.
+pub(super) fn earlier_run(target: &mut Target) -> Outcome<Option<u64>> {
+    let status = target.status()?;
+    match status.record {
+        Some(record) if record.source == SOURCE => Ok(Some(record.run)),
+        _ if status.step == 0 => Ok(None),
+        _ => Err(Halt::Failed(
+            "the cluster has an unfinished import, and takes one at a time: finish that one, or \
+             give it up with the Redis command IMPORT END"
+                .to_owned(),
+        )),
+    }
+}
+
+/// Ends the import `run` if the cluster has it, and removes its temporary key. Blocks that are
+/// still on their way can't run after that.
+fn end(connection: &mut Connection, run: u64) -> Outcome<()> {
+    let status = target::status(connection)?;
+    let Some(record) = status.record.filter(|record| record.run == run) else { return Ok(()) };
+    let mut commands = Commands::default();
+    for db in 0..DATABASES {
+        commands.put(&[b"SELECT", db.to_string().as_bytes()]);
+        commands.put(&[b"DEL", &temporary_name(run)]);
+    }
+    commands.put(END);
+    let head = target::head([status.step, random_step()], &record, false);
+    let block = [head, commands.bytes, encoded(&["EXEC"])].concat();
+    let replies = target::execute(connection, &block, commands.count)?;
+    replies.map(drop).ok_or_else(|| connection.broken("a block of the import has come late"))
+}
+
+/// True if `key` exists. The next block then runs only if nothing changes or removes it.
+fn watch(connection: &mut Connection, db: &str, key: &[u8]) -> Outcome<bool> {
+    connection.demand(&["SELECT", db])?;
+    connection.demand(&["WATCH", &String::from_utf8_lossy(key)])?;
+    Ok(connection.call(&[b"EXISTS", key])? == Value::Int(1))
+}
+
+/// A key that waits for its block.
+struct Whole {
+    name: Vec<u8>,
+    commands: Commands,
+    /// The command whose reply says what has become of the key.
+    deciding: usize,
+}
+
+pub(super) struct Restoring {
+    target: Target,
+    clock: Clock,
+    replaces: bool,
+    record: Record,
+    /// The last step that is applied.
+    step: u64,
+    temporary: Vec<u8>,
+    /// The database of the keys that are being written.
+    db: u64,
+    waiting: Vec<Whole>,
+    /// Their arguments and bytes.
+    waiting_size: [usize; 2],
+    pub(super) restored: u64,
+    /// Keys that the cluster had.
+    pub(super) left: u64,
+    /// Keys whose deadline has passed while they were written.
+    pub(super) expired: u64,
+}
+
+impl Restoring {
+    pub(super) fn begin(mut target: Target, clock: Clock, mode: Mode) -> Outcome<Self> {
+        if let Some(run) = earlier_run(&mut target)? {
+            target.retry(|connection| end(connection, run))?;
+        }
+        let (run, step) = (random_step(), random_step());
+        // With `merges`, the --restart of another import removes no key.
+        let record = Record { run, source: SOURCE.to_owned(), merges: true, ..Record::default() };
+        target.step([0, step], &record, false, &[])?;
+        Ok(Self {
+            target,
+            clock,
+            replaces: mode == Mode::Merge,
+            record,
+            step,
+            temporary: temporary_name(run),
+            db: 0,
+            waiting: Vec::new(),
+            waiting_size: [0, 0],
+            restored: 0,
+            left: 0,
+            expired: 0,
+        })
+    }
+
+    pub(super) fn finish(&mut self) -> Outcome<()> {
+        self.flush()?;
+        self.target.retry(|connection| end(connection, self.record.run))
+    }
+
+    /// Leaves the cluster in order after `halt`, and adds to it what the operator must know.
+    pub(super) fn give_up(&mut self, halt: &Halt) -> Halt {
+        let mut text = format!(
+            "{halt}\n{} keys were restored, and none in part. The same command does the rest.",
+            self.restored
+        );
+        // One attempt: the cluster may be the reason for giving up.
+        if let Err(why) = self.target.connection().and_then(|it| end(it, self.record.run)) {
+            let (key, time) = (String::from_utf8_lossy(&self.temporary), OUTAGE_MAX.as_secs());
+            text += &format!("\nIf the key {key} is left, it expires within {time} s: {why}");
+        }
+        Halt::Failed(text)
+    }
+
+    /// Runs `commands` as the next step. Returns their replies, or none if those were lost.
+    /// `growing` is the key for which they need the temporary one, as the last step has left it.
+    fn run(&mut self, commands: &Commands, growing: Option<&Key>) -> Outcome<Vec<Value>> {
+        let (previous, db, temporary) = (self.step, self.db.to_string(), &self.temporary);
+        let head = target::head([previous, previous + 1], &self.record, false);
+        let (select, exec) = (encoded(&["SELECT", &db]), encoded(&["EXEC"]));
+        let block = [head.as_slice(), &select, &commands.bytes, &exec].concat();
+        let replies = self.target.retry(|connection| {
+            let is_lost = growing.is_some() && !watch(connection, &db, temporary)?;
+            if is_lost {
+                connection.demand(&["UNWATCH"])?;
+            } else if let Some(replies) = target::execute(connection, &block, commands.count + 1)? {
+                return Ok(Vec::from_iter(replies.into_iter().skip(2)));
+            }
+            match (target::status(connection)?.step, growing) {
+                (step, _) if step == previous + 1 => Ok(Vec::new()),
+                (step, Some(key)) if step == previous => Err(Halt::Failed(format!(
+                    "{}: its temporary key was flushed, evicted or changed, or has expired",
+                    key_name(key.db, &key.name)
+                ))),
+                _ => Err(target::displaced()),
+            }
+        })?;
+        self.step += 1;
+        let refusal = replies.iter().find_map(|reply| match reply {
+            Value::Error(why) if !why.ends_with("no such key") => Some(why),
+            _ => None,
+        });
+        match refusal {
+            Some(why) => Err(target::refusal(format!("the cluster refuses a key: {why}"))),
+            None => Ok(replies),
+        }
+    }
+
+    /// Counts a key by the reply of its deciding command. If that was lost, the key was missing a
+    /// moment before its block ran.
+    fn count(&mut self, reply: Option<&Value>) {
+        match reply {
+            Some(Value::Nil | Value::Int(0)) => self.left += 1,
+            Some(Value::Error(_)) => self.expired += 1,
+            _ => self.restored += 1,
+        }
+    }
+
+    /// For each of `names`, whether it is to be written. This only saves work: it is the write
+    /// itself that leaves a key alone.
+    fn wanted(&mut self, names: &[&[u8]]) -> Outcome<Vec<bool>> {
+        if self.replaces {
+            return Ok(vec![true; names.len()]);
+        }
+        let mut reads = encoded(&["SELECT", &self.db.to_string()]);
+        names.iter().for_each(|name| put_command(&mut reads, &[b"EXISTS", *name]));
+        let replies = self.target.read(&reads, 1 + names.len())?;
+        let wanted = Vec::from_iter(replies.iter().skip(1).map(|reply| *reply != Value::Int(1)));
+        self.left += wanted.iter().filter(|is_wanted| !**is_wanted).count() as u64;
+        Ok(wanted)
+    }
+
+    /// Writes the keys that wait.
+    fn flush(&mut self) -> Outcome<()> {
+        let waiting = take(&mut self.waiting);
+        self.waiting_size = [0, 0];
+        let wanted = self.wanted(&Vec::from_iter(waiting.iter().map(|key| key.name.as_slice())))?;
+        let (mut block, mut deciding) = (Commands::default(), Vec::new());
+        for (key, _) in waiting.into_iter().zip(wanted).filter(|(_, is_wanted)| *is_wanted) {
+            deciding.push(block.count + key.deciding);
+            block.append(key.commands);
+        }
+        if !deciding.is_empty() {
+            let replies = self.run(&block, None)?;
+            deciding.into_iter().for_each(|at| self.count(replies.get(at)));
+        }
+        Ok(())
+    }
+
+    /// Gives the temporary key the name of `key`. Returns the place of the deciding command.
+    fn put_rename(&self, commands: &mut Commands, key: &Key) -> usize {
+        let (rename, deciding) =
+            (if self.replaces { "RENAME" } else { "RENAMENX" }, commands.count);
+        commands.put(&[rename.as_bytes(), &self.temporary, &key.name]);
+        commands.put(&[b"DEL", &self.temporary]);
+        deciding
+    }
+
+    fn small(&mut self, key: &Key, pieces: &[Piece]) -> Outcome<()> {
+        // Only SET can be told to leave a key alone.
+        let is_renamed = !self.replaces && key.kind != Kind::String;
+        let option = (!self.replaces && !is_renamed).then_some(b"NX".as_slice());
+        let name = if is_renamed { &self.temporary } else { &key.name };
+        let (mut rebuild, mut commands) =
+            (Rebuild::new(name, key.deadline_ms), Commands::default());
+        pieces
+            .iter()
+            .try_for_each(|piece| commands.put_piece((key, piece), &mut rebuild, option))?;
+        let deciding = if is_renamed { self.put_rename(&mut commands, key) } else { 0 };
+        if !fits(self.waiting_size, &commands) {
+            self.flush()?;
+        }
+        let [args, bytes] = self.waiting_size;
+        self.waiting_size = [args + commands.args, bytes + commands.bytes.len()];
+        self.waiting.push(Whole { name: key.name.clone(), commands, deciding });
+        Ok(())
+    }
+
+    fn large(&mut self, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
+        if self.wanted(&[&key.name])? == [false] {
+            return Ok(());
+        }
+        let (mut block, mut growing) = (Commands::default(), None);
+        while let Some(piece) = pieces()? {
+            let is_first = growing.is_none() && block.count == 0;
+            let rebuild = if is_first { Rebuild::new } else { Rebuild::onto };
+            let deadline_ms = Some(self.clock.now_ms() + ABANDONED_AFTER_MS);
+            let mut more = Commands::default();
+            more.put_piece((key, &piece), &mut rebuild(&self.temporary, deadline_ms), None)?;
+            if !fits([block.args, block.bytes.len()], &more) {
+                self.run(&take(&mut block), growing.replace(key))?;
+            }
+            block.append(more);
+        }
+        self.run(&block, growing)?;
+        // A block of its own: it must not run if a piece was refused.
+        let mut last = Commands::default();
+        match key.deadline_ms {
+            Some(ms) => last.put(&[b"PEXPIREAT", &self.temporary, ms.to_string().as_bytes()]),
+            None => last.put(&[b"PERSIST", &self.temporary]),
+        }
+        let deciding = self.put_rename(&mut last, key);
+        let replies = self.run(&last, Some(key))?;
+        self.count(replies.get(deciding));
+        Ok(())
+    }
+}
+
+impl Sink for Restoring {
+    fn key(&mut self, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
+        if key.db != self.db {
+            self.flush()?;
+            self.db = key.db;
+        }
+        let (mut first, mut elements, mut bytes) = (Vec::new(), 0, 0);
+        while key.kind == Kind::String
+            || (elements <= SMALL_ELEMENTS_MAX && bytes <= SMALL_BYTES_MAX)
+        {
+            let Some(piece) = pieces()? else { return self.small(key, &first) };
+            elements += piece.elements().max(1);
+            bytes += key.name.len() + piece.bytes();
+            first.push(piece);
+        }
+        let mut first = first.into_iter();
+        self.large(key, &mut || first.next().map_or_else(&mut *pieces, |piece| Ok(Some(piece))))
+    }
+
+    fn library(&mut self, _: Vec<u8>) -> Outcome<()> {
+        Ok(())
+    }
+}

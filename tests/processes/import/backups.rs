@@ -1,0 +1,303 @@
+//! Keys of a backup go back into a cluster that has clients.
+
+use std::fs;
+use std::io::{self, Read as _, Write as _};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::PathBuf;
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::thread;
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use super::servers::{ask, assert_equal, assert_mapped, text};
+use super::{Import, assert_finished};
+use crate::client::connect;
+use crate::cluster::{Cluster, ENGINES};
+use crate::patience::{LONG, until};
+use crate::quorate;
+
+const MARK: &str = "hold-here";
+/// 30,000 elements take several blocks. The mark is in one after the second.
+const LONG_LIST: &str =
+    "for n = 1, 30000 do redis.call('RPUSH', 'long', n == 20000 and 'hold-here' or n) end";
+
+fn tell(cluster: &Cluster, lines: &str) {
+    let mut connection = connect(cluster.addr(0)).unwrap();
+    for line in lines.split([';', '\n']) {
+        ask::<redis::Value>(&mut connection, line);
+    }
+}
+
+fn backup(cluster: &Cluster, name: &str, flags: &[&str]) -> String {
+    let file = text(&cluster.dir().join(name));
+    quorate::done(&[&["backup", "create", &file, "--addr", cluster.addr(0)], flags].concat());
+    file
+}
+
+/// Imports, and returns the report.
+#[track_caller]
+fn import(cluster: &Cluster, args: &[&str]) -> Value {
+    let said = Import::start(cluster, &[args, &["--output", "json"]].concat()).succeeds();
+    assert_finished(cluster);
+    serde_json::from_str(&said).expect(&said)
+}
+
+fn counts(report: &Value, names: &str) -> Value {
+    names.split(' ').map(|name| report[name].clone()).collect()
+}
+
+#[test]
+fn keys_of_every_type_are_compared_and_come_back_with_or_without_those_written_since() {
+    for engine in ENGINES {
+        let (old, cluster) = (Cluster::with_flags(1, engine), Cluster::with_flags(1, engine));
+        tell(
+            &old,
+            "SET text hello; SET timed v EX 9999; RPUSH list a b; SADD set a; ZADD zset 0.1 a
+            HSET hash f v g w; HPEXPIREAT hash 70000000000000 FIELDS 1 f; EXPIRE list 9999
+            XADD stream 1-1 f v; XGROUP CREATE stream g 0; XREADGROUP GROUP g ann STREAMS stream >
+            XGROUP CREATE empty g $ MKSTREAM; VKV.PUT versioned v; SELECT 15; SET text other",
+        );
+        let large = "redis.call('XGROUP', 'CREATE', 'large:stream', 'g', '0', 'MKSTREAM')
+            for n = 1, 4500 do
+                redis.call('RPUSH', 'large:list', n) redis.call('SADD', 'large:set', 'm' .. n)
+                redis.call('HSET', 'large:hash', n, n) redis.call('ZADD', 'large:zset', n / 7, n)
+                redis.call('XADD', 'large:stream', n .. '-1', 'f', n)
+            end
+            redis.call('XREADGROUP', 'GROUP', 'g', 'c', 'COUNT', 2500, 'STREAMS', 'large:stream', '>')
+            redis.call('EXPIRE', 'large:set', 9999)";
+        old.tell(0, &["EVAL", large, "0"]);
+        let file = backup(&old, "backup", &[]);
+
+        let since =
+            "SET text new; SET large:list new; RPUSH set new; SET own 1; SELECT 15; SET text other";
+        tell(&cluster, since);
+        let checked = import(&cluster, &[&file, "--check"]);
+        assert_eq!(counts(&checked, "missing different equal expired"), json!([10, 3, 1, 0]));
+        assert_eq!(checked["first_missing"][0], "key \"empty\" of database 0");
+        assert!(checked["notes"][0].as_str().unwrap().starts_with("1 versioned keys are left out"));
+        assert_eq!(cluster.ask::<u64>(0, &["DBSIZE"]), 4);
+
+        let missing = import(&cluster, &[&file, "--missing"]);
+        assert_eq!(counts(&missing, "restored left_alone"), json!([10, 4]));
+        assert_eq!(cluster.ask::<Vec<String>>(0, &["MGET", "text", "large:list"]), ["new", "new"]);
+        let checked = import(&cluster, &[&file, "--check"]);
+        assert_eq!(counts(&checked, "missing different equal"), json!([0, 3, 11]), "{checked}");
+
+        assert_eq!(import(&cluster, &[&file, "--merge"])["restored"], 14);
+        assert_eq!(cluster.ask::<u64>(0, &["DEL", "own"]), 1);
+        assert_equal(&[old.addr(0)], cluster.addr(0));
+
+        let flags = ["--match", "large:*,text", "--db", "0:3", "--add-prefix", "old:"];
+        assert_eq!(import(&cluster, &[&[&file, "--missing"], &flags[..]].concat())["restored"], 6);
+        let chosen =
+            |db, key: &str| (db == 0 && (key.starts_with("large:") || key == "text")).then_some(3);
+        assert_mapped(&[old.addr(0)], cluster.addr(0), "old:", chosen);
+    }
+}
+
+#[test]
+fn what_has_expired_since_the_backup_is_counted_and_replaces_nothing() {
+    let cluster = Cluster::of(1);
+    tell(
+        &cluster,
+        "MULTI; SET lock old PX 4000; HSET gone f v; HPEXPIRE gone 4000 FIELDS 1 f
+        HSET half f v g w; HPEXPIRE half 4000 FIELDS 1 f; EXEC",
+    );
+    let file = backup(&cluster, "backup", &[]);
+    until("they expire", LONG, || match cluster.ask(0, &["EXISTS", "lock"]) {
+        0 => Ok(()),
+        _ => Err("not yet".to_owned()),
+    });
+    tell(&cluster, "SET lock new; SET gone new; DEL half");
+    assert_eq!(counts(&import(&cluster, &[&file, "--check"]), "missing expired"), json!([1, 2]));
+    assert_eq!(counts(&import(&cluster, &[&file, "--merge"]), "restored expired"), json!([1, 2]));
+    assert_eq!(cluster.ask::<Vec<String>>(0, &["MGET", "lock", "gone"]), ["new", "new"]);
+    assert_eq!(cluster.ask::<Vec<String>>(0, &["HGETALL", "half"]), ["g", "w"]);
+}
+
+#[test]
+fn a_wrong_source_key_or_flag_changes_nothing() {
+    let cluster = Cluster::of(1);
+    let key = text(&cluster.dir().join("key"));
+    quorate::done(&["backup", "keygen", &key]);
+    let with_key = ["--backup-key-file", &key];
+    tell(&cluster, "SET a 1");
+    let (place, plain) = (backup(&cluster, "place/", &with_key), backup(&cluster, "plain", &[]));
+    let (cut, bytes) = (text(&cluster.dir().join("cut")), fs::read(&plain).unwrap());
+    fs::write(&cut, &bytes[..bytes.len() - 1]).unwrap();
+    tell(&cluster, "FLUSHALL");
+    for (args, code, why) in [
+        (&[&*plain][..], 2, "give one of these"),
+        (&[&plain, "--merge", "--missing"], 2, "give one of these"),
+        (&[&plain, "--merge", "--follow"], 2, "leave out --follow"),
+        (&["redis://127.0.0.1:1", "--missing"], 2, "is for a backup"),
+        (&[&cut, "--merge"], 1, "cut: the backup is not whole"),
+        (&[&place, "--merge"], 1, ".qbk: it is encrypted with the key"),
+        (&[&plain, "--merge", with_key[0], &key], 1, "plain: it is not encrypted"),
+        (&[&plain, "--merge", "--spool-dir", "no/such"], 1, "--spool-dir names another"),
+    ] {
+        let said = Import::start(&cluster, args).ends(code);
+        assert!(said.contains(why), "{said}");
+        assert_finished(&cluster);
+    }
+    tell(&cluster, "IMPORT STEP 0 1 another");
+    Import::start(&cluster, &[&plain, "--merge"]).fails_with(&["an unfinished import"]);
+    tell(&cluster, "IMPORT END");
+    assert_eq!(cluster.ask::<u64>(0, &["DBSIZE"]), 0);
+    let none = import(&cluster, &[&plain, "--merge", "--match", "b*"]);
+    assert!(none["notes"][0].as_str().unwrap().contains("no such key"), "{none}");
+    assert_eq!(import(&cluster, &[&place, "--missing", with_key[0], &key])["restored"], 1);
+}
+
+/// What a proxy does with the block that it has held.
+#[derive(PartialEq)]
+enum Then {
+    Pass,
+    /// The node gets the block, and the client gets no answer.
+    LoseAnswer,
+}
+
+/// An import through a proxy, which holds the first block that has [`MARK`].
+struct Held {
+    import: Import,
+    then: Sender<Then>,
+}
+
+/// Passes the requests of one connection on.
+fn pass(
+    mut client: TcpStream,
+    node: &str,
+    hold: &mut Option<(Sender<()>, Receiver<Then>)>,
+) -> io::Result<()> {
+    let mut server = TcpStream::connect(node)?;
+    let (mut from, mut to) = (server.try_clone()?, client.try_clone()?);
+    let (end, mut seen, mut buffer) = (b"EXEC\r\n", Vec::new(), vec![0; 1 << 16]);
+    thread::spawn(move || io::copy(&mut from, &mut to));
+    loop {
+        let count = client.read(&mut buffer)?;
+        if count == 0 {
+            return server.shutdown(Shutdown::Both);
+        }
+        seen.extend_from_slice(&buffer[..count]);
+        if seen.starts_with(b"*1\r\n$5\r\nMULTI") && !seen.ends_with(end) {
+            continue;
+        }
+        let has_mark = seen.windows(MARK.len()).any(|it| it == MARK.as_bytes());
+        if let Some((held, then)) = hold.take_if(|_| has_mark) {
+            held.send(()).unwrap();
+            match then.recv() {
+                Ok(Then::Pass) => {}
+                Ok(Then::LoseAnswer) => {
+                    let mut blind = TcpStream::connect(node)?;
+                    blind.write_all(&[&seen[..], b"QUIT\r\n"].concat())?;
+                    blind.read_to_end(&mut Vec::new())?;
+                    return client.shutdown(Shutdown::Both);
+                }
+                Err(_) => return client.shutdown(Shutdown::Both),
+            }
+        }
+        server.write_all(&std::mem::take(&mut seen))?;
+    }
+}
+
+impl Held {
+    fn start(cluster: &Cluster, args: &[&str]) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let (addr, node) = (listener.local_addr().unwrap().to_string(), cluster.addr(0).to_owned());
+        let ((holds, held), (then, told)) = (mpsc::channel(), mpsc::channel());
+        thread::spawn(move || {
+            let mut hold = Some((holds, told));
+            // Either side may have been killed.
+            listener.incoming().flatten().for_each(|client| drop(pass(client, &node, &mut hold)));
+        });
+        let import = Import::at(cluster, &addr, &[args, &["--output", "json"]].concat());
+        assert!(held.recv_timeout(3 * LONG).is_ok(), "{}", import.said());
+        Self { import, then }
+    }
+
+    fn then(self, then: Then) -> Import {
+        self.then.send(then).unwrap();
+        self.import
+    }
+}
+
+fn temporary_keys(cluster: &Cluster) -> Vec<String> {
+    cluster.ask(0, &["KEYS", "quorate-import:*"])
+}
+
+fn scratch_dirs(cluster: &Cluster) -> Vec<PathBuf> {
+    let all = fs::read_dir(cluster.dir()).unwrap().map(|entry| entry.unwrap().path());
+    all.filter(|path| text(path).contains("quorate-import-scratch")).collect()
+}
+
+#[test]
+fn a_key_that_a_client_writes_just_before_the_import_does_is_left_alone() {
+    let cluster = Cluster::of(1);
+    tell(&cluster, "SET a hold-here; RPUSH b old; RPUSH c old");
+    cluster.tell(0, &["EVAL", LONG_LIST, "0"]);
+    let file = backup(&cluster, "backup", &[]);
+    tell(&cluster, "FLUSHALL");
+    for (pattern, write) in [("?", "SET a new; SET b new"), ("long", "SET long new")] {
+        let held = Held::start(&cluster, &[&file, "--missing", "--match", pattern]);
+        tell(&cluster, write);
+        let said = held.then(Then::Pass).succeeds();
+        assert!(said.contains(&format!("\"left_alone\": {}", write.split(';').count())), "{said}");
+    }
+    assert_eq!(cluster.ask::<Vec<String>>(0, &["MGET", "a", "b", "long"]), ["new"; 3]);
+    assert_eq!(cluster.ask::<u64>(0, &["DBSIZE"]), 4);
+}
+
+#[test]
+fn whatever_interrupts_a_large_key_nobody_sees_a_part_of_it_and_nothing_stays() {
+    let cluster = Cluster::of(1);
+    cluster.tell(0, &["EVAL", LONG_LIST, "0"]);
+    let file = backup(&cluster, "backup", &[]);
+    let length = || cluster.ask::<u64>(0, &["LLEN", "long"]);
+    tell(&cluster, "LTRIM long 0 0");
+    let halfway = || {
+        let held = Held::start(&cluster, &[&file, "--merge"]);
+        assert_eq!((temporary_keys(&cluster).len(), length()), (1, 1));
+        let [scratch] = &scratch_dirs(&cluster)[..] else { panic!("one scratch directory") };
+        assert_eq!(fs::metadata(scratch).unwrap().permissions().mode() & 0o777, 0o700);
+        held
+    };
+    let is_left_with = |elements| {
+        assert_eq!((cluster.ask::<u64>(0, &["DBSIZE"]), length()), (1, elements));
+        assert_finished(&cluster);
+    };
+
+    let held = halfway();
+    held.import.signal(Signal::INT);
+    until("the scratch directory goes at once", LONG, || {
+        scratch_dirs(&cluster).pop().map_or(Ok(()), |dir| Err(text(&dir)))
+    });
+    held.then(Then::Pass).fails_with(&["stopped by a signal", "0 keys were restored"]);
+    is_left_with(1);
+
+    let held = halfway();
+    cluster.tell(0, &["DEL", &temporary_keys(&cluster)[0]]);
+    held.then(Then::Pass).fails_with(&["\"long\"", "its temporary key was flushed"]);
+    is_left_with(1);
+
+    drop(halfway());
+    let time_left: i64 = cluster.ask(0, &["TTL", &temporary_keys(&cluster)[0]]);
+    assert!((1..=120).contains(&time_left), "{time_left}");
+    // It finds what the killed one has left.
+    halfway().then(Then::LoseAnswer).succeeds();
+    is_left_with(30_000);
+    assert_eq!(cluster.ask::<i64>(0, &["TTL", "long"]), -1);
+}
+
+#[test]
+fn a_full_cluster_keeps_no_part_of_a_key() {
+    let cluster = Cluster::with_flags(1, &["--engine", "memory", "--max-memory", "64mb"]);
+    let script = "for n = 1, 600 do redis.call('RPUSH', 'long', string.rep('x', 10000)) end";
+    cluster.tell(0, &["EVAL", script, "0"]);
+    let file = backup(&cluster, "backup", &[]);
+    let small = Cluster::with_flags(1, &["--engine", "memory", "--max-memory", "4mb"]);
+    Import::start(&small, &[&file, "--missing"]).fails_with(&["OOM", "max-memory"]);
+    assert_eq!(small.ask::<u64>(0, &["DBSIZE"]), 0);
+    assert_finished(&small);
+}
