@@ -41,6 +41,7 @@ mod full_disk;
 mod functions;
 mod gate;
 mod handover;
+mod healing;
 mod http;
 mod http_commands;
 mod http_diagnosis;

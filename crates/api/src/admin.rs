@@ -40,6 +40,8 @@ pub enum AdminRequest {
         /// The name of the new leader.
         to: Option<String>,
     },
+    /// Set the policy by which the leader gives and moves votes, or remove it.
+    SetPolicy(Option<crate::MemberPolicy>),
     /// Return one entry of the log, as text.
     ReadLog {
         /// Its index.

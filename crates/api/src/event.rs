@@ -24,6 +24,10 @@ pub enum EventKind {
     FormatRaised,
     /// A member's disk is too slow for it to lead.
     DiskSlow,
+    /// The policy for members was set, changed or removed.
+    PolicyChanged,
+    /// The leader has taken a step because of that policy. The text has the reason.
+    PolicyStep,
     /// FLUSHALL or FLUSHDB was applied.
     Flushed,
     /// SWAPDB was applied.
@@ -32,7 +36,7 @@ pub enum EventKind {
 
 impl EventKind {
     /// Every kind.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 14] = [
         Self::MemberAdded,
         Self::MemberPromoted,
         Self::MemberDemoted,
@@ -43,6 +47,8 @@ impl EventKind {
         Self::LeaderChanged,
         Self::FormatRaised,
         Self::DiskSlow,
+        Self::PolicyChanged,
+        Self::PolicyStep,
         Self::Flushed,
         Self::Swapped,
     ];
@@ -65,6 +71,8 @@ impl EventKind {
             Self::LeaderChanged => "leader-changed",
             Self::FormatRaised => "format-raised",
             Self::DiskSlow => "disk-slow",
+            Self::PolicyChanged => "policy-changed",
+            Self::PolicyStep => "policy-step",
             Self::Flushed => "flushed",
             Self::Swapped => "swapped",
         }

@@ -79,6 +79,11 @@ pub struct MemberStatus {
     pub silent_ms: u64,
     /// The plan for it, if it is a learner.
     pub wish: Wish,
+    /// Its zone; empty if it has none.
+    pub zone: String,
+    /// True for a learner that the [policy](Status::policy) keeps waiting, although it wants a
+    /// vote.
+    pub is_spare: bool,
 }
 
 /// The plan for a learner.
@@ -209,6 +214,8 @@ pub struct Status {
     pub stamp_ms: u64,
     /// All members.
     pub members: Vec<MemberStatus>,
+    /// The policy for members, if there is one.
+    pub policy: Option<crate::MemberPolicy>,
     /// Engine kind, "memory" or "disk".
     pub engine: &'static str,
     /// Records in the engine.

@@ -114,6 +114,7 @@ pub(crate) const COMMANDS: &[&CommandTable] = &[
     &member::DEMOTE,
     &member::TRANSFER,
     &member::REPLACE,
+    &member::POLICY,
     &config::SHOW,
     &config::SET,
     &config::RESET,

@@ -136,6 +136,7 @@ fn joining(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure> {
     server.node.entrance = entrance(layers)?;
     server.node.seeds = addrs(layers, "peers")?;
     server.node.learner = layers.is_on("learner")?;
+    server.node.zone = layers.parse("zone", id)?.unwrap_or_default();
     server.node.replace_lost = layers.is_on("replace-lost")?;
     if server.node.replace_lost && matches!(server.node.entrance, JoinMode::Bootstrap) {
         return Err(Failure::usage(

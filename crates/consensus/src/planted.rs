@@ -120,6 +120,8 @@ bugs! {
     KeptVmRunsOldFunction,
     /// A snapshot resumes after the pieces that were sent, not after those that have arrived.
     ResumeSkipsLostPieces,
+    /// A voter gives up its vote in one change of members, and a spare gets it in the next.
+    SwapInTwoSteps,
 }
 
 thread_local! {

@@ -153,6 +153,7 @@ calls! {
     demote_member(name: &str) -> ();
     remove_member(name: impl Into<String>) -> ();
     transfer_leadership(to: Option<&str>) -> ();
+    set_member_policy(policy: Option<crate::MemberPolicy>) -> ();
 }
 
 impl Store {

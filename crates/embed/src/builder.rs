@@ -309,6 +309,14 @@ impl Builder {
         self
     }
 
+    /// The node's zone: a rack, an availability zone or a region. A
+    /// [policy](crate::Store::set_member_policy) spreads the voters over zones.
+    #[must_use]
+    pub fn zone(mut self, zone: impl Into<String>) -> Self {
+        self.config.node.zone = zone.into();
+        self
+    }
+
     /// The name under which clients of Redis Sentinel ask for the leader, instead of `quorate`.
     /// Give the same one to every member.
     #[must_use]
@@ -409,8 +417,8 @@ impl Builder {
     }
 
     /// Starts the node on a thread of its own, and returns when it has reached its role. A new node
-    /// is then a voting member that has caught up, or a learner if requested. A node that was a
-    /// member before is running, and its calls wait until enough other members are.
+    /// is then a voting member that has caught up, a learner if requested, or a spare. A node that
+    /// was a member before is running, and its calls wait until enough other members are.
     ///
     /// # Errors
     /// [`OpenError`]; then the node is not running.
@@ -431,8 +439,7 @@ impl Builder {
         let Self { network, exactly_once, join_time, is_open, tls, members, audit, .. } = self;
         let mut env = quorate_env::real::env();
         let name = config.node.id.clone();
-        guard::check_name(&name)
-            .map_err(|advice| invalid(format!("the name is {name:?}: {advice}")))?;
+        check_names(&config)?;
         let exposures = exposures(&config)?;
         check_reachable(&config, &exposures, network.is_some())?;
         let guards = Guards {
@@ -531,6 +538,15 @@ impl Builder {
 
 fn invalid(text: impl Into<Cow<'static, str>>) -> OpenError {
     OpenError::Invalid(text.into())
+}
+
+fn check_names(config: &ServerConfig) -> Result<(), OpenError> {
+    let check = |what, name: &str| {
+        guard::check_name(name)
+            .map_err(|advice| invalid(format!("the {what} is {name:?}: {advice}")))
+    };
+    check("name", &config.node.id)?;
+    if config.node.zone.is_empty() { Ok(()) } else { check("zone", &config.node.zone) }
 }
 
 fn exposures(config: &ServerConfig) -> Result<Vec<Exposure>, OpenError> {

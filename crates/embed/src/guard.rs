@@ -4,7 +4,7 @@
 //! The same setting has different names in a program and on the command line (`.password(..)`,
 //! `--password-file`). [`Words`] has these names for error messages.
 
-use quorate_api::limits::ID_BYTES_MAX;
+pub use quorate_api::name::check_name;
 use quorate_env::mux::Protocol;
 
 use crate::address::{self, Address};
@@ -205,20 +205,6 @@ impl Advertised {
         }
         Ok(())
     }
-}
-
-/// Checks a name. Names appear in lists, tables and paths.
-///
-/// # Errors
-/// `name` is not valid; the text tells what it must be.
-pub fn check_name(name: &str) -> Result<(), String> {
-    let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    if name.is_empty() || name.len() > ID_BYTES_MAX || !name.bytes().all(fits) {
-        return Err(format!(
-            "it must be 1 to {ID_BYTES_MAX} letters, digits, dots, dashes and underscores"
-        ));
-    }
-    Ok(())
 }
 
 #[cfg(test)]

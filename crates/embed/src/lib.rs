@@ -83,7 +83,7 @@ pub use kv::{Entry, Expected, Put, Revision, Swap};
 pub use listen::Listen;
 pub use node::Node;
 pub use quorate_api as api;
-pub use quorate_api::{Consistency, Reply, ReplyError, Status};
+pub use quorate_api::{Consistency, MemberPolicy, Reply, ReplyError, Status};
 pub use quorate_env as env;
 pub use quorate_env::Env;
 pub use quorate_env::local::{MemoryDisk, Network};

@@ -3,7 +3,7 @@
 
 use quorate_api::limits::VOTERS_MAX;
 use quorate_api::status::{MemberStatus, Wish};
-use quorate_api::{AdminReply, AdminRequest, Caution, Place, Reply, Status};
+use quorate_api::{AdminReply, AdminRequest, Caution, MemberPolicy, Place, Reply, Status};
 
 use crate::builder::LOCAL_PORT;
 use crate::errand::{Change, Condition, Request};
@@ -14,18 +14,20 @@ fn find<'a>(status: &'a Status, name: &str) -> Option<&'a MemberStatus> {
     status.members.iter().find(|member| member.id == name)
 }
 
-/// True when this node knows that `name` has a vote and is not replacing another member any more.
+/// True when this node knows that `name` has a vote and is not replacing another member any more,
+/// or that it is a spare.
 fn votes(name: &str) -> Condition {
     let name = name.to_owned();
     Box::new(move |status| {
-        find(status, &name).is_some_and(|it| it.voter && it.wish.replaces().is_none())
+        find(status, &name)
+            .is_some_and(|it| it.is_spare || (it.voter && it.wish.replaces().is_none()))
     })
 }
 
 impl Store {
     /// Adds the node called `name`, which waits for this, at `addr`: `host:port`, or the node's
     /// name on a [`crate::Network`]. Returns when it has caught up and has a vote. A learner gets
-    /// none, and there are at most seven voters.
+    /// none, and neither does a spare. There are at most seven voters.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -46,7 +48,8 @@ impl Store {
         let own = name.to_owned();
         let settled = move |status: &Status| {
             let full = status.members.iter().filter(|it| it.voter).count() >= VOTERS_MAX;
-            find(status, &own).is_some_and(|it| it.voter || full || it.wish == Wish::StaysLearner)
+            find(status, &own)
+                .is_some_and(|it| it.voter || it.is_spare || full || it.wish == Wish::StaysLearner)
         };
         self.add(name, addr, Place::AsItWishes, Box::new(settled)).await
     }
@@ -108,7 +111,8 @@ impl Store {
         self.add(new, addr, Place::Of(old.to_owned()), Box::new(done)).await
     }
 
-    /// Gives a learner a vote; returns when it has caught up and has the vote.
+    /// Gives a learner a vote; returns when it has caught up and has the vote. If the policy has
+    /// no vote for it, it becomes a spare.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -193,6 +197,27 @@ impl Store {
     pub async fn transfer_leadership(&self, to: Option<&str>) -> Result<(), Error> {
         let request = AdminRequest::Transfer { to: to.map(str::to_owned) };
         self.change(request, Box::new(|_| true)).await
+    }
+
+    /// Sets the policy by which the leader gives and moves votes, or removes it. Nodes that join
+    /// beyond its number of voters wait as spares, and take the votes of silent voters.
+    ///
+    /// ```
+    /// # quorate::blocking::run(async {
+    /// # use quorate::{Builder, MemberPolicy, Network};
+    /// # let network = Network::new();
+    /// let n1 = Builder::new("n1").network(&network).zone("a").bootstrap().start().await?;
+    /// n1.store().set_member_policy(Some(MemberPolicy { voters: 3, ..Default::default() })).await?;
+    /// let joining = |name| Builder::new(name).network(&network).join(["n1"]).start();
+    /// let nodes = [joining("n2").await?, joining("n3").await?, joining("n4").await?];
+    /// assert!(n1.store().status().await?.members[3].is_spare);
+    /// # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::Rejected`] if the policy is not possible; or another [`Error`].
+    pub async fn set_member_policy(&self, policy: Option<MemberPolicy>) -> Result<(), Error> {
+        self.change(AdminRequest::SetPolicy(policy), Box::new(|_| true)).await
     }
 
     async fn add(

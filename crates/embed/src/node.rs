@@ -223,7 +223,7 @@ fn is_settled(status: &Status) -> bool {
         Role::Follower | Role::Leader => true,
         Role::Learner => {
             let own = status.members.iter().find(|member| member.node == status.node);
-            own.is_some_and(|own| own.wish == Wish::StaysLearner)
+            own.is_some_and(|own| own.wish == Wish::StaysLearner || own.is_spare)
                 || status.members.iter().filter(|member| member.voter).count() >= VOTERS_MAX
         }
     }

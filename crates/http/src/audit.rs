@@ -22,6 +22,8 @@ pub(crate) fn record(request: &AdminRequest) -> Option<Record> {
             forced(change("demote", Some(member)), *caution)
         }
         AdminRequest::Transfer { to } => change("transfer", to.as_ref()),
+        AdminRequest::SetPolicy(Some(policy)) => change("policy", None).with(policy.to_string()),
+        AdminRequest::SetPolicy(None) => change("policy", None).with("removed"),
         AdminRequest::ReadLog { index } => {
             Record::new(Subject::Backup, "read-log").on([index.to_string()])
         }

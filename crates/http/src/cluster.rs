@@ -28,6 +28,7 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
         .route("/v1/cluster/members/{member}/demote", post(demote))
         .route("/v1/cluster/members/{member}/replace", post(replace))
         .route("/v1/cluster/transfer", post(transfer))
+        .merge(crate::policy::routes())
 }
 
 const JOIN: &str =

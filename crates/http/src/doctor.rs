@@ -3,6 +3,7 @@
 
 mod backups;
 mod finding;
+mod placement;
 mod report;
 pub mod rules;
 
@@ -45,6 +46,7 @@ async fn doctor(Through(client): Through, uri: Uri) -> Result<Response, Problem>
     if own.node != 0 {
         let leader = of_leader(&client, &own).await;
         findings.push(rules::voters(leader.as_ref().unwrap_or(&own)));
+        findings.extend(rules::placement(leader.as_ref().unwrap_or(&own)));
         findings.push(rules::answers(&own.id, &status.addr, &own));
         let answered = Vec::from_iter([&own].into_iter().chain(&leader));
         findings.extend(rules::of_cluster(&own, &answered, &clocks(&own, &figures)));

@@ -39,6 +39,7 @@ mod page;
 mod path;
 mod peer;
 mod pipe;
+pub mod policy;
 mod query;
 mod rights;
 mod server;

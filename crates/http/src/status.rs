@@ -6,6 +6,8 @@ use quorate_api::backup::BackupStatus;
 use quorate_api::status::MemberStatus;
 use serde::Serialize;
 
+use crate::policy::PolicyView;
+
 /// A status, divided into sections.
 #[derive(Debug, Serialize)]
 pub(crate) struct View<'a> {
@@ -36,6 +38,7 @@ pub(crate) struct View<'a> {
     stamp_ms: u64,
     uptime_ms: Option<u64>,
     members: Vec<Member<'a>>,
+    policy: Option<PolicyView>,
     log: Log,
     snapshot: Snapshot,
     engine: Engine,
@@ -119,6 +122,7 @@ struct Leader<'a> {
 }
 
 #[derive(Debug, Serialize)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 struct Member<'a> {
     node: u64,
     id: &'a str,
@@ -132,6 +136,8 @@ struct Member<'a> {
     silent_ms: u64,
     wish: &'static str,
     replaces: Option<u64>,
+    zone: Option<&'a str>,
+    spare: bool,
 }
 
 /// The members, as the leader sees them.
@@ -144,6 +150,7 @@ pub(crate) struct Membership<'a> {
     seen_by: &'a str,
     last: u64,
     members: Vec<Member<'a>>,
+    policy: Option<PolicyView>,
 }
 
 impl<'a> From<&'a Status> for Membership<'a> {
@@ -156,6 +163,7 @@ impl<'a> From<&'a Status> for Membership<'a> {
             seen_by: &status.id,
             last: status.log_last,
             members: status.members.iter().map(Member::from).collect(),
+            policy: status.policy.as_ref().map(PolicyView::from),
         }
     }
 }
@@ -177,6 +185,7 @@ pub(crate) struct ClusterView<'a> {
     applied: u64,
     stamp_ms: u64,
     members: Vec<Member<'a>>,
+    policy: Option<PolicyView>,
     log: LogEnds,
 }
 
@@ -203,6 +212,7 @@ impl<'a> From<&'a Status> for ClusterView<'a> {
             applied: status.applied,
             stamp_ms: status.stamp_ms,
             members: status.members.iter().map(Member::from).collect(),
+            policy: status.policy.as_ref().map(PolicyView::from),
             log: LogEnds { first: status.log_first, last: status.log_last },
         }
     }
@@ -299,6 +309,7 @@ impl<'a> From<&'a Status> for View<'a> {
             stamp_ms: status.stamp_ms,
             uptime_ms: told.then_some(status.uptime_ms),
             members: status.members.iter().map(Member::from).collect(),
+            policy: status.policy.as_ref().map(PolicyView::from),
             log: Log::from(status),
             snapshot: Snapshot::from(status),
             engine: Engine::from(status),
@@ -334,6 +345,8 @@ impl<'a> From<&'a MemberStatus> for Member<'a> {
             silent_ms: member.silent_ms,
             wish: member.wish.as_str(),
             replaces: member.wish.replaces(),
+            zone: Some(member.zone.as_str()).filter(|zone| !zone.is_empty()),
+            spare: member.is_spare,
         }
     }
 }

@@ -17,6 +17,15 @@ import { percentEncoded } from "./bytes.js";
  * @property {boolean} alive
  * @property {number} silent_ms
  * @property {"vote" | "learner" | "replace"} wish
+ * @property {string | null} zone
+ * @property {boolean} spare
+ *
+ * @typedef {object} Policy
+ * @property {number} voters
+ * @property {string} replace_after
+ * @property {string | null} forget_after
+ * @property {string | null} lead_in
+ * @property {string[]} vote_in
  *
  * @typedef {object} Cluster
  * @property {string} id Of the node whose view this is.
@@ -27,6 +36,7 @@ import { percentEncoded } from "./bytes.js";
  * @property {{id: string} | null} leader
  * @property {number} commit
  * @property {Member[]} members
+ * @property {Policy | null} policy
  *
  * @typedef {object} Backups
  * @property {string} destination

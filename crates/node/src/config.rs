@@ -61,6 +61,9 @@ pub struct Config {
     pub seeds: Vec<String>,
     /// When it is added, it stays a learner: it serves reads and never votes.
     pub learner: bool,
+    /// The part of the world that may fail together with it, such as a rack or an availability
+    /// zone. The policy for members spreads the voters over zones. Empty: none.
+    pub zone: String,
     /// If its data directory is empty, and the cluster has a member with its name and peer address
     /// that does not run, it takes that member's place when it joins.
     pub replace_lost: bool,
@@ -183,6 +186,7 @@ impl Config {
             entrance: JoinMode::Wait,
             seeds: Vec::new(),
             learner: false,
+            zone: String::new(),
             replace_lost: false,
             unlock: false,
             master_name: quorate_api::topology::MASTER_NAME.to_owned(),

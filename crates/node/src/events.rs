@@ -10,10 +10,10 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use quorate_api::{AdminReply, Event, EventKind, EventPlace};
-use quorate_consensus::{Configuration, Index, NodeId};
+use quorate_consensus::{Body, Committed, Configuration, Index, NodeId};
 use quorate_env::Mono;
 use quorate_replica::effects::Flushed;
-use quorate_replica::members::{DesiredRole, Member, Members};
+use quorate_replica::members::{DesiredRole, Member, Members, Note};
 use quorate_replica::{ClusterState, Replica};
 use tokio::sync::oneshot;
 
@@ -146,6 +146,14 @@ impl Events {
         {
             self.tell(local, kind, index, &member, text);
         }
+        let policy = replica.members().policy();
+        if policy != before.members.policy() {
+            let text = policy.map_or_else(
+                || "the policy for members is removed".to_owned(),
+                |policy| format!("the policy for members is: {policy}"),
+            );
+            self.tell(local, EventKind::PolicyChanged, index, "", text);
+        }
         let format = replica.format();
         if format != before.format {
             let text = format!(
@@ -153,6 +161,17 @@ impl Events {
                  back"
             );
             self.tell(local, EventKind::FormatRaised, index, "", text);
+        }
+    }
+
+    /// Reports the reason for a change of members, if the policy has made it.
+    pub(crate) fn tell_of_step(&mut self, local: &LocalNode, before: &Members, entry: &Committed) {
+        if let Body::Change { change, .. } = &entry.body
+            && let Ok(Note::Reason(node, reason) | Note::Forgotten(node, reason)) =
+                Note::decode(change.context.clone())
+        {
+            let name = before.get(node).map_or("", |member| &member.name);
+            self.tell(local, EventKind::PolicyStep, entry.index, name, reason);
         }
     }
 
@@ -242,6 +261,11 @@ fn differences(
             }
             Some(_) => {}
         }
+        if had.is_some() && before.zone(node) != after.zone(node) {
+            let zone = Some(after.zone(node)).filter(|zone| !zone.is_empty());
+            let text = format!("{name} is in {} now", zone.unwrap_or("no zone"));
+            tell(EventKind::MemberMoved, member, text);
+        }
         match (voters_before.voters.contains(&node), voters_after.voters.contains(&node)) {
             (false, true) => {
                 tell(EventKind::MemberPromoted, member, format!("{name} has a vote now"));
@@ -282,6 +306,9 @@ fn moved(old: &Member, new: &Member) -> Option<String> {
 
 fn added(name: &str, addr: &str, desired_role: DesiredRole, members: &Members) -> String {
     let until = match desired_role {
+        DesiredRole::Vote if members.policy().is_some() => {
+            "is a spare until the policy gives it a vote".to_owned()
+        }
         DesiredRole::Vote => "has no vote until it has caught up".to_owned(),
         DesiredRole::StaysLearner => "stays a learner".to_owned(),
         DesiredRole::Replaces(node) => {
@@ -295,7 +322,6 @@ fn added(name: &str, addr: &str, desired_role: DesiredRole, members: &Members) -
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_replica::members::Note;
 
     fn member(name: &str) -> Member {
         let addr = format!("{name}:1");

@@ -4,9 +4,12 @@ pub(crate) mod addresses;
 mod departure;
 pub(crate) mod formats;
 pub(crate) mod handshake;
+pub(crate) mod healing;
 pub(crate) mod joins;
+mod policy;
 mod processes;
 pub(crate) mod votes;
+mod zones;
 
 use quorate_api::{AdminReply, Error};
 use quorate_consensus::peers::LinkKind;
@@ -23,8 +26,10 @@ use crate::local::LocalNode;
 use crate::membership::addresses::AddressBook;
 use crate::membership::departure::Departure;
 use crate::membership::formats::MemberFormats;
+use crate::membership::healing::Healing;
 use crate::membership::processes::Processes;
 use crate::membership::votes::promotion;
+use crate::membership::zones::Zones;
 use crate::outcome::{Outcome, UNCONFIRMED, give, patience};
 use crate::pubsub::Hub;
 use crate::registration::{LINGER, Registration};
@@ -54,6 +59,8 @@ pub(crate) struct Membership {
     pub(crate) addresses: AddressBook,
     pub(crate) formats: MemberFormats,
     pub(crate) processes: Processes,
+    pub(crate) healing: Healing,
+    pub(crate) zones: Zones,
     pending: Vec<PendingChange>,
     departure: Departure,
 }
@@ -159,6 +166,9 @@ impl Membership {
         before: &ClusterState,
     ) -> Result<(), Stop> {
         self.note_departure(replica, &before.configuration);
+        if before.members.policy() != replica.members().policy() {
+            self.healing.policy_changed();
+        }
         events.tell_of_change(local, replica, before);
         self.send_removal_notices(replica, self.addresses.others_in(replica, &before.members));
         self.addresses.link_members(replica);
@@ -218,9 +228,18 @@ impl Membership {
         self.addresses.departing = departing;
     }
 
-    /// On each tick: promotions, joint configurations to leave, changed addresses, deadlines.
-    pub(crate) fn on_tick(&mut self, local: &LocalNode, replica: &mut Replica, gossip: &Gossip) {
+    /// On each tick: promotions, joint configurations to leave, changed addresses, the policy,
+    /// deadlines.
+    pub(crate) fn on_tick(
+        &mut self,
+        local: &LocalNode,
+        replica: &mut Replica,
+        gossip: &Gossip,
+        events: &mut Events,
+    ) {
         self.confirm_departures(replica);
+        self.zones.on_tick(local, replica);
+        self.healing.observe(replica, gossip);
         let now = replica.now();
         let before = self.addresses.departing.len();
         let mut departing = std::mem::take(&mut self.addresses.departing);
@@ -245,6 +264,7 @@ impl Membership {
             gossip.hand_over(replica);
         } else if replica.is_leading() {
             self.next_change(local, replica, gossip);
+            self.healing.step(local, replica, events);
         }
     }
 
@@ -258,6 +278,7 @@ impl Membership {
             promotion(replica, gossip)
                 .or_else(|| self.addresses.new_address(local, replica))
                 .or_else(|| self.formats.next_format(local, replica))
+                .or_else(|| self.zones.next_change(replica))
         };
         let Some(change) = change else { return };
         if let Err(error) = replica.change_members(&change) {

@@ -1,6 +1,7 @@
 //! Administrative requests: a follower forwards them, and the leader carries them out.
 
 pub(crate) mod codec;
+mod policy;
 mod script_kill;
 mod transfers;
 mod voters;
@@ -105,6 +106,11 @@ impl Requests {
             let error = replica.no_leader();
             return give(asker, Err(error));
         };
+        if matches!(request, AdminRequest::SetPolicy(_))
+            && let Err(why) = policy::check_format(replica)
+        {
+            return give(asker, refused(why));
+        }
         self.next_ask += 1;
         let number = self.next_ask;
         let frame = Frame::AdminAsk { number, request: encode_request(&request) };
@@ -169,8 +175,10 @@ impl Requests {
             AdminRequest::Promote { member } => promote(replica, &member),
             AdminRequest::Demote { member, caution } => demote(replica, &member, caution),
             AdminRequest::Transfer { to } => {
-                return self.transfers.transfer(replica, &health.gossip, to.as_deref(), asker);
+                let (healing, to) = (&mut membership.healing, to.as_deref());
+                return self.transfers.transfer(replica, &health.gossip, healing, to, asker);
             }
+            AdminRequest::SetPolicy(policy) => policy::set_policy(replica, policy),
             AdminRequest::KillScript if replica.kill_script() => {
                 Action::Answer(Ok(AdminReply::Done))
             }

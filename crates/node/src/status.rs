@@ -11,6 +11,7 @@ use crate::health::Health;
 use crate::health::failure_detector::FailureDetector;
 use crate::local::LocalNode;
 use crate::membership::addresses::AddressBook;
+use crate::membership::healing::is_spare;
 
 fn millis(duration: std::time::Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
@@ -45,6 +46,7 @@ pub(crate) fn status(
     status.disk_slow = health.disk.disk_trouble(replica);
     status.backup = backup_status(local, replica);
     status.alarms = health.alarms.raised().to_vec();
+    status.policy = replica.members().policy().cloned();
     if let Some(group) = replica.group() {
         status.members = describe_members(local, replica, addresses, &health.detector, group);
         for member in &mut status.members {
@@ -91,6 +93,8 @@ fn describe_members(
             lag: if matched == 0 { 0 } else { last.0.saturating_sub(matched) },
             alive: own || replica.is_reachable(node) && known.is_none_or(|known| known.active),
             silent_ms: millis(detector.of(node, replica.now())).max(detector.is_down(node).into()),
+            zone: replica.members().zone(node).to_owned(),
+            is_spare: is_spare(replica, node),
             wish: match member.desired_role {
                 DesiredRole::Vote => status::Wish::Vote,
                 DesiredRole::StaysLearner => status::Wish::StaysLearner,

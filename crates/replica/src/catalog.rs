@@ -47,7 +47,7 @@ impl Catalog {
         keyspace: &mut Keyspace,
         initial_members: &[(NodeId, members::Member)],
     ) -> Result<(), EngineError> {
-        self.members = Members::default();
+        self.members = self.members.of_new_cluster();
         for (node, member) in initial_members {
             self.members.apply(&Note::Put(*node, member.clone()));
         }

@@ -81,6 +81,10 @@ pub enum Frame {
     TransferAt { transfer: u64, offset: u64 },
     /// From the leader: which members don't catch up, and why. Empty when all do again.
     Behind { text: String },
+    /// To the leader: the sender is in another zone than the table says.
+    Zone { zone: String },
+    /// From the leader: an operator has chosen who leads, so the policy must leave that alone.
+    LeaderChosen,
 }
 
 /// Why a forwarded batch was not proposed.
@@ -187,6 +191,8 @@ impl Frame {
             Self::TransferAsk { transfer } => head(42, &[*transfer]),
             Self::TransferAt { transfer, offset } => head(43, &[*transfer, *offset]),
             Self::Executed { number, us } => head(44, &[*number, *us]),
+            Self::Zone { .. } => head(52, &[]),
+            Self::LeaderChosen => head(53, &[]),
         }
         match self {
             Self::Forward { parts: rest, .. }
@@ -201,7 +207,9 @@ impl Frame {
                 out.extend_from_slice(&message.payload);
             }
             Self::Tickets { message } => message.encode(out),
-            Self::Transfer { refusal: text, .. } | Self::Behind { text } => {
+            Self::Transfer { refusal: text, .. }
+            | Self::Behind { text }
+            | Self::Zone { zone: text } => {
                 put_bytes(out, text.as_bytes());
             }
             _ => {}
@@ -278,6 +286,8 @@ impl Frame {
             42 => Self::TransferAsk { transfer: reader.varint()? },
             43 => Self::TransferAt { transfer: reader.varint()?, offset: reader.varint()? },
             44 => Self::Executed { number: reader.varint()?, us: reader.varint()? },
+            52 => Self::Zone { zone: reader.text()? },
+            53 => Self::LeaderChosen,
             other => return Err(DecodeError::Tag(other.into())),
         };
         Ok((group, frame))
@@ -333,6 +343,8 @@ mod tests {
             Frame::Watching,
             Frame::Transfer { transfer: 1 << 60, refusal: "no space".to_owned() },
             Frame::Behind { text: String::new() },
+            Frame::Zone { zone: "a".to_owned() },
+            Frame::LeaderChosen,
             Frame::TransferAsk { transfer: 1 << 60 },
             Frame::TransferAt { transfer: 1 << 60, offset: 1 << 40 },
             Frame::TimestampRequest { timestamp_ms: 1 << 40 },

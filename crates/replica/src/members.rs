@@ -2,13 +2,18 @@
 //!
 //! It is part of the replicated state (system space), changed only by configuration entries, so
 //! that every member agrees on it at every index. Numbers are never given twice. A name passes
-//! only to a node that replaces its member ([`Note::Replace`]).
+//! only to a node that replaces its member ([`Note::Replace`]), unless a policy has freed it.
+
+pub mod policy;
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use quorate_api::MemberPolicy;
 use quorate_consensus::NodeId;
 use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
+
+use self::policy::{put_policy, read_policy};
 
 /// The record's name in the system space.
 pub(crate) const RECORD: &[u8] = b"members";
@@ -18,6 +23,9 @@ pub(crate) const CONFIGURATION: &[u8] = b"configuration";
 pub(crate) const RECOVERED: &[u8] = b"recovered";
 
 const FORMAT: u8 = 2;
+/// Written only while there is a zone or a policy, so that members of earlier releases come to the
+/// same bytes.
+const FORMAT_WITH_POLICY: u8 = 3;
 /// Rows without a desired role, as they were written first.
 const FORMAT_WITHOUT_DESIRED_ROLE: u8 = 1;
 
@@ -61,6 +69,14 @@ pub enum Note {
     Succeed(NodeId, NodeId),
     /// From here on the cluster writes this format.
     Format(u64),
+    /// A member is in this zone; empty: in none.
+    Zone(NodeId, String),
+    /// The policy from here on. The listed members become learners that want no vote.
+    Policy(Option<MemberPolicy>, Vec<NodeId>),
+    /// The policy has given a member its vote, for this reason.
+    Reason(NodeId, String),
+    /// The policy has removed a member, for this reason. Its name may be used again.
+    Forgotten(NodeId, String),
     /// Nothing but the voters has changed.
     None,
 }
@@ -71,6 +87,9 @@ pub struct Members {
     present: BTreeMap<NodeId, Member>,
     /// Numbers and names of those who left.
     gone: BTreeMap<NodeId, String>,
+    /// Of the present members that have one.
+    zones: BTreeMap<NodeId, String>,
+    policy: Option<MemberPolicy>,
 }
 
 fn put_member(out: &mut Vec<u8>, member: &Member) {
@@ -86,6 +105,18 @@ fn put_member(out: &mut Vec<u8>, member: &Member) {
             put_varint(out, node.0);
         }
     }
+}
+
+fn put_texts(out: &mut Vec<u8>, texts: &BTreeMap<NodeId, String>) {
+    put_varint(out, texts.len() as u64);
+    for (node, text) in texts {
+        put_varint(out, node.0);
+        put_bytes(out, text.as_bytes());
+    }
+}
+
+fn read_texts(reader: &mut Reader) -> Result<BTreeMap<NodeId, String>, DecodeError> {
+    (0..reader.count(2)?).map(|_| Ok((NodeId(reader.varint()?), reader.text()?))).collect()
 }
 
 fn read_member(reader: &mut Reader) -> Result<Member, DecodeError> {
@@ -119,10 +150,25 @@ impl Note {
             Self::Replace(old, new, member) => (5, &[old.0, new.0], Some(member)),
             Self::Succeed(old, new) => (6, &[old.0, new.0], None),
             Self::Format(format) => (7, &[*format], None),
+            Self::Zone(node, _) => (8, &[node.0], None),
+            Self::Policy(..) => (9, &[], None),
+            Self::Reason(node, _) => (10, &[node.0], None),
+            Self::Forgotten(node, _) => (11, &[node.0], None),
         };
         let mut out = vec![tag];
         numbers.iter().for_each(|number| put_varint(&mut out, *number));
         member.into_iter().for_each(|member| put_member(&mut out, member));
+        match self {
+            Self::Zone(_, text) | Self::Reason(_, text) | Self::Forgotten(_, text) => {
+                put_bytes(&mut out, text.as_bytes());
+            }
+            Self::Policy(policy, learners) => {
+                put_policy(&mut out, policy.as_ref());
+                put_varint(&mut out, learners.len() as u64);
+                learners.iter().for_each(|node| put_varint(&mut out, node.0));
+            }
+            _ => {}
+        }
         out.into()
     }
 
@@ -143,6 +189,13 @@ impl Note {
             5 => Self::Replace(node(reader)?, node(reader)?, read_member(reader)?),
             6 => Self::Succeed(node(reader)?, node(reader)?),
             7 => Self::Format(reader.varint()?),
+            8 => Self::Zone(node(reader)?, reader.text()?),
+            9 => Self::Policy(
+                read_policy(reader)?,
+                (0..reader.count(1)?).map(|_| node(reader)).collect::<Result<_, _>>()?,
+            ),
+            10 => Self::Reason(node(reader)?, reader.text()?),
+            11 => Self::Forgotten(node(reader)?, reader.text()?),
             other => return Err(DecodeError::Tag(other.into())),
         };
         reader.end()?;
@@ -159,6 +212,16 @@ impl Members {
     /// A present member.
     pub fn get(&self, node: NodeId) -> Option<&Member> {
         self.present.get(&node)
+    }
+
+    /// The zone of a member; empty if it has none.
+    pub fn zone(&self, node: NodeId) -> &str {
+        self.zones.get(&node).map_or("", String::as_str)
+    }
+
+    /// The policy for members, if there is one.
+    pub fn policy(&self) -> Option<&MemberPolicy> {
+        self.policy.as_ref()
     }
 
     /// True when nobody is in the cluster.
@@ -215,46 +278,82 @@ impl Members {
                 if let Some(member) = self.present.remove(node) {
                     self.gone.insert(*node, member.name);
                 }
+                self.zones.remove(node);
             }
             Note::Replace(old, new, member) => {
                 self.present.remove(old);
                 // The name lives on with the new number.
                 self.gone.insert(*old, String::new());
                 self.present.insert(*new, member.clone());
+                if let Some(zone) = self.zones.remove(old) {
+                    self.zones.insert(*new, zone);
+                }
             }
             Note::Succeed(old, new) => {
                 self.apply(&Note::Gone(*old));
+                self.free_name(*old);
                 if let Some(member) = self.present.get_mut(new) {
                     member.desired_role = DesiredRole::Vote;
                 }
             }
-            Note::Format(_) | Note::None => {}
+            Note::Zone(node, zone) if !zone.is_empty() && self.present.contains_key(node) => {
+                self.zones.insert(*node, zone.clone());
+            }
+            Note::Zone(node, _) => drop(self.zones.remove(node)),
+            Note::Policy(policy, learners) => {
+                self.policy.clone_from(policy);
+                for (_, member) in self.present.iter_mut().filter(|it| learners.contains(it.0)) {
+                    member.desired_role = DesiredRole::StaysLearner;
+                }
+            }
+            Note::Forgotten(node, _) => {
+                self.apply(&Note::Gone(*node));
+                self.free_name(*node);
+            }
+            Note::Format(_) | Note::Reason(..) | Note::None => {}
         }
+    }
+
+    /// Where machines are replaced without an operator, their host names come back. A new machine
+    /// with such a name could never join.
+    fn free_name(&mut self, node: NodeId) {
+        if let Some(name) = self.gone.get_mut(&node).filter(|_| self.policy.is_some()) {
+            name.clear();
+        }
+    }
+
+    /// An empty table for a new cluster that has this one's data. It keeps the policy, but not its
+    /// zones: if those are lost, no new member would ever get a vote.
+    #[must_use]
+    pub fn of_new_cluster(&self) -> Self {
+        let anywhere = |policy| MemberPolicy { lead_in: None, vote_in: Vec::new(), ..policy };
+        Self { policy: self.policy.clone().map(anywhere), ..Self::default() }
     }
 
     /// Keeps only `node`, under a new number, for a cluster that is recovered from this one. The
     /// names of the others may be used again.
     pub fn recover(&mut self, node: NodeId) -> Option<NodeId> {
         let (successor, member) = (self.next_node(), self.present.get(&node)?.clone());
-        self.gone.values_mut().for_each(String::clear);
-        let others = std::mem::take(&mut self.present).into_keys();
-        self.gone.extend(others.map(|node| (node, String::new())));
+        let all = self.gone.keys().chain(self.present.keys());
+        let gone = all.map(|node| (*node, String::new())).collect();
+        *self = Self { gone, ..self.of_new_cluster() };
         self.present.insert(successor, Member { desired_role: DesiredRole::Vote, ..member });
         Some(successor)
     }
 
     /// The record in the system space.
     pub fn encode(&self) -> Bytes {
-        let mut out = vec![FORMAT];
+        let has_policy = self.policy.is_some() || !self.zones.is_empty();
+        let mut out = vec![if has_policy { FORMAT_WITH_POLICY } else { FORMAT }];
         put_varint(&mut out, self.present.len() as u64);
         for (node, member) in &self.present {
             put_varint(&mut out, node.0);
             put_member(&mut out, member);
         }
-        put_varint(&mut out, self.gone.len() as u64);
-        for (node, name) in &self.gone {
-            put_varint(&mut out, node.0);
-            put_bytes(&mut out, name.as_bytes());
+        put_texts(&mut out, &self.gone);
+        if has_policy {
+            put_texts(&mut out, &self.zones);
+            put_policy(&mut out, self.policy.as_ref());
         }
         out.into()
     }
@@ -262,8 +361,9 @@ impl Members {
     /// Reads what [`Members::encode`] wrote.
     pub fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
-        let read_row = match reader.u8()? {
-            FORMAT => read_member,
+        let format = reader.u8()?;
+        let read_row = match format {
+            FORMAT | FORMAT_WITH_POLICY => read_member,
             FORMAT_WITHOUT_DESIRED_ROLE => read_member_without_desired_role,
             other => return Err(DecodeError::Tag(other.into())),
         };
@@ -272,9 +372,10 @@ impl Members {
             let node = NodeId(reader.varint()?);
             members.present.insert(node, read_row(&mut reader)?);
         }
-        for _ in 0..reader.count(2)? {
-            let node = NodeId(reader.varint()?);
-            members.gone.insert(node, reader.text()?);
+        members.gone = read_texts(&mut reader)?;
+        if format == FORMAT_WITH_POLICY {
+            members.zones = read_texts(&mut reader)?;
+            members.policy = read_policy(&mut reader)?;
         }
         reader.end()?;
         Ok(members)
@@ -345,6 +446,52 @@ mod tests {
         assert!(members.has_left(NodeId(2)));
     }
 
+    fn policy() -> MemberPolicy {
+        MemberPolicy {
+            voters: 3,
+            replace_after: std::time::Duration::from_millis(100),
+            forget_after: Some(std::time::Duration::from_millis(101)),
+            lead_in: Some("y".to_owned()),
+            vote_in: vec!["y".to_owned(), "z".to_owned()],
+        }
+    }
+
+    fn under_a_policy() -> Members {
+        let mut members = Members::default();
+        members.apply(&Note::Put(NodeId(1), member("a")));
+        members.apply(&Note::Zone(NodeId(1), "z".to_owned()));
+        members.apply(&Note::Policy(Some(policy()), Vec::new()));
+        members
+    }
+
+    #[test]
+    fn the_bytes_of_zones_and_a_policy_are_fixed_and_go_with_them() {
+        let mut members = under_a_policy();
+        let table = b"\x01\x01\x01a\x07\x01p\x01c\x00\x00";
+        let rest = b"\x01\x01\x01z\x01\x03\x64\x65\x01y\x02\x01y\x01z";
+        assert_eq!(members.encode(), [&[3][..], table, rest].concat());
+        assert_eq!(Members::decode(members.encode()), Ok(members.clone()));
+        members.apply(&Note::Zone(NodeId(1), String::new()));
+        members.apply(&Note::Policy(None, Vec::new()));
+        assert_eq!(members.encode(), [&[2][..], table].concat());
+    }
+
+    #[test]
+    fn a_forgotten_member_frees_its_name_but_not_its_number() {
+        let mut members = under_a_policy();
+        members.apply(&Note::Forgotten(NodeId(1), String::new()));
+        assert!(members.has_left(NodeId(1)) && !members.name_was_used("a"));
+        assert_eq!((members.next_node(), members.zone(NodeId(1))), (NodeId(2), ""));
+    }
+
+    #[test]
+    fn a_recovered_cluster_keeps_the_policy_without_its_zones() {
+        let mut members = under_a_policy();
+        members.recover(NodeId(1));
+        let anywhere = MemberPolicy { lead_in: None, vote_in: Vec::new(), ..policy() };
+        assert_eq!(members.policy(), Some(&anywhere));
+    }
+
     #[test]
     fn a_note_comes_back_as_it_was_written() {
         let replace = Note::Replace(NodeId(1), NodeId(5), member("y"));
@@ -359,6 +506,11 @@ mod tests {
             replace,
             Note::Succeed(NodeId(1), NodeId(2)),
             Note::Format(9),
+            Note::Zone(NodeId(3), "a".to_owned()),
+            Note::Policy(Some(policy()), Vec::new()),
+            Note::Policy(None, vec![NodeId(4), NodeId(300)]),
+            Note::Reason(NodeId(3), "why".to_owned()),
+            Note::Forgotten(NodeId(3), "why".to_owned()),
         ] {
             assert_eq!(Note::decode(note.encode()), Ok(note));
         }

@@ -188,6 +188,8 @@ impl Replica {
             | Frame::Ping { .. }
             | Frame::Pong { .. }
             | Frame::Removed
+            | Frame::Zone { .. }
+            | Frame::LeaderChosen
             | Frame::AdminAsk { .. }
             | Frame::AdminAnswer { .. }
             | Frame::Publish { .. }

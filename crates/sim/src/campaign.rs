@@ -11,8 +11,8 @@ use crate::check::live::Healing;
 use crate::check::violation::Violation;
 use crate::cluster::{Boot, Sizes};
 use crate::engines::Engines;
-use crate::fault::Profile;
 use crate::fault::kind::Tally;
+use crate::fault::{FaultKind, Profile};
 use crate::member;
 use crate::run::{Disks, Leases, Lifetimes, Report, Setup, plan, run_plan};
 use crate::shrink::{Cut, shrink};
@@ -107,6 +107,14 @@ impl Campaign {
     pub fn setup(&self, seed: u64) -> Option<Setup> {
         let boot: Rc<Boot> = self.toy.map_or_else(member::boot, toy::boot);
         let drawn = match &self.profile {
+            // All faults, and more nodes that join, which become spares.
+            Some(name) if name == "policy" => {
+                let drawn = Setup::drawn(seed, boot);
+                let mut profile = drawn.profile.clone();
+                profile.kinds.extend([FaultKind::AddNode; 8]);
+                profile.kinds.sort_unstable();
+                Setup { policy: true, nodes: drawn.nodes.max(3), spares: 2, profile, ..drawn }
+            }
             Some(name) => {
                 let profile = Profile::named(if name == CONTROL { "beyond" } else { name })?;
                 let web = self.toy.is_none();

@@ -60,6 +60,8 @@ pub struct NodeSpec {
     pub entrance: JoinMode,
     /// Its name.
     pub name: String,
+    /// Its zone; empty: none.
+    pub zone: String,
     /// Its environment.
     pub env: Env,
     /// The address at which it listens, also for the other nodes.
@@ -130,6 +132,7 @@ pub struct Cluster {
     sizes: Sizes,
     engines: Engines,
     members: Rc<[Member]>,
+    has_zones: bool,
     slots: Vec<Slot>,
     watch: Rc<Watch>,
 }
@@ -160,13 +163,18 @@ impl Cluster {
         };
         let slots = members.iter().map(slot).collect();
         let engines = Engines::default();
-        Self { boot, sizes, engines, members, slots, watch: Rc::default() }
+        Self { boot, sizes, engines, members, has_zones: false, slots, watch: Rc::default() }
     }
 
     /// Makes some of the nodes keep their data on disk.
     #[must_use]
     pub fn with_engines(self, engines: Engines) -> Self {
         Self { engines, ..self }
+    }
+
+    /// Puts the hosts into the zones `z1`, `z2` and `z0`, in turn.
+    pub fn give_zones(&mut self) {
+        self.has_zones = true;
     }
 
     /// The hosts of all nodes, including spare ones.
@@ -328,12 +336,14 @@ impl Cluster {
         let boot = Rc::clone(&self.boot);
         let (sizes, watch) = (self.sizes, Rc::clone(&self.watch));
         let engine = self.engines.of(member.number);
+        let zone = if self.has_zones { format!("z{}", member.number % 3) } else { String::new() };
         world.start(host, move |env| {
             boot(NodeSpec {
                 number: member.number,
                 host,
                 entrance,
                 name,
+                zone,
                 env,
                 operator_addr: format!("{}:{OPERATOR_PORT}", member.name),
                 addr: member.addr,

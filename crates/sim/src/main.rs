@@ -24,8 +24,8 @@ usage: quorate-sim [--seed N | --seeds A..B | --hours H [--from A]] [option ...]
   --no-shrink     show failing seeds as they are
   --covered       fail when a fault or a rare branch was never reached, however few the seeds
   --profile NAME  three nodes and this profile (calm, first, harsh, lease, handover, answers,
-                  beyond, members, power, cut, doubt, versioned, all) instead of the seed's;
-                  beyond-judged is beyond with lease reads judged as well, which must fail
+                  beyond, members, power, cut, doubt, versioned, policy, all) instead of
+                  the seed's; beyond-judged is beyond with lease reads judged as well, which must fail
   --lying-disks   syncs do nothing: the control, which must fail
   --toy DEFECT    a toy in the node's place: none, stale-reads, lazy-sync, lying-refusal,
                   torn-blocks, stays-down

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use quorate::{Listen, ServeError, Server, ServerConfig};
 use quorate_api::status::{MemberStatus, Wish};
-use quorate_api::{AdminReply, AdminRequest, Api, Caution, Error, Place};
+use quorate_api::{AdminReply, AdminRequest, Api, Caution, Error, MemberPolicy, Place};
 use quorate_engine::EngineKind;
 use quorate_env::tasks::Task;
 use quorate_env::{Env, Listener, Stream};
@@ -64,6 +64,7 @@ fn config(spec: &NodeSpec) -> Config {
     config.entries_kept = spec.sizes.entries_kept;
     config.scrub_every = SCRUB_EVERY;
     config.history_time = HISTORY_TIME;
+    config.zone.clone_from(&spec.zone);
     // So every cluster has clients with the queues of an I/O thread, and others without.
     config.io_threads = usize::from(spec.number == 2);
     if spec.engine == EngineKind::Disk {
@@ -168,6 +169,14 @@ fn request(words: &[&str]) -> Option<AdminRequest> {
         }
         ["TRANSFER"] => AdminRequest::Transfer { to: None },
         ["TRANSFER", to] => AdminRequest::Transfer { to: Some(to.to_owned()) },
+        ["POLICY"] => AdminRequest::SetPolicy(None),
+        ["POLICY", ref settings @ ..] => {
+            let mut policy = MemberPolicy::default();
+            for [name, text] in settings.as_chunks().0 {
+                policy.set(name, text).ok()?;
+            }
+            AdminRequest::SetPolicy(Some(policy))
+        }
         ["STATUS"] => AdminRequest::ClusterStatus,
         _ => return None,
     })
@@ -177,7 +186,8 @@ fn request(words: &[&str]) -> Option<AdminRequest> {
 fn row(member: &MemberStatus) -> Frame {
     // When a node replaces the only voter, it gets its vote first, and then the old one leaves.
     let settled = !matches!(member.wish, Wish::Replaces(_));
-    let may = if member.voter && settled { VOTES } else { LEARNS };
+    // A member is a spare only while the policy has all its voters, so no vote is missing.
+    let may = if (member.voter && settled) || member.is_spare { VOTES } else { LEARNS };
     Frame::Array(vec![Frame::Bulk(member.id.clone()), Frame::Bulk(may.to_owned())])
 }
 

@@ -35,6 +35,8 @@ const NAMES_LAST: Duration = Duration::from_secs(800);
 /// In one of this many seeds, all data of the members are compared at every index. In all seeds it
 /// would take too long.
 const CONTENT_SEEDS: u64 = 20;
+/// The seeds below this one have no policy for members: planted bugs must be found among them.
+const POLICY_SEEDS_FROM: u64 = 400;
 /// Every third session uses HTTP.
 const WEB_EVERY: u32 = 3;
 /// How often the probe and the operator are checked.
@@ -60,6 +62,8 @@ pub struct Setup {
     pub web: bool,
     /// Each node also runs clients of the versioned keys.
     pub versioned: bool,
+    /// Nodes have zones, and there is a policy for members if there are at least three.
+    pub policy: bool,
     /// How many bytes are added to each value. A torn write then loses more of them.
     pub padding: usize,
     /// Limits at which nodes start new log segments, cut their logs and make snapshots.
@@ -120,6 +124,7 @@ impl Setup {
             stale: false,
             web: false,
             versioned: false,
+            policy: false,
             padding: 0,
             sizes: Sizes::default(),
             engines: Engines::Memory,
@@ -151,6 +156,7 @@ impl Setup {
             stale: chance.one_in(3),
             web: true,
             versioned: Chance::new(seed, "versioned").one_in(3),
+            policy: seed >= POLICY_SEEDS_FROM && Chance::new(seed, "policy").one_in(3),
             padding: *chance.pick(&[0, 0, 0, 0, 800]).unwrap_or(&0),
             sizes,
             engines,
@@ -177,7 +183,7 @@ impl fmt::Debug for Setup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} nodes and {} spares, {} sessions{}{}{}, {:?}, {:?}",
+            "{} nodes and {} spares, {} sessions{}{}{}{}, {:?}, {:?}",
             self.nodes,
             self.spares,
             self.sessions,
@@ -188,6 +194,7 @@ impl fmt::Debug for Setup {
             },
             if self.stale { ", stale reads" } else { "" },
             if self.versioned { ", versioned keys" } else { "" },
+            if self.policy { ", a policy" } else { "" },
             self.sizes,
             self.engines
         )
@@ -350,6 +357,10 @@ impl<'a> Run<'a> {
             for host in self.cluster.hosts() {
                 self.world.disk(host).lie_about_syncs();
             }
+        }
+        if setup.policy && setup.nodes >= 3 {
+            self.cluster.give_zones();
+            self.office.order(Request::Policy(setup.nodes));
         }
         self.cluster.start_all(self.world);
         for (host, number) in self.client_hosts.iter().zip(1..=setup.sessions) {

@@ -354,6 +354,11 @@ impl World {
         self.steps >= STEPS_MAX
     }
 
+    /// Counts the steps from zero again, for a run that is meant to be longer than any normal one.
+    pub fn forget_steps(&mut self) {
+        self.steps = 0;
+    }
+
     /// Events and polls so far.
     pub fn steps(&self) -> u64 {
         self.steps

@@ -59,12 +59,23 @@ const ELSEWHERE: &[Planted] = &[
     Planted::SpareWritesOnLoop,
     Planted::KeptVmRunsOldFunction,
     Planted::ResumeSkipsLostPieces,
+    Planted::SwapInTwoSteps,
 ];
 
 /// In `beyond`, clocks are worse than leases allow. Even there, all reads without a lease must be
 /// right.
-const PROFILES: &[&str] =
-    &["lease", "answers", "handover", "members", "power", "cut", "doubt", "beyond", "versioned"];
+const PROFILES: &[&str] = &[
+    "lease",
+    "answers",
+    "handover",
+    "members",
+    "power",
+    "cut",
+    "doubt",
+    "beyond",
+    "versioned",
+    "policy",
+];
 
 /// The promises that clients notice.
 const CLIENTS: &[&str] = &["linearizable", "durable", "honest", "once", "monotonic"];

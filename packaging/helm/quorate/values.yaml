@@ -19,6 +19,9 @@ bootstrap: true
 # Names of members, by the pod's name. Default: the pod's name. A pod needs another one after `quorate member remove`.
 memberNames: {}
 
+# The label of a pod that has its zone, such as topology.kubernetes.io/zone. A pod without that label has no zone.
+zoneLabel: ""
+
 # A Secret with the keys `password` and `cluster-secret`. Default: the chart generates one.
 existingSecret: ""
 

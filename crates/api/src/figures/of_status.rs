@@ -11,7 +11,7 @@ impl Figures {
     pub fn of(status: &Status, version: &str) -> Self {
         let mut figures = Self::default();
         identity(&mut figures, status, version);
-        for describe in [alarms, consensus, members, log, data, traffic, backups] {
+        for describe in [alarms, consensus, policy, members, log, data, traffic, backups] {
             describe(&mut figures, status);
         }
         figures
@@ -93,6 +93,17 @@ fn consensus(figures: &mut Figures, status: &Status) {
     figures.begin("member_is_leader", Kind::Gauge, "1 for the leader that this node knows.");
     for member in &status.members {
         figures.labelled(&[("member", &member.id)], u8::from(member.leader));
+    }
+}
+
+fn policy(figures: &mut Figures, status: &Status) {
+    let wanted = status.policy.as_ref().map(|policy| policy.voters as u64);
+    figures.gauge_if_known("policy_voters", "Voters that the policy for members wants.", wanted);
+    let spares = status.members.iter().filter(|it| it.is_spare && it.alive).count();
+    figures.gauge("spares", "Members that wait for a vote, and can be reached.", spares);
+    figures.begin("member_zone", Kind::Gauge, "The zone of each member that has one; always 1.");
+    for member in status.members.iter().filter(|member| !member.zone.is_empty()) {
+        figures.labelled(&[("member", &member.id), ("zone", &member.zone)], 1);
     }
 }
 

@@ -162,6 +162,7 @@ fn cluster(from: &Report, met: &[MemberReport]) -> Vec<Finding> {
         return vec![leader(from)];
     }
     let mut findings = vec![leader(from), voters(from)];
+    findings.extend(rules::placement(from));
     let (mut members, mut strangers) = (Vec::new(), Vec::new());
     for one in met {
         match another_node(from, one) {

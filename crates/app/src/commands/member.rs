@@ -1,5 +1,7 @@
 //! `quorate member ...`: shows and changes the members, through any of them.
 
+pub(crate) mod policy;
+
 use std::io::Write;
 use std::time::Duration;
 
@@ -65,12 +67,19 @@ pub(crate) fn run(
     let (addrs, login) = (tool::addrs(&layers)?, tool::login(&layers)?);
     let output = output::chosen(&layers)?;
     let mut order = order(&layers, None)?;
+    let is_policy = table.name == "member policy";
+    if is_policy {
+        policy::check_flags(&layers)?;
+    }
     let takes_a_vote = ["member remove", "member demote"].contains(&table.name);
     let losing_vote = layers.get("member").map(|given| given.text).filter(|_| takes_a_vote);
     let executor = Executor::new()?;
     let env = tls::env(&layers)?;
     executor.run(async {
         let server = Server::first_of(&env, &addrs, login).await.map_err(Failure::unanswered)?;
+        if is_policy {
+            return policy::run((&env, &server), &layers, (&advice, output), out).await;
+        }
         if let Some(member) = layers.get("member").filter(|_| order.is_none()) {
             let addr = peer_addr(&env, &server, member.text).await?;
             order = self::order(&layers, Some(addr))?;
@@ -178,16 +187,18 @@ async fn carry_out(
     // Asked first, because the node at `server` may be the one that will be removed.
     let before = view(env, server, &mut others).await;
     server.ask(env, &order.line, &order.body).await.map_err(Failure::unanswered)?;
-    if let Some(until) = &order.until {
-        wait(env, server, others, until).await?;
-    }
+    let otherwise = match &order.until {
+        Some(until) => wait(env, server, others, until).await?,
+        None => None,
+    };
+    let done = otherwise.as_ref().unwrap_or(&order.done);
     let warning = losing_vote.and_then(|member| voters_left(&before, member));
     match (output, warning) {
-        (Output::Table, None) => writeln!(out, "{}", order.done)?,
-        (Output::Table, Some(warning)) => writeln!(out, "{}\n\n{warning}", order.done)?,
-        (Output::Json, None) => writeln!(out, "{}", json!({ "done": order.done }))?,
+        (Output::Table, None) => writeln!(out, "{done}")?,
+        (Output::Table, Some(warning)) => writeln!(out, "{done}\n\n{warning}")?,
+        (Output::Json, None) => writeln!(out, "{}", json!({ "done": done }))?,
         (Output::Json, Some(warning)) => {
-            writeln!(out, "{}", json!({ "done": order.done, "warning": warning }))?;
+            writeln!(out, "{}", json!({ "done": done, "warning": warning }))?;
         }
     }
     Ok(())
@@ -195,13 +206,20 @@ async fn carry_out(
 
 /// A warning if the cluster in `view` survives no failure once `member` has lost its vote.
 fn voters_left(view: &Value, member: &str) -> Option<String> {
-    find(view, member).filter(|it| it["voter"] == true)?;
+    find(view, member).filter(|it| it["voter"] == true && !has_spare(view))?;
     let left = match members(view).filter(|it| it["voter"] == true).count() {
         3 => "Two voters are left, and both are needed",
         2 => "One voter is left",
         _ => return None,
     };
     Some(format!("{left}: the cluster survives no failure until it has three again."))
+}
+
+/// True if the policy has a member to which it can give a vote.
+fn has_spare(view: &Value) -> bool {
+    let Some(policy) = policy::of(view) else { return false };
+    let may_vote = |it: &Value| policy.may_vote_in(it["zone"].as_str().unwrap_or_default());
+    members(view).any(|it| it["spare"] == true && it["alive"] == true && may_vote(it))
 }
 
 fn find<'a>(view: &'a Value, member: &str) -> Option<&'a Value> {
@@ -226,13 +244,14 @@ async fn view(env: &Env, server: &Server, others: &mut Vec<String>) -> Value {
     view
 }
 
-/// Waits until a member has what it should get, and shows the progress.
+/// Waits until a member has what it should get, and shows the progress. Returns a message if the
+/// policy has given it something else.
 async fn wait(
     env: &Env,
     server: &Server,
     mut others: Vec<String>,
     until: &Until,
-) -> Result<(), Failure> {
+) -> Result<Option<String>, Failure> {
     let (Until::Votes(name) | Until::Follows(name) | Until::Succeeds(name)) = until;
     let (mut told, mut moved_at) = (Value::Null, env.clock.now());
     let mut progress = Progress::new();
@@ -254,7 +273,10 @@ async fn wait(
             Until::Follows(_) => follows,
         };
         if done {
-            return Ok(());
+            return Ok(None);
+        }
+        if follows && member["spare"] == true {
+            return Ok(Some(format!("{name} is a spare: it votes when the policy needs it")));
         }
         let arriving = match matched {
             // Until it has a complete snapshot, only the member itself knows its progress.
@@ -297,7 +319,10 @@ async fn arriving(env: &Env, server: &Server, member: &Value) -> Value {
 
 /// The members as `node` itself knows them, and what is wrong.
 fn as_known_to(node: &Value, trouble: &str) -> (Value, Option<String>) {
-    let view = json!({ "members": node["members"], "seen_by": node["id"], "trouble": trouble });
+    let view = json!({
+        "members": node["members"], "policy": node["policy"], "seen_by": node["id"],
+        "trouble": trouble,
+    });
     let by = text(&node["id"]);
     (view, Some(format!("{trouble} The members are shown as {by} knows them")))
 }
@@ -356,11 +381,13 @@ fn lines(view: &Value) -> Vec<String> {
     let role = |it: &Value| match (it["leader"] == true, it["voter"] == true) {
         (true, _) => "leader",
         (false, true) => "follower",
+        (false, false) if it["spare"] == true => "spare",
         (false, false) => "learner",
     };
     let votes = |it: &Value| match &it["replaces"] {
         _ if it["voter"] == true => "yes".to_owned(),
         _ if it["wish"] == "learner" => "no".to_owned(),
+        _ if it["spare"] == true => "when needed".to_owned(),
         Value::Null => "when caught up".to_owned(),
         replaces => format!("when caught up, in place of {}", name_of(replaces)),
     };
@@ -380,8 +407,23 @@ fn lines(view: &Value) -> Vec<String> {
             alive,
         ]
     };
-    let rows: Vec<_> = members(view).map(row).collect();
-    table::lines(&["ID", "ADDRESS", "ROLE", "VOTES", "BEHIND", "ALIVE"], &rows)
+    let mut rows: Vec<_> = members(view).map(row).collect();
+    let mut headings = vec!["ID", "ADDRESS", "ROLE", "VOTES", "BEHIND", "ALIVE"];
+    let zones = Vec::from_iter(members(view).map(|it| it["zone"].as_str().unwrap_or_default()));
+    add_zones(&mut headings, &mut rows, &zones);
+    let mut lines = table::lines(&headings, &rows);
+    lines.extend(policy::of(view).iter().flat_map(|it| [String::new(), policy::line(it)]));
+    lines
+}
+
+/// Adds a column after that of the addresses, if any member has a zone.
+pub(crate) fn add_zones(headings: &mut Vec<&str>, rows: &mut [Vec<String>], zones: &[&str]) {
+    if zones.iter().any(|zone| !zone.is_empty()) {
+        headings.insert(2, "ZONE");
+        for (row, zone) in rows.iter_mut().zip(zones) {
+            row.insert(2, if zone.is_empty() { "-" } else { zone }.to_owned());
+        }
+    }
 }
 
 /// A member that was silent for this long is mentioned.
@@ -409,7 +451,11 @@ fn remedies(view: &Value) -> Vec<String> {
         let ids = Vec::from_iter(ids);
         let Some(id) = ids.first() else { continue };
         let gone = format!("{} can't be reached. If {id} is gone for good", ids.join(", "));
-        advice.push(if is_voter {
+        advice.push(if is_voter && has_spare(view) {
+            format!("{gone}, a spare takes its vote in the time that the policy gives")
+        } else if is_voter && policy::of(view).is_some() {
+            format!("{gone}, start a new node with --join: the policy gives it the vote")
+        } else if is_voter {
             format!(
                 "{gone}, start a new node (`quorate serve --id NAME --listen HOST:PORT --data-dir \
                  DIR`, with the settings of the others), and run `quorate member replace {id} \
@@ -423,6 +469,7 @@ fn remedies(view: &Value) -> Vec<String> {
     if voters > 2 && alive == voters / 2 + 1 {
         advice.push("One more voter lost, and nothing is answered any more.".to_owned());
     }
+    advice.extend(policy::unmet(view));
     advice
 }
 
@@ -470,10 +517,10 @@ mod tests {
     fn what_is_risked_or_who_is_meant_never_comes_from_the_environment() {
         let member = |table: &&&CommandTable| table.name.starts_with("member ");
         let tables: Vec<_> = crate::flags::COMMANDS.iter().filter(member).collect();
-        assert_eq!(tables.len(), 7);
+        assert_eq!(tables.len(), 8);
         for table in tables {
             let env = Layer::of_env(table, |_| Some("true".into())).unwrap();
-            for name in ["force", "no-wait", "id", "learner", "member", "node", "with"] {
+            for name in ["force", "no-wait", "id", "learner", "member", "node", "with", "remove"] {
                 assert!(env.get(name).is_none(), "{} {name}", table.name);
             }
             assert!(env.get("addr").is_some());

@@ -16,9 +16,11 @@ use quorate_env::Env;
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
 use quorate_http::doctor::ReportedAlarm;
+use quorate_http::policy::PolicyView;
 use serde_json::json;
 
 use self::own::Row;
+use crate::commands::member::{add_zones, policy};
 use crate::commands::watch;
 use crate::failure::Failure;
 use crate::flags::STATUS;
@@ -139,11 +141,14 @@ impl View {
             ),
             String::new(),
         ];
-        let rows: Vec<Vec<String>> = self.members().into_iter().map(|it| self.row(it)).collect();
+        let mut rows = Vec::from_iter(self.members().into_iter().map(|it| self.row(it)));
         let mut headings = vec!["ID", "ADDRESS", "ROLE", "ENTRY", "BEHIND", "ALIVE"];
         headings.extend(own::HEADINGS.iter().filter(|_| !self.rows.is_empty()));
+        let zones = Vec::from_iter(self.members().into_iter().map(|it| it.zone.as_str()));
+        add_zones(&mut headings, &mut rows, &zones);
         lines.extend(table::lines(&headings, &rows));
         lines.extend(self.rows.iter().filter_map(Row::silence));
+        lines.extend(best.policy.iter().flat_map(|it| [String::new(), policy::line(it)]));
         let alarms = self.alarms();
         lines.extend(alarms.iter().flat_map(|alarm| [String::new(), alarm.to_string()]));
         // Older versions have no alarms.
@@ -179,7 +184,12 @@ impl View {
         let mut cells = vec![
             member.id.clone(),
             member.addr.clone(),
-            if is_candidate { "candidate" } else { role(member) }.to_owned(),
+            match (is_candidate, member.is_spare) {
+                (true, _) => "candidate",
+                (false, true) => "spare",
+                (false, false) => role(member),
+            }
+            .to_owned(),
             known(member.matched),
             // Only the leader knows how many entries the others lack.
             if self.best().is_leaders() { known(member.lag) } else { "-".to_owned() },
@@ -201,6 +211,8 @@ impl View {
                 "id": member.id,
                 "addr": member.addr,
                 "role": role(member),
+                "spare": member.is_spare,
+                "zone": Some(&member.zone).filter(|zone| !zone.is_empty()),
                 "entry": number(member, member.matched),
                 "behind": number(member, member.lag).filter(|_| best.is_leaders()),
                 "alive": member.alive,
@@ -222,6 +234,7 @@ impl View {
                 "waits_for": Some(&self.asked.waits_for).filter(|text| !text.is_empty()),
             },
             "alarms": self.alarms(),
+            "policy": best.policy.as_ref().map(PolicyView::from),
             "trouble": self.trouble(),
             "other_clusters": self.split().map(|(split, _)| split),
             "members": self.members().into_iter().map(describe).collect::<Vec<_>>(),

@@ -141,3 +141,44 @@ pub(super) const REPLACE: CommandTable = table(
         OUTPUT,
     ])],
 );
+
+const fn setting(name: &'static str, value: &'static str, help: &'static str) -> Flag {
+    Flag::value(name, value, help).on_command_line_only()
+}
+
+pub(super) const POLICY: CommandTable = table(
+    "member policy",
+    "Shows or changes how the cluster replaces lost voters by itself. What is not given stays",
+    &[family(&[
+        setting(
+            "voters",
+            "NUMBER",
+            "3, 5 or 7. Nodes that join beyond it wait as spares. The policy never lowers the \
+             number of voters. A new policy needs this flag.",
+        ),
+        setting(
+            "replace-after",
+            "TIME",
+            "A voter that was silent for so long swaps roles with a spare. At first: 5m.",
+        ),
+        setting(
+            "forget-after",
+            "TIME",
+            "A spare that was silent for so long is removed for good, so it must be longer than \
+             any restart. At first: never.",
+        ),
+        setting("lead-in", "ZONE", "The zone of the leader; '' for any."),
+        setting("vote-in", "ZONE,...", "The zones whose members may vote; '' for all."),
+        Flag::switch("remove", "Remove the policy. Spares become learners.").on_command_line_only(),
+        ADDR,
+        CONFIG,
+        USER,
+        PASSWORD,
+        TLS,
+        TLS_CA,
+        TLS_NAME,
+        TLS_CERT,
+        TLS_KEY,
+        OUTPUT,
+    ])],
+);

@@ -77,6 +77,12 @@ const NODE: Family = Family {
             "Join as a learner: the node has all data and serves reads, but does not vote. \
              `quorate member promote` gives it a vote.",
         ),
+        Flag::value(
+            "zone",
+            "NAME",
+            "The rack, availability zone or region of this node, written like a node's name. \
+             `quorate member policy` spreads the voters over zones.",
+        ),
         Flag::switch(
             "replace-lost",
             "After the loss of its disk, take this node's old place by itself. It does so if its \

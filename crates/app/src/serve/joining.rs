@@ -25,8 +25,10 @@ enum Stage {
 }
 
 fn stage(status: &Status) -> Stage {
-    let stays =
-        status.members.iter().any(|it| it.node == status.node && it.wish == Wish::StaysLearner);
+    let stays = status
+        .members
+        .iter()
+        .any(|it| it.node == status.node && (it.wish == Wish::StaysLearner || it.is_spare));
     match (status.role, status.snapshot_arriving) {
         _ if status.loading => Stage::Outside,
         (Role::Waiting, _) => Stage::Outside,

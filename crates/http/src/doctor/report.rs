@@ -3,7 +3,7 @@
 use quorate_api::alarm::{Alarm, AlarmKind};
 use quorate_api::backup::BackupStatus;
 use quorate_api::status::MemberStatus;
-use quorate_api::{Figures, Status};
+use quorate_api::{Figures, MemberPolicy, Status};
 use serde::Serialize;
 
 /// The time by which keys expire may differ this much from the wall clock before it is reported.
@@ -11,6 +11,7 @@ const TIMESTAMPS_APART_MS: u64 = 5_000;
 
 /// A member, as the node knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct Member {
     /// Its number.
     pub node: u64,
@@ -30,6 +31,10 @@ pub struct Member {
     pub alive: bool,
     /// How long it has been unreachable, in milliseconds.
     pub silent_ms: u64,
+    /// Its zone; empty if it has none.
+    pub zone: String,
+    /// It waits for a vote that the policy does not have.
+    pub is_spare: bool,
 }
 
 /// An alarm. The node may be of a later version, with kinds that this one does not know.
@@ -147,6 +152,8 @@ pub struct Report {
     pub certificates: Vec<(String, i64)>,
     /// All members.
     pub members: Vec<Member>,
+    /// The policy for members.
+    pub policy: Option<MemberPolicy>,
 }
 
 impl Report {
@@ -193,6 +200,7 @@ impl Report {
             memory: (status.engine_memory_bytes, memory_max.unwrap_or_default()),
             certificates: certificates.map(|(file, at_s)| (file.to_owned(), at_s)).collect(),
             members: status.members.iter().map(Member::of).collect(),
+            policy: status.policy.clone(),
         }
     }
 
@@ -241,6 +249,10 @@ impl Report {
                 }
                 _ if name.starts_with("advice_") => {
                     value.clone_into(&mut report.alarms.last_mut()?.advice);
+                }
+                // A later version may have settings that this one does not know.
+                _ if let Some(name) = name.strip_prefix("policy_") => {
+                    drop(report.policy.get_or_insert_default().set(&name.replace('_', "-"), value));
                 }
                 _ if let Some(name) = name.strip_prefix("backup_") => {
                     super::backups::parse(&mut report.backup, name, value)?;
@@ -317,7 +329,8 @@ impl Member {
     fn of(status: &MemberStatus) -> Self {
         let MemberStatus { node, id, addr, voter, leader, matched, lag, alive, silent_ms, .. } =
             status.clone();
-        Self { node, id, addr, voter, leader, matched, lag, alive, silent_ms }
+        let (zone, is_spare) = (status.zone.clone(), status.is_spare);
+        Self { node, id, addr, voter, leader, matched, lag, alive, silent_ms, zone, is_spare }
     }
 
     /// Reads `node=1,id=n1,addr=...`.
@@ -335,6 +348,8 @@ impl Member {
                 "lag" => member.lag = value.parse().ok()?,
                 "alive" => member.alive = value == "1",
                 "silent_ms" => member.silent_ms = value.parse().ok()?,
+                "zone" => value.clone_into(&mut member.zone),
+                "spare" => member.is_spare = value == "1",
                 _ => {}
             }
         }

@@ -8,6 +8,7 @@ use quorate_api::{duration, size};
 use quorate_env::Expiry;
 
 use super::finding::{Finding, State};
+pub use super::placement::placement;
 use super::report::{Report, ReportedAlarm};
 
 /// A member's name, by how many milliseconds its wall clock is ahead of some other, and how

@@ -172,3 +172,20 @@ fn a_refusal_is_a_conflict() {
     assert!(problem["detail"].as_str().unwrap().contains("the quorum would be lost"));
     world.post("POST /v1/cluster/transfer", r#"{"too":"x"}"#).problem(400, "bad-request");
 }
+
+#[test]
+fn a_policy_is_set_as_it_is_shown_and_a_wrong_one_changes_nothing() {
+    let mut world = World::new();
+    assert_eq!(world.get("GET /v1/cluster/policy").json(), serde_json::Value::Null);
+    let policy = quorate_api::MemberPolicy { vote_in: vec!["a".to_owned()], ..Default::default() };
+    world.node.status.policy = Some(policy.clone());
+    let shown = world.get("GET /v1/cluster/policy").json();
+    assert_eq!(shown["replace_after"], "5m");
+    world.node.administered.clear();
+    for wrong in [r#"{"voters":2}"#, r#"{"voters":3,"forget_after":"5"}"#, r#"{"voter":3}"#, "{}"] {
+        world.post("PUT /v1/cluster/policy", wrong).problem(400, "bad-request");
+    }
+    assert_eq!(world.post("PUT /v1/cluster/policy", &shown.to_string()).exact(), (204, ""));
+    assert_eq!(world.get("DELETE /v1/cluster/policy").exact(), (204, ""));
+    assert_eq!(world.node.administered, [Some(policy), None].map(AdminRequest::SetPolicy));
+}

@@ -58,6 +58,7 @@ const FREE: [&str; 5] = ["/", "/openapi.json", "/docs/HTTP.md", "/livez", "/read
 /// A body with which a request gets as far as to its rights.
 fn body(path: &str, method: &str) -> &'static str {
     match path {
+        "/v1/cluster/policy" if method == "put" => r#"{"voters":3}"#,
         _ if method != "post" => "",
         "/v1/cluster/members" | "/v1/cluster/members/{member}/replace" => r#"{"addr":"a:1"}"#,
         "/v1/cluster/transfer" => r#"{"to":"n1"}"#,

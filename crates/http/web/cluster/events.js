@@ -15,6 +15,8 @@ const TONES = {
   "member-removed": "",
   "member-moved": "",
   "format-raised": "",
+  "policy-changed": "",
+  "policy-step": "accent",
   "member-silent": "bad",
   "disk-slow": "warn",
   flushed: "warn",

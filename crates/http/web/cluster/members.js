@@ -89,9 +89,24 @@ const ACTIONS = {
 };
 
 /** @param {Member} member */
-function actionsFor({ voter, leader }) {
+function actionsFor({ voter, leader, spare }) {
+  if (spare) return ["Demote", "Remove"];
   if (!voter) return ["Promote", "Replace", "Remove"];
   return [...(leader ? [] : ["Make leader"]), "Demote", "Replace", "Remove"];
+}
+
+/** @type {import("../parts.js").Column<Member>} */
+const ZONE = { title: "Zone", kind: "optional", cell: (it) => it.zone ?? NONE };
+
+/** @param {import("../api.js").Policy} policy */
+function describe({ voters, replace_after, forget_after, lead_in, vote_in }) {
+  const sentences = [
+    `Policy: ${voters} voters${vote_in.length > 0 ? ` in ${vote_in.join(", ")}` : ""}.`,
+    `A spare takes the vote of one that is silent for ${replace_after}.`,
+    forget_after && `A spare that is silent for ${forget_after} is removed.`,
+    lead_in && `The leader is to be in ${lead_in}.`,
+  ];
+  return sentences.filter(Boolean).join(" ");
 }
 
 /** @typedef {import("../cluster.js").Overview & {onChange: () => void}} Props */
@@ -133,8 +148,8 @@ function Table({ onChange, infos, ...overview }) {
       title: "Role",
       cell: (it) => {
         const role = roleOf(it, overview);
-        const isJoining = !it.voter && it.wish !== "learner";
-        return html`<span class="badge ${ROLE_TONES[role] ?? ""}">${role}${isJoining && ", catching up"}</span>`;
+        const isJoining = !it.voter && !it.spare && it.wish !== "learner";
+        return html`<span class="badge ${ROLE_TONES[role] ?? ""}">${it.spare ? "spare" : role}${isJoining && ", catching up"}</span>`;
       },
     },
     {
@@ -143,6 +158,7 @@ function Table({ onChange, infos, ...overview }) {
         <span class="dot ${it.alive ? "good" : "bad"}" />
         ${it.alive ? "answers" : `silent for ${duration(it.silent_ms)}`}`,
     },
+    ...(cluster.members.some((it) => it.zone) ? [ZONE] : []),
     { title: "Address", kind: "mono optional", cell: (it) => it.addr },
     { title: "Engine", kind: "optional", cell: (it) => info(it)?.engine ?? NONE },
     {
@@ -187,5 +203,6 @@ function Table({ onChange, infos, ...overview }) {
     <${Card} title="Members" tools=${tools}>
       <${Silent} answers=${alive} node=${node} />
       <div class="members">${table(cluster.members, columns, (it) => it.node)}</div>
+      ${cluster.policy && html`<footer class="muted">${describe(cluster.policy)}</footer>`}
     <//>`;
 }

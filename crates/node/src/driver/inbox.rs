@@ -92,6 +92,8 @@ impl Driver {
                 self.health.round_trips.answered(from, sent_ns, self.replica.now());
             }
             Frame::Removed => self.registration.told_of_removal(&mut self.local, from),
+            Frame::Zone { zone } => self.membership.zones.told(&self.replica, from, zone),
+            Frame::LeaderChosen => self.membership.healing.leader_was_chosen(self.replica.now()),
             Frame::AdminAsk { number, request } => {
                 if let Some(request) = decode_request(request) {
                     self.requests.admin_asked(

@@ -100,7 +100,12 @@ impl Driver {
         self.replica.tick_commands()?;
         self.registration.leave_when_removed(&self.local)?;
         self.requests.on_tick(&self.local, &mut self.replica, &mut self.membership, &self.health);
-        self.membership.on_tick(&self.local, &mut self.replica, &self.health.gossip);
+        self.membership.on_tick(
+            &self.local,
+            &mut self.replica,
+            &self.health.gossip,
+            &mut self.events,
+        );
         if self.health.detector.check_members(&self.local, &self.replica, &mut self.events) {
             self.health.isolation.members_changed();
         }
@@ -166,6 +171,7 @@ impl Driver {
                     Some(&entry),
                 );
                 if let Some(before) = before {
+                    self.events.tell_of_step(&self.local, &before.members, &entry);
                     self.health.isolation.members_changed();
                     self.membership.members_changed(
                         &mut self.local,

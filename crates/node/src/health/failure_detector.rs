@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_api::EventKind;
+use quorate_api::{EventKind, duration};
 use quorate_consensus::{Index, NodeId};
 use quorate_env::Mono;
 use quorate_replica::Replica;
@@ -64,15 +64,26 @@ impl FailureDetector {
                 continue;
             }
             silent.pointed_out = true;
-            let text = format!(
-                "{name} can't be reached for {} s; if it is gone for good, start a new node that \
-                 neither bootstraps nor joins by itself, and run: `quorate member replace {name} \
-                 HOST:PORT`. If it has only lost its disk, start it as before, and leave the \
-                 address out",
-                POINTED_OUT_AFTER.as_secs()
-            );
+            let (seconds, advice) = (POINTED_OUT_AFTER.as_secs(), advice(replica, node, &name));
+            let text = format!("{name} can't be reached for {seconds} s; {advice}");
             events.tell(local, EventKind::MemberSilent, Index(0), &name, text);
         }
         has_changed
+    }
+}
+
+fn advice(replica: &Replica, node: NodeId, name: &str) -> String {
+    match replica.members().policy() {
+        Some(policy) if replica.configuration().is_voter(node) => format!(
+            "after {} of silence, a spare takes its vote. If there is none, start a new node that \
+             joins",
+            duration::show(policy.replace_after)
+        ),
+        Some(_) => "it has no vote".to_owned(),
+        None => format!(
+            "if it is gone for good, start a new node that neither bootstraps nor joins by itself, \
+             and run: `quorate member replace {name} HOST:PORT`. If it has only lost its disk, \
+             start it as before, and leave the address out"
+        ),
     }
 }

@@ -1,7 +1,7 @@
 //! Requests to join: the checks of a new node, and the role that it gets.
 
 use quorate_api::limits::MEMBERS_MAX;
-use quorate_api::{AdminReply, Error};
+use quorate_api::{AdminReply, Error, duration};
 use quorate_consensus::peers::NodeInfo;
 use quorate_consensus::{Change, MemberChange, NodeId};
 use quorate_replica::Replica;
@@ -12,6 +12,7 @@ use crate::local::LocalNode;
 use crate::membership::Membership;
 use crate::membership::addresses::member_of;
 use crate::membership::formats::check_format;
+use crate::membership::healing::forget;
 use crate::outcome::{NAME_IS_TAKEN, NAMES_ARE_FOR_LIFE, Outcome, REMOVED, give, refused};
 
 /// A value of `replaces` that means the member with the name and the address of the asking node. A
@@ -86,6 +87,33 @@ impl Membership {
             );
             return give(asker, refused(text));
         }
+        self.add_new_member(local, replica, info.clone(), asker);
+    }
+
+    /// Adds a node whose name is free.
+    fn add_new_member(
+        &mut self,
+        local: &LocalNode,
+        replica: &mut Replica,
+        mut info: NodeInfo,
+        asker: oneshot::Sender<Outcome>,
+    ) {
+        match self.lost_in_the_way(local, replica, &info) {
+            Some(old) if !replica.configuration().is_voter(old) => {
+                let (name, new) = (replica.name_of(old), &info.name);
+                let reason =
+                    format!("{name} is removed, because it is silent and {new} needs its place");
+                if let Err(error) = replica.change_members(&forget(old, reason)) {
+                    tracing::debug!(%error, "change of members has to wait");
+                }
+                replica.wake();
+                let text = format!("the silent spare {name} is being removed first; retry");
+                return give(asker, Err(Error::not_applied(text)));
+            }
+            Some(old) if !info.learner => info.replaces = old,
+            Some(_) | None => {}
+        }
+        let (info, members) = (&info, replica.members());
         let has_space = self.check_space(local, replica, info);
         let desired_role = match has_space.and_then(|()| desired_role_of(replica, info)) {
             Ok(desired_role) => desired_role,
@@ -98,6 +126,25 @@ impl Membership {
             &Change { steps: vec![MemberChange::AddLearner(node)], context },
             asker,
         );
+    }
+
+    /// A member that the policy has given up, and whose address or row in the table the new node
+    /// needs. Without this, healing would end when an address comes back or the table is full.
+    fn lost_in_the_way(
+        &self,
+        local: &LocalNode,
+        replica: &Replica,
+        info: &NodeInfo,
+    ) -> Option<NodeId> {
+        let members = replica.members();
+        let lost = members.iter().filter_map(|(node, member)| {
+            let silent = self.healing.lost_for(replica, node).filter(|_| info.replaces.0 == 0)?;
+            let is_there = self.addresses.addrs(local, replica, node, member).1 == info.peer_addr;
+            let is_spare = !replica.configuration().is_voter(node);
+            let takes_row = is_spare && members.len() >= MEMBERS_MAX;
+            (is_there || takes_row).then_some((is_spare, is_there, silent, node))
+        });
+        lost.max().map(|(.., node)| node)
     }
 
     /// Checks that the new node's address is free, or will be, and that another member fits in.
@@ -113,10 +160,11 @@ impl Membership {
         let is_there = |(node, member): &(NodeId, &Member)| {
             self.addresses.addrs(local, replica, *node, member).1 == *addr
         };
-        if let Some((_, Member { name, .. })) = staying.find(is_there) {
+        if let Some((node, Member { name, .. })) = staying.find(is_there) {
             return Err(format!(
                 "member {name:?} has the address {addr}; give the new node its own, or let it take \
-                 that member's place: `quorate member replace {name}`"
+                 that member's place: `quorate member replace {name}`{}",
+                by_policy(replica, node, info)
             ));
         }
         if members.len() >= MEMBERS_MAX {
@@ -139,14 +187,18 @@ impl Membership {
         // An initial member that was lost before its address was in the log has none to compare
         // with.
         let may_be_it = is_at_its_address || its_address.is_empty();
-        let is_wanted = info.replaces == old || (info.replaces == OF_ITS_NAME && may_be_it);
+        let is_lost = self.healing.lost_for(replica, old).is_some() && !info.learner;
+        let is_wanted = info.replaces == old
+            || (info.replaces == OF_ITS_NAME && may_be_it)
+            || (info.replaces.0 == 0 && is_lost);
         if !is_wanted || info.cluster.0 != 0 {
             let addr = if is_at_its_address { "" } else { &info.peer_addr };
             let command = format!("quorate member replace {name} {addr}");
             return Err(refused(format!(
                 "{NAME_IS_TAKEN} {name:?} already; give the new node another id. If that member \
-                 has lost its data, let the new node take its place: `{}`",
-                command.trim_end()
+                 has lost its data, let the new node take its place: `{}`{}",
+                command.trim_end(),
+                by_policy(replica, old, info)
             )));
         }
         // Two machines may have been given the same settings by mistake.
@@ -227,6 +279,17 @@ impl Membership {
         let steps = vec![MemberChange::Remove(old), MemberChange::AddLearner(node)];
         self.propose_change(replica, &Change { steps, context }, asker);
     }
+}
+
+/// The end of a refusal, if the policy will give the place of `old` to the new node.
+fn by_policy(replica: &Replica, old: NodeId, info: &NodeInfo) -> String {
+    let members = replica.members();
+    let votes = members.get(old).is_some_and(|it| it.desired_role != DesiredRole::StaysLearner);
+    let policy = members.policy().filter(|_| votes && !info.learner && info.cluster.0 == 0);
+    policy.map_or_else(String::new, |policy| {
+        let after = duration::show(policy.replace_after);
+        format!(". The policy does that when the member has been silent for {after}")
+    })
 }
 
 /// Checks that the node can belong to this cluster at all.

@@ -62,7 +62,8 @@ pub(crate) fn promotion(replica: &mut Replica, gossip: &Gossip) -> Option<Change
         return Some(change);
     }
     let configuration = replica.configuration();
-    let has_space = configuration.voters.len() < VOTERS_MAX;
+    // With a policy, only that adds voters.
+    let has_space = configuration.voters.len() < VOTERS_MAX && replica.members().policy().is_none();
     let mut ready = configuration.learners.clone();
     ready.retain(|node| has_caught_up(replica, *node));
     if planted::is(Planted::MembersWithoutJoint) && has_space && ready.len() > 1 {
@@ -95,6 +96,12 @@ fn succession(
     has_space: bool,
 ) -> Option<Change> {
     let configuration = replica.configuration();
+    if !configuration.is_voter(old) && replica.members().policy().is_some() {
+        // A spare may have got the vote of `old` meanwhile. Then `new` waits as the next spare.
+        let is_there = replica.members().get(old).is_some();
+        let step = if is_there { MemberChange::Remove(old) } else { MemberChange::AddLearner(new) };
+        return Some(Change { steps: vec![step], context: Note::Succeed(old, new).encode() });
+    }
     if !configuration.is_voter(old) {
         // `old` was removed or demoted meanwhile, so only the promotion is left.
         let member = replica.members().get(new)?.clone();

@@ -7,6 +7,7 @@ use quorate_api::status::{MemberStatus, Role, Wish};
 use quorate_api::{AdminReply, AdminRequest, Caution, Error, Status};
 use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
 use quorate_replica::failure;
+use quorate_replica::members::policy::{put_policy, read_policy};
 
 use crate::outcome::Outcome;
 
@@ -49,6 +50,10 @@ pub(crate) fn encode_request(request: &AdminRequest) -> Bytes {
         }
         AdminRequest::ClusterStatus => out.push(3),
         AdminRequest::KillScript => out.push(6),
+        AdminRequest::SetPolicy(policy) => {
+            out.push(7);
+            put_policy(&mut out, policy.as_ref());
+        }
         // These are carried out by the node that was asked, and never sent.
         AdminRequest::Join { .. }
         | AdminRequest::Events { .. }
@@ -72,6 +77,7 @@ pub(crate) fn decode_request(bytes: Bytes) -> Option<AdminRequest> {
         2 => AdminRequest::Transfer { to: read_option(&mut reader).ok()? },
         3 => AdminRequest::ClusterStatus,
         6 => AdminRequest::KillScript,
+        7 => AdminRequest::SetPolicy(read_policy(&mut reader).ok()?),
         4 => AdminRequest::Promote { member: reader.text().ok()? },
         5 => AdminRequest::Demote {
             member: reader.text().ok()?,
@@ -161,6 +167,13 @@ fn put_status(out: &mut Vec<u8>, status: &Status) {
             put_varint(out, number);
         }
     }
+    if status.policy.is_some() || status.members.iter().any(|member| !member.zone.is_empty()) {
+        for member in &status.members {
+            put_bytes(out, member.zone.as_bytes());
+            out.push(u8::from(member.is_spare));
+        }
+        put_policy(out, status.policy.as_ref());
+    }
 }
 
 fn read_status(reader: &mut Reader) -> Result<Status, DecodeError> {
@@ -201,12 +214,19 @@ fn read_status(reader: &mut Reader) -> Result<Status, DecodeError> {
             matched: reader.varint()?,
             lag: reader.varint()?,
             silent_ms: reader.varint()?,
+            ..MemberStatus::default()
         };
         let replaces = reader.varint()?;
         if replaces != 0 {
             member.wish = Wish::Replaces(replaces);
         }
         status.members.push(member);
+    }
+    if reader.left() > 0 {
+        for member in &mut status.members {
+            (member.zone, member.is_spare) = (reader.text()?, reader.bool()?);
+        }
+        status.policy = read_policy(reader)?;
     }
     Ok(status)
 }
@@ -230,12 +250,15 @@ mod tests {
             alive: true,
             silent_ms: 12_000,
             wish: Wish::Replaces(1),
+            zone: "a".to_owned(),
+            is_spare: true,
         };
         let status = Status {
             id: "n1".to_owned(),
             role: Role::Leader,
             term: 300,
             members: vec![member],
+            policy: Some(quorate_api::MemberPolicy::default()),
             ..Status::default()
         };
         let outcome = Ok(AdminReply::Status(Box::new(status)));
@@ -252,6 +275,8 @@ mod tests {
             AdminRequest::Transfer { to: Some("n2".to_owned()) },
             AdminRequest::ClusterStatus,
             AdminRequest::KillScript,
+            AdminRequest::SetPolicy(None),
+            AdminRequest::SetPolicy(Some(quorate_api::MemberPolicy::default())),
         ] {
             assert_eq!(decode_request(encode_request(&request)), Some(request));
         }

@@ -7,6 +7,7 @@ use quorate_replica::Replica;
 use tokio::sync::oneshot;
 
 use crate::health::gossip::Gossip;
+use crate::membership::healing::Healing;
 use crate::outcome::{Outcome, give, handover_time, refused};
 
 /// A caller waits for another leader.
@@ -38,6 +39,7 @@ impl Transfers {
         &mut self,
         replica: &mut Replica,
         gossip: &Gossip,
+        healing: &mut Healing,
         to: Option<&str>,
         asker: oneshot::Sender<Outcome>,
     ) {
@@ -51,6 +53,7 @@ impl Transfers {
                     );
                 }
                 Some(node) if node == replica.node() => {
+                    healing.announce_choice(replica);
                     return give(asker, Ok(AdminReply::Done));
                 }
                 Some(node) if !replica.configuration().is_voter(node) => {
@@ -65,6 +68,7 @@ impl Transfers {
                 Err(Error::not_applied("no other voter is reachable and caught up")),
             );
         };
+        healing.announce_choice(replica);
         let (of, since) = (replica.term(), replica.now());
         let transfer = Transfer { to: target, of, asker, since, tried_at: None };
         self.waiting.push(transfer);

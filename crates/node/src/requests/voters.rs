@@ -6,6 +6,7 @@ use quorate_consensus::{Change, MemberChange, NodeId};
 use quorate_replica::Replica;
 use quorate_replica::members::{DesiredRole, Member, Note};
 
+use crate::membership::healing::is_spare;
 use crate::membership::votes::{check_majority_without, has_caught_up};
 use crate::outcome::{Outcome, refused};
 
@@ -68,7 +69,7 @@ pub(crate) fn demote(replica: &Replica, member: &str, caution: Caution) -> Actio
     Action::Propose(Change { steps: vec![MemberChange::AddLearner(node)], context })
 }
 
-/// Gives a learner a vote: now, or when it has caught up.
+/// Gives a learner a vote: now, or when it has caught up. With a policy it may become a spare.
 pub(crate) fn promote(replica: &Replica, member: &str) -> Action {
     let Some((node, row)) = row(replica, member) else {
         return Action::Answer(refused(format!("no member has the name or address {member:?}")));
@@ -77,10 +78,18 @@ pub(crate) fn promote(replica: &Replica, member: &str) -> Action {
     if configuration.is_voter(node) {
         return Action::Answer(Ok(AdminReply::Done));
     }
-    if configuration.voters.len() >= VOTERS_MAX {
+    let policy = replica.members().policy();
+    if let Some(policy) = policy.filter(|_| is_spare(replica, node)) {
+        return Action::Answer(refused(format!(
+            "{} is a spare, and the policy has no vote for it ({policy}). Demote or replace a \
+             voter, or change the policy: `quorate member policy`",
+            row.name
+        )));
+    }
+    if configuration.voters.len() >= VOTERS_MAX && policy.is_none() {
         return Action::Answer(refused(format!("a cluster has at most {VOTERS_MAX} voters")));
     }
-    let step = if has_caught_up(replica, node) {
+    let step = if has_caught_up(replica, node) && policy.is_none() {
         MemberChange::Promote(node)
     } else {
         MemberChange::AddLearner(node)

@@ -432,11 +432,20 @@ fn raft(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("clock_ahead_ms", status.clock_ahead_ms);
     lines.put("waits_for", one_line(status.waits_for.as_deref().unwrap_or_default()));
     lines.put("stopped", one_line(status.stopped.as_deref().unwrap_or_default()));
+    members(lines, status);
+}
+
+fn members(lines: &mut Lines, status: &Status) {
+    for (name, value) in status.policy.iter().flat_map(|policy| policy.settings()) {
+        lines.put(&format!("policy_{}", name.replace('-', "_")), value);
+    }
     lines.put("num_members", status.members.len());
     for (at, member) in status.members.iter().enumerate() {
+        let zone = if member.zone.is_empty() { "" } else { ",zone=" };
+        let spare = if member.is_spare { ",spare=1" } else { "" };
         lines.line(&format!(
             "member{at}:node={},id={},addr={},voter={},leader={},matched={},lag={},\
-             alive={},silent_ms={}",
+             alive={},silent_ms={}{zone}{}{spare}",
             member.node,
             member.id,
             member.addr,
@@ -446,6 +455,7 @@ fn raft(facts: &Facts<'_>, lines: &mut Lines) {
             member.lag,
             u8::from(member.alive),
             member.silent_ms,
+            member.zone,
         ));
     }
 }

@@ -80,6 +80,8 @@ pub enum Request {
         /// Give or take.
         vote: Vote,
     },
+    /// Set a policy with this many voters, which moves votes and the lead within a second.
+    Policy(u64),
     /// Check that the right members have votes. This is the last order.
     CheckVotes,
     /// Remove everything that is left of a node that was about to join when another one got its
@@ -221,6 +223,14 @@ async fn carry_out(request: &Request, env: &Env, office: &Office) -> Option<Verd
         }
         Request::Vote { name, vote } => {
             return set_vote(env, office, name, *vote).await;
+        }
+        Request::Policy(voters) => {
+            let voters = voters.to_string();
+            let words = ["POLICY", "voters", &voters, "replace-after", "1s", "lead-in", "z0"];
+            while !matches!(ask_anyone(env, office, &words).await, Answer::Done) {
+                env.clock.sleep(RETRY).await;
+            }
+            return None;
         }
         Request::CheckVotes => {
             check_votes(env, office).await;

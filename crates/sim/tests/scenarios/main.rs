@@ -19,6 +19,7 @@ mod eviction;
 mod failover;
 mod full_disk;
 mod handshakes;
+mod healing;
 mod hot_paths;
 mod lanes;
 mod leaderless;

@@ -6,6 +6,7 @@
 
 mod batches;
 mod lists;
+mod machines;
 mod model;
 mod promises;
 

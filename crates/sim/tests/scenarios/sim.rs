@@ -84,7 +84,7 @@ impl Sim {
         sim
     }
 
-    fn start_all(&mut self, count: u64) {
+    pub(crate) fn start_all(&mut self, count: u64) {
         self.cluster.start_all(&mut self.world);
         self.until("all vote", |sim| {
             let members = sim.leader().map(|leader| sim.status(leader).members);
@@ -105,7 +105,7 @@ impl Sim {
         Self::of_hosts(seed, [count, 0], look, adjust, started)
     }
 
-    fn of_hosts(
+    pub(crate) fn of_hosts(
         seed: u64,
         [count, spares]: [u64; 2],
         look: impl Fn(&mut NodeSpec) + 'static,

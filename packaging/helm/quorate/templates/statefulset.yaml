@@ -84,6 +84,12 @@
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            {{- with .Values.zoneLabel }}
+            - name: QUORATE_ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: {{ printf "metadata.labels['%s']" . | quote }}
+            {{- end }}
             # Variables, so that `kubectl exec POD -- quorate status` needs no flags.
             - name: QUORATE_PASSWORD_FILE
               value: /etc/quorate/secrets/password

@@ -37,6 +37,7 @@ fn a_report_is_read() {
         lag: 2,
         alive: true,
         silent_ms: 0,
+        ..Member::default()
     };
     assert_eq!(report.members[1], lagging);
     assert!(!report.members[2].voter && !report.members[2].alive);

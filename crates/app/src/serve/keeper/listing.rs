@@ -9,8 +9,16 @@ use crate::settings::layers::{Layers, Source};
 use crate::settings::live;
 
 /// Besides addresses and files, members are expected to differ in these.
-const PER_NODE: [&str; 7] =
-    ["id", "bootstrap", "bootstrap-expect", "learner", "replace-lost", "http-host", "stop-on-eof"];
+const PER_NODE: [&str; 8] = [
+    "id",
+    "zone",
+    "bootstrap",
+    "bootstrap-expect",
+    "learner",
+    "replace-lost",
+    "http-host",
+    "stop-on-eof",
+];
 const CONFIG_SET: &str = "CONFIG SET";
 
 /// Refuses a request for a setting that no request to one node can change.

@@ -1,0 +1,195 @@
+//! The policy by which the leader gives and moves votes without an operator
+//! (`docs/decisions/0067`).
+
+use std::time::Duration;
+
+use crate::duration::{self, LONGEST, SECOND};
+use crate::limits::{MEMBERS_MAX, VOTERS_MAX};
+use crate::name::check_name;
+
+/// How many members vote, where, and when a silent one gives up its vote.
+///
+/// Later versions may have more fields: begin with [`MemberPolicy::default`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberPolicy {
+    /// Members that join beyond this number of voters wait as spares: 3, 5 or 7.
+    pub voters: usize,
+    /// A voter that was silent for so long swaps roles with a spare.
+    pub replace_after: Duration,
+    /// A spare that was silent for so long is removed. `None`: never.
+    pub forget_after: Option<Duration>,
+    /// The zone of the leader.
+    pub lead_in: Option<String>,
+    /// The zones whose members may vote. Empty: all.
+    pub vote_in: Vec<String>,
+}
+
+impl Default for MemberPolicy {
+    fn default() -> Self {
+        let replace_after = Duration::from_mins(5);
+        Self { voters: 3, replace_after, forget_after: None, lead_in: None, vote_in: Vec::new() }
+    }
+}
+
+impl MemberPolicy {
+    /// The names of its settings.
+    pub const SETTINGS: [&str; 5] =
+        ["voters", "replace-after", "forget-after", "lead-in", "vote-in"];
+
+    /// Changes one setting. [`MemberPolicy::check`] must follow the last one.
+    ///
+    /// # Errors
+    /// `text` is not possible; the error tells what it must be.
+    pub fn set(&mut self, name: &str, text: &str) -> Result<(), String> {
+        let time = || duration::parse(text, None, SECOND..=LONGEST);
+        match name {
+            "voters" => self.voters = text.parse().map_err(|_| "it must be a number")?,
+            "replace-after" => self.replace_after = time()?,
+            "forget-after" if text == "never" => self.forget_after = None,
+            "forget-after" => self.forget_after = Some(time()?),
+            "lead-in" => self.lead_in = (!text.is_empty()).then(|| text.to_owned()),
+            "vote-in" => {
+                let zones = text.split(',').map(str::trim).filter(|zone| !zone.is_empty());
+                self.vote_in = zones.map(str::to_owned).collect();
+            }
+            _ => return Err("there is no such setting".to_owned()),
+        }
+        Ok(())
+    }
+
+    /// The settings that have a value, as [`MemberPolicy::set`] takes them.
+    pub fn settings(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let values = [
+            Some(self.voters.to_string()),
+            Some(duration::show(self.replace_after)),
+            self.forget_after.map(duration::show),
+            self.lead_in.clone(),
+            (!self.vote_in.is_empty()).then(|| self.vote_in.join(",")),
+        ];
+        Self::SETTINGS.into_iter().zip(values).filter_map(|(name, value)| Some((name, value?)))
+    }
+
+    /// Checks that the settings are possible together.
+    ///
+    /// # Errors
+    /// The text names the setting, and what it must be.
+    pub fn check(&self) -> Result<(), String> {
+        if !(3..=VOTERS_MAX).contains(&self.voters) || self.voters.is_multiple_of(2) {
+            let why = "voters must be 3, 5 or 7: fewer have no majority that could replace a lost \
+                       one, and an even number survives no more failures than one less";
+            return Err(why.to_owned());
+        }
+        let longest = duration::show(LONGEST);
+        if !(SECOND..=LONGEST).contains(&self.replace_after) {
+            return Err(format!("replace-after must be from 1s to {longest}"));
+        }
+        if self.forget_after.is_some_and(|it| !(self.replace_after..=LONGEST).contains(&it)) {
+            let least = duration::show(self.replace_after);
+            return Err(format!("forget-after must be from replace-after, {least}, to {longest}"));
+        }
+        if self.vote_in.len() > MEMBERS_MAX {
+            return Err(format!("vote-in has at most {MEMBERS_MAX} zones"));
+        }
+        for zone in self.vote_in.iter().chain(&self.lead_in) {
+            check_name(zone).map_err(|advice| format!("a zone is called {zone:?}: {advice}"))?;
+        }
+        match &self.lead_in {
+            Some(zone) if !self.may_vote_in(zone) => {
+                Err(format!("lead-in is {zone}, so vote-in must have it: only a voter can lead"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// True if members in `zone` may vote.
+    pub fn may_vote_in(&self, zone: &str) -> bool {
+        self.vote_in.is_empty() || self.vote_in.iter().any(|allowed| allowed == zone)
+    }
+
+    /// Where these voters, each with its name and zone, differ from the policy; and what to do.
+    pub fn unmet(&self, voters: &[(&str, &str)]) -> Vec<(String, String)> {
+        let mut unmet = Vec::new();
+        let found = format!("{} members vote, and the policy wants {}", voters.len(), self.voters);
+        if voters.len() < self.voters {
+            unmet.push((found, "let more nodes join, in zones that may vote".to_owned()));
+        } else if voters.len() > self.voters {
+            let advice = "the policy never lowers that number: `quorate member demote NAME`";
+            unmet.push((found, advice.to_owned()));
+        }
+        let outside = voters.iter().filter(|(_, zone)| !self.may_vote_in(zone));
+        let outside = Vec::from_iter(outside.map(|(name, _)| *name));
+        if !outside.is_empty() {
+            let (names, zones) = (outside.join(", "), self.vote_in.join(", "));
+            let advice = "these votes move when there are spares in such a zone";
+            unmet.push((format!("voters are outside of {zones}: {names}"), advice.to_owned()));
+        }
+        if let Some(zone) = &self.lead_in
+            && voters.iter().all(|(_, its)| its != zone)
+        {
+            let advice = format!("the lead goes there when a node in the zone {zone} has a vote");
+            unmet.push((format!("no voter is in {zone}"), advice));
+        }
+        unmet
+    }
+}
+
+impl std::fmt::Display for MemberPolicy {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let settings = self.settings().map(|(name, value)| format!("{name} {value}"));
+        f.write_str(&Vec::from_iter(settings).join(", "))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of(settings: &str) -> Result<MemberPolicy, String> {
+        let mut policy = MemberPolicy::default();
+        for setting in settings.split(", ") {
+            let (name, text) = setting.split_once(' ').unwrap();
+            policy.set(name, text.trim())?;
+        }
+        policy.check().map(|()| policy)
+    }
+
+    #[test]
+    fn what_is_shown_reads_back_and_each_setting_can_be_taken_back() {
+        let all = "voters 5, replace-after 1m30s, forget-after 1d, lead-in a, vote-in a,b";
+        assert_eq!(of(all).unwrap().to_string(), all);
+        let least = of(&format!("{all}, forget-after never, lead-in , vote-in "));
+        assert_eq!(least.unwrap().to_string(), "voters 5, replace-after 1m30s");
+    }
+
+    #[test]
+    fn what_cannot_work_is_refused_with_the_reason() {
+        for (settings, reason) in [
+            ("voters 1", "3, 5 or 7"),
+            ("voters 4", "3, 5 or 7"),
+            ("voters 9", "3, 5 or 7"),
+            ("voters x", "a number"),
+            ("replace-after 5", "with the units"),
+            ("replace-after 0", "from 1s"),
+            ("forget-after 1m", "from replace-after, 5m"),
+            ("vote-in a,b/c", "\"b/c\": it must be"),
+            ("vote-in a, lead-in b", "only a voter can lead"),
+            (&format!("vote-in {}", "z,".repeat(MEMBERS_MAX + 1)), "at most 32 zones"),
+        ] {
+            assert!(of(settings).unwrap_err().contains(reason), "{settings}: {:?}", of(settings));
+        }
+    }
+
+    #[test]
+    fn voters_that_differ_from_the_policy_are_named() {
+        let policy = of("vote-in a,b, lead-in a").unwrap();
+        assert_eq!(policy.unmet(&[("n1", "a"), ("n2", "b"), ("n3", "b")]), []);
+        let found = policy.unmet(&[("n1", "b"), ("n2", "")]).into_iter().map(|(found, _)| found);
+        let expected = [
+            "2 members vote, and the policy wants 3",
+            "voters are outside of a, b: n2",
+            "no voter is in a",
+        ];
+        assert_eq!(Vec::from_iter(found), expected);
+        assert!(policy.unmet(&[("n", "a"); 4])[0].1.contains("member demote"));
+    }
+}

@@ -1,0 +1,258 @@
+//! The policy for members, together with operators, restarts and leaders that fail.
+
+use std::time::Duration;
+
+use quorate_api::status::{MemberStatus, Wish};
+use quorate_node::{Config, JoinMode};
+use quorate_sim::client::operator::Leaving;
+use quorate_sim::cluster::{NodeSpec, OPERATOR_PORT};
+use quorate_sim::resp::Frame;
+use quorate_sim::world::{Kill, Pause};
+
+use crate::sim::{Sim, ok};
+
+const SECOND: Duration = Duration::from_secs(1);
+/// With this tick, and without the frequent scrub, hours take little time.
+pub(crate) const TICK: Duration = Duration::from_millis(200);
+
+pub(crate) fn slowly(_: &NodeSpec, config: &mut Config) {
+    (config.pace.tick, config.scrub_every) = (TICK, Duration::from_hours(24));
+}
+
+/// Three voters in three zones, and hosts for `more` nodes.
+pub(crate) fn in_zones(
+    seed: u64,
+    more: u64,
+    look: impl Fn(&mut NodeSpec) + 'static,
+    adjust: impl Fn(&NodeSpec, &mut Config) + 'static,
+) -> Sim {
+    let mut sim = Sim::of_hosts(seed, [3, more], look, adjust, |_| ());
+    sim.cluster.give_zones();
+    sim.start_all(3);
+    sim
+}
+
+/// Sends an operator's order to the leader, until it is carried out or refused.
+#[track_caller]
+pub(crate) fn order(sim: &mut Sim, words: &str) -> Frame {
+    let words = Vec::from_iter(words.split(' '));
+    for _ in 0..100 {
+        sim.until("somebody leads", |sim| sim.leader().is_some());
+        let addr = format!("n{}:{OPERATOR_PORT}", sim.leader().unwrap());
+        match sim.ask_at(&addr, &[&words]).remove(0).0 {
+            Frame::Error(text) if text.starts_with("TRYAGAIN") => sim.run_for(TICK),
+            answer => return answer,
+        }
+    }
+    panic!("{words:?} is never carried out");
+}
+
+/// The members as the leader knows them; none without a leader.
+pub(crate) fn members(sim: &Sim) -> Vec<MemberStatus> {
+    sim.leader().map(|leader| sim.status(leader).members).unwrap_or_default()
+}
+
+fn named(sim: &Sim, fits: impl Fn(&MemberStatus) -> bool) -> String {
+    let mut names = Vec::from_iter(members(sim).into_iter().filter(fits).map(|it| it.id));
+    names.sort();
+    names.join(" ")
+}
+
+#[track_caller]
+fn until_roles(sim: &mut Sim, voters: &str, spares: &str) {
+    sim.until(&format!("the voters are {voters}, and the spares {spares}"), |sim| {
+        named(sim, |it| it.voter) == voters && named(sim, |it| it.is_spare) == spares
+    });
+}
+
+fn join(sim: &mut Sim, number: u64) {
+    let host = sim.host(number);
+    sim.cluster.enlist(host);
+    sim.start(number);
+}
+
+/// n1 leads n2 and n3, and n4 is a spare.
+fn with_a_spare(settings: &str, adjust: impl Fn(&NodeSpec, &mut Config) + 'static) -> Sim {
+    let mut sim = in_zones(1, 3, |_| (), adjust);
+    assert_eq!(order(&mut sim, &format!("POLICY replace-after 4s{settings}")), ok());
+    join(&mut sim, 4);
+    until_roles(&mut sim, "n1 n2 n3", "n4");
+    sim.run_for(5 * SECOND);
+    assert_eq!(sim.leader(), Some(1));
+    sim
+}
+
+#[test]
+fn a_silent_voter_becomes_a_spare_that_votes_again_when_it_is_needed_or_is_forgotten() {
+    let mut sim = with_a_spare(" forget-after 20s", |_, _| ());
+    sim.stop(2, Kill::Power);
+    until_roles(&mut sim, "n1 n3 n4", "n2");
+    sim.start(2);
+    sim.run_for(2 * SECOND);
+    sim.stop(1, Kill::Power);
+    until_roles(&mut sim, "n2 n3 n4", "n1");
+    until_roles(&mut sim, "n2 n3 n4", "");
+    sim.stop(3, Kill::Power);
+    sim.run_for(30 * SECOND);
+    until_roles(&mut sim, "n2 n3 n4", "");
+    assert_eq!(sim.ask(2, &["SET", "k", "v"]).0, ok());
+    sim.start(1);
+    sim.until("who was forgotten stops", |sim| !sim.world.is_up(sim.host(1)));
+}
+
+#[test]
+fn a_rolling_restart_moves_no_vote_although_it_takes_longer_than_the_policy_waits() {
+    let mut sim = with_a_spare("", |_, _| ());
+    for number in [2, 3, 2, 3, 4, 1] {
+        sim.stop(number, Kill::Process);
+        sim.run_for(2 * SECOND);
+        sim.start(number);
+        sim.run_for(2 * SECOND);
+    }
+    assert_eq!(named(&sim, |it| it.voter), "n1 n2 n3");
+}
+
+#[test]
+fn a_leader_does_not_take_its_own_pause_for_the_silence_of_others() {
+    let mut sim = with_a_spare("", |_, _| ());
+    sim.stop(3, Kill::Process);
+    sim.run_for(SECOND);
+    // Nobody else runs, so n1 still leads when they go on.
+    for number in [1, 2, 4] {
+        sim.world.pause(sim.host(number), 60 * SECOND, Pause::Process);
+    }
+    sim.run_for(60 * SECOND);
+    sim.start(3);
+    sim.run_for(10 * SECOND);
+    assert_eq!(named(&sim, |it| it.voter), "n1 n2 n3");
+}
+
+#[test]
+fn a_leader_that_is_cut_off_with_the_spare_replaces_nobody() {
+    let mut sim = with_a_spare("", |_, _| ());
+    for (one, two) in [(1, 2), (1, 3), (4, 2), (4, 3)] {
+        sim.cut_both_ways(one, two);
+    }
+    let last = sim.status(1).log_last;
+    sim.run_for(15 * SECOND);
+    assert_eq!(sim.status(1).log_last, last);
+    sim.world.wire().heal_all();
+    sim.run_for(10 * SECOND);
+    assert_eq!(named(&sim, |it| it.voter), "n1 n2 n3");
+}
+
+#[test]
+fn the_orders_of_an_operator_keep_the_number_of_voters() {
+    let waits = |spec: &NodeSpec, config: &mut Config| {
+        if spec.number >= 5 {
+            config.entrance = JoinMode::Wait;
+        }
+    };
+    let mut sim = with_a_spare("", waits);
+    let refusal = order(&mut sim, "PROMOTE n4");
+    assert!(matches!(&refusal, Frame::Error(it) if it.contains("n4 is a spare")), "{refusal:?}");
+    assert_eq!(order(&mut sim, "DEMOTE n3"), ok());
+    until_roles(&mut sim, "n1 n2 n4", "");
+    assert_eq!(order(&mut sim, "PROMOTE n3"), ok());
+    until_roles(&mut sim, "n1 n2 n4", "n3");
+    join(&mut sim, 5);
+    join(&mut sim, 6);
+    sim.run_for(SECOND);
+    assert_eq!(order(&mut sim, "JOIN n5 n5:7000 n2"), ok());
+    until_roles(&mut sim, "n1 n4 n5", "n3");
+
+    // The spare is quicker than the successor that the operator has named.
+    sim.stop(5, Kill::Power);
+    sim.world.disk(sim.host(6)).slow(100_000);
+    assert_eq!(order(&mut sim, "JOIN n6 n6:7000 n5"), ok());
+    until_roles(&mut sim, "n1 n3 n4", "n5");
+    sim.stop(6, Kill::Process);
+    sim.world.disk(sim.host(6)).repair();
+    sim.start(6);
+    until_roles(&mut sim, "n1 n3 n4", "n6");
+
+    assert_eq!(order(&mut sim, "POLICY"), ok());
+    sim.run_for(2 * SECOND);
+    assert_eq!(named(&sim, |it| it.wish == Wish::StaysLearner && !it.voter), "n6");
+}
+
+#[test]
+fn a_damaged_voter_comes_back_as_a_spare_in_its_zone() {
+    let mut sim = with_a_spare("", |_, _| ());
+    sim.stop(2, Kill::Process);
+    assert!(sim.world.disk(sim.host(2)).vanish("/data/log/manifest".as_ref()));
+    sim.start(2);
+    until_roles(&mut sim, "n1 n3 n4", "n2");
+    assert_eq!(named(&sim, |it| it.zone == "z2" && it.node == 5), "n2");
+}
+
+#[test]
+fn the_lead_returns_to_its_zone_unless_the_clock_is_wrong_or_an_operator_has_moved_it() {
+    let mut sim = in_zones(1, 0, |_| (), slowly);
+    sim.world.jump_clock(sim.host(2), 60_000);
+    assert_eq!(order(&mut sim, "POLICY lead-in z2"), ok());
+    sim.run_for(60 * SECOND);
+    assert_eq!((sim.leader(), sim.status(1).leader_changes), (Some(1), 1));
+    sim.world.set_clock_right(sim.host(2));
+    sim.run_for(25 * SECOND);
+    assert_eq!(sim.leader(), Some(1));
+    sim.until("the lead is in its zone", |sim| sim.leader() == Some(2));
+    assert_eq!(order(&mut sim, "TRANSFER n3"), ok());
+    sim.run_for(Duration::from_mins(59));
+    assert_eq!(sim.leader(), Some(3));
+    sim.run_for(Duration::from_mins(2));
+    assert_eq!(sim.leader(), Some(2));
+}
+
+#[test]
+fn a_change_of_the_zones_that_vote_moves_the_cluster_and_loses_nothing() {
+    let look = |spec: &mut NodeSpec| spec.zone = if spec.number > 3 { "us" } else { "eu" }.into();
+    let mut sim = in_zones(1, 3, look, |_, _| ());
+    assert_eq!(order(&mut sim, "POLICY replace-after 2s vote-in eu"), ok());
+    (4..=6).for_each(|number| join(&mut sim, number));
+    until_roles(&mut sim, "n1 n2 n3", "n4 n5 n6");
+    assert_eq!(sim.ask(1, &["SET", "k", "v"]).0, ok());
+    assert_eq!(order(&mut sim, "POLICY replace-after 2s vote-in us"), ok());
+    until_roles(&mut sim, "n4 n5 n6", "n1 n2 n3");
+    (1..=3).for_each(|number| sim.stop(number, Kill::Power));
+    assert_eq!(sim.ask(4, &["GET", "k"]).0, Frame::Bulk("v".to_owned()));
+}
+
+#[test]
+fn a_table_that_is_full_of_silent_spares_takes_the_next_machine() {
+    let mut sim = in_zones(1, 30, |_| (), slowly);
+    assert_eq!(order(&mut sim, "POLICY replace-after 4s"), ok());
+    for number in 4..=33 {
+        join(&mut sim, number);
+        let name = format!("n{number}");
+        sim.until("it is a member", |sim| members(sim).iter().any(|it| it.id == name));
+        sim.stop(number, Kill::Power);
+        let host = sim.host(number);
+        sim.cluster.removed(&mut sim.world, host, Leaving::ForGood);
+    }
+    assert_eq!((members(&sim).len(), named(&sim, |it| it.voter)), (32, "n1 n2 n3".to_owned()));
+}
+
+#[test]
+fn zones_and_a_policy_wait_for_the_end_of_an_upgrade() {
+    let mut sim = in_zones(
+        1,
+        0,
+        |_| (),
+        |spec, config| {
+            if spec.restarts == 0 && spec.number != 2 {
+                config.formats.highest = 3;
+            }
+        },
+    );
+    let refusal = order(&mut sim, "POLICY voters 3");
+    assert!(matches!(&refusal, Frame::Error(it) if it.contains("upgrade all")), "{refusal:?}");
+    for number in [3, 1] {
+        sim.run_for(3 * SECOND);
+        assert_eq!(named(&sim, |it| it.zone.is_empty()), "n1 n2 n3");
+        sim.stop(number, Kill::Process);
+        sim.start(number);
+    }
+    sim.until("all have zones", |sim| named(sim, |it| !it.zone.is_empty()) == "n1 n2 n3");
+    assert_eq!(order(&mut sim, "POLICY voters 3"), ok());
+}
