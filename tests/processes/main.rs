@@ -93,6 +93,7 @@ mod snapshot;
 mod splits;
 mod stored;
 mod strace;
+mod take_over;
 mod tls;
 mod tool;
 mod tools;

@@ -281,7 +281,7 @@ pub struct Group {
     timeout_for: (u64, u64),
     was: (StateRole, u64, u64),
     elections_won: u64,
-    /// True until everything is applied that was committed at the start.
+    /// True until everything is applied that was committed at the start, and no learner is awaited.
     starting: bool,
     /// For how many ticks no node has led us, while raft-rs did not count them yet.
     unled_ticks: usize,
@@ -386,6 +386,10 @@ impl Group {
     fn lead_alone(&mut self) -> Result<(), LogFailed> {
         let log = &self.raw.raft.raft_log;
         if !self.starting || log.applied < log.committed {
+            return Ok(());
+        }
+        let has_learners = !self.raw.store().configuration().learners.is_empty();
+        if self.guard.awaits_learners && has_learners && self.raw.raft.leader_id == INVALID_ID {
             return Ok(());
         }
         self.starting = false;

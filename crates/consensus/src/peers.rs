@@ -69,7 +69,7 @@ pub trait Admission {
     /// Decides whether the peer behind `hello`, which has proved that it knows the secret, may send
     /// us messages. Otherwise returns the reason, for the peer's log. If this node waits to be
     /// added, this may make it the member that the peer names; the future resolves when that is
-    /// durable.
+    /// durable. Also takes the word of [`Purpose::TakenOver`].
     fn admit(&self, hello: Hello) -> std::pin::Pin<Box<dyn Future<Output = Result<(), String>>>>;
     /// Whether an accepted process, known by its `info`, may still send us messages; called
     /// whenever something from it arrives. If not, the connection is closed, and the peer learns

@@ -7,7 +7,7 @@ use std::rc::{Rc, Weak};
 
 use quorate_api::{AdminReply, Error};
 use quorate_consensus::NodeId;
-use quorate_consensus::peers::{Admission, DialError, Hello, NodeInfo, Purpose, dial};
+use quorate_consensus::peers::{Admission, ClusterId, DialError, Hello, NodeInfo, Purpose, dial};
 use tokio::sync::oneshot;
 
 use crate::driver::Driver;
@@ -17,6 +17,7 @@ use crate::membership::handshake::Decision;
 use crate::outcome::{
     ANOTHER_MEMBER, ENDING, IN_NO_CLUSTER, NOT_THAT_NODE, Outcome, REMOVED, parse_refusal, refused,
 };
+use crate::take_over;
 
 /// Answers handshakes for a node.
 pub(crate) struct PeerAdmission(pub(crate) Weak<RefCell<Driver>>);
@@ -39,6 +40,9 @@ impl Admission for PeerAdmission {
                 let decision = {
                     let driver = driver.upgrade().ok_or(ENDING)?;
                     let driver = &mut *driver.borrow_mut();
+                    if let Some(verdict) = answer_of_take_over(driver, &hello) {
+                        return verdict;
+                    }
                     driver.health.split.was_called(&driver.local, &driver.replica, &hello.info);
                     let decision = driver.membership.admit(
                         &driver.local,
@@ -65,6 +69,7 @@ impl Admission for PeerAdmission {
             let driver = driver.borrow();
             !driver.membership.is_gone(&driver.replica, info.node)
                 && !driver.membership.processes.has_successor(info)
+                && driver.local.identity.taken_over_by.is_none()
         })
     }
 
@@ -106,6 +111,9 @@ impl Admission for PeerAdmission {
         if reason == REMOVED {
             driver.registration.was_removed(&mut driver.local);
         }
+        if let Some(by) = take_over::parse_refusal(reason) {
+            serve_no_more(driver, by);
+        }
     }
 
     fn add_member(&self, info: NodeInfo) -> Pin<Box<dyn Future<Output = Result<(), String>>>> {
@@ -122,6 +130,30 @@ impl Admission for PeerAdmission {
     }
 }
 
+/// The verdict on a handshake that tells of a take-over, or involves a cluster that was taken over.
+fn answer_of_take_over(driver: &mut Driver, hello: &Hello) -> Option<Result<(), String>> {
+    if let Some(by) = driver.take_over.hear(&driver.local, hello) {
+        serve_no_more(driver, by);
+    }
+    if matches!(hello.purpose, Purpose::TakenOver { .. }) {
+        return Some(Ok(()));
+    }
+    take_over::refusal(&driver.local, &driver.replica, hello.info.cluster).map(Err)
+}
+
+/// The cluster `by` has taken the place of this node's. Without links the node neither votes nor
+/// acknowledges entries, so it helps no leader that does not know yet.
+fn serve_no_more(driver: &mut Driver, by: ClusterId) {
+    if driver.local.identity.taken_over_by.is_some() {
+        return;
+    }
+    tracing::error!("{}. It ends when its peers know, too", take_over::explain(by));
+    driver.registration.was_taken_over(&mut driver.local, by);
+    driver.membership.addresses.drop_links();
+    driver.health.split.update_replica(&driver.local, &mut driver.replica);
+    driver.replica.wake();
+}
+
 /// Adds the node that `info` describes. A follower asks the leader to do it.
 ///
 /// # Errors
@@ -133,6 +165,9 @@ pub(crate) async fn add_member(driver: &Rc<RefCell<Driver>>, info: NodeInfo) -> 
         let driver = &mut *driver.borrow_mut();
         if driver.replica.group().is_none() {
             return refused(IN_NO_CLUSTER);
+        }
+        if let Some(reason) = take_over::refusal(&driver.local, &driver.replica, info.cluster) {
+            return refused(reason);
         }
         if driver.replica.is_leading() {
             driver.membership.add_member(&driver.local, &mut driver.replica, &info, asker);

@@ -21,6 +21,7 @@ use crate::membership::Membership;
 use crate::pubsub::Hub;
 use crate::registration::Registration;
 use crate::requests::Requests;
+use crate::take_over::TakeOver;
 use crate::tracking::Tracking;
 use crate::volume::Volume;
 use crate::watchers::Watchers;
@@ -40,6 +41,7 @@ pub(crate) struct Driver {
     pub(crate) backed_up_ms: Option<u64>,
     pub(crate) membership: Membership,
     pub(crate) requests: Requests,
+    pub(crate) take_over: TakeOver,
     pub(crate) health: Health,
     pub(crate) events: Events,
     pub(crate) channels: Hub,

@@ -2,7 +2,8 @@
 //! anything else.
 //!
 //! `"QUORNODE" | format u8 | crc32c u32 LE of the rest | cluster | node | name | instance |
-//! lost number | peers | pledge | engine`, and `1` where the node was removed
+//! lost number | peers | pledge | engine`, and `removed` where the node was removed, and
+//! `removed | new cluster` where its cluster was taken over
 
 use std::io;
 use std::path::Path;
@@ -15,7 +16,9 @@ use quorate_env::disk::{DirLock, read_file, replace_file};
 use quorate_env::{Disk, Rng};
 
 const MAGIC: &[u8; 8] = b"QUORNODE";
-const FORMAT: u8 = 3;
+const FORMAT: u8 = 4;
+/// The format written for a node that was removed.
+const FORMAT_OF_REMOVED: u8 = 3;
 /// The format written for a node that was not removed, so that older versions can read it.
 const FORMAT_OF_MEMBERS: u8 = 2;
 /// The first format. It has no pledge and no kind of engine; the engine is then the memory one.
@@ -51,6 +54,8 @@ pub struct Identity {
     /// Whether it was removed from the cluster. Its log may not say so, and after a restart there
     /// may be no member left to tell it.
     pub removed: bool,
+    /// The cluster that has taken the place of this node's. The node then never serves again.
+    pub taken_over_by: Option<ClusterId>,
 }
 
 /// Why a data directory can't be used. Nothing in it was touched.
@@ -165,9 +170,13 @@ impl Identity {
             EngineKind::Disk => DISK,
         });
         let mut out = MAGIC.to_vec();
-        if self.removed {
-            body.push(1);
+        if let Some(cluster) = self.taken_over_by {
+            body.push(self.removed.into());
+            put_varint(&mut body, cluster.0);
             out.push(FORMAT);
+        } else if self.removed {
+            body.push(1);
+            out.push(FORMAT_OF_REMOVED);
         } else {
             out.push(FORMAT_OF_MEMBERS);
         }
@@ -208,6 +217,7 @@ impl Identity {
             pledge: ClusterId(0),
             engine: EngineKind::Memory,
             removed: false,
+            taken_over_by: None,
         };
         for _ in 0..reader.count(1)? {
             identity.peers.push(reader.text()?);
@@ -220,11 +230,19 @@ impl Identity {
                 _ => return Err(DecodeError::Range),
             };
         }
-        if format == FORMAT {
+        if format >= FORMAT_OF_REMOVED {
             identity.removed = reader.bool()?;
+        }
+        if format == FORMAT {
+            identity.taken_over_by = Some(ClusterId(reader.varint()?));
         }
         reader.end()?;
         Ok(identity)
+    }
+
+    /// True when this node never starts again.
+    pub fn has_ended(&self) -> bool {
+        self.removed || self.taken_over_by.is_some()
     }
 
     /// Makes this the directory's identity, durably.
@@ -350,6 +368,7 @@ mod tests {
             pledge: ClusterId(7),
             engine: EngineKind::Memory,
             removed: false,
+            taken_over_by: None,
         };
         let bytes = identity.encode();
         assert_eq!(bytes[..9], *b"QUORNODE\x02");
@@ -364,6 +383,10 @@ mod tests {
         assert_eq!(bytes[..9], *b"QUORNODE\x03");
         assert_eq!(bytes[13..], [5, 2, 2, b'n', b'2', 9, 8, 1, 3, b'a', b':', b'1', 7, 1, 1]);
         assert_eq!(Identity::decode(bytes), Ok(removed));
+        let taken_over = Identity { taken_over_by: Some(ClusterId(6)), ..identity.clone() };
+        let bytes = taken_over.encode();
+        assert_eq!((bytes[8], &bytes[25..]), (4, &[7, 1, 0, 6][..]));
+        assert_eq!(Identity::decode(bytes), Ok(taken_over));
         let first = [5, 2, 2, b'n', b'2', 9, 8, 1, 3, b'a', b':', b'1'];
         let sum = crc32c::crc32c(&first).to_le_bytes();
         let bytes = [&b"QUORNODE\x01"[..], &sum, &first].concat();

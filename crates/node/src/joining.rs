@@ -167,7 +167,7 @@ async fn look_at(node: &Node, addr: &str) -> bool {
         return false;
     };
     let (is_ours, is_lost) = node.with(|Driver { local, replica, membership, health, .. }| {
-        health.split.answered(local, addr, &info);
+        health.split.answered(local, replica, addr, &info);
         health.split.update_replica(local, replica);
         membership.addresses.found(local, replica, &info);
         let is_lost = replica.leader().is_none() && membership.addresses.misses_members(replica);

@@ -34,6 +34,7 @@ mod session;
 mod start;
 mod start_error;
 mod status;
+mod take_over;
 mod topology;
 pub mod trace;
 mod tracking;

@@ -37,6 +37,7 @@ use crate::registration::Registration;
 use crate::requests::Requests;
 use crate::start::enter;
 use crate::start_error::StartError;
+use crate::take_over::{self, TakeOver};
 use crate::tracking::Tracking;
 use crate::volume::{self, Volume};
 use crate::watchers::Watchers;
@@ -131,6 +132,9 @@ pub(crate) fn look(
     if let Some(why) = directory::unfinished(env, &dir) {
         return Err(StartError::Usage(why));
     }
+    if let Some(by) = identity.taken_over_by {
+        return Err(StartError::Usage(take_over::way_out(by)));
+    }
     if identity.removed {
         return Err(IdentityError::Removed { dir: dir.display().to_string() }.into());
     }
@@ -184,6 +188,7 @@ pub(crate) fn build(
     }
     driver.membership.doubt_departures(&driver.replica, driver.replica.found_term());
     enter(&mut driver.local, &mut driver.replica, &mut driver.membership.addresses)?;
+    driver.replica.await_learners(true);
     driver.health.split.begin(&driver.local, &mut driver.replica);
     Ok(driver)
 }
@@ -481,6 +486,7 @@ fn assemble(
         exports: std::sync::Arc::default(),
         membership: Membership::new(channels.clone()),
         requests: Requests::new(epoch),
+        take_over: TakeOver::default(),
         registration,
         health,
         events: Events::new(epoch),

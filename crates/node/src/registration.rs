@@ -27,8 +27,8 @@ const RETRY: Duration = Duration::from_secs(5);
 /// How long a removed node keeps running.
 pub(crate) const LINGER: Duration = Duration::from_secs(1);
 
-/// How long a removed node tries to save its removal, if the disk is full or slow.
-const REMOVAL_SAVE_MAX: Duration = Duration::from_secs(15);
+/// How long a node tries to save that it has ended, if the disk is full or slow.
+const END_SAVE_MAX: Duration = Duration::from_secs(15);
 
 /// Resolves when this node has become a member, or with the reason why it could not.
 pub(crate) type Registered = oneshot::Receiver<Result<(), String>>;
@@ -39,7 +39,8 @@ pub(crate) struct Registration {
     /// Handshakes that wait for this node to become a member.
     callers: Vec<oneshot::Sender<Result<(), String>>>,
     failed_at: Option<Mono>,
-    removal_noted: bool,
+    /// The file says that this node never starts again.
+    is_end_saved: bool,
     /// When this node was removed from the cluster.
     removed_at: Option<Mono>,
     /// Waits for a pledge that is being saved.
@@ -53,7 +54,7 @@ impl Registration {
             lane: tasks.lane("identity"),
             callers: Vec::new(),
             failed_at: None,
-            removal_noted: false,
+            is_end_saved: false,
             removed_at: None,
             pledging: None,
             results,
@@ -140,7 +141,7 @@ impl Registration {
         }
         self.failed_at = None;
         match saved {
-            Ok(()) => self.removal_noted |= identity.removed,
+            Ok(()) => self.is_end_saved |= identity.has_ended(),
             Err(error) => {
                 tracing::warn!(%error, "the identity file could not be saved; retrying");
                 self.failed_at = Some(local.now());
@@ -168,9 +169,9 @@ impl Registration {
                     cluster = %identity.cluster, node = identity.node.0,
                     "added to the cluster"
                 );
-                // Keep `removed`: the node may have heard of its removal during the save.
-                let removed = local.identity.removed;
-                local.assume(replica, Identity { removed, ..identity });
+                // The node may have heard of its end during the save.
+                let Identity { removed, taken_over_by, .. } = local.identity;
+                local.assume(replica, Identity { removed, taken_over_by, ..identity });
                 start_group(local, replica, addresses, local.now()).map_err(|stop| stop.0)
             });
         for caller in std::mem::take(&mut self.callers) {
@@ -244,12 +245,21 @@ impl Registration {
     /// A removed node keeps running for a moment, so that the others learn that the entry is
     /// committed.
     pub(crate) fn leave_when_removed(&self, local: &LocalNode) -> Result<(), Stop> {
-        let Some(at) = self.removed_at else { return Ok(()) };
-        let since = local.now().since(at);
-        if since > REMOVAL_SAVE_MAX || (since > LINGER && self.removal_noted) {
+        if self.removed_at.is_some_and(|at| self.may_end(local.now().since(at))) {
             return Err(Stop("this node was removed from the cluster".to_owned()));
         }
         Ok(())
+    }
+
+    /// Saves that the cluster `by` has taken the place of this node's.
+    pub(crate) fn was_taken_over(&self, local: &mut LocalNode, by: ClusterId) {
+        local.identity.taken_over_by = Some(by);
+        self.save(local, local.identity.clone());
+    }
+
+    /// True when a node that has known of its end for `since` need not wait for the save any more.
+    pub(crate) fn may_end(&self, since: Duration) -> bool {
+        since > END_SAVE_MAX || (since > LINGER && self.is_end_saved)
     }
 
     /// A member says that this node was removed.

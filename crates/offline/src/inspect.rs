@@ -43,13 +43,14 @@ pub struct Owner {
     pub node: u64,
     /// The cluster in hexadecimal.
     pub cluster: String,
-    /// Whether it knows that it was removed from the cluster.
+    /// Whether it knows that it was removed from the cluster, or that its cluster was taken over.
     pub removed: bool,
 }
 
 impl From<Identity> for Owner {
     fn from(identity: Identity) -> Self {
-        let Identity { name, node, cluster, removed, .. } = identity;
+        let removed = identity.has_ended();
+        let Identity { name, node, cluster, .. } = identity;
         Self { id: name, node: node.0, cluster: cluster.to_string(), removed }
     }
 }

@@ -10,6 +10,9 @@
 //! - revisions jump far beyond any that may have been given: a WATCH, an ETag or a fencing token
 //!   from before is never equal to one from after, and never above it.
 //!
+//! After a [`take_over`] the new cluster also stops the old one, should that come back. A plain
+//! recovery stops nobody, so it may be tried on a copy.
+//!
 //! What is in the directory is read through an overlay, so that looking changes nothing. The new
 //! state is built beside the old one and takes its place by renames, which are repeated when a
 //! crash comes between.
@@ -25,7 +28,9 @@ use quorate_engine::EngineKind;
 use quorate_env::Env;
 use quorate_env::disk::{DirLock, read_file};
 use quorate_env::overlay::Overlay;
-use quorate_node::directory::{ENGINE_DIR, GROUP, Machine, WORKSHOP, factory_of, is_recovering};
+use quorate_node::directory::{
+    ENGINE_DIR, GROUP, Machine, OldCluster, WORKSHOP, factory_of, is_recovering,
+};
 use quorate_node::identity::{self, FILE, Identity};
 
 use crate::stored::{self, Kept};
@@ -93,6 +98,8 @@ pub struct NewCluster {
     pub index: u64,
     /// Where the old log and snapshots are.
     pub kept: Vec<PathBuf>,
+    /// The addresses at which it stops the members of the old cluster; none after a plain recovery.
+    pub stops: Vec<String>,
 }
 
 /// How far a look or a recovery is.
@@ -160,17 +167,44 @@ pub fn look(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<Survivor, RecoverEr
 /// # Errors
 /// [`RecoverError`]; after a failing device the same may be tried again.
 pub async fn recover(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<NewCluster, RecoverError> {
+    make_cluster(env, dir, Old::MayServe, tell).await
+}
+
+/// As [`recover`], and the new cluster stops the old one for good, whenever it reaches a member.
+///
+/// # Errors
+/// [`RecoverError`]; after a failing device the same may be tried again. A plain recovery that was
+/// interrupted is finished as such, which [`NewCluster::stops`] shows.
+pub async fn take_over(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<NewCluster, RecoverError> {
+    make_cluster(env, dir, Old::IsStopped, tell).await
+}
+
+/// What becomes of the old cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Old {
+    MayServe,
+    IsStopped,
+}
+
+async fn make_cluster(
+    env: &Env,
+    dir: &Path,
+    old: Old,
+    tell: Tell<'_>,
+) -> Result<NewCluster, RecoverError> {
     if is_recovering(env, dir)? {
         let (_, lock) = open_identity(env, dir)?;
-        let made = take_place(env, dir);
+        let made = take_place(env, dir)?;
         drop(lock);
-        return made;
+        // Only the new state says which kind of recovery was begun.
+        let (_, stored) = stored(env, dir, tell)?;
+        return Ok(NewCluster { stops: stored.stopped_by(stored.identity.cluster), ..made });
     }
     let (_, mut stored) = stored(env, dir, tell)?;
     let workshop = dir.join(WORKSHOP);
     clear(env, &workshop)?;
     let cluster = ClusterId(env.rng.next_u64() | 1);
-    let mark = stored.begin_anew(cluster, env.clock.wall_ms())?;
+    let mark = stored.begin_anew(cluster, old, env.clock.wall_ms())?;
     let view = stored.machine.keyspace().view();
     let factory = factory_of(stored.identity.engine);
     let mut written = |bytes| tell(Step::Write { bytes });
@@ -187,10 +221,11 @@ pub async fn recover(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<NewCluster
         peers: Vec::new(),
         pledge: ClusterId(0),
         removed: false,
+        taken_over_by: None,
         ..stored.identity.clone()
     };
     identity.save(&*env.disk, &workshop)?;
-    take_place(env, dir)
+    Ok(NewCluster { stops: stored.stopped_by(cluster), ..take_place(env, dir)? })
 }
 
 fn open_identity(env: &Env, dir: &Path) -> Result<(Identity, Box<dyn DirLock>), RecoverError> {
@@ -262,16 +297,32 @@ impl StoredState {
         }
     }
 
+    /// The addresses of the cluster that `cluster` has last taken over.
+    fn stopped_by(&self, cluster: ClusterId) -> Vec<String> {
+        let newest = self.machine.catalog().taken_over().by(cluster).first();
+        newest.map(|old| old.addrs.clone()).unwrap_or_default()
+    }
+
     /// The state with which the new cluster begins.
     fn begin_anew(
         &mut self,
         cluster: ClusterId,
+        old: Old,
         now_ms: u64,
     ) -> Result<SnapshotMark, RecoverError> {
         let index = Index(self.last.0.0 + JUMP);
         let term = Term(self.last.1.0.max(self.hard_state.term.0) + 1);
         let note = RecoveredFrom { cluster: self.identity.cluster, last: self.last, into: cluster };
-        let node = self.machine.recover(self.identity.node, index, note.encode(), now_ms);
+        let catalog = self.machine.catalog();
+        let taken_over = (old == Old::IsStopped).then(|| {
+            // This node's own address, too: the directory may be a copy, and its original may run.
+            let addrs = catalog.members().iter().map(|(_, member)| member.peer_addr.clone());
+            let addrs = addrs.filter(|addr| !addr.is_empty()).collect();
+            let old = OldCluster { cluster: self.identity.cluster, at_ms: now_ms, addrs };
+            catalog.taken_over().continued(old, cluster)
+        });
+        let node =
+            self.machine.recover(self.identity.node, index, note.encode(), taken_over, now_ms);
         let node = node
             .map_err(unusable)?
             .ok_or_else(|| unusable("this node is no member by its own table"))?;
@@ -346,5 +397,5 @@ fn take_place(env: &Env, dir: &Path) -> Result<NewCluster, RecoverError> {
     let above = Env { disk: Arc::new(Overlay::new(Arc::clone(&env.disk))), ..env.clone() };
     let (log, _) = Log::open(&above, &dir.join("log"), LogConfig::default()).map_err(unusable)?;
     let index = log.purged(GROUP).0.0;
-    Ok(NewCluster { cluster: identity.cluster.to_string(), index, kept })
+    Ok(NewCluster { cluster: identity.cluster.to_string(), index, kept, stops: Vec::new() })
 }

@@ -11,12 +11,14 @@ use quorate_keyspace::Keyspace;
 use crate::apply::error::ApplyError;
 use crate::format;
 use crate::members::{self, Members, Note};
+use crate::taken_over::{self, TakenOver};
 
-/// The members table and the cluster format.
+/// The members table, the cluster format, and the clusters that were taken over.
 #[derive(Clone, Debug)]
 pub struct Catalog {
     members: Members,
     format: u64,
+    taken_over: TakenOver,
 }
 
 impl Catalog {
@@ -25,9 +27,11 @@ impl Catalog {
         let wrong = |name: &'static str| move |error| ApplyError::Record(name, error);
         let members = keyspace.system_get(members::RECORD)?.map(Members::decode).transpose();
         let format = keyspace.system_get(format::RECORD)?.map(format::decode).transpose();
+        let old = keyspace.system_get(taken_over::RECORD)?.map(TakenOver::decode).transpose();
         Ok(Self {
             members: members.map_err(wrong("members"))?.unwrap_or_default(),
             format: format.map_err(wrong("format"))?.unwrap_or(1),
+            taken_over: old.map_err(wrong("taken-over"))?.unwrap_or_default(),
         })
     }
 
@@ -39,6 +43,11 @@ impl Catalog {
     /// The cluster format in force.
     pub fn format(&self) -> u64 {
         self.format
+    }
+
+    /// The clusters whose place this one has taken.
+    pub fn taken_over(&self) -> &TakenOver {
+        &self.taken_over
     }
 
     /// Starts the table anew, with `initial_members` and without former members.
@@ -73,7 +82,12 @@ impl Catalog {
         &mut self,
         keyspace: &mut Keyspace,
         node: NodeId,
+        taken_over: Option<TakenOver>,
     ) -> Result<Option<NodeId>, EngineError> {
+        if let Some(record) = taken_over {
+            keyspace.system_put(taken_over::RECORD, record.encode())?;
+            self.taken_over = record;
+        }
         let successor = self.members.recover(node);
         self.save_members(keyspace)?;
         Ok(successor)

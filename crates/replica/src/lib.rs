@@ -38,6 +38,7 @@ mod scrub;
 mod session;
 mod settings;
 pub mod snapshots;
+pub mod taken_over;
 mod tickets;
 mod timestamp;
 mod timings;

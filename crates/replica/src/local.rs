@@ -29,6 +29,7 @@ use crate::observer::Observer;
 use crate::session::{Pipeline, Waiter};
 use crate::settings::Settings;
 use crate::snapshots::disk_share::DiskShare;
+use crate::taken_over::OldCluster;
 use crate::timestamp::TimestampClock;
 
 /// The reserve is the memory limit divided by this, and at least `RESERVE_BYTES_MIN`. A full disk
@@ -222,6 +223,11 @@ impl Local {
     /// The present and former members of the cluster.
     pub fn members(&self) -> &Members {
         self.machine.catalog().members()
+    }
+
+    /// The clusters whose place this one has taken.
+    pub fn old_clusters(&self) -> &[OldCluster] {
+        self.machine.catalog().taken_over().by(self.cluster)
     }
 
     /// What operators call `node`. Before its first snapshot, a new member knows only numbers.

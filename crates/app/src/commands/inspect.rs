@@ -35,8 +35,8 @@ fn question(table: &'static CommandTable, flags: Layer) -> Result<Question, Fail
     Ok(Question { dir: dir.into(), json: json.unwrap_or(false), layers })
 }
 
-/// Whether the node in `dir` knows that it was removed from its cluster for good. Such a node never
-/// starts again.
+/// Whether the node in `dir` knows that it was removed from its cluster for good, or that its
+/// cluster was taken over. Such a node never starts again.
 pub(crate) fn was_removed(dir: &Path) -> bool {
     let owner = inspect::owner(&quorate::env::real::env(), dir);
     owner.is_ok_and(|owner| owner.is_some_and(|owner| owner.removed))

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::Path;
 
 use quorate::env::Env;
-use quorate::recover::{NewCluster, Step, Survivor, look, recover};
+use quorate::recover::{NewCluster, Step, Survivor, look, recover, take_over};
 use quorate_client::progress::{Progress, Unit};
 use quorate_env::real::Executor;
 use serde_json::{Value, json};
@@ -16,6 +16,13 @@ use crate::output::moment;
 use crate::output::{self, Output};
 use crate::settings::layers::{Layer, Layers};
 use crate::settings::path;
+
+/// What the operator has asked for.
+#[derive(Clone, Copy, Debug)]
+struct Order {
+    does: bool,
+    takes_over: bool,
+}
 
 /// Runs the command.
 ///
@@ -39,17 +46,18 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         }
         (_, yes) => yes,
     };
+    let order = Order { does, takes_over: layers.is_on("take-over")? };
     let env = quorate::env::real::env();
     #[cfg(feature = "failpoints")]
     let env = crate::serve::failpoints::armed(env, Path::new(&dir))?;
     let executor = Executor::new()?;
-    executor.run(carry_out(&env, Path::new(&dir), does, output, out))
+    executor.run(carry_out(&env, Path::new(&dir), order, output, out))
 }
 
 async fn carry_out(
     env: &Env,
     dir: &Path,
-    does: bool,
+    Order { does, takes_over }: Order,
     output: Output,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
@@ -72,7 +80,12 @@ async fn carry_out(
     }
     let made = if does {
         let mut progress = Progress::new();
-        let recovered = recover(env, dir, &mut |step| tell(&mut progress, step)).await;
+        let mut show = |step| tell(&mut progress, step);
+        let recovered = if takes_over {
+            take_over(env, dir, &mut show).await
+        } else {
+            recover(env, dir, &mut show).await
+        };
         drop(progress);
         Some(recovered.map_err(told)?)
     } else {
@@ -80,9 +93,15 @@ async fn carry_out(
     };
     match output {
         Output::Table => {
-            after(made.as_ref()).iter().try_for_each(|line| writeln!(out, "{line}"))?;
+            after(made.as_ref(), takes_over).iter().try_for_each(|line| writeln!(out, "{line}"))?;
         }
         Output::Json => writeln!(out, "{:#}", describe(survivor.as_ref(), made.as_ref(), now_ms))?,
+    }
+    if takes_over && made.is_some_and(|made| made.stops.is_empty()) {
+        return Err(Failure::other(
+            "the recovery that was interrupted was no take-over, and is finished as it was begun: \
+             the new cluster does not stop the old one. Keep the old members from starting",
+        ));
     }
     Ok(())
 }
@@ -148,19 +167,29 @@ fn lines(it: &Survivor, now_ms: u64) -> Vec<String> {
     lines
 }
 
-fn after(made: Option<&NewCluster>) -> Vec<String> {
+fn after(made: Option<&NewCluster>, takes_over: bool) -> Vec<String> {
     let Some(made) = made else {
-        return vec![String::new(), "Nothing was changed. --yes does it.".to_owned()];
+        let more =
+            if takes_over { ", and the old cluster will then be stopped for good" } else { "" };
+        return vec![String::new(), format!("Nothing was changed. --yes does it{more}.")];
     };
     let kept: Vec<_> = made.kept.iter().map(|path| path.display().to_string()).collect();
-    vec![
+    let mut lines = vec![
         String::new(),
         format!("Recovered: cluster {} of one member, which goes on from entry \
             {}.", made.cluster, made.index),
         format!("The old state is kept in {}.", kept.join(" and ")),
         "Start this node as before. Empty the data directories of all other members and start them \
          with --join.".to_owned(),
-    ]
+    ];
+    if !made.stops.is_empty() {
+        lines.push(format!(
+            "The new cluster keeps calling {}, and stops the old members there. Until it reaches \
+             one, the old cluster may serve, too: send all clients here.",
+            made.stops.join(", ")
+        ));
+    }
+    lines
 }
 
 fn describe(survivor: Option<&Survivor>, made: Option<&NewCluster>, now_ms: u64) -> Value {
@@ -177,7 +206,7 @@ fn describe(survivor: Option<&Survivor>, made: Option<&NewCluster>, now_ms: u64)
     });
     let made = made.map(|it| {
         let kept: Vec<_> = it.kept.iter().map(|path| path.display().to_string()).collect();
-        json!({ "cluster": it.cluster, "index": it.index, "kept": kept })
+        json!({ "cluster": it.cluster, "index": it.index, "kept": kept, "stops": it.stops })
     });
     json!({ "survivor": survivor, "recovered": made })
 }
@@ -207,7 +236,8 @@ mod tests {
         ] {
             assert!(text.contains(words), "{words}: {text}");
         }
-        assert!(after(None)[1].contains("Nothing was changed"));
+        assert!(after(None, false)[1].contains("Nothing was changed"));
+        assert!(after(None, true)[1].contains("the old cluster will then be stopped"));
         let mut alone = survivor();
         (alone.last, alone.others) = (91, Vec::new());
         let text = lines(&alone, 1_000_000).join("\n");

@@ -21,6 +21,12 @@ pub(super) const TABLE: CommandTable = CommandTable {
             Flag::switch("dry-run", "Show what there is and what would be lost; change nothing.")
                 .on_command_line_only(),
             Flag::switch("yes", "Do it.").on_command_line_only(),
+            Flag::switch(
+                "take-over",
+                "The new cluster stops the old one for good, if that comes back. For a learner \
+                 whose voters are in a lost region. Never use it for a drill on a copy.",
+            )
+            .on_command_line_only(),
             OUTPUT,
         ],
     }],

@@ -18,7 +18,7 @@ pub(super) const TABLE: CommandTable = CommandTable {
         the log level, the limits of memory, history and connections, and all about backups. \
         `quorate config set` changes these on all members, except for the place of the backups. \
         Exit codes: 0 after a shutdown, 2 for wrong settings, 3 if the node was removed from its \
-        cluster for good, 1 for everything else.",
+        cluster for good or its cluster was taken over, 1 for everything else.",
     env_prefix: "QUORATE_",
     families: &[NODE, ADDRESSES, ACCESS, TLS, AUDIT, DATA, BACKUPS, S3, BEHAVIOUR, LOGGING],
 };

@@ -52,11 +52,20 @@ pub(super) struct Guard {
     /// False until this node's wall clock is known to be near that of the majority. A leader with a
     /// clock far ahead would expire keys too early, and for good.
     pub(super) may_lead: bool,
+    /// The first campaign after the start has to wait, if there are learners.
+    pub(super) awaits_learners: bool,
 }
 
 impl Guard {
     pub(super) fn new(doubt: Option<Doubted>, silent_until: Mono) -> Self {
-        Self { doubt, reports: BTreeMap::new(), best: None, silent_until, may_lead: false }
+        Self {
+            doubt,
+            reports: BTreeMap::new(),
+            best: None,
+            silent_until,
+            may_lead: false,
+            awaits_learners: false,
+        }
     }
 
     pub(super) fn doubt(&self) -> Option<Doubted> {

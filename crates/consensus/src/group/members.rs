@@ -139,6 +139,12 @@ impl Group {
         self.guard.may_lead = may_lead;
     }
 
+    /// While this is set, a member that has just started begins no campaign if there are learners.
+    /// It has no effect once a leader was known.
+    pub fn await_learners(&mut self, awaits: bool) {
+        self.guard.awaits_learners = awaits;
+    }
+
     /// Why this member asks for no votes, although its election timeout has passed.
     pub fn held_back(&self) -> Option<HeldBack> {
         self.guard.held_back().filter(|_| self.role() == GroupRole::Candidate)

@@ -48,11 +48,45 @@ pub enum Purpose {
     Join,
     /// To pass on a request of a client. After the verdict the connection belongs to the caller.
     Relay,
+    /// To say that one cluster has taken the place of another. It ends with the verdict.
+    TakenOver {
+        /// The cluster that must serve no more.
+        old: ClusterId,
+        /// The cluster that has taken its place.
+        by: ClusterId,
+    },
 }
 
 impl Purpose {
-    const ALL: [(u8, Self); 5] =
-        [(1, Self::Control), (2, Self::Bulk), (3, Self::Probe), (4, Self::Join), (5, Self::Relay)];
+    fn put(self, out: &mut Vec<u8>) {
+        match self {
+            Self::Control => out.push(1),
+            Self::Bulk => out.push(2),
+            Self::Probe => out.push(3),
+            Self::Join => out.push(4),
+            Self::Relay => out.push(5),
+            Self::TakenOver { old, by } => {
+                out.push(6);
+                put_varint(out, old.0);
+                put_varint(out, by.0);
+            }
+        }
+    }
+
+    fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
+        Ok(match reader.u8()? {
+            1 => Self::Control,
+            2 => Self::Bulk,
+            3 => Self::Probe,
+            4 => Self::Join,
+            5 => Self::Relay,
+            6 => Self::TakenOver {
+                old: ClusterId(reader.varint()?),
+                by: ClusterId(reader.varint()?),
+            },
+            tag => return Err(DecodeError::Tag(tag.into())),
+        })
+    }
 }
 
 /// The first message of the dialling side.
@@ -139,8 +173,7 @@ impl Hello {
     pub(super) fn encode(&self, nonce: &Nonce) -> Vec<u8> {
         let mut out = Vec::with_capacity(160);
         put_varint(&mut out, WIRE_FORMAT);
-        let tag = Purpose::ALL.iter().find(|(_, purpose)| *purpose == self.purpose);
-        out.push(tag.map_or(0, |(tag, _)| *tag));
+        self.purpose.put(&mut out);
         put_info(&mut out, &self.info);
         put_varint(&mut out, self.to.0);
         put_varint(&mut out, self.to_instance);
@@ -154,9 +187,7 @@ impl Hello {
         if format != WIRE_FORMAT {
             return Err(HelloError::Format(format));
         }
-        let tag = reader.u8()?;
-        let purpose = Purpose::ALL.iter().find(|(known, _)| *known == tag);
-        let (_, purpose) = *purpose.ok_or(DecodeError::Tag(tag.into()))?;
+        let purpose = Purpose::read(&mut reader)?;
         let info = read_info(&mut reader)?;
         let mut hello =
             Self { purpose, info, to: NodeId(reader.varint()?), to_instance: reader.varint()? };
@@ -223,6 +254,15 @@ mod tests {
         assert_eq!(Hello::decode(hello().encode(&nonce).into()), Ok((hello(), nonce)));
         let welcome = Welcome { info: hello().info, wall_ms: 123_456 };
         assert_eq!(Welcome::decode(welcome.encode(&nonce).into()), Ok((welcome, nonce)));
+    }
+
+    #[test]
+    fn the_word_of_a_take_over_names_both_clusters() {
+        let nonce = Nonce::of(hello().info.run, [0; 4]);
+        let purpose = Purpose::TakenOver { old: ClusterId(5), by: ClusterId(9) };
+        let said = Hello { purpose, ..hello() };
+        assert_eq!(said.encode(&nonce)[..5], [2, 6, 5, 9, 7]);
+        assert_eq!(Hello::decode(said.encode(&nonce).into()), Ok((said, nonce)));
     }
 
     #[test]

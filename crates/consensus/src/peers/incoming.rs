@@ -60,7 +60,7 @@ pub async fn accept(
                 tracing::debug!(%addr, %error, "the node that asked to be added has disconnected");
             }
         }
-        Purpose::Probe => {}
+        Purpose::Probe | Purpose::TakenOver { .. } => {}
         Purpose::Relay => return Some(stream),
     }
     None
@@ -100,7 +100,9 @@ async fn shake(
         return Ok(None);
     };
     let verdict = match hello.purpose {
-        Purpose::Control | Purpose::Bulk => admission.admit(hello.clone()).await,
+        Purpose::Control | Purpose::Bulk | Purpose::TakenOver { .. } => {
+            admission.admit(hello.clone()).await
+        }
         Purpose::Probe => Ok(()),
         Purpose::Relay => admit_relay(admission, &hello),
         // The result follows when the entry is committed.

@@ -99,6 +99,8 @@ impl Driver {
         self.health.gossip.check_clock(&self.local, &mut self.replica);
         self.replica.tick_commands()?;
         self.registration.leave_when_removed(&self.local)?;
+        let addresses = &self.membership.addresses;
+        self.take_over.on_tick(&self.local, &mut self.replica, addresses, &self.registration)?;
         self.requests.on_tick(&self.local, &mut self.replica, &mut self.membership, &self.health);
         self.membership.on_tick(
             &self.local,

@@ -14,6 +14,9 @@
 //! A first node that has lost its disk bootstraps again, and has no seeds. But the members of its
 //! old cluster call it, and it reports them. It serves all the same: a cluster with an outdated
 //! address must not be able to close a node that has nothing to do with it.
+//!
+//! A cluster that has [taken over](crate::take_over) is the one that its operator has chosen. It
+//! serves whatever is at its seeds, and a member of the old cluster serves nobody.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,6 +27,7 @@ use quorate_replica::Replica;
 
 use crate::config::JoinMode;
 use crate::local::LocalNode;
+use crate::take_over;
 
 /// The most nodes of other clusters that a message names. One seed may resolve to many addresses.
 const NAMED_MAX: usize = 4;
@@ -35,13 +39,15 @@ const WAY_OUT: &str = "Keep the nodes of one cluster. Stop all others, empty the
     directories and start them again: they join it. If this node is meant to be alone, start it \
     without the settings bootstrap-expect, peers and join";
 
-/// Why the only member of a cluster serves no client.
+/// Why a member serves no client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Cause {
     /// It was told to expect this many initial members.
     Expects(usize),
     OtherCluster,
     NotLookedYet,
+    /// This cluster has taken the place of the node's own.
+    TakenOver(ClusterId),
 }
 
 /// What this node has found at its seeds.
@@ -67,9 +73,15 @@ fn is_alone(replica: &Replica) -> bool {
 
 impl Split {
     /// The node that `info` describes has answered at the seed `addr`.
-    pub(crate) fn answered(&mut self, local: &LocalNode, addr: &str, info: &NodeInfo) {
+    pub(crate) fn answered(
+        &mut self,
+        local: &LocalNode,
+        replica: &Replica,
+        addr: &str,
+        info: &NodeInfo,
+    ) {
         let own = local.identity.cluster;
-        if info.cluster.0 == 0 || info.cluster == own {
+        if info.cluster.0 == 0 || info.cluster == own || take_over::is_old(replica, info.cluster) {
             self.others.remove(addr);
             return;
         }
@@ -137,8 +149,11 @@ impl Split {
     }
 
     fn cause(&self, local: &LocalNode, replica: &Replica) -> Option<Cause> {
+        if let Some(by) = local.identity.taken_over_by {
+            return Some(Cause::TakenOver(by));
+        }
         match local.config.entrance {
-            _ if !is_alone(replica) => None,
+            _ if !is_alone(replica) || !replica.old_clusters().is_empty() => None,
             JoinMode::Expect(nodes @ 2..) if !replica.members().has_leavers() => {
                 Some(Cause::Expects(nodes))
             }
@@ -189,5 +204,6 @@ fn explain(cause: Cause) -> String {
         Cause::NotLookedYet => {
             "this node is alone, and is looking whether its peers are in another cluster".to_owned()
         }
+        Cause::TakenOver(by) => take_over::explain(by),
     }
 }

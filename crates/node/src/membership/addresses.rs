@@ -184,6 +184,13 @@ impl AddressBook {
         }
     }
 
+    /// Closes all links, and opens none again.
+    pub(crate) fn drop_links(&mut self) {
+        if let Some(peers) = self.peers.take() {
+            peers.keep(&[]);
+        }
+    }
+
     /// The change that updates the address of a member that has moved, the leader included.
     pub(crate) fn new_address(&mut self, local: &LocalNode, replica: &Replica) -> Option<Change> {
         let own = local.info(replica);

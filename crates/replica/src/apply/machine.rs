@@ -19,6 +19,7 @@ use crate::members::{self, Members, Note};
 use crate::propose::carried::CARRIED_FORMAT;
 use crate::read::outcome::outcome_of;
 use crate::rights;
+use crate::taken_over::TakenOver;
 use crate::write::placed::{Interposed, PlacedView, Visit};
 
 /// The owner of a part's answer.
@@ -262,7 +263,7 @@ impl Machine {
     }
 
     /// From entry `index` on, `node` is the only member, under a new number. `note` records the old
-    /// cluster.
+    /// cluster, and `taken_over` those that must serve no more.
     ///
     /// # Errors
     /// [`ApplyError`].
@@ -271,11 +272,12 @@ impl Machine {
         node: NodeId,
         index: Index,
         note: Bytes,
+        taken_over: Option<TakenOver>,
         now_ms: u64,
     ) -> Result<Option<NodeId>, ApplyError> {
         self.keyspace.begin_beyond(Moment { index: index.0, timestamp_ms: 0, seed: 0 });
         self.keyspace.skip_lost_revisions(now_ms)?;
-        let successor = self.catalog.recover(&mut self.keyspace, node)?;
+        let successor = self.catalog.recover(&mut self.keyspace, node, taken_over)?;
         self.configuration = successor.map_or_else(Configuration::default, Configuration::of_one);
         self.save_configuration()?;
         self.keyspace.system_put(members::RECOVERED, note)?;

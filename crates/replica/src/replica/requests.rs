@@ -82,6 +82,11 @@ impl Replica {
         self.local.group.iter_mut().for_each(|group| group.set_may_lead(may_lead));
     }
 
+    /// Whether the first campaign after the start has to wait, if there are learners.
+    pub fn await_learners(&mut self, awaits: bool) {
+        self.local.group.iter_mut().for_each(|group| group.await_learners(awaits));
+    }
+
     /// The last entry of another member, as reported in the handshake.
     pub fn reported(&mut self, from: NodeId, last: (Index, Term)) {
         self.local.group.iter_mut().for_each(|group| group.reported(from, last));

@@ -42,6 +42,7 @@ mod snapshots;
 mod spare;
 mod staging;
 mod succession;
+mod take_over;
 mod turns;
 mod users;
 mod versioned;

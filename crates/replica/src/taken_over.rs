@@ -1,0 +1,107 @@
+//! The clusters whose place this one has taken (`docs/decisions/0068`).
+//!
+//! `quorate recover --take-over` writes the record, and no entry changes it. It names the cluster
+//! for which it holds. So a copy of the state in another cluster, after a plain recovery or a
+//! restore, stops nobody.
+
+use bytes::Bytes;
+use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
+use quorate_consensus::peers::ClusterId;
+
+/// The record's name in the system space.
+pub(crate) const RECORD: &[u8] = b"taken-over";
+const FORMAT: u8 = 1;
+/// How many old clusters are kept. Each fail-over and each fail-back adds one.
+const CLUSTERS_MAX: usize = 8;
+
+/// A cluster that must serve no more.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OldCluster {
+    /// Its id.
+    pub cluster: ClusterId,
+    /// When it was taken over, in Unix milliseconds.
+    pub at_ms: u64,
+    /// The peer addresses of its members.
+    pub addrs: Vec<String>,
+}
+
+/// The record.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TakenOver {
+    by: ClusterId,
+    /// The newest one first.
+    clusters: Vec<OldCluster>,
+}
+
+impl TakenOver {
+    /// The clusters that `cluster` has taken over.
+    pub fn by(&self, cluster: ClusterId) -> &[OldCluster] {
+        if self.by == cluster { &self.clusters } else { &[] }
+    }
+
+    /// The record of the cluster `by`, which takes the place of `old` and of all that `old` has
+    /// taken over: those may still come back.
+    #[must_use]
+    pub fn continued(&self, old: OldCluster, by: ClusterId) -> Self {
+        let earlier = self.by(old.cluster).iter().cloned();
+        Self { by, clusters: std::iter::once(old).chain(earlier).take(CLUSTERS_MAX).collect() }
+    }
+
+    pub(crate) fn encode(&self) -> Bytes {
+        let mut out = vec![FORMAT];
+        put_varint(&mut out, self.by.0);
+        put_varint(&mut out, self.clusters.len() as u64);
+        for old in &self.clusters {
+            put_varint(&mut out, old.cluster.0);
+            put_varint(&mut out, old.at_ms);
+            put_varint(&mut out, old.addrs.len() as u64);
+            old.addrs.iter().for_each(|addr| put_bytes(&mut out, addr.as_bytes()));
+        }
+        out.into()
+    }
+
+    pub(crate) fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
+        let mut reader = Reader::new(bytes);
+        let format = reader.u8()?;
+        if format != FORMAT {
+            return Err(DecodeError::Tag(format.into()));
+        }
+        let mut record = Self { by: ClusterId(reader.varint()?), clusters: Vec::new() };
+        for _ in 0..reader.count(3)? {
+            let (cluster, at_ms) = (ClusterId(reader.varint()?), reader.varint()?);
+            let addrs = (0..reader.count(1)?).map(|_| reader.text()).collect::<Result<_, _>>()?;
+            record.clusters.push(OldCluster { cluster, at_ms, addrs });
+        }
+        reader.end()?;
+        Ok(record)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn step(record: &TakenOver, old: u64, by: u64) -> TakenOver {
+        let old = OldCluster { cluster: ClusterId(old), at_ms: 100, addrs: vec!["a".to_owned()] };
+        record.continued(old, ClusterId(by))
+    }
+
+    fn ids(record: &TakenOver, by: u64) -> Vec<u64> {
+        record.by(ClusterId(by)).iter().map(|old| old.cluster.0).collect()
+    }
+
+    #[test]
+    fn the_bytes_of_the_record_are_fixed_and_come_back() {
+        let record = step(&TakenOver::default(), 5, 7);
+        assert_eq!(record.encode().as_ref(), [1, 7, 1, 5, 100, 1, 1, b'a']);
+        assert_eq!(TakenOver::decode(record.encode()), Ok(record));
+    }
+
+    #[test]
+    fn a_take_over_inherits_the_newest_old_clusters_but_a_copy_in_another_cluster_has_none() {
+        let record = (1..=10).fold(TakenOver::default(), |record, old| step(&record, old, old + 1));
+        assert_eq!(ids(&record, 11), [10, 9, 8, 7, 6, 5, 4, 3]);
+        assert!(ids(&record, 50).is_empty());
+        assert_eq!(ids(&step(&record, 50, 51), 51), [50]);
+    }
+}

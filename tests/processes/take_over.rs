@@ -1,0 +1,107 @@
+//! A region is lost, a learner 80 ms away takes over, and the old region comes back.
+
+use std::fs;
+
+use crate::client::Outcome;
+use crate::cluster::{Cluster, ENGINES};
+use crate::patience::LONG;
+use crate::quorate::{done, json};
+use crate::wire::{Rule, Wire};
+
+const OLD: [usize; 3] = [0, 1, 2];
+const STANDBY: usize = 3;
+const FAR: Rule = Rule { delay_ms: 40, jitter_ms: 0, loss_percent: 0 };
+
+fn between_regions(wire: &mut Wire, rule: Rule) {
+    for node in OLD {
+        wire.set(node, STANDBY, rule);
+        wire.set(STANDBY, node, rule);
+    }
+}
+
+fn two_regions(wire: &mut Wire, flags: &[&str]) -> Cluster {
+    let mut cluster = Cluster::empty(flags);
+    let secret = cluster.dir().join("secret");
+    fs::write(&secret, "the secret of both regions, long enough").unwrap();
+    cluster.give_all(&["--cluster-secret-file", secret.to_str().unwrap()]);
+    between_regions(wire, FAR);
+    for _ in OLD {
+        wire.add(&mut cluster, |_| ());
+    }
+    cluster.wait_for_voters(3);
+    wire.add(&mut cluster, |recipe| recipe.flags.push("--learner".to_owned()));
+    cluster.wait_until_ready();
+    for at in 0..20 {
+        cluster.tell(at % 3, &["SET", &format!("k{at}"), "v"]);
+    }
+    cluster.wait_until_equal();
+    cluster
+}
+
+fn dir(cluster: &Cluster, node: usize) -> String {
+    cluster.recipe(node).data_dir.display().to_string()
+}
+
+/// The standby keeps its old `--join`.
+fn take_over(cluster: &mut Cluster) -> String {
+    cluster.kill(&[STANDBY]);
+    let made = json(&["recover", "--data-dir", &dir(cluster, STANDBY), "--take-over", "--yes"]);
+    assert_eq!(made["recovered"]["stops"].as_array().map(Vec::len), Some(4), "{made}");
+    cluster.restart(STANDBY);
+    assert_eq!(cluster.ask::<u64>(STANDBY, &["DBSIZE"]), 20);
+    cluster.tell(STANDBY, &["SET", "new", "v"]);
+    made["recovered"]["cluster"].as_str().unwrap().to_owned()
+}
+
+fn assert_the_old_region_ends(cluster: &mut Cluster, new: &str) {
+    for node in OLD {
+        assert_eq!(cluster.wait_for_end(node, LONG).code(), Some(3));
+        cluster.wait_for_log(node, &format!("taken over by cluster {new}, so it serves no more"));
+    }
+    let (outcome, _) = cluster.try_once(STANDBY, &["SET", "new", "still"]);
+    assert!(matches!(outcome, Outcome::Done(_)), "{outcome:?}");
+    assert!(!cluster.log_text(STANDBY).contains("another cluster"));
+}
+
+#[test]
+fn a_region_that_was_cut_off_stops_when_it_returns_and_keeps_the_writes_that_were_lost() {
+    let Some(mut wire) = Wire::between(4, crate::seed::draw()) else { return };
+    wire.run(|wire| {
+        let mut cluster = two_regions(wire, ENGINES[0]);
+        between_regions(wire, Rule::CUT);
+        let new = take_over(&mut cluster);
+        let leader = cluster.leader_among(&OLD);
+        cluster.tell(leader, &["SET", "lost", "v"]);
+        between_regions(wire, FAR);
+        assert_the_old_region_ends(&mut cluster, &new);
+
+        between_regions(wire, Rule::CUT);
+        cluster.restart(leader);
+        assert_eq!(cluster.wait_for_end(leader, LONG).code(), Some(3));
+        done(&["recover", "--data-dir", &dir(&cluster, leader), "--yes"]);
+        cluster.restart(leader);
+        assert_eq!(cluster.ask::<String>(leader, &["GET", "lost"]), "v");
+        assert_eq!(cluster.ask::<Option<String>>(STANDBY, &["GET", "lost"]), None);
+    });
+}
+
+#[test]
+fn a_region_that_starts_again_stops_and_its_machines_join_the_new_cluster() {
+    let Some(mut wire) = Wire::between(4, crate::seed::draw()) else { return };
+    wire.run(|wire| {
+        let mut cluster = two_regions(wire, ENGINES[1]);
+        cluster.kill(&OLD);
+        let new = take_over(&mut cluster);
+        OLD.into_iter().for_each(|node| cluster.restart(node));
+        assert_the_old_region_ends(&mut cluster, &new);
+
+        let standby = cluster.addr(STANDBY).to_owned();
+        for node in [1, 2] {
+            fs::remove_dir_all(dir(&cluster, node)).unwrap();
+            cluster.recipe_mut(node).set(&["--join", &standby]);
+            cluster.restart(node);
+        }
+        cluster.wait_for_voters(3);
+        assert_eq!(cluster.ask::<String>(1, &["GET", "new"]), "still");
+    });
+}
