@@ -1,5 +1,6 @@
 //! Compares Quorate with Redis, Valkey and etcd, in one run on one machine. See `bench/README.md`.
 
+mod archive;
 mod case;
 mod child;
 mod counters;
@@ -17,6 +18,7 @@ mod large;
 mod life;
 mod memory;
 mod meter;
+mod pairs;
 mod place;
 mod random;
 mod redis_benchmark;
@@ -37,6 +39,7 @@ use flags::{Action, Flags};
 
 fn main() -> ExitCode {
     let measured = match std::env::args().nth(1).as_deref() {
+        Some("archive") => Some(archive::run(std::env::args().skip(2))),
         Some("engines") => Some(engines::run(std::env::args().skip(2))),
         Some("import") => Some(import::run(std::env::args().skip(2))),
         Some("life") => Some(life::run(std::env::args().skip(2))),

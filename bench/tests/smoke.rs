@@ -184,14 +184,16 @@ fn both_engines_are_measured_under_a_steady_mix() {
 }
 
 #[test]
-fn nodes_are_measured_with_and_without_an_io_thread() {
+fn nodes_are_measured_with_and_without_an_io_thread_and_an_archive() {
     if !is_there("redis-benchmark") {
         eprintln!("skipped: there is no redis-benchmark");
         return;
     }
     let quorate = quorate().display().to_string();
-    let output = bench(&["threads", "--requests", "500", "--runs", "1", "--quorate", &quorate]);
-    let said = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success(), "{said}\n{}", String::from_utf8_lossy(&output.stderr));
-    assert!(said.contains("| CPU us of the leader's loop | "), "{said}");
+    for setting in ["threads", "archive"] {
+        let output = bench(&[setting, "--requests", "500", "--runs", "1", "--quorate", &quorate]);
+        let said = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success(), "{said}\n{}", String::from_utf8_lossy(&output.stderr));
+        assert!(said.contains("| CPU us of the leader's loop | "), "{said}");
+    }
 }

@@ -130,3 +130,16 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "On {{ $labels.members }}, backups would be lost with the data. Set backup-to to another volume, or to S3."
+      - alert: QuorateArchiveOverdue
+        # The alarm compares quorate_archive_lag_seconds with the interval. A member that is cut off does not hear of new files.
+        expr: min by (job, namespace) (quorate_alarm{kind="archive-overdue"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Recent writes of {{ $labels.job }} are not in the archive. `quorate doctor` says why."
+      - alert: QuorateArchiveGap
+        # The next backup ends the alarm, perhaps between two scrapes.
+        expr: max by (job, namespace) (quorate_alarm{kind="archive-gap"}) == 1 or max by (job, namespace) (increase(quorate_archive_gaps_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The archive of {{ $labels.job }} has a gap. `quorate backup list` shows what can be restored."

@@ -209,3 +209,21 @@ tests:
       - expr: count by (job) (ALERTS{alertname="QuorateMemberNotCatchingUp", alertstate="firing"})
         eval_time: 10m
         exp_samples: [{labels: '{job="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_alarm{job="bad", instance="a", kind="archive-overdue"}', values: "1x30"}
+      - {series: 'quorate_alarm{job="good", instance="b", kind="archive-overdue"}', values: "1x30"}
+      - {series: 'quorate_alarm{job="good", instance="c", kind="archive-overdue"}', values: "0x30"}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="QuorateArchiveOverdue", alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_alarm{job="open", kind="archive-gap"}', values: "1x30"}
+      - {series: 'quorate_archive_gaps_total{job="brief"}', values: "0x5 1x25"}
+      - {series: 'quorate_archive_gaps_total{job="good"}', values: "1x30"}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="QuorateArchiveGap", alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{job="open"}', value: 1}, {labels: '{job="brief"}', value: 1}]

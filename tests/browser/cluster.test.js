@@ -147,6 +147,33 @@ test("a backup that fails shows until one succeeds", async (t) => {
   await sees(card(page, "Backup"), "every 2 s");
 });
 
+test("the span that the archive can restore follows the writes, and its failure shows", async (t) => {
+  const node = new Node(t, "n1", ["--bootstrap", "--archive-every", "1s"]);
+  const otherVolume = mkdtempSync("/dev/shm/quorate-browser-");
+  t.after(() => rmSync(otherVolume, { recursive: true }));
+  const backups = join(otherVolume, "backups");
+  node.flags.push("--backup-to", backups);
+  const page = await open(t, (await node.start().answers("readyz")).url);
+  await page.getByRole("link", { name: "Backups" }).click();
+  const archive = card(page, "Archive");
+  await sees(archive, /Restorable from.*, entry \d+/s);
+
+  const write = async () => {
+    await node.run(["INCR", "counter"]);
+    return (await (await fetch(new URL("v1/node", node.url))).json()).applied;
+  };
+  const reaches = (/** @type {number} */ index) =>
+    sees(archive, new RegExp(`Restorable to[\\s\\d:-]*, entry ${index}(?!\\d)`));
+  await reaches(await write());
+  await checkLooks(page, "archive");
+
+  renameSync(backups, `${backups}-moved`);
+  const waiting = await write();
+  await sees(archive, `n1 reports: ${backups}`);
+  renameSync(`${backups}-moved`, backups);
+  await reaches(waiting);
+});
+
 test("a full store and backups beside the data show on every view", async (t) => {
   const backups = mkdtempSync(join(tmpdir(), "quorate-browser-"));
   const [leader, follower, other] = await startCluster(t, ["--backup-to", backups]);

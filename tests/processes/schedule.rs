@@ -1,5 +1,6 @@
 //! Backups on a schedule, to a directory and to a real S3 server.
 
+mod archive;
 mod encrypted;
 mod faults;
 mod s3;

@@ -1,22 +1,25 @@
 #!/usr/bin/env python3
 """check_stored.py BINARY: does it open, whole, the data of every type that releases have stored in tests/data/*/types?
 And does a replay of their logs come to the same digest? If not, members of two versions would stop over it.
+The same for the backups and archived logs in tests/data/archives.
 
 One line for each thing that is not as it was, then a last line; the exit code is 0 when there was none, else 1.
 
-check_stored.py --make BINARY FOLDER: adds the archives that FOLDER lacks, with the binary of a release."""
+check_stored.py --make BINARY FOLDER: adds the archives that FOLDER lacks, with the binary of a release.
+check_stored.py --archive BINARY FOLDER: makes a backup and an archived log of every command in the new FOLDER."""
 
 import glob
 import hashlib
 import json
 import os
+import shutil
 import subprocess
 import sys
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 import exchanges
-from kit import HERE, Dead, Failed, Node, ReplyError, Resp, home, http_, run
+from kit import HERE, Dead, Failed, Node, ReplyError, Resp, home, http_, run, until
 
 ENGINES = ("memory", "disk")
 FAR_MS = 4_000_000_000_000
@@ -222,6 +225,55 @@ def make(binary: str, data: str) -> None:
             file.write(json.dumps(value, indent=1, sort_keys=True) + "\n")
 
 
+def send_other_entries(binary: str, node: Node) -> None:
+    """The kinds of entries and parts that `send_every_command` does not make."""
+    link, waiter = node.resp(), node.resp()
+    waiter.send("BLPOP", "awaited", 0)
+    until("a client waits", lambda: b"blocked_clients:1" in link.must("INFO", "clients"))
+    link.must("RPUSH", "awaited", "element")
+    link.must("EVAL", "for n = 1, 20000 do redis.call('SADD', 'to stage', n) end", 0)
+    link.must("SUNIONSTORE", "staged", "to stage")
+    link.must("SET", "expires", "v", "PX", 1)
+    link.must("VKV.LEASE", "GRANT", 2, "ID", 77)
+    link.must("VKV.PUT", "leased", "v", "LEASE", 77)
+    link.must("ACL", "SETUSER", "writer", "on", ">sesame", "~*", "+@all")
+    send(node.resp(), [("AUTH", "writer", "sesame"), ("SET", "by a user", "v")])
+    for method, path, body, headers in (
+        ("PUT", "/v1/kv/once", b"v", {"Idempotency-Key": "once"}),
+        ("DELETE", "/v1/kv/once", None, None),
+        ("POST", "/v3/auth/role/add", b'{"name": "role"}', None),
+        ("POST", "/v3/maintenance/alarm", b'{"action": "ACTIVATE", "alarm": "NOSPACE"}', None),
+        ("POST", "/v3/maintenance/alarm", b'{"action": "DEACTIVATE", "alarm": "NOSPACE"}', None),
+    ):
+        if (answer := http_(method, node.port, path, body, headers)).status >= 300:
+            raise Failed(f"{method} {path}: {answer.body}")
+    other = Node(binary, "n2", os.path.join(home(), "n2"), "--join", node.addr).start().ready()
+    other.resp().must("SET", "forwarded", "v")
+    output_of(binary, "member", "remove", "n2", "--addr", node.addr)
+    until("the lease ends", lambda: "leased" not in repr(link.must("VKV.RANGE", "leased")))
+
+
+def replay_archive(binary: str, place: str, engine: str) -> dict[str, Any]:
+    said = json.loads(output_of(binary, "backup", "verify", place, "--replay", "--engine", engine, "--output", "json"))
+    restore = ["backup", "restore", place, "--until", "end", "--id", "r1", "--data-dir", os.path.join(home(), "r1"), "--engine", engine]
+    restored = json.loads(output_of(binary, *restore, "--output", "json"))
+    writes = len(output_of(binary, "backup", "log", place).splitlines())
+    return {key: said[key] for key in ("entries", "backups", "digest")} | {"restored": restored["digest"], "entries with writes": writes}
+
+
+def make_archive(binary: str, data: str) -> None:
+    place = os.path.join(home(), "place")
+    flags = ["--backup-to", place, "--backup-every", "999999d", "--archive-every", "5s"]
+    node = Node(binary, "n1", os.path.join(home(), "n1"), *flags).start("--bootstrap").ready()
+    until("a backup", lambda: glob.glob(os.path.join(glob.escape(place), "*.qbk")))
+    send_other_entries(binary, node)
+    send_every_command(node)
+    node.stop()
+    shutil.copytree(place, data)
+    with open(os.path.join(data, "digests.json"), "w") as file:
+        file.write(json.dumps(replay_archive(binary, data, "memory"), indent=1, sort_keys=True) + "\n")
+
+
 def differences(where: str, wanted: dict[str, Any], found: dict[str, Any]) -> Iterator[str]:
     for key in sorted(wanted.keys() | found.keys()):
         if wanted.get(key) != found.get(key):
@@ -247,21 +299,29 @@ def check_case(binary: str, data: str, engine: str, kind: str) -> Iterator[str]:
         node.kill()
 
 
+def check_archive(binary: str, place: str, engine: str) -> Iterator[str]:
+    yield from differences("after a replay, ", load(place, "digests.json"), replay_archive(binary, place, engine))
+
+
 def check(binary: str) -> bool:
-    folders = sorted(glob.glob(os.path.join(glob.escape(os.path.dirname(HERE)), "data", "*", "types")))
-    if not folders:
-        sys.exit("FAILED: there is no tests/data/*/types")
+    data = os.path.join(glob.escape(os.path.dirname(HERE)), "data")
+    folders, places = (sorted(glob.glob(os.path.join(data, *pattern))) for pattern in (("*", "types"), ("archives", "*")))
+    if not folders or not places:
+        sys.exit("FAILED: there is no tests/data/*/types, or no tests/data/archives/*")
+    checks = {
+        f"{os.path.basename(os.path.dirname(folder))}/{engine}-{kind}": check_case(binary, folder, engine, kind)
+        for folder in folders for engine, kind in CASES
+    } | {f"archives/{os.path.basename(place)}, {engine}": check_archive(binary, place, engine) for place in places for engine in ENGINES}
     wrong = 0
-    for data in folders:
-        for engine, kind in CASES:
-            try:
-                lines = list(check_case(binary, data, engine, kind))
-            except (Dead, Failed, OSError, subprocess.TimeoutExpired) as error:
-                lines = [f"can't be opened: {error}"]
-            wrong += len(lines)
-            for line in lines:
-                print(f"{os.path.basename(os.path.dirname(data))}/{engine}-{kind}: {line}", flush=True)
-    print(f"FAILED: {wrong} things are not as they were stored" if wrong else f"PASSED: {len(folders) * len(CASES)} archives open whole")
+    for name, found in checks.items():
+        try:
+            lines = list(found)
+        except (Dead, Failed, OSError, subprocess.TimeoutExpired) as error:
+            lines = [f"can't be opened: {error}"]
+        wrong += len(lines)
+        for line in lines:
+            print(f"{name}: {line}", flush=True)
+    print(f"FAILED: {wrong} things are not as they were stored" if wrong else f"PASSED: {len(checks)} archives open whole")
     return not wrong
 
 
@@ -269,6 +329,8 @@ def main() -> None:
     match sys.argv[1:]:
         case ["--make", binary, data]:
             make(os.path.abspath(binary), os.path.abspath(data))
+        case ["--archive", binary, data]:
+            make_archive(os.path.abspath(binary), os.path.abspath(data))
         case [binary] if not binary.startswith("-"):
             sys.exit(not check(os.path.abspath(binary)))
         case _:

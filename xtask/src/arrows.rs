@@ -59,7 +59,11 @@ const CRATES: &[Row] = &[
             "embed", "client", "import",
         ],
     ),
-    row("sim", "quorate-sim", &["env", "engine", "api", "keyspace", "consensus", "node", "embed"]),
+    row(
+        "sim",
+        "quorate-sim",
+        &["env", "engine", "api", "keyspace", "consensus", "node", "offline", "backup", "embed"],
+    ),
     // The package that people install and depend on. Its tests run real processes, with the clients
     // and checks of the simulator. That does not make any part of the product depend on the
     // simulator.

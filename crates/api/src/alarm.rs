@@ -31,11 +31,15 @@ pub enum AlarmKind {
     NotCatchingUp = 11,
     /// An operator has raised etcd's alarm NOSPACE.
     RaisedByHand = 12,
+    /// An entry has waited for the archive much longer than its interval.
+    ArchiveOverdue = 13,
+    /// The archive lacks entries that are in no backup yet.
+    ArchiveGap = 14,
 }
 
 impl AlarmKind {
     /// Every kind.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 15] = [
         Self::NoLeader,
         Self::NotServing,
         Self::MemoryFull,
@@ -49,6 +53,8 @@ impl AlarmKind {
         Self::BackupOnDataVolume,
         Self::NotCatchingUp,
         Self::RaisedByHand,
+        Self::ArchiveOverdue,
+        Self::ArchiveGap,
     ];
 
     /// The word for INFO, JSON, metrics and the log.
@@ -67,6 +73,8 @@ impl AlarmKind {
             Self::BackupOnDataVolume => "backup-on-data-volume",
             Self::NotCatchingUp => "not-catching-up",
             Self::RaisedByHand => "raised-by-hand",
+            Self::ArchiveOverdue => "archive-overdue",
+            Self::ArchiveGap => "archive-gap",
         }
     }
 
@@ -78,7 +86,11 @@ impl AlarmKind {
     /// `writes`, `backups` or `members`.
     pub fn affects(self) -> &'static str {
         match self {
-            Self::BackupFailed | Self::BackupOverdue | Self::BackupOnDataVolume => "backups",
+            Self::BackupFailed
+            | Self::BackupOverdue
+            | Self::BackupOnDataVolume
+            | Self::ArchiveOverdue
+            | Self::ArchiveGap => "backups",
             Self::NotCatchingUp => "members",
             _ => "writes",
         }

@@ -1,5 +1,6 @@
 //! A backup or an RDB file that a node sends, part by part.
 
+pub mod archive;
 mod history;
 
 use std::pin::Pin;
@@ -8,7 +9,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 
 pub use self::history::{
-    Age, BackupStatus, Failure, HISTORY_BYTES_MAX, History, Maker, Schedule, Success,
+    Age, BackupStatus, Failure, HISTORY_BYTES_MAX, History, Maker, Restorable, Schedule, Success,
 };
 use crate::Error;
 

@@ -70,6 +70,8 @@ pub(crate) const RECOVER: &CommandTable = &recover::TABLE;
 pub(crate) const BACKUP_CREATE: &CommandTable = &backup::CREATE;
 /// Lists scheduled backups.
 pub(crate) const BACKUP_LIST: &CommandTable = &backup::LIST;
+/// Searches an archive.
+pub(crate) const BACKUP_LOG: &CommandTable = &backup::LOG;
 /// Checks a backup.
 pub(crate) const BACKUP_VERIFY: &CommandTable = &backup::VERIFY;
 /// Makes a new cluster from a backup.
@@ -122,6 +124,7 @@ pub(crate) const COMMANDS: &[&CommandTable] = &[
     DOCTOR,
     BACKUP_CREATE,
     BACKUP_LIST,
+    BACKUP_LOG,
     BACKUP_VERIFY,
     BACKUP_RESTORE,
     BACKUP_KEYGEN,
@@ -139,7 +142,7 @@ pub(crate) const COMMANDS: &[&CommandTable] = &[
 pub(crate) const GROUPS: &[(&str, &str)] = &[
     ("member", "Shows and changes the members of a cluster"),
     ("config", "Shows and changes the settings of all members"),
-    ("backup", "Makes, lists, checks and restores backups"),
+    ("backup", "Makes, lists, checks and restores backups, and searches their archive"),
     ("inspect", "Shows what a stopped node's directory holds, and changes nothing"),
 ];
 

@@ -74,6 +74,7 @@ pub fn run(version: &'static str) -> ExitCode {
         name if name.starts_with("config ") => config::run(table, invocation.flags, &mut out),
         "backup create" => backup::create(invocation.flags, &mut out),
         "backup list" => backup::list(invocation.flags, &mut out),
+        "backup log" => backup::log::run(invocation.flags, &mut out),
         "backup verify" => backup::verify(invocation.flags, &mut out),
         "backup restore" => backup::restore(invocation.flags, &mut out),
         "backup keygen" => backup::encryption::keygen(invocation.flags, &mut out),

@@ -187,7 +187,11 @@ async fn serve(
         "listening on {}",
         server.addrs().join(", ")
     );
-    let mut backups = Schedules::new(server.handle(), dir.clone(), on_data_volume);
+    let mut backups = Schedules::new(
+        (server.handle(), server.node().archive_errands()),
+        dir.clone(),
+        on_data_volume,
+    );
     let scheduled = backups.follow(plan);
     scheduled.map_err(|error| told(&format!("can't start the thread for backups: {error}")))?;
     let running = Running::new(&server, refilter, backups);

@@ -69,6 +69,15 @@ pub trait Destination: Debug + Display + Send + Sync {
     /// The destination failed.
     fn list(&self, prefix: &str) -> io::Result<Vec<File>>;
 
+    /// The first `count` of those whose names also come after `after`, in the order of names. An
+    /// archive may have millions of files, so a destination should not look at all of them.
+    ///
+    /// # Errors
+    /// The destination failed.
+    fn list_after(&self, prefix: &str, after: &str, count: usize) -> io::Result<Vec<File>> {
+        Ok(first_after(self.list(prefix)?, after, count))
+    }
+
     /// Begins a file of roughly `expected_bytes`.
     ///
     /// # Errors
@@ -99,6 +108,14 @@ pub trait Destination: Debug + Display + Send + Sync {
     /// # Errors
     /// The destination failed.
     fn abort_uploads(&self, prefix: &str, chosen: &dyn Fn(&str) -> bool) -> io::Result<()>;
+}
+
+/// What [`Destination::list_after`] returns of `files`.
+pub(crate) fn first_after(mut files: Vec<File>, after: &str, count: usize) -> Vec<File> {
+    files.retain(|file| file.name.as_str() > after);
+    files.sort_by(|one, other| one.name.cmp(&other.name));
+    files.truncate(count);
+    files
 }
 
 /// The numbers of keys in a backup. It fetches only the start of the file.

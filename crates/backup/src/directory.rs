@@ -1,5 +1,6 @@
 //! A directory as a destination.
 
+use std::collections::BinaryHeap;
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, BufReader, ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
@@ -81,16 +82,27 @@ impl Destination for Directory {
     }
 
     fn list(&self, prefix: &str) -> io::Result<Vec<File>> {
-        let mut files = Vec::new();
+        self.list_after(prefix, "", usize::MAX)
+    }
+
+    fn list_after(&self, prefix: &str, after: &str, count: usize) -> io::Result<Vec<File>> {
+        let mut names = BinaryHeap::new();
         for entry in fs::read_dir(&self.path).map_err(within(&self.path))? {
-            let entry = entry.map_err(within(&self.path))?;
-            let name = entry.file_name().into_string().ok();
-            let Some(name) = name.filter(|name| name.starts_with(prefix)) else { continue };
-            match fs::metadata(entry.path()) {
+            let name = entry.map_err(within(&self.path))?.file_name().into_string().ok();
+            let is_wanted = |name: &String| name.starts_with(prefix) && name.as_str() > after;
+            names.extend(name.filter(is_wanted));
+            if names.len() > count {
+                names.pop();
+            }
+        }
+        let mut files = Vec::new();
+        for name in names.into_sorted_vec() {
+            let path = self.path.join(&name);
+            match fs::metadata(&path) {
                 Ok(found) if found.is_file() => files.push(File { name, bytes: found.len() }),
                 // Another member may have removed it just now.
                 Err(error) if error.kind() != ErrorKind::NotFound => {
-                    return Err(within(&entry.path())(error));
+                    return Err(within(&path)(error));
                 }
                 Ok(_) | Err(_) => {}
             }

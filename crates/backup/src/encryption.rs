@@ -208,6 +208,10 @@ impl Destination for Encrypted {
         self.stored.list(prefix)
     }
 
+    fn list_after(&self, prefix: &str, after: &str, count: usize) -> io::Result<Vec<File>> {
+        self.stored.list_after(prefix, after, count)
+    }
+
     fn create(&self, name: &str, expected_bytes: u64) -> io::Result<Box<dyn Upload + '_>> {
         Ok(Box::new(self.keys.encrypt(self.stored.create(name, expected_bytes)?)?))
     }

@@ -1,9 +1,10 @@
 //! Backups on a schedule, and the directories and S3 buckets that keep them
-//! (`docs/decisions/0041`).
+//! (`docs/decisions/0041`), and the archive of the log beside them (`docs/decisions/0065`).
 //!
 //! Everything here blocks, and runs on threads of its own. It reaches a node as any client does,
 //! through a [`quorate_api::Handle`], so a destination that hangs can't stop the node.
 
+pub mod archive;
 mod destination;
 mod directory;
 mod encryption;

@@ -11,7 +11,7 @@ use jiff::tz::Offset;
 use crate::destination::File;
 
 const TIME: &str = "%Y%m%dT%H%M%SZ";
-const PARTIAL: &str = ".partial";
+pub(crate) const PARTIAL: &str = ".partial";
 const SCHEDULED: &str = ".qbk";
 const MANUAL: &str = ".manual.qbk";
 
@@ -39,9 +39,11 @@ impl Name {
     pub fn parse(text: &str) -> Option<Self> {
         let mut parts = text.strip_prefix(Self::PREFIX)?.strip_suffix(SCHEDULED)?.split('-');
         let (cluster, time, index) = (parts.next()?, parts.next()?, parts.next()?);
-        let at = Offset::UTC.to_timestamp(DateTime::strptime(TIME, time).ok()?).ok()?;
-        let at_ms = at.as_millisecond().try_into().ok()?;
-        let name = Self { at_ms, index: index.parse().ok()?, cluster: cluster.to_owned() };
+        let name = Self {
+            at_ms: parse_time(time)?,
+            index: index.parse().ok()?,
+            cluster: cluster.to_owned(),
+        };
         let is_id = cluster.bytes().all(|byte| byte.is_ascii_hexdigit());
         (is_id && name.to_string() == text).then_some(name)
     }
@@ -67,9 +69,19 @@ impl Name {
 
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let at = Timestamp::from_millisecond(self.at_ms.cast_signed()).unwrap_or(Timestamp::MAX);
-        write!(f, "{}{}-{}.qbk", Self::prefix_of(&self.cluster), at.strftime(TIME), self.index)
+        write!(f, "{}{}-{}.qbk", Self::prefix_of(&self.cluster), time(self.at_ms), self.index)
     }
+}
+
+/// Unix milliseconds as a name has them, in whole seconds.
+pub(crate) fn time(at_ms: u64) -> String {
+    let at = Timestamp::from_millisecond(at_ms.cast_signed()).unwrap_or(Timestamp::MAX);
+    at.strftime(TIME).to_string()
+}
+
+pub(crate) fn parse_time(text: &str) -> Option<u64> {
+    let at = Offset::UTC.to_timestamp(DateTime::strptime(TIME, text).ok()?).ok()?;
+    at.as_millisecond().try_into().ok()
 }
 
 /// The complete scheduled backups among `files`, the oldest first.

@@ -19,7 +19,7 @@ use self::exchange::{Request, text_of};
 pub use self::options::{Options, Variables};
 pub use self::settings::{Encryption, Location, Settings, Style, endpoint, region};
 use self::transfer::{Download, Multipart, Uploading};
-use crate::destination::{Destination, File, Upload};
+use crate::destination::{Destination, File, Upload, first_after};
 
 /// S3 copies at most 5 GB in one request. Larger objects are copied in parts of this size.
 const COPIED_BYTES_MAX: u64 = 1 << 30;
@@ -57,25 +57,27 @@ impl Bucket {
     }
 
     /// Calls `take` with the name and the XML of each `item` of a listing. `markers` are the
-    /// elements that say where the next page begins, and the parameters that ask for it.
+    /// elements that say where the next page begins, and the parameters that ask for it. No further
+    /// page is asked for if `take` has returned false for the last item of one.
     fn each(
         &self,
         (mut request, item): (Request, &str),
         markers: &[(&str, &'static str)],
-        take: &mut dyn FnMut(&str, roxmltree::Node<'_, '_>) -> Option<()>,
+        take: &mut dyn FnMut(&str, roxmltree::Node<'_, '_>) -> Option<bool>,
     ) -> io::Result<()> {
         let (first_query, directory) = (request.query.clone(), self.key(""));
         for _ in 0..PAGES_MAX {
             let answer = self.client.send(&request)?;
             let document = answer.xml().ok_or_else(|| self.client.unexpected(&request))?;
-            let page = document.root_element();
+            let (page, mut wants_more) = (document.root_element(), true);
             for node in page.children().filter(|node| node.has_tag_name(item)) {
                 let name = text_of(node, "Key").and_then(|key| key.strip_prefix(&directory));
                 if let Some(name) = name.filter(|name| !name.contains('/')) {
-                    take(name, node).ok_or_else(|| self.client.unexpected(&request))?;
+                    wants_more =
+                        take(name, node).ok_or_else(|| self.client.unexpected(&request))?;
                 }
             }
-            if text_of(page, "IsTruncated") != Some("true") {
+            if !wants_more || text_of(page, "IsTruncated") != Some("true") {
                 return Ok(());
             }
             request.query.clone_from(&first_query);
@@ -122,14 +124,24 @@ impl Destination for Bucket {
     }
 
     fn list(&self, prefix: &str) -> io::Result<Vec<File>> {
+        self.list_after(prefix, "", usize::MAX)
+    }
+
+    /// Not every server begins where it is told to, or sorts by name.
+    fn list_after(&self, prefix: &str, after: &str, count: usize) -> io::Result<Vec<File>> {
         let mut request = Request::new("list", Method::Get, String::new());
         request.query = vec![("list-type", "2".to_owned()), ("prefix", self.key(prefix))];
-        let (mut files, markers) = (Vec::new(), [("NextContinuationToken", "continuation-token")]);
+        request.query.extend((!after.is_empty()).then(|| ("start-after", self.key(after))));
+        let markers = [("NextContinuationToken", "continuation-token")];
+        let (mut files, mut previous, mut is_sorted) = (Vec::new(), String::new(), true);
         self.each((request, "Contents"), &markers, &mut |name, node| {
-            files.push(File { name: name.to_owned(), bytes: text_of(node, "Size")?.parse().ok()? });
-            Some(())
+            let bytes = text_of(node, "Size")?.parse().ok()?;
+            is_sorted &= previous.as_str() < name;
+            name.clone_into(&mut previous);
+            files.extend((name > after).then(|| File { name: name.to_owned(), bytes }));
+            Some(!is_sorted || files.len() < count)
         })?;
-        Ok(files)
+        Ok(first_after(files, after, count))
     }
 
     fn create(&self, name: &str, expected_bytes: u64) -> io::Result<Box<dyn Upload + '_>> {
@@ -169,7 +181,7 @@ impl Destination for Bucket {
             if chosen(name) || chosen(&format!("{name}.partial")) {
                 uploads.push((self.key(name), text_of(node, "UploadId")?.to_owned()));
             }
-            Some(())
+            Some(true)
         });
         // Some servers answer 404 if there are none.
         unless_missing(listed)?;

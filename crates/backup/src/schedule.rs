@@ -16,12 +16,14 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use quorate_api::backup::{Failure, History, Schedule, Success};
+use quorate_api::backup::archive::Errand;
+use quorate_api::backup::{Failure, History, Restorable, Schedule, Success};
 use quorate_api::status::Role;
 use quorate_api::{CommandId, Handle, Status, command};
 
 use self::record::Record;
 use self::work::Progress;
+use crate::archive::Uploader;
 use crate::{Destination, File, Name, Retention};
 
 /// How often the work is looked at, and how often its member's name is renewed.
@@ -39,6 +41,8 @@ pub struct Plan {
     pub every: Duration,
     /// Which ones stay.
     pub retention: Retention,
+    /// How often the log is added to the archive; `None` if there is none.
+    pub archive_every: Option<Duration>,
 }
 
 impl Plan {
@@ -53,6 +57,7 @@ impl Plan {
             max_age: self.retention.age,
             keep_daily: self.retention.daily,
             keep_weekly: self.retention.weekly,
+            archive_every: self.archive_every,
         }
     }
 }
@@ -64,13 +69,19 @@ pub struct Schedules {
     volume: DataVolume,
     /// To the thread, which starts with the first plan.
     plans: Option<mpsc::Sender<Option<Plan>>>,
+    uploader: Uploader,
 }
 
 impl Schedules {
     /// Without a plan yet. Keeps `on_data_volume` true while the destination is on the volume of
-    /// `data_dir`.
-    pub fn new(node: Handle, data_dir: PathBuf, on_data_volume: Arc<AtomicBool>) -> Self {
-        Self { node, volume: DataVolume { data_dir, has_backups: on_data_volume }, plans: None }
+    /// `data_dir`. The `errands` are those of the node's archive.
+    pub fn new(
+        (node, errands): (Handle, tokio::sync::mpsc::Receiver<Errand>),
+        data_dir: PathBuf,
+        on_data_volume: Arc<AtomicBool>,
+    ) -> Self {
+        let volume = DataVolume { data_dir, has_backups: on_data_volume };
+        Self { node, volume, plans: None, uploader: Uploader::new(errands) }
     }
 
     /// Follows `plan` from now on. A backup that is under way ends by the earlier plan, or is given
@@ -79,6 +90,8 @@ impl Schedules {
     /// # Errors
     /// The thread can't be started.
     pub fn follow(&mut self, plan: Option<Plan>) -> io::Result<()> {
+        let with_archive = plan.as_ref().filter(|plan| plan.archive_every.is_some());
+        self.uploader.follow(with_archive.map(|plan| Arc::clone(&plan.destination)))?;
         if let Some(plans) = &self.plans {
             return plans.send(plan).map_err(|_| io::Error::other("the node has stopped"));
         }
@@ -197,7 +210,10 @@ impl Scheduler {
             }
             let history = &backup.history;
             self.has_seen_own_place |= history.last.as_ref().is_some_and(|it| it.place == place);
-            let due_ms = if self.has_seen_own_place { turn::due_ms(history, every_ms) } else { 0 };
+            // The entries after a gap can be restored only with a backup from after it.
+            let has_gap = backup.archive.as_ref().is_some_and(|archive| archive.gap.is_some());
+            let is_regular = self.has_seen_own_place && !has_gap;
+            let due_ms = if is_regular { turn::due_ms(history, every_ms) } else { 0 };
             if self.record.now_ms() < due_ms {
                 due = None;
                 self.prune_own_directory(history);
@@ -208,14 +224,16 @@ impl Scheduler {
             if since.elapsed() >= turn::wait(&status, history, self.record.token, self.plan.every) {
                 due = None;
                 if let Some(at_ms) = self.record.claim(&status.id, &backup, due_ms) {
-                    self.attempt(&status, history, at_ms);
+                    let archived = backup.archive.as_ref().and_then(|archive| archive.end);
+                    self.attempt(&status, history, at_ms, archived.unwrap_or_default().index);
                 }
             }
         }
     }
 
-    /// `before` is the record that this member has replaced with its name.
-    fn attempt(&mut self, status: &Status, before: &History, at_ms: u64) {
+    /// `before` is the record that this member has replaced with its name, and `archived` the last
+    /// entry of the archive at that time.
+    fn attempt(&mut self, status: &Status, before: &History, at_ms: u64, archived: u64) {
         let destination = self.plan.destination.to_string();
         let (plan, history) = (self.plan.clone(), before.clone());
         let prepare = move |it: &Progress| work::prepare(&plan, &history, at_ms, it);
@@ -234,8 +252,12 @@ impl Scheduler {
                  it unmounted, or does something else remove files there?"
             ))
         });
+        let place = self.plan.archive_every.map(|_| self.plan.schedule().place());
+        let is_same_archive = before.last.as_ref().map(|last| &last.place) == place.as_ref();
+        let restorable = before.restorable.filter(|_| is_same_archive);
         let noted = self.record.release(&|history| match &outcome {
             Ok(success) => {
+                history.restorable = restorable;
                 (history.last, history.pending) = (Some(success.clone()), None);
                 (history.failure, history.failures_in_a_row) = (vanished.clone(), 0);
                 history.failures += u64::from(vanished.is_some());
@@ -252,8 +274,15 @@ impl Scheduler {
                 tracing::info!(destination, name, bytes, "scheduled backup stored and verified");
                 vanished.iter().for_each(|failure| tracing::warn!("{}", failure.reason));
                 self.has_seen_own_place = true;
-                if let Err(reason) = self.prune(&status.cluster, &success) {
-                    self.record.note(&failure(reason));
+                // Order matters: entries may go only after the backups that need them.
+                let pruned = self.prune(&status.cluster, &success);
+                let kept_up = self.keep_up_archive(&status.cluster, restorable, archived);
+                if let Err(reason) = pruned.and(kept_up) {
+                    let failure = failure(reason);
+                    self.record.note(&|it| {
+                        it.failures += u64::from(it.failure.as_ref() != Some(&failure));
+                        it.failure = Some(failure.clone());
+                    });
                 }
             }
         }
@@ -307,6 +336,28 @@ impl Scheduler {
         let outcome = self.supervise(As::AnyMember, Progress::default(), prune);
         outcome
             .map_err(|reason| format!("the backup is good, but old files stay: {reason}"))
+            .inspect_err(|reason| tracing::warn!("{reason}"))
+    }
+
+    /// Removes the entries that no backup needs, and records how far back the others reach.
+    fn keep_up_archive(
+        &mut self,
+        cluster: &str,
+        known: Option<Restorable>,
+        archived: u64,
+    ) -> Result<(), String> {
+        if self.plan.archive_every.is_none() {
+            return Ok(());
+        }
+        let (plan, cluster) = (self.plan.clone(), cluster.to_owned());
+        let work = move |it: &Progress| work::keep_up_archive(&plan, &cluster, known, archived, it);
+        let outcome = self.supervise(As::AnyMember, Progress::default(), work);
+        let outcome = outcome.and_then(|(restorable, others)| {
+            self.record.note(&|history| history.restorable = restorable);
+            others.map_err(|error| error.to_string())
+        });
+        outcome
+            .map_err(|reason| format!("the backup is good, but not its archive: {reason}"))
             .inspect_err(|reason| tracing::warn!("{reason}"))
     }
 

@@ -122,6 +122,14 @@ bugs! {
     ResumeSkipsLostPieces,
     /// A voter gives up its vote in one change of members, and a spare gets it in the next.
     SwapInTwoSteps,
+    /// A file of the archive goes on to the end of the log, which may not be committed.
+    UncommittedArchived,
+    /// The log is cut although the archive still lacks its entries.
+    LogCutBeforeArchive,
+    /// A restore ends early where a file of the archive is missing.
+    MissingFileIgnored,
+    /// The revisions of a restored cluster jump from its target, not from the end of the archive.
+    JumpFromTarget,
 }
 
 thread_local! {

@@ -1,8 +1,11 @@
 //! A status as JSON.
 
+use std::time::Duration;
+
 use quorate_api::Status;
 use quorate_api::alarm::Alarm;
 use quorate_api::backup::BackupStatus;
+use quorate_api::backup::archive::{ArchiveStatus, Point};
 use quorate_api::status::MemberStatus;
 use serde::Serialize;
 
@@ -72,6 +75,55 @@ struct Backup<'a> {
     last: Option<LastBackup<'a>>,
     failure: Option<BackupFailure<'a>>,
     overdue: bool,
+    archive: Option<Archive<'a>>,
+}
+
+#[derive(Debug, Serialize)]
+struct Archive<'a> {
+    every_ms: u128,
+    index: Option<u64>,
+    by: Option<&'a str>,
+    lag_ms: u64,
+    overdue: bool,
+    failure: Option<&'a str>,
+    gap: Option<Gap>,
+    restorable: Option<Span>,
+}
+
+#[derive(Debug, Serialize)]
+struct Gap {
+    first: u64,
+    last: u64,
+}
+
+#[derive(Debug, Serialize)]
+struct Span {
+    from_index: u64,
+    from_ms: u64,
+    to_index: u64,
+    to_ms: u64,
+}
+
+impl<'a> From<(Duration, &'a ArchiveStatus)> for Archive<'a> {
+    fn from((every, it): (Duration, &'a ArchiveStatus)) -> Self {
+        let span = |(from, to): (Point, Point)| Span {
+            from_index: from.index,
+            from_ms: from.at_ms,
+            to_index: to.index,
+            to_ms: to.at_ms,
+        };
+        let gap = it.gap.filter(|gap| gap.first > 0);
+        Self {
+            every_ms: every.as_millis(),
+            index: it.end.map(|end| end.index),
+            by: Some(it.by.as_str()).filter(|by| !by.is_empty()),
+            lag_ms: it.lag_ms,
+            overdue: it.is_overdue,
+            failure: it.failure.as_deref(),
+            gap: gap.map(|gap| Gap { first: gap.first, last: gap.last }),
+            restorable: it.restorable.map(span),
+        }
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -92,7 +144,7 @@ struct BackupFailure<'a> {
 }
 
 impl<'a> From<&'a BackupStatus> for Backup<'a> {
-    fn from(BackupStatus { schedule, history, is_overdue, .. }: &'a BackupStatus) -> Self {
+    fn from(BackupStatus { schedule, history, is_overdue, archive, .. }: &'a BackupStatus) -> Self {
         Self {
             destination: &schedule.destination,
             every_ms: schedule.every_ms(),
@@ -110,6 +162,7 @@ impl<'a> From<&'a BackupStatus> for Backup<'a> {
                 reason: &failure.reason,
             }),
             overdue: *is_overdue,
+            archive: schedule.archive_every.zip(archive.as_ref()).map(Archive::from),
         }
     }
 }

@@ -44,6 +44,16 @@ import { percentEncoded } from "./bytes.js";
  * @property {{at_ms: number, index: number, bytes: number, name: string, by: string} | null} last
  * @property {{at_ms: number, by: string, reason: string} | null} failure
  * @property {boolean} overdue
+ * @property {Archive | null} [archive] Older versions have none.
+ *
+ * @typedef {object} Archive
+ * @property {number} every_ms
+ * @property {string | null} by
+ * @property {number} lag_ms
+ * @property {boolean} overdue
+ * @property {string | null} failure
+ * @property {{first: number, last: number} | null} gap
+ * @property {{from_index: number, from_ms: number, to_index: number, to_ms: number} | null} restorable
  *
  * @typedef {object} Alarm
  * @property {string} kind

@@ -19,7 +19,7 @@ use quorate_engine::EngineError;
 
 pub use counts::KeyCounts;
 pub use export::{Export, Exported, export};
-pub use restore::Restore;
+pub use restore::{Restore, work_off};
 pub use sieve::{Sieve, Sifted, TakeSifted};
 pub use stream::{StreamReader, StreamRecord, StreamWriter, TakeRecord};
 

@@ -113,8 +113,8 @@ pub struct Config {
     pub watch_progress_interval: std::time::Duration,
     /// `host:port` at which a server answers health checks and `/metrics`, without TLS or a login.
     pub metrics_addr: Option<String>,
-    /// The backup schedule, which the node uses only for its status. `quorate serve` makes the
-    /// backups.
+    /// The backup schedule, which the node uses for its status, and to keep its log for the
+    /// archive. `quorate serve` makes the backups, and stores the archive.
     pub backups: Option<Schedule>,
     /// Set by whoever makes the scheduled backups, while they go to the volume of `data_dir`. The
     /// node does not check this itself, because a directory on another machine may hang.

@@ -7,7 +7,7 @@ use quorate_env::Env;
 
 pub use crate::config::{ENGINE_DIR, GROUP, factory_of};
 pub use crate::open::{clear_away, clear_engine, stand};
-pub use quorate_replica::describe::entry as describe;
+pub use quorate_replica::describe::{entry as describe, logged};
 pub use quorate_replica::members::{DesiredRole, Member, Members};
 pub use quorate_replica::snapshots::{Restored, note_of, read_telling};
 pub use quorate_replica::taken_over::OldCluster;

@@ -8,6 +8,7 @@ pub(crate) mod isolation;
 pub(crate) mod round_trips;
 pub(crate) mod split;
 
+use crate::archive::Archive;
 use crate::health::alarms::Alarms;
 use crate::health::disk::DiskWatch;
 use crate::health::failure_detector::FailureDetector;
@@ -19,6 +20,7 @@ use crate::health::split::Split;
 #[derive(Debug, Default)]
 pub(crate) struct Health {
     pub(crate) alarms: Alarms,
+    pub(crate) archive: Archive,
     pub(crate) gossip: Gossip,
     pub(crate) disk: DiskWatch,
     pub(crate) detector: FailureDetector,

@@ -6,6 +6,7 @@
 //! parses a client's bytes.
 
 mod admission;
+mod archive;
 pub mod backup;
 mod bootstrap;
 mod compaction;

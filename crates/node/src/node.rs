@@ -157,13 +157,15 @@ impl Node {
         self.peers.relay(node, &addr).await
     }
 
-    /// Prepares for the end: hands leadership over, then waits for writes that are under way.
+    /// Prepares for the end: hands leadership over, then waits for writes that are under way, and
+    /// for the archive.
     pub async fn drain(&self) {
         let (env, deadline, flushed) = {
             let driver = &mut *self.driver.borrow_mut();
             let ending = Error::Stopped { reason: "this node is shutting down".into() };
             driver.events.fail_all(&ending);
             driver.replica.begin_to_drain();
+            driver.health.archive.begin_to_drain(&driver.replica);
             driver.watchers.wake_all();
             let flushed = driver.replica.flush_before_the_end();
             let deadline = driver.local.now() + HAND_OVER_TIME;
@@ -206,8 +208,9 @@ impl Node {
         let leads = driver.replica.is_elected();
         let idle = driver.replica.is_idle();
         let settled = alone || !leads || driver.replica.configuration().voters.len() < 2;
+        let is_archived = driver.health.archive.is_drained(&driver.replica);
         driver.replica.stopped().is_some()
-            || (idle && settled && driver.replica.is_flushed(flushed))
+            || (idle && settled && is_archived && driver.replica.is_flushed(flushed))
     }
 
     async fn join_member(

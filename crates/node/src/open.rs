@@ -461,7 +461,8 @@ fn assemble(
     };
     let mut replica = Replica::new(env, start, mailbox.of_replica());
     let registration = Registration::new(&*env.tasks, mailbox.sender());
-    let health = Health::default();
+    let mut health = Health::default();
+    health.archive.follow(config.backups.as_ref(), &mut replica);
     health.gossip.update_replica(&mut replica);
     let epoch = env.rng.next_u64() & !0xffff_ffff;
     replica.number_from(epoch);

@@ -7,6 +7,7 @@ use quorate_consensus::{Group, NodeId};
 use quorate_replica::Replica;
 use quorate_replica::members::{DesiredRole, Member};
 
+use crate::archive::Archive;
 use crate::health::Health;
 use crate::health::failure_detector::FailureDetector;
 use crate::local::LocalNode;
@@ -44,7 +45,7 @@ pub(crate) fn status(
     }
     status.other_clusters = health.split.other_clusters();
     status.disk_slow = health.disk.disk_trouble(replica);
-    status.backup = backup_status(local, replica);
+    status.backup = backup_status(local, replica, &health.archive);
     status.alarms = health.alarms.raised().to_vec();
     status.policy = replica.members().policy().cloned();
     if let Some(group) = replica.group() {
@@ -57,14 +58,19 @@ pub(crate) fn status(
 }
 
 /// `None` if this node has no schedule.
-pub(crate) fn backup_status(local: &LocalNode, replica: &Replica) -> Option<BackupStatus> {
+pub(crate) fn backup_status(
+    local: &LocalNode,
+    replica: &Replica,
+    archive: &Archive,
+) -> Option<BackupStatus> {
     let schedule = local.config.backups.clone()?;
     let (version, record) = replica.keyspace().backups();
     let cluster = Some(local.identity.cluster).filter(|cluster| cluster.0 != 0);
     let history = History::of(&cluster.map(|it| it.to_string()).unwrap_or_default(), record);
     let uptime_ms = millis(replica.now().since(local.started_at));
     let age_ms = local.backup_age.in_ms(&history, replica.keyspace().timestamp_ms(), uptime_ms);
-    Some(BackupStatus::new(schedule, (version, history), age_ms))
+    let archive = archive.status((&schedule, &history), replica);
+    Some(BackupStatus { archive, ..BackupStatus::new(schedule, (version, history), age_ms) })
 }
 
 fn describe_members(

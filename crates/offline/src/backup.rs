@@ -10,7 +10,9 @@ use std::io::Read;
 use std::ops::ControlFlow;
 use std::path::Path;
 
+use quorate_api::backup::archive::Point;
 use quorate_consensus::peers::ClusterId;
+use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{Configuration, Index, NodeId, SnapshotMark, Term};
 use quorate_engine::{EngineError, Reader as _};
 use quorate_env::Env;
@@ -30,6 +32,8 @@ use crate::new_state::{NewState, PIECE_BYTES};
 /// backup, at a hundred entries a second for four months, or at a hundred thousand for three hours.
 /// There is space for ten thousand such jumps.
 const JUMP: u64 = 1 << 30;
+/// A revision has space for an index below this.
+const INDEX_END: u64 = 1 << 44;
 /// The record of the databases ends within this many bytes of the stream.
 const COUNTED_BYTES_MIN: usize = 4096;
 
@@ -93,12 +97,12 @@ pub enum RestoreError {
     Failed(String),
 }
 
-fn failed(error: impl std::fmt::Display) -> RestoreError {
+pub(crate) fn failed(error: impl std::fmt::Display) -> RestoreError {
     RestoreError::Failed(error.to_string())
 }
 
 /// What an error in the midst of a backup means.
-fn told(error: Stream) -> RestoreError {
+pub(crate) fn told(error: Stream) -> RestoreError {
     match error {
         Stream::Engine(EngineError::Io(_) | EngineError::Deferred(_)) => failed(error),
         error => BackupError::Damage(error.to_string()).into(),
@@ -106,7 +110,7 @@ fn told(error: Stream) -> RestoreError {
 }
 
 /// Reads a backup to its end, checks all of it, and gives what is in it to `take`.
-fn sift(
+pub(crate) fn sift(
     unpacker: &mut Unpacker<'_>,
     progress: Progress<'_>,
     take: TakeSifted<'_>,
@@ -181,7 +185,7 @@ pub fn verify(input: &mut dyn Read, progress: Progress<'_>) -> Result<Verified, 
     })
 }
 
-fn unusable(error: ApplyError) -> Stream {
+pub(crate) fn unusable(error: ApplyError) -> Stream {
     match error {
         ApplyError::Engine(error) => Stream::Engine(error),
         error => Stream::Engine(EngineError::Damage(error.to_string())),
@@ -248,44 +252,61 @@ pub async fn restore(
     config: &Config,
     progress: Progress<'_>,
 ) -> Result<Restored, RestoreError> {
+    restore_beyond(env, input, config, Point::default(), progress).await
+}
+
+/// As [`restore`], if the old cluster is known to have gone on up to `end`. It has given revisions
+/// all that time, so those of the new one jump from there.
+///
+/// # Errors
+/// [`RestoreError`].
+pub async fn restore_beyond(
+    env: &Env,
+    input: &mut dyn Read,
+    config: &Config,
+    end: Point,
+    progress: Progress<'_>,
+) -> Result<Restored, RestoreError> {
     let dir = &config.data_dir;
     check_place(env, dir)?;
     let mut unpacker = Unpacker::new(input)?;
+    let end = if planted::is(Planted::JumpFromTarget) { Point::default() } else { end };
+    let last = end.index.max(unpacker.header().index.0);
+    if last >= INDEX_END - 2 * JUMP {
+        return Err(failed(format!("there are no revisions left after the index {last}")));
+    }
+    let first = Point { index: last + JUMP, at_ms: env.clock.wall_ms().max(end.at_ms) };
     let (identity, lock) =
         identity::open(&*env.disk, &*env.rng, dir, &config.id, config.cellar.kind())?;
     if identity.node.0 != 0 || identity.cluster.0 != 0 {
         return Err(RestoreError::Occupied(dir.display().to_string()));
     }
-    let restored = restore_as(env, &mut unpacker, config, identity, progress).await;
+    let restored = restore_as(env, &mut unpacker, config, (identity, first), progress).await;
     drop(lock);
     restored
 }
 
-/// As [`restore`], into a directory that is `identity`'s and locked.
+/// As [`restore`], into a directory that is `identity`'s and locked. The cluster begins at `first`.
 async fn restore_as(
     env: &Env,
     unpacker: &mut Unpacker<'_>,
     config: &Config,
-    mut identity: Identity,
+    (mut identity, first): (Identity, Point),
     progress: Progress<'_>,
 ) -> Result<Restored, RestoreError> {
     let (dir, header) = (&config.data_dir, unpacker.header());
     clear_away(env, dir, &identity).map_err(failed)?;
     clear_engine(env, config).map_err(failed)?;
     let node = NodeId(1);
-    let index = Index(header.index.0 + JUMP);
+    let index = Index(first.index);
     let term = Term(header.term.0 + 1);
     // Its addresses are what it is started with: it says so as soon as it leads.
     let name = config.id.clone();
     let member = Member { name, instance: identity.instance, ..Member::default() };
     let mark = SnapshotMark { index, term, configuration: Configuration::of_one(node) };
     let state = NewState::begin(env, dir, &*config.cellar, mark.clone()).map_err(failed)?;
-    let mut passage = Passage {
-        state,
-        stream: StreamWriter::default(),
-        piece: Vec::new(),
-        now_ms: env.clock.wall_ms(),
-    };
+    let mut passage =
+        Passage { state, stream: StreamWriter::default(), piece: Vec::new(), now_ms: first.at_ms };
     let sifted =
         sift(unpacker, progress, &mut |sifted| passage.take(sifted, (index, node, &member)));
     let verified = match sifted {

@@ -2,8 +2,9 @@
 //!
 //! `inspect` shows what is in it, `recover` makes a new cluster of what one survivor has, and
 //! `backup` makes one of a backup. They read with the code that a start uses, through an overlay:
-//! looking changes nothing.
+//! looking changes nothing. `archive` brings a backup to a later entry.
 
+pub mod archive;
 pub mod backup;
 mod fresh_log;
 pub mod inspect;

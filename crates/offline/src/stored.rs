@@ -130,21 +130,32 @@ pub(crate) fn replay(
     let to = to.min(log.last_index(GROUP)).next();
     let total = to.0.saturating_sub(applied.0.next().0);
     each_entry(log, applied.0.next(), to, |entry| {
-        let (index, term) = (entry.index, entry.term);
-        let body = if Group::is_change(entry.kind) {
-            let change =
-                Group::change_of(&entry).ok_or_else(|| format!("entry {index} is malformed"))?;
-            let configuration = machine.configuration().after(&change);
-            Body::Change { change, configuration }
-        } else if entry.data.is_empty() {
-            Body::Empty
-        } else {
-            Body::Normal(entry.data)
-        };
-        last = (index, term);
-        tell(index.0.saturating_sub(from.0), total);
-        let applied = machine.replay(&Committed { index, term, body });
-        applied.map_err(|error| error.to_string())
+        last = (entry.index, entry.term);
+        tell(entry.index.0.saturating_sub(from.0), total);
+        let entry = committed(entry, machine)?;
+        machine.replay(&entry).map_err(|error| error.to_string())
     })?;
     Ok(last)
+}
+
+/// `entry` as Raft would hand it to `machine`.
+///
+/// # Errors
+/// It is malformed.
+pub(crate) fn committed(entry: LogEntry, machine: &Machine) -> Result<Committed, String> {
+    let (index, term, before) = (entry.index, entry.term, machine.configuration());
+    let body = if Group::is_change(entry.kind) {
+        let change =
+            Group::change_of(&entry).ok_or_else(|| format!("entry {index} is malformed"))?;
+        let configuration = before.after(&change);
+        // Raft gives such a change no effect, on any member.
+        let is_refused =
+            change.steps.is_empty() != before.is_joint() || configuration.voters.is_empty();
+        if is_refused { Body::Empty } else { Body::Change { change, configuration } }
+    } else if entry.data.is_empty() {
+        Body::Empty
+    } else {
+        Body::Normal(entry.data)
+    };
+    Ok(Committed { index, term, body })
 }

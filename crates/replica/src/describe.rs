@@ -1,6 +1,7 @@
 //! Describes log entries for an operator.
 
 mod excerpt;
+pub mod logged;
 
 use std::fmt::Write as _;
 

@@ -81,6 +81,8 @@ pub enum Frame {
     TransferAt { transfer: u64, offset: u64 },
     /// From the leader: which members don't catch up, and why. Empty when all do again.
     Behind { text: String },
+    /// How far the archive is, and what the sender can do for it; encoded by the node.
+    Archive { report: Bytes },
     /// To the leader: the sender is in another zone than the table says.
     Zone { zone: String },
     /// From the leader: an operator has chosen who leads, so the policy must leave that alone.
@@ -191,6 +193,7 @@ impl Frame {
             Self::TransferAsk { transfer } => head(42, &[*transfer]),
             Self::TransferAt { transfer, offset } => head(43, &[*transfer, *offset]),
             Self::Executed { number, us } => head(44, &[*number, *us]),
+            Self::Archive { .. } => head(50, &[]),
             Self::Zone { .. } => head(52, &[]),
             Self::LeaderChosen => head(53, &[]),
         }
@@ -198,6 +201,7 @@ impl Frame {
             Self::Forward { parts: rest, .. }
             | Self::ReadPass { part: rest, .. }
             | Self::ReadPassed { answer: rest, .. }
+            | Self::Archive { report: rest }
             | Self::Subscriptions { counts: rest, .. } => out.extend_from_slice(rest),
             Self::AdminAsk { request: bytes, .. }
             | Self::AdminAnswer { answer: bytes, .. }
@@ -286,6 +290,7 @@ impl Frame {
             42 => Self::TransferAsk { transfer: reader.varint()? },
             43 => Self::TransferAt { transfer: reader.varint()?, offset: reader.varint()? },
             44 => Self::Executed { number: reader.varint()?, us: reader.varint()? },
+            50 => Self::Archive { report: reader.rest() },
             52 => Self::Zone { zone: reader.text()? },
             53 => Self::LeaderChosen,
             other => return Err(DecodeError::Tag(other.into())),
@@ -341,6 +346,7 @@ mod tests {
             Frame::ReadAnswer { number: 1, index: Index(5), now_ms: 77, term: Term(4) },
             Frame::Committed { index: Index(9), term: Term(4) },
             Frame::Watching,
+            Frame::Archive { report: Bytes::from_static(b"r") },
             Frame::Transfer { transfer: 1 << 60, refusal: "no space".to_owned() },
             Frame::Behind { text: String::new() },
             Frame::Zone { zone: "a".to_owned() },

@@ -188,6 +188,7 @@ impl Replica {
             | Frame::Ping { .. }
             | Frame::Pong { .. }
             | Frame::Removed
+            | Frame::Archive { .. }
             | Frame::Zone { .. }
             | Frame::LeaderChosen
             | Frame::AdminAsk { .. }

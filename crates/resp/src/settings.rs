@@ -77,6 +77,7 @@ pub(crate) fn flag_for(name: &str) -> Option<&'static str> {
         "backup-keep-daily",
         "backup-keep-weekly",
         "backup-max-age",
+        "archive-every",
     ];
     let letters = |name: &str| name.replace(['-', '_'], "").to_ascii_lowercase();
     flags.into_iter().find(|flag| letters(flag) == letters(name))

@@ -111,6 +111,11 @@ impl Watch {
         self.checks.borrow().elections.any()
     }
 
+    /// The digest that the members had at `index`, if any has been there.
+    pub fn digest_at(&self, index: u64) -> Option<u64> {
+        self.checks.borrow().machines.digest_at(Index(index))
+    }
+
     /// The violations that were found.
     pub fn violations(&self) -> Vec<Violation> {
         self.checks.borrow().violations.clone()

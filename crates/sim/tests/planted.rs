@@ -60,6 +60,10 @@ const ELSEWHERE: &[Planted] = &[
     Planted::KeptVmRunsOldFunction,
     Planted::ResumeSkipsLostPieces,
     Planted::SwapInTwoSteps,
+    Planted::UncommittedArchived,
+    Planted::LogCutBeforeArchive,
+    Planted::MissingFileIgnored,
+    Planted::JumpFromTarget,
 ];
 
 /// In `beyond`, clocks are worse than leases allow. Even there, all reads without a lease must be

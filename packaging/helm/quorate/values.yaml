@@ -45,6 +45,8 @@ backup:
   keepDaily: 0
   keepWeekly: 0
   maxAge: ""
+  # How often the log is copied there, such as 10s, so that any moment can be restored. Default: it is not.
+  archiveEvery: ""
   # Default: Amazon's server of the region.
   endpoint: ""
   region: ""

@@ -101,6 +101,11 @@ impl Proxy {
         Self { endpoint, seen }
     }
 
+    /// Holds the requests with `word` in their first line from now on.
+    pub(super) fn hold(&self, word: &'static str) {
+        self.seen.lock().unwrap().holds = Some(word);
+    }
+
     /// The first line of the first request that it holds.
     pub(super) fn held(&self) -> Option<String> {
         self.seen.lock().unwrap().held.first().map(|(line, _)| line.clone())

@@ -43,7 +43,9 @@ impl Case {
     /// Those of every release whose name is `kind`, in which `*` is any engine.
     pub(super) fn all(kind: &str) -> Vec<Self> {
         let mut cases = Vec::new();
-        for release in fs::read_dir(DATA).unwrap().map(|entry| entry.unwrap().path()) {
+        let all = fs::read_dir(DATA).unwrap().map(|entry| entry.unwrap().path());
+        // `tests/release/check_stored.py` replays those.
+        for release in all.filter(|path| !path.ends_with("archives")) {
             let manifest = fs::read(release.join("manifest.json")).unwrap();
             let mut manifest: Value = serde_json::from_slice(&manifest).unwrap();
             for (name, facts) in manifest["cases"].as_object_mut().unwrap() {

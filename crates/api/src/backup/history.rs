@@ -3,6 +3,8 @@
 use std::cell::Cell;
 use std::time::Duration;
 
+use super::archive::{ArchiveStatus, Point};
+
 /// The longest text in the record. Longer ones are cut.
 const TEXT_BYTES_MAX: usize = 600;
 /// The longest record: it has ten texts and a few numbers.
@@ -30,6 +32,8 @@ pub struct Schedule {
     pub keep_daily: usize,
     /// For how many weeks one more is kept.
     pub keep_weekly: usize,
+    /// How often the log is added to the archive; `None` if there is no archive.
+    pub archive_every: Option<Duration>,
 }
 
 impl Schedule {
@@ -87,6 +91,15 @@ pub struct Maker {
     pub token: u64,
 }
 
+/// How far back the archive reaches, as the maker of a backup has found it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Restorable {
+    /// The oldest backup after which no entry is missing.
+    pub from: Point,
+    /// The archive's last entry at that time. The next maker lists only the files after it.
+    pub checked: u64,
+}
+
 /// The last scheduled backups, and the attempts that have failed since.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
@@ -105,6 +118,8 @@ pub struct History {
     /// A verified backup whose file was about to get its final name. If its maker has stopped
     /// since, the file may or may not have that name.
     pub pending: Option<Success>,
+    /// How far back the archive reaches in the place of `last`.
+    pub restorable: Option<Restorable>,
 }
 
 fn cut(text: &str) -> &str {
@@ -149,6 +164,11 @@ impl Decoder<'_> {
         Some(Success { at_ms, index, bytes, name, by, place })
     }
 
+    fn restorable(&mut self) -> Option<Restorable> {
+        let from = Point { index: self.number()?, at_ms: self.number()? };
+        Some(Restorable { from, checked: self.number()? })
+    }
+
     fn optional<T>(&mut self, read: impl FnOnce(&mut Self) -> Option<T>) -> Option<Option<T>> {
         if self.number()? == 0 { Some(None) } else { read(self).map(Some) }
     }
@@ -169,6 +189,9 @@ impl History {
             None => put(&mut out, &[0], &[]),
         }
         put_success(&mut out, self.pending.as_ref());
+        if let Some(Restorable { from, checked }) = self.restorable {
+            put(&mut out, &[from.index, from.at_ms, checked], &[]);
+        }
         out
     }
 
@@ -192,6 +215,7 @@ impl History {
             })?,
             maker: from.optional(|it| Some(Maker { token: it.number()?, by: it.text()? }))?,
             pending: from.optional(Decoder::success)?,
+            restorable: from.restorable(),
         })
     }
 }
@@ -207,6 +231,8 @@ pub struct BackupStatus {
     pub history: History,
     /// True if there was no good backup for two intervals.
     pub is_overdue: bool,
+    /// The archive, if the schedule has one.
+    pub archive: Option<ArchiveStatus>,
 }
 
 /// Measures the age of the last good backup.
@@ -242,7 +268,7 @@ impl BackupStatus {
     pub fn new(schedule: Schedule, (version, history): (u64, History), age_ms: u64) -> Self {
         let every_ms = schedule.every_ms();
         let is_overdue = age_ms > every_ms.saturating_add(every_ms.max(GRACE_MS_MIN));
-        Self { schedule, version, history, is_overdue }
+        Self { schedule, version, history, is_overdue, archive: None }
     }
 }
 
@@ -262,6 +288,7 @@ mod tests {
             failures: 1,
             failures_in_a_row: 2,
             maker: Some(Maker { by: text(), token: 7 }),
+            restorable: None,
         }
     }
 
@@ -274,6 +301,10 @@ mod tests {
                          \x01\x08\x04\x05\x01x\x01x\x01x";
         assert_eq!((&without_zeros[..], record.len()), (&expected[..], 24 * 8 + 10));
         assert_eq!(History::of("c", &record), full("x"));
+        let restorable = Some(Restorable { from: Point { index: 1, at_ms: 2 }, checked: 3 });
+        let with_archive = History { restorable, ..full("x") };
+        let record = [record, [1_u64, 2, 3].map(u64::to_be_bytes).concat()].concat();
+        assert_eq!((with_archive.encode(), History::of("c", &record)), (record, with_archive));
     }
 
     #[test]

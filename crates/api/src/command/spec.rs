@@ -212,6 +212,12 @@ pub fn arity_fits(arity: i32, count: usize) -> bool {
 }
 
 impl Spec {
+    /// True for a write that an idle cluster sends itself.
+    pub fn is_upkeep(&self) -> bool {
+        use CommandId::{BackupRecord, MemoryLimit, VkvCompact, VkvForget, VkvTick};
+        matches!(self.id, BackupRecord | MemoryLimit | VkvCompact | VkvForget | VkvTick)
+    }
+
     /// A row without flags, keys and texts.
     pub const fn new(id: CommandId, name: &'static str, arity: i32, family: Family) -> Self {
         Self {

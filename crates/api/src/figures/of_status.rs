@@ -11,7 +11,7 @@ impl Figures {
     pub fn of(status: &Status, version: &str) -> Self {
         let mut figures = Self::default();
         identity(&mut figures, status, version);
-        for describe in [alarms, consensus, policy, members, log, data, traffic, backups] {
+        for describe in [alarms, consensus, policy, members, log, data, traffic, backups, archive] {
             describe(&mut figures, status);
         }
         figures
@@ -264,6 +264,47 @@ fn backups(figures: &mut Figures, status: &Status) {
     }
     figures.begin("backup_failures_total", Kind::Counter, "Failed attempts of all members.");
     backup.into_iter().for_each(|backup| figures.labelled(&[], backup.history.failures));
+}
+
+/// Without an archive, its figures have no values.
+fn archive(figures: &mut Figures, status: &Status) {
+    let archive = status.backup.as_ref().and_then(|backup| backup.archive.as_ref());
+    let span = archive.and_then(|archive| archive.restorable);
+    let gauges = [
+        (
+            "archive_index",
+            "Last log index in the archive.",
+            archive.and_then(|archive| Some(archive.end?.index)),
+        ),
+        (
+            "archive_lag_seconds",
+            "Age of the oldest entry that waits for the archive; 0 in an idle cluster.",
+            archive.map(|archive| archive.lag_ms / 1000),
+        ),
+        (
+            "archive_restorable_from_timestamp_seconds",
+            "Start of the newest span that can be restored, as Unix time.",
+            span.map(|(from, _)| from.at_ms / 1000),
+        ),
+        (
+            "archive_restorable_to_timestamp_seconds",
+            "End of that span, as Unix time.",
+            span.map(|(_, to)| to.at_ms / 1000),
+        ),
+    ];
+    for (name, help, number) in gauges {
+        figures.gauge_if_known(name, help, number);
+    }
+    let counts = archive.map(|archive| archive.counts).unwrap_or_default();
+    for (name, help, number) in [
+        ("archive_files_total", "Files that this node has added to the archive.", counts.files),
+        ("archive_bytes_total", "Bytes of those files.", counts.bytes),
+        ("archive_failures_total", "Attempts of this node that have failed.", counts.failures),
+        ("archive_gaps_total", "Gaps in the archive of which this node has learned.", counts.gaps),
+    ] {
+        figures.begin(name, Kind::Counter, help);
+        archive.into_iter().for_each(|_| figures.labelled(&[], number));
+    }
 }
 
 fn thousandths(count: u64) -> String {

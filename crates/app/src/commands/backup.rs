@@ -5,24 +5,31 @@ mod download;
 pub(crate) mod encryption;
 pub(crate) mod input;
 mod keys;
+pub(crate) mod log;
 mod place;
 pub(crate) mod plan;
+mod replay;
+mod spans;
+pub(crate) mod state;
 mod upload;
 
-use std::io::{self, Write};
+use std::collections::BTreeSet;
+use std::io::{self, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
 
 use quorate::NodeConfig;
 use quorate_api::size;
+use quorate_backup::archive::Point;
 use quorate_backup::s3::Location;
 use quorate_backup::{File, Name};
 use quorate_client::http::Server;
 use quorate_client::progress::{self, Progress, Unit};
 use quorate_client::shown::for_shell;
+use quorate_env::Env;
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
-use quorate_offline::backup::{self, Checked, KeyCounts, RestoreError, Verified};
+use quorate_offline::backup::{self, Checked, KeyCounts, RestoreError, Restored, Verified};
 use serde_json::{Value, json};
 
 use self::download::Source;
@@ -154,7 +161,9 @@ pub(crate) fn list(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let missing = || Failure::usage("name a directory, or s3://BUCKET/PREFIX");
     let destination = Place::of(&layers, "place")?.ok_or_else(missing)?.destination(&layers)?;
     let mut counter = Counter::new(&*destination);
-    let backups = place::backups_in(&*destination)?.into_iter();
+    let backups = place::backups_in(&*destination)?;
+    let clusters = BTreeSet::from_iter(backups.iter().map(|(name, _)| name.cluster.clone()));
+    let backups = backups.into_iter();
     let backups = Vec::from_iter(backups.map(|(name, file)| (counter.count(&file), name, file)));
     let keys = |counts: Option<KeyCounts>| counts.map(|it| it.keys);
     let versioned = |counts: Option<KeyCounts>| counts?.versioned_keys;
@@ -166,7 +175,8 @@ pub(crate) fn list(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
             })
         };
         let backups = Vec::from_iter(backups.into_iter().map(object));
-        return Ok(writeln!(out, "{:#}", json!({ "backups": backups }))?);
+        let spans = spans::as_json(&*destination, &clusters)?;
+        return Ok(writeln!(out, "{:#}", json!({ "backups": backups, "spans": spans }))?);
     }
     if backups.is_empty() {
         return Ok(writeln!(out, "{destination} has no backups that Quorate has named")?);
@@ -179,7 +189,10 @@ pub(crate) fn list(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     };
     let rows = Vec::from_iter(backups.into_iter().map(row));
     let lines = table::lines(&["NAME", "KEYS", "VERSIONED", "SIZE", "TAKEN AT"], &rows);
-    Ok(lines.iter().try_for_each(|line| writeln!(out, "{line}"))?)
+    lines.iter().try_for_each(|line| writeln!(out, "{line}"))?;
+    // A long archive takes a while to list.
+    out.flush()?;
+    spans::show(&*destination, &clusters, out)
 }
 
 fn unusable(name: &str, error: &RestoreError) -> Failure {
@@ -226,6 +239,10 @@ pub(crate) fn verify(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     show_warnings();
     let layers = tool::layers(BACKUP_VERIFY, flags, Protocol::Http)?;
     let json = wants_json(&layers)?;
+    if layers.is_on("replay")? {
+        return replay::verify(&layers, json, out);
+    }
+    state::refuse(&layers, &["since", "cluster"], "it needs --replay")?;
     let backup = Input::of(&layers, "file", Newest::OfAll)?;
     let verified = checked(&backup)?;
     show(&facts(&backup, &verified), json, out)
@@ -251,20 +268,10 @@ pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> 
     let env = crate::serve::failpoints::armed(env, Path::new(&dir))?;
     backup::check_place(&env, Path::new(&dir))
         .map_err(|error| Failure::other(error.to_string()))?;
-    let backup = Input::of(&layers, "file", Newest::OfOneCluster)?;
-    keys::warn_of_loss(&layers, &backup, &dir);
-    if backup.name != STANDARD {
-        // Checked first, so that nothing is changed if the backup is damaged.
-        checked(&backup)?;
-    }
-    let mut input = backup.open().map_err(|error| unusable(&backup.name, &error.into()))?;
-    let (mut progress, bytes) = (Progress::new(), backup.bytes());
-    let executor = Executor::new()?;
-    let mut tell = |done| progress.show("restored", Unit::Bytes, done, bytes);
-    let restoring = backup::restore(&env, &mut *input, &config, &mut tell);
-    let restored = executor.run(restoring);
-    drop(progress);
-    let restored = restored.map_err(|error| unusable(&backup.name, &error))?;
+    let (restored, source, notice) = match state::target(&layers)? {
+        Some(target) => replay::restore(&layers, target, (&env, &config))?,
+        None => restore_backup(&layers, &dir, (&env, &config))?,
+    };
     let file = layers.get("config").map(|given| given.text);
     let steps = next_steps(file, &for_shell(&dir), &id, config.cellar.kind().name());
     let mut all = vec![
@@ -274,12 +281,42 @@ pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> 
         ("new_cluster", restored.cluster.to_string().into()),
         ("new_index", restored.index.0.into()),
     ];
-    all.extend(facts(&backup, &restored.verified));
+    all.extend(source);
     show(&all, json, out)?;
     if !json {
-        write!(out, "{steps}")?;
+        write!(out, "{notice}{steps}")?;
     }
     Ok(())
+}
+
+/// The new cluster, the facts about what it was made of, and what people must know about it.
+type Made = (Restored, Vec<(&'static str, Value)>, String);
+
+fn restore_backup(layers: &Layers, dir: &str, node: (&Env, &NodeConfig)) -> Result<Made, Failure> {
+    state::refuse(layers, &["cluster"], "it needs --before or --until; otherwise name a file")?;
+    let backup = Input::of(layers, "file", Newest::OfOneCluster)?;
+    keys::warn_of_loss(layers, &backup, dir);
+    let end = spans::end_beside(&backup)?;
+    if backup.name != STANDARD {
+        // Checked first, so that nothing is changed if the backup is damaged.
+        checked(&backup)?;
+    }
+    let input = backup.open().map_err(|error| unusable(&backup.name, &error.into()))?;
+    let restored = make_node(node, (&backup.name, (input, backup.bytes())), end)?;
+    let facts = facts(&backup, &restored.verified);
+    Ok((restored, facts, String::new()))
+}
+
+/// Restores the backup `name`, whose cluster has gone on up to `end`.
+fn make_node(
+    (env, config): (&Env, &NodeConfig),
+    (name, (mut input, bytes)): (&str, (Box<dyn Read>, Option<u64>)),
+    end: Point,
+) -> Result<Restored, Failure> {
+    let mut progress = Progress::new();
+    let mut tell = |done| progress.show("restored", Unit::Bytes, done, bytes);
+    let restoring = backup::restore_beyond(env, &mut *input, config, end, &mut tell);
+    Executor::new()?.run(restoring).map_err(|error| unusable(name, &error))
 }
 
 /// What to do after a restore. Users of etcd would restore on every machine.

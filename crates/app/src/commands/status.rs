@@ -149,6 +149,7 @@ impl View {
         lines.extend(table::lines(&headings, &rows));
         lines.extend(self.rows.iter().filter_map(Row::silence));
         lines.extend(best.policy.iter().flat_map(|it| [String::new(), policy::line(it)]));
+        lines.extend(best.restorable().into_iter().flat_map(|text| [String::new(), text]));
         let alarms = self.alarms();
         lines.extend(alarms.iter().flat_map(|alarm| [String::new(), alarm.to_string()]));
         // Older versions have no alarms.

@@ -19,6 +19,28 @@ const NODE_CONFIG: Flag = Flag::file(
     "A node's file with settings, of which those for S3 and the key are used.",
 )
 .on_command_line_only();
+const PLACE: Flag =
+    Flag::word("place", "PLACE", "A directory, or s3://BUCKET/PREFIX.").offer(Offer::Directory);
+pub(super) const BEFORE: Flag = Flag::value(
+    "before",
+    "INDEX",
+    "Takes the state before this entry of the archive. `quorate backup log` finds it.",
+)
+.on_command_line_only();
+pub(super) const UNTIL: Flag = Flag::value(
+    "until",
+    "TIME",
+    "Takes the state at this time, which needs its zone: 2026-12-30T14:02:07Z. With `end`, the \
+     latest state in the archive.",
+)
+.offer(Offer::Also(&["end"]))
+.on_command_line_only();
+pub(super) const CLUSTER: Flag = Flag::value(
+    "cluster",
+    "ID",
+    "Whose archive is meant, if the place has backups of several clusters.",
+)
+.on_command_line_only();
 
 pub(super) const CREATE: CommandTable = CommandTable {
     name: "backup create",
@@ -62,14 +84,47 @@ pub(super) const LIST: CommandTable = CommandTable {
     name: "backup list",
     about: "Lists the backups in a directory or in S3 with their keys, the oldest first",
     after: "It shows those that Quorate has named, and reads about a megabyte of each; `quorate \
-        backup verify` checks a whole file.",
+        backup verify` checks a whole file. With an archive, it also shows the spans that can be \
+        restored.",
+    env_prefix: "QUORATE_",
+    families: &[
+        Family { heading: "Options", flags: &[PLACE, NODE_CONFIG, OUTPUT] },
+        DECRYPTION,
+        S3,
+    ],
+};
+
+pub(super) const LOG: CommandTable = CommandTable {
+    name: "backup log",
+    about: "Shows the writes in an archive, one entry a line, the oldest first",
+    after: "A line begins with the entry's index, for `quorate backup restore --before`. It has \
+        commands and keys, but no values or passwords. Writes in MULTI and in scripts are found, \
+        too. With --output json, each line is one object.",
     env_prefix: "QUORATE_",
     families: &[
         Family {
             heading: "Options",
             flags: &[
-                Flag::word("place", "PLACE", "A directory, or s3://BUCKET/PREFIX.")
-                    .offer(Offer::Directory),
+                PLACE,
+                Flag::list(
+                    "command",
+                    "NAME",
+                    "Only these commands. `del` and `set` also mean those of HTTP and etcd.",
+                )
+                .on_command_line_only(),
+                Flag::value(
+                    "key",
+                    "PATTERN",
+                    "Only writes to keys that match, as in KEYS, and those to a whole database.",
+                )
+                .on_command_line_only(),
+                Flag::value(
+                    "since",
+                    "TIME",
+                    "Only the entries of the last 1h, for example, or since a time with its zone.",
+                )
+                .on_command_line_only(),
+                CLUSTER,
                 NODE_CONFIG,
                 OUTPUT,
             ],
@@ -82,11 +137,37 @@ pub(super) const LIST: CommandTable = CommandTable {
 pub(super) const VERIFY: CommandTable = CommandTable {
     name: "backup verify",
     about: "Reads a backup to its end and checks every byte, as a restore would",
-    after: "Needs little memory, however large the backup is. Exit code 0 when it is whole, 1 when \
-        it is not.",
+    after: "Without --replay it needs little memory, however large the backup is. Exit code 0 when \
+        it is whole, 1 when it is not.",
     env_prefix: "QUORATE_",
     families: &[
         Family { heading: "Options", flags: &[INPUT, NODE_CONFIG, OUTPUT] },
+        Family {
+            heading: "Archive",
+            flags: &[
+                Flag::switch(
+                    "replay",
+                    "Replays the archive of a directory or a prefix from its oldest backup on, and \
+                     compares the digests of all files and backups. A gap is a failure.",
+                )
+                .on_command_line_only(),
+                Flag::value(
+                    "since",
+                    "TIME",
+                    "Begins at the last backup that is older than this, such as 1d, or than a time \
+                     with its zone.",
+                )
+                .on_command_line_only(),
+                CLUSTER,
+                Flag::value(
+                    "engine",
+                    "ENGINE",
+                    "Where the replay keeps all data: in memory, or on the disk below TMPDIR.",
+                )
+                .offer(ENGINES)
+                .default("memory"),
+            ],
+        },
         DECRYPTION,
         S3,
     ],
@@ -101,7 +182,9 @@ pub(super) const RESTORE: CommandTable = CommandTable {
         `quorate serve --data-dir DIR --id NAME` and the same --engine, and others with --join. \
         The cluster has a new id and no members but this one; revisions go on far above those of \
         the old cluster. Given a directory or a prefix, it warns if an earlier backup there has \
-        more than twice as many keys as the newest.",
+        more than twice as many keys as the newest. With --before or --until, it replays the \
+        archive there up to that target. That needs space for all data in the new node's engine, \
+        and for a backup of them beside its directory.",
     env_prefix: "QUORATE_",
     families: &[
         Family {
@@ -122,6 +205,7 @@ pub(super) const RESTORE: CommandTable = CommandTable {
                 OUTPUT,
             ],
         },
+        Family { heading: "Archive", flags: &[BEFORE, UNTIL, CLUSTER] },
         DECRYPTION,
         S3,
     ],

@@ -383,6 +383,13 @@ const BACKUPS: Family = Family {
             "Backups that are older than this are removed, too, except for the newest, the daily \
              and the weekly ones.",
         ),
+        Flag::value(
+            "archive-every",
+            "TIME",
+            "Also copy the committed log there, this often, such as 10s. `quorate backup restore` \
+             can then build the state before any write since the oldest backup. All members must \
+             see the same directory.",
+        ),
     ],
 };
 

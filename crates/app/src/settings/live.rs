@@ -62,6 +62,7 @@ pub(crate) fn change(name: &str) -> Change {
         | "max-connections"
         | "busy-reply-threshold"
         | "history-size"
+        | "archive-every"
         | "log-level" => Change::Node,
         _ if name.starts_with("backup-") => Change::Node,
         _ => Change::Restart,

@@ -241,3 +241,22 @@ fn secrets_that_a_server_repeats_stay_out_of_the_error() {
     let error = bucket.list("").unwrap_err().to_string();
     assert!(error.contains("403 no") && !error.contains("aws_"), "{error}");
 }
+
+#[test]
+fn a_listing_after_a_name_ends_early_only_if_the_server_sorts() {
+    let page = |names: &[&str], is_truncated| {
+        let item = |name| format!("<Contents><Key>p q/{name}</Key><Size>1</Size></Contents>");
+        let items = String::from_iter(names.iter().map(item));
+        let next = "<NextContinuationToken>t</NextContinuationToken>";
+        format!("<R>{items}<IsTruncated>{is_truncated}</IsTruncated>{next}</R>")
+    };
+    for pages in [
+        vec![page(&["a", "b"], true), page(&["c", "d", "e"], true)],
+        vec![page(&["e", "d", "a"], true), page(&["c"], false)],
+    ] {
+        let (bucket, server) = answering(&Vec::from_iter(pages.iter().map(|it| (200, &**it))));
+        let names = bucket.list_after("", "b", 2).unwrap().into_iter().map(|file| file.name);
+        assert_eq!(Vec::from_iter(names), ["c", "d"]);
+        assert!(server.join().unwrap()[0].contains("start-after=p%20q%2Fb"));
+    }
+}

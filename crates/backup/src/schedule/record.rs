@@ -10,6 +10,7 @@ use quorate_env::real::Executor;
 /// How long a change is tried again, for example during an election.
 const PATIENCE: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(100);
+const NOTE_TRIES: usize = 3;
 
 pub(super) struct Record {
     node: Handle,
@@ -155,11 +156,19 @@ impl Record {
         Err(format!("the cluster has accepted no write for {} s", PATIENCE.as_secs()))
     }
 
-    /// Records a failure that needs no new attempt. If that is lost, only the log has it.
-    pub(super) fn note(&mut self, failure: &Failure) {
-        if let Ok((_, BackupStatus { version, mut history, .. })) = self.read() {
-            (history.failure, history.failures) = (Some(failure.clone()), history.failures + 1);
-            self.write(version, 0, &history);
+    /// Records what needs no new attempt, and is not worth many tries: the next backup finds it
+    /// out again.
+    pub(super) fn note(&mut self, change: &dyn Fn(&mut History)) {
+        for _ in 0..NOTE_TRIES {
+            let Ok((_, BackupStatus { version, history: before, .. })) = self.read() else {
+                return;
+            };
+            let mut history = before.clone();
+            change(&mut history);
+            if history == before || self.write(version, 0, &history).is_some() {
+                return;
+            }
+            std::thread::sleep(PAUSE);
         }
     }
 }

@@ -3,13 +3,14 @@
 use std::io::{self, Read};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use bytes::Bytes;
 use quorate_api::Backup;
-use quorate_api::backup::{History, Success};
+use quorate_api::backup::{History, Restorable, Success};
 
 use super::Plan;
-use crate::{Destination, File, Name, Retention};
+use crate::{Destination, File, Name, Retention, archive};
 
 /// What the thread that works shares with the one that watches it.
 #[derive(Default)]
@@ -131,6 +132,31 @@ pub(super) fn prune(
     plan.retention.apply(destination, &history.cluster, now_ms, &is_good)
 }
 
+/// Finds out how far back the archive reaches, where the members have stored up to the entry
+/// `archived`. Then removes old entries; that and a shorter archive are the second outcome.
+pub(super) fn keep_up_archive(
+    plan: &Plan,
+    cluster: &str,
+    known: Option<Restorable>,
+    archived: u64,
+    progress: &Progress,
+) -> io::Result<(Option<Restorable>, io::Result<()>)> {
+    let (destination, begun) = (&*plan.destination, Instant::now());
+    let restorable = archive::restorable(destination, cluster, known, &|| drop(progress.step()))?;
+    if let Some(Restorable { checked, .. }) = restorable.filter(|it| it.checked < archived) {
+        return Ok((
+            None,
+            Err(io::Error::other(format!(
+                "in {destination} it ends with entry {checked}, but the members have stored entry \
+             {archived}. Do all of them see the same directory, and does nothing else remove files?"
+            ))),
+        ));
+    }
+    // This member makes no backup meanwhile, so a long removal goes on after the next one.
+    let goes_on = || progress.step().is_ok() && begun.elapsed() < plan.every / 2;
+    Ok((restorable, archive::prune(destination, cluster, &goes_on)))
+}
+
 fn verifies(destination: &dyn Destination, name: &Name, file: &File, progress: &Progress) -> bool {
     let outcome = verify(destination, name, file, progress);
     outcome
@@ -212,6 +238,7 @@ mod tests {
             destination: Arc::new(Directory::new(dir.path())),
             every: Duration::from_secs(60),
             retention: Retention { count: 1, ..Retention::default() },
+            archive_every: None,
         };
         let success = |at_ms| {
             let (name, place) = (name(at_ms).to_string(), plan.schedule().place());

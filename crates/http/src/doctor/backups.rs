@@ -1,9 +1,11 @@
-//! The doctor's finding about scheduled backups.
+//! The doctor's findings about scheduled backups and their archive.
 
 use std::time::Duration;
 
 use quorate_api::alarm::AlarmKind;
+use quorate_api::backup::archive::{ArchiveStatus, Point};
 use quorate_api::backup::{BackupStatus, History, Schedule};
+use quorate_env::calendar;
 
 use super::finding::{Finding, State};
 use super::report::{Report, ReportedAlarm};
@@ -14,12 +16,14 @@ const FORMAT: u64 = 3;
 
 /// Takes a field of INFO whose name is `backup_` and `name`; `None` if its value is malformed.
 pub(super) fn parse(backup: &mut Option<BackupStatus>, name: &str, value: &str) -> Option<()> {
-    let BackupStatus { schedule, history, is_overdue, .. } = backup.get_or_insert(BackupStatus {
-        schedule: Schedule::default(),
-        version: 0,
-        history: History::default(),
-        is_overdue: false,
-    });
+    let BackupStatus { schedule, history, is_overdue, archive, .. } =
+        backup.get_or_insert(BackupStatus {
+            schedule: Schedule::default(),
+            version: 0,
+            history: History::default(),
+            is_overdue: false,
+            archive: None,
+        });
     let text = value.to_owned();
     match name {
         "destination" => schedule.destination = text,
@@ -36,9 +40,52 @@ pub(super) fn parse(backup: &mut Option<BackupStatus>, name: &str, value: &str) 
         "last_by" => history.last.get_or_insert_default().by = text,
         "failure_by" => history.failure.get_or_insert_default().by = text,
         "failure_reason" => history.failure.get_or_insert_default().reason = text,
+        "archive_every_ms" => {
+            schedule.archive_every = Some(Duration::from_millis(value.parse().ok()?));
+        }
+        "archive_lag_ms" => archive.get_or_insert_default().lag_ms = value.parse().ok()?,
+        "archive_by" => archive.get_or_insert_default().by = text,
+        "archive_failure" => archive.get_or_insert_default().failure = Some(text),
+        "restorable_from_index" => span(archive).0.index = value.parse().ok()?,
+        "restorable_from_ms" => span(archive).0.at_ms = value.parse().ok()?,
+        "restorable_to_index" => span(archive).1.index = value.parse().ok()?,
+        "restorable_to_ms" => span(archive).1.at_ms = value.parse().ok()?,
         _ => {}
     }
     Some(())
+}
+
+fn span(archive: &mut Option<ArchiveStatus>) -> &mut (Point, Point) {
+    archive.get_or_insert_default().restorable.get_or_insert_default()
+}
+
+impl Report {
+    /// What its archive can restore, in words; `None` if it has no archive.
+    pub fn restorable(&self) -> Option<String> {
+        let time = |point: Point| {
+            let (date, time) = calendar::utc(point.at_ms);
+            format!("{date} {time} UTC")
+        };
+        Some(self.backup.as_ref()?.archive.as_ref()?.restorable.map_or_else(
+            || "the archive can restore nothing until there is a backup".to_owned(),
+            |(from, to)| format!("the archive can restore {} to {}", time(from), time(to)),
+        ))
+    }
+}
+
+/// `None` if no member has an archive.
+fn of_archive(answered: &[&Report]) -> Option<Finding> {
+    let archived =
+        answered.iter().filter_map(|it| Some((it, it.backup.as_ref()?.archive.as_ref()?)));
+    let (report, archive) = archived.max_by_key(|(report, _)| report.applied)?;
+    let found = report.restorable()?;
+    Some(match &archive.failure {
+        Some(failure) => {
+            let advice = "remove the cause; the members try again by themselves";
+            Finding::new("archive", State::Wrong, format!("{failure}; {found}"), advice)
+        }
+        None => Finding::well("archive", found),
+    })
 }
 
 /// The first setting that `other` does not share with the member `id`.
@@ -55,6 +102,7 @@ fn difference(id: &str, schedule: &Schedule, other: &Report) -> Option<String> {
         ("backup-keep-daily", its.keep_daily != schedule.keep_daily),
         ("backup-keep-weekly", its.keep_weekly != schedule.keep_weekly),
         ("backup-max-age", its.max_age != schedule.max_age),
+        ("archive-every", its.archive_every != schedule.archive_every),
     ];
     let (name, _) = settings.into_iter().find(|(_, differs)| *differs)?;
     Some(format!("{} and {id} differ in {name}", other.id))
@@ -71,7 +119,10 @@ pub(super) fn findings(answered: &[&Report], alarms: &[&ReportedAlarm]) -> Vec<F
     let of_record = of_record.filter(|finding| alarms.is_empty() || finding.state != State::Well);
     let untold = alarms.iter().filter(|alarm| !is_told(alarm));
     let untold = untold.map(|alarm| Finding::new(WHAT, State::Wrong, &alarm.text, &alarm.advice));
-    of_record.into_iter().chain(untold).collect()
+    let is_of_archive =
+        |it: &&ReportedAlarm| it.is(AlarmKind::ArchiveOverdue) || it.is(AlarmKind::ArchiveGap);
+    let of_archive = of_archive(answered).filter(|_| !alarms.iter().any(is_of_archive));
+    of_record.into_iter().chain(of_archive).chain(untold).collect()
 }
 
 /// `None` if no member has a schedule.
@@ -132,6 +183,23 @@ mod tests {
     }
 
     #[test]
+    fn the_archive_has_a_finding_with_its_span_unless_an_alarm_says_more() {
+        let of_archive = |lines: &str| {
+            let text = format!("raft_role:follower\nbackup_archive_lag_ms:0\n{lines}");
+            let report = Report::parse(&text).unwrap();
+            let last = findings(&[&report], &ReportedAlarm::among(&[&report])).pop().unwrap();
+            (last.state, last.found)
+        };
+        let span = "the archive can restore 1970-01-01 00:00:01 UTC to 1970-01-01 00:01:00 UTC";
+        let good = "backup_restorable_from_ms:1000\nbackup_restorable_to_ms:60000";
+        assert_eq!(of_archive(good), (State::Well, span.to_owned()));
+        let failed = format!("{good}\nbackup_archive_failure:403");
+        assert_eq!(of_archive(&failed), (State::Wrong, format!("403; {span}")));
+        let overdue = format!("{failed}\nalarm_archive_overdue:late");
+        assert_eq!(of_archive(&overdue), (State::Wrong, "late".to_owned()));
+    }
+
+    #[test]
     fn unsafe_backups_are_wrong_and_settings_that_differ_get_advice() {
         let good = "backup_destination:s3://b\nbackup_last_name:f\nbackup_last_by:n2\n\
                     backup_last_place:s3://b";
@@ -156,6 +224,7 @@ mod tests {
             (&[good, &with("endpoint:h:1")], State::Advice, "differ in s3-endpoint"),
             (&[good, &with("every_ms:1")], State::Advice, "differ in backup-every"),
             (&[good, &with("max_age_ms:1")], State::Advice, "differ in backup-max-age"),
+            (&[good, &with("archive_every_ms:1")], State::Advice, "differ in archive-every"),
             (&[good, &with("keep_daily:7")], State::Advice, "differ in backup-keep-daily"),
             (&[&with("keep:1"), &failed], State::Wrong, "differ in backup-keep"),
             (&[&old], State::Advice, "format 3"),

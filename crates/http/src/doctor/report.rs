@@ -71,7 +71,7 @@ impl ReportedAlarm {
     }
 
     pub(super) fn is_about_backups(&self) -> bool {
-        self.kind.starts_with("backup-")
+        self.kind.starts_with("backup-") || self.kind.starts_with("archive-")
     }
 }
 

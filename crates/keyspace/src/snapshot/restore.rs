@@ -60,7 +60,7 @@ impl Restore {
         self.stream.finish()?;
         let mut filling = self.filling;
         filling.engine.write(self.stream.applied())?;
-        filling.work()?;
+        work_off(&mut *filling.engine)?;
         Ok(Keyspace::open(filling.engine)?)
     }
 }
@@ -75,24 +75,27 @@ impl Filling {
         if self.batch_bytes >= BATCH_BYTES && index < record.applied {
             self.batch_bytes = 0;
             self.engine.write(index)?;
-            self.work()?;
+            work_off(&mut *self.engine)?;
         }
         Ok(())
     }
+}
 
-    /// Runs the engine's background work on this thread, since a restore may wait for the disk.
-    fn work(&mut self) -> Result<(), RestoreError> {
-        while let Some(background) = self.engine.background_mut()
-            && let Some(work) = background.take_work()
-        {
-            work.run();
-            background.settle()?;
-        }
-        // Free what a flush has left behind, or it would stay in memory until the restore ends.
-        while self.engine.maintain(MAINTAINED) {}
-        if self.engine.stats().disk_full {
-            return Err(EngineError::Io(std::io::ErrorKind::StorageFull.into()).into());
-        }
-        Ok(())
+/// Runs the background work of `engine` on this thread, for a caller that may wait for the disk.
+///
+/// # Errors
+/// The engine failed, or its disk is full.
+pub fn work_off(engine: &mut dyn Engine) -> Result<(), EngineError> {
+    while let Some(background) = engine.background_mut()
+        && let Some(work) = background.take_work()
+    {
+        work.run();
+        background.settle()?;
     }
+    // Free what a flush has left behind, or it would stay in memory until the caller ends.
+    while engine.maintain(MAINTAINED) {}
+    if engine.stats().disk_full {
+        return Err(EngineError::Io(std::io::ErrorKind::StorageFull.into()));
+    }
+    Ok(())
 }

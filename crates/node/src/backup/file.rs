@@ -11,9 +11,9 @@
 //! [`quorate_keyspace::snapshot`]. Only the creation time depends on the node: after the header,
 //! two backups of one index are the same bytes. (Format 1 has no creation time.)
 //!
-//! Kind 1 is a whole state. Kind 2 is reserved for incremental backups: the entries between a base
-//! index and the index. A file is written without seeking, so it can go to a pipe or, in parts, to
-//! an object store.
+//! Kind 1 is a whole state. Kind 2 is a file of the archive: [the entries](super::entries) after
+//! the base index, up to the index. A file is written without seeking, so it can go to a pipe or,
+//! in parts, to an object store.
 //!
 //! In a file that etcd's clients have saved, zeros follow up to a multiple of 512 bytes, and then
 //! the SHA-256 of all that. They accept no other end.
@@ -30,6 +30,7 @@ const FORMAT: u32 = 2;
 /// The first format, which has no creation time.
 const TIMELESS: u32 = 1;
 const FULL: u64 = 1;
+const ENTRIES: u64 = 2;
 /// Bytes of a block before they are compressed; only the first and the last one are smaller.
 pub(super) const BLOCK_BYTES: usize = 1024 * 1024;
 /// More than zstd can make of a block. A longer block is damaged.
@@ -43,6 +44,16 @@ const ETCD_SECTOR_BYTES: u64 = 512;
 const ETCD_DIGEST_BYTES: u64 = 32;
 /// The default level of zstd.
 const LEVEL: i32 = 3;
+/// Every write pays for the compression of its entry, so entries get one of the fast levels.
+const LEVEL_OF_ENTRIES: i32 = -1;
+
+/// What a file holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    State,
+    /// The entries after this one.
+    EntriesAfter(Index),
+}
 
 /// The header of a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,6 +81,9 @@ pub enum BackupError {
     /// The file is not a Quorate backup.
     #[error("this is no backup of Quorate")]
     Foreign,
+    /// The file is a part of an archive.
+    #[error("this is a file of an archive: name its directory or prefix, and a target in it")]
+    Entries,
     /// Made by a newer version, or of a kind that this one does not know.
     #[error("the backup has {0}, which this version does not know; use the version that made it")]
     Version(String),
@@ -91,22 +105,25 @@ impl From<io::Error> for BackupError {
     }
 }
 
-fn damage(what: impl Into<String>) -> BackupError {
+pub(super) fn damage(what: impl Into<String>) -> BackupError {
     BackupError::Damage(what.into())
 }
 
 impl Header {
-    fn encode(&self) -> Vec<u8> {
+    fn encode(&self, kind: Kind) -> Vec<u8> {
+        let (kind, base) = match kind {
+            Kind::State => (FULL, 0),
+            Kind::EntriesAfter(base) => (ENTRIES, base.0),
+        };
         let mut header = Vec::new();
         for number in [
-            FULL,
+            kind,
             self.cluster.0,
             self.group,
             self.index.0,
             self.term.0,
             self.timestamp_ms,
-            // The base index, which only an incremental backup has.
-            0,
+            base,
             self.taken_ms,
         ] {
             put_varint(&mut header, number);
@@ -119,11 +136,11 @@ impl Header {
         out
     }
 
-    fn decode(format: u32, bytes: Vec<u8>) -> Result<Self, BackupError> {
+    fn decode(format: u32, bytes: Vec<u8>) -> Result<(Self, Kind), BackupError> {
         let mut reader = Reader::new(bytes.into());
         let malformed = |_| damage("the header is malformed");
         let kind = reader.varint().map_err(malformed)?;
-        if kind != FULL {
+        if kind != FULL && kind != ENTRIES {
             return Err(BackupError::Version(format!("kind {kind}")));
         }
         let mut number = || reader.varint().map_err(malformed);
@@ -135,18 +152,20 @@ impl Header {
             timestamp_ms: number()?,
             taken_ms: 0,
         };
-        if number()? != 0 {
-            return Err(damage("a whole state has no base"));
-        }
+        let kind = match (kind, Index(number()?)) {
+            (FULL, Index(0)) => Kind::State,
+            (ENTRIES, base) if base < header.index => Kind::EntriesAfter(base),
+            _ => return Err(damage("its base index does not fit")),
+        };
         if format != TIMELESS {
             header.taken_ms = number()?;
         }
         reader.end().map_err(malformed)?;
-        Ok(header)
+        Ok((header, kind))
     }
 }
 
-fn length(bytes: &[u8]) -> u32 {
+pub(super) fn length(bytes: &[u8]) -> u32 {
     u32::try_from(bytes.len()).unwrap_or(u32::MAX)
 }
 
@@ -165,9 +184,10 @@ pub(super) struct Packer {
 
 impl Packer {
     /// Returns a packer and the encoded header, with which the file begins.
-    pub(super) fn new(header: &Header) -> io::Result<(Self, Vec<u8>)> {
-        let zstd = zstd::bulk::Compressor::new(LEVEL)?;
-        Ok((Self { blocks: 0, raw_bytes: 0, hash: Xxh3::new(), zstd }, header.encode()))
+    pub(super) fn new(header: &Header, kind: Kind) -> io::Result<(Self, Vec<u8>)> {
+        let level = if kind == Kind::State { LEVEL } else { LEVEL_OF_ENTRIES };
+        let zstd = zstd::bulk::Compressor::new(level)?;
+        Ok((Self { blocks: 0, raw_bytes: 0, hash: Xxh3::new(), zstd }, header.encode(kind)))
     }
 
     /// The next block.
@@ -214,11 +234,18 @@ impl std::fmt::Debug for Unpacker<'_> {
 }
 
 impl<'a> Unpacker<'a> {
-    /// Reads the header.
+    /// Reads the header of a backup.
     ///
     /// # Errors
     /// [`BackupError`].
     pub fn new(input: &'a mut dyn Read) -> Result<Self, BackupError> {
+        match Self::of_any_kind(input)? {
+            (unpacker, Kind::State) => Ok(unpacker),
+            (_, Kind::EntriesAfter(_)) => Err(BackupError::Entries),
+        }
+    }
+
+    pub(super) fn of_any_kind(input: &'a mut dyn Read) -> Result<(Self, Kind), BackupError> {
         let mut magic = Vec::new();
         input.take(MAGIC.len() as u64).read_to_end(&mut magic)?;
         if magic != MAGIC {
@@ -253,8 +280,8 @@ impl<'a> Unpacker<'a> {
         if crc32c::crc32c(&bytes) != sum {
             return Err(damage("the header's checksum is wrong"));
         }
-        unpacker.header = Header::decode(format, bytes)?;
-        Ok(unpacker)
+        let (header, kind) = Header::decode(format, bytes)?;
+        Ok((Self { header, ..unpacker }, kind))
     }
 
     /// The header of the backup.
@@ -360,7 +387,7 @@ mod tests {
     }
 
     fn packed(blocks: &[&[u8]]) -> Vec<u8> {
-        let (mut packer, mut file) = Packer::new(&header()).unwrap();
+        let (mut packer, mut file) = Packer::new(&header(), Kind::State).unwrap();
         blocks.iter().for_each(|raw| packer.block(raw, &mut file).unwrap());
         packer.end(&mut file);
         file
@@ -455,8 +482,10 @@ mod tests {
         let mut newer = packed(&[]);
         newer[8] = 3;
         assert!(unpacked(&newer).unwrap_err().to_string().contains("format 3"));
-        let increment = Header::decode(FORMAT, vec![2, 5, 1, 9, 2, 9, 4, 8]).unwrap_err();
-        assert!(increment.to_string().contains("kind 2"));
+        let unknown = Header::decode(FORMAT, vec![3, 5, 1, 9, 2, 9, 4, 8]).unwrap_err();
+        assert!(unknown.to_string().contains("kind 3"));
+        let (_, entries) = Packer::new(&header(), Kind::EntriesAfter(Index(1))).unwrap();
+        assert!(matches!(unpacked(&entries), Err(BackupError::Entries)));
         assert!(matches!(unpacked(b"PK\x03\x04 something else"), Err(BackupError::Foreign)));
         assert!(matches!(unpacked(b""), Err(BackupError::Foreign)));
     }

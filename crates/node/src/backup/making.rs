@@ -2,6 +2,7 @@
 //! reads. A slow client holds only the view and two blocks.
 
 use std::future::poll_fn;
+use std::io::{self, Write};
 use std::ops::ControlFlow;
 use std::pin::pin;
 use std::task::Poll;
@@ -9,13 +10,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::{Api as _, Backup, Consistency, Error, OwnedCall};
-use quorate_engine::EngineError;
+use quorate_engine::{EngineError, View};
 use quorate_env::tasks::Job;
 use quorate_keyspace::snapshot::Export;
 use quorate_replica::{Replica, Stop};
 use tokio::sync::{mpsc, oneshot};
 
-use super::file::{BLOCK_BYTES, Header, Packer};
+use super::file::{BLOCK_BYTES, Header, Kind, Packer};
 use crate::config::GROUP;
 use crate::driver::Driver;
 use crate::node::Node;
@@ -31,7 +32,7 @@ pub(super) enum Failed {
     #[error(transparent)]
     State(#[from] EngineError),
     #[error(transparent)]
-    Packing(#[from] std::io::Error),
+    Packing(#[from] io::Error),
     #[error("{0}")]
     NoForm(String),
     #[error(
@@ -76,6 +77,29 @@ struct Making {
     raw: Vec<u8>,
     exported: bool,
     ended: bool,
+}
+
+impl Making {
+    /// Also returns the first piece.
+    fn new(header: &Header, view: Box<dyn View>, reader: Reader) -> io::Result<(Self, Bytes)> {
+        let ((packer, beginning), export) = (Packer::new(header, Kind::State)?, Export::new(view));
+        let making =
+            Self { reader, export, packer, raw: Vec::new(), exported: false, ended: false };
+        Ok((making, beginning.into()))
+    }
+}
+
+/// Writes a backup of `view`, for a tool that has no node. Blocks.
+///
+/// # Errors
+/// The engine or `out` failed.
+pub fn write_backup(header: &Header, view: Box<dyn View>, out: &mut dyn Write) -> io::Result<()> {
+    let (mut making, beginning) = Making::new(header, view, Reader::Client)?;
+    out.write_all(&beginning)?;
+    while let Some(piece) = making.next().map_err(io::Error::other)? {
+        out.write_all(&piece)?;
+    }
+    Ok(())
 }
 
 impl Pieces for Making {
@@ -136,11 +160,9 @@ pub(crate) async fn back_up(
         let header = Header { cluster, group: GROUP.0, index, term, timestamp_ms, taken_ms };
         (header, driver.replica.keyspace().view())
     };
-    let failed = |error: std::io::Error| Error::not_applied(format!("begin a backup: {error}"));
-    let (packer, beginning) = Packer::new(&header).map_err(failed)?;
-    let export = Export::new(view);
-    let making = Making { reader, export, packer, raw: Vec::new(), exported: false, ended: false };
-    Ok(stream(node, header.index.0, making, Some(beginning.into())))
+    let failed = |error: io::Error| Error::not_applied(format!("begin a backup: {error}"));
+    let (making, beginning) = Making::new(&header, view, reader).map_err(failed)?;
+    Ok(stream(node, header.index.0, making, Some(beginning)))
 }
 
 /// Streams the state at `index`, making the pieces as fast as the reader takes them.
@@ -244,7 +266,7 @@ fn noted<P: Pieces>(node: &Node, failed: &Failed) -> Error {
 }
 
 /// Runs `job` on the backup lane, which starts on first use because most nodes never need it.
-fn on_lane(node: &Node, job: Job) {
+pub(crate) fn on_lane(node: &Node, job: Job) {
     let driver = &mut *node.driver.borrow_mut();
     let tasks = std::sync::Arc::clone(&driver.local.env.tasks);
     driver.backup_lane.get_or_insert_with(|| tasks.lane("backup")).submit(job);

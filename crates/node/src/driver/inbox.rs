@@ -91,6 +91,7 @@ impl Driver {
             Frame::Pong { sent_ns } => {
                 self.health.round_trips.answered(from, sent_ns, self.replica.now());
             }
+            Frame::Archive { report } => self.health.archive.heard(from, report, self.local.now()),
             Frame::Removed => self.registration.told_of_removal(&mut self.local, from),
             Frame::Zone { zone } => self.membership.zones.told(&self.replica, from, zone),
             Frame::LeaderChosen => self.membership.healing.leader_was_chosen(self.replica.now()),

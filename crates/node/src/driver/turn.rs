@@ -132,8 +132,9 @@ impl Driver {
         self.replica.tick_state()?;
         self.volume.on_tick(&self.local, &self.replica);
         self.health.round_trips.on_tick(&self.replica);
-        let Health { alarms, gossip, isolation, .. } = &mut self.health;
-        alarms.on_tick(&self.local, &self.replica, gossip, isolation);
+        let Health { alarms, archive, gossip, isolation, .. } = &mut self.health;
+        archive.on_tick(&self.local, &mut self.replica);
+        alarms.on_tick(&self.local, &self.replica, gossip, isolation, archive);
         self.health.gossip.exchange(&self.local, &mut self.replica, |replica| {
             self.health.disk.worst_disk_delay(replica)
         });

@@ -11,10 +11,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_api::alarm::{Alarm, AlarmKind, AlarmKinds, AlarmScope};
+use quorate_api::backup::BackupStatus;
 use quorate_consensus::NodeId;
 use quorate_env::Mono;
 use quorate_replica::Replica;
 
+use crate::archive::Archive;
 use crate::health::gossip::Gossip;
 use crate::health::isolation::Isolation;
 use crate::local::LocalNode;
@@ -91,7 +93,12 @@ pub(crate) struct Alarms {
 }
 
 /// The causes that this node has at this moment.
-fn look(local: &LocalNode, replica: &Replica, isolation: &Isolation) -> AlarmKinds {
+fn look(
+    local: &LocalNode,
+    replica: &Replica,
+    isolation: &Isolation,
+    backup: Option<&BackupStatus>,
+) -> AlarmKinds {
     let mut seen = replica.refusals();
     if replica.is_loading() {
         // A loading replica's state is old, so report only disk trouble, which may block the
@@ -106,11 +113,15 @@ fn look(local: &LocalNode, replica: &Replica, isolation: &Isolation) -> AlarmKin
     let lacks_leader = isolation.is_cut_off() && !seen.has(AlarmKind::NotServing);
     seen.add_if(AlarmKind::NoLeader, lacks_leader);
     seen.add_if(AlarmKind::NotCatchingUp, replica.not_catching_up().is_some());
-    if let Some(backup) = backup_status(local, replica) {
+    if let Some(backup) = backup {
         seen.add_if(AlarmKind::BackupFailed, backup.history.failure.is_some());
         seen.add_if(AlarmKind::BackupOverdue, backup.is_overdue);
         let is_beside_data = local.config.backups_on_data_volume.load(Ordering::Relaxed);
         seen.add_if(AlarmKind::BackupOnDataVolume, is_beside_data);
+    }
+    if let Some(archive) = backup.and_then(|backup| backup.archive.as_ref()) {
+        seen.add_if(AlarmKind::ArchiveOverdue, archive.is_overdue);
+        seen.add_if(AlarmKind::ArchiveGap, archive.gap.is_some_and(|gap| gap.first > 0));
     }
     seen
 }
@@ -121,6 +132,9 @@ fn is_known_here(kind: AlarmKind, local: &LocalNode) -> bool {
     match kind {
         AlarmKind::Importing | AlarmKind::RaisedByHand | AlarmKind::NotCatchingUp => true,
         AlarmKind::BackupFailed | AlarmKind::BackupOverdue => local.config.backups.is_some(),
+        AlarmKind::ArchiveOverdue | AlarmKind::ArchiveGap => {
+            local.config.backups.as_ref().is_some_and(|it| it.archive_every.is_some())
+        }
         _ => false,
     }
 }
@@ -159,6 +173,7 @@ impl Alarms {
         replica: &Replica,
         gossip: &mut Gossip,
         isolation: &Isolation,
+        archive: &Archive,
     ) {
         let now = replica.now();
         // A node in no cluster raises no alarms: its join status says what it waits for.
@@ -166,7 +181,10 @@ impl Alarms {
             return;
         }
         self.next = now + PERIOD;
-        let (seen, mut own) = (look(local, replica, isolation), AlarmKinds::default());
+        let backup = backup_status(local, replica, archive);
+        let (seen, mut own) =
+            (look(local, replica, isolation, backup.as_ref()), AlarmKinds::default());
+        let archive = backup.and_then(|backup| backup.archive).unwrap_or_default();
         // If it were held, the alarm would say that the new limit is reached.
         if std::mem::replace(&mut self.memory_limit, replica.memory_limit()) < self.memory_limit {
             self.kinds.entry(AlarmKind::MemoryFull).or_default().0 = Debounce::default();
@@ -181,7 +199,7 @@ impl Alarms {
             }
             let alarm = (!raisers.is_empty()).then(|| {
                 let scope = scope(kind, &raisers, replica);
-                words::alarm(kind, scope, &raisers, (local, replica, gossip))
+                words::alarm(kind, scope, &raisers, (local, replica, gossip), &archive)
             });
             match (logged.changes(alarm.is_some(), now), &alarm) {
                 (true, Some(Alarm { text, advice, .. })) => {

@@ -26,6 +26,8 @@ impl Node {
 
     /// Changes [`crate::Config::backups`].
     pub fn set_backups(&self, schedule: Option<Schedule>) {
-        self.driver.borrow_mut().local.config.backups = schedule;
+        let driver = &mut *self.driver.borrow_mut();
+        driver.health.archive.follow(schedule.as_ref(), &mut driver.replica);
+        driver.local.config.backups = schedule;
     }
 }

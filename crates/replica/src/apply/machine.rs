@@ -319,6 +319,16 @@ impl Machine {
         self.apply(entry, &[], &mut |_, _| ())
     }
 
+    /// Does what a node does between entries, so that a long replay needs no more memory than the
+    /// state. Waits for the disk.
+    ///
+    /// # Errors
+    /// The engine failed.
+    pub fn work_off(&mut self) -> Result<(), EngineError> {
+        drop(self.keyspace.take_changes());
+        quorate_keyspace::snapshot::work_off(self.keyspace.engine_mut())
+    }
+
     /// Applies one entry, and answers the reads that were `placed` between its parts.
     pub(crate) fn apply(
         &mut self,

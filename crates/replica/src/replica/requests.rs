@@ -219,6 +219,12 @@ impl Replica {
         self.local.disk_share.note(share, engine_bytes, now);
     }
 
+    /// Keeps the log after the entry `archived`, as far as there is space. `None`: there is no
+    /// archive.
+    pub fn keep_for_archive(&mut self, archived: Option<Index>) {
+        self.local.disk_share.archived = archived;
+    }
+
     /// Divides the volume anew if much was applied since the last time; true if it did.
     pub fn divide_volume_if_grown(&mut self) -> bool {
         let has_grown = self.disk_share.is_outdated(self.machine.entry_bytes);

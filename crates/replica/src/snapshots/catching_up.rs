@@ -17,16 +17,11 @@ use quorate_env::Mono;
 use super::sending::SnapshotSender;
 use super::{Durability, REPORTS_FORMAT};
 use crate::frames::Frame;
-use crate::local::{Local, reserve};
+use crate::local::Local;
 
 /// The log is no longer kept for a member that has made no progress for this long. A restart or a
 /// brief partition takes less time.
 const STALLED_AFTER: Duration = Duration::from_secs(60);
-/// The log kept for members may take this many quarters of the log's share of the volume. With
-/// more, writes would have to wait for the log to be cut.
-const KEPT_QUARTERS: u64 = 3;
-/// The log's index has about this much memory for each entry.
-const INDEX_BYTES: u64 = 64;
 /// A member's speed is compared with the writes over at least this time.
 const COMPARED_OVER: Duration = Duration::from_secs(10);
 /// A member is too slow when it has fallen this much further behind. A smaller difference may just
@@ -108,7 +103,7 @@ impl CatchingUp {
             reasons.extend(member.reason(on, node, sender, durability).map(|why| (node, why)));
         }
         let awaited = self.members.values().filter(|member| member.is_awaited);
-        let kept = awaited.map(|member| member.needs_after).filter(|index| can_keep(on, *index));
+        let kept = awaited.map(|member| member.needs_after).filter(|index| on.can_keep(*index));
         on.disk_share.kept_after = kept.min();
         if on.is_elected() {
             self.tell(on, &reasons);
@@ -256,23 +251,8 @@ impl Member {
     }
 }
 
-/// The most bytes of log that are kept for a member, and the most entries.
-fn kept_max(on: &Local) -> (u64, u64) {
-    let entries = reserve(on.settings.max_memory_bytes) / INDEX_BYTES;
-    (on.disk_share.log_bytes() / 4 * KEPT_QUARTERS, entries)
-}
-
-/// True when there is space for the log after `index`.
-fn can_keep(on: &Local, index: Index) -> bool {
-    let (bytes_max, entries_max) = kept_max(on);
-    on.group().is_some_and(|group| {
-        group.log_bytes_since(index) <= bytes_max
-            && group.last().0.0.saturating_sub(index.0) <= entries_max
-    })
-}
-
 fn no_space(on: &Local) -> String {
-    let (bytes_max, entries_max) = kept_max(on);
+    let (bytes_max, entries_max) = on.log_kept_max();
     let is_limited = on.settings.max_memory_bytes < u64::MAX;
     let memory = is_limited.then(|| format!(", and its memory for {entries_max} entries"));
     format!(

@@ -13,12 +13,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_api::size;
+use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{Group, Index, NodeId, SnapshotMark};
 use quorate_engine::EngineStats;
 use quorate_env::Mono;
 
 use crate::effects::Stop;
-use crate::local::Local;
+use crate::local::{Local, reserve};
 
 /// After a failure (a full disk) the next attempt waits.
 pub(super) const RETRY: Duration = Duration::from_secs(5);
@@ -33,6 +34,11 @@ const SEGMENTS_MIN: u64 = 6;
 /// The log gets at least this fraction of the state's size. A smaller log would cause a snapshot
 /// every few writes.
 const LOG_PART_MIN: u64 = 8;
+/// The log kept for members or the archive may take this many quarters of the log's share of the
+/// volume. With more, writes would have to wait for the log to be cut.
+const KEPT_QUARTERS: u64 = 3;
+/// The log's index has about this much memory for each entry.
+const INDEX_BYTES: u64 = 64;
 /// How long growing writes wait for a disk engine to reclaim dead data, before they are refused.
 const SPARED_WITHIN: Duration = Duration::from_secs(2);
 /// The volume is divided anew after entries of so many bytes. Large values can fill what was kept
@@ -157,7 +163,9 @@ pub(crate) struct DiskShare {
     pub(super) no_space_at: Option<Mono>,
     /// Members need the log after this entry: see [`super::catching_up`].
     pub(super) kept_after: Option<Index>,
-    /// The last cut kept more of the log than usual, because of `kept_after`.
+    /// The archive lacks the entries after this one.
+    pub(crate) archived: Option<Index>,
+    /// The last cut kept more of the log than usual, because of `kept_after` or `archived`.
     is_cut_short: bool,
     /// Members that report a full disk.
     pub(crate) full_members: BTreeSet<NodeId>,
@@ -293,9 +301,31 @@ impl Local {
         without > 0 && voters.len() - without <= voters.len() / 2
     }
 
-    /// Drops the entries up to `durable` that were kept for members and are no longer needed. If
-    /// the log is full, or the leader's snapshot needs the space, all entries up to `durable` are
-    /// dropped.
+    /// The most bytes of log that are kept for a member or the archive, and the most entries.
+    pub fn log_kept_max(&self) -> (u64, u64) {
+        let entries = reserve(self.settings.max_memory_bytes) / INDEX_BYTES;
+        (self.disk_share.log_bytes() / 4 * KEPT_QUARTERS, entries)
+    }
+
+    /// True when there is space for the log after `index`.
+    pub(super) fn can_keep(&self, index: Index) -> bool {
+        let (bytes_max, entries_max) = self.log_kept_max();
+        self.group().is_some_and(|group| {
+            group.log_bytes_since(index) <= bytes_max
+                && group.last().0.0.saturating_sub(index.0) <= entries_max
+        })
+    }
+
+    /// The log after this entry stays for the archive. Beyond its space it is cut as usual, because
+    /// writes never wait for the archive.
+    fn kept_for_archive(&self) -> Option<Index> {
+        let after = self.disk_share.archived?.max(self.group()?.first().prev());
+        (self.can_keep(after) && !planted::is(Planted::LogCutBeforeArchive)).then_some(after)
+    }
+
+    /// Drops the entries up to `durable` that were kept for members or the archive and are no
+    /// longer needed. If the log is full, or the leader's snapshot needs the space, all entries up
+    /// to `durable` are dropped.
     pub(crate) fn cut_what_is_kept(&mut self, durable: Index) -> Result<(), Stop> {
         let ends = self.log.borrow().is_disk_full()
             || self.log.borrow().is_limited()
@@ -309,12 +339,14 @@ impl Local {
         }
     }
 
-    /// The state is durable up to `index`: cuts the log, except for what lagging members may need.
+    /// The state is durable up to `index`: cuts the log, except for what lagging members or the
+    /// archive may need.
     pub(super) fn cut_log(&mut self, index: Index) -> Result<(), Stop> {
         let bytes_kept = self.settings.bytes_kept().min(self.disk_share.log_bytes() / 8);
+        let kept = self.disk_share.kept_after.into_iter().chain(self.kept_for_archive());
         let Some(group) = &mut self.group else { return Ok(()) };
         let usual = group.cut_before(index, self.settings.entries_kept, bytes_kept);
-        let cut = self.disk_share.kept_after.map_or(usual, |kept| kept.min(usual));
+        let cut = kept.fold(usual, Index::min);
         self.disk_share.is_cut_short = cut < usual;
         // Each cut costs a sync, and only whole segments are removed.
         let freed = group.log_bytes_since(Index(0)).saturating_sub(group.log_bytes_since(cut));

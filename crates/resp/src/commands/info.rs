@@ -373,6 +373,21 @@ fn backups(lines: &mut Lines, backup: &BackupStatus) {
         lines.put("backup_failure_by", &failure.by);
         lines.put("backup_failure_reason", one_line(&failure.reason));
     }
+    let Some((every, archive)) = backup.schedule.archive_every.zip(backup.archive.as_ref()) else {
+        return;
+    };
+    lines.put("backup_archive_every_ms", every.as_millis());
+    lines.put("backup_archive_lag_ms", archive.lag_ms);
+    lines.put("backup_archive_by", &archive.by);
+    if let Some((from, to)) = archive.restorable {
+        lines.put("backup_restorable_from_index", from.index);
+        lines.put("backup_restorable_from_ms", from.at_ms);
+        lines.put("backup_restorable_to_index", to.index);
+        lines.put("backup_restorable_to_ms", to.at_ms);
+    }
+    if let Some(failure) = &archive.failure {
+        lines.put("backup_archive_failure", one_line(failure));
+    }
 }
 
 fn alarm(lines: &mut Lines, Alarm { kind, text, advice, .. }: &Alarm) {

@@ -65,6 +65,11 @@ impl Machines {
         self.compare(node, index, state)
     }
 
+    /// The digest that the members had at `index`, if any has been there.
+    pub fn digest_at(&self, index: Index) -> Option<u64> {
+        self.states.get(&index).map(|first| first.state.digest)
+    }
+
     fn compare(&mut self, node: NodeId, index: Index, state: State) -> Option<Violation> {
         let first = self.states.entry(index).or_insert(First { node, state });
         first.state.content = first.state.content.or(state.content);

@@ -26,7 +26,7 @@ pub(crate) fn in_zones(
     look: impl Fn(&mut NodeSpec) + 'static,
     adjust: impl Fn(&NodeSpec, &mut Config) + 'static,
 ) -> Sim {
-    let mut sim = Sim::of_hosts(seed, [3, more], look, adjust, |_| ());
+    let mut sim = Sim::of_hosts(seed, [3, more], look, adjust, |_, _| ());
     sim.cluster.give_zones();
     sim.start_all(3);
     sim

@@ -77,9 +77,21 @@ impl Sim {
         sim
     }
 
+    /// The same for three nodes, each of which is given to `started` when it starts.
+    pub(crate) fn with_nodes(
+        seed: u64,
+        look: impl Fn(&mut NodeSpec) + 'static,
+        adjust: impl Fn(&NodeSpec, &mut Config) + 'static,
+        started: impl Fn(&NodeSpec, &Node) + 'static,
+    ) -> Self {
+        let mut sim = Self::of_hosts(seed, [3, 0], look, adjust, started);
+        sim.start_all(3);
+        sim
+    }
+
     /// As [`Sim::new`], with hosts for `spares` more nodes.
     pub(crate) fn with_spares(seed: u64, count: u64, spares: u64) -> Self {
-        let mut sim = Self::of_hosts(seed, [count, spares], |_| (), |_, _| (), |_| ());
+        let mut sim = Self::of_hosts(seed, [count, spares], |_| (), |_, _| (), |_, _| ());
         sim.start_all(count);
         sim
     }
@@ -102,7 +114,7 @@ impl Sim {
         adjust: impl Fn(&NodeSpec, &mut Config) + 'static,
         started: impl Fn(&NodeSpec) + 'static,
     ) -> Self {
-        Self::of_hosts(seed, [count, 0], look, adjust, started)
+        Self::of_hosts(seed, [count, 0], look, adjust, move |spec, _| started(spec))
     }
 
     pub(crate) fn of_hosts(
@@ -110,13 +122,13 @@ impl Sim {
         [count, spares]: [u64; 2],
         look: impl Fn(&mut NodeSpec) + 'static,
         adjust: impl Fn(&NodeSpec, &mut Config) + 'static,
-        started: impl Fn(&NodeSpec) + 'static,
+        started: impl Fn(&NodeSpec, &Node) + 'static,
     ) -> Self {
         let nodes = Nodes::default();
         let seen = Rc::clone(&nodes);
         let watch = move |spec: &NodeSpec, node: &Node| {
             seen.borrow_mut().insert(spec.number, node.clone());
-            started(spec);
+            started(spec, node);
         };
         let boot: Rc<Boot> = boot_with(look, adjust, watch);
         let mut world = World::new(seed, Recording::Digest);

@@ -34,7 +34,7 @@ fn regions(
         config.secret = Secret::new(b"the secret of both regions");
         adjust(spec, config);
     };
-    let mut sim = Sim::of_hosts(seed, [voters, learners], |_| (), adjust, |_| ());
+    let mut sim = Sim::of_hosts(seed, [voters, learners], |_| (), adjust, |_, _| ());
     sim.start_all(voters);
     for number in voters + 1..=voters + learners {
         let host = sim.host(number);

@@ -19,6 +19,8 @@ pub(crate) struct Input {
     pub(crate) name: String,
     /// `None` for a file of this machine that was named, which may be a pipe.
     pub(super) stored: Option<(Box<dyn Destination>, File)>,
+    /// What its name says, if it was chosen as the newest.
+    pub(super) chosen: Option<Name>,
     /// If it was chosen as the newest: the others, the oldest first.
     pub(super) earlier: Vec<(Name, File)>,
     /// For a file that is not `stored`.
@@ -42,7 +44,13 @@ impl Input {
             && (path == STANDARD || !Path::new(path).is_dir())
         {
             let keys = encryption::keys(layers)?;
-            return Ok(Self { name: path.clone(), stored: None, earlier: Vec::new(), keys });
+            return Ok(Self {
+                name: path.clone(),
+                stored: None,
+                chosen: None,
+                earlier: Vec::new(),
+                keys,
+            });
         }
         let destination = place.destination(layers)?;
         let mut backups = place::backups_in(&*destination)?;
@@ -66,7 +74,9 @@ impl Input {
             )));
         }
         match backups.pop() {
-            Some((_, file)) => Ok(Self { earlier: backups, ..Self::stored(destination, file) }),
+            Some((name, file)) => {
+                Ok(Self { chosen: Some(name), earlier: backups, ..Self::stored(destination, file) })
+            }
             None => Err(Failure::other(format!(
                 "{destination} is not a backup, and has no backups that Quorate has named"
             ))),
@@ -75,7 +85,13 @@ impl Input {
 
     fn stored(destination: Box<dyn Destination>, file: File) -> Self {
         let name = place::within(&*destination, &file.name);
-        Self { name, stored: Some((destination, file)), earlier: Vec::new(), keys: Keys::default() }
+        Self {
+            name,
+            stored: Some((destination, file)),
+            chosen: None,
+            earlier: Vec::new(),
+            keys: Keys::default(),
+        }
     }
 
     /// Its size as it is stored, if that is known.

@@ -29,6 +29,7 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Plan>, Failure> {
             "backup-keep-daily",
             "backup-keep-weekly",
             "backup-max-age",
+            "archive-every",
         ];
         // A file that `--print-config` has written names the defaults, too.
         let defaults = Layer::of_defaults(SERVE);
@@ -50,7 +51,9 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Plan>, Failure> {
     let (daily, weekly) = (periods("backup-keep-daily")?, periods("backup-keep-weekly")?);
     let age = layers.parse("backup-max-age", period)?;
     let retention = Retention { count, age, daily, weekly };
-    Ok(Some(Plan { destination: place.destination(layers)?.into(), every, retention }))
+    let archive_every = layers.parse("archive-every", period)?;
+    let destination = place.destination(layers)?.into();
+    Ok(Some(Plan { destination, every, retention, archive_every }))
 }
 
 /// Refuses a `plan` that removes backups sooner than `least`, that of the node's own settings. With
@@ -122,6 +125,8 @@ mod tests {
         let (dir, s3) = (("backup-to", "/b"), ("backup-to", "s3://abc"));
         for (flags, advice) in [
             (&[("backup-every", "2h")][..], "needs --backup-to"),
+            (&[("archive-every", "10s")], "needs --backup-to"),
+            (&[dir, ("archive-every", "500ms")], "from 1s"),
             (&[dir, ("backup-every", "60")], "as in 30m"),
             (&[dir, ("backup-every", "0s")], "from 1s"),
             (&[dir, ("backup-keep", "0")], "from 1 to"),

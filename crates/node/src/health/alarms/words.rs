@@ -2,6 +2,7 @@
 
 use quorate_api::alarm::{Alarm, AlarmKind, AlarmScope, raising_memory};
 use quorate_api::backup::History;
+use quorate_api::backup::archive::{ArchiveStatus, Gap};
 use quorate_api::{CommandId, command, size};
 use quorate_consensus::NodeId;
 use quorate_replica::Replica;
@@ -15,6 +16,7 @@ pub(super) fn alarm(
     scope: AlarmScope,
     raisers: &[NodeId],
     (local, replica, gossip): (&LocalNode, &Replica, &Gossip),
+    archive: &ArchiveStatus,
 ) -> Alarm {
     let history =
         || History::of(&local.identity.cluster.to_string(), replica.keyspace().backups().1);
@@ -25,6 +27,8 @@ pub(super) fn alarm(
         AlarmKind::Importing
         | AlarmKind::RaisedByHand
         | AlarmKind::BackupOverdue
+        | AlarmKind::ArchiveOverdue
+        | AlarmKind::ArchiveGap
         | AlarmKind::NotCatchingUp => Vec::new(),
         _ => names(replica, raisers),
     };
@@ -33,7 +37,7 @@ pub(super) fn alarm(
             format!("the last attempt, by {}, reports: {}", failure.by, failure.reason),
             TRIED_AGAIN.to_owned(),
         ),
-        None => cause_and_advice(kind, &members, (local, replica)),
+        None => cause_and_advice(kind, &members, (local, replica), archive),
     };
     if kind == AlarmKind::MemoryFull {
         let mut silent = gossip.with_smallest_memory(replica);
@@ -78,6 +82,7 @@ fn cause_and_advice(
     kind: AlarmKind,
     members: &[String],
     (local, replica): (&LocalNode, &Replica),
+    archive: &ArchiveStatus,
 ) -> (String, String) {
     let who = &members.join(", ");
     let plain = |cause: &str, advice: &str| (cause.to_owned(), advice.to_owned());
@@ -125,21 +130,49 @@ fn cause_and_advice(
             "do as it says; the leader goes on trying",
         ),
         AlarmKind::BackupFailed => plain("the last attempt has failed", TRIED_AGAIN),
-        AlarmKind::BackupOverdue => plain(
-            "there was no good one for two intervals",
-            if replica.format() < command::spec(CommandId::BackupRecord).format {
-                "upgrade the other members; until then, use `quorate backup create FILE`"
-            } else {
-                "remove the cause that the members' logs name; a backup needs a majority, and \
-                 must take less time than its interval"
-            },
-        ),
+        AlarmKind::BackupOverdue => backup_overdue(replica),
+        AlarmKind::ArchiveOverdue => archive_overdue(archive, replica),
+        AlarmKind::ArchiveGap => archive_gap(archive),
         AlarmKind::BackupOnDataVolume => plain(
             &format!("on {who} they are on the volume of the data, and would be lost with it"),
             "set backup-to to a directory on another volume, such as an NFS mount, or to \
              s3://BUCKET/PREFIX",
         ),
     }
+}
+
+fn backup_overdue(replica: &Replica) -> (String, String) {
+    let advice = if replica.format() < command::spec(CommandId::BackupRecord).format {
+        "upgrade the other members; until then, use `quorate backup create FILE`"
+    } else {
+        "remove the cause that the members' logs name; a backup needs a majority, and must take \
+         less time than its interval"
+    };
+    ("there was no good one for two intervals".to_owned(), advice.to_owned())
+}
+
+fn archive_overdue(archive: &ArchiveStatus, replica: &Replica) -> (String, String) {
+    let cause = "writes have waited for the archive much longer than archive-every";
+    let (why, advice) = match &archive.failure {
+        _ if replica.format() < crate::archive::FORMAT => (
+            format!(", because it needs cluster format {}", crate::archive::FORMAT),
+            "upgrade the other members",
+        ),
+        Some(failure) => (format!("; {failure}"), TRIED_AGAIN),
+        None => (String::new(), "make the destination or the link to it faster, or write less"),
+    };
+    (format!("{cause}{why}"), advice.to_owned())
+}
+
+fn archive_gap(archive: &ArchiveStatus) -> (String, String) {
+    let entries = archive.gap.map_or_else(
+        || "entries".to_owned(),
+        |Gap { first, last }| format!("entries {first} to {last}"),
+    );
+    (
+        format!("the archive lacks {entries}, so nothing after them can be restored"),
+        "let the backup succeed that is due now; the members try it by themselves".to_owned(),
+    )
 }
 
 fn memory_full(who: &str, local: &LocalNode, replica: &Replica) -> (String, String) {

@@ -1,0 +1,46 @@
+//! `archive`: what `--archive-every` adds to the CPU of a write.
+
+use std::time::Duration;
+
+use crate::fault::{Context, Fault};
+use crate::fleet::Node;
+use crate::pairs::{self, Case};
+use crate::place::Place;
+
+const ABOUT: &str = "Sends SET at 50x1, and 8 times as many at 50x16, to three nodes with an archive in \
+                     a directory,\nand to three without, in turns.";
+
+/// All three nodes may take so much of the CPU that they take without an archive.
+const TARGET: f64 = 1.05;
+/// Both clusters rest so long after each run. Its last file is due after a second.
+const REST: Duration = Duration::from_secs(2);
+
+pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
+    let Some(options) = pairs::parse(ABOUT, args)? else { return Ok(()) };
+    let place = Place::new(options.dir.as_deref())?;
+    let backups = place.subdirectory("backups")?;
+    let to = backups.display().to_string();
+    let flags = ["--backup-to", &to, "--backup-every", "999999d"];
+    let without = options.start(&place.subdirectory("without")?, &flags)?;
+    let flags = [&flags[..], &["--archive-every", "1s"]].concat();
+    let with = options.start(&place.subdirectory("with")?, &flags)?;
+    let files = || Ok::<_, Fault>(std::fs::read_dir(&backups).context("list the archive")?.count());
+    std::thread::sleep(REST);
+    let seen = std::cell::Cell::new(files()?);
+    let after = |nodes: &[Node]| {
+        std::thread::sleep(REST);
+        let has_grown = seen.replace(files()?) < seen.get();
+        // An archive that fails would be cheap.
+        if std::ptr::eq(nodes, with.as_slice()) && !has_grown {
+            return Err(Fault::new("the archive has not grown"));
+        }
+        Ok(())
+    };
+    for (pipeline, times) in [(1, 1), (16, 8)] {
+        let case = Case { requests: options.requests * times, pipeline, after: &after };
+        let [_, _, of_all, _] = options.compare([&without, &with], case)?;
+        pairs::judge("all three", of_all, TARGET);
+        println!();
+    }
+    Ok(())
+}

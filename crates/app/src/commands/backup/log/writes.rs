@@ -1,0 +1,197 @@
+//! The writes of an entry as users know them: which match, and what may be shown of them.
+//!
+//! Only names, keys and a few harmless arguments are shown. Any value may be a secret.
+
+use std::fmt;
+
+use quorate_api::command::{self, Family, Flags};
+use quorate_api::versioned::{KeyRange, Op, Txn, parse};
+use quorate_api::{CommandId as Id, Spec, glob};
+use quorate_client::shown;
+use quorate_offline::archive::logged::{Logged, Within};
+use serde::Serialize;
+
+use crate::failure::Failure;
+use crate::settings::layers::{Layers, items};
+
+/// What is shown of a write.
+const WORDS_MAX: usize = 8;
+const WORD_BYTES_MAX: usize = 256;
+
+/// The command of Redis that does the same, if users may know it by that name.
+fn known_as(id: Id) -> Option<&'static str> {
+    Some(match id {
+        Id::KvDelete | Id::VkvDel | Id::Unlink | Id::Getdel | Id::Delex | Id::Delifeq => "DEL",
+        Id::KvPut | Id::VkvPut => "SET",
+        Id::KvRestore | Id::KvLoad | Id::KvUsed | Id::RestorePiece => "RESTORE",
+        _ => return None,
+    })
+}
+
+/// True if `name` means the command `spec`: `acl` means ACL.PUT, too.
+fn is_called(spec: &Spec, name: &str) -> bool {
+    let names = [Some(spec.name), spec.name.split('.').next(), known_as(spec.id)];
+    names.into_iter().flatten().any(|known| known.eq_ignore_ascii_case(name))
+}
+
+/// One write. A transaction of versioned keys has one for each put and deletion.
+pub(super) struct Written<'a> {
+    logged: Logged<'a>,
+    spec: &'static Spec,
+    /// Its versioned keys.
+    range: Option<&'a KeyRange>,
+}
+
+impl Written<'_> {
+    /// Its name as the client has sent it. A large result is logged in steps, of which the last has
+    /// that name.
+    fn sent_as(&self) -> &[u8] {
+        match self.spec.id {
+            Id::StagePublish => self.logged.args.at(3),
+            _ if self.spec.id == self.logged.spec.id => self.logged.args.at(0),
+            _ => self.spec.name.as_bytes(),
+        }
+    }
+
+    fn is_called(&self, name: &str) -> bool {
+        is_called(self.spec, name)
+            || is_called(self.logged.spec, name)
+            || self.sent_as().eq_ignore_ascii_case(name.as_bytes())
+    }
+
+    fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.spec.key_positions(self.logged.args).map(|at| self.logged.args.at(at))
+    }
+
+    /// True if it may have changed a key that matches.
+    fn touches(&self, pattern: &[u8]) -> bool {
+        match self.range {
+            Some(range) if range.is_single() => glob::matches(pattern, &range.key),
+            Some(range) => {
+                let prefix = glob::literal_prefix(pattern);
+                range.contains(prefix) || range.key.starts_with(prefix)
+            }
+            None => {
+                matches!(self.spec.id, Id::Flushall | Id::Flushdb | Id::Swapdb)
+                    || self.keys().any(|key| glob::matches(pattern, key))
+            }
+        }
+    }
+
+    fn words(&self) -> Vec<&[u8]> {
+        let harmless = match self.spec.id {
+            Id::Flushall | Id::Flushdb | Id::Swapdb | Id::AclDelete | Id::FunctionDelete => {
+                1..usize::MAX
+            }
+            Id::AclPut | Id::VkvCompact => 1..2,
+            Id::VkvLease | Id::VkvLeaseKeep => 1..3,
+            Id::AclRoles => 2..4,
+            _ => 0..0,
+        };
+        match self.range {
+            Some(range) if range.is_single() => vec![&range.key[..]],
+            Some(range) => vec![&range.key[..], &b"TO"[..], &range.range_end[..]],
+            None => {
+                let args = self.logged.args.iter_from(harmless.start).take(harmless.len());
+                args.chain(self.keys()).collect()
+            }
+        }
+    }
+
+    pub(super) fn shown(&self) -> Shown {
+        let cut = |word: &[u8]| match word.split_at_checked(WORD_BYTES_MAX) {
+            Some((start, [_, ..])) => shown::plain(start) + "...",
+            _ => shown::plain(word),
+        };
+        let all = self.words();
+        let mut words = Vec::from_iter(all.iter().copied().take(WORDS_MAX).map(cut));
+        words.extend((all.len() > WORDS_MAX).then(|| format!("... ({} in all)", all.len())));
+        let within = match self.logged.within {
+            Within::Script => Some("a script"),
+            Within::Transaction => Some("MULTI"),
+            Within::Nothing => (self.spec.id != self.logged.spec.id).then_some("VKV.TXN"),
+        };
+        let db = (self.spec.family != Family::Versioned).then_some(self.logged.db);
+        Shown { db, command: cut(&self.sent_as().to_ascii_uppercase()), words, within }
+    }
+}
+
+/// A write, for people and for programs. No byte of it can control a terminal.
+#[derive(Debug, Serialize)]
+pub(super) struct Shown {
+    /// `None` for versioned keys.
+    db: Option<u8>,
+    command: String,
+    words: Vec<String>,
+    within: Option<&'static str>,
+}
+
+impl fmt::Display for Shown {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.db.map_or(Ok(()), |db| write!(f, "db {db}  "))?;
+        f.write_str(&self.command)?;
+        self.words.iter().try_for_each(|word| write!(f, " {word}"))?;
+        self.within.map_or(Ok(()), |within| write!(f, " (in {within})"))
+    }
+}
+
+/// `--command` and `--key`.
+pub(super) struct Filter {
+    commands: Vec<String>,
+    pattern: Option<Vec<u8>>,
+}
+
+impl Filter {
+    /// A name that can't be in a log is refused: an empty answer would say that nobody has sent it.
+    pub(super) fn of(layers: &Layers) -> Result<Self, Failure> {
+        let is_logged = |spec: &&Spec| spec.is_write() && !spec.flags.has(Flags::TRIED);
+        let name = |name: &str| {
+            // Internal commands are logged, too.
+            let all = (0..=u16::MAX).filter_map(command::by_id);
+            let is_known = all.filter(is_logged).any(|spec| is_called(spec, name));
+            is_known.then(|| name.to_owned()).ok_or_else(|| {
+                format!(
+                    "no write is logged as {name:?}. Reads are not logged, and of a script only \
+                     the writes that it has made"
+                )
+            })
+        };
+        let commands = layers.parse("command", |text| items(text).map(name).collect())?;
+        let pattern = layers.get("key").map(|given| given.text.as_bytes().to_vec());
+        Ok(Self { commands: commands.unwrap_or_default(), pattern })
+    }
+
+    /// Gives the writes of `logged` that match to `take`.
+    pub(super) fn each_match(&self, logged: Logged<'_>, take: &mut dyn FnMut(&Written<'_>)) {
+        let is_noise = logged.spec.is_upkeep()
+            || matches!(
+                logged.spec.id,
+                Id::StageBegin | Id::StagePut | Id::StageDrop | Id::ScriptKeep | Id::ScriptUsed
+            );
+        let mut offer = |id, range: Option<&KeyRange>| {
+            let write = Written { logged, spec: command::spec(id), range };
+            let is_named = self.commands.iter().any(|name| write.is_called(name));
+            if (is_named || (self.commands.is_empty() && !is_noise))
+                && self.pattern.as_ref().is_none_or(|pattern| write.touches(pattern))
+            {
+                take(&write);
+            }
+        };
+        let txn = |op| Txn { success: vec![op], ..Txn::default() };
+        let versioned = match logged.spec.id {
+            Id::VkvPut => parse::put(logged.args).map(Op::Put).map(txn),
+            Id::VkvDel => parse::delete(logged.args).map(Op::DeleteRange).map(txn),
+            Id::VkvTxn | Id::VkvTxnDel => parse::txn(logged.args),
+            id => return offer(id, None),
+        };
+        // A request that does not parse has changed nothing.
+        versioned.unwrap_or_default().any(&mut |op| {
+            match op {
+                Op::Put(put) => offer(Id::VkvPut, Some(&KeyRange::key(put.key.clone()))),
+                Op::DeleteRange(delete) => offer(Id::VkvDel, Some(&delete.range)),
+                Op::Range(_) | Op::Txn(_) => {}
+            }
+            false
+        });
+    }
+}

@@ -1,0 +1,87 @@
+//! What the archive beside some backups can restore.
+
+use std::collections::BTreeSet;
+use std::io::{self, ErrorKind, Write};
+
+use quorate_backup::Destination;
+use quorate_backup::archive::{self, Point, Span, exact_time};
+use quorate_client::progress;
+use serde_json::{Value, json};
+
+use super::input::Input;
+use super::place::failed;
+use crate::failure::Failure;
+use crate::output::table;
+
+/// A policy from before the archive may allow only the names of backups.
+fn unless_forbidden<T: Default>(listed: io::Result<T>) -> Result<T, Failure> {
+    match listed {
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+            progress::say(&format!("an archive is left out, if there is one: {error}"));
+            Ok(T::default())
+        }
+        listed => listed.map_err(failed),
+    }
+}
+
+fn of_all<'a>(
+    destination: &dyn Destination,
+    clusters: &'a BTreeSet<String>,
+) -> Result<Vec<(&'a str, Span)>, Failure> {
+    let mut all = Vec::new();
+    for cluster in clusters {
+        let spans = unless_forbidden(archive::spans(destination, cluster))?;
+        all.extend(spans.into_iter().map(|span| (cluster.as_str(), span)));
+    }
+    all.sort_by_key(|(_, span)| span.to.at_ms);
+    Ok(all)
+}
+
+/// The spans of `clusters`, for programs.
+pub(super) fn as_json(
+    destination: &dyn Destination,
+    clusters: &BTreeSet<String>,
+) -> Result<Value, Failure> {
+    let object = |(cluster, Span { from, to })| {
+        json!({
+            "cluster": cluster, "from_index": from.index, "from_ms": from.at_ms,
+            "to_index": to.index, "to_ms": to.at_ms,
+        })
+    };
+    Ok(of_all(destination, clusters)?.into_iter().map(object).collect())
+}
+
+/// The same for people; nothing if there are none.
+pub(super) fn show(
+    destination: &dyn Destination,
+    clusters: &BTreeSet<String>,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let row = |(cluster, Span { from, to }): (&str, Span)| {
+        let entries = format!("{} to {}", from.index, to.index);
+        vec![cluster.to_owned(), exact_time(from.at_ms), exact_time(to.at_ms), entries]
+    };
+    let rows = Vec::from_iter(of_all(destination, clusters)?.into_iter().map(row));
+    if !rows.is_empty() {
+        let lines = table::lines(&["CLUSTER", "RESTORABLE FROM", "TO", "ENTRIES"], &rows);
+        writeln!(out, "\n{}", lines.join("\n"))?;
+    }
+    Ok(())
+}
+
+/// How far the clusters have gone whose files are beside `backup`, if it was chosen as the newest.
+/// Warns if the archive has more than it.
+pub(super) fn end_beside(backup: &Input) -> Result<Point, Failure> {
+    let Some(((destination, _), name)) = backup.stored.as_ref().zip(backup.chosen.as_ref()) else {
+        return Ok(Point::default());
+    };
+    let end = unless_forbidden(archive::end_of_all(&**destination))?;
+    if end.index > name.index {
+        progress::say(&format!(
+            "warning: the archive goes on after this backup, up to {}. To restore those writes, \
+             too, add --until end, or --before with the index of a mistake",
+            exact_time(end.at_ms)
+        ));
+    }
+    Ok(end)
+}

@@ -1,0 +1,230 @@
+//! The state at a target of an archive, for the commands that restore, import or check it.
+
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder, OpenOptions};
+use std::io::{self, BufReader, Read, Seek as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use quorate_api::duration::{self, LONGEST};
+use quorate_backup::Destination;
+use quorate_backup::archive::{self, ArchiveError, Built, Target};
+use quorate_client::progress::{Progress, Unit};
+use quorate_env::disk::DirLock;
+use quorate_offline::archive::Replay;
+use quorate_offline::recover::Step;
+
+use super::place::{self, Place, failed};
+use crate::commands::destination::{STANDARD, within};
+use crate::failure::Failure;
+use crate::settings;
+use crate::settings::layers::Layers;
+
+/// How the names of scratch files and directories begin.
+const SCRATCH: &str = "quorate-replay-";
+
+impl From<ArchiveError> for Failure {
+    fn from(error: ArchiveError) -> Self {
+        failed(error)
+    }
+}
+
+/// Fails with `advice` if one of the flags `names` is given.
+pub(super) fn refuse(layers: &Layers, names: &[&str], advice: &str) -> Result<(), Failure> {
+    names.iter().find_map(|name| layers.get(name)).map_or(Ok(()), |it| Err(it.refused(advice)))
+}
+
+/// The target in `--before` or `--until`, if there is one.
+///
+/// # Errors
+/// It is malformed, or there are two.
+pub(crate) fn target(layers: &Layers) -> Result<Option<Target>, Failure> {
+    let until = layers.parse("until", |text| match text {
+        "end" => Ok(Target::End),
+        time => archive::parse_time(time).map(Target::Until).map_err(|it| it + ", or `end`"),
+    })?;
+    if until.is_some() {
+        refuse(layers, &["before"], "give only one of --before and --until")?;
+    }
+    let before = layers.parse("before", |text| settings::number(text, 1..=u64::MAX))?;
+    Ok(until.or(before.map(Target::Before)))
+}
+
+/// The Unix milliseconds of `--since`, which is an age or a time; 0 without it.
+pub(super) fn since_ms(layers: &Layers) -> Result<u64, Failure> {
+    let since = layers.parse("since", |text| {
+        let Ok(age) = duration::parse(text, None, Duration::ZERO..=LONGEST) else {
+            return archive::parse_time(text).map_err(|it| it + ", or an age such as 30m");
+        };
+        let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
+        Ok(quorate::env::real::env().clock.wall_ms().saturating_sub(age_ms))
+    })?;
+    Ok(since.unwrap_or(0))
+}
+
+/// The directory or prefix in the argument `name`.
+pub(super) fn destination(layers: &Layers, name: &str) -> Result<Box<dyn Destination>, Failure> {
+    match Place::of(layers, name)? {
+        Some(Place::Local(path)) if path == STANDARD || Path::new(&path).is_file() => Err(
+            Failure::usage(format!("{path} is one file: name the directory that has the archive")),
+        ),
+        Some(place) => place.destination(layers),
+        None => Err(Failure::usage("name a directory, or s3://BUCKET/PREFIX")),
+    }
+}
+
+/// The cluster in `--cluster`, or the only one with backups in `destination`. It is not guessed:
+/// after a disaster, the newest may be an empty one.
+pub(super) fn cluster(layers: &Layers, destination: &dyn Destination) -> Result<String, Failure> {
+    let backups = place::backups_in(destination)?;
+    let newest = BTreeMap::from_iter(backups.iter().map(|(name, _)| (name.cluster.as_str(), name)));
+    let given = layers.get("cluster").map(|given| given.text);
+    let only = newest.keys().next().copied().filter(|_| newest.len() == 1);
+    if let Some(cluster) = given.or(only).filter(|cluster| newest.contains_key(cluster)) {
+        return Ok(cluster.to_owned());
+    }
+    let shown = |(cluster, name): (&&str, &&quorate_backup::Name)| {
+        let at = archive::exact_time(name.at_ms);
+        format!("\n  --cluster {cluster}  (its newest backup is of entry {}, {at})", name.index)
+    };
+    let all = String::from_iter(newest.iter().map(shown));
+    Err(failed(match given {
+        _ if newest.is_empty() => format!("{destination} has no backups that Quorate has named"),
+        Some(given) => format!("{destination} has no backup of cluster {given:?}. Choose:{all}"),
+        None => format!("{destination} has backups of several clusters. Choose one:{all}"),
+    }))
+}
+
+/// Where a replay may keep what it needs.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Scratch<'a> {
+    /// A directory that exists.
+    pub(crate) parent: &'a Path,
+    /// The state is on the disk there, and not in memory.
+    pub(crate) is_on_disk: bool,
+}
+
+fn scratch_path(parent: &Path) -> PathBuf {
+    parent.join(format!("{SCRATCH}{:016x}", quorate::env::real::env().rng.next_u64()))
+}
+
+/// A file without a name, so that nothing is left of it, however the process ends.
+///
+/// # Errors
+/// It can't be made in `parent`.
+pub(crate) fn unlinked_file(parent: &Path) -> Result<fs::File, Failure> {
+    let (path, mut options) = (scratch_path(parent), OpenOptions::new());
+    let file = options.read(true).write(true).create_new(true).mode(0o600).open(&path);
+    file.and_then(|file| fs::remove_file(&path).map(|()| file)).map_err(|it| within(parent, &it))
+}
+
+/// The private directory of a replay on the disk. Dropping it removes it.
+pub(crate) struct EngineDir {
+    path: PathBuf,
+    engine: PathBuf,
+    _lock: Box<dyn DirLock>,
+}
+
+impl EngineDir {
+    /// `None` for a replay in memory. Removes the directories of replays that were killed.
+    ///
+    /// # Errors
+    /// It can't be made.
+    pub(crate) fn new(
+        Scratch { parent, is_on_disk }: Scratch<'_>,
+    ) -> Result<Option<Self>, Failure> {
+        // Whatever can't be locked is in use, or is another user's.
+        for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
+            if entry.file_name().to_string_lossy().starts_with(SCRATCH)
+                && entry.file_type().is_ok_and(|kind| kind.is_dir())
+                && entry.path().join("engine").exists()
+            {
+                drop(Self::locked(entry.path()));
+            }
+        }
+        let make = |path: PathBuf| {
+            DirBuilder::new().mode(0o700).create(&path)?;
+            let dir = Self::locked(path)?;
+            fs::create_dir(&dir.engine).map(|()| dir)
+        };
+        let made = is_on_disk.then(|| make(scratch_path(parent)));
+        made.transpose().map_err(|error| within(parent, &error))
+    }
+
+    fn locked(path: PathBuf) -> io::Result<Self> {
+        let lock = quorate::env::real::env().disk.lock(&path.join("lock"))?;
+        Ok(Self { engine: path.join("engine"), path, _lock: lock })
+    }
+
+    /// The empty directory for the engine.
+    pub(crate) fn path(&self) -> &Path {
+        &self.engine
+    }
+}
+
+impl Drop for EngineDir {
+    fn drop(&mut self) {
+        // If this fails, the next replay tries again.
+        drop(fs::remove_dir_all(&self.path));
+    }
+}
+
+/// Shows how far a replay is.
+pub(super) fn progress() -> impl FnMut(Step) {
+    let mut progress = Progress::new();
+    move |step| match step {
+        Step::Load { bytes, of } => progress.show("loaded", Unit::Bytes, bytes, Some(of)),
+        Step::Replay { entries, of } => progress.show("replayed", Unit::Entries, entries, Some(of)),
+        Step::Check { .. } | Step::Write { .. } => {}
+    }
+}
+
+/// Builds the state at `target`, and shows it to `take`. What `take` makes of it counts only if
+/// this succeeds, because the digest is compared afterwards.
+///
+/// # Errors
+/// A file is missing, damaged or foreign, or the archive does not have the target.
+pub(crate) fn visit(
+    layers: &Layers,
+    destination: &dyn Destination,
+    target: Target,
+    scratch: Scratch<'_>,
+    take: &mut dyn FnMut(&Replay) -> io::Result<()>,
+) -> Result<Built, Failure> {
+    let (cluster, dir) = (cluster(layers, destination)?, EngineDir::new(scratch)?);
+    let dir = dir.as_ref().map(EngineDir::path);
+    Ok(archive::state_at(destination, (&cluster, target), dir, take, &mut progress())?)
+}
+
+/// The state at a target, as a plain backup that only this process can read.
+pub(crate) struct State {
+    pub(crate) built: Built,
+    file: fs::File,
+}
+
+impl State {
+    /// # Errors
+    /// As [`visit`].
+    pub(crate) fn build(
+        layers: &Layers,
+        destination: &dyn Destination,
+        target: Target,
+        scratch: Scratch<'_>,
+    ) -> Result<Self, Failure> {
+        let mut file = unlinked_file(scratch.parent)?;
+        let mut write = |replay: &Replay| replay.write_backup(&mut file);
+        let built = visit(layers, destination, target, scratch, &mut write)?;
+        Ok(Self { built, file })
+    }
+
+    /// The backup from its start, and its size. An earlier reader must not be used any more.
+    ///
+    /// # Errors
+    /// The device failed.
+    pub(crate) fn open(&self) -> Result<(Box<dyn Read>, Option<u64>), Failure> {
+        let mut file = self.file.try_clone().map_err(failed)?;
+        let bytes = file.rewind().and_then(|()| file.metadata()).map_err(failed)?.len();
+        Ok((Box::new(BufReader::with_capacity(1 << 20, file)), Some(bytes)))
+    }
+}

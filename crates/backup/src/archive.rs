@@ -1,0 +1,37 @@
+//! The archive: the committed log in files beside the backups (`docs/decisions/0065`).
+//!
+//! ```text
+//!   backups      B                 B                  B              B
+//!   files     |----|--|-----|--|------|     gap     |---|--|----|------|--|
+//!   spans        [====================]               [===================]
+//! ```
+//!
+//! `upload` stores files for a node, and `upkeep` removes them. `state` builds the state at a
+//! target, `verify` replays everything, and `spans` says what can be restored. All go by the names
+//! of the files, which `listing` reads a page at a time.
+
+mod error;
+mod listing;
+mod name;
+mod reading;
+mod spans;
+mod state;
+#[cfg(test)]
+mod tests;
+mod time;
+mod upkeep;
+mod upload;
+mod verify;
+
+pub use quorate_api::backup::archive::{Gap, Point, Run};
+
+pub use self::error::ArchiveError;
+pub use self::listing::runs_after;
+pub use self::reading::read_entries;
+pub use self::spans::{Span, end_of_all, index_before, spans};
+pub use self::state::{Built, Target, state_at};
+pub use self::time::{exact_time, parse_time};
+pub use self::upkeep::{prune, restorable};
+pub(crate) use self::upload::Uploader;
+pub use self::upload::carry_out;
+pub use self::verify::{Replayed, verify};

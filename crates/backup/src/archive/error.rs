@@ -1,0 +1,76 @@
+//! Why an archive does not give what was asked of it.
+
+use std::fmt;
+use std::io;
+
+use quorate_offline::backup::{BackupError, RestoreError};
+
+use crate::{Destination, File};
+
+/// Why an archive does not give what was asked of it. Each text names the place.
+#[derive(Debug)]
+pub enum ArchiveError {
+    /// The destination can't be listed, or there is no space for the state.
+    Failed(String),
+    /// A file is damaged, unreadable, or not what its name says.
+    File {
+        /// Its path or URL.
+        name: String,
+        /// What is wrong with it.
+        why: String,
+    },
+    /// Entries are missing. The text names the nearest possible targets.
+    Unreachable(String),
+}
+
+impl ArchiveError {
+    pub(super) fn of(destination: &dyn Destination, file: &File, why: impl fmt::Display) -> Self {
+        let name = format!("{}/{}", destination.to_string().trim_end_matches('/'), file.name);
+        Self::File { name, why: why.to_string() }
+    }
+
+    /// For a backup.
+    pub(super) fn of_backup(
+        destination: &dyn Destination,
+        file: &File,
+        error: RestoreError,
+    ) -> Self {
+        match error {
+            RestoreError::Backup(error) => Self::of(destination, file, error),
+            error => Self::Failed(error.to_string()),
+        }
+    }
+
+    /// For a file with entries.
+    pub(super) fn of_entries(
+        destination: &dyn Destination,
+        file: &File,
+        error: RestoreError,
+    ) -> Self {
+        let why = match error {
+            RestoreError::Backup(BackupError::Io(error)) => format!("it can't be read: {error}"),
+            RestoreError::Backup(BackupError::Foreign) => "it is no file of an archive".to_owned(),
+            RestoreError::Backup(BackupError::Damage(what)) => format!("it is damaged: {what}"),
+            RestoreError::Backup(BackupError::Short) => "it is damaged: it ends early".to_owned(),
+            error => return Self::of_backup(destination, file, error),
+        };
+        Self::of(destination, file, why)
+    }
+}
+
+impl From<io::Error> for ArchiveError {
+    fn from(error: io::Error) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
+impl fmt::Display for ArchiveError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Failed(text) | Self::Unreachable(text) => f.write_str(text),
+            Self::File { name, why } => write!(f, "{name}: {why}"),
+        }
+    }
+}
+
+impl std::error::Error for ArchiveError {}

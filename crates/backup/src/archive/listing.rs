@@ -1,0 +1,143 @@
+//! What the names of a cluster's files say. There may be millions, so they are read a page at a
+//! time, and only from where they are needed.
+
+use std::io;
+
+use quorate_api::backup::archive::{Gap, Point, Reach, Run};
+
+use super::name;
+use crate::{Destination, File, Name, all_backups_among};
+
+/// The first page is one request to S3. Later ones grow: a directory is read whole for each.
+const PAGE_MIN: usize = 1000;
+const PAGE_MAX: usize = 64_000;
+/// If the archive ends before the entry at which it is expected, the search goes back by this
+/// factor each time.
+const BACK_TIMES: u64 = 256;
+
+/// The files whose names end with an entry after `index`, also those that are not verified. They
+/// come in the order of their last entries, and end at the first error.
+pub(super) fn files_after<'a>(
+    destination: &'a dyn Destination,
+    cluster: &str,
+    index: u64,
+) -> impl Iterator<Item = io::Result<File>> + use<'a> {
+    let (prefix, mut after) = (name::prefix_of(cluster), Some(name::after(cluster, index)));
+    let mut count = PAGE_MIN;
+    let pages = std::iter::from_fn(move || {
+        let page = destination.list_after(&prefix, &after.take()?, count);
+        count = PAGE_MAX.min(4 * count);
+        // A short page is not the end: files may have been removed while it was made.
+        after = page.as_ref().ok().and_then(|page| Some(page.last()?.name.clone()));
+        Some(page)
+    });
+    pages.flat_map(|page| match page {
+        Ok(files) => Vec::from_iter(files.into_iter().map(Ok)),
+        Err(error) => vec![Err(error)],
+    })
+}
+
+/// The verified files of `cluster` that have an entry after `index`, in the order of their last
+/// entries. They may overlap.
+pub fn runs_after<'a>(
+    destination: &'a dyn Destination,
+    cluster: &str,
+    index: u64,
+) -> impl Iterator<Item = io::Result<(Run, File)>> + use<'a> {
+    let named = |file: File| Some((name::parse(&file.name)?, file));
+    files_after(destination, cluster, index).filter_map(move |file| file.map(named).transpose())
+}
+
+/// The backups of `cluster`, those of operators too, in the order of the log.
+pub(super) fn backups_of(
+    destination: &dyn Destination,
+    cluster: &str,
+) -> io::Result<Vec<(Name, File)>> {
+    let mut backups = all_backups_among(&destination.list(&Name::prefix_of(cluster))?);
+    backups.sort_by_key(|(name, _)| name.index);
+    Ok(backups)
+}
+
+/// Files without a gap between them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Chain {
+    /// The entry before the first one.
+    pub(super) after: u64,
+    pub(super) end: Point,
+}
+
+/// Adds `run` to `chains`. It ends at or after all of them, and may close gaps between them.
+pub(super) fn extend(chains: &mut Vec<Chain>, run: &Run) {
+    let mut after = run.first - 1;
+    while let Some(joined) = chains.pop_if(|last| last.end.index >= after) {
+        after = after.min(joined.after);
+    }
+    chains.push(Chain { after, end: run.end });
+}
+
+/// The chains of the files that have an entry after `index`, the oldest first.
+pub(super) fn chains_after(
+    destination: &dyn Destination,
+    cluster: &str,
+    index: u64,
+) -> io::Result<Vec<Chain>> {
+    let mut chains = Vec::new();
+    for found in runs_after(destination, cluster, index) {
+        extend(&mut chains, &found?.0);
+    }
+    Ok(chains)
+}
+
+/// The end of the archive, and its last gap if that is after the entry `since`.
+pub(super) fn reach(destination: &dyn Destination, cluster: &str, since: u64) -> io::Result<Reach> {
+    if runs_after(destination, cluster, 0).next().transpose()?.is_none() {
+        return Ok(Reach::default());
+    }
+    let mut back = 1;
+    let chains = loop {
+        let chains = chains_after(destination, cluster, since.saturating_sub(back))?;
+        if !chains.is_empty() || back >= since {
+            break chains;
+        }
+        back = back.saturating_mul(BACK_TIMES);
+    };
+    let Some((last, earlier)) = chains.split_last() else { return Ok(Reach::default()) };
+    let missing = match earlier.last().map_or(since, |before| before.end.index) {
+        0 => Gap { first: 0, last: last.after },
+        before if before < last.after => Gap { first: before + 1, last: last.after },
+        _ => Gap::default(),
+    };
+    Ok(Reach { end: last.end, missing })
+}
+
+/// The files that lead from one state to a later one.
+pub(super) struct Way {
+    pub(super) files: Vec<(Run, File)>,
+    /// Where they end.
+    pub(super) end: Point,
+    /// If they end too early, although there are later files: the first entry of those.
+    pub(super) resumes_at: Option<u64>,
+}
+
+/// Follows the files after `from`, until the way `is_enough` or no file goes on.
+pub(super) fn way_from(
+    destination: &dyn Destination,
+    cluster: &str,
+    from: Point,
+    is_enough: impl Fn(&Way) -> bool,
+) -> io::Result<Way> {
+    let mut way = Way { files: Vec::new(), end: from, resumes_at: None };
+    let mut runs = runs_after(destination, cluster, from.index);
+    while !is_enough(&way)
+        && let Some((run, file)) = runs.next().transpose()?
+    {
+        if run.first - 1 > way.end.index {
+            // A later file may still begin early enough.
+            way.resumes_at = Some(way.resumes_at.map_or(run.first, |first| first.min(run.first)));
+        } else if run.end.index > way.end.index {
+            (way.end, way.resumes_at) = (run.end, None);
+            way.files.push((run, file));
+        }
+    }
+    Ok(way)
+}

@@ -1,0 +1,71 @@
+//! The names of the archive's files: `archive-<cluster>-<last index>-<first index>-<time>.qar`,
+//! with `.<token>.partial` after it until the file is verified.
+//!
+//! The last index has 20 digits and comes first, so a listing can begin at the file that has a
+//! given entry. The prefix differs from that of the backups, whose listing would otherwise pass
+//! millions of names.
+
+use quorate_api::backup::archive::{Point, Run};
+
+use crate::name::{PARTIAL, parse_time, time};
+
+const SUFFIX: &str = ".qar";
+
+/// How the names of one cluster begin.
+pub(super) fn prefix_of(cluster: &str) -> String {
+    format!("archive-{cluster}-")
+}
+
+/// The names of the files with an entry after `index` come after this text, and no others do.
+pub(super) fn after(cluster: &str, index: u64) -> String {
+    format!("{}{:020}", prefix_of(cluster), index.saturating_add(1))
+}
+
+pub(super) fn of(Run { cluster, first, end }: &Run) -> String {
+    let time = time(end.at_ms).replace('Z', &format!(".{:03}Z", end.at_ms % 1000));
+    format!("{}{:020}-{first}-{time}{SUFFIX}", prefix_of(cluster), end.index)
+}
+
+pub(super) fn partial(run: &Run, token: u64) -> String {
+    format!("{}.{token:016x}{PARTIAL}", of(run))
+}
+
+/// `None` unless `text` is exactly the name of a verified file.
+pub(super) fn parse(text: &str) -> Option<Run> {
+    let mut parts = text.strip_suffix(SUFFIX)?.split('-').skip(1);
+    let (cluster, last, first) = (parts.next()?, parts.next()?, parts.next()?);
+    let (seconds, ms) = parts.next()?.strip_suffix('Z')?.split_once('.')?;
+    let at_ms = parse_time(&format!("{seconds}Z"))?.checked_add(ms.parse().ok()?)?;
+    let end = Point { index: last.parse().ok()?, at_ms };
+    let run = Run { cluster: cluster.to_owned(), first: first.parse().ok()?, end };
+    ((1..=end.index).contains(&run.first) && end.index < u64::MAX && of(&run) == text)
+        .then_some(run)
+}
+
+/// The same for the name of a file that is not verified yet.
+pub(super) fn parse_partial(text: &str) -> Option<Run> {
+    parse(text.strip_suffix(PARTIAL)?.rsplit_once('.')?.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NAME: &str = "archive-0a1b-00000000000000000012-7-20000228T235959.040Z.qar";
+
+    #[test]
+    fn a_name_has_cluster_indexes_and_time_and_sorts_by_its_last_entry() {
+        let end = Point { index: 12, at_ms: 951_782_399_040 };
+        let run = Run { cluster: "0a1b".to_owned(), first: 7, end };
+        assert_eq!((of(&run).as_str(), parse(NAME).as_ref()), (NAME, Some(&run)));
+        assert_eq!((parse(&partial(&run, 5)), parse_partial(&partial(&run, 5))), (None, Some(run)));
+        assert!(after("0a1b", 11).as_str() < NAME && NAME < after("0a1b", 12).as_str());
+    }
+
+    #[test]
+    fn a_name_that_somebody_has_changed_is_not_ours() {
+        for (old, new) in [("-7-", "-13-"), ("-7-", "-0-"), ("-7-", "-07-"), ("qar", "qar.keep")] {
+            assert_eq!(parse(&NAME.replace(old, new)), None, "{new}");
+        }
+    }
+}

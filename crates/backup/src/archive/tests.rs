@@ -1,0 +1,164 @@
+//! What follows from the names of files. The simulator and real processes test their contents.
+
+use std::collections::BTreeSet;
+use std::io::{self, Read};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use quorate_api::backup::Restorable;
+
+use super::listing::{reach, way_from};
+use super::*;
+use crate::{Destination, Directory, File, Name, Upload};
+
+fn point(index: u64) -> Point {
+    Point { index, at_ms: index * 1000 }
+}
+
+fn run(first: u64, last: u64) -> Run {
+    Run { cluster: "aa".to_owned(), first, end: point(last) }
+}
+
+fn backup(cluster: &str, index: u64) -> Name {
+    Name { at_ms: index * 1000, index, cluster: cluster.to_owned() }
+}
+
+/// Empty files: the backups at these indexes, and the runs of these entries.
+fn place(backups: &[u64], runs: &[(u64, u64)]) -> (tempfile::TempDir, Directory) {
+    let dir = tempfile::tempdir().unwrap();
+    let backups = backups.iter().map(|index| backup("aa", *index).to_string());
+    let runs = runs.iter().map(|(first, last)| name::of(&run(*first, *last)));
+    backups.chain(runs).for_each(|name| std::fs::write(dir.path().join(name), "").unwrap());
+    let directory = Directory::new(dir.path());
+    (dir, directory)
+}
+
+fn runs(destination: &dyn Destination) -> Vec<(u64, u64)> {
+    let runs = runs_after(destination, "aa", 0).map(|found| found.unwrap().0);
+    runs.map(|run| (run.first, run.end.index)).collect()
+}
+
+#[test]
+fn a_file_that_overlaps_others_closes_their_gap() {
+    let (_dir, place) = place(&[5, 45], &[(2, 10), (15, 18), (8, 20), (9, 20), (40, 50)]);
+    let found = Vec::from_iter(spans(&place, "aa").unwrap().iter().map(|it| (it.from, it.to)));
+    assert_eq!(found, [(point(5), point(20)), (point(45), point(50))]);
+    let way = way_from(&place, "aa", point(5), |_| false).unwrap();
+    assert_eq!((way.files.len(), way.end, way.resumes_at), (2, point(20), Some(40)));
+    let missing = |since| reach(&place, "aa", since).unwrap().missing;
+    assert_eq!([missing(5), missing(45)], [Gap { first: 21, last: 39 }, Gap::default()]);
+    assert_eq!(reach(&place, "aa", 1 << 40).unwrap().end, point(50));
+    assert_eq!(reach(&place, "a", 5).unwrap().end, Point::default());
+}
+
+#[test]
+fn retention_removes_entries_only_up_to_the_oldest_scheduled_backup_and_never_the_last_file() {
+    let all = [(2, 10), (11, 20), (21, 30), (31, 40)];
+    for (backups, left) in [(&[][..], 0), (&[19, 35], 1), (&[20], 2), (&[99], 3)] {
+        let (dir, place) = place(backups, &all);
+        let others = [backup("aa", 3).manual(), backup("bb", 3).to_string()];
+        others.iter().for_each(|name| std::fs::write(dir.path().join(name), "").unwrap());
+        prune(&place, "aa", &|| true).unwrap();
+        assert_eq!(runs(&place), all[left..], "{backups:?}");
+    }
+    let (_dir, place) = place(&[99], &all);
+    let allowed = std::cell::Cell::new(true);
+    prune(&place, "aa", &|| allowed.replace(false)).unwrap();
+    assert_eq!(runs(&place), all[1..], "the oldest goes first");
+}
+
+#[test]
+fn the_maker_of_a_backup_finds_the_oldest_one_without_a_gap_and_removes_abandoned_uploads() {
+    let (dir, place) = place(&[5, 25, 45], &[(2, 10), (21, 30), (31, 50)]);
+    let partial = [run(31, 35), run(51, 60)].map(|run| dir.path().join(name::partial(&run, 1)));
+    partial.iter().for_each(|path| std::fs::write(path, "").unwrap());
+    let found = |known| restorable(&place, "aa", known, &|| ()).unwrap().unwrap();
+    let known = |from, checked| Restorable { from: point(from), checked };
+    assert_eq!(found(None), known(25, 50));
+    assert_eq!(partial.map(|path| path.exists()), [false, true]);
+    assert_eq!(found(Some(known(5, 10))), known(25, 50), "there is a gap after what was checked");
+    assert_eq!(found(Some(known(20, 30))), known(25, 50), "that backup was removed");
+    assert_eq!(found(Some(known(45, 50))), known(45, 50));
+}
+
+#[test]
+fn a_restore_jumps_beyond_every_cluster_in_the_place() {
+    let (dir, place) = place(&[5], &[(2, 10)]);
+    assert_eq!(end_of_all(&place).unwrap(), point(10));
+    std::fs::write(dir.path().join(backup("bb", 70).to_string()), "").unwrap();
+    assert_eq!(end_of_all(&place).unwrap(), point(70));
+}
+
+/// A year of files with ten entries each, which counts the names that it has listed.
+#[derive(Debug, Default)]
+struct Year {
+    listed: AtomicUsize,
+    removed: Mutex<BTreeSet<String>>,
+}
+
+const YEAR_FILES: u64 = 365 * 8640;
+const LAST_BACKUP: u64 = 10 * (YEAR_FILES - 360);
+
+impl std::fmt::Display for Year {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("year")
+    }
+}
+
+impl Destination for Year {
+    fn is_directory(&self) -> bool {
+        false
+    }
+
+    fn list(&self, prefix: &str) -> io::Result<Vec<File>> {
+        assert!(prefix.starts_with(Name::PREFIX), "all of the archive is listed at once");
+        Ok([3600, LAST_BACKUP]
+            .map(|it| File { name: backup("aa", it).to_string(), bytes: 0 })
+            .into())
+    }
+
+    fn list_after(&self, prefix: &str, after: &str, count: usize) -> io::Result<Vec<File>> {
+        let index: u64 = after[prefix.len()..][..20].parse().unwrap();
+        let names =
+            (index.div_ceil(10)..=YEAR_FILES).map(|it| name::of(&run(10 * it - 9, 10 * it)));
+        let names = names.filter(|name| name.as_str() > after).take(count);
+        let files = Vec::from_iter(names.map(|name| File { name, bytes: 0 }));
+        self.listed.fetch_add(files.len(), Relaxed);
+        Ok(files)
+    }
+
+    fn create(&self, _: &str, _: u64) -> io::Result<Box<dyn Upload + '_>> {
+        unreachable!("nothing is written")
+    }
+
+    fn open(&self, _: &File) -> io::Result<Box<dyn Read>> {
+        unreachable!("nothing is read")
+    }
+
+    fn rename(&self, _: &File, _: &str) -> io::Result<()> {
+        unreachable!("nothing is written")
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        self.removed.lock().unwrap().insert(name.to_owned());
+        Ok(())
+    }
+
+    fn abort_uploads(&self, _: &str, _: &dyn Fn(&str) -> bool) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[test]
+fn with_a_year_of_files_a_restore_an_upload_and_retention_list_only_a_few_pages() {
+    let (year, end) = (Year::default(), point(10 * YEAR_FILES));
+    assert_eq!(end_of_all(&year).unwrap(), end);
+    let way = way_from(&year, "aa", point(3600), |way| way.end.index >= 4000).unwrap();
+    assert_eq!(way.files.len(), 40);
+    let known = Restorable { from: point(3600), checked: LAST_BACKUP };
+    let found = restorable(&year, "aa", Some(known), &|| ()).unwrap();
+    assert_eq!(found, Some(Restorable { checked: end.index, ..known }));
+    prune(&year, "aa", &|| true).unwrap();
+    assert_eq!(year.removed.lock().unwrap().len(), 360);
+    assert!(year.listed.load(Relaxed) < 5000, "{:?}", year.listed);
+}

@@ -1,0 +1,118 @@
+//! Replays a whole archive. Each file must lead to its digest, and the replay must pass through the
+//! digest of each backup.
+
+use std::collections::VecDeque;
+use std::path::Path;
+
+use quorate_api::backup::archive::{Gap, Point};
+use quorate_offline::archive::{LogEntry, Replay, digest_of_backup};
+use quorate_offline::backup::BackupError;
+use quorate_offline::recover::{Step, Tell};
+
+use super::ArchiveError;
+use super::listing::{backups_of, runs_after, way_from};
+use super::reading::{load, point_of, point_of_backup, replay_file};
+use super::spans::end_of;
+use crate::{Destination, File, Name};
+
+/// The names of so many files are kept at a time.
+const FILES_MAX: usize = 50_000;
+
+/// What a replay has found to be whole.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Replayed {
+    /// The first backup.
+    pub from: Point,
+    /// The last state, and its digest.
+    pub to: Point,
+    /// See `to`.
+    pub digest: u64,
+    /// The backups that were loaded, or whose digests were reached.
+    pub backups: u64,
+    /// The files of the archive.
+    pub files: u64,
+    /// The entries that were applied.
+    pub entries: u64,
+    /// The entries that are missing, up to the next file. The replay went on at the next backup.
+    pub gaps: Vec<Gap>,
+}
+
+/// Replays the archive of `cluster`, from its last backup that was made by `since_ms`, or else from
+/// its first. Backups from before the archive began are left out. The state is in memory, or in the
+/// empty directory `engine_dir`.
+///
+/// # Errors
+/// [`ArchiveError`]. A gap is none.
+pub fn verify(
+    destination: &dyn Destination,
+    (cluster, since_ms): (&str, u64),
+    engine_dir: Option<&Path>,
+    tell: Tell<'_>,
+) -> Result<Replayed, ArchiveError> {
+    let mut backups = VecDeque::from(backups_of(destination, cluster)?);
+    let begins = runs_after(destination, cluster, 0).next().transpose()?.map_or(0, |it| it.0.first);
+    let first_within = backups.iter().position(|(name, _)| name.index + 1 >= begins);
+    let last_before = backups.iter().rposition(|(name, _)| name.at_ms <= since_ms);
+    backups.drain(..first_within.max(last_before).unwrap_or(0));
+    let (Some(first), Some((newest, _))) = (backups.front(), backups.back()) else {
+        return Err(ArchiveError::Failed(format!("{destination} has no backup of {cluster}")));
+    };
+    let (from, end) = (point_of_backup(destination, first)?, end_of(destination, newest)?);
+    let mut all = Replayed { from, ..Replayed::default() };
+    while let Some(backup) = backups.pop_front() {
+        let start = point_of_backup(destination, &backup)?;
+        let mut loaded = |bytes| tell(Step::Load { bytes, of: backup.1.bytes });
+        let mut replay = load(destination, &backup.1, engine_dir, &mut loaded)?;
+        all.backups += 1;
+        let mut look = |replay: &Replay, _: Option<&LogEntry>| {
+            let index = replay.header().index.0;
+            tell(Step::Replay {
+                entries: index - from.index,
+                of: end.index.max(index) - from.index,
+            });
+            while let Some(reached) = backups.pop_front_if(|(name, _)| name.index <= index) {
+                compare(destination, &reached, replay)?;
+                all.backups += 1;
+            }
+            Ok(())
+        };
+        // A cluster that runs adds files meanwhile, perhaps as fast as they are replayed.
+        let resumes_at = loop {
+            let way = way_from(destination, cluster, point_of(&replay.header()), |way| {
+                way.files.len() == FILES_MAX || way.end.index >= end.index
+            })?;
+            if way.files.is_empty() {
+                break way.resumes_at;
+            }
+            for file in &way.files {
+                replay_file(destination, file, &mut replay, &mut look)?;
+                all.files += 1;
+            }
+        };
+        (all.to, all.digest) = (point_of(&replay.header()), replay.keyspace().digest());
+        all.entries += all.to.index - start.index;
+        let gap = resumes_at.map(|next| Gap { first: all.to.index + 1, last: next - 1 });
+        // A backup within a gap meets the same one again.
+        let is_new = |gap: &Gap| all.gaps.last().is_none_or(|last| last.last != gap.last);
+        let gap = gap.filter(is_new);
+        all.gaps.extend(gap);
+    }
+    Ok(all)
+}
+
+fn compare(
+    destination: &dyn Destination,
+    (_, file): &(Name, File),
+    replay: &Replay,
+) -> Result<(), ArchiveError> {
+    let input = destination.open(file).map_err(|error| BackupError::from(error).into());
+    let digest = input.and_then(|mut input| digest_of_backup(&mut *input));
+    if digest.map_err(|it| ArchiveError::of_backup(destination, file, it))?
+        != replay.keyspace().digest()
+    {
+        let why = "it has another digest than the entries before it lead to. Does a copy of its \
+                   cluster use the same place?";
+        return Err(ArchiveError::of(destination, file, why));
+    }
+    Ok(())
+}

@@ -1,0 +1,128 @@
+//! Brings the state of a backup to a later entry, with the entries of an archive. It knows no
+//! files: the crate `backup` finds them, and compares their digests.
+
+use std::io::{self, Read, Write};
+use std::path::Path;
+
+pub use quorate_consensus::log::LogEntry;
+#[doc(hidden)]
+pub use quorate_consensus::planted;
+use quorate_engine::{EngineError, EngineKind};
+use quorate_keyspace::Keyspace;
+use quorate_keyspace::snapshot::{Restore, Sifted};
+use quorate_node::FORMATS;
+pub use quorate_node::backup::EntryReader;
+use quorate_node::backup::{Unpacker, write_backup};
+pub use quorate_node::directory::logged;
+use quorate_node::directory::{ApplyError, Machine, factory_of};
+
+use crate::backup::{BackupError, Header, Progress, RestoreError, failed, sift, told, unusable};
+use crate::stored;
+
+/// The engine does its background work after so many bytes of entries. A short entry may be much
+/// work, so each counts as some more.
+const WORKED_EVERY_BYTES: usize = 1024 * 1024;
+const ENTRY_BYTES_MIN: usize = 4096;
+
+/// The state of a cluster at one entry, outside of any node.
+#[derive(Debug)]
+pub struct Replay {
+    machine: Machine,
+    header: Header,
+    /// Applied since the engine's last background work.
+    unworked_bytes: usize,
+}
+
+impl Replay {
+    /// Loads a backup: into memory, or into a disk engine in the empty directory `engine_dir`.
+    ///
+    /// # Errors
+    /// [`RestoreError::Backup`], or [`RestoreError::Failed`] if that directory fails.
+    pub fn load(
+        input: &mut dyn Read,
+        engine_dir: Option<&Path>,
+        progress: Progress<'_>,
+    ) -> Result<Self, RestoreError> {
+        let mut unpacker = Unpacker::new(input)?;
+        let kind = engine_dir.map_or(EngineKind::Memory, |_| EngineKind::Disk);
+        let engine = factory_of(kind).fresh(engine_dir.unwrap_or(Path::new("")));
+        let mut restore = Restore::new(engine.map_err(failed)?);
+        while let Some(raw) = unpacker.block()? {
+            restore.feed(&raw).map_err(told)?;
+            progress(unpacker.file_bytes());
+        }
+        let machine = Machine::of(restore.finish().map_err(told)?);
+        let (machine, header) = (machine.map_err(|it| told(unusable(it)))?, unpacker.header());
+        if machine.applied() != header.index {
+            return Err(BackupError::Damage("content and header disagree".to_owned()).into());
+        }
+        let replay = Self { machine, header, unworked_bytes: 0 };
+        replay.check_format().map(|()| replay)
+    }
+
+    /// A later format may give known commands another effect.
+    fn check_format(&self) -> Result<(), RestoreError> {
+        let format = self.machine.catalog().format();
+        if format > FORMATS.highest {
+            return Err(BackupError::Version(format!("cluster format {format}")).into());
+        }
+        Ok(())
+    }
+
+    /// Applies the next entry. After an error the state is of no use.
+    ///
+    /// # Errors
+    /// As [`Replay::load`].
+    ///
+    /// # Panics
+    /// If it is not the next one.
+    pub fn apply(&mut self, entry: LogEntry) -> Result<(), RestoreError> {
+        let (index, term) = (entry.index, entry.term);
+        self.unworked_bytes += entry.data.len().max(ENTRY_BYTES_MIN);
+        let entry = stored::committed(entry, &self.machine).map_err(BackupError::Damage)?;
+        self.machine.replay(&entry).map_err(|error| match error {
+            ApplyError::Engine(error @ EngineError::Io(_)) => failed(error),
+            error => BackupError::Damage(format!("entry {index}: {error}")).into(),
+        })?;
+        let timestamp_ms = self.keyspace().timestamp_ms();
+        self.header = Header { index, term, timestamp_ms, taken_ms: timestamp_ms, ..self.header };
+        if self.unworked_bytes >= WORKED_EVERY_BYTES {
+            self.unworked_bytes = 0;
+            self.machine.work_off().map_err(failed)?;
+        }
+        self.check_format()
+    }
+
+    /// The header that a backup of the state has.
+    pub fn header(&self) -> Header {
+        self.header
+    }
+
+    /// The state.
+    pub fn keyspace(&self) -> &Keyspace {
+        self.machine.keyspace()
+    }
+
+    /// Writes a backup of the state.
+    ///
+    /// # Errors
+    /// The engine or `out` failed.
+    pub fn write_backup(&self, out: &mut dyn Write) -> io::Result<()> {
+        write_backup(&self.header, self.keyspace().view(), out)
+    }
+}
+
+/// Reads a backup to its end and checks it. Returns the digest of its state.
+///
+/// # Errors
+/// [`RestoreError::Backup`].
+pub fn digest_of_backup(input: &mut dyn Read) -> Result<u64, RestoreError> {
+    let mut digest = 0;
+    sift(&mut Unpacker::new(input)?, &mut |_| (), &mut |sifted| {
+        if let Sifted::System(keyspace) = sifted {
+            digest = keyspace.digest();
+        }
+        Ok(())
+    })?;
+    Ok(digest)
+}

@@ -1,0 +1,200 @@
+//! A destination in memory that hangs, fails and loses answers, and the tasks that stand in for the
+//! threads of `quorate serve`.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::io::{self, Read, Write};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use quorate_api::backup::archive::{Errand, Gap};
+use quorate_api::backup::{History, Schedule, Success};
+use quorate_api::status::Role;
+use quorate_api::{Api as _, Consistency, OwnedCall};
+use quorate_backup::{Destination, File, Name, Upload, archive};
+use quorate_env::Env;
+use quorate_node::Node;
+use quorate_sim::world::Chance;
+use tokio::sync::mpsc;
+
+#[derive(Debug, Default)]
+pub(super) struct Contents {
+    pub(super) files: BTreeMap<String, Vec<u8>>,
+    /// While it is there, some calls fail, before or after their effect.
+    pub(super) faults: Option<Chance>,
+    pub(super) is_down: bool,
+    /// The nodes whose errands hang.
+    pub(super) hanging: Vec<u64>,
+    /// Makes the leader back up, although there is no gap.
+    pub(super) wants_backup: bool,
+    /// Every gap that a status has shown.
+    pub(super) reported: Vec<Gap>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Place(Arc<Mutex<Contents>>);
+
+pub(super) fn schedule() -> Schedule {
+    let (every, archive_every) = (Duration::from_hours(1), Some(Duration::from_secs(1)));
+    Schedule { destination: "place".to_owned(), every, archive_every, ..Schedule::default() }
+}
+
+impl Place {
+    pub(super) fn contents(&self) -> MutexGuard<'_, Contents> {
+        self.0.lock().unwrap()
+    }
+
+    fn is_struck(&self, one_in: u64) -> bool {
+        self.contents().faults.as_mut().is_some_and(|chance| chance.one_in(one_in))
+    }
+
+    fn call<T>(&self, act: impl FnOnce(&mut Contents) -> Option<T>) -> io::Result<T> {
+        if self.is_struck(25) || self.contents().is_down {
+            return Err(io::Error::other("the place has refused"));
+        }
+        let outcome = act(&mut self.contents()).ok_or(io::ErrorKind::NotFound)?;
+        if self.is_struck(25) { Err(io::Error::other("the answer was lost")) } else { Ok(outcome) }
+    }
+
+    /// Carries out the errands of node `number`, some of them late, or with a late answer.
+    pub(super) async fn store_for(
+        self,
+        number: u64,
+        env: Env,
+        mut errands: mpsc::Receiver<Errand>,
+    ) {
+        let hang = || env.clock.sleep(Duration::from_millis(env.rng.below(15_000)));
+        while let Some(mut errand) = errands.recv().await {
+            if self.is_struck(10) {
+                hang().await;
+            }
+            while self.contents().hanging.contains(&number) {
+                env.clock.sleep(Duration::from_millis(100)).await;
+            }
+            // The simulator has one thread, so the call must find all pieces there.
+            if let Errand::Store { pieces, .. } = &mut errand {
+                let (sender, all) = mpsc::channel(1 << 16);
+                while let Some(piece) = pieces.recv().await {
+                    sender.try_send(piece).unwrap();
+                }
+                *pieces = all;
+            }
+            if self.is_struck(20) {
+                hang().await;
+            }
+            archive::carry_out(&self, errand);
+        }
+    }
+
+    /// Makes a backup on the leader when one is due, and records it.
+    pub(super) async fn back_up_for(self, env: Env, node: Node) {
+        loop {
+            env.clock.sleep(Duration::from_millis(200)).await;
+            let status = node.status();
+            let backup = status.backup.unwrap();
+            let gap = backup.archive.unwrap().gap;
+            self.contents().reported.extend(gap);
+            let is_due =
+                backup.history.last.is_none() || gap.is_some() || self.contents().wants_backup;
+            if is_due && status.role == Role::Leader {
+                // If it fails, it is still due.
+                self.back_up(&node, backup.version, backup.history).await.unwrap_or_default();
+            }
+        }
+    }
+
+    async fn back_up(&self, node: &Node, version: u64, mut history: History) -> Option<()> {
+        let at_ms = node.status().stamp_ms;
+        let (mut backup, mut file) =
+            (node.back_up(Consistency::Linearizable).await.ok()?, Vec::new());
+        while let Some(piece) = backup.pieces.recv().await {
+            file.extend(piece.ok()?);
+        }
+        let (index, place) = (backup.index, schedule().place());
+        let name = Name { at_ms, index, cluster: history.cluster.clone() }.to_string();
+        self.call(|it| Some(it.files.insert(name.clone(), file))).ok()?;
+        history.last = Some(Success { at_ms, index, name, place, ..Success::default() });
+        history.restorable =
+            archive::restorable(self, &history.cluster, history.restorable, &|| ()).ok()?;
+        let words = [
+            b"BACKUP.RECORD".to_vec(),
+            version.to_string().into(),
+            b"0".to_vec(),
+            history.encode(),
+        ];
+        let mut session = node.open();
+        session.submit(OwnedCall::new(words).unwrap().as_call());
+        poll_fn(|cx| session.poll_answer(cx)).await.ok()?;
+        self.contents().wants_backup = false;
+        Some(())
+    }
+}
+
+impl std::fmt::Display for Place {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("place")
+    }
+}
+
+struct Uploading<'a>(&'a Place, String, Vec<u8>);
+
+impl Write for Uploading<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.2.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Upload for Uploading<'_> {
+    fn finish(self: Box<Self>) -> io::Result<u64> {
+        let Self(place, name, mut bytes) = *self;
+        if place.is_struck(25) {
+            let middle = bytes.len() / 2;
+            bytes[middle] ^= 1;
+        }
+        let length = bytes.len() as u64;
+        place.call(|it| Some(it.files.insert(name, bytes))).map(|_| length)
+    }
+}
+
+impl Destination for Place {
+    fn is_directory(&self) -> bool {
+        false
+    }
+
+    fn list(&self, prefix: &str) -> io::Result<Vec<File>> {
+        let file = |(name, bytes): (&String, &Vec<u8>)| File {
+            name: name.clone(),
+            bytes: bytes.len() as u64,
+        };
+        self.call(|it| {
+            Some(it.files.iter().filter(|it| it.0.starts_with(prefix)).map(file).collect())
+        })
+    }
+
+    fn create(&self, name: &str, _: u64) -> io::Result<Box<dyn Upload + '_>> {
+        Ok(Box::new(Uploading(self, name.to_owned(), Vec::new())))
+    }
+
+    fn open(&self, file: &File) -> io::Result<Box<dyn Read>> {
+        Ok(Box::new(io::Cursor::new(self.call(|it| it.files.get(&file.name).cloned())?)))
+    }
+
+    fn rename(&self, file: &File, to: &str) -> io::Result<()> {
+        let moved = self.call(|it| {
+            it.files.remove(&file.name).map(|bytes| it.files.insert(to.to_owned(), bytes))
+        });
+        moved.map(drop)
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        self.call(|it| Some(it.files.remove(name))).map(drop)
+    }
+
+    fn abort_uploads(&self, _: &str, _: &dyn Fn(&str) -> bool) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,324 @@
+//! The archive: a mistake is found in it, and the state before it is restored.
+
+use std::fs;
+use std::path::Path;
+
+use serde_json::Value;
+
+use super::s3::{PREFIX, Proxy, Server};
+use super::{contents, names, next_backup, restored, shown};
+use crate::client::{command, connect};
+use crate::cluster::{Cluster, ENGINES, JoinMode, ON_DISK};
+use crate::patience::{LONG, until};
+use crate::writer::Load;
+use crate::{http, quorate};
+
+/// One backup at the start, and a file each second.
+fn flags(place: &str) -> [&str; 6] {
+    ["--backup-to", place, "--backup-every", "999999d", "--archive-every", "1s"]
+}
+
+/// Waits until all that was written before this call can be restored. Returns the archive's status.
+#[track_caller]
+fn archived(cluster: &Cluster, node: usize) -> Value {
+    cluster.tell(node, &["DEL", "no such key"]);
+    let applied = Some(cluster.status(node).unwrap().number("/applied"));
+    let has_all = |it: &Value| {
+        it["archive"]["index"].as_u64() >= applied && it["archive"]["restorable"].is_object()
+    };
+    shown(cluster, node, "it is archived", has_all)["archive"].take()
+}
+
+/// The lines of `backup log`, each as its index, its time and its writes.
+#[track_caller]
+fn log(source: &[&str], filter: &[&str]) -> Vec<[String; 3]> {
+    let out = quorate::done(&[&["backup", "log"], source, filter].concat());
+    let parts = |line: &str| Vec::from_iter(line.splitn(3, "  ").map(str::to_owned)).try_into();
+    out.lines().map(|line| parts(line).unwrap()).collect()
+}
+
+#[track_caller]
+fn writes(place: &str, filter: &[&str]) -> Vec<String> {
+    log(&[place], filter).into_iter().map(|[.., writes]| writes).collect()
+}
+
+/// What a restore complains of. It must leave nothing behind.
+#[track_caller]
+fn refused(place: &str, target: &[&str]) -> String {
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("new").display().to_string();
+    let restore =
+        ["backup", "restore", place, "--data-dir", &data, "--id", "n1", "--engine", "disk"];
+    let said = quorate::refused(&[&restore, target].concat());
+    assert!(names(dir.path()).is_empty(), "{said}: {:?}", names(dir.path()));
+    said
+}
+
+fn uploader(archive: &Value) -> usize {
+    archive["by"].as_str().unwrap().trim_start_matches('n').parse::<usize>().unwrap() - 1
+}
+
+/// Flushes a cluster under load whose uploader was killed, and restores it into the `other` engine.
+fn undo_a_flush(
+    cluster: &mut Cluster,
+    source: &[&str],
+    other: &[&str],
+    kill: impl Fn(&mut Cluster, usize),
+) {
+    let load = Load::start(cluster, 2);
+    load.go_on(30);
+    let leader = cluster.leader();
+    archived(cluster, leader);
+    let first = uploader(&archived(cluster, leader));
+    assert_ne!(first, leader, "a follower uploads");
+    kill(cluster, first);
+    load.go_on(30);
+    assert_ne!(uploader(&archived(cluster, cluster.leader())), first);
+    cluster.restart(first);
+    let (ledger, leader) = (load.stop(), cluster.leader());
+    let expected = contents(cluster, leader);
+    cluster.tell(leader, &["FLUSHALL"]);
+    cluster.tell(leader, &["SET", "later", "v"]);
+    let end = archived(cluster, leader)["index"].as_u64().unwrap();
+    cluster.kill(&cluster.running());
+
+    let found = log(source, &["--since", "1h", "--command", "flushall"]);
+    let [[index, _, flush]] = &found[..] else { panic!("{found:?}") };
+    assert_eq!(flush, "db 0  FLUSHALL");
+    let new = restored(&[source, &["--before", index]].concat(), other);
+    assert!(contents(&new, 0) == expected && ledger.missing(&new, 0) == 0);
+    assert!(new.status(0).unwrap().number("/applied") >= end + (1 << 30));
+    let verified = quorate::json(&[&["backup", "verify", "--replay"], source].concat());
+    assert!(verified["to_index"].as_u64() >= Some(end), "{verified}");
+}
+
+#[test]
+fn a_flush_is_undone_into_the_other_engine_although_the_uploader_was_killed() {
+    for (engine, other) in ENGINES.into_iter().zip([ON_DISK, &[]]) {
+        let dir = tempfile::tempdir().unwrap();
+        let place = dir.path().to_str().unwrap();
+        let mut cluster = Cluster::with_flags(3, &[&flags(place), engine].concat());
+        undo_a_flush(&mut cluster, &[place], other, |cluster, node| cluster.kill(&[node]));
+    }
+}
+
+#[test]
+fn in_s3_a_flush_is_undone_although_the_uploader_was_killed_before_its_file_had_a_name() {
+    let Some(server) = Server::start(&[]) else { return };
+    let (proxy, credentials) = (Proxy::to(&server, "never"), server.credentials());
+    let s3 = ["--s3-endpoint", &proxy.endpoint, "--s3-credentials-file", &credentials];
+    let mut cluster = Cluster::empty(&[&s3[..], &flags(PREFIX)].concat());
+    cluster.add(JoinMode::Bootstrap);
+    cluster.add_with_flags(JoinMode::Join, ON_DISK);
+    cluster.add(JoinMode::Join);
+    cluster.wait_for_voters(3);
+    undo_a_flush(&mut cluster, &[&[PREFIX], &s3[..]].concat(), ON_DISK, |cluster, node| {
+        // The request that copies a file to its name.
+        proxy.hold(".qar?");
+        until("an upload stalls", LONG, || proxy.held().ok_or("none".to_owned()));
+        cluster.kill(&[node]);
+        proxy.let_go();
+    });
+    assert!(names(&server.objects()).iter().any(|name| name.ends_with(".partial")));
+}
+
+#[test]
+fn the_log_finds_writes_of_every_protocol_and_shows_no_secret() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = dir.path().to_str().unwrap();
+    let cluster = Cluster::with_flags(1, &flags(place));
+    let request =
+        |line, body: &str| http::request(cluster.addr(0), line, &[], body.as_bytes()).unwrap();
+    cluster.tell(0, &["ACL", "SETUSER", "ann", "on", ">hunter2"]);
+    cluster.tell(0, &["SET", "user:\x1b[2J", "hunter2"]);
+    request("PUT /v1/kv/user:1", "hunter2");
+    request("DELETE /v1/kv/user:1", "");
+    // The keys are `a/`, `a0` and `b`.
+    request("POST /v3/kv/deleterange", r#"{"key": "YS8=", "range_end": "YTA="}"#);
+    request("POST /v3/kv/txn", r#"{"success": [{"request_delete_range": {"key": "Yg=="}}]}"#);
+    cluster.tell(0, &["EVAL", "return redis.call('FLUSHALL')", "0"]);
+    let mut connection = connect(cluster.addr(0)).unwrap();
+    redis::pipe().atomic().cmd("SELECT").arg(2).cmd("flushall").exec(&mut connection).unwrap();
+    archived(&cluster, 0);
+
+    let flushes = ["db 0  FLUSHALL (in a script)", "db 2  FLUSHALL (in MULTI)"];
+    assert_eq!(writes(place, &["--command", "FlushAll,flushdb"]), flushes);
+    let deletes = ["db 0  KV.DELETE user:1", "VKV.DEL a/ TO a0", "VKV.DEL b (in VKV.TXN)"];
+    assert_eq!(writes(place, &["--command", "del"])[..3], deletes);
+    assert_eq!(writes(place, &["--key", "a/pods/*"]), [deletes[1], flushes[0], flushes[1]]);
+    let sets = [r#"db 0  SET "user:\x1b[2J""#, "db 0  KV.PUT user:1"];
+    assert_eq!(writes(place, &["--key", "user:*", "--command", "set"]), sets);
+    assert_eq!(writes(place, &["--command", "acl"]), ["db 0  ACL.PUT ann"]);
+    let all = quorate::run(&["backup", "log", place, "--output", "json"]);
+    assert!(
+        all.err.contains("The archive ends with entry") && !all.out.contains("hunter"),
+        "{all:?}"
+    );
+    assert!(
+        all.out.lines().all(|line| serde_json::from_str::<Value>(line).unwrap()["index"].is_u64())
+    );
+    let [_, at, _] = &log(&[place], &["--command", "flushall"])[0];
+    assert_eq!(writes(place, &["--since", at, "--key", "user:*"])[..], flushes);
+    let typo = quorate::run(&["backup", "log", place, "--command", "flushal"]);
+    assert!(typo.code == Some(2) && typo.err.contains("no write is logged as"), "{typo:?}");
+}
+
+/// A file that is damaged, missing or foreign. `before` is a target that needs it.
+fn check_bad_files(place: &str, file: &Path, before: &str) {
+    let (name, good) = (file.to_str().unwrap(), fs::read(file).unwrap());
+    let mut flipped = good.clone();
+    flipped[good.len() - 40] ^= 1;
+    let others = names(Path::new(place));
+    let other = |suffix| others.iter().find(|it| it.ends_with(suffix) && !name.ends_with(*it));
+    let other = |suffix| fs::read(Path::new(place).join(other(suffix).unwrap())).unwrap();
+    for (bytes, words) in [
+        (flipped, "it is damaged"),
+        (good[..good.len() - 1].to_vec(), "it ends early"),
+        (b"PK something else".to_vec(), "no file of an archive"),
+        (other(".qbk"), "no file of an archive"),
+        (other(".qar"), "not what its name says"),
+    ] {
+        fs::write(file, bytes).unwrap();
+        let verified = quorate::refused(&["backup", "verify", place, "--replay"]);
+        for said in [refused(place, &["--before", before]), verified] {
+            assert!(said.contains(name) && said.contains(words), "{said}");
+        }
+    }
+    fs::remove_file(file).unwrap();
+    for target in [["--before", before], ["--until", "end"]] {
+        let said = refused(place, &target);
+        assert!(said.contains("lacks the file after") && said.contains("before entry"), "{said}");
+    }
+    assert!(quorate::refused(&["backup", "verify", place, "--replay"]).contains("lacks the files"));
+    fs::write(file, good).unwrap();
+}
+
+#[test]
+fn a_bad_file_or_target_is_named_and_changes_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = dir.path().to_str().unwrap();
+    let mut cluster = Cluster::with_flags(1, &flags(place));
+    for value in ["1", "2", "3"] {
+        archived(&cluster, 0);
+        cluster.tell(0, &["SET", "k", value]);
+    }
+    // The last write is archived only because the node is shut down.
+    assert_eq!(cluster.terminate(0).code(), Some(0));
+    let sets = log(&[place], &["--key", "k"]);
+    let [_, [second, at, _], [third, ..]] = &sets[..] else { panic!("{sets:?}") };
+    let span = quorate::json(&["backup", "list", place])["spans"][0].take();
+    let end = span["to_index"].as_u64().unwrap();
+    assert_eq!(end.to_string(), *third);
+    assert!(quorate::done(&["backup", "list", place]).contains("RESTORABLE FROM"));
+
+    let nearest = format!("nearest possible target is before entry {} (", end + 1);
+    for target in [["--before", &(end + 2).to_string()], ["--until", "2999-01-01T00:00Z"]] {
+        let said = refused(place, &target);
+        assert!(said.contains("before the target") && said.contains(&nearest), "{said}");
+    }
+    let first = format!("before entry {} (", span["from_index"].as_u64().unwrap() + 1);
+    assert!(refused(place, &["--until", "2001-01-01T00:00Z"]).contains(&first));
+    let last_of = |name: &str| name.split('-').nth(2)?.parse::<u64>().ok();
+    let file = names(dir.path()).into_iter().find(|it| last_of(it) >= second.parse().ok());
+    check_bad_files(place, &dir.path().join(file.unwrap()), third);
+
+    let get = |new: &Cluster| new.ask::<String>(0, &["GET", "k"]);
+    assert_eq!(get(&restored(&[place, "--until", at], &[])), "2");
+    let data = cluster.dir().join("plain").display().to_string();
+    let plain = quorate::run(&["backup", "restore", place, "--data-dir", &data, "--id", "n1"]);
+    assert!(plain.code == Some(0) && plain.err.contains("add --until end"), "{plain:?}");
+
+    // The restored cluster uses the same place, and a second restore must get beyond it.
+    let new = restored(
+        &[place, "--until", "end"],
+        &[&["--engine", "memory"], &flags(place)[..]].concat(),
+    );
+    assert_eq!(get(&new), "3");
+    let new_end = archived(&new, 0)["index"].as_u64().unwrap();
+    assert!(refused(place, &["--before", third]).contains("several clusters"));
+    let data = cluster.dir().join("again").display().to_string();
+    let old = ["--cluster", span["cluster"].as_str().unwrap(), "--before", third];
+    let restore =
+        [&["backup", "restore", place, "--data-dir", &data, "--id", "n1"], &old[..]].concat();
+    let said = quorate::done(&restore);
+    let index = said.lines().find_map(|line| line.strip_prefix("new index")?.trim().parse().ok());
+    assert!(index >= Some(new_end + (1 << 30)) && said.contains("revoked passwords"), "{said}");
+}
+
+#[test]
+fn a_replay_goes_through_an_upgrade_new_members_a_huge_entry_and_a_staged_result() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = dir.path().to_str().unwrap();
+    let mut cluster = Cluster::empty(&flags(place));
+    let old = vec![("QUORATE_TEST_FORMATS".to_owned(), "1-3".to_owned())];
+    cluster.add_as(JoinMode::Bootstrap, |recipe| recipe.variables = old);
+    shown(&cluster, 0, "a backup", |it| it["last"].is_object());
+    cluster.tell(0, &["EVAL", "for n = 1, 20000 do redis.call('SADD', 'set', n) end", "0"]);
+    assert_eq!(names(dir.path()).len(), 1, "there is no archive before format 4");
+    cluster.recipe_mut(0).variables.clear();
+    cluster.restart_after_kill(0);
+    cluster.tell(0, &["SUNIONSTORE", "union", "set"]);
+    let mut set = command(&["SET", "huge"]);
+    set.arg(Vec::from_iter((0..=250_u8).cycle().take(32 << 20)));
+    until("a write", LONG, || {
+        set.exec(&mut connect(cluster.addr(0)).unwrap()).map_err(|it| it.to_string())
+    });
+    cluster.tell(0, &["SETRANGE", "huge", "7", "x"]);
+    let length = cluster.ask::<u64>(0, &["BITCOUNT", "huge", "0", "-1"]);
+    let joined = cluster.add(JoinMode::Join);
+    cluster.wait_for_voters(2);
+    cluster.wait_until_equal();
+    assert_eq!(archived(&cluster, joined)["gap"], Value::Null);
+    cluster.kill(&cluster.running());
+
+    let staged = log(&[place], &["--command", "sunionstore"]);
+    let [[index, _, words]] = &staged[..] else { panic!("{staged:?}") };
+    assert_eq!(words, "db 0  SUNIONSTORE union set");
+    let before = restored(&[place, "--before", index], &[]);
+    assert_eq!(before.ask::<Vec<String>>(0, &["KEYS", "*"]), ["set"]);
+    let new = restored(&[place, "--until", "end"], ON_DISK);
+    assert_eq!(new.ask::<u64>(0, &["SCARD", "union"]), 20_000);
+    assert_eq!(new.ask::<u64>(0, &["BITCOUNT", "huge", "0", "-1"]), length);
+}
+
+#[test]
+fn the_archive_is_turned_on_at_run_time_follows_retention_and_shows_its_failures() {
+    let dir = tempfile::tempdir().unwrap();
+    let (place, away) = (dir.path().join("backups"), dir.path().join("away"));
+    let flags =
+        ["--backup-to", place.to_str().unwrap(), "--backup-every", "2s", "--backup-keep", "2"];
+    let cluster = Cluster::with_flags(1, &flags);
+    let ask = |words: &[&str]| quorate::run(&[words, &["--addr", cluster.addr(0)]].concat()).out;
+    ask(&["config", "set", "archive-every", "1s"]);
+    let first = archived(&cluster, 0)["index"].as_u64();
+    let files = names(&place).into_iter().filter(|name| name.ends_with(".qar"));
+    let files = files.collect();
+    until("the first files are removed", LONG, || {
+        let from = archived(&cluster, 0)["restorable"]["from_index"].as_u64();
+        let is_so = from > first && names(&place).is_disjoint(&files);
+        is_so.then_some(()).ok_or_else(|| format!("{:?}", names(&place)))
+    });
+    assert!(ask(&["status"]).contains("the archive can restore 2"));
+
+    fs::rename(&place, &away).unwrap();
+    cluster.tell(0, &["SET", "k", "v"]);
+    let failed = shown(&cluster, 0, "it fails", |it| it["archive"]["failure"].is_string());
+    assert!(failed["archive"]["failure"].as_str().unwrap().contains("No such file"), "{failed}");
+    let doctor = ask(&["doctor"]);
+    assert!(
+        doctor.lines().any(|it| it.starts_with("archive ") && it.contains("WRONG")),
+        "{doctor}"
+    );
+    let metrics = http::get(cluster.addr(0), "/metrics").unwrap().text();
+    assert!(
+        metrics.contains("\nquorate_archive_lag_seconds ")
+            && !metrics.contains("archive_failures_total 0")
+    );
+    fs::rename(&away, &place).unwrap();
+    next_backup(&cluster, 0);
+    assert_eq!(archived(&cluster, 0)["failure"], Value::Null);
+    // Retention must not remove files during the replay.
+    drop(cluster);
+    let verified = quorate::json(&["backup", "verify", flags[1], "--replay", "--engine", "disk"]);
+    assert!(verified["backups"].as_u64() >= Some(2) && verified["entries"] != 0, "{verified}");
+}
