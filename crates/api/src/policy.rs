@@ -109,7 +109,8 @@ impl MemberPolicy {
     /// Where these voters, each with its name and zone, differ from the policy; and what to do.
     pub fn unmet(&self, voters: &[(&str, &str)]) -> Vec<(String, String)> {
         let mut unmet = Vec::new();
-        let found = format!("{} members vote, and the policy wants {}", voters.len(), self.voters);
+        let vote = if voters.len() == 1 { "member votes" } else { "members vote" };
+        let found = format!("{} {vote}, and the policy wants {}", voters.len(), self.voters);
         if voters.len() < self.voters {
             unmet.push((found, "let more nodes join, in zones that may vote".to_owned()));
         } else if voters.len() > self.voters {
