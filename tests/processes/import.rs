@@ -103,5 +103,7 @@ fn assert_finished(cluster: &Cluster) {
     let status: redis::Value = cluster.ask(cluster.running()[0], &["IMPORT", "STATUS"]);
     assert_eq!(status, redis::Value::Nil);
     let names = fs::read_dir(cluster.dir()).unwrap().map(|entry| entry.unwrap().file_name());
-    assert_eq!(names.filter(|it| it.to_string_lossy().starts_with("quorate-import")).count(), 0);
+    let is_left =
+        |name: &str| name.starts_with("quorate-import") || name.starts_with("quorate-replay");
+    assert_eq!(names.filter(|it| is_left(&it.to_string_lossy())).count(), 0);
 }

@@ -95,6 +95,20 @@ pub(crate) fn on_signals(with_eof: bool, reload: Option<Reload>) -> io::Result<S
     Ok(Stop { asked })
 }
 
+/// From now on, a signal runs `clean_up`. If that returns true, the process ends at once.
+///
+/// # Errors
+/// As [`on_signals`].
+pub(crate) fn at_signal(clean_up: impl FnOnce() -> bool + Send + 'static) -> io::Result<()> {
+    let (mut stop, runtime) = (on_signals(false, None)?, Builder::new_current_thread().build()?);
+    spawn("clean-up", move || {
+        runtime.block_on(stop.asked());
+        if clean_up() {
+            logging::end(INTERRUPTED_CODE);
+        }
+    })
+}
+
 fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
     // The handle is dropped: the thread lives as long as the process.
     drop(std::thread::Builder::new().name(name.to_owned()).spawn(work)?);

@@ -4,12 +4,13 @@
 use std::io::{self, Read, Write};
 use std::path::Path;
 
+use quorate_api::backup::{Export, Target};
 pub use quorate_consensus::log::LogEntry;
 #[doc(hidden)]
 pub use quorate_consensus::planted;
 use quorate_engine::{EngineError, EngineKind};
-use quorate_keyspace::Keyspace;
 use quorate_keyspace::snapshot::{Restore, Sifted};
+use quorate_keyspace::{Keyspace, RdbError};
 use quorate_node::FORMATS;
 pub use quorate_node::backup::EntryReader;
 use quorate_node::backup::{Unpacker, write_backup};
@@ -23,6 +24,7 @@ use crate::stored;
 /// work, so each counts as some more.
 const WORKED_EVERY_BYTES: usize = 1024 * 1024;
 const ENTRY_BYTES_MIN: usize = 4096;
+const RDB_PART_BYTES: usize = 256 * 1024;
 
 /// The state of a cluster at one entry, outside of any node.
 #[derive(Debug)]
@@ -109,6 +111,25 @@ impl Replay {
     /// The engine or `out` failed.
     pub fn write_backup(&self, out: &mut dyn Write) -> io::Result<()> {
         write_backup(&self.header, self.keyspace().view(), out)
+    }
+
+    /// Writes the keys and functions as an RDB file, as an export does. Returns how many versioned
+    /// keys it lacks.
+    ///
+    /// # Errors
+    /// The engine or `out` failed.
+    pub fn write_rdb(&self, out: &mut dyn Write) -> io::Result<u64> {
+        // Only Valkey's form takes every value.
+        let export = Export { target: Target::Valkey, is_functions_only: false };
+        let mut file = self.keyspace().rdb_file(export);
+        loop {
+            match file.next_part(RDB_PART_BYTES) {
+                Ok(Some(part)) => out.write_all(&part)?,
+                Ok(None) => return Ok(self.keyspace().versioned().keys),
+                Err(RdbError::State(error)) => return Err(io::Error::other(error)),
+                Err(RdbError::NoForm(error)) => return Err(io::Error::other(error)),
+            }
+        }
     }
 }
 

@@ -4,8 +4,6 @@
 //! old one may have given since: an ETag, a WATCH or a fencing token from a write that the backup
 //! does not hold is never equal to one from after.
 
-mod keys;
-
 use std::io::Read;
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -24,7 +22,6 @@ use quorate_node::directory::{ApplyError, Machine, Member, clear_away, clear_eng
 use quorate_node::identity::{self, Identity};
 use quorate_node::{Config, IdentityError};
 
-pub use self::keys::KeysFile;
 use crate::fresh_log;
 use crate::new_state::{NewState, PIECE_BYTES};
 

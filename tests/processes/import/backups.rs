@@ -5,29 +5,42 @@ use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
+use std::process::Stdio;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
 
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 use super::servers::{ask, assert_equal, assert_mapped, text};
 use super::{Import, assert_finished};
-use crate::client::connect;
+use crate::client::{command, connect};
 use crate::cluster::{Cluster, ENGINES};
 use crate::patience::{LONG, until};
 use crate::quorate;
+use crate::tool::Killed;
 
 const MARK: &str = "hold-here";
-/// 30,000 elements take several blocks. The mark is in one after the second.
-const LONG_LIST: &str =
-    "for n = 1, 30000 do redis.call('RPUSH', 'long', n == 20000 and 'hold-here' or n) end";
 
 fn tell(cluster: &Cluster, lines: &str) {
     let mut connection = connect(cluster.addr(0)).unwrap();
     for line in lines.split([';', '\n']) {
         ask::<redis::Value>(&mut connection, line);
     }
+}
+
+/// Sends `command` with the `words` for each of the numbers up to `count`, a thousand at a time.
+fn add(cluster: &Cluster, command: &str, count: usize, words: impl Fn(usize) -> String) {
+    for numbers in Vec::from_iter(1..=count).chunks(1000) {
+        let words = Vec::from_iter(numbers.iter().map(|number| words(*number)));
+        tell(cluster, &format!("{command} {}", words.join(" ")));
+    }
+}
+
+/// Makes a list that takes many blocks, with the mark in one after the second.
+fn add_long_list(cluster: &Cluster) {
+    let element = |n: usize| if n == 20_000 { MARK.to_owned() } else { n.to_string() };
+    add(cluster, "RPUSH long", 60_000, element);
 }
 
 fn backup(cluster: &Cluster, name: &str, flags: &[&str]) -> String {
@@ -59,15 +72,20 @@ fn keys_of_every_type_are_compared_and_come_back_with_or_without_those_written_s
             XADD stream 1-1 f v; XGROUP CREATE stream g 0; XREADGROUP GROUP g ann STREAMS stream >
             XGROUP CREATE empty g $ MKSTREAM; VKV.PUT versioned v; SELECT 15; SET text other",
         );
-        let large = "redis.call('XGROUP', 'CREATE', 'large:stream', 'g', '0', 'MKSTREAM')
-            for n = 1, 4500 do
-                redis.call('RPUSH', 'large:list', n) redis.call('SADD', 'large:set', 'm' .. n)
-                redis.call('HSET', 'large:hash', n, n) redis.call('ZADD', 'large:zset', n / 7, n)
-                redis.call('XADD', 'large:stream', n .. '-1', 'f', n)
-            end
-            redis.call('XREADGROUP', 'GROUP', 'g', 'c', 'COUNT', 2500, 'STREAMS', 'large:stream', '>')
-            redis.call('EXPIRE', 'large:set', 9999)";
-        old.tell(0, &["EVAL", large, "0"]);
+        add(&old, "RPUSH large:list", 4500, |n| n.to_string());
+        add(&old, "SADD large:set", 4500, |n| format!("m{n}"));
+        add(&old, "HSET large:hash", 4500, |n| format!("{n} {n}"));
+        add(&old, "ZADD large:zset", 4500, |n| format!("0.{n} {n}"));
+        let mut entries = redis::pipe();
+        for n in 1..=2500 {
+            entries.add_command(command(&["XADD", "large:stream", &format!("{n}-1"), "f", "v"]));
+        }
+        entries.exec(&mut connect(old.addr(0)).unwrap()).unwrap();
+        tell(
+            &old,
+            "XGROUP CREATE large:stream g 0; XREADGROUP GROUP g c STREAMS large:stream >
+            EXPIRE large:set 9999",
+        );
         let file = backup(&old, "backup", &[]);
 
         let since =
@@ -229,14 +247,14 @@ fn temporary_keys(cluster: &Cluster) -> Vec<String> {
 
 fn scratch_dirs(cluster: &Cluster) -> Vec<PathBuf> {
     let all = fs::read_dir(cluster.dir()).unwrap().map(|entry| entry.unwrap().path());
-    all.filter(|path| text(path).contains("quorate-import-scratch")).collect()
+    all.filter(|path| text(path).contains("quorate-replay-")).collect()
 }
 
 #[test]
 fn a_key_that_a_client_writes_just_before_the_import_does_is_left_alone() {
     let cluster = Cluster::of(1);
     tell(&cluster, "SET a hold-here; RPUSH b old; RPUSH c old");
-    cluster.tell(0, &["EVAL", LONG_LIST, "0"]);
+    add_long_list(&cluster);
     let file = backup(&cluster, "backup", &[]);
     tell(&cluster, "FLUSHALL");
     for (pattern, write) in [("?", "SET a new; SET b new"), ("long", "SET long new")] {
@@ -252,15 +270,14 @@ fn a_key_that_a_client_writes_just_before_the_import_does_is_left_alone() {
 #[test]
 fn whatever_interrupts_a_large_key_nobody_sees_a_part_of_it_and_nothing_stays() {
     let cluster = Cluster::of(1);
-    cluster.tell(0, &["EVAL", LONG_LIST, "0"]);
+    add_long_list(&cluster);
     let file = backup(&cluster, "backup", &[]);
     let length = || cluster.ask::<u64>(0, &["LLEN", "long"]);
     tell(&cluster, "LTRIM long 0 0");
     let halfway = || {
         let held = Held::start(&cluster, &[&file, "--merge"]);
         assert_eq!((temporary_keys(&cluster).len(), length()), (1, 1));
-        let [scratch] = &scratch_dirs(&cluster)[..] else { panic!("one scratch directory") };
-        assert_eq!(fs::metadata(scratch).unwrap().permissions().mode() & 0o777, 0o700);
+        assert!(scratch_dirs(&cluster).is_empty(), "the keys wait in a file without a name");
         held
     };
     let is_left_with = |elements| {
@@ -270,9 +287,6 @@ fn whatever_interrupts_a_large_key_nobody_sees_a_part_of_it_and_nothing_stays() 
 
     let held = halfway();
     held.import.signal(Signal::INT);
-    until("the scratch directory goes at once", LONG, || {
-        scratch_dirs(&cluster).pop().map_or(Ok(()), |dir| Err(text(&dir)))
-    });
     held.then(Then::Pass).fails_with(&["stopped by a signal", "0 keys were restored"]);
     is_left_with(1);
 
@@ -286,18 +300,48 @@ fn whatever_interrupts_a_large_key_nobody_sees_a_part_of_it_and_nothing_stays() 
     assert!((1..=120).contains(&time_left), "{time_left}");
     // It finds what the killed one has left.
     halfway().then(Then::LoseAnswer).succeeds();
-    is_left_with(30_000);
+    is_left_with(60_000);
     assert_eq!(cluster.ask::<i64>(0, &["TTL", "long"]), -1);
 }
 
 #[test]
 fn a_full_cluster_keeps_no_part_of_a_key() {
     let cluster = Cluster::with_flags(1, &["--engine", "memory", "--max-memory", "64mb"]);
-    let script = "for n = 1, 600 do redis.call('RPUSH', 'long', string.rep('x', 10000)) end";
-    cluster.tell(0, &["EVAL", script, "0"]);
+    add(&cluster, "RPUSH long", 600, |_| "x".repeat(10_000));
     let file = backup(&cluster, "backup", &[]);
     let small = Cluster::with_flags(1, &["--engine", "memory", "--max-memory", "4mb"]);
     Import::start(&small, &[&file, "--missing"]).fails_with(&["OOM", "max-memory"]);
     assert_eq!(small.ask::<u64>(0, &["DBSIZE"]), 0);
     assert_finished(&small);
+}
+
+#[test]
+fn the_state_of_a_backup_is_private_and_goes_at_a_signal_or_with_the_next_import() {
+    let cluster = Cluster::of(1);
+    tell(&cluster, "SET a 1");
+    let file = backup(&cluster, "backup", &[]);
+    let loading = || {
+        let mut command = quorate::command(&["import", "-", "--check", "--addr", cluster.addr(0)]);
+        let child =
+            Killed(command.current_dir(cluster.dir()).stdin(Stdio::piped()).spawn().unwrap());
+        let dir = until("it waits for the backup", LONG, || {
+            scratch_dirs(&cluster)
+                .pop()
+                .filter(|it| it.join("engine").exists())
+                .ok_or("no".to_owned())
+        });
+        assert_eq!(fs::metadata(dir).unwrap().permissions().mode() & 0o777, 0o700);
+        child
+    };
+    let mut child = loading();
+    kill_process(Pid::from_child(&child.0), Signal::TERM).unwrap();
+    let ended = until("it ends", LONG, || child.0.try_wait().unwrap().ok_or("no".to_owned()));
+    assert_eq!((ended.code(), scratch_dirs(&cluster).len()), (Some(130), 0));
+
+    let child = loading();
+    let args = [&file, "--check"];
+    Import::start(&cluster, &args).succeeds();
+    assert_eq!(scratch_dirs(&cluster).len(), 1, "that of a living import stays");
+    drop(child);
+    import(&cluster, &args);
 }

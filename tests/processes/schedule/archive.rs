@@ -14,13 +14,13 @@ use crate::writer::Load;
 use crate::{http, quorate};
 
 /// One backup at the start, and a file each second.
-fn flags(place: &str) -> [&str; 6] {
+pub(super) fn flags(place: &str) -> [&str; 6] {
     ["--backup-to", place, "--backup-every", "999999d", "--archive-every", "1s"]
 }
 
 /// Waits until all that was written before this call can be restored. Returns the archive's status.
 #[track_caller]
-fn archived(cluster: &Cluster, node: usize) -> Value {
+pub(super) fn archived(cluster: &Cluster, node: usize) -> Value {
     cluster.tell(node, &["DEL", "no such key"]);
     let applied = Some(cluster.status(node).unwrap().number("/applied"));
     let has_all = |it: &Value| {
@@ -31,7 +31,7 @@ fn archived(cluster: &Cluster, node: usize) -> Value {
 
 /// The lines of `backup log`, each as its index, its time and its writes.
 #[track_caller]
-fn log(source: &[&str], filter: &[&str]) -> Vec<[String; 3]> {
+pub(super) fn log(source: &[&str], filter: &[&str]) -> Vec<[String; 3]> {
     let out = quorate::done(&[&["backup", "log"], source, filter].concat());
     let parts = |line: &str| Vec::from_iter(line.splitn(3, "  ").map(str::to_owned)).try_into();
     out.lines().map(|line| parts(line).unwrap()).collect()

@@ -7,8 +7,9 @@ use std::process::Command;
 
 use rustix::process::Signal;
 
+use super::archive::{self, archived};
 use super::s3::{PREFIX, Server};
-use super::{contents, fill, names, next_backup, only_has, restored, shown};
+use super::{contents, fill, names, only_has, restored, shown};
 use crate::backup::{quorate as binary, quorate_with};
 use crate::cluster::{Cluster, ENGINES, JoinMode};
 use crate::import::servers::text;
@@ -154,28 +155,88 @@ fn a_new_key_makes_a_backup_due_and_no_request_changes_or_shows_it() {
 }
 
 #[test]
-fn in_s3_backups_of_several_parts_are_encrypted_counted_removed_and_restored() {
+fn in_s3_backups_of_several_parts_are_encrypted_counted_removed_and_imported() {
     let Some(server) = Server::start(&[]) else { return };
     let dir = tempfile::tempdir().unwrap();
     let (endpoint, credentials) = (format!("http://{}", server.addr), server.credentials());
     let key = keygen(dir.path(), "key").0;
     let s3 = ["--s3-endpoint", &endpoint, "--s3-credentials-file", &credentials, KEY, &key];
-    let plan = ["--backup-to", PREFIX, "--backup-every", "2s", "--backup-keep", "1"];
-    let mut cluster = Cluster::with_flags(1, &[&s3[..], &plan].concat());
+    let mut cluster = Cluster::with_flags(1, &s3);
     fill(&cluster, 0, 9);
-    next_backup(&cluster, 0);
+    // A name that retention takes for its own.
+    let id = cluster.status(0).unwrap().text("/cluster");
+    let old = format!("{PREFIX}/quorate-{id}-20240101T000000Z-1.qbk");
+    quorate::done(&[&["backup", "create", &old, "--addr", cluster.addr(0)], &s3[..]].concat());
+    let said = quorate::refused(&[&["backup", "verify", &old], &s3[..4]].concat());
+    assert!(said.contains("is encrypted with the key"), "{said}");
+
+    let plan = ["--backup-to", PREFIX, "--backup-every", "999999d", "--backup-keep", "1"];
+    cluster.recipe_mut(0).flags.extend(plan.map(str::to_owned));
+    cluster.restart_after_kill(0);
+    let last = shown(&cluster, 0, "a backup", |it| it["last"].is_object())["last"].take();
     only_has(&server.objects(), 1, &[]);
-    let own = format!("{PREFIX}/own");
-    quorate::done(&[&["backup", "create", &own, "--addr", cluster.addr(0)], &s3[..]].concat());
-    let expected = contents(&cluster, 0);
-    cluster.kill(&[0]);
-    let mut whole = names(&server.objects());
-    whole.retain(|name| name == "own" || name.ends_with(".qbk"));
-    assert!(whole.len() > 1 && whole.iter().all(|it| is_encrypted(&server.objects().join(it))));
+    assert!(is_encrypted(&server.objects().join(last["name"].as_str().unwrap())));
     let listed = quorate::json(&[&["backup", "list", PREFIX], &s3[..]].concat());
     assert_eq!(listed["backups"][0]["keys"], 36, "{listed}");
-    assert!(contents(&restored(&[&[PREFIX], &s3[..]].concat(), &[]), 0) == expected);
-    assert_eq!(quorate::json(&[&["backup", "verify", &own], &s3[..]].concat())["keys"], 36);
-    let said = quorate::refused(&[&["backup", "verify", &own], &s3[..4]].concat());
-    assert!(said.contains("is encrypted with the key"), "{said}");
+    let expected = contents(&cluster, 0);
+    cluster.tell(0, &["FLUSHALL"]);
+    let way = ["--addr", cluster.addr(0), "--spool-dir", dir.path().to_str().unwrap()];
+    quorate::done(&[&["import", PREFIX, "--missing"], &way[..], &s3].concat());
+    assert!(contents(&cluster, 0) == expected);
+}
+
+#[test]
+fn keys_come_back_from_an_archive_whose_key_has_changed_and_a_planted_file_is_refused() {
+    for engine in ENGINES {
+        let dir = tempfile::tempdir().unwrap();
+        let [(key, old_id), (new, new_id)] = ["key", "new"].map(|name| keygen(dir.path(), name));
+        let place = dir.path().join("backups");
+        let source = [place.to_str().unwrap(), KEY, &key];
+        let mut cluster = Cluster::with_flags(
+            1,
+            &[&archive::flags(source[0])[..], &source[1..], engine].concat(),
+        );
+        archived(&cluster, 0);
+        cluster.tell(0, &["MSET", "user:1", "ann", "user:2", "bob", "other", "x"]);
+        archived(&cluster, 0);
+        let (old_files, both) = (names(&place), [&key, &new].map(|it| fs::read(it).unwrap()));
+        fs::write(&key, both.concat()).unwrap();
+        cluster.process(0).signal(Signal::HUP);
+        shown(&cluster, 0, "the new key", |it| it["last"]["place"].to_string().contains(&new_id));
+        cluster.tell(0, &["DEL", "user:1", "other"]);
+        cluster.tell(0, &["RPUSH", "user:3", "eve"]);
+        cluster.tell(0, &["FLUSHALL"]);
+        cluster.tell(0, &["SET", "user:2", "new"]);
+        archived(&cluster, 0);
+        let mut files = names(&place);
+        files.retain(|name| !name.ends_with(".partial"));
+        assert!(files.iter().all(|name| is_encrypted(&place.join(name))), "{files:?}");
+        quorate::done(&[&["backup", "verify", "--replay"], &source[..]].concat());
+        let said = quorate::refused(&["backup", "log", source[0], KEY, &new]);
+        assert!(said.contains(&format!(".qar: it is encrypted with the key {old_id}")), "{said}");
+
+        let [[flush, ..]] = &archive::log(&source, &["--command", "flushall"])[..] else {
+            panic!()
+        };
+        let [[_, written_at, _]] = &archive::log(&source, &["--command", "mset"])[..] else {
+            panic!()
+        };
+        let way = ["--addr", cluster.addr(0), "--spool-dir", dir.path().to_str().unwrap()];
+        let import = [&["import", "--match", "user:*"], &source[..], &way].concat();
+        let report = |flags: &[&str]| quorate::json(&[&import, flags].concat());
+        let checked = report(&["--before", flush, "--check"]);
+        assert_eq!([&checked["missing"], &checked["different"], &checked["equal"]], [1, 1, 0]);
+        assert_eq!(checked["index"], flush.parse::<u64>().unwrap() - 1);
+        assert_eq!(report(&["--before", flush, "--missing"])["restored"], 1);
+        assert_eq!(cluster.ask::<Vec<String>>(0, &["LRANGE", "user:3", "0", "-1"]), ["eve"]);
+        assert_eq!(report(&["--until", written_at, "--missing"])["restored"], 1);
+        assert_eq!(cluster.ask::<Vec<String>>(0, &["MGET", "user:1", "user:2"]), ["ann", "new"]);
+
+        let planted = old_files.iter().filter(|name| name.ends_with(".qar"));
+        planted.for_each(|name| fs::write(place.join(name), "QUORBKUP").unwrap());
+        let said = quorate::refused(&[&import[..], &["--until", written_at, "--merge"]].concat());
+        assert!(said.contains(".qar: it is not encrypted"), "{said}");
+        assert_eq!(cluster.ask::<String>(0, &["GET", "user:2"]), "new");
+        assert!(names(dir.path()).iter().eq(["backups", "key", "new"]));
+    }
 }

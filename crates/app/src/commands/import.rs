@@ -1,7 +1,6 @@
 //! `quorate import`: checks the settings, runs the import, and shows its report.
 
 mod backup;
-mod scratch;
 mod url;
 
 use std::collections::BTreeMap;
@@ -56,7 +55,7 @@ fn on_signals() -> Result<Stop, Failure> {
 }
 
 fn options(layers: &Layers) -> Result<Options, Failure> {
-    if let Some(given) = layers.get("missing") {
+    if let Some(given) = layers.get("missing").or(layers.get("cluster")) {
         return Err(Failure::usage(format!("{} is for a backup, and SOURCE is none", given.place)));
     }
     let cuts_over = layers.is_on("cut-over")?;

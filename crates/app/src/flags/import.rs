@@ -1,5 +1,6 @@
 //! The flags of `quorate import`.
 
+use super::backup::{BEFORE, CLUSTER as WHOSE, UNTIL};
 use super::encryption::DECRYPTION;
 use super::s3::S3;
 use super::shared::{CONFIG, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER};
@@ -13,7 +14,7 @@ const OPTIONS: &[Flag] = &[
          application has it. rediss:// is with TLS. Any node of a Redis Cluster stands for all of \
          it. With --users, also an ACL file or a redis.conf. etcd:// and etcds:// name a member \
          of etcd. Or a backup of Quorate: its file, or a directory or s3://BUCKET/PREFIX for the \
-         newest one there.",
+         newest one there, or for its archive with --before or --until.",
     )
     .offer(Offer::File),
     Flag::switch(
@@ -146,6 +147,7 @@ pub(super) const TABLE: CommandTable = CommandTable {
         Family { heading: "Users", flags: USERS },
         Family { heading: "The source", flags: SOURCE },
         Family { heading: "The cluster", flags: CLUSTER },
+        Family { heading: "Archive", flags: &[BEFORE, UNTIL, WHOSE] },
         DECRYPTION,
         S3,
     ],

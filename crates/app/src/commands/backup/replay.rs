@@ -25,7 +25,7 @@ pub(super) fn restore(
     // That volume must have space for the data anyway, and the temporary directory may be memory.
     let dir = path::in_full(&config.data_dir);
     let parent = dir.ancestors().find(|dir| dir.is_dir()).unwrap_or(Path::new("."));
-    let scratch = Scratch { parent, is_on_disk: config.keeps_on_disk() };
+    let scratch = Scratch { parent, is_on_disk: config.keeps_on_disk(), handles_signals: false };
     let state = State::build(layers, &*destination, target, scratch)?;
     // Order matters: the old cluster may have gone on during the replay.
     let end = archive::end_of_all(&*destination).map_err(failed)?;
@@ -62,7 +62,7 @@ pub(super) fn verify(layers: &Layers, json: bool, out: &mut dyn Write) -> Result
             "{destination} has no archive: set archive-every on the nodes"
         )));
     }
-    let dir = EngineDir::new(Scratch { parent: &parent, is_on_disk })?;
+    let dir = EngineDir::new(Scratch { parent: &parent, is_on_disk, handles_signals: false })?;
     let (whose, dir) = ((cluster.as_str(), since_ms), dir.as_ref().map(EngineDir::path));
     let replayed = archive::verify(&*destination, whose, dir, &mut state::progress())?;
     let Replayed { from, to, digest, backups, files, entries, gaps } = replayed;

@@ -18,11 +18,13 @@ use quorate_offline::recover::Step;
 use super::place::{self, Place, failed};
 use crate::commands::destination::{STANDARD, within};
 use crate::failure::Failure;
-use crate::settings;
 use crate::settings::layers::Layers;
+use crate::{settings, stop};
 
 /// How the names of scratch files and directories begin.
 const SCRATCH: &str = "quorate-replay-";
+/// How often a directory is removed while a replay may still write into it.
+const REMOVALS_MAX: usize = 3;
 
 impl From<ArchiveError> for Failure {
     fn from(error: ArchiveError) -> Self {
@@ -31,7 +33,7 @@ impl From<ArchiveError> for Failure {
 }
 
 /// Fails with `advice` if one of the flags `names` is given.
-pub(super) fn refuse(layers: &Layers, names: &[&str], advice: &str) -> Result<(), Failure> {
+pub(crate) fn refuse(layers: &Layers, names: &[&str], advice: &str) -> Result<(), Failure> {
     names.iter().find_map(|name| layers.get(name)).map_or(Ok(()), |it| Err(it.refused(advice)))
 }
 
@@ -64,7 +66,7 @@ pub(super) fn since_ms(layers: &Layers) -> Result<u64, Failure> {
 }
 
 /// The directory or prefix in the argument `name`.
-pub(super) fn destination(layers: &Layers, name: &str) -> Result<Box<dyn Destination>, Failure> {
+pub(crate) fn destination(layers: &Layers, name: &str) -> Result<Box<dyn Destination>, Failure> {
     match Place::of(layers, name)? {
         Some(Place::Local(path)) if path == STANDARD || Path::new(&path).is_file() => Err(
             Failure::usage(format!("{path} is one file: name the directory that has the archive")),
@@ -103,6 +105,8 @@ pub(crate) struct Scratch<'a> {
     pub(crate) parent: &'a Path,
     /// The state is on the disk there, and not in memory.
     pub(crate) is_on_disk: bool,
+    /// After the replay, the command ends by itself at a signal.
+    pub(crate) handles_signals: bool,
 }
 
 fn scratch_path(parent: &Path) -> PathBuf {
@@ -119,7 +123,8 @@ pub(crate) fn unlinked_file(parent: &Path) -> Result<fs::File, Failure> {
     file.and_then(|file| fs::remove_file(&path).map(|()| file)).map_err(|it| within(parent, &it))
 }
 
-/// The private directory of a replay on the disk. Dropping it removes it.
+/// The private directory of a replay on the disk. Dropping it removes it, and so does a signal,
+/// which then ends the process: the state in it is not encrypted.
 pub(crate) struct EngineDir {
     path: PathBuf,
     engine: PathBuf,
@@ -132,7 +137,7 @@ impl EngineDir {
     /// # Errors
     /// It can't be made.
     pub(crate) fn new(
-        Scratch { parent, is_on_disk }: Scratch<'_>,
+        Scratch { parent, is_on_disk, handles_signals }: Scratch<'_>,
     ) -> Result<Option<Self>, Failure> {
         // Whatever can't be locked is in use, or is another user's.
         for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
@@ -144,6 +149,13 @@ impl EngineDir {
             }
         }
         let make = |path: PathBuf| {
+            let signalled = path.clone();
+            stop::at_signal(move || {
+                let is_replaying = signalled.exists();
+                // The replay goes on meanwhile, and may add a file.
+                (0..REMOVALS_MAX).for_each(|_| drop(fs::remove_dir_all(&signalled)));
+                is_replaying || !handles_signals
+            })?;
             DirBuilder::new().mode(0o700).create(&path)?;
             let dir = Self::locked(path)?;
             fs::create_dir(&dir.engine).map(|()| dir)
@@ -171,7 +183,7 @@ impl Drop for EngineDir {
 }
 
 /// Shows how far a replay is.
-pub(super) fn progress() -> impl FnMut(Step) {
+pub(crate) fn progress() -> impl FnMut(Step) {
     let mut progress = Progress::new();
     move |step| match step {
         Step::Load { bytes, of } => progress.show("loaded", Unit::Bytes, bytes, Some(of)),

@@ -1,21 +1,23 @@
-//! `quorate import` from a backup of Quorate: loads its state, and gives the keys to the cluster.
+//! `quorate import` from a backup or an archive: builds its state, and gives the keys to the
+//! cluster.
 
 use std::fs;
-use std::io::{self, Read, Write};
+use std::io::{self, Read, Seek as _, Write};
 use std::path::Path;
 
-use quorate::NodeConfig;
+use quorate_backup::archive::Target;
 use quorate_backup::s3::Location;
 use quorate_backup::{Destination as _, Directory, Keys, Name};
 use quorate_client::progress::{Progress, Unit};
 use quorate_import::Selection;
 use quorate_import::backup::{Mode, Receiver, Tally};
-use quorate_offline::backup::{self, BackupError, KeysFile};
+use quorate_offline::archive::Replay;
+use quorate_offline::backup::{self, BackupError, Header};
 use serde_json::Value;
 
-use super::scratch::Scratch;
 use crate::commands::backup::input::{Input, Newest};
 use crate::commands::backup::show_warnings;
+use crate::commands::backup::state::{self, EngineDir, Scratch};
 use crate::commands::destination::{STANDARD, within};
 use crate::failure::Failure;
 use crate::output;
@@ -23,8 +25,6 @@ use crate::settings::layers::{Layers, Source};
 use crate::settings::{path, tool};
 use crate::stop::Stop;
 
-/// The cache of the disk engine, which holds the state so that it needs little memory.
-const CACHE_BYTES: u64 = 32 << 20;
 /// A file's kind shows within so many bytes.
 const START_BYTES: u64 = 64;
 /// The flags for other sources.
@@ -43,7 +43,7 @@ const FOREIGN: [&str; 9] = [
 /// True if SOURCE is a backup, or a place with backups.
 pub(super) fn is_source(layers: &Layers) -> Result<bool, Failure> {
     let text = layers.get("source").map_or("", |given| given.text);
-    if text == STANDARD || text.starts_with(Location::SCHEME) {
+    if state::target(layers)?.is_some() || text == STANDARD || text.starts_with(Location::SCHEME) {
         return Ok(true);
     }
     // What is wrong with it is reported as for any other source.
@@ -81,33 +81,59 @@ fn mode(layers: &Layers) -> Result<Mode, Failure> {
 }
 
 /// Ends at a signal.
-struct Stoppable<'a>(&'a mut dyn Read, &'a Stop);
+struct Stoppable(fs::File, Stop);
 
-impl Read for Stoppable<'_> {
+impl Read for Stoppable {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let read = self.0.read(into);
-        // Order matters: a signal also removes the files that are read.
-        if self.1.is_asked() { Err(io::Error::other("stopped by a signal")) } else { read }
+        if self.1.is_asked() {
+            Err(io::Error::other("stopped by a signal"))
+        } else {
+            self.0.read(into)
+        }
     }
 }
 
-/// The name of the source, and its keys.
-fn load(layers: &Layers, scratch: &Scratch, stop: &Stop) -> Result<(String, KeysFile), Failure> {
-    let input = Input::of(layers, "source", Newest::OfOneCluster)?;
-    let mut config = NodeConfig::new("scratch", &scratch.path);
-    config.keep_on_disk(CACHE_BYTES);
-    let (mut progress, bytes) = (Progress::new(), input.bytes());
-    let mut tell = |done| progress.show("loaded", Unit::Bytes, done, bytes);
-    let loaded = input.open().map_err(Into::into).and_then(|mut content| {
-        KeysFile::load(&mut Stoppable(&mut content, stop), &config, &mut tell)
-    });
-    let keys = loaded.map_err(|error| Failure::other(format!("{}: {error}", input.name)))?;
-    Ok((input.name, keys))
+/// The state whose keys are in an RDB file.
+struct Written {
+    source: String,
+    header: Header,
+    /// Those that the file lacks.
+    versioned_keys: u64,
 }
 
-fn notes(keys: &KeysFile, tally: &Tally) -> Vec<String> {
+fn write_backup(
+    layers: &Layers,
+    scratch: Scratch<'_>,
+    rdb: &mut fs::File,
+) -> Result<Written, Failure> {
+    state::refuse(layers, &["cluster"], "it needs --before or --until; or name a file")?;
+    let input = Input::of(layers, "source", Newest::OfOneCluster)?;
+    let dir = EngineDir::new(scratch)?;
+    let (mut progress, bytes) = (Progress::new(), input.bytes());
+    let mut tell = |done| progress.show("loaded", Unit::Bytes, done, bytes);
+    let load =
+        |mut content| Replay::load(&mut content, dir.as_ref().map(EngineDir::path), &mut tell);
+    let loaded = input.open().map_err(Into::into).and_then(load);
+    let loaded = loaded.map_err(|error| Failure::other(format!("{}: {error}", input.name)))?;
+    let versioned_keys = loaded.write_rdb(rdb).map_err(|error| within(scratch.parent, &error))?;
+    Ok(Written { source: input.name, header: loaded.header(), versioned_keys })
+}
+
+fn write_replayed(
+    layers: &Layers,
+    target: Target,
+    scratch: Scratch<'_>,
+    rdb: &mut fs::File,
+) -> Result<Written, Failure> {
+    let (destination, mut versioned_keys) = (state::destination(layers, "source")?, 0);
+    let mut take = |replay: &Replay| replay.write_rdb(rdb).map(|keys| versioned_keys = keys);
+    let built = state::visit(layers, &*destination, target, scratch, &mut take)?;
+    Ok(Written { source: destination.to_string(), header: built.header, versioned_keys })
+}
+
+fn notes(versioned_keys: u64, tally: &Tally) -> Vec<String> {
     let left_out =
-        [(keys.versioned_keys(), "versioned keys"), (tally.libraries, "libraries of functions")];
+        [(versioned_keys, "versioned keys"), (tally.libraries, "libraries of functions")];
     let left_out = left_out.into_iter().filter(|(count, _)| *count > 0).map(|(count, what)| {
         format!(
             "{count} {what} are left out: they come back only with a whole `quorate backup restore`"
@@ -124,19 +150,22 @@ pub(super) fn run(layers: &Layers, as_json: bool, out: &mut dyn Write) -> Result
     let mode = mode(layers)?;
     let skipped = super::list(layers.get("skip").map_or("", |given| given.text));
     let selection = Selection::new(super::mapping(layers)?, skipped, true);
-    let parent = layers.require("spool-dir", path::resolve, "name a directory")?;
+    let (target, parent) =
+        (state::target(layers)?, layers.require("spool-dir", path::resolve, "name one")?);
     let cluster = Receiver::open(&tool::way_in(layers)?, &tool::addrs(layers)?, mode)?;
-    let stop = super::on_signals()?;
-    let scratch = Scratch::within(Path::new(&parent), stop.clone()).map_err(|error| {
-        Failure::other(format!(
-            "{parent}: {error}; --spool-dir names another directory for the keys"
-        ))
+    let scratch = Scratch { parent: Path::new(&parent), is_on_disk: true, handles_signals: true };
+    let mut rdb = state::unlinked_file(scratch.parent).map_err(|failure| {
+        Failure::other(format!("{failure}; --spool-dir names another directory for the keys"))
     })?;
-    let (name, mut keys) = load(layers, &scratch, &stop)?;
-    let tally = cluster.take(&mut Stoppable(&mut keys, &stop), &selection, mode)?;
-    let (header, notes) = (keys.header, notes(&keys, &tally));
+    let Written { source, header, versioned_keys } = match target {
+        Some(target) => write_replayed(layers, target, scratch, &mut rdb)?,
+        None => write_backup(layers, scratch, &mut rdb)?,
+    };
+    rdb.rewind().map_err(|error| within(scratch.parent, &error))?;
+    let tally = cluster.take(&mut Stoppable(rdb, super::on_signals()?), &selection, mode)?;
+    let notes = notes(versioned_keys, &tally);
     let mut facts = vec![
-        ("source", Value::from(name)),
+        ("source", Value::from(source)),
         ("cluster", header.cluster.to_string().into()),
         ("index", header.index.0.into()),
         ("last_write_ms", header.timestamp_ms.into()),
