@@ -197,6 +197,11 @@ impl Frame {
             Self::Zone { .. } => head(52, &[]),
             Self::LeaderChosen => head(53, &[]),
         }
+        self.encode_tail(out);
+    }
+
+    /// Appends what follows the tag and the numbers.
+    fn encode_tail(&self, out: &mut Vec<u8>) {
         match self {
             Self::Forward { parts: rest, .. }
             | Self::ReadPass { part: rest, .. }
@@ -244,19 +249,7 @@ impl Frame {
                 term: read_last_term(&mut reader)?,
             },
             5 => Self::TimestampRequest { timestamp_ms: reader.varint()? },
-            6 => {
-                let wall_ms = reader.varint()?;
-                let (index, digest) = (Index(reader.varint()?), reader.varint()?);
-                Self::Health {
-                    wall_ms,
-                    checkpoint: (index.0 != 0).then_some((index, digest)),
-                    max_memory_bytes: reader.varint()?,
-                    lagging: reader.bool()?,
-                    disk_delay_ms: reader.varint()?,
-                    // Earlier versions do not send the alarms.
-                    alarms: if reader.left() == 0 { 0 } else { reader.varint()? },
-                }
-            }
+            6 => read_health(&mut reader)?,
             7 => Self::AdminAsk { number: reader.varint()?, request: reader.bytes()? },
             8 => Self::AdminAnswer { number: reader.varint()?, answer: reader.bytes()? },
             9 => Self::Removed,
@@ -297,6 +290,20 @@ impl Frame {
         };
         Ok((group, frame))
     }
+}
+
+fn read_health(reader: &mut Reader) -> Result<Frame, DecodeError> {
+    let wall_ms = reader.varint()?;
+    let (index, digest) = (Index(reader.varint()?), reader.varint()?);
+    Ok(Frame::Health {
+        wall_ms,
+        checkpoint: (index.0 != 0).then_some((index, digest)),
+        max_memory_bytes: reader.varint()?,
+        lagging: reader.bool()?,
+        disk_delay_ms: reader.varint()?,
+        // Earlier versions do not send the alarms.
+        alarms: if reader.left() == 0 { 0 } else { reader.varint()? },
+    })
 }
 
 /// A term at the end of a frame, which earlier versions do not send.
