@@ -129,6 +129,8 @@ fn the_log_finds_writes_of_every_protocol_and_shows_no_secret() {
     let cluster = Cluster::with_flags(1, &flags(place));
     let request =
         |line, body: &str| http::request(cluster.addr(0), line, &[], body.as_bytes()).unwrap();
+    // The files before the first backup are removed.
+    shown(&cluster, 0, "a backup", |it| it["last"].is_object());
     cluster.tell(0, &["ACL", "SETUSER", "ann", "on", ">hunter2"]);
     cluster.tell(0, &["SET", "user:\x1b[2J", "hunter2"]);
     request("PUT /v1/kv/user:1", "hunter2");
@@ -253,7 +255,9 @@ fn a_replay_goes_through_an_upgrade_new_members_a_huge_entry_and_a_staged_result
     let old = vec![("QUORATE_TEST_FORMATS".to_owned(), "1-3".to_owned())];
     cluster.add_as(JoinMode::Bootstrap, |recipe| recipe.variables = old);
     shown(&cluster, 0, "a backup", |it| it["last"].is_object());
-    cluster.tell(0, &["EVAL", "for n = 1, 20000 do redis.call('SADD', 'set', n) end", "0"]);
+    let members = Vec::from_iter((0..20_000).map(|number| number.to_string()));
+    let words = ["SADD", "set"].into_iter().chain(members.iter().map(String::as_str));
+    cluster.tell(0, &Vec::from_iter(words));
     assert_eq!(names(dir.path()).len(), 1, "there is no archive before format 4");
     cluster.recipe_mut(0).variables.clear();
     cluster.restart_after_kill(0);
