@@ -115,8 +115,9 @@ class Process:
 class Cluster:
     """Quorate if there is a `binary`, or else etcd. With `has_tls`, it is set up as kubeadm does: certificates are its only guard."""
 
-    def __init__(self, work: Path, binary: str | None, engine: str = "memory", has_tls: bool = False, count: int = 3) -> None:
-        self.work, self.tls = work, None
+    def __init__(self, work: Path, binary: str | None, engine: str = "memory", has_tls: bool = False, count: int = 3,
+                 flags: Sequence[str] = ()) -> None:
+        self.work, self.tls, self.binary, self.engine, self.flags = work, None, binary, engine, flags
         self.ports = (QUORATE_PORTS if binary else ETCD_PORTS)[:count]
         self.urls = [f"https://{PUBLIC}:{port}" if has_tls else f"http://127.0.0.1:{port}" for port in self.ports]
         if has_tls:
@@ -138,7 +139,7 @@ class Cluster:
         # With so small a cache and log, reads do go to the disk, and restarts load a snapshot.
         small = ["--cache-size=1mb"] if engine == "disk" else []
         return [binary, "serve", f"--id=n{port}", f"--data-dir={work}/n{port}", f"--engine={engine}", *small, "--snapshot-log-size=256kb",
-                f"--bootstrap-expect={len(self.ports)}", f"--peers={peers}", *(tls if self.tls else [f"--listen=127.0.0.1:{port}"])]
+                f"--bootstrap-expect={len(self.ports)}", f"--peers={peers}", *self.flags, *(tls if self.tls else [f"--listen=127.0.0.1:{port}"])]
 
     def etcd(self, port: int) -> list[str]:
         work, url, peer = self.work, self.urls[self.ports.index(port)], f"http://127.0.0.1:{port + 1}"

@@ -21,7 +21,8 @@ LOG_LINES = 25
 def inside(name: str, work: Path, binary: str | None, engine: str) -> int:
     module = importlib.import_module(f"with_{name}")
     try:
-        print(f"  {module.run(Cluster(work, binary, engine, has_tls=getattr(module, 'HAS_TLS', False)))}")
+        flags = [flag.format(work=work) for flag in getattr(module, "FLAGS", [])]
+        print(f"  {module.run(Cluster(work, binary, engine, has_tls=getattr(module, 'HAS_TLS', False), flags=flags))}")
     except Missing as missing:
         print(f"  {missing}")
         return SKIPPED

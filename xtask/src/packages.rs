@@ -10,6 +10,12 @@ pub(crate) fn run(options: &[&str]) -> Outcome {
     build_and_run(&CommandLine::of(&[&trial, options].concat()))
 }
 
+/// BullMQ's jobs after a FLUSHALL.
+pub(crate) fn flushed_jobs(options: &[&str]) -> Outcome {
+    let trial = ["python3", "-B", "tests/processes/packages/jobs/flushed.py", BUILT];
+    build_and_run(&CommandLine::of(&[&trial, options].concat()))
+}
+
 /// The clients of etcd.
 pub(crate) fn etcd(options: &[&str]) -> Outcome {
     let line = CommandLine::of(&[&["tests/etcd/run"], options].concat());
