@@ -51,6 +51,7 @@ impl Tally {
             let list = match name {
                 "missing" => Some("first_missing"),
                 "different" => Some("first_different"),
+                "left_alone" => Some("first_left_alone"),
                 _ => None,
             };
             if list.is_some() && !as_json {
@@ -142,7 +143,7 @@ impl Receiver {
         let given = give(&mut restoring).and_then(|given| restoring.finish().map(|()| given));
         let (tally, expired) = given.map_err(|halt| restoring.give_up(&halt))?;
         let mut outcomes = vec![("restored", unlisted(restoring.restored))];
-        outcomes.extend((mode == Mode::Missing).then(|| ("left_alone", unlisted(restoring.left))));
+        outcomes.extend((mode == Mode::Missing).then_some(("left_alone", restoring.left)));
         outcomes.push(("expired", unlisted(expired + restoring.expired)));
         Ok(Tally { outcomes, ..tally })
     }

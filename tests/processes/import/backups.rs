@@ -99,6 +99,7 @@ fn keys_of_every_type_are_compared_and_come_back_with_or_without_those_written_s
 
         let missing = import(&cluster, &[&file, "--missing"]);
         assert_eq!(counts(&missing, "restored left_alone"), json!([10, 4]));
+        assert_eq!(missing["first_left_alone"][0], "key \"large:list\" of database 0");
         assert_eq!(cluster.ask::<Vec<String>>(0, &["MGET", "text", "large:list"]), ["new", "new"]);
         let checked = import(&cluster, &[&file, "--check"]);
         assert_eq!(counts(&checked, "missing different equal"), json!([0, 3, 11]), "{checked}");

@@ -17,6 +17,7 @@ use crate::board::OUTAGE_MAX;
 use crate::job::random_step;
 use crate::record::Record;
 use crate::sink::{Pieces, Sink};
+use crate::survey::Findings;
 use crate::target::{self, END, Target};
 
 /// What the cluster's record says that is imported.
@@ -136,7 +137,7 @@ pub(super) struct Restoring {
     waiting_size: [usize; 2],
     pub(super) restored: u64,
     /// Keys that the cluster had.
-    pub(super) left: u64,
+    pub(super) left: Findings,
     /// Keys whose deadline has passed while they were written.
     pub(super) expired: u64,
 }
@@ -161,7 +162,7 @@ impl Restoring {
             waiting: Vec::new(),
             waiting_size: [0, 0],
             restored: 0,
-            left: 0,
+            left: Findings::default(),
             expired: 0,
         })
     }
@@ -221,9 +222,9 @@ impl Restoring {
 
     /// Counts a key by the reply of its deciding command. If that was lost, the key was missing a
     /// moment before its block ran.
-    fn count(&mut self, reply: Option<&Value>) {
+    fn count(&mut self, name: &[u8], reply: Option<&Value>) {
         match reply {
-            Some(Value::Nil | Value::Int(0)) => self.left += 1,
+            Some(Value::Nil | Value::Int(0)) => self.left.add(key_name(self.db, name)),
             Some(Value::Error(_)) => self.expired += 1,
             _ => self.restored += 1,
         }
@@ -239,7 +240,9 @@ impl Restoring {
         names.iter().for_each(|name| put_command(&mut reads, &[b"EXISTS", *name]));
         let replies = self.target.read(&reads, 1 + names.len())?;
         let wanted = Vec::from_iter(replies.iter().skip(1).map(|reply| *reply != Value::Int(1)));
-        self.left += wanted.iter().filter(|is_wanted| !**is_wanted).count() as u64;
+        for (name, _) in names.iter().zip(&wanted).filter(|(_, is_wanted)| !**is_wanted) {
+            self.left.add(key_name(self.db, name));
+        }
         Ok(wanted)
     }
 
@@ -250,12 +253,12 @@ impl Restoring {
         let wanted = self.wanted(&Vec::from_iter(waiting.iter().map(|key| key.name.as_slice())))?;
         let (mut block, mut deciding) = (Commands::default(), Vec::new());
         for (key, _) in waiting.into_iter().zip(wanted).filter(|(_, is_wanted)| *is_wanted) {
-            deciding.push(block.count + key.deciding);
+            deciding.push((key.name, block.count + key.deciding));
             block.append(key.commands);
         }
         if !deciding.is_empty() {
             let replies = self.run(&block, None)?;
-            deciding.into_iter().for_each(|at| self.count(replies.get(at)));
+            deciding.into_iter().for_each(|(name, at)| self.count(&name, replies.get(at)));
         }
         Ok(())
     }
@@ -314,7 +317,7 @@ impl Restoring {
         }
         let deciding = self.put_rename(&mut last, key);
         let replies = self.run(&last, Some(key))?;
-        self.count(replies.get(deciding));
+        self.count(&key.name, replies.get(deciding));
         Ok(())
     }
 }
