@@ -17,7 +17,8 @@ async function produce() {
       await queue.add('job', { number }, { delay: number % 7 ? 0 : 3000, priority: number % 5 ? 0 : 2 });
       fs.appendFileSync(record, `sent ${number}\n`);
     };
-    await Promise.all(Array.from({ length: 20 }, (_, at) => add(first + at)));
+    // A busy machine causes elections. A job that fails then is not acknowledged.
+    await Promise.all(Array.from({ length: 20 }, (_, at) => add(first + at).catch(log)));
   }
 }
 

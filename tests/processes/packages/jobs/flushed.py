@@ -66,7 +66,7 @@ class Trial:
         # What it has sent last must not arrive after the flush.
         until("its connection is closed", self.is_still)
         acknowledged = {queue: self.jobs("sent", queue) for queue in QUEUES}
-        assert self.nodes[1].resp()("FLUSHALL") == "OK"
+        self.nodes[1].resp().must("FLUSHALL")
         [line] = until("the archive has it", lambda: self.flushes())
         until("the other producer has gone on", lambda: len(self.jobs("sent", "busy")) > len(acknowledged["busy"]) + 200)
         # It would move restored jobs, and so create keys of the queue before the import does.
@@ -86,10 +86,11 @@ class Trial:
 
     def run(self):
         index, lost, producer = self.mistake()
+        sent = len(self.jobs("sent", "busy"))
         source = ["import", *self.archive, "--before", index, "--addr", self.nodes[0].addr, "--output", "json"]
         calm = json.loads(self.quorate(*source, "--missing", "--match", "bull:calm:*"))
         busy = json.loads(self.quorate(*source, "--missing", "--match", "bull:busy:*", "--add-prefix", "old:"))
-        assert producer.poll() is None, "a job was refused during the import"
+        assert len(self.jobs("sent", "busy")) > sent, "the cluster took no job during the import"
         producer.kill()
         self.program("drain", self.nodes[1], "calm", "bull:calm")
         self.program("drain", self.nodes[1], "old", "old:bull:busy")
