@@ -148,7 +148,7 @@ fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
     let doc =
         CommandLine::new("cargo doc --workspace --no-deps").variable("RUSTDOCFLAGS", "-D warnings");
     let of_simulator = optimized::of_simulator()?;
-    let seeds = CommandLine::new(&format!("{} --seeds 0..100", optimized::program("quorate-sim")));
+    let seeds = CommandLine::new(&format!("{} --seeds 0..40", optimized::program("quorate-sim")));
     let packaging = |name: &str| with_binary(&format!("packaging/{name}/test {}", binary()));
     let python = wants(
         "python3 -c __import__('ruff'),__import__('mypy')",

@@ -1,18 +1,11 @@
 //! Real nodes in the simulator, with enough seeds to see that they work there; CI runs many more
 //! with the binary.
 
-use std::collections::BTreeSet;
-
-use quorate_sim::campaign::Campaign;
 use quorate_sim::engines::Engines;
 use quorate_sim::fault::{FaultKind, Plan};
 use quorate_sim::member::boot;
-use quorate_sim::run::{Disks, Setup, plan, run};
+use quorate_sim::run::{Setup, plan, run};
 use quorate_sim::world::Recording;
-
-/// Lying disks must be found within this many seeds. Few seeds lose a write, and any change of the
-/// operations on the disk makes it other ones. The search ends at the first.
-const LYING_SEEDS: u64 = 250;
 
 #[test]
 fn real_node_alone_keeps_its_promises() {
@@ -30,23 +23,6 @@ fn three_real_nodes_keep_their_promises() {
         assert!(report.is_good(), "seed {seed}: {:#?}", report.judgement.violations);
         assert!(report.history.outcomes().0 > 300, "seed {seed}: {:?}", report.history.outcomes());
     }
-}
-
-/// The control: if syncs are a lie, lost acknowledged writes must be found. (Liveness breaks first,
-/// because a node that notices the loss refuses to serve; that alone does not count. When only the
-/// power fails, some nodes notice nothing.)
-#[test]
-fn lying_disks_are_found() {
-    let profile = Some("power".to_owned());
-    let campaign = Campaign { profile, disks: Disks::Lying, ..Campaign::default() };
-    let mut seen = BTreeSet::new();
-    let found = (0..LYING_SEEDS).find(|seed| {
-        let (outcome, _) = campaign.run(*seed, Recording::Digest).expect("a profile");
-        seen.extend(outcome.violations.iter().map(|violation| violation.property));
-        seen.contains("durable") || seen.contains("linearizable")
-    });
-    println!("found at {found:?}");
-    assert!(found.is_some(), "only {seen:?}");
 }
 
 fn has(plan: &Plan, kinds: &[FaultKind]) -> bool {

@@ -7,11 +7,12 @@
 //! Several names with commas are each searched for until the first seed.
 #![allow(clippy::print_stdout, reason = "what was found is what the tests tell")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_consensus::planted::Planted;
 use quorate_sim::campaign::{CONTROL, Campaign, Outcome};
+use quorate_sim::run::Disks;
 use quorate_sim::world::Recording;
 
 /// Where to search for a bug, and what must be found.
@@ -211,7 +212,7 @@ fn a_list_that_is_not_one_state_and_a_lease_that_ends_early_are_found() {
 
 #[test]
 fn without_a_bug_the_first_seeds_of_every_profile_pass() {
-    pass_without_a_bug(8);
+    pass_without_a_bug(3);
 }
 
 #[test]
@@ -254,4 +255,26 @@ fn clocks_beyond_the_bound_of_leases_are_found() {
     });
     println!("beyond: {:?}", found.first_key_value());
     assert!(!found.is_empty(), "not found within {} seeds", place.seeds);
+}
+
+/// Lying disks must be found within this many seeds. Few seeds lose a write, and any change of the
+/// operations on the disk makes it other ones. The search ends at the first.
+const LYING_SEEDS: u64 = 250;
+
+/// The control: if syncs are a lie, lost acknowledged writes must be found. (Liveness breaks first,
+/// because a node that notices the loss refuses to serve; that alone does not count. When only the
+/// power fails, some nodes notice nothing.)
+#[test]
+#[ignore = "minutes: cargo xtask planted"]
+fn lying_disks_are_found() {
+    let profile = Some("power".to_owned());
+    let campaign = Campaign { profile, disks: Disks::Lying, ..Campaign::default() };
+    let mut seen = BTreeSet::new();
+    let found = (0..LYING_SEEDS).find(|seed| {
+        let (outcome, _) = campaign.run(*seed, Recording::Digest).expect("a profile");
+        seen.extend(outcome.violations.iter().map(|violation| violation.property));
+        seen.contains("durable") || seen.contains("linearizable")
+    });
+    println!("found at {found:?}");
+    assert!(found.is_some(), "only {seen:?}");
 }

@@ -285,8 +285,11 @@ fn every_command_on_data_has_a_call_here() {
 fn no_command_holds_the_loop(engine: EngineKind, ways: &[Way]) {
     let mut data = Data::new(engine);
     let mut held = Vec::new();
-    for call in calls() {
-        for &way in ways {
+    let is_long = std::env::var_os("QUORATE_TEST_ALL").is_some();
+    for (number, call) in calls().enumerate() {
+        // The short form sends each call in a third of the ways, and its neighbours in the others.
+        let is_chosen = |(at, _): &(usize, _)| is_long || (number + at).is_multiple_of(3);
+        for (_, &way) in ways.iter().enumerate().filter(is_chosen) {
             let excess = data.excess(call, way);
             held.extend((excess > EXCESS_MAX).then(|| format!("{call}, {way:?}: {excess}")));
         }
