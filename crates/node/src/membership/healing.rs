@@ -137,9 +137,8 @@ impl Healing {
     }
 
     fn situation<'a>(&self, replica: &'a Replica) -> Option<Situation<'a>> {
-        let (members, seen, group) = (replica.members(), self.seen.as_ref()?, replica.group()?);
-        // A step that is committed but not applied would be decided a second time.
-        if group.is_changing() || group.configuration() != *replica.configuration() {
+        let (members, seen) = (replica.members(), self.seen.as_ref()?);
+        if replica.is_changing_members() {
             return None;
         }
         let observed = members.iter().filter_map(|(node, member)| {

@@ -274,6 +274,10 @@ impl Membership {
         desired_role: DesiredRole,
         asker: oneshot::Sender<Outcome>,
     ) {
+        // As a spare it would get a vote only if the policy has one for it, which may be never.
+        let had_vote = replica.configuration().is_voter(old);
+        let is_successor = had_vote && replica.members().policy().is_some();
+        let desired_role = if is_successor { DesiredRole::Replaces(old) } else { desired_role };
         let node = replica.members().next_node();
         let context = Note::Replace(old, node, member_of(info, desired_role)).encode();
         let steps = vec![MemberChange::Remove(old), MemberChange::AddLearner(node)];

@@ -97,9 +97,13 @@ fn succession(
 ) -> Option<Change> {
     let configuration = replica.configuration();
     if !configuration.is_voter(old) && replica.members().policy().is_some() {
-        // A spare may have got the vote of `old` meanwhile. Then `new` waits as the next spare.
-        let is_there = replica.members().get(old).is_some();
-        let step = if is_there { MemberChange::Remove(old) } else { MemberChange::AddLearner(new) };
+        // A spare may have got the vote of `old` meanwhile. Then `new` waits as the next spare. A
+        // policy wants an odd number of voters, so with an even one that vote is still missing.
+        let step = match replica.members().get(old) {
+            Some(_) => MemberChange::Remove(old),
+            None if configuration.voters.len().is_multiple_of(2) => MemberChange::Promote(new),
+            None => MemberChange::AddLearner(new),
+        };
         return Some(Change { steps: vec![step], context: Note::Succeed(old, new).encode() });
     }
     if !configuration.is_voter(old) {

@@ -51,7 +51,7 @@ impl Zones {
 
     /// The change that corrects the zone of a member. If it fails, the member tells it again.
     pub(super) fn next_change(&mut self, replica: &Replica) -> Option<Change> {
-        if self.told.is_empty() || replica.group()?.is_changing() {
+        if self.told.is_empty() || replica.is_changing_members() {
             return None;
         }
         while let Some((node, zone)) = self.told.pop_first() {

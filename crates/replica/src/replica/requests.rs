@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_api::acl::Roster;
 use quorate_consensus::peers::ClusterId;
-use quorate_consensus::{Change, Index, NodeId, ProposeError, Term};
+use quorate_consensus::{Body, Change, Group, Index, NodeId, ProposeError, Term};
 use quorate_env::Mono;
 
 use super::Replica;
@@ -38,11 +38,22 @@ impl Replica {
         self.local.waker = Some(waker);
     }
 
+    /// True while the log has a change of members that the table does not show yet. For Raft a
+    /// change ends with its commit, but it may then wait behind a long entry.
+    pub fn is_changing_members(&self) -> bool {
+        self.local.group.as_ref().is_some_and(Group::is_changing)
+            || self.apply_queue.unapplied().any(|entry| matches!(entry.body, Body::Change { .. }))
+    }
+
     /// Proposes a change of members.
     ///
     /// # Errors
     /// Nothing was appended.
     pub fn change_members(&mut self, change: &Change) -> Result<(Index, Term), ProposeError> {
+        // Otherwise it was decided by an outdated table, and may give a number or a vote twice.
+        if self.is_changing_members() {
+            return Err(ProposeError::Busy);
+        }
         self.local.group.as_mut().ok_or(ProposeError::NotLeader)?.change(change)
     }
 

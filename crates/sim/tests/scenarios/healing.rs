@@ -65,7 +65,7 @@ fn until_roles(sim: &mut Sim, voters: &str, spares: &str) {
     });
 }
 
-fn join(sim: &mut Sim, number: u64) {
+pub(crate) fn join(sim: &mut Sim, number: u64) {
     let host = sim.host(number);
     sim.cluster.enlist(host);
     sim.start(number);
@@ -176,14 +176,34 @@ fn the_orders_of_an_operator_keep_the_number_of_voters() {
     assert_eq!(named(&sim, |it| it.wish == Wish::StaysLearner && !it.voter), "n6");
 }
 
-#[test]
-fn a_damaged_voter_comes_back_as_a_spare_in_its_zone() {
-    let mut sim = with_a_spare("", |_, _| ());
+/// Damages n2, and waits until it is a member under a new number.
+fn damage(sim: &mut Sim) {
+    let highest = members(sim).iter().map(|it| it.node).max();
     sim.stop(2, Kill::Process);
     assert!(sim.world.disk(sim.host(2)).vanish("/data/log/manifest".as_ref()));
     sim.start(2);
+    sim.until("it has a new number", |sim| named(sim, |it| Some(it.node) > highest) == "n2");
+}
+
+#[test]
+fn a_damaged_voter_comes_back_as_a_spare_in_its_zone() {
+    let mut sim = with_a_spare("", |_, _| ());
+    damage(&mut sim);
     until_roles(&mut sim, "n1 n3 n4", "n2");
     assert_eq!(named(&sim, |it| it.zone == "z2" && it.node == 5), "n2");
+}
+
+#[test]
+fn a_damaged_voter_gets_its_vote_back_although_the_policy_would_give_it_none() {
+    for (more, policy, voters) in [(0, "vote-in z1", "n1 n2 n3"), (2, "voters 3", "n1 n2 n3 n4 n5")]
+    {
+        let mut sim = in_zones(1, more, |_| (), |_, _| ());
+        (4..4 + more).for_each(|number| join(&mut sim, number));
+        until_roles(&mut sim, voters, "");
+        assert_eq!(order(&mut sim, &format!("POLICY {policy}")), ok());
+        damage(&mut sim);
+        until_roles(&mut sim, voters, "");
+    }
 }
 
 #[test]

@@ -10,6 +10,7 @@ use quorate_node::Config;
 use quorate_sim::cluster::NodeSpec;
 use quorate_sim::resp::Frame;
 
+use crate::healing::{join, members};
 use crate::sim::{Sim, ok};
 
 /// Longer than commands wait for a leader, and many election timeouts.
@@ -400,4 +401,23 @@ fn snapshot_in_the_midst(engine: EngineKind) {
     sim.until("a snapshot has come", |sim| sim.status(3).snapshots_installed > installed);
     assert_eq!(sim.ask(leader, &["SET", "k1", "newer"]).0, ok());
     sim.until("it follows", |sim| sim.status(3).digest == sim.status(leader).digest);
+}
+
+#[test]
+fn nodes_that_join_during_a_long_entry_are_not_given_the_same_number() {
+    let look = |spec: &mut NodeSpec| {
+        spec.env.tasks = Arc::new(SlowLanes(SlowTasks(spec.env.clone(), TAKES), &["long-entries"]));
+    };
+    let mut sim = Sim::of_hosts(1, [3, 2], look, |_, _| (), |_, _| ());
+    sim.start_all(3);
+    let leader = sim.leader().unwrap();
+    sim.begin(leader, &[&many().iter().map(String::as_str).collect::<Vec<_>>()]);
+    for number in [4, 5] {
+        sim.run_for(SOON);
+        join(&mut sim, number);
+    }
+    sim.run_for(SOON);
+    assert_eq!(members(&sim).len(), 3, "the long entry is still being applied");
+    sim.until("all vote", |sim| members(sim).iter().filter(|it| it.voter).count() == 5);
+    assert_eq!([4, 5].map(|number| sim.status(number).node), [4, 5]);
 }
