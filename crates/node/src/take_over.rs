@@ -18,7 +18,7 @@ use std::time::Duration;
 use quorate_consensus::peers::{ClusterId, Hello, Purpose};
 use quorate_consensus::{Group, NodeId};
 use quorate_env::Mono;
-use quorate_replica::members::DesiredRole;
+use quorate_replica::members::{DesiredRole, Member};
 use quorate_replica::{Replica, Stop};
 
 use self::calls::Calls;
@@ -32,8 +32,8 @@ const CALL_EVERY: Duration = Duration::from_secs(1);
 /// end, because its disks may come back from snapshots that know nothing.
 const CALLED_OFTEN_FOR: Duration = Duration::from_hours(30 * 24);
 const SLOW_ROUNDS: u64 = 60;
-/// How long a voter that starts waits for its learners before it asks for votes. One of them may
-/// have taken over, and then the old cluster should not accept a single write.
+/// How long a voter that starts waits for the [standbys](is_standby) before it asks for votes. One
+/// of them may have taken over, and then the old cluster should not accept a single write.
 const LEARNER_WAIT: Duration = Duration::from_secs(2);
 
 /// The beginning of the answer to a member of a cluster that was taken over. The id follows.
@@ -75,6 +75,16 @@ pub(crate) fn refusal(local: &LocalNode, replica: &Replica, cluster: ClusterId) 
         Some(by) => Some(format!("its cluster was taken over by cluster {by}")),
         None => is_old(replica, cluster).then(|| format!("{TAKEN_OVER}{own}")),
     }
+}
+
+/// True for a member in another zone that is not meant to vote. Other learners are not awaited,
+/// because commands fail during the wait: a program may start its only voter first.
+fn is_standby(replica: &Replica, node: NodeId, member: &Member) -> bool {
+    let (members, zone) = (replica.members(), replica.members().zone(node));
+    let may_vote = member.desired_role != DesiredRole::StaysLearner
+        && members.policy().is_none_or(|policy| policy.may_vote_in(zone));
+    let is_elsewhere = !zone.is_empty() && zone != members.zone(replica.node());
+    is_elsewhere && !may_vote && !replica.configuration().is_voter(node)
 }
 
 /// The wait of a voter for its learners.
@@ -192,11 +202,10 @@ impl TakeOver {
             }
             Wait::Loading => local.now(),
         };
-        let misses_one = replica.members().iter().any(|(node, member)| {
-            member.desired_role == DesiredRole::StaysLearner
-                && node != replica.node()
-                && !replica.is_reachable(node)
-        });
+        let misses_one = replica
+            .members()
+            .iter()
+            .any(|(node, member)| is_standby(replica, node, member) && !replica.is_reachable(node));
         if misses_one && local.now().since(since) < LEARNER_WAIT {
             self.wait = Wait::Since(since);
         } else {

@@ -13,13 +13,14 @@ use quorate_sim::cluster::NodeSpec;
 use quorate_sim::resp::Frame;
 use quorate_sim::world::{Kill, Pause};
 
-use crate::healing::members;
+use crate::healing::{members, order};
 use crate::sim::{Sim, ok};
 
 const SECOND: Duration = Duration::from_secs(1);
 const OLD: [u64; 3] = [1, 2, 3];
 
-/// The first `voters` nodes vote, and the next `learners` nodes don't. All have the key `k`.
+/// The first `voters` nodes vote, and the next `learners` nodes, in another zone, don't. All have
+/// the key `k`.
 fn regions(
     seed: u64,
     [voters, learners]: [u64; 2],
@@ -27,6 +28,7 @@ fn regions(
 ) -> Sim {
     let adjust = move |spec: &NodeSpec, config: &mut Config| {
         config.learner = spec.number > voters;
+        config.zone = if config.learner { "far" } else { "near" }.to_owned();
         // A machine that was emptied joins the new cluster.
         if spec.name.contains('.') {
             (config.learner, config.entrance) = (true, JoinMode::Join(vec!["n4:7000".to_owned()]));
@@ -42,6 +44,8 @@ fn regions(
         sim.start(number);
         sim.until("it is a member", |sim| members(sim).len() as u64 == number);
     }
+    // The zones get into the log first. Only a later entry takes their commit to the disk.
+    sim.run_for(2 * SECOND);
     assert_eq!(sim.ask(1, &["SET", "k", "v"]).0, ok());
     sim.run_for(2 * SECOND);
     sim
@@ -202,12 +206,31 @@ fn a_second_take_over_stops_both_earlier_clusters() {
 }
 
 #[test]
-fn voters_that_start_while_their_learner_is_gone_elect_a_leader_after_a_short_wait() {
-    for voters in [1, 3] {
-        let mut sim = regions(1, [voters, 1], |_, _| ());
+fn voters_that_start_wait_briefly_for_a_missing_learner_but_only_for_one_in_another_zone() {
+    for (voters, zone) in [(1, "far"), (3, "far"), (1, "near"), (1, ""), (3, "")] {
+        let mut sim = regions(1, [voters, 1], move |_, config| {
+            if config.learner {
+                zone.clone_into(&mut config.zone);
+            }
+        });
         stop_all(&mut sim, &Vec::from_iter(1..=voters + 1));
         (1..=voters).for_each(|number| sim.start(number));
-        sim.run_for(3 * SECOND);
+        sim.run_for(3 * SECOND / 2);
+        assert_eq!(sim.leader().is_none(), zone == "far", "{voters} voters, {zone:?}");
+        sim.run_for(3 * SECOND / 2);
         assert!(sim.leader().is_some());
     }
+}
+
+#[test]
+fn voters_that_start_also_wait_for_a_spare_in_a_zone_that_may_not_vote() {
+    let mut sim = regions(1, [3, 1], |_, _| ());
+    assert_eq!(order(&mut sim, "POLICY vote-in near"), ok());
+    assert_eq!(order(&mut sim, "PROMOTE n4"), ok());
+    assert_serves_soon(&mut sim, 1);
+    stop_all(&mut sim, &[1, 2, 3, 4]);
+    OLD.iter().for_each(|number| sim.start(*number));
+    sim.run_for(3 * SECOND / 2);
+    assert_eq!(sim.leader(), None);
+    assert_serves_soon(&mut sim, 1);
 }
