@@ -86,6 +86,8 @@ pub struct Survivor {
     pub in_doubt: bool,
     /// A recovery was begun and not finished: it would be finished first.
     pub unfinished: bool,
+    /// The cluster that has taken the place of its own, if it has heard of one.
+    pub taken_over_by: Option<String>,
 }
 
 /// What a recovery has made.
@@ -294,6 +296,7 @@ impl StoredState {
                 .collect(),
             in_doubt: self.in_doubt,
             unfinished,
+            taken_over_by: self.identity.taken_over_by.map(|cluster| cluster.to_string()),
         }
     }
 

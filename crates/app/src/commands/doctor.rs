@@ -191,10 +191,16 @@ fn another_node(from: &Report, met: &MemberReport) -> Option<Finding> {
         let advice = format!("let it take the place of {id}: `quorate member replace {id}`");
         ("is in no cluster".to_owned(), advice)
     } else if report.cluster != from.cluster {
-        let advice = format!(
-            "if it is meant to be {id}: stop it, empty its data directory, start it without \
-             --bootstrap, and run: `quorate member replace {id}`"
-        );
+        let advice = if from.leader != 0 && from.trouble.is_empty() {
+            format!(
+                "if it is meant to be {id}: stop it, empty its data directory, start it without \
+                 --bootstrap, and run: `quorate member replace {id}`"
+            )
+        } else {
+            "it may have been recovered from this cluster, and have the only copy of later writes: \
+             ask it, too, before you empty or recover any data directory"
+                .to_owned()
+        };
         (format!("is in another cluster, {}", report.cluster), advice)
     } else if report.node != met.node && report.id != *id {
         let advice = format!("if {id} is gone for good: `quorate member remove {id}`");
@@ -327,6 +333,17 @@ mod tests {
         assert_eq!(finding.state, State::Wrong);
         assert!(finding.advice.contains("quorate recover"), "{finding:?}");
         assert!(!finding.advice.contains("replace"), "{finding:?}");
+    }
+
+    #[test]
+    fn only_a_cluster_that_serves_advises_to_empty_a_node_of_another_one() {
+        let recovered = met(&Report { cluster: "new".to_owned(), ..report() }, 0);
+        let empties = |from: Report| {
+            another_node(&from, &recovered).unwrap().advice.contains("empty its data directory")
+        };
+        assert!(empties(report()));
+        assert!(!empties(Report { leader: 0, ..report() }));
+        assert!(!empties(Report { trouble: "it was taken over".to_owned(), ..report() }));
     }
 
     #[test]

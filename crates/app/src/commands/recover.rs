@@ -75,7 +75,8 @@ async fn carry_out(
     if output == Output::Table
         && let Some(survivor) = &survivor
     {
-        lines(survivor, now_ms).iter().try_for_each(|line| writeln!(out, "{line}"))?;
+        let mut lines = lines(survivor, now_ms).into_iter().chain(rival(survivor, takes_over));
+        lines.try_for_each(|line| writeln!(out, "{line}"))?;
         out.flush()?;
     }
     let made = if does {
@@ -167,6 +168,22 @@ fn lines(it: &Survivor, now_ms: u64) -> Vec<String> {
     lines
 }
 
+/// Names a cluster that may serve beside the new one, although the operator may not expect that.
+fn rival(it: &Survivor, takes_over: bool) -> Option<String> {
+    match &it.taken_over_by {
+        Some(by) => Some(format!(
+            "Its cluster was taken over by cluster {by}, which has the later writes. No recovery \
+             of this directory stops that one."
+        )),
+        None if takes_over && it.others.is_empty() => Some(
+            "There is no other member to stop. If a plain recovery has made this cluster, the one \
+             before it is not stopped: keep its members from starting."
+                .to_owned(),
+        ),
+        None => None,
+    }
+}
+
 fn after(made: Option<&NewCluster>, takes_over: bool) -> Vec<String> {
     let Some(made) = made else {
         let more =
@@ -199,7 +216,7 @@ fn describe(survivor: Option<&Survivor>, made: Option<&NewCluster>, now_ms: u64)
             "commit": it.commit,
             "snapshot": it.snapshot, "stamp_ms": it.stamp_ms,
             "age_ms": now_ms.saturating_sub(it.stamp_ms), "keys": it.keys, "in_doubt": it.in_doubt,
-            "unfinished": it.unfinished,
+            "unfinished": it.unfinished, "taken_over_by": it.taken_over_by,
             "others": it.others.iter().map(|(id, addr)| json!({ "id": id,
             "addr": addr })).collect::<Vec<_>>(),
         })
