@@ -122,6 +122,32 @@ test("the buttons do what quorate member does", async (t) => {
   });
 });
 
+test("zones, the policy and a spare that takes a vote are shown", async (t) => {
+  const [leader, follower, other] = await startCluster(t, ["--zone", "eu-1a"]);
+  const policy = (/** @type {string} */ replace_after) =>
+    follower.ask("v1/cluster/policy", {
+      method: "PUT",
+      body: JSON.stringify({ voters: 3, replace_after, forget_after: "1d", lead_in: "eu-1a" }),
+    });
+  await policy("5m");
+  await new Node(t, "n4", ["--join", leader.addr, "--zone", "eu-1b"]).start().answers("readyz");
+  const page = await open(t, follower.url, { failures: /status of 503/ });
+  await sees(row(page, "n4"), /^spare$/);
+  await sees(row(page, "n4"), "eu-1b");
+  await page.getByRole("img", { name: "n4: spare" }).waitFor();
+  await sees(card(page, "Members"), "A spare takes the vote of one that is silent for 5m.");
+  await sees(card(page, "Doctor"), "3 of 3 voters are in eu-1a");
+  await checkLooks(page, "cluster-with-spare");
+
+  await policy("1s");
+  await other.kill();
+  await sees(card(page, "Events"), `n4 takes the vote of ${other.id}`);
+  await sees(card(page, "Events"), `${other.id} has lost its vote and stays as a spare`);
+  await sees(row(page, "n4"), /^follower$/);
+  await sees(row(page, other.id), /^spare$/);
+  await checkLooks(page, "cluster-healed");
+});
+
 test("a backup that fails shows until one succeeds", async (t) => {
   const node = new Node(t, "n1", ["--bootstrap", "--backup-every", "2s"]);
   const otherVolume = mkdtempSync("/dev/shm/quorate-browser-");

@@ -271,11 +271,10 @@ fn differences(
                 tell(EventKind::MemberPromoted, member, format!("{name} has a vote now"));
             }
             (true, false) => {
-                tell(
-                    EventKind::MemberDemoted,
-                    member,
-                    format!("{name} has lost its vote and stays as a learner"),
-                );
+                let is_spare = after.policy().is_some() && member.desired_role == DesiredRole::Vote;
+                let role = if is_spare { "spare" } else { "learner" };
+                let text = format!("{name} has lost its vote and stays as a {role}");
+                tell(EventKind::MemberDemoted, member, text);
             }
             _ => {}
         }

@@ -15,7 +15,7 @@ import { roleOf } from "./picture.js";
 /** @import {Question} from "../dialog.js" */
 
 /** @type {Record<string, string>} */
-const ROLE_TONES = { leader: "accent", candidate: "warn", learner: "teal" };
+const ROLE_TONES = { leader: "accent", candidate: "warn", learner: "teal", spare: "teal" };
 
 /** @param {Member} member */
 const pathOf = (member) => `v1/cluster/members/${encodeURIComponent(member.id)}`;
@@ -70,7 +70,7 @@ const ACTIONS = {
   }),
   Demote: (member) => ({
     title: `Demote ${member.id}`,
-    body: html`<p>It loses its vote, and keeps receiving all data as a learner.</p>`,
+    body: html`<p>It ${member.spare ? "will get no" : "loses its"} vote, and keeps receiving all data as a learner.</p>`,
     action: "Demote",
     ...forcible("POST", `${pathOf(member)}/demote`),
   }),
@@ -148,8 +148,8 @@ function Table({ onChange, infos, ...overview }) {
       title: "Role",
       cell: (it) => {
         const role = roleOf(it, overview);
-        const isJoining = !it.voter && !it.spare && it.wish !== "learner";
-        return html`<span class="badge ${ROLE_TONES[role] ?? ""}">${it.spare ? "spare" : role}${isJoining && ", catching up"}</span>`;
+        const isJoining = role === "learner" && it.wish !== "learner";
+        return html`<span class="badge ${ROLE_TONES[role] ?? ""}">${role}${isJoining && ", catching up"}</span>`;
       },
     },
     {

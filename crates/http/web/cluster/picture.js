@@ -17,7 +17,8 @@ const NAME_MAX = 9;
 export function roleOf(member, { node, hasLeader }) {
   if (member.leader && hasLeader) return "leader";
   if (member.id === node.id && node.role === "candidate") return "candidate";
-  return member.voter ? "follower" : "learner";
+  if (member.voter) return "follower";
+  return member.spare ? "spare" : "learner";
 }
 
 /**
