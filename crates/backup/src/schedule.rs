@@ -210,8 +210,7 @@ impl Scheduler {
             }
             let history = &backup.history;
             self.has_seen_own_place |= history.last.as_ref().is_some_and(|it| it.place == place);
-            // The entries after a gap can be restored only with a backup from after it.
-            let has_gap = backup.archive.as_ref().is_some_and(|archive| archive.gap.is_some());
+            let has_gap = backup.archive.as_ref().is_some_and(turn::is_due_after_gap);
             let is_regular = self.has_seen_own_place && !has_gap;
             let due_ms = if is_regular { turn::due_ms(history, every_ms) } else { 0 };
             if self.record.now_ms() < due_ms {

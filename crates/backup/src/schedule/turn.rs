@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use quorate_api::Status;
 use quorate_api::backup::History;
+use quorate_api::backup::archive::ArchiveStatus;
 use quorate_api::status::Role;
 
 /// A maker that has not renewed its name for so long is replaced.
@@ -22,6 +23,13 @@ pub(super) fn poll(every: Duration) -> Duration {
 /// 1970, so that delays do not add up and a daily backup stays at midnight UTC.
 pub(super) fn due_ms(history: &History, every_ms: u64) -> u64 {
     history.last.as_ref().map_or(0, |last| (last.at_ms / every_ms + 1).saturating_mul(every_ms))
+}
+
+/// True if the archive goes on after a gap: only a later backup makes those entries useful. While
+/// it does not, each cut of the logs widens the gap, and a backup for each would displace the older
+/// ones long before their time.
+pub(super) fn is_due_after_gap(archive: &ArchiveStatus) -> bool {
+    archive.gap.zip(archive.end).is_some_and(|(gap, end)| end.index > gap.last)
 }
 
 /// True for a member that is in touch with a leader and has caught up.
@@ -63,6 +71,7 @@ fn rank(status: &Status, history: &History) -> u32 {
 
 #[cfg(test)]
 mod tests {
+    use quorate_api::backup::archive::{Gap, Point};
     use quorate_api::backup::{Failure, Maker, Success};
     use quorate_api::status::MemberStatus;
 
@@ -90,6 +99,16 @@ mod tests {
         assert_eq!(due_ms(&History::default(), 1000), 0);
         assert_eq!(due_ms(&made_by("n1", 5000), 1000), 6000);
         assert_eq!(due_ms(&made_by("n1", 5999), 1000), 6000);
+    }
+
+    #[test]
+    fn a_gap_makes_a_backup_due_only_when_the_archive_goes_on() {
+        let is_due = |index, gap| {
+            let end = Some(Point { index, at_ms: 0 });
+            is_due_after_gap(&ArchiveStatus { end, gap, ..ArchiveStatus::default() })
+        };
+        let gap = Some(Gap { first: 11, last: 20 });
+        assert!(is_due(21, gap) && !is_due(10, gap) && !is_due(0, gap) && !is_due(21, None));
     }
 
     #[test]

@@ -169,10 +169,11 @@ fn archive_gap(archive: &ArchiveStatus) -> (String, String) {
         || "entries".to_owned(),
         |Gap { first, last }| format!("entries {first} to {last}"),
     );
-    (
-        format!("the archive lacks {entries}, so nothing after them can be restored"),
-        "let the backup succeed that is due now; the members try it by themselves".to_owned(),
-    )
+    let cause = format!("the archive lacks {entries}, so nothing after them can be restored");
+    match &archive.failure {
+        Some(failure) => (format!("{cause}; {failure}"), TRIED_AGAIN.to_owned()),
+        None => (cause, "wait for the backup that is due when the archive goes on".to_owned()),
+    }
 }
 
 fn memory_full(who: &str, local: &LocalNode, replica: &Replica) -> (String, String) {
