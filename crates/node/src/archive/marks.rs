@@ -14,7 +14,7 @@ pub(super) const FILE_BYTES: u64 = 32 * 1024 * 1024;
 /// A mark is noted after this time, or after this much log.
 const NOTED_EVERY: Duration = Duration::from_secs(1);
 const NOTED_EVERY_BYTES: u64 = FILE_BYTES / 4;
-/// With more marks, every second one is forgotten.
+/// With more marks, half of them or more are forgotten.
 const MARKS_MAX: usize = 4096;
 
 /// An applied state.
@@ -57,9 +57,24 @@ impl Marks {
             return;
         }
         if self.0.len() == MARKS_MAX {
-            self.0 = self.0.iter().copied().step_by(2).collect();
+            self.thin_out(|after| bytes_between(replica, after, applied));
         }
         self.0.push_back(Mark::of(replica));
+    }
+
+    /// Keeps marks at even distances in the log. If every second one went each time, all of a long
+    /// outage but its last hours would become one file.
+    fn thin_out(&mut self, bytes_after: impl Fn(Index) -> u64) {
+        let all = self.0.front().map_or(0, |mark| bytes_after(mark.index));
+        let (distance, mut kept) = (all / (MARKS_MAX as u64 / 2) + 1, u64::MAX);
+        self.0.retain(|mark| {
+            let bytes = bytes_after(mark.index);
+            let stays = kept.saturating_sub(bytes) >= distance;
+            if stays {
+                kept = bytes;
+            }
+            stays
+        });
     }
 
     /// For how long the oldest entry has waited. One from before a start counts from the start.
@@ -74,5 +89,26 @@ impl Marks {
         let first = later.next()?;
         let fits = |mark: &Mark| bytes_between(replica, after, mark.index) <= FILE_BYTES;
         Some(later.take_while(fits).last().unwrap_or(first))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn after_a_day_without_a_destination_the_marks_are_still_close_enough_for_a_file() {
+        let (mut marks, bytes_each_second) = (Marks::default(), 100_000);
+        for second in 1..=86_400 {
+            if marks.0.len() == MARKS_MAX {
+                marks.thin_out(|after| (second - after.0) * bytes_each_second);
+                assert!(marks.0.len() <= MARKS_MAX / 2);
+            }
+            let (index, noted_at) = (Index(second), Mono::default());
+            marks.0.push_back(Mark { index, digest: 0, timestamp_ms: 0, noted_at });
+        }
+        let seconds = Vec::from_iter(marks.0.iter().map(|mark| mark.index.0));
+        let widest = seconds.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap();
+        assert!(seconds[0] == 1 && widest * bytes_each_second <= FILE_BYTES, "{widest}");
     }
 }
