@@ -106,6 +106,7 @@ impl Receiver {
         let mut target = Target::open(way_in, addrs)?;
         if mode != Mode::Check {
             restoring::earlier_run(&mut target)?;
+            restoring::check_rights(&mut target)?;
         }
         Ok(Self(target))
     }

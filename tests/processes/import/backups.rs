@@ -161,6 +161,11 @@ fn a_wrong_source_key_or_flag_changes_nothing() {
         assert!(said.contains(why), "{said}");
         assert_finished(&cluster);
     }
+    let password = text(&cluster.dir().join("password"));
+    fs::write(&password, "secret").unwrap();
+    tell(&cluster, "ACL SETUSER app on >secret ~a +@all");
+    Import::start(&cluster, &[&plain, "--merge", "--user", "app", "--password-file", &password])
+        .fails_with(&["its user needs"]);
     tell(&cluster, "IMPORT STEP 0 1 another");
     Import::start(&cluster, &[&plain, "--merge"]).fails_with(&["an unfinished import"]);
     tell(&cluster, "IMPORT END");

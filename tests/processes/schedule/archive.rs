@@ -161,8 +161,22 @@ fn the_log_finds_writes_of_every_protocol_and_shows_no_secret() {
     );
     let [_, at, _] = &log(&[place], &["--command", "flushall"])[0];
     assert_eq!(writes(place, &["--since", at, "--key", "user:*"])[..], flushes);
-    let typo = quorate::run(&["backup", "log", place, "--command", "flushal"]);
-    assert!(typo.code == Some(2) && typo.err.contains("no write is logged as"), "{typo:?}");
+    let none = quorate::run(&["backup", "log", place, "--since", at, "--command", "lpush"]);
+    assert!(none.out.is_empty() && none.err.contains(&format!("of {at}. The archive")), "{none:?}");
+    for name in ["flushal", "sort"] {
+        let ended = quorate::run(&["backup", "log", place, "--command", name]);
+        assert!(ended.code == Some(2) && ended.err.contains("no write is logged as"), "{ended:?}");
+    }
+    let plain = quorate::run(&[
+        "import",
+        place,
+        "--check",
+        "--spool-dir",
+        place,
+        "--addr",
+        cluster.addr(0),
+    ]);
+    assert!(plain.code == Some(0) && plain.err.contains("add --until end"), "{plain:?}");
 }
 
 /// A file that is damaged, missing or foreign. `before` is a target that needs it.

@@ -9,7 +9,7 @@ pub(crate) mod log;
 mod place;
 pub(crate) mod plan;
 mod replay;
-mod spans;
+pub(crate) mod spans;
 pub(crate) mod state;
 mod upload;
 

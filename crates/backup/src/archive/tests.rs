@@ -1,11 +1,14 @@
-//! What follows from the names of files. The simulator and real processes test their contents.
+//! Mostly what follows from the names of files. The simulator and real processes test the rest.
 
 use std::collections::BTreeSet;
 use std::io::{self, Read};
+use std::path::Path;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use quorate_api::backup::Restorable;
+use quorate_api::backup::archive::Errand;
+use quorate_offline::archive::Replay;
 
 use super::listing::{reach, way_from};
 use super::*;
@@ -87,6 +90,53 @@ fn a_restore_jumps_beyond_every_cluster_in_the_place() {
     assert_eq!(end_of_all(&place).unwrap(), point(10));
     std::fs::write(dir.path().join(backup("bb", 70).to_string()), "").unwrap();
     assert_eq!(end_of_all(&place).unwrap(), point(70));
+}
+
+/// A copy of a real backup and the first two files of its archive, and those files.
+fn real() -> (tempfile::TempDir, Directory, Vec<(Run, File)>) {
+    let from = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/archives/0.4.0-dev");
+    let (stored, dir) = (Directory::new(&from), tempfile::tempdir().unwrap());
+    let (name, backup) = crate::backups_among(&stored.list(Name::PREFIX).unwrap()).remove(0);
+    let files = Vec::from_iter(runs_after(&stored, &name.cluster, 0).take(2).map(Result::unwrap));
+    for File { name, .. } in files.iter().map(|(_, file)| file).chain([&backup]) {
+        std::fs::copy(from.join(name), dir.path().join(name)).unwrap();
+    }
+    let directory = Directory::new(dir.path());
+    (dir, directory, files)
+}
+
+#[test]
+fn a_replay_counts_the_backups_that_no_entries_lead_to() {
+    let (dir, place, files) = real();
+    let (Run { cluster, end, .. }, last) = &files[1];
+    let name = Name { at_ms: end.at_ms, index: end.index, cluster: cluster.clone() };
+    let mut later = Vec::new();
+    let mut take = |replay: &Replay| replay.write_backup(&mut later);
+    state_at(&place, (cluster, Target::End), None, &mut take, &mut |_| ()).unwrap();
+    std::fs::write(dir.path().join(name.to_string()), later).unwrap();
+    let counts = || {
+        let replayed = verify(&place, (cluster, 0), None, &mut |_| ()).unwrap();
+        (replayed.backups, replayed.backups_after_end)
+    };
+    assert_eq!(counts(), (2, 0));
+    place.remove(&last.name).unwrap();
+    assert_eq!(counts(), (2, 1));
+}
+
+#[test]
+fn a_file_that_can_not_get_its_name_is_removed() {
+    let (dir, place, mut files) = real();
+    let (run, File { name, .. }) = files.remove(0);
+    let (path, (sender, pieces)) = (dir.path().join(name), tokio::sync::mpsc::channel(1));
+    sender.try_send(Ok(std::fs::read(&path).unwrap().into())).unwrap();
+    drop(sender);
+    std::fs::remove_file(&path).unwrap();
+    std::fs::create_dir(&path).unwrap();
+    let (before, (done, mut answer)) = (place.list("").unwrap(), tokio::sync::oneshot::channel());
+    carry_out(&place, Errand::Store { run, token: 1, pieces, done });
+    let error = answer.try_recv().unwrap().unwrap_err();
+    assert!(error.contains("Is a directory"), "{error}");
+    assert_eq!(place.list("").unwrap(), before);
 }
 
 /// A year of files with ten entries each, which counts the names that it has listed.

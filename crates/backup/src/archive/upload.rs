@@ -81,9 +81,9 @@ fn store(
         upload.write_all(&piece)?;
     }
     let file = File { name: partial, bytes: upload.finish()? };
-    read_entries::<ArchiveError>(destination, (run, &file), &mut |_| Ok(())).inspect_err(|_| {
-        // If this fails, too, the maker of the next backup removes the file.
+    let checked = read_entries::<ArchiveError>(destination, (run, &file), &mut |_| Ok(()));
+    checked.and_then(|_| Ok(destination.rename(&file, &name::of(run))?)).inspect_err(|_| {
+        // Each attempt would leave one. If this fails, too, the maker of a backup removes it.
         drop(destination.remove(&file.name));
-    })?;
-    Ok(destination.rename(&file, &name::of(run))?)
+    })
 }

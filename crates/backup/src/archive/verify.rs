@@ -29,6 +29,8 @@ pub struct Replayed {
     pub digest: u64,
     /// The backups that were loaded, or whose digests were reached.
     pub backups: u64,
+    /// Those of them that are later than the end of the archive. No entries lead to them.
+    pub backups_after_end: u64,
     /// The files of the archive.
     pub files: u64,
     /// The entries that were applied.
@@ -58,12 +60,13 @@ pub fn verify(
         return Err(ArchiveError::Failed(format!("{destination} has no backup of {cluster}")));
     };
     let (from, end) = (point_of_backup(destination, first)?, end_of(destination, newest)?);
-    let mut all = Replayed { from, ..Replayed::default() };
+    let (mut all, mut has_ended) = (Replayed { from, ..Replayed::default() }, false);
     while let Some(backup) = backups.pop_front() {
         let start = point_of_backup(destination, &backup)?;
         let mut loaded = |bytes| tell(Step::Load { bytes, of: backup.1.bytes });
         let mut replay = load(destination, &backup.1, engine_dir, &mut loaded)?;
         all.backups += 1;
+        all.backups_after_end += u64::from(has_ended);
         let mut look = |replay: &Replay, _: Option<&LogEntry>| {
             let index = replay.header().index.0;
             tell(Step::Replay {
@@ -91,6 +94,7 @@ pub fn verify(
         };
         (all.to, all.digest) = (point_of(&replay.header()), replay.keyspace().digest());
         all.entries += all.to.index - start.index;
+        has_ended = resumes_at.is_none();
         let gap = resumes_at.map(|next| Gap { first: all.to.index + 1, last: next - 1 });
         // A backup within a gap meets the same one again.
         let is_new = |gap: &Gap| all.gaps.last().is_none_or(|last| last.last != gap.last);

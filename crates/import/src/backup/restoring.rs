@@ -90,6 +90,17 @@ pub(super) fn earlier_run(target: &mut Target) -> Outcome<Option<u64>> {
     }
 }
 
+/// Fails for a user whose patterns leave out the temporary keys. Such a one could write some keys,
+/// but never end the import, which would then keep those of other sources from beginning.
+pub(super) fn check_rights(target: &mut Target) -> Outcome<()> {
+    target.retry(|connection| match connection.call(&[b"EXISTS", temporary_name(0).as_slice()])? {
+        Value::Error(why) if why.starts_with("NOPERM") => Err(Halt::Failed(format!(
+            "{why}: an import also writes keys named quorate-import:*, so its user needs +@all ~*"
+        ))),
+        _ => Ok(()),
+    })
+}
+
 /// Ends the import `run` if the cluster has it, and removes its temporary key. Blocks that are
 /// still on their way can't run after that.
 fn end(connection: &mut Connection, run: u64) -> Outcome<()> {

@@ -33,7 +33,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let (filter, destination) = (Filter::of(&layers)?, state::destination(&layers, "place")?);
     let cluster = state::cluster(&layers, &*destination)?;
     let mut after = archive::index_before(&*destination, &cluster, since_ms).map_err(failed)?;
-    let mut end: Option<Point> = None;
+    let (mut first, mut end) = (None, None::<Point>);
     // The archive of an idle cluster ends before its backups.
     if archive::runs_after(&*destination, &cluster, after).next().is_none() {
         after = 0;
@@ -52,17 +52,23 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
             let Some(at_ms) = at_ms.filter(|it| *it >= since_ms && entry.index.0 > before) else {
                 return Ok(());
             };
+            let point = Point { index: entry.index.0, at_ms };
+            first.get_or_insert(point);
             let unknown =
                 |why| failed(format!("{}: {why}", place::within(&*destination, &file.name)));
             let (writes, more) = matching(&entry, &filter).map_err(unknown)?;
-            show(Point { index: entry.index.0, at_ms }, (&writes, more), json, out)
+            show(point, (&writes, more), json, out)
         })?;
     }
     let none = || failed(format!("{destination} has no archive: set archive-every on the nodes"));
     let (end, now_ms) = (end.ok_or_else(none)?, quorate::env::real::env().clock.wall_ms());
     out.flush()?;
+    // Retention or a gap may have taken the start of the time that was asked for.
+    let began = first.map_or_else(String::new, |Point { index, at_ms }| {
+        format!("The search began with entry {index} of {}. ", exact_time(at_ms))
+    });
     progress::say(&format!(
-        "The archive ends with entry {} of {}. Newer writes arrive within archive-every.",
+        "{began}The archive ends with entry {} of {}. Newer writes arrive within archive-every.",
         end.index,
         moment::show(end.at_ms, now_ms)
     ));

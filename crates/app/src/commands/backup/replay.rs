@@ -5,6 +5,7 @@ use std::path::Path;
 
 use quorate::NodeConfig;
 use quorate_backup::archive::{self, Built, Gap, Replayed, Target, exact_time};
+use quorate_client::progress;
 use quorate_env::Env;
 use serde_json::{Value, json};
 
@@ -65,7 +66,7 @@ pub(super) fn verify(layers: &Layers, json: bool, out: &mut dyn Write) -> Result
     let dir = EngineDir::new(Scratch { parent: &parent, is_on_disk, handles_signals: false })?;
     let (whose, dir) = ((cluster.as_str(), since_ms), dir.as_ref().map(EngineDir::path));
     let replayed = archive::verify(&*destination, whose, dir, &mut state::progress())?;
-    let Replayed { from, to, digest, backups, files, entries, gaps } = replayed;
+    let Replayed { from, to, digest, backups, backups_after_end, files, entries, gaps } = replayed;
     let mut facts = vec![
         ("cluster", Value::from(cluster)),
         ("from_index", from.index.into()),
@@ -74,12 +75,19 @@ pub(super) fn verify(layers: &Layers, json: bool, out: &mut dyn Write) -> Result
         ("to_ms", to.at_ms.into()),
         ("digest", format!("{digest:016x}").into()),
         ("backups", backups.into()),
+        ("later_backups", backups_after_end.into()),
         ("files", files.into()),
         ("entries", entries.into()),
     ];
     let object = |Gap { first, last }: &Gap| json!({ "first": first, "last": last });
     facts.extend(json.then(|| ("gaps", gaps.iter().map(object).collect())));
     show(&facts, json, out)?;
+    if backups_after_end > 0 {
+        progress::say(
+            "warning: the archive ends before the newest backup, so no entries lead to it. That is \
+             normal if no client has written since; otherwise ask `quorate doctor`",
+        );
+    }
     if gaps.is_empty() {
         return Ok(());
     }

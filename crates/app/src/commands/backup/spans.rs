@@ -71,7 +71,7 @@ pub(super) fn show(
 
 /// How far the clusters have gone whose files are beside `backup`, if it was chosen as the newest.
 /// Warns if the archive has more than it.
-pub(super) fn end_beside(backup: &Input) -> Result<Point, Failure> {
+pub(crate) fn end_beside(backup: &Input) -> Result<Point, Failure> {
     let Some(((destination, _), name)) = backup.stored.as_ref().zip(backup.chosen.as_ref()) else {
         return Ok(Point::default());
     };

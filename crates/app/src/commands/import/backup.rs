@@ -16,8 +16,8 @@ use quorate_offline::backup::{self, BackupError, Header};
 use serde_json::Value;
 
 use crate::commands::backup::input::{Input, Newest};
-use crate::commands::backup::show_warnings;
 use crate::commands::backup::state::{self, EngineDir, Scratch};
+use crate::commands::backup::{show_warnings, spans};
 use crate::commands::destination::{STANDARD, within};
 use crate::failure::Failure;
 use crate::output;
@@ -108,6 +108,8 @@ fn write_backup(
 ) -> Result<Written, Failure> {
     state::refuse(layers, &["cluster"], "it needs --before or --until; or name a file")?;
     let input = Input::of(layers, "source", Newest::OfOneCluster)?;
+    // Only for its warning: --merge would replace keys with older values than the archive has.
+    spans::end_beside(&input)?;
     let dir = EngineDir::new(scratch)?;
     let (mut progress, bytes) = (Progress::new(), input.bytes());
     let mut tell = |done| progress.show("loaded", Unit::Bytes, done, bytes);

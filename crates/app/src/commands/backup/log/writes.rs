@@ -144,15 +144,16 @@ pub(super) struct Filter {
 impl Filter {
     /// A name that can't be in a log is refused: an empty answer would say that nobody has sent it.
     pub(super) fn of(layers: &Layers) -> Result<Self, Failure> {
-        let is_logged = |spec: &&Spec| spec.is_write() && !spec.flags.has(Flags::TRIED);
+        let is_logged =
+            |spec: &&Spec| spec.is_write() && !spec.flags.has(Flags::TRIED | Flags::SEEKS);
         let name = |name: &str| {
             // Internal commands are logged, too.
             let all = (0..=u16::MAX).filter_map(command::by_id);
             let is_known = all.filter(is_logged).any(|spec| is_called(spec, name));
             is_known.then(|| name.to_owned()).ok_or_else(|| {
                 format!(
-                    "no write is logged as {name:?}. Reads are not logged, and of a script only \
-                     the writes that it has made"
+                    "no write is logged as {name:?}. Reads are not logged, and of a script or \
+                     SORT only the writes that it has made: --key finds those"
                 )
             })
         };
