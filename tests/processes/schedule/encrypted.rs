@@ -86,7 +86,10 @@ fn the_program_age_decrypts_a_backup_and_makes_keys_but_no_backups() {
     };
     let path = |name: &str| text(&cluster.dir().join(name));
     run("age-keygen", &["-o", &path("theirs")]);
-    for key in [keygen(cluster.dir(), "ours").0, path("theirs")] {
+    // The second key is appended to a line without an end.
+    let [first, second] = [(); 2].map(|()| quorate::done(&["backup", "keygen", "-"]));
+    fs::write(path("both"), first.trim_end().to_owned() + &second).unwrap();
+    for key in [keygen(cluster.dir(), "ours").0, path("theirs"), path("both")] {
         let [file, plain, again] = ["qbk", "plain", "age"].map(|end| format!("{key}.{end}"));
         quorate::done(&["backup", "create", &file, "--addr", cluster.addr(0), KEY, &key]);
         run("age", &["-d", "-i", &key, "-o", &plain, &file]);

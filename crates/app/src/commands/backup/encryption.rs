@@ -32,6 +32,8 @@ pub(crate) fn keygen(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let name = destination::name(&Layers::new(BACKUP_KEYGEN, vec![flags]))?;
     let fill = |sink: &mut dyn Write| Ok(sink.write_all(Keys::generate().as_bytes())?);
     if name == STANDARD {
+        // It may be appended to a file whose last line has no end, as stores of secrets give it.
+        writeln!(out)?;
         return fill(out);
     }
     destination::write(&name, "a new key", out, fill)?;
