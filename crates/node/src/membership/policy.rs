@@ -109,9 +109,11 @@ impl<'a> Situation<'a> {
         time >= Some(STEADY.min(self.policy.replace_after))
     }
 
-    /// False during a failure, a rolling restart or a move of votes, and for a while after them.
+    /// False during a failure, a rolling restart or a move of votes, and for a while after them. A
+    /// voter that only waits for a spare does not count, or the lead might never move again.
     fn is_quiet(&self) -> bool {
-        self.is_long(Some(self.since_swap)) && self.voters().all(|it| self.is_long(it.kept_up))
+        let mut others = self.voters().filter(|it| it.silent < Some(self.policy.replace_after));
+        self.is_long(Some(self.since_swap)) && others.all(|it| self.is_long(it.kept_up))
     }
 
     /// The cost of the voters without `old` and with `new`.

@@ -110,12 +110,22 @@ fn the_zone_of_the_leader_gets_a_voter_and_then_the_lead() {
     assert_eq!(reason(&now), "n4 is to lead, because it is in d");
 }
 
+#[test]
+fn a_lost_voter_without_a_spare_does_not_keep_the_lead_out_of_its_zone() {
+    let policy = policy(&[("lead-in", "a")]);
+    let mut now = well(&policy, &["b", "a", "a"], &[]);
+    silence(&mut now.members[1], Duration::from_secs(299));
+    assert_eq!(reason(&now), "", "n2 may be restarting");
+    silence(&mut now.members[1], Duration::from_secs(300));
+    assert_eq!(reason(&now), "n3 is to lead, because it is in a");
+}
+
 /// Checks what must hold for every step.
 fn check(now: &Situation<'_>, step: Step) {
     let member = |node| now.members.iter().find(|it| it.node == node).unwrap();
     let (policy, voters) = (now.policy, now.voters().count());
     let steady = Some(Duration::from_secs(30));
-    let all_are_well = now.voters().all(|it| it.kept_up >= steady);
+    let all_are_well = now.voters().all(|it| it.kept_up >= steady || it.silent == Some(LONG));
     assert!(2 * now.voters().filter(|it| it.silent.is_none()).count() > voters);
     match step {
         Step::Swap { old, new } => {
