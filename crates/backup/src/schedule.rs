@@ -31,6 +31,8 @@ const WATCHED_EVERY: Duration = Duration::from_millis(100);
 const RENEWED_EVERY: Duration = Duration::from_secs(1);
 /// A directory that does nothing for so long has failed. Requests to S3 have their own limits.
 const STALLED_AFTER: Duration = Duration::from_secs(5 * 60);
+/// With an archive, the last backup is looked for once in so many of its intervals.
+const LOOKED_FOR_EVERY: u32 = 10;
 
 /// What a member does about backups.
 #[derive(Clone, Debug)]
@@ -103,6 +105,8 @@ impl Schedules {
             worker: None,
             pruned_for: None,
             has_seen_own_place: false,
+            looked_at: Instant::now(),
+            missed: None,
         };
         let (sender, plans) = mpsc::channel();
         let thread = thread::Builder::new().name("backup-schedule".to_owned());
@@ -137,6 +141,10 @@ struct Scheduler {
     /// Until a backup has gone to this member's place, one is due. Only a new place resets it, or
     /// members with different places would answer each other's backups without end.
     has_seen_own_place: bool,
+    /// When this member has last looked for the last backup.
+    looked_at: Instant,
+    /// That backup, if it was not there.
+    missed: Option<Success>,
 }
 
 /// Whether work goes on only while the record names this member.
@@ -211,11 +219,13 @@ impl Scheduler {
             let history = &backup.history;
             self.has_seen_own_place |= history.last.as_ref().is_some_and(|it| it.place == place);
             let has_gap = backup.archive.as_ref().is_some_and(turn::is_due_after_gap);
-            let is_regular = self.has_seen_own_place && !has_gap;
+            let has_vanished = self.missed.is_some() && self.missed == history.last;
+            let is_regular = self.has_seen_own_place && !has_gap && !has_vanished;
             let due_ms = if is_regular { turn::due_ms(history, every_ms) } else { 0 };
             if self.record.now_ms() < due_ms {
                 due = None;
                 self.prune_own_directory(history);
+                self.look_for_last(&status, history);
                 continue;
             }
             let known = due.filter(|(version, _)| *version == backup.version);
@@ -230,6 +240,26 @@ impl Scheduler {
         }
     }
 
+    /// The last backup, if this member must see it. Another member's may be on that one's own disk.
+    fn visible_last<'a>(&self, status: &Status, history: &'a History) -> Option<&'a Success> {
+        let last = history.last.as_ref().filter(|it| it.place == self.plan.schedule().place());
+        last.filter(|last| last.by == status.id || !self.plan.destination.is_directory())
+    }
+
+    /// In a place that was emptied, the archive goes on without an error, and restores nothing.
+    fn look_for_last(&mut self, status: &Status, history: &History) {
+        let is_due = |every| self.looked_at.elapsed() / LOOKED_FOR_EVERY >= every;
+        if self.plan.archive_every.is_some_and(is_due)
+            && let Some(last) = self.visible_last(status, history)
+        {
+            let (destination, wanted) = (Arc::clone(&self.plan.destination), last.clone());
+            let lacks = move |_: &Progress| work::lacks(&*destination, &wanted);
+            // A destination that fails is reported by whoever stores the next file.
+            let is_missing = self.supervise(As::AnyMember, Progress::default(), lacks) == Ok(true);
+            (self.missed, self.looked_at) = (is_missing.then(|| last.clone()), Instant::now());
+        }
+    }
+
     /// `before` is the record that this member has replaced with its name, and `archived` the last
     /// entry of the archive at that time.
     fn attempt(&mut self, status: &Status, before: &History, at_ms: u64, archived: u64) {
@@ -238,10 +268,7 @@ impl Scheduler {
         let prepare = move |it: &Progress| work::prepare(&plan, &history, at_ms, it);
         let found = self.supervise(As::Maker, Progress::default(), prepare);
         let lacks_last = found.as_ref().is_ok_and(|found| found.lacks_last);
-        // Another member's backup may be on that member's own disk.
-        let vanished = before.last.as_ref().filter(|last| {
-            lacks_last && (last.by == status.id || !self.plan.destination.is_directory())
-        });
+        let vanished = self.visible_last(status, before).filter(|_| lacks_last);
         let outcome = found.and_then(|it| it.adopted.map_or_else(|| self.make(status, at_ms), Ok));
         let now_ms = self.record.now_ms();
         let failure = |reason| Failure { at_ms: now_ms, by: status.id.clone(), reason };

@@ -231,6 +231,7 @@ fn a_bad_file_or_target_is_named_and_changes_nothing() {
     for target in [["--before", &(end + 2).to_string()], ["--until", "2999-01-01T00:00Z"]] {
         let said = refused(place, &target);
         assert!(said.contains("before the target") && said.contains(&nearest), "{said}");
+        assert!(said.contains("An idle cluster adds no files"), "{said}");
     }
     let first = format!("before entry {} (", span["from_index"].as_u64().unwrap() + 1);
     assert!(refused(place, &["--until", "2001-01-01T00:00Z"]).contains(&first));
@@ -339,4 +340,31 @@ fn the_archive_is_turned_on_at_run_time_follows_retention_and_shows_its_failures
     drop(cluster);
     let verified = quorate::json(&["backup", "verify", flags[1], "--replay", "--engine", "disk"]);
     assert!(verified["backups"].as_u64() >= Some(2) && verified["entries"] != 0, "{verified}");
+}
+
+#[test]
+fn an_emptied_place_gets_a_backup_at_once_and_a_damaged_one_names_the_way_around_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = dir.path().to_str().unwrap();
+    let mut cluster = Cluster::with_flags(1, &flags(place));
+    archived(&cluster, 0);
+    names(dir.path()).iter().for_each(|name| fs::remove_file(dir.path().join(name)).unwrap());
+    cluster.tell(0, &["SET", "k", "1"]);
+    let status = shown(&cluster, 0, "it is missed", |it| it.to_string().contains("has vanished"));
+    let first = status["last"]["name"].as_str().unwrap();
+    cluster.tell(0, &["SET", "k", "2"]);
+    let second = quorate::json(&["backup", "create", place, "--addr", cluster.addr(0)]);
+    let second = second["file"].as_str().unwrap();
+    cluster.tell(0, &["SET", "k", "3"]);
+    assert_eq!(archived(&cluster, 0)["restorable"]["from_index"], status["last"]["index"]);
+    cluster.kill(&[0]);
+
+    let good = fs::read(second).unwrap();
+    for bytes in [0, good.len() - 1] {
+        fs::write(second, &good[..bytes]).unwrap();
+        let said = refused(place, &["--until", "end"]);
+        assert!(said.contains(second) && said.contains(&format!("state from {first}")), "{said}");
+    }
+    fs::remove_file(second).unwrap();
+    assert_eq!(restored(&[place, "--until", "end"], &[]).ask::<String>(0, &["GET", "k"]), "3");
 }

@@ -78,7 +78,8 @@ pub fn state_at(
     let (backup, from, way) = search.way()?;
     let end = backups.last().map_or(Ok(from), |(newest, _)| end_of(destination, newest))?;
     let mut loaded = |bytes| tell(Step::Load { bytes, of: backup.bytes });
-    let mut replay = load(destination, backup, engine_dir, &mut loaded)?;
+    let mut replay = load(destination, backup, engine_dir, &mut loaded)
+        .map_err(|error| search.with_way_around(from.index, error))?;
     let mut taken = None;
     let mut look = |replay: &Replay, next: Option<&LogEntry>| {
         let header = replay.header();
@@ -117,13 +118,32 @@ impl<'a> Search<'a> {
         for backup in self.backups.iter().rev() {
             if !self.target.is_before(named_point(&backup.0)) {
                 // Only the header has the exact time.
-                let point = point_of_backup(self.destination, backup)?;
+                let point = point_of_backup(self.destination, backup)
+                    .map_err(|error| self.with_way_around(backup.0.index, error))?;
                 if !self.target.is_before(point) {
                     return Ok(Some((&backup.1, point)));
                 }
             }
         }
         Ok(None)
+    }
+
+    /// Adds a way out to the `error` of the backup at `index`, if an earlier one leads there. It is
+    /// not taken unasked: that replay is longer, and the fault may be a key that was left out.
+    fn with_way_around(&self, index: u64, error: ArchiveError) -> ArchiveError {
+        let Self { destination, cluster, backups, .. } = *self;
+        let ArchiveError::File { name, why } = &error else { return error };
+        let earlier = backups.iter().rfind(|(name, _)| name.index < index).filter(|earlier| {
+            let is_there = |way: &Way| way.end.index >= index;
+            let Ok(from) = point_of_backup(destination, earlier) else { return false };
+            way_from(destination, cluster, from, is_there).is_ok_and(|way| is_there(&way))
+        });
+        let Some((_, File { name: earlier, .. })) = earlier else { return error };
+        let why = format!(
+            "{why}. The archive leads to the same state from {earlier}: to use that one, move \
+             this file out of the place, and repeat the command"
+        );
+        ArchiveError::File { name: name.clone(), why }
     }
 
     fn way(&self) -> Result<(&'a File, Point, Way), ArchiveError> {
@@ -150,8 +170,9 @@ impl<'a> Search<'a> {
                 next - 1
             ),
             None => format!(
-                "the archive in {destination} ends with {last}, before the target. Newer writes \
-                 arrive within archive-every while the cluster runs, so wait, or start it again"
+                "the archive in {destination} ends with {last}, before the target. An idle \
+                 cluster adds no files: if nothing was written in between, the nearest target has \
+                 the same data. Newer writes arrive within archive-every while the cluster runs"
             ),
         }))
     }

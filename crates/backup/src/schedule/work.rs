@@ -87,6 +87,12 @@ fn is_file_of(success: &Success, file: &File) -> bool {
     success.name == file.name && success.bytes == file.bytes
 }
 
+/// True if the destination does not have this backup, or has it with another size.
+pub(super) fn lacks(destination: &dyn Destination, backup: &Success) -> io::Result<bool> {
+    let files = destination.list(&backup.name)?;
+    Ok(!files.iter().any(|file| is_file_of(backup, file)))
+}
+
 /// Looks at the destination before the attempt of `at_ms`, and frees space there.
 pub(super) fn prepare(
     plan: &Plan,
