@@ -232,3 +232,20 @@ fn what_can_not_be_recovered_is_refused_with_the_reason() {
     let dir = cluster.recipe(waiting).data_dir.display().to_string();
     assert!(refused(&["recover", "--data-dir", &dir, "--yes"]).contains("in no cluster"));
 }
+
+#[test]
+fn a_node_that_has_applied_its_own_removal_is_recovered() {
+    let mut cluster = Cluster::of(2);
+    cluster.tell(0, &["SET", "k", "v"]);
+    cluster.wait_until_equal();
+    let removed = cluster.leader();
+    let name = format!("n{}", removed + 1);
+    done(&["member", "remove", &name, "--addr", cluster.addr(1 - removed)]);
+    assert_eq!(cluster.wait_for_end(removed, LONG).code(), Some(3));
+    cluster.kill(&[1 - removed]);
+    let dir = cluster.recipe(removed).data_dir.display().to_string();
+    done(&["recover", "--data-dir", &dir, "--yes"]);
+    cluster.restart(removed);
+    assert_eq!(cluster.ask::<String>(removed, &["GET", "k"]), "v");
+    cluster.tell(removed, &["SET", "k", "w"]);
+}

@@ -29,7 +29,7 @@ use quorate_env::Env;
 use quorate_env::disk::{DirLock, read_file};
 use quorate_env::overlay::Overlay;
 use quorate_node::directory::{
-    ENGINE_DIR, GROUP, Machine, OldCluster, WORKSHOP, factory_of, is_recovering,
+    ENGINE_DIR, GROUP, Machine, Member, OldCluster, WORKSHOP, factory_of, is_recovering,
 };
 use quorate_node::identity::{self, FILE, Identity};
 
@@ -324,8 +324,10 @@ impl StoredState {
             let old = OldCluster { cluster: self.identity.cluster, at_ms: now_ms, addrs };
             catalog.taken_over().continued(old, cluster)
         });
-        let node =
-            self.machine.recover(self.identity.node, index, note.encode(), taken_over, now_ms);
+        // A removed node has lost its row. It tells its addresses as soon as it leads.
+        let (name, instance) = (self.identity.name.clone(), self.identity.instance);
+        let own = (self.identity.node, &Member { name, instance, ..Member::default() });
+        let node = self.machine.recover(own, index, note.encode(), taken_over, now_ms);
         let node = node
             .map_err(unusable)?
             .ok_or_else(|| unusable("this node is no member by its own table"))?;

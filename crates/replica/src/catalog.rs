@@ -81,7 +81,7 @@ impl Catalog {
     pub(crate) fn recover(
         &mut self,
         keyspace: &mut Keyspace,
-        node: NodeId,
+        node: (NodeId, &members::Member),
         taken_over: Option<TakenOver>,
     ) -> Result<Option<NodeId>, EngineError> {
         if let Some(record) = taken_over {

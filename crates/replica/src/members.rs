@@ -331,9 +331,10 @@ impl Members {
     }
 
     /// Keeps only `node`, under a new number, for a cluster that is recovered from this one. The
-    /// names of the others may be used again.
-    pub fn recover(&mut self, node: NodeId) -> Option<NodeId> {
-        let (successor, member) = (self.next_node(), self.present.get(&node)?.clone());
+    /// names of the others may be used again. If `node` has left, it gets the `row`.
+    pub fn recover(&mut self, (node, row): (NodeId, &Member)) -> Option<NodeId> {
+        let member = self.present.get(&node).or(self.has_left(node).then_some(row))?.clone();
+        let successor = self.next_node();
         let all = self.gone.keys().chain(self.present.keys());
         let gone = all.map(|node| (*node, String::new())).collect();
         *self = Self { gone, ..self.of_new_cluster() };
@@ -439,7 +440,7 @@ mod tests {
             members.apply(&Note::Put(NodeId(node), member(name)));
         }
         members.apply(&Note::Gone(NodeId(3)));
-        assert_eq!(members.recover(NodeId(2)), Some(NodeId(4)));
+        assert_eq!(members.recover((NodeId(2), &Member::default())), Some(NodeId(4)));
         assert_eq!(members.iter().map(|(node, _)| node).collect::<Vec<_>>(), [NodeId(4)]);
         assert!(!members.name_was_used("a") && !members.name_was_used("c"));
         assert_eq!(members.next_node(), NodeId(5));
@@ -487,7 +488,7 @@ mod tests {
     #[test]
     fn a_recovered_cluster_keeps_the_policy_without_its_zones() {
         let mut members = under_a_policy();
-        members.recover(NodeId(1));
+        members.recover((NodeId(1), &Member::default()));
         let anywhere = MemberPolicy { lead_in: None, vote_in: Vec::new(), ..policy() };
         assert_eq!(members.policy(), Some(&anywhere));
     }

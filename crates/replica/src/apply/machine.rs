@@ -263,13 +263,13 @@ impl Machine {
     }
 
     /// From entry `index` on, `node` is the only member, under a new number. `note` records the old
-    /// cluster, and `taken_over` those that must serve no more.
+    /// cluster, and `taken_over` those that must serve no more. A removed node gets the row.
     ///
     /// # Errors
     /// [`ApplyError`].
     pub fn recover(
         &mut self,
-        node: NodeId,
+        node: (NodeId, &members::Member),
         index: Index,
         note: Bytes,
         taken_over: Option<TakenOver>,
