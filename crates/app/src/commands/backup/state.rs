@@ -127,7 +127,8 @@ pub(crate) fn unlinked_file(parent: &Path) -> Result<fs::File, Failure> {
 /// which then ends the process: the state in it is not encrypted.
 pub(crate) struct EngineDir {
     path: PathBuf,
-    engine: PathBuf,
+    /// Has `path`, and the lock beside it.
+    scratch: PathBuf,
     _lock: Box<dyn DirLock>,
 }
 
@@ -158,7 +159,7 @@ impl EngineDir {
             })?;
             DirBuilder::new().mode(0o700).create(&path)?;
             let dir = Self::locked(path)?;
-            fs::create_dir(&dir.engine).map(|()| dir)
+            fs::create_dir(&dir.path).map(|()| dir)
         };
         let made = is_on_disk.then(|| make(scratch_path(parent)));
         made.transpose().map_err(|error| within(parent, &error))
@@ -166,19 +167,19 @@ impl EngineDir {
 
     fn locked(path: PathBuf) -> io::Result<Self> {
         let lock = quorate::env::real::env().disk.lock(&path.join("lock"))?;
-        Ok(Self { engine: path.join("engine"), path, _lock: lock })
+        Ok(Self { path: path.join("engine"), scratch: path, _lock: lock })
     }
 
     /// The empty directory for the engine.
     pub(crate) fn path(&self) -> &Path {
-        &self.engine
+        &self.path
     }
 }
 
 impl Drop for EngineDir {
     fn drop(&mut self) {
         // If this fails, the next replay tries again.
-        drop(fs::remove_dir_all(&self.path));
+        drop(fs::remove_dir_all(&self.scratch));
     }
 }
 

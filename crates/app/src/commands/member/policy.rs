@@ -66,14 +66,15 @@ pub(super) async fn run(
         let new = with_flags(old, layers)?;
         new.check().map_err(Failure::usage)?;
         ask("PUT /v1/cluster/policy", json!(PolicyView::from(&new))).await?;
-        view = json!({ "members": view["members"], "policy": PolicyView::from(&new) });
+        view = json!({ "members": view.get("members"), "policy": PolicyView::from(&new) });
     } else if layers.is_on("remove")? {
         ask("DELETE /v1/cluster/policy", Value::Null).await?;
         view = Value::Null;
     }
     let advice = Vec::from_iter(unmet(&view).iter().map(|text| advice.completed(text)));
     if output == Output::Json {
-        return Ok(writeln!(out, "{:#}", json!({ "policy": view["policy"], "advice": advice }))?);
+        let policy = view.get("policy");
+        return Ok(writeln!(out, "{:#}", json!({ "policy": policy, "advice": advice }))?);
     }
     writeln!(out, "{}", of(&view).map_or_else(|| NO_POLICY.to_owned(), |it| line(&it)))?;
     Ok(advice.iter().try_for_each(|text| writeln!(out, "\n{text}"))?)
