@@ -1,6 +1,6 @@
 //! The interface for callers on other threads: an HTTP handler, a program that embeds the store.
 //!
-//! A [`Handle`] is `Send`, `Sync` and cheap to clone; requests travel as messages to the shard's
+//! A [`Handle`] is `Send`, `Sync` and cheap to clone; requests travel as messages to the node's
 //! thread, where [`serve`] executes each in a session of its own.
 
 use std::rc::Rc;
@@ -14,7 +14,7 @@ use crate::{
     Status, Transaction,
 };
 
-/// A message to the shard's thread.
+/// A message to the node's thread.
 #[derive(Debug)]
 pub enum Request {
     /// Execute a command.
@@ -41,7 +41,7 @@ pub enum Request {
     Administer(AdminRequest, oneshot::Sender<Result<AdminReply, Error>>),
 }
 
-/// Requests that wait for the shard's thread; beyond it callers are told [`Error::Overloaded`].
+/// Requests that wait for the node's thread; beyond it callers are told [`Error::Overloaded`].
 const QUEUE_MAX: usize = 16 * 1024;
 
 /// A member, as seen from any thread.
@@ -50,7 +50,7 @@ pub struct Handle {
     requests: mpsc::Sender<Request>,
 }
 
-/// The shard's end of a [`Handle`].
+/// The node's end of a [`Handle`].
 pub type Requests = mpsc::Receiver<Request>;
 
 /// A handle and its other end.
@@ -70,7 +70,7 @@ fn refused(error: &mpsc::error::TrySendError<Request>) -> Error {
     }
 }
 
-/// The shard's thread ended while a request was with it.
+/// The node's thread ended while a request was with it.
 const LOST: Error = Error::Unknown {
     reason: std::borrow::Cow::Borrowed("the node was shut down before it answered"),
 };
@@ -203,7 +203,7 @@ impl Handle {
     }
 }
 
-/// Serves `requests` on the shard's thread until every handle is gone. `spawn` starts a task there.
+/// Serves `requests` on the node's thread until every handle is gone. `spawn` starts a task there.
 pub async fn serve<S>(api: Rc<dyn Api>, mut requests: Requests, spawn: S)
 where
     S: Fn(std::pin::Pin<Box<dyn Future<Output = ()>>>),

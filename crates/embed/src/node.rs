@@ -10,7 +10,7 @@ use quorate_api::Status;
 use quorate_api::limits::VOTERS_MAX;
 use quorate_api::status::{Role, Wish};
 use quorate_env::Env;
-use quorate_env::real::{Shard, shard};
+use quorate_env::real::{Thread, thread};
 use quorate_node::JoinMode;
 use quorate_tls::TlsError;
 use tokio::sync::{oneshot, watch};
@@ -42,7 +42,7 @@ pub struct Node {
     name: String,
     addrs: Vec<String>,
     orders: watch::Sender<Order>,
-    shard: Shard<Option<End>>,
+    thread: Thread<Option<End>>,
 }
 
 /// The message from the thread when the node is running.
@@ -96,9 +96,9 @@ impl Node {
             drop(up.send(Ok(server.addrs().to_vec())));
             live(&server, ordered, &ending).await
         };
-        let shard = shard(&format!("quorate-{name}"), main).map_err(OpenError::Thread)?;
+        let thread = thread(&format!("quorate-{name}"), main).map_err(OpenError::Thread)?;
         // If the caller stops waiting, this value is dropped, and the node ends.
-        let mut node = Self { store, name, addrs: Vec::new(), orders, shard };
+        let mut node = Self { store, name, addrs: Vec::new(), orders, thread };
         let gone = || {
             OpenError::Thread(std::io::Error::other(
                 "the node's thread has panicked while starting",
@@ -162,7 +162,7 @@ impl Node {
     /// The reason why the node had already ended by itself.
     pub async fn shutdown(mut self) -> Result<(), crate::Error> {
         self.orders.send_replace(Order::ShutDown);
-        match self.shard.ended().await {
+        match self.thread.ended().await {
             Some(Some(End::Stopped(reason))) => Err(crate::Error::stopped(reason)),
             Some(_) => Ok(()),
             None => Err(crate::Error::stopped("the node's thread has panicked")),
@@ -173,7 +173,7 @@ impl Node {
 impl Drop for Node {
     fn drop(&mut self) {
         self.orders.send_replace(Order::Die);
-        self.shard.join();
+        self.thread.join();
     }
 }
 

@@ -6,16 +6,18 @@ mod executor;
 mod net;
 mod removal;
 mod rng;
-mod shard;
 mod tasks;
 #[cfg(test)]
 mod tests;
+mod thread;
 mod usage;
 
 use std::sync::Arc;
 
 pub use executor::{Executor, run};
-pub use shard::{Shard, shard};
+pub use thread::{Thread, thread};
+/// The names of [`Thread`] and [`thread()`] in earlier releases.
+pub use thread::{Thread as Shard, thread as shard};
 
 use crate::Env;
 

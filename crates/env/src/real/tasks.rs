@@ -63,7 +63,7 @@ impl Tasks for RealTasks {
         name: &str,
         main: Box<dyn FnOnce() -> Task + Send>,
     ) -> std::io::Result<()> {
-        super::shard(name, main).map(drop)
+        super::thread(name, main).map(drop)
     }
 
     fn wake_later(&self, waker: &Waker) {

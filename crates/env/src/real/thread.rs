@@ -11,7 +11,7 @@ use super::executor::{local_runtime, run_on};
 
 /// A thread that runs a future to its end, together with the tasks that it spawns.
 #[derive(Debug)]
-pub struct Shard<T> {
+pub struct Thread<T> {
     thread: Option<JoinHandle<()>>,
     output: oneshot::Receiver<T>,
 }
@@ -20,10 +20,10 @@ pub struct Shard<T> {
 ///
 /// # Errors
 /// The system can't start a thread.
-pub fn shard<F>(
+pub fn thread<F>(
     name: &str,
     main: impl FnOnce() -> F + Send + 'static,
-) -> io::Result<Shard<F::Output>>
+) -> io::Result<Thread<F::Output>>
 where
     F: Future<Output: Send + 'static>,
 {
@@ -42,10 +42,10 @@ where
     if let Ok(error) = start.recv() {
         return Err(error);
     }
-    Ok(Shard { thread: Some(thread), output })
+    Ok(Thread { thread: Some(thread), output })
 }
 
-impl<T> Shard<T> {
+impl<T> Thread<T> {
     /// Waits, on any runtime or without one, until everything has ended; `None` when the thread has
     /// panicked.
     pub async fn ended(&mut self) -> Option<T> {
