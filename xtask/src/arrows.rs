@@ -33,6 +33,7 @@ const CRATES: &[Row] = &[
     row("consensus", "quorate-consensus", &["env"]),
     row("replica", "quorate-replica", &["env", "engine", "api", "script", "keyspace", "consensus"]),
     row("node", "quorate-node", &["env", "engine", "api", "keyspace", "consensus", "replica"]),
+    row("shards", "quorate-shards", &["env", "api", "node"]),
     row("offline", "quorate-offline", &["env", "engine", "api", "keyspace", "consensus", "node"]),
     row("resp", "quorate-resp", &["env", "api", "rdb"]),
     row("http", "quorate-http", &["env", "api"]),
@@ -42,7 +43,7 @@ const CRATES: &[Row] = &[
     row(
         "embed",
         "quorate-embed",
-        &["env", "api", "node", "offline", "resp", "http", "etcd", "tls"],
+        &["env", "api", "node", "shards", "offline", "resp", "http", "etcd", "tls"],
     ),
     row("client", "quorate-client", &["env", "api", "rdb", "resp", "http", "tls"]),
     row(

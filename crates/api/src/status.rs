@@ -216,6 +216,8 @@ pub struct Status {
     pub members: Vec<MemberStatus>,
     /// The policy for members, if there is one.
     pub policy: Option<crate::MemberPolicy>,
+    /// The shards, if the cluster has any. The other fields are then about the root.
+    pub shards: Vec<crate::shards::ShardStatus>,
     /// Engine kind, "memory" or "disk".
     pub engine: &'static str,
     /// Records in the engine.

@@ -23,6 +23,7 @@ use quorate::{AuditLog, JoinMode, Pace, Secret, ServerConfig};
 use quorate_api::duration::{self, MILLISECOND, SECOND};
 use quorate_api::{Consistency, EvictionPolicy, size};
 use quorate_backup::Plan;
+use quorate_node::shards::Sharding;
 use tracing_subscriber::EnvFilter;
 
 use crate::commands::backup;
@@ -62,6 +63,7 @@ const _: () = assert!(quorate_api::limits::ENTRY_BYTES_MAX as u64 + 8 * MB <= 64
 const TICK: std::ops::RangeInclusive<Duration> = Duration::from_millis(5)..=SECOND;
 const PERIOD: std::ops::RangeInclusive<Duration> = SECOND..=Duration::from_hours(24 * 1_000_000);
 const IO_THREADS: std::ops::RangeInclusive<u64> = 0..=64;
+const SHARDS: std::ops::RangeInclusive<u64> = 0..=quorate_api::limits::SHARDS_MAX as u64;
 /// Every initial member is a voter.
 const EXPECTED: std::ops::RangeInclusive<u64> = 1..=quorate_api::limits::VOTERS_MAX as u64;
 
@@ -135,6 +137,10 @@ impl Settings {
 fn joining(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure> {
     server.node.entrance = entrance(layers)?;
     server.node.seeds = addrs(layers, "peers")?;
+    server.node.sharding = match layers.parse("shards", shards)? {
+        Some(shards @ 1..) => Sharding::Root { shards },
+        Some(0) | None => Sharding::None,
+    };
     server.node.learner = layers.is_on("learner")?;
     server.node.zone = layers.parse("zone", id)?.unwrap_or_default();
     server.node.replace_lost = layers.is_on("replace-lost")?;
@@ -219,6 +225,14 @@ fn entrance(layers: &Layers) -> Result<JoinMode, Failure> {
     }
 }
 
+/// A number of shards.
+///
+/// # Errors
+/// It is none, or too high.
+pub(crate) fn shards(text: &str) -> Result<u16, String> {
+    number(text, SHARDS).map(|shards| u16::try_from(shards).unwrap_or(u16::MAX))
+}
+
 /// A node's name.
 ///
 /// # Errors
@@ -280,7 +294,7 @@ fn filter(text: &str) -> Result<EnvFilter, String> {
 const LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
 
 /// The crates that `--log-level` can name.
-const CRATES: [&str; 13] = [
+const CRATES: [&str; 14] = [
     "quorate",
     "quorate_api",
     "quorate_backup",
@@ -293,6 +307,7 @@ const CRATES: [&str; 13] = [
     "quorate_node",
     "quorate_replica",
     "quorate_resp",
+    "quorate_shards",
     "quorate_tls",
 ];
 

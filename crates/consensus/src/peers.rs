@@ -20,6 +20,7 @@ mod node_info;
 mod nonce;
 mod outbox;
 mod secret;
+mod sharding;
 #[cfg(test)]
 mod tests;
 
@@ -40,6 +41,7 @@ pub use inbox::{Event, Inbox};
 pub use incoming::accept;
 pub use node_info::{Formats, NodeInfo};
 pub use secret::Secret;
+pub use sharding::{Sharding, named_shard};
 
 /// One of the two links to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

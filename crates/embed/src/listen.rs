@@ -228,7 +228,11 @@ async fn serve_peer(
     member: &Member,
     stream: Box<dyn Stream>,
 ) -> Option<Box<dyn Stream>> {
-    node_within(env, member, MEMBER_TIME).await?.serve_peer(stream).await
+    let node = node_within(env, member, MEMBER_TIME).await?;
+    match member.machine() {
+        Some(machine) => Box::pin(machine.serve_peer(stream)).await,
+        None => node.serve_peer(stream).await,
+    }
 }
 
 /// The node, if it has loaded its data within `time`.

@@ -1,5 +1,6 @@
 //! The member as the protocol servers see it. They start before the node has loaded its data, which
-//! may take minutes: supervisors and clients must be told that the node is starting.
+//! may take minutes: supervisors and clients must be told that the node is starting. With shards,
+//! they get the router in place of the node.
 
 use std::cell::OnceCell;
 use std::rc::Rc;
@@ -19,17 +20,26 @@ use quorate_api::{
     AdminRequest, Answer, Api, Call, Channels, Consistency, Error, Figures, Session, Status,
     Transaction,
 };
+use quorate_env::Env;
 use quorate_node::{Config, Node};
+use quorate_shards::{Machine, Router};
 use tokio::sync::watch;
 
 use crate::listen::Fronts;
+
+/// How often a node that is in no cluster is asked whether it has joined one with shards.
+const SETTLE_PAUSE: Duration = Duration::from_millis(20);
 
 /// The node, once it exists.
 #[derive(Clone)]
 pub(crate) struct Member(Rc<State>);
 
 struct State {
+    env: Env,
     node: OnceCell<Node>,
+    /// The node or the router, once it is known whether there are shards.
+    api: OnceCell<Rc<dyn Api>>,
+    machine: OnceCell<Machine>,
     is_there: watch::Sender<bool>,
     /// What is known about the node before that.
     early: Status,
@@ -42,7 +52,7 @@ type Describe = dyn Fn(&mut Figures);
 
 impl Member {
     /// The member that will start with `config`.
-    pub(crate) fn new(config: &Config) -> Self {
+    pub(crate) fn new(env: &Env, config: &Config) -> Self {
         let early = Status {
             id: config.id.clone(),
             addr: config.client_addr.clone(),
@@ -53,7 +63,10 @@ impl Member {
         };
         let (node, is_there) = (OnceCell::new(), watch::Sender::new(false));
         Self(Rc::new(State {
+            env: env.clone(),
             node,
+            api: OnceCell::new(),
+            machine: OnceCell::new(),
             is_there,
             early,
             version: config.version,
@@ -64,6 +77,7 @@ impl Member {
     /// The node has loaded its data.
     pub(crate) fn starts(&self, node: Node) {
         assert!(self.0.node.set(node).is_ok(), "a member starts once");
+        self.settled();
         self.0.is_there.send_replace(true);
     }
 
@@ -84,6 +98,47 @@ impl Member {
         self.0.node.get()
     }
 
+    /// What serves clients from now on; `None` until it is known whether there are shards.
+    #[inline]
+    fn settled(&self) -> Option<&dyn Api> {
+        self.0.api.get().or_else(|| self.settle()).map(|api| &**api)
+    }
+
+    #[cold]
+    fn settle(&self) -> Option<&Rc<dyn Api>> {
+        let (env, node) = (&self.0.env, self.node()?.clone());
+        let api = match node.shards()? {
+            0 => Rc::new(node),
+            shards => {
+                let machine = self.0.machine.get_or_init(|| Machine::start(env, node, shards));
+                Router::start(env, machine.clone())
+            }
+        };
+        Some(self.0.api.get_or_init(|| api))
+    }
+
+    /// As [`Member::settled`], or else the node that waits for a cluster.
+    #[inline]
+    fn api(&self) -> Option<&dyn Api> {
+        self.settled().or_else(|| self.node().map(|node| node as _))
+    }
+
+    /// The members of this process, if it is known to have shards.
+    pub(crate) fn machine(&self) -> Option<&Machine> {
+        self.settled().and(self.0.machine.get())
+    }
+
+    /// Resolves when this process has shards, which may be never.
+    pub(crate) async fn with_shards(&self) -> &Machine {
+        while self.settled().is_none() {
+            self.0.env.clock.sleep(SETTLE_PAUSE).await;
+        }
+        match self.machine() {
+            Some(machine) => machine,
+            None => std::future::pending().await,
+        }
+    }
+
     /// Resolves when the node exists.
     pub(crate) async fn started(&self) {
         // The sender lives as long as `self`, so this can't fail.
@@ -93,11 +148,12 @@ impl Member {
 
 impl Api for Member {
     fn open(&self) -> Box<dyn Session> {
-        match self.node() {
-            Some(node) => node.open(),
+        match self.settled() {
+            Some(api) => api.open(),
             None => Box::new(Early {
                 member: self.clone(),
                 refused: 0,
+                why: Error::loading(),
                 consistency: None,
                 acl_version: None,
                 sender: None,
@@ -107,63 +163,63 @@ impl Api for Member {
     }
 
     fn status(&self) -> Status {
-        self.node().map_or_else(|| self.0.early.clone(), Api::status)
+        self.api().map_or_else(|| self.0.early.clone(), Api::status)
     }
 
     fn is_loading(&self) -> bool {
-        self.node().is_none_or(Api::is_loading)
+        self.api().is_none_or(Api::is_loading)
     }
 
     fn administer(&self, request: AdminRequest) -> Administering {
-        match self.node() {
-            Some(node) => node.administer(request),
+        match self.api() {
+            Some(api) => api.administer(request),
             None => Box::pin(std::future::ready(Err(Error::loading()))),
         }
     }
 
     fn roster(&self) -> Rc<Roster> {
-        self.node().map_or_else(Rc::default, Api::roster)
+        self.api().map_or_else(Rc::default, Api::roster)
     }
 
     fn catch_up(&self) -> CatchingUp {
-        match self.node() {
-            Some(node) => node.catch_up(),
+        match self.api() {
+            Some(api) => api.catch_up(),
             None => Box::pin(std::future::ready(Err(Error::loading()))),
         }
     }
 
     fn topology(&self) -> quorate_api::Topology {
-        quorate_api::Topology::of(&self.status())
+        self.api().map_or_else(|| quorate_api::Topology::of(&self.0.early), Api::topology)
     }
 
     fn running_function(&self) -> Option<quorate_api::functions::Running> {
-        self.node()?.running_function()
+        self.api()?.running_function()
     }
 
     fn is_read_only_script(&self, spec: &quorate_api::Spec, args: quorate_api::Args<'_>) -> bool {
-        self.node().is_some_and(|node| node.is_read_only_script(spec, args))
+        self.api().is_some_and(|api| api.is_read_only_script(spec, args))
     }
 
     fn channels(&self) -> Rc<dyn Channels> {
-        self.node().map_or_else(|| Rc::new(NoChannels) as _, Api::channels)
+        self.api().map_or_else(|| Rc::new(NoChannels) as _, Api::channels)
     }
 
     fn tracking(&self) -> TrackingFigures {
-        self.node().map(Api::tracking).unwrap_or_default()
+        self.api().map(Api::tracking).unwrap_or_default()
     }
 
     fn limit_tracking(&self, keys_max: usize) {
-        if let Some(node) = self.node() {
-            node.limit_tracking(keys_max);
+        if let Some(api) = self.api() {
+            api.limit_tracking(keys_max);
         }
     }
 
     fn revision(&self) -> i64 {
-        self.node().map_or(0, Api::revision)
+        self.api().map_or(0, Api::revision)
     }
 
     fn watch(&self, acl_version: AclVersion) -> Result<Box<dyn WatchStream>, Error> {
-        self.node().ok_or_else(Error::loading)?.watch(acl_version)
+        self.api().ok_or_else(Error::loading)?.watch(acl_version)
     }
 
     fn free(&self, garbage: Box<dyn Send>) {
@@ -174,39 +230,40 @@ impl Api for Member {
 
     fn figures(&self) -> Figures {
         let early = || Figures::of(&self.0.early, self.0.version);
-        let mut figures = self.node().map_or_else(early, Api::figures);
+        let mut figures = self.api().map_or_else(early, Api::figures);
         self.0.front_ends.get().into_iter().for_each(|describe| describe(&mut figures));
         figures
     }
 
     fn export(&self, export: Export, consistency: Consistency) -> Backing {
-        match self.node() {
-            Some(node) => node.export(export, consistency),
+        match self.api() {
+            Some(api) => api.export(export, consistency),
             None => Box::pin(std::future::ready(Err(Error::loading()))),
         }
     }
 
     fn back_up_on_schedule(&self) -> Backing {
-        match self.node() {
-            Some(node) => node.back_up_on_schedule(),
+        match self.api() {
+            Some(api) => api.back_up_on_schedule(),
             None => Box::pin(std::future::ready(Err(Error::loading()))),
         }
     }
 
     fn back_up(&self, consistency: Consistency) -> Backing {
-        match self.node() {
-            Some(node) => node.back_up(consistency),
+        match self.api() {
+            Some(api) => api.back_up(consistency),
             None => Box::pin(std::future::ready(Err(Error::loading()))),
         }
     }
 }
 
-/// A session that was opened before the node existed.
+/// A session that was opened before it was known what serves it.
 struct Early {
     member: Member,
     /// How many requests from that time have an answer that was not read yet. These answers come
     /// before those of the node.
     refused: usize,
+    why: Error,
     consistency: Option<Consistency>,
     acl_version: Option<AclVersion>,
     sender: Option<Sender>,
@@ -216,7 +273,10 @@ struct Early {
 impl Early {
     fn session(&mut self) -> Option<&mut Box<dyn Session>> {
         if self.session.is_none() {
-            self.session = self.member.node().map(Api::open);
+            self.session = self.member.settled().map(Api::open);
+            if let Some(node) = self.member.node().filter(|_| self.session.is_none()) {
+                self.why = node.why_it_waits();
+            }
             if let Some(session) = &mut self.session {
                 session.set_consistency(self.consistency);
                 self.sender.take().into_iter().for_each(|sender| session.act_as(sender));
@@ -247,7 +307,7 @@ impl Session for Early {
     fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Answer> {
         if self.refused > 0 {
             self.refused -= 1;
-            return Poll::Ready(Err(Error::loading()));
+            return Poll::Ready(Err(self.why.clone()));
         }
         // Without a session, no request was sent that could be answered later.
         self.session.as_mut().map_or(Poll::Pending, |session| session.poll_answer(cx))
@@ -265,7 +325,10 @@ impl Session for Early {
     }
 
     fn track(&mut self, queue: Rc<Invalidations>) -> Result<Box<dyn Tracker>, Error> {
-        self.session().ok_or_else(Error::loading)?.track(queue)
+        match self.session() {
+            Some(session) => session.track(queue),
+            None => Err(self.why.clone()),
+        }
     }
 
     fn act_as(&mut self, sender: Sender) {

@@ -148,6 +148,9 @@ pub(crate) struct Capacity {
     net: Arc<dyn Net>,
     /// Files that the engine may have open.
     engine_files: usize,
+    /// The number of shards, and of Redis clients, for which the limits were set.
+    shards: Cell<usize>,
+    clients: Cell<usize>,
     /// The places for all connections.
     pub(crate) all: Rc<Places>,
     pub(crate) unopened: Unopened,
@@ -168,6 +171,8 @@ impl Capacity {
         Rc::new(Self {
             net: Arc::clone(&env.net),
             engine_files,
+            shards: Cell::new(0),
+            clients: Cell::new(0),
             all: Places::new(usize::MAX),
             members: Places::new(MEMBER_LINKS_MAX),
             unopened: Unopened::default(),
@@ -187,12 +192,30 @@ impl Capacity {
     /// many, returns how many there can be. With `raise`, this first raises the limit on open
     /// files.
     pub(crate) fn make_for(&self, clients: usize, raise: bool) -> usize {
+        self.clients.set(clients);
+        // The engines of shards divide the files of tables, but each has its own for its work.
+        let of_shard = OWN_FILES.0 + self.engine_files.min(OWN_FILES.0);
+        let kept = self.engine_files + self.shards.get() * of_shard;
         let most = clients.saturating_add(OTHERS_MAX);
-        let wanted = most.saturating_add(OWN_FILES.1 + self.engine_files);
+        let wanted = most.saturating_add(OWN_FILES.1 + kept);
         let files = self.net.files_max(if raise { wanted } else { 0 });
-        let most = files.map_or(most, |files| most.min(possible(files, self.engine_files)));
+        let most = files.map_or(most, |files| most.min(possible(files, kept)));
         self.all.most.set(most);
         clients.min(most)
+    }
+
+    /// Keeps files and places for the members of `shards` shards, too.
+    pub(crate) fn make_for_shards(&self, shards: usize) {
+        let (before, wanted) = (self.all.most.get(), self.clients.get());
+        self.shards.set(shards);
+        self.members.most.set((shards + 1) * MEMBER_LINKS_MAX);
+        let clients = self.make_for(wanted, true);
+        if clients < wanted.min(before) {
+            tracing::warn!(
+                "with {shards} shards, the limit on open files is enough for {clients} connections \
+                 of clients, not {wanted}: raise it (ulimit -n, or LimitNOFILE= of a service)"
+            );
+        }
     }
 }
 

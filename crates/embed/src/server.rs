@@ -12,12 +12,14 @@ use std::time::Duration;
 
 use quorate_api::acl::Users;
 use quorate_api::audit::{Audit, Outcome, Record, Subject};
+use quorate_api::versioned::first;
 use quorate_api::{Api, Handle, handle};
 use quorate_env::io_threads::IoThreads;
 use quorate_env::mux::Protocol;
 use quorate_env::tasks::Task;
 use quorate_env::{Env, Listener};
 use quorate_http::{Certificates, Mounted, Pipe};
+use quorate_node::shards::Sharding;
 use quorate_node::{Config, Node, Secret, StartError};
 use quorate_resp::Setting;
 use quorate_tls::Members;
@@ -124,6 +126,7 @@ pub enum End {
 pub struct Server {
     env: Env,
     node: Node,
+    member: Member,
     resp: Rc<quorate_resp::Server>,
     http: Http,
     handle: Handle,
@@ -284,7 +287,7 @@ impl Server {
         node.secret = encrypting(env, node.secret)?;
         http_hosts.extend([node.client_addr.clone(), node.peer_addr.clone()]);
         let (capacity, clients) = capacity_for(env, &node, connections_max);
-        let (member, keep_alive) = (Member::new(&node), KeepAlive::default());
+        let (member, keep_alive) = (Member::new(env, &node), KeepAlive::default());
         let api: Rc<dyn Api> = Rc::new(member.clone());
         let (handle, for_clients) = (handle_for(env, &api), Rc::clone(&capacity));
         let options = quorate_resp::Options {
@@ -333,6 +336,7 @@ impl Server {
         let addrs = ports().map(|(_, listener)| listener.local_addr()).collect();
         let listening = accept_all(env, bound, for_probes, &fronts);
         let (env, start) = (env.clone(), start_record(&node));
+        tasks.extend((node.sharding != Sharding::Unsupported).then(|| follow_shards(&fronts)));
         let Fronts { http, http_open, etcd, .. } = fronts;
         let http = Http { server: http, shutdown: http_shutdown, open: http_open };
         let server = move |node: Node| {
@@ -342,7 +346,7 @@ impl Server {
             tasks.push(Box::pin(follow_topology(changes, Rc::clone(&resp), etcd)));
             tasks.extend(begin_audit(&env, &node, audit, start));
             let _serving = spawn_all(&env, tasks);
-            Self { env, node, resp, http, handle, addrs, listening, _serving }
+            Self { env, node, member, resp, http, handle, addrs, listening, _serving }
         };
         Ok((node, server))
     }
@@ -372,23 +376,31 @@ impl Server {
 
     /// Opens sessions on this thread.
     pub fn api(&self) -> Rc<dyn Api> {
-        Rc::new(self.node.clone())
+        Rc::new(self.member.clone())
     }
 
     /// Runs until `shutdown` resolves or the member has to stop. On shutdown, it transfers
     /// leadership and finishes what it has begun.
     pub async fn run(&self, shutdown: impl Future<Output = ()>) -> End {
-        let mut living = pin!(self.live());
+        let of_shards = async { self.member.with_shards().await.ended().await };
+        let mut living = pin!(first(self.live(), of_shards));
         let mut ending = pin!(async {
             shutdown.await;
             tracing::info!("shutting down");
-            self.node.drain().await;
+            let machine = self.member.machine();
+            match machine {
+                Some(machine) => machine.drain().await,
+                None => self.node.drain().await,
+            }
             // Order matters: clients dial again as soon as they are dismissed. They repeat that if
             // the port is closed, but many programs end at an error in place of their login.
             self.listening.send_replace(());
             self.resp.drain();
             self.http.shutdown.send_replace(true);
             self.wait_for_connections().await;
+            if let Some(machine) = machine {
+                machine.close().await;
+            }
             self.node.close();
         });
         poll_fn(|cx| {
@@ -544,6 +556,19 @@ async fn follow_topology(
             return;
         }
     }
+}
+
+/// If there are shards: makes room for their members, and passes changes of their leaders on.
+fn follow_shards(fronts: &Fronts) -> Task {
+    let Fronts { member, capacity, resp, .. } = fronts.clone();
+    Box::pin(async move {
+        let machine = member.with_shards().await;
+        capacity.make_for_shards(machine.members().len());
+        let mut changes = machine.leader_changes();
+        while changes.changed().await.is_ok() {
+            resp.topology_changed();
+        }
+    })
 }
 
 /// Runs `task` until it ends, or the other end of `held` sends or is dropped.

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::path::Path;
+use std::sync::Arc;
 
 use crate::engine::{Engine, EngineError};
 use crate::memory::MemoryEngine;
@@ -85,6 +86,11 @@ pub trait EngineFactory: fmt::Debug + Send + Sync {
     /// engines need at most. Engines that are opened from now on keep to that.
     fn claim_files(&self, _files: usize) -> usize {
         0
+    }
+    /// The factory for one of `parts` directories that share the caches and files which this one
+    /// was first given. `None`: there is nothing to divide, and this one can serve them all.
+    fn part(&self, _parts: u16) -> Option<Arc<dyn EngineFactory>> {
+        None
     }
 }
 

@@ -106,6 +106,11 @@ struct Replayed {
     stream: Box<dyn Stream>,
 }
 
+/// `stream`, whose readers get `first` again, which was read from it.
+pub fn replay(first: Vec<u8>, stream: Box<dyn Stream>) -> Box<dyn Stream> {
+    Box::new(Replayed { first, at: 0, stream })
+}
+
 /// Waits until `stream` has sent something, and returns it with these bytes.
 ///
 /// # Errors
@@ -122,7 +127,7 @@ pub async fn first_byte(mut stream: Box<dyn Stream>) -> io::Result<(u8, Box<dyn 
     let mut first = Vec::with_capacity(1024);
     stream.read_buf(&mut first).await?;
     let byte = first.first().copied().ok_or(io::ErrorKind::UnexpectedEof)?;
-    Ok((byte, Box::new(Replayed { first, at: 0, stream })))
+    Ok((byte, replay(first, stream)))
 }
 
 /// Reads as much of `stream` as is needed to know its protocol, and returns it with these bytes.
@@ -170,7 +175,7 @@ pub async fn detect(mut stream: Box<dyn Stream>, only: Option<Protocol>) -> io::
         first.reserve(1024);
     };
     let is_http2 = protocol == Protocol::Http && is_http2(&first) == Some(true);
-    Ok(Detected { protocol, is_http2, stream: Box::new(Replayed { first, at: 0, stream }) })
+    Ok(Detected { protocol, is_http2, stream: replay(first, stream) })
 }
 
 impl AsyncRead for Replayed {

@@ -37,7 +37,7 @@ use crate::local::LocalNode;
 use crate::membership::addresses::AddressBook;
 use crate::node::Node;
 use crate::registration::Registration;
-use crate::start::bootstrap_cluster;
+use crate::start::{FirstState, bootstrap_cluster};
 
 /// The pause between two rounds of probing the other nodes.
 const PAUSE: Duration = Duration::from_millis(300);
@@ -55,6 +55,7 @@ struct InitialMember {
 struct Plan {
     initial_members: Vec<InitialMember>,
     format: u64,
+    shards: u16,
 }
 
 /// What a node does next.
@@ -85,11 +86,13 @@ impl InitialMember {
 }
 
 impl Plan {
+    /// This node is the last of `infos`.
     fn of(infos: &[&NodeInfo], format: u64) -> Self {
         let mut initial_members: Vec<_> =
             infos.iter().map(|info| InitialMember::of(info)).collect();
         initial_members.sort_by(|a, b| a.name.cmp(&b.name));
-        Self { initial_members, format }
+        let shards = infos.last().map_or(0, |own| own.sharding.shards());
+        Self { initial_members, format, shards }
     }
 
     /// The plans that these nodes could agree on, newest format first. Older formats count because
@@ -108,6 +111,9 @@ impl Plan {
             bytes.extend_from_slice(&(name.len() as u64).to_le_bytes());
             bytes.extend_from_slice(name.as_bytes());
             bytes.extend_from_slice(&instance.to_le_bytes());
+        }
+        if self.shards != 0 {
+            bytes.extend_from_slice(&self.shards.to_le_bytes());
         }
         ClusterId(xxhash_rust::xxh3::xxh3_64(&bytes) | 1)
     }
@@ -148,6 +154,14 @@ fn decide(own: &NodeInfo, others: &[Responder], nodes: usize) -> Step {
         return Step::Wait(format!(
             "{} expects {} nodes, this node {nodes}: give all the same bootstrap-expect",
             other.name, other.expect
+        ));
+    }
+    let shards = own.sharding.shards();
+    if let Some(other) = initial_members.iter().find(|info| info.sharding.shards() != shards) {
+        return Step::Wait(format!(
+            "{} is started with {} shards, this node with {shards}: give all the same setting shards",
+            other.name,
+            other.sharding.shards()
         ));
     }
     if let Some(duplicate) = initial_members.iter().find(|info| info.name == own.name) {
@@ -312,15 +326,8 @@ fn start_plan(
         addresses.found_at(node, String::new(), initial_member.peer_addr.clone());
     }
     let initial_members = plan.members();
-    let bootstrapped = bootstrap_cluster(
-        local,
-        replica,
-        addresses,
-        &initial_members,
-        plan.cluster(),
-        node,
-        plan.format,
-    );
+    let first = FirstState::of(local, plan.cluster(), &initial_members, plan.format);
+    let bootstrapped = bootstrap_cluster(local, replica, addresses, first, node);
     bootstrapped.map_err(|error| Stop(error.to_string()))
 }
 

@@ -7,7 +7,7 @@ use std::sync::atomic::AtomicBool;
 
 use quorate_api::backup::Schedule;
 use quorate_api::{Consistency, EvictionPolicy};
-use quorate_consensus::peers::{Formats, Secret};
+use quorate_consensus::peers::{Formats, Secret, Sharding};
 use quorate_consensus::{GroupId, Pace};
 use quorate_engine::{DiskFactory, DiskOptions, EngineFactory, EngineKind, MemoryFactory};
 
@@ -121,6 +121,9 @@ pub struct Config {
     pub backups_on_data_volume: Arc<AtomicBool>,
     /// Threads for the sockets and the TLS of Redis clients. With 0, the node's thread does that.
     pub io_threads: usize,
+    /// Its part in a cluster with shards. Only the binary runs shards.
+    #[doc(hidden)]
+    pub sharding: Sharding,
 }
 
 /// The cache of an engine that an offline tool opens.
@@ -212,6 +215,7 @@ impl Config {
             backups: None,
             backups_on_data_volume: Arc::default(),
             io_threads: 0,
+            sharding: Sharding::Unsupported,
         }
     }
 }

@@ -3,7 +3,8 @@
 //!
 //! `"QUORNODE" | format u8 | crc32c u32 LE of the rest | cluster | node | name | instance |
 //! lost number | peers | pledge | engine`, and `removed` where the node was removed, and
-//! `removed | new cluster` where its cluster was taken over
+//! `removed | new cluster` where its cluster was taken over, and
+//! `removed | new cluster | shards | shard` with shards
 
 use std::io;
 use std::path::Path;
@@ -16,7 +17,10 @@ use quorate_env::disk::{DirLock, read_file, replace_file};
 use quorate_env::{Disk, Rng};
 
 const MAGIC: &[u8; 8] = b"QUORNODE";
-const FORMAT: u8 = 4;
+/// The format written with shards, so that no version without them opens the directory.
+const FORMAT: u8 = 5;
+/// The format written for a node whose cluster was taken over.
+const FORMAT_OF_TAKEN_OVER: u8 = 4;
 /// The format written for a node that was removed.
 const FORMAT_OF_REMOVED: u8 = 3;
 /// The format written for a node that was not removed, so that older versions can read it.
@@ -51,6 +55,10 @@ pub struct Identity {
     pub pledge: ClusterId,
     /// The engine that its data is kept in.
     pub engine: EngineKind,
+    /// In the root's directory: the number of shards, whose directories have been made. 0: none.
+    pub shards: u16,
+    /// In a shard's directory: which shard it is. 0: none.
+    pub shard: u16,
     /// Whether it was removed from the cluster. Its log may not say so, and after a restart there
     /// may be no member left to tell it.
     pub removed: bool,
@@ -153,6 +161,11 @@ pub enum IdentityError {
 }
 
 impl Identity {
+    /// True for the root or a shard of a cluster with shards.
+    pub fn has_shards(&self) -> bool {
+        self.shards != 0 || self.shard != 0
+    }
+
     fn encode(&self) -> Vec<u8> {
         let mut body = Vec::new();
         put_varint(&mut body, self.cluster.0);
@@ -170,10 +183,16 @@ impl Identity {
             EngineKind::Disk => DISK,
         });
         let mut out = MAGIC.to_vec();
-        if let Some(cluster) = self.taken_over_by {
+        if self.has_shards() {
+            body.push(self.removed.into());
+            put_varint(&mut body, self.taken_over_by.unwrap_or_default().0);
+            put_varint(&mut body, self.shards.into());
+            put_varint(&mut body, self.shard.into());
+            out.push(FORMAT);
+        } else if let Some(cluster) = self.taken_over_by {
             body.push(self.removed.into());
             put_varint(&mut body, cluster.0);
-            out.push(FORMAT);
+            out.push(FORMAT_OF_TAKEN_OVER);
         } else if self.removed {
             body.push(1);
             out.push(FORMAT_OF_REMOVED);
@@ -216,6 +235,8 @@ impl Identity {
             peers: Vec::new(),
             pledge: ClusterId(0),
             engine: EngineKind::Memory,
+            shards: 0,
+            shard: 0,
             removed: false,
             taken_over_by: None,
         };
@@ -233,8 +254,12 @@ impl Identity {
         if format >= FORMAT_OF_REMOVED {
             identity.removed = reader.bool()?;
         }
+        if format >= FORMAT_OF_TAKEN_OVER {
+            identity.taken_over_by = Some(ClusterId(reader.varint()?)).filter(|it| it.0 != 0);
+        }
         if format == FORMAT {
-            identity.taken_over_by = Some(ClusterId(reader.varint()?));
+            let mut number = || u16::try_from(reader.varint()?).map_err(|_| DecodeError::Range);
+            (identity.shards, identity.shard) = (number()?, number()?);
         }
         reader.end()?;
         Ok(identity)
@@ -367,6 +392,8 @@ mod tests {
             peers: vec!["a:1".to_owned()],
             pledge: ClusterId(7),
             engine: EngineKind::Memory,
+            shards: 0,
+            shard: 0,
             removed: false,
             taken_over_by: None,
         };
@@ -387,6 +414,10 @@ mod tests {
         let bytes = taken_over.encode();
         assert_eq!((bytes[8], &bytes[25..]), (4, &[7, 1, 0, 6][..]));
         assert_eq!(Identity::decode(bytes), Ok(taken_over));
+        let root = Identity { shards: 4, ..identity.clone() };
+        let bytes = root.encode();
+        assert_eq!((bytes[8], &bytes[25..]), (5, &[7, 1, 0, 0, 4, 0][..]));
+        assert_eq!(Identity::decode(bytes), Ok(root));
         let first = [5, 2, 2, b'n', b'2', 9, 8, 1, 3, b'a', b':', b'1'];
         let sum = crc32c::crc32c(&first).to_le_bytes();
         let bytes = [&b"QUORNODE\x01"[..], &sum, &first].concat();

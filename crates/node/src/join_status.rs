@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use quorate_consensus::peers::DialError;
 use quorate_replica::Replica;
 
-use crate::config::JoinMode;
+use crate::config::{Config, JoinMode};
 use crate::outcome::is_final;
 
 /// The results of the last attempts to join.
@@ -18,8 +18,13 @@ pub(crate) struct JoinStatus {
 }
 
 /// The join status before the first attempt.
-pub(crate) fn at_first(entrance: &JoinMode) -> String {
-    match entrance {
+pub(crate) fn at_first(config: &Config) -> String {
+    match &config.entrance {
+        _ if config.sharding.shard() != 0 => format!(
+            "its directory {} is new, so another machine is to add it to shard {}",
+            config.data_dir.display(),
+            config.sharding.shard()
+        ),
         JoinMode::Join(addrs) => format!("{} is to add it", addrs.join(" or ")),
         JoinMode::Expect(nodes) => format!("{nodes} nodes are to bootstrap a cluster together"),
         JoinMode::Bootstrap => "a member is to add it".to_owned(),

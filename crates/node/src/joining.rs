@@ -55,13 +55,10 @@ async fn ask_for_own_place(node: &Node, addr: &str) -> Result<(), DialError> {
 
 /// Asks until a member has added this node.
 pub(crate) async fn join(node: Node) {
-    let (env, seeds) = {
-        let driver = node.driver.borrow();
-        let mut seeds = driver.local.identity.peers.clone();
-        seeds.extend(driver.local.config.all_seeds());
-        (driver.local.env.clone(), seeds)
-    };
-    if seeds.is_empty() && node.driver.borrow().replica.group().is_none() {
+    let (env, is_shard) = node.with(|it| (it.local.env.clone(), it.local.is_shard()));
+    // Those of a shard's member change with the members of the root.
+    let seeds = || node.with(|it| [it.local.identity.peers.clone(), it.local.config.all_seeds()]);
+    if !is_shard && seeds().concat().is_empty() && node.driver.borrow().replica.group().is_none() {
         let addr = node.with(|driver| driver.local.info(&driver.replica)).peer_addr;
         tracing::info!(
             "this node is in no cluster and waits until a member adds it: \
@@ -79,9 +76,15 @@ pub(crate) async fn join(node: Node) {
             }
         }
         if addrs.is_empty() {
-            addrs = all_addrs(&env, &seeds).await.into();
+            addrs = all_addrs(&env, &seeds().concat()).await.into();
         }
-        let Some(addr) = addrs.pop_front() else { return };
+        let Some(addr) = addrs.pop_front() else {
+            if !is_shard {
+                return;
+            }
+            env.clock.sleep(JOIN_PAUSE).await;
+            continue;
+        };
         if let Err(error) = ask_to_be_added(&node, &addr).await {
             node.with(|driver| {
                 driver.local.join_status.was_not_added(&mut driver.replica, &addr, &error);
@@ -101,7 +104,7 @@ pub(crate) async fn seek(node: Node) {
         let driver = node.driver.borrow();
         (driver.local.env.clone(), driver.local.config.all_seeds())
     };
-    if seeds.is_empty() {
+    if seeds.is_empty() && !node.with(|driver| driver.local.is_shard()) {
         return;
     }
     let (mut pause, mut all_are_ours) = (SEEK_PAUSE_MIN, false);
@@ -113,6 +116,7 @@ pub(crate) async fn seek(node: Node) {
         if node.driver.borrow().replica.stopped().is_some() {
             return;
         }
+        let seeds = node.with(|driver| driver.local.config.all_seeds());
         let has_reason = node.with(|Driver { replica, membership, health, .. }| {
             let is_members = |seed: &String| replica.members().find(seed).is_some();
             let may_be_split = !all_are_ours && !seeds.iter().all(is_members);

@@ -31,6 +31,7 @@ mod pubsub;
 mod registration;
 mod requests;
 mod session;
+pub mod shards;
 mod start;
 mod start_error;
 mod status;

@@ -1,6 +1,6 @@
 //! What this node knows about itself.
 
-use quorate_consensus::peers::NodeInfo;
+use quorate_consensus::peers::{NodeInfo, Sharding};
 use quorate_consensus::{Group, NodeId};
 use quorate_env::disk::DirLock;
 use quorate_env::{Env, Mono};
@@ -52,7 +52,16 @@ impl LocalNode {
             expect: self.expected(),
             pledge: self.identity.pledge,
             formats: self.config.formats,
+            sharding: match self.identity.shards {
+                0 => self.config.sharding,
+                shards => Sharding::Root { shards },
+            },
         }
+    }
+
+    /// True for the member of a shard.
+    pub(crate) fn is_shard(&self) -> bool {
+        self.identity.shard != 0
     }
 
     /// How many initial members this node expects, itself included; 0 if it is not bootstrapping.

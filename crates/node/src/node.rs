@@ -164,6 +164,9 @@ impl Node {
             let ending = Error::Stopped { reason: "this node is shutting down".into() };
             driver.events.fail_all(&ending);
             driver.replica.begin_to_drain();
+            if driver.local.is_shard() {
+                driver.health.gossip.hurry(driver.local.now());
+            }
             driver.watchers.wake_all();
             let flushed = driver.replica.flush_before_the_end();
             let deadline = driver.local.now() + HAND_OVER_TIME;

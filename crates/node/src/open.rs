@@ -35,6 +35,7 @@ use crate::membership::Membership;
 use crate::pubsub::Hub;
 use crate::registration::Registration;
 use crate::requests::Requests;
+use crate::shards::directories;
 use crate::start::enter;
 use crate::start_error::StartError;
 use crate::take_over::{self, TakeOver};
@@ -115,12 +116,13 @@ pub(crate) fn read(env: &Env, config: Config) -> Result<Opened, StartError> {
 /// attempt found in the snapshot, the state is set aside and no snapshot is left to load.
 pub(crate) fn look(
     env: &Env,
-    config: Config,
+    mut config: Config,
     damage: Option<String>,
 ) -> Result<Opened, StartError> {
     let dir = config.data_dir.clone();
     let (mut identity, lock) =
         identity::open(&*env.disk, &*env.rng, &dir, &config.id, config.cellar.kind())?;
+    directories::fit(&*env.disk, &mut config, &mut identity)?;
     let (since, resident_bytes) = (env.clock.now(), env.tasks.usage().map(|it| it.resident_bytes));
     if env.disk.is_in_memory(&dir) {
         tracing::warn!(
@@ -446,7 +448,7 @@ fn assemble(
         cluster: identity.cluster,
         node: identity.node,
         name: identity.name.clone(),
-        waits_for: at_first(&config.entrance),
+        waits_for: at_first(&config),
         listeners: Rc::new(channels.clone()),
         log: Rc::clone(&log),
         lanes: Rc::new(Lanes::start(&*env.tasks, machine.keyspace().engine())),

@@ -19,6 +19,7 @@ use crate::local::LocalNode;
 use crate::mailbox::{Finished, ResultSender};
 use crate::membership::addresses::AddressBook;
 use crate::outcome::NOT_THAT_NODE;
+use crate::shards::directories;
 use crate::start::start_group;
 
 /// How long to wait after a failed save (a full disk) before the next attempt.
@@ -79,6 +80,8 @@ impl Registration {
         if hello.to <= local.identity.lost_node {
             return Err("this node has lost its log and can't be that member any more".to_owned());
         }
+        let shards = hello.info.sharding.shards();
+        directories::check_number(shards, local.config.sharding)?;
         let under_way = !self.callers.is_empty();
         let (caller, registered) = oneshot::channel();
         self.callers.push(caller);
@@ -86,6 +89,7 @@ impl Registration {
             let mut identity = local.identity.clone();
             identity.cluster = hello.info.cluster;
             identity.node = hello.to;
+            identity.shards = shards;
             identity.lost_node = NodeId(0);
             identity.peers = vec![hello.info.peer_addr.clone()];
             self.save(local, identity);
@@ -107,8 +111,9 @@ impl Registration {
 
     fn save(&self, local: &LocalNode, identity: Identity) {
         let (disk, dir) = (local.env.disk.clone(), local.config.data_dir.clone());
+        let shards_before = local.identity.shards;
         self.results.run(&*self.lane, move || {
-            let saved = identity.save(&*disk, &dir);
+            let saved = directories::save(&*disk, &dir, &identity, shards_before);
             Finished::IdentitySaved(Box::new(identity), saved)
         });
     }

@@ -4,12 +4,36 @@ use quorate_consensus::NodeId;
 use quorate_consensus::peers::ClusterId;
 use quorate_env::Mono;
 use quorate_replica::members::{DesiredRole, Member};
+use quorate_replica::shards::ShardRecord;
 use quorate_replica::{Replica, Stop};
 
 use crate::config::JoinMode;
 use crate::local::LocalNode;
 use crate::membership::addresses::AddressBook;
+use crate::shards::directories;
 use crate::start_error::StartError;
+
+/// What all initial members of a new cluster begin with.
+pub(crate) struct FirstState<'a> {
+    pub(crate) cluster: ClusterId,
+    pub(crate) members: &'a [(NodeId, Member)],
+    pub(crate) format: u64,
+    pub(crate) shards: Option<ShardRecord>,
+}
+
+impl<'a> FirstState<'a> {
+    /// That of a cluster with the shards that `local` is told to have.
+    pub(crate) fn of(
+        local: &LocalNode,
+        cluster: ClusterId,
+        members: &'a [(NodeId, Member)],
+        format: u64,
+    ) -> Self {
+        let shards = local.config.sharding.shards();
+        let shards = (shards != 0).then(|| ShardRecord::of_root(shards, members));
+        Self { cluster, members, format, shards }
+    }
+}
 
 /// Starts as the member in the identity, or bootstraps a cluster of one if the join mode says so.
 pub(crate) fn enter(
@@ -31,36 +55,28 @@ pub(crate) fn enter(
             desired_role: DesiredRole::Vote,
         };
         let cluster = ClusterId(local.env.rng.next_u64() | 1);
-        let format = local.config.formats.highest;
-        bootstrap_cluster(
-            local,
-            replica,
-            addresses,
-            &[(NodeId(1), member)],
-            cluster,
-            NodeId(1),
-            format,
-        )?;
+        let members = [(NodeId(1), member)];
+        let first = FirstState::of(local, cluster, &members, local.config.formats.highest);
+        bootstrap_cluster(local, replica, addresses, first, NodeId(1))?;
     }
     Ok(())
 }
 
-/// Begins as member `node` of a new cluster of these initial members.
+/// Begins as member `node` of a new cluster.
 pub(crate) fn bootstrap_cluster(
     local: &mut LocalNode,
     replica: &mut Replica,
     addresses: &mut AddressBook,
-    initial_members: &[(NodeId, Member)],
-    cluster: ClusterId,
+    first: FirstState<'_>,
     node: NodeId,
-    format: u64,
 ) -> Result<(), StartError> {
-    replica.bootstrap(initial_members, format).map_err(StartError::Snapshot)?;
+    replica.bootstrap(first.members, first.format, first.shards).map_err(StartError::Snapshot)?;
     // Order matters: the identity may name a member only when the state is on the disk.
     let mut identity = local.identity.clone();
-    identity.cluster = cluster;
+    identity.cluster = first.cluster;
     identity.node = node;
-    identity.save(&*local.env.disk, &local.config.data_dir)?;
+    identity.shards = local.config.sharding.shards();
+    directories::save(&*local.env.disk, &local.config.data_dir, &identity, 0)?;
     local.assume(replica, identity);
     tracing::info!(cluster = %local.identity.cluster, "bootstrapped a cluster");
     start_group(local, replica, addresses, local.now()).map_err(|stop| StartError::Snapshot(stop.0))

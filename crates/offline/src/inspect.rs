@@ -164,6 +164,9 @@ fn hold(env: &Env, dir: &Path) -> Result<LockedDirectory, InspectError> {
         _ => unreadable(format!("{}: {error}", text())),
     })?;
     let identity = look(&env, dir)?;
+    if let Some(why) = quorate_node::directory::refusal_of_shards(dir, &identity) {
+        return Err(unreadable(why));
+    }
     Ok(LockedDirectory { engine: identity.engine, owner: identity.into(), env, _lock: lock })
 }
 

@@ -234,6 +234,9 @@ fn open_identity(env: &Env, dir: &Path) -> Result<(Identity, Box<dyn DirLock>), 
     }
     let bytes = read_file(&*env.disk, &dir.join(FILE))?;
     let found = Identity::of(bytes).map_err(unusable)?;
+    if let Some(why) = quorate_node::directory::refusal_of_shards(dir, &found) {
+        return Err(RecoverError::Unusable(why));
+    }
     Ok(identity::open(&*env.disk, &*env.rng, dir, &found.name, found.engine)?)
 }
 

@@ -10,6 +10,7 @@ use crate::effects::Stop;
 use crate::members::Member;
 use crate::observer::Observer;
 use crate::replica::Replica;
+use crate::shards::ShardRecord;
 
 /// Resets `log` to continue after `mark`, unless it contains that entry. This is needed after a
 /// crash between the arrival of a snapshot and the reset of the log.
@@ -37,8 +38,10 @@ impl Replica {
         &mut self,
         initial_members: &[(NodeId, Member)],
         format: u64,
+        shards: Option<ShardRecord>,
     ) -> Result<(), String> {
-        self.local.machine.bootstrap(initial_members, format).map_err(|error| error.to_string())?;
+        let made = self.local.machine.bootstrap(initial_members, format, shards);
+        made.map_err(|error| error.to_string())?;
         let configuration = self.local.machine.configuration().clone();
         let mark = SnapshotMark { index: Index(1), term: Term(1), configuration };
         self.durability.save_first(&mut self.local, &mark)?;

@@ -4,6 +4,9 @@
 //! It is stored in system records, so it changes atomically with the entry that changes it, and it
 //! travels in snapshots.
 
+use std::sync::Arc;
+
+use quorate_api::shards::ShardMap;
 use quorate_consensus::NodeId;
 use quorate_engine::EngineError;
 use quorate_keyspace::Keyspace;
@@ -11,11 +14,13 @@ use quorate_keyspace::Keyspace;
 use crate::apply::error::ApplyError;
 use crate::format;
 use crate::members::{self, Members, Note};
+use crate::shards::{self, Layout, Ownership, ShardRecord};
 use crate::taken_over::{self, TakenOver};
 
 /// The members table, the cluster format, and the clusters that were taken over.
 #[derive(Clone, Debug)]
 pub struct Catalog {
+    shards: Option<ShardRecord>,
     members: Members,
     format: u64,
     taken_over: TakenOver,
@@ -25,14 +30,40 @@ impl Catalog {
     /// Reads the catalog. A state without one has no members, and format 1.
     pub(crate) fn load(keyspace: &Keyspace) -> Result<Self, ApplyError> {
         let wrong = |name: &'static str| move |error| ApplyError::Record(name, error);
+        let shards = keyspace.system_get(shards::RECORD)?.map(ShardRecord::decode).transpose();
         let members = keyspace.system_get(members::RECORD)?.map(Members::decode).transpose();
         let format = keyspace.system_get(format::RECORD)?.map(format::decode).transpose();
         let old = keyspace.system_get(taken_over::RECORD)?.map(TakenOver::decode).transpose();
         Ok(Self {
+            shards: shards.map_err(wrong("shards"))?,
             members: members.map_err(wrong("members"))?.unwrap_or_default(),
             format: format.map_err(wrong("format"))?.unwrap_or(1),
             taken_over: old.map_err(wrong("taken-over"))?.unwrap_or_default(),
         })
+    }
+
+    /// What a root knows about its shards; `None` in every other group.
+    pub fn layout(&self) -> Option<&Arc<Layout>> {
+        if let Some(ShardRecord::Root(layout)) = &self.shards { Some(layout) } else { None }
+    }
+
+    /// The map of a root; `None` in every other group.
+    pub fn shard_map(&self) -> Option<&Arc<ShardMap>> {
+        self.layout().map(|layout| &layout.map)
+    }
+
+    /// What a shard may serve; `None` in every other group.
+    pub fn ownership(&self) -> Option<&Ownership> {
+        if let Some(ShardRecord::Shard(ownership)) = &self.shards { Some(ownership) } else { None }
+    }
+
+    /// Makes a new group the root or a shard.
+    pub(crate) fn set_shards(
+        &mut self,
+        keyspace: &mut Keyspace,
+        record: ShardRecord,
+    ) -> Result<(), EngineError> {
+        keyspace.system_put(shards::RECORD, self.shards.insert(record).encode())
     }
 
     /// The present and former members.

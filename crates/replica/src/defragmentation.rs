@@ -46,8 +46,9 @@ impl Defragmentation {
         } else if now >= self.look_at && !on.keyspace().may_be_cold() {
             self.look_at = now + PAUSE_MIN;
             if let Some(usage) = on.env.tasks.usage() {
-                let engine_bytes = on.keyspace().engine().stats().memory_bytes;
-                self.judge(usage.resident_bytes, engine_bytes, on.settings.max_memory_bytes);
+                let others_bytes = on.memory_share.map_or(0, |share| share.neighbours.bytes());
+                let engine_bytes = on.keyspace().engine().stats().memory_bytes + others_bytes;
+                self.judge(usage.resident_bytes, engine_bytes, on.machine_memory_bytes());
             }
         }
     }

@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
 
@@ -25,9 +26,11 @@ use crate::lanes::Lanes;
 use crate::links::{COMMITTED_FORMAT, Links};
 use crate::listeners::Listeners;
 use crate::members::Members;
+use crate::memory_share::MemoryShare;
 use crate::observer::Observer;
 use crate::session::{Pipeline, Waiter};
 use crate::settings::Settings;
+use crate::shards::Layout;
 use crate::snapshots::disk_share::DiskShare;
 use crate::taken_over::OldCluster;
 use crate::timestamp::TimestampClock;
@@ -63,8 +66,10 @@ pub struct Local {
     pub(crate) epoch: u64,
     /// The state of removed members.
     pub(crate) leavers: Leavers,
-    /// The smallest memory limit of all members.
+    /// The smallest memory limit of all members; with shards, this replica's share of it.
     pub(crate) memory_limit: u64,
+    /// Only with shards.
+    pub(crate) memory_share: Option<MemoryShare>,
     pub(crate) disk_share: DiskShare,
     pub(crate) log: SharedLog,
     /// `None` while the node waits to be added to a cluster.
@@ -96,6 +101,8 @@ pub(crate) struct Leavers {
     pub(crate) others_know: Index,
     /// True when a member may have restarted after a removal, and needs another confirming entry.
     pub(crate) asked_again: bool,
+    /// In a root: the members that no shard needs.
+    pub(crate) released: Vec<NodeId>,
 }
 
 impl std::fmt::Debug for Local {
@@ -153,6 +160,11 @@ impl Local {
     /// True while the replica takes no commands from clients.
     pub fn is_closed_to_clients(&self) -> bool {
         self.availability.closed_to_clients.is_some()
+    }
+
+    /// Why the replica takes no commands from clients.
+    pub fn why_closed_to_clients(&self) -> Option<&str> {
+        self.availability.closed_to_clients.as_deref()
     }
 
     /// True while another entry is wanted that confirms removals of members.
@@ -281,9 +293,32 @@ impl Local {
         self.group.is_none() && self.availability.stopped.is_none()
     }
 
-    /// This node's limit for the data.
+    /// This node's limit for the data; with shards, that of its whole machine.
     pub fn own_memory_limit(&self) -> u64 {
-        self.keyspace().data_limit(self.settings.max_memory_bytes)
+        self.keyspace().data_limit(self.machine_memory_bytes())
+    }
+
+    /// The memory limit of the process.
+    pub fn machine_memory_bytes(&self) -> u64 {
+        self.memory_share.map_or(self.settings.max_memory_bytes, |share| share.machine_bytes)
+    }
+
+    /// How many members share this process, this one included.
+    pub fn members_on_machine(&self) -> u64 {
+        self.memory_share.map_or(0, |share| u64::from(share.neighbours.shards)) + 1
+    }
+
+    /// True if `node` is a member of a root, and a shard may still need its vote. Its process ends
+    /// when the root removes it, and a shard of two voters could then never go on.
+    pub fn is_needed_by_shards(&self, node: NodeId) -> bool {
+        self.layout().is_some()
+            && self.members().get(node).is_some()
+            && !self.leavers.released.contains(&node)
+    }
+
+    /// What a root knows about its shards.
+    pub fn layout(&self) -> Option<&Arc<Layout>> {
+        self.machine.catalog().layout()
     }
 
     /// How long the log's writes take.
@@ -446,7 +481,7 @@ impl Local {
     pub fn holds_too_much(&self) -> bool {
         let (keyspace, limit) = (self.keyspace(), self.settings.max_memory_bytes);
         keyspace.engine().stats().held_bytes > reserve(limit)
-            && keyspace.used_bytes() > self.own_memory_limit().saturating_add(reserve(limit))
+            && keyspace.used_bytes() > keyspace.data_limit(limit).saturating_add(reserve(limit))
     }
 }
 

@@ -169,6 +169,7 @@ impl Replica {
             epoch: 0,
             leavers: Leavers::default(),
             memory_limit: 0,
+            memory_share: None,
             disk_share: DiskShare::new(start.volume, engine.stats().disk_bytes, now),
             log,
             group: None,

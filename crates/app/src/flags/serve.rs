@@ -72,6 +72,15 @@ const NODE: Family = Family {
              for members that have moved. One name may stand for several nodes; it is looked up \
              each time. This node may be among them.",
         ),
+        Flag::value(
+            "shards",
+            "NUMBER",
+            "Divide the keys of a new cluster among this many Raft groups, up to 64, each with a \
+             thread on every node. Commands on several keys then need them in one slot, as in Redis \
+             Cluster. Give the same number to all nodes that create the cluster; it can't be \
+             changed later. With 0, a new cluster has no shards, and any other keeps those it has.",
+        )
+        .default("0"),
         Flag::switch(
             "learner",
             "Join as a learner: the node has all data and serves reads, but does not vote. \

@@ -172,6 +172,11 @@ async fn shake(
     put_message(&mut stream, &said).await?;
     let Heard { welcome: heard, offer, proof } =
         hear_welcome(env, secret, &mut stream, &said).await?;
+    let welcome = Welcome::decode(heard.clone()).map(|(welcome, _)| welcome);
+    if let Some(why) = welcome.iter().find_map(|it| hello.info.sharding.mismatch(it.info.sharding))
+    {
+        return Err(DialError::Refused(why));
+    }
     let mut stream = if let Some(shown) = offer {
         let talk = encrypted::dialled(secret, stream, shown, [&said, &heard]);
         within(env, HANDSHAKE_TIME, talk).await.unwrap_or(Err(DialError::Slow))?
@@ -180,8 +185,7 @@ async fn shake(
         put_message(&mut stream, &proof_of_ours).await?;
         stream
     };
-    let (welcome, _) =
-        Welcome::decode(heard).map_err(|error| DialError::Stranger(error.to_string()))?;
+    let welcome = welcome.map_err(|error| DialError::Stranger(error.to_string()))?;
     let verdict = take_message(&mut stream).await?;
     match verdict.split_first() {
         Some((1, _)) => Ok(Dialled { welcome, stream, is_encrypted: offer.is_some() }),

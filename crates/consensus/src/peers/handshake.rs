@@ -16,7 +16,8 @@
 //! acceptor -> dialler    the same, VERDICT
 //! ```
 //!
-//! Later versions may add data after the nonce; this version does not read them. (Versions up to
+//! With shards, [`Sharding`] follows the nonce in both messages.
+//! Later versions may add data after that; this version does not read them. (Versions up to
 //! 0.1.0 refuse such a message as malformed, and say so. To reach them, send it again without these
 //! data.)
 //!
@@ -29,6 +30,7 @@ use bytes::Bytes;
 use super::cluster_id::ClusterId;
 use super::node_info::{Formats, NodeInfo};
 use super::nonce::Nonce;
+use super::sharding::Sharding;
 use crate::codec::{DecodeError, Reader, put_bytes, put_varint};
 use crate::{Index, NodeId, Term};
 
@@ -149,6 +151,7 @@ fn read_info(reader: &mut Reader) -> Result<NodeInfo, DecodeError> {
         expect: reader.varint()?,
         pledge: ClusterId(reader.varint()?),
         formats: Formats { lowest: reader.varint()?, highest: reader.varint()? },
+        sharding: Sharding::None,
     })
 }
 
@@ -178,6 +181,7 @@ impl Hello {
         put_varint(&mut out, self.to.0);
         put_varint(&mut out, self.to_instance);
         nonce.put(&mut out);
+        self.info.sharding.put(&mut out);
         out
     }
 
@@ -193,6 +197,7 @@ impl Hello {
             Self { purpose, info, to: NodeId(reader.varint()?), to_instance: reader.varint()? };
         let nonce = Nonce::read(&mut reader)?;
         hello.info.run = nonce.run();
+        hello.info.sharding = Sharding::read(&mut reader)?;
         Ok((hello, nonce))
     }
 }
@@ -205,6 +210,7 @@ impl Welcome {
         put_info(&mut out, &self.info);
         put_varint(&mut out, self.wall_ms);
         nonce.put(&mut out);
+        self.info.sharding.put(&mut out);
         out
     }
 
@@ -217,6 +223,7 @@ impl Welcome {
         let mut welcome = Self { info: read_info(&mut reader)?, wall_ms: reader.varint()? };
         let nonce = Nonce::read(&mut reader)?;
         welcome.info.run = nonce.run();
+        welcome.info.sharding = Sharding::read(&mut reader)?;
         Ok((welcome, nonce))
     }
 }
@@ -244,6 +251,7 @@ mod tests {
             expect: 3,
             pledge: ClusterId(u64::MAX),
             formats: Formats { lowest: 1, highest: 2 },
+            sharding: Sharding::Root { shards: 4 },
         };
         Hello { purpose: Purpose::Bulk, info, to: NodeId(1), to_instance: 4 }
     }

@@ -100,6 +100,7 @@ async fn shake(
         return Ok(None);
     };
     let verdict = match hello.purpose {
+        _ if let Some(why) = admission.info().sharding.mismatch(hello.info.sharding) => Err(why),
         Purpose::Control | Purpose::Bulk | Purpose::TakenOver { .. } => {
             admission.admit(hello.clone()).await
         }

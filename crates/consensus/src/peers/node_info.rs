@@ -1,6 +1,7 @@
 //! What a node tells other nodes about itself, and the formats that it supports.
 
 use super::cluster_id::ClusterId;
+use super::sharding::Sharding;
 use crate::{Index, NodeId, Term};
 
 /// What a node says about itself in every handshake.
@@ -42,6 +43,8 @@ pub struct NodeInfo {
     pub pledge: ClusterId,
     /// The lowest and the highest cluster format that it supports.
     pub formats: Formats,
+    /// Its part in a cluster with shards.
+    pub sharding: Sharding,
 }
 
 /// The cluster formats that a binary supports.

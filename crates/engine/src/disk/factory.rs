@@ -105,6 +105,8 @@ pub struct DiskFactory {
     blocks: Arc<Cache>,
     /// How many files of one tree stay open.
     files_max: AtomicUsize,
+    /// This factory has one of so many parts of the caches and files.
+    parts: u16,
     /// The directory that is being opened ahead of time.
     ahead: Mutex<Option<(PathBuf, JoinHandle<Opened>)>>,
 }
@@ -126,7 +128,8 @@ impl DiskFactory {
     #[must_use]
     pub fn new(options: DiskOptions) -> Self {
         let blocks = Arc::new(Cache::with_capacity_bytes(options.block_cache_bytes()));
-        Self { options, blocks, files_max: AtomicUsize::new(FILES_MAX), ahead: Mutex::default() }
+        let files_max = AtomicUsize::new(FILES_MAX);
+        Self { options, blocks, files_max, parts: 1, ahead: Mutex::default() }
     }
 
     pub(super) fn opener(&self) -> Opener {
@@ -241,5 +244,12 @@ impl EngineFactory for DiskFactory {
         self.files_max.store(of_a_tree, Ordering::Relaxed);
         // Count two trees, because a received state is open beside the one that it replaces.
         2 * of_a_tree + FILES_OF_WORK
+    }
+
+    fn part(&self, parts: u16) -> Option<Arc<dyn EngineFactory>> {
+        let cache_bytes = self.options.cache_bytes / u64::from(parts) * u64::from(self.parts);
+        let files = self.files_max.load(Ordering::Relaxed) * usize::from(self.parts);
+        let files_max = AtomicUsize::new((files / usize::from(parts)).clamp(FILES_MIN, FILES_MAX));
+        Some(Arc::new(Self { files_max, parts, ..Self::new(DiskOptions::with_cache(cache_bytes)) }))
     }
 }

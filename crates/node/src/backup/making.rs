@@ -154,6 +154,11 @@ pub(super) fn stream<P: Pieces>(node: Node, index: u64, making: P, first: Option
 
 /// A dummy read. When it is answered, this node's state is recent enough.
 pub(super) async fn barrier(node: &Node, consistency: Consistency) -> Result<(), Error> {
+    if node.driver.borrow().local.identity.has_shards() {
+        return Err(Error::not_applied(
+            "this cluster has shards, and this version can't back up or export those",
+        ));
+    }
     // Use DBSIZE, because a read of one key may be answered before entries about other keys are
     // applied.
     let call = OwnedCall::new(["DBSIZE"]).ok_or_else(|| Error::not_applied("no such command"))?;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_consensus::peers::Formats;
+use quorate_consensus::peers::{Formats, Sharding};
 
 use super::*;
 
@@ -202,4 +202,13 @@ fn while_no_disk_is_lost_all_can_still_start_wherever_they_are() {
         }
         assert!(world.nodes.iter().all(|(_, _, cluster)| *cluster != 0), "{:?}", world.nodes);
     }
+}
+
+#[test]
+fn nodes_agree_on_the_number_of_shards_before_they_pledge() {
+    let with = |number, shards| NodeInfo { sharding: Sharding::Root { shards }, ..info(number) };
+    assert!(waits_for(&with(1, 4), &[with(2, 4), with(3, 8)]).starts_with("n3 is started with 8"));
+    assert!(waits_for(&info(1), &[with(2, 4), info(3)]).starts_with("n2 is started with 4"));
+    let pledge = |shards| decide(&with(1, shards), &seen(&[with(2, shards), with(3, shards)]), 3);
+    assert!(matches!(pledge(4), Step::Pledge(_)) && pledge(4) != pledge(8));
 }

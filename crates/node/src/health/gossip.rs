@@ -199,12 +199,16 @@ impl Gossip {
         };
         let (configuration, leads) = (group.configuration(), group.role() == GroupRole::Leader);
         self.next = now + PERIOD;
+        // A shard's member that is about to end must be the last choice as a leader. Otherwise the
+        // other machines would hand leads back to it, to spread them.
+        let least = if local.is_shard() && replica.is_ending() { SLOW } else { Duration::ZERO };
+        let disk_delay = disk_delay(replica).max(least);
         let report = Frame::Health {
             wall_ms: local.env.clock.wall_ms(),
             checkpoint: replica.checkpoint_to_tell(),
             max_memory_bytes: replica.own_memory_limit(),
             lagging: !self.clocks.may_lead(),
-            disk_delay_ms: u64::try_from(disk_delay(replica).as_millis()).unwrap_or(u64::MAX),
+            disk_delay_ms: u64::try_from(disk_delay.as_millis()).unwrap_or(u64::MAX),
             alarms: self.alarms.0,
         };
         let members = configuration.members();
@@ -229,7 +233,7 @@ impl Gossip {
         replica.limit_memory(bytes);
         self.update_replica(replica);
         replica.watch_memory();
-        let in_force = replica.memory_limit();
+        let in_force = self.smallest_memory(replica.own_memory_limit());
         if in_force < bytes {
             let lower = quorate_api::size::rounded(in_force);
             tracing::info!(bytes, in_force, "another member's limit of memory is lower: {lower}");

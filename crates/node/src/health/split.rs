@@ -62,6 +62,8 @@ pub(crate) struct Split {
     must_look: bool,
     cause: Option<Cause>,
     is_cause_logged: bool,
+    /// In a shard: why the root on this machine serves no client.
+    of_root: Option<String>,
 }
 
 /// True when this node is the only member of its cluster. While it replays its log, its table may
@@ -163,6 +165,18 @@ impl Split {
         }
     }
 
+    /// The member of a shard serves no client while its root serves none.
+    pub(crate) fn follow_root(&mut self, replica: &mut Replica, reason: Option<&str>) {
+        if self.of_root.as_deref() != reason {
+            self.of_root = reason.map(str::to_owned);
+            self.close(replica);
+        }
+    }
+
+    fn close(&self, replica: &mut Replica) {
+        replica.close_to_clients(self.cause.map(explain).or_else(|| self.of_root.clone()));
+    }
+
     /// Must be called before the first client is let in.
     pub(crate) fn begin(&mut self, local: &LocalNode, replica: &mut Replica) {
         self.must_look = is_alone(replica) && !local.config.all_seeds().is_empty();
@@ -178,7 +192,7 @@ impl Split {
                 tracing::info!("this node serves clients again");
             }
             self.cause = cause;
-            replica.close_to_clients(cause.map(explain));
+            self.close(replica);
         }
         // Log only as the leader: any other node's table of members may be out of date.
         if let Some(cause @ (Cause::Expects(_) | Cause::OtherCluster)) = cause

@@ -175,6 +175,7 @@ impl Healing {
                 let context = Note::Reason(new, reason).encode();
                 Change { steps: vec![MemberChange::Promote(new)], context }
             }
+            Step::Forget(old) if replica.is_needed_by_shards(old) => return,
             Step::Forget(old) => forget(old, reason),
             Step::HandOver(new) => {
                 seen.since_handover = Some(Duration::ZERO);

@@ -14,6 +14,7 @@ use crate::membership::addresses::member_of;
 use crate::membership::formats::check_format;
 use crate::membership::healing::forget;
 use crate::outcome::{NAME_IS_TAKEN, NAMES_ARE_FOR_LIFE, Outcome, REMOVED, give, refused};
+use crate::shards::directories::check_number;
 
 /// A value of `replaces` that means the member with the name and the address of the asking node. A
 /// node with an empty directory does not know that member's number.
@@ -79,7 +80,8 @@ impl Membership {
             }
             return give(asker, Err(Error::not_applied("the node is about to leave; wait")));
         }
-        if members.name_was_used(&info.name) {
+        // With shards, the root has decided about names and addresses.
+        if members.name_was_used(&info.name) && !local.is_shard() {
             let text = format!(
                 "a node called {:?} has been a member before; {NAMES_ARE_FOR_LIFE}, choose another \
                  id",
@@ -142,7 +144,8 @@ impl Membership {
             let is_there = self.addresses.addrs(local, replica, node, member).1 == info.peer_addr;
             let is_spare = !replica.configuration().is_voter(node);
             let takes_row = is_spare && members.len() >= MEMBERS_MAX;
-            (is_there || takes_row).then_some((is_spare, is_there, silent, node))
+            let may_go = !is_spare || !replica.is_needed_by_shards(node);
+            (may_go && (is_there || takes_row)).then_some((is_spare, is_there, silent, node))
         });
         lost.max().map(|(.., node)| node)
     }
@@ -160,7 +163,9 @@ impl Membership {
         let is_there = |(node, member): &(NodeId, &Member)| {
             self.addresses.addrs(local, replica, *node, member).1 == *addr
         };
-        if let Some((node, Member { name, .. })) = staying.find(is_there) {
+        if let Some((node, Member { name, .. })) =
+            staying.find(is_there).filter(|_| !local.is_shard())
+        {
             return Err(format!(
                 "member {name:?} has the address {addr}; give the new node its own, or let it take \
                  that member's place: `quorate member replace {name}`{}",
@@ -186,7 +191,7 @@ impl Membership {
         let is_at_its_address = its_address == info.peer_addr;
         // An initial member that was lost before its address was in the log has none to compare
         // with.
-        let may_be_it = is_at_its_address || its_address.is_empty();
+        let may_be_it = is_at_its_address || its_address.is_empty() || info.sharding.shard() != 0;
         let is_lost = self.healing.lost_for(replica, old).is_some() && !info.learner;
         let is_wanted = info.replaces == old
             || (info.replaces == OF_ITS_NAME && may_be_it)
@@ -304,6 +309,7 @@ fn check_origin(local: &LocalNode, replica: &Replica, info: &NodeInfo) -> Result
             info.name
         ));
     }
+    check_number(local.identity.shards, info.sharding)?;
     check_format(replica, info)
 }
 

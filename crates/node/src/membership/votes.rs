@@ -95,6 +95,9 @@ fn succession(
     new: NodeId,
     has_space: bool,
 ) -> Option<Change> {
+    if replica.is_needed_by_shards(old) {
+        return None;
+    }
     let configuration = replica.configuration();
     if !configuration.is_voter(old) && replica.members().policy().is_some() {
         // A spare may have got the vote of `old` meanwhile. Then `new` waits as the next spare.

@@ -16,7 +16,9 @@ impl Node {
 
     /// Changes [`crate::Config::busy_reply_threshold`].
     pub fn set_busy_reply_threshold(&self, threshold: Duration) {
-        self.driver.borrow_mut().replica.set_busy_reply_threshold(threshold);
+        let driver = &mut *self.driver.borrow_mut();
+        driver.local.config.busy_reply_threshold = threshold;
+        driver.replica.set_busy_reply_threshold(threshold);
     }
 
     /// Changes [`crate::Config::history_bytes`].

@@ -1,7 +1,7 @@
 //! Decides about requests to remove, demote or promote a member.
 
 use quorate_api::limits::VOTERS_MAX;
-use quorate_api::{AdminReply, AdminRequest, Caution};
+use quorate_api::{AdminReply, AdminRequest, Caution, Error};
 use quorate_consensus::{Change, MemberChange, NodeId};
 use quorate_replica::Replica;
 use quorate_replica::members::{DesiredRole, Member, Note};
@@ -9,6 +9,7 @@ use quorate_replica::members::{DesiredRole, Member, Note};
 use crate::membership::healing::is_spare;
 use crate::membership::votes::{check_majority_without, has_caught_up};
 use crate::outcome::{Outcome, refused};
+use crate::shards::STILL_VOTES;
 
 /// What the leader does about a request.
 pub(crate) enum Action {
@@ -31,6 +32,10 @@ pub(crate) fn leave(replica: &Replica, member: &str, caution: Caution) -> Action
         && let Err(why) = check_majority_without(replica, node, caution)
     {
         return Action::Answer(refused(why));
+    }
+    if caution != Caution::Force && replica.is_needed_by_shards(node) {
+        let text = format!("{} {STILL_VOTES}", replica.name_of(node));
+        return Action::Answer(Err(Error::not_applied(text)));
     }
     if node == replica.node() {
         let request = AdminRequest::Leave { member: member.to_owned(), caution };

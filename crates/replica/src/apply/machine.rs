@@ -19,6 +19,7 @@ use crate::members::{self, Members, Note};
 use crate::propose::carried::CARRIED_FORMAT;
 use crate::read::outcome::outcome_of;
 use crate::rights;
+use crate::shards::ShardRecord;
 use crate::taken_over::TakenOver;
 use crate::write::placed::{Interposed, PlacedView, Visit};
 
@@ -251,6 +252,7 @@ impl Machine {
         &mut self,
         initial_members: &[(NodeId, members::Member)],
         format: u64,
+        shards: Option<ShardRecord>,
     ) -> Result<(), ApplyError> {
         self.keyspace.begin(Moment { index: 1, timestamp_ms: 0, seed: 0 });
         self.catalog.bootstrap(&mut self.keyspace, initial_members)?;
@@ -258,6 +260,9 @@ impl Machine {
         self.configuration = Configuration { voters, ..Configuration::default() };
         self.save_configuration()?;
         self.catalog.raise_format(&mut self.keyspace, format)?;
+        if let Some(record) = shards {
+            self.catalog.set_shards(&mut self.keyspace, record)?;
+        }
         self.keyspace.finish()?;
         Ok(())
     }

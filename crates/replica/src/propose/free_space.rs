@@ -184,7 +184,9 @@ impl DataLimit {
 
     /// On each tick: the leader sizes the system's tables for the memory limit.
     pub(crate) fn size_tables(&mut self, on: &Local, writes: &mut Writes) {
-        if let Some(bytes) = on.keyspace().limit_to_store(on.memory_limit) {
+        // A share moves with the data of other shards, and a table that shrinks loses records.
+        let steady = on.memory_share.map(|it| it.neighbours.equal_part(it.smallest_bytes));
+        if let Some(bytes) = on.keyspace().limit_to_store(steady.unwrap_or(on.memory_limit)) {
             writes.push_setting(
                 on,
                 &mut self.tables_at,

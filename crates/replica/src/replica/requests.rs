@@ -72,6 +72,11 @@ impl Replica {
         self.local.ask_for_commits();
     }
 
+    /// Tells a root which of its members no shard needs.
+    pub fn release(&mut self, members: Vec<NodeId>) {
+        self.local.leavers.released = members;
+    }
+
     /// Hands leadership over.
     pub fn transfer(&mut self, to: NodeId) {
         self.local.group.iter_mut().for_each(|group| group.transfer(to));
@@ -94,7 +99,8 @@ impl Replica {
 
     /// Sets what gossip has reported: the smallest memory limit, and the members with full disks.
     pub fn set_cluster_limits(&mut self, memory_limit: u64, full_disks: BTreeSet<NodeId>) {
-        (self.local.memory_limit, self.local.disk_share.full_members) = (memory_limit, full_disks);
+        self.take_smallest_limit(memory_limit);
+        self.local.disk_share.full_members = full_disks;
     }
 
     /// Changes [`crate::Settings::busy_reply_threshold`], also for the script that runs.
@@ -178,7 +184,10 @@ impl Replica {
 
     /// Changes this node's own limit.
     pub fn limit_memory(&mut self, bytes: u64) {
-        self.local.settings.max_memory_bytes = bytes;
+        match &mut self.local.memory_share {
+            Some(share) => share.machine_bytes = bytes,
+            None => self.local.settings.max_memory_bytes = bytes,
+        }
     }
 
     /// Records that the wall clock, which shows `wall_ms` at `now`, is right according to

@@ -182,6 +182,10 @@ impl Stream for Link {
     fn local_addr(&self) -> String {
         self.real.local_addr()
     }
+
+    fn move_to_this_thread(&mut self) -> io::Result<()> {
+        self.real.move_to_this_thread()
+    }
 }
 
 #[cfg(test)]

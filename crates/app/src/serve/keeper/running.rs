@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use quorate::Server;
-use quorate_api::{Api as _, size};
+use quorate_api::{Api, size};
 use quorate_backup::{Plan, Schedules};
 use quorate_node::Node;
 
@@ -16,6 +16,8 @@ use crate::settings::live::{self, Effect};
 /// A running node.
 pub(crate) struct Running {
     node: Node,
+    /// With shards, this speaks for all members of the process.
+    api: Rc<dyn Api>,
     pub(super) resp: Rc<quorate_resp::Server>,
     pub(super) http: Arc<quorate_http::Server>,
     refilter: Refilter,
@@ -30,7 +32,16 @@ impl Running {
     pub(crate) fn new(server: &Server, refilter: Refilter, backups: Schedules) -> Self {
         let (node, (resp, http)) = (server.node().clone(), server.front_ends());
         let defaults = resp.own_settings();
-        Self { node, resp, http, refilter, backups, applied: defaults.clone(), defaults }
+        Self {
+            node,
+            api: server.api(),
+            resp,
+            http,
+            refilter,
+            backups,
+            applied: defaults.clone(),
+            defaults,
+        }
     }
 
     /// The settings of this node that only CONFIG has.
@@ -46,7 +57,7 @@ impl Running {
 
     /// Refuses what this member can't do although others may.
     pub(super) fn check(&self, effect: &Effect, is_forced: bool) -> Result<(), String> {
-        let status = self.node.status();
+        let status = self.api.status();
         let used = status.engine_memory_bytes.saturating_sub(status.engine_waiting_bytes);
         let is_lower = |bytes| status.max_memory_bytes == 0 || bytes < status.max_memory_bytes;
         match *effect {

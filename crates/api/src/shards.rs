@@ -1,0 +1,175 @@
+//! Shards: which Raft group has which slots (`docs/decisions/0070`).
+
+use std::fmt;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use crate::Status;
+use crate::limits::SHARDS_MAX;
+use crate::slot::SLOTS;
+
+/// The number of a shard. Shards count from 1.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ShardId(pub u16);
+
+impl ShardId {
+    /// Stands for the root, which has no slots.
+    pub const ROOT: Self = Self(0);
+    /// The shard that also has the databases 1 to 15.
+    pub const FIRST: Self = Self(1);
+}
+
+impl fmt::Display for ShardId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// A set of slots.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Slots(Vec<RangeInclusive<u16>>);
+
+impl Slots {
+    /// `None` unless the ranges are of slots, ascend, and neither overlap nor are empty.
+    pub fn new(ranges: Vec<RangeInclusive<u16>>) -> Option<Self> {
+        let mut next = 0;
+        for range in &ranges {
+            if *range.start() < next || range.is_empty() || *range.end() >= SLOTS {
+                return None;
+            }
+            next = range.end() + 1;
+        }
+        Some(Self(ranges))
+    }
+
+    /// True if `slot` is one of them.
+    #[inline]
+    pub fn contains(&self, slot: u16) -> bool {
+        self.0.iter().any(|range| range.contains(&slot))
+    }
+
+    /// The slots, in ascending order.
+    pub fn ranges(&self) -> &[RangeInclusive<u16>] {
+        &self.0
+    }
+
+    /// How many slots there are.
+    pub fn count(&self) -> usize {
+        self.0.iter().map(ExactSizeIterator::len).sum()
+    }
+}
+
+impl fmt::Display for Slots {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let shown = self.0.iter().map(|range| format!("{}-{}", range.start(), range.end()));
+        f.pad(&shown.collect::<Vec<_>>().join(","))
+    }
+}
+
+/// The shard of each slot. It only routes: a shard's own record decides what it serves.
+#[derive(Clone, PartialEq, Eq)]
+pub struct ShardMap {
+    /// The slots of shard 1 come first.
+    shards: Vec<Slots>,
+    by_slot: Vec<ShardId>,
+}
+
+impl fmt::Debug for ShardMap {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_map().entries(self.iter()).finish()
+    }
+}
+
+impl ShardMap {
+    /// The map of shards with these slots. `None` unless each slot is in exactly one of them.
+    pub fn new(shards: Vec<Slots>) -> Option<Self> {
+        if shards.len() > SHARDS_MAX {
+            return None;
+        }
+        let mut by_slot = vec![None; usize::from(SLOTS)];
+        for (shard, slots) in (1..).map(ShardId).zip(&shards) {
+            for slot in slots.ranges().iter().cloned().flatten() {
+                if by_slot.get_mut(usize::from(slot))?.replace(shard).is_some() {
+                    return None;
+                }
+            }
+        }
+        Some(Self { shards, by_slot: by_slot.into_iter().collect::<Option<_>>()? })
+    }
+
+    /// The map of a new cluster: `count` shards with one range each, of nearly the same size.
+    ///
+    /// # Panics
+    /// `count` is 0, or above [`SHARDS_MAX`].
+    pub fn even(count: u16) -> Self {
+        let start = |shard: u16| shard * (SLOTS / count) + shard.min(SLOTS % count);
+        let slots = |shard| Slots(Vec::from([start(shard)..=start(shard + 1) - 1]));
+        Self::new((0..count).map(slots).collect()).expect("a number of shards within the limit")
+    }
+
+    /// The shard that has `slot`.
+    #[inline]
+    pub fn shard_of(&self, slot: u16) -> ShardId {
+        self.by_slot.get(usize::from(slot)).copied().unwrap_or(ShardId::FIRST)
+    }
+
+    /// All shards, in order.
+    pub fn iter(&self) -> impl Iterator<Item = (ShardId, &Slots)> {
+        (1..).map(ShardId).zip(&self.shards)
+    }
+
+    /// The slots of `shard`.
+    pub fn slots(&self, shard: ShardId) -> Option<&Slots> {
+        self.shards.get(usize::from(shard.0).checked_sub(1)?)
+    }
+
+    /// How many shards there are.
+    pub fn count(&self) -> u16 {
+        u16::try_from(self.shards.len()).unwrap_or(u16::MAX)
+    }
+}
+
+/// A shard, as one machine sees it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ShardStatus {
+    /// Its number.
+    pub shard: ShardId,
+    /// Its slots; none while the machine has not received the map.
+    pub slots: Slots,
+    /// The last status of its member on that machine.
+    pub member: Arc<Status>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn slots(ranges: &[(u16, u16)]) -> Option<Slots> {
+        Slots::new(ranges.iter().map(|(first, last)| *first..=*last).collect())
+    }
+
+    #[test]
+    fn an_even_map_gives_each_slot_to_one_shard_and_all_shards_nearly_as_many() {
+        for count in 1..=u16::try_from(SHARDS_MAX).unwrap() {
+            let map = ShardMap::even(count);
+            let sizes = Vec::from_iter(map.iter().map(|(_, slots)| slots.count()));
+            assert!(sizes[0] - sizes[sizes.len() - 1] <= 1 && map.count() == count, "{map:?}");
+            for (shard, slots) in map.iter() {
+                let ends = [*slots.ranges()[0].start(), *slots.ranges()[0].end()];
+                assert_eq!(ends.map(|slot| map.shard_of(slot)), [shard; 2]);
+            }
+        }
+        assert_eq!(ShardMap::even(4).slots(ShardId(2)).unwrap().to_string(), "4096-8191");
+    }
+
+    #[test]
+    fn a_map_with_a_gap_or_an_overlap_is_none() {
+        let map = |first, second| {
+            ShardMap::new(vec![slots(&[(0, first)])?, slots(&[(second, SLOTS - 1)])?])
+        };
+        assert!(map(9, 10).is_some() && map(9, 11).is_none() && map(9, 9).is_none());
+        for wrong in [&[(0, SLOTS)][..], &[(2, 1)], &[(5, 6), (6, 7)]] {
+            assert_eq!(slots(wrong), None, "{wrong:?}");
+        }
+    }
+}

@@ -1,0 +1,209 @@
+//! What a node does as the root or as the member of a shard (`docs/decisions/0070`). The crate
+//! `shards` runs the members of a machine, and passes on what each must know of the others.
+
+pub(crate) mod directories;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_api::shards::ShardId;
+use quorate_api::{Api as _, Error, Status};
+use quorate_consensus::NodeId;
+use quorate_consensus::peers::ClusterId;
+use quorate_replica::Stop;
+use quorate_replica::members::DesiredRole;
+use quorate_replica::shards::{Ownership, ShardRecord};
+
+use crate::config::{Config, JoinMode};
+use crate::driver::Driver;
+use crate::health::gossip::SLOW;
+use crate::membership::votes::has_caught_up;
+use crate::node::Node;
+use crate::start::{FirstState, bootstrap_cluster};
+
+pub use directories::directory_of;
+pub use quorate_consensus::peers::{Sharding, named_shard};
+pub use quorate_replica::Neighbours;
+pub use quorate_replica::shards::Layout;
+
+/// The end of the answer to a removal that has to wait for the shards.
+pub const STILL_VOTES: &str = "still has a vote in a shard";
+
+/// The cluster format of a shard's first state. Its initial members may run different versions.
+const FIRST_FORMAT: u64 = 4;
+
+/// With a shorter log, a shard would make snapshots all the time.
+const SNAPSHOT_LOG_BYTES_MIN: u64 = 64 * 1024 * 1024;
+
+/// What the members of the shards must know of the root on their machine.
+#[derive(Clone, Debug)]
+pub struct RootReport {
+    /// `None` until the root has its state.
+    pub layout: Option<Arc<Layout>>,
+    /// What its data take.
+    pub used_bytes: u64,
+    /// The smallest memory limit of all machines.
+    pub smallest_memory_bytes: u64,
+    /// The names and peer addresses of the other machines.
+    others: Vec<(String, String)>,
+    /// Why it serves no clients.
+    closed: Option<String>,
+    memory_bytes: u64,
+    busy_reply_threshold: Duration,
+}
+
+/// What a machine must know of the member of a shard.
+#[derive(Clone, Debug, Default)]
+pub struct ShardReport {
+    /// Its status.
+    pub status: Arc<Status>,
+    /// What its data take.
+    pub used_bytes: u64,
+    /// The members that have a vote or are about to get one; `None` until it has its state.
+    pub voters: Option<Vec<String>>,
+    /// On the leader: the voters that are fit to take the lead now.
+    pub successors: Vec<String>,
+}
+
+impl Node {
+    /// The number of shards of this root, which may be 0. `None` while this node is in no cluster
+    /// and could join one with shards.
+    pub fn shards(&self) -> Option<u16> {
+        let local = &self.driver.borrow().local;
+        let is_known =
+            local.identity.cluster.0 != 0 || local.config.sharding == Sharding::Unsupported;
+        is_known.then_some(local.identity.shards)
+    }
+
+    /// The answer to every command while this node is in no cluster.
+    pub fn why_it_waits(&self) -> Error {
+        self.driver.borrow().replica.no_leader()
+    }
+
+    /// The settings for the member of `shard` on the machine of this root.
+    pub fn config_of_shard(&self, shard: ShardId) -> Config {
+        let local = &self.driver.borrow().local;
+        let (config, shards) = (&local.config, local.identity.shards);
+        let log_bytes = config.snapshot_log_bytes;
+        Config {
+            data_dir: directory_of(&config.data_dir, shard),
+            cellar: config.cellar.part(shards + 1).unwrap_or_else(|| Arc::clone(&config.cellar)),
+            sharding: Sharding::Shard { shard: shard.0, root: local.identity.cluster },
+            // It looks for the members of the root, see `follow_root`.
+            entrance: JoinMode::Wait,
+            seeds: Vec::new(),
+            // The root decides who votes, and has checked that the name is this machine's.
+            learner: true,
+            zone: String::new(),
+            replace_lost: true,
+            snapshot_log_bytes: (log_bytes / u64::from(shards))
+                .max(log_bytes.min(SNAPSHOT_LOG_BYTES_MIN)),
+            backups: None,
+            ..config.clone()
+        }
+    }
+
+    /// What a root knows about its shards; `None` until it has its state.
+    pub fn layout(&self) -> Option<Arc<Layout>> {
+        self.driver.borrow().replica.layout().cloned()
+    }
+
+    /// The report of a root.
+    pub fn root_report(&self) -> RootReport {
+        let Driver { local, replica, membership, health, .. } = &*self.driver.borrow();
+        let others = membership.addresses.others_in(replica, replica.members()).into_iter();
+        let others = others.filter(|(.., addr)| !addr.is_empty());
+        RootReport {
+            layout: replica.layout().cloned(),
+            used_bytes: replica.keyspace().used_bytes(),
+            smallest_memory_bytes: health.gossip.smallest_memory(replica.own_memory_limit()),
+            others: others.map(|(node, _, addr)| (replica.name_of(node), addr)).collect(),
+            closed: replica.why_closed_to_clients().map(str::to_owned),
+            memory_bytes: replica.machine_memory_bytes(),
+            busy_reply_threshold: local.config.busy_reply_threshold,
+        }
+    }
+
+    /// The report of the member of a shard.
+    pub fn shard_report(&self) -> ShardReport {
+        let status = Arc::new(self.status());
+        let Driver { replica, health, .. } = &*self.driver.borrow();
+        let names = |fits: &dyn Fn(NodeId, DesiredRole) -> bool| {
+            let fitting =
+                replica.members().iter().filter(|(node, it)| fits(*node, it.desired_role));
+            fitting.map(|(_, member)| member.name.clone()).collect::<Vec<_>>()
+        };
+        let votes = |node, role| {
+            replica.configuration().is_voter(node) || role != DesiredRole::StaysLearner
+        };
+        let is_fit = |node, _| {
+            replica.is_leading()
+                && health.gossip.successor_that(replica, |it| it == node).is_some()
+                && health.gossip.disk_delay(node) < SLOW
+                && has_caught_up(replica, node)
+                && !health.isolation.catching_up.has(replica, node)
+        };
+        ShardReport {
+            status,
+            used_bytes: replica.keyspace().used_bytes(),
+            voters: replica.has_state().then(|| names(&votes)),
+            successors: names(&is_fit),
+        }
+    }
+
+    /// Tells a member what the others on its machine hold.
+    pub fn share_memory(&self, neighbours: Neighbours) {
+        self.driver.borrow_mut().replica.share_memory(neighbours);
+    }
+
+    /// Tells a root which of its members no shard needs. It removes no others.
+    pub fn release(&self, members: impl Iterator<Item = u64>) {
+        self.driver.borrow_mut().replica.release(members.map(NodeId).collect());
+    }
+
+    /// Tells the member of a shard about the root. An initial member bootstraps its shard here.
+    pub fn follow_root(&self, root: &RootReport) {
+        let driver = &mut *self.driver.borrow_mut();
+        let Driver { local, replica, health, .. } = driver;
+        local.config.seeds = root.others.iter().map(|(_, addr)| addr.clone()).collect();
+        health.split.follow_root(replica, root.closed.as_deref());
+        replica.set_busy_reply_threshold(root.busy_reply_threshold);
+        if replica.machine_memory_bytes() != root.memory_bytes {
+            replica.limit_memory(root.memory_bytes);
+            health.gossip.update_replica(replica);
+        }
+        if let Err(stop) = bootstrap_shard(driver, root) {
+            driver.stop(stop.0);
+            driver.replica.wake();
+        }
+    }
+}
+
+/// Only a directory that has never been a member, and has the instance of one of the root's initial
+/// members, bootstraps. [`directories`] makes such a directory only once.
+fn bootstrap_shard(driver: &mut Driver, root: &RootReport) -> Result<(), Stop> {
+    let Driver { local, replica, registration, membership, .. } = driver;
+    let is_new = local.identity.cluster.0 == 0 && replica.is_waiting();
+    let Some(layout) = root.layout.as_ref().filter(|_| is_new && !registration.is_under_way())
+    else {
+        return Ok(());
+    };
+    let (shard, members) = (ShardId(local.identity.shard), &layout.initial_members);
+    let own = members.iter().find(|(_, member)| member.instance == local.identity.instance);
+    let (Some((own, _)), Some(slots)) = (own, layout.map.slots(shard)) else { return Ok(()) };
+    let mut seed = shard.0.to_le_bytes().to_vec();
+    for (node, member) in members {
+        seed.extend_from_slice(&member.instance.to_le_bytes());
+        if let Some((_, addr)) = root.others.iter().find(|(name, _)| *name == member.name) {
+            membership.addresses.found_at(*node, String::new(), addr.clone());
+        }
+    }
+    let first = FirstState {
+        cluster: ClusterId(xxhash_rust::xxh3::xxh3_64(&seed) | 1),
+        members,
+        format: FIRST_FORMAT,
+        shards: Some(ShardRecord::Shard(Ownership { shard, slots: slots.clone() })),
+    };
+    bootstrap_cluster(local, replica, &mut membership.addresses, first, *own)
+        .map_err(|error| Stop(error.to_string()))
+}

@@ -1,0 +1,91 @@
+//! The directories of a machine's shards, and which settings may open which directory.
+//!
+//! They are made once, with the root's instance, just before the root's identity first names a
+//! cluster. A directory that is lost later gets another instance, as any new one does. So it never
+//! passes for an initial member, which would vote with an empty log, or begin the shard anew.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use quorate_api::shards::ShardId;
+use quorate_consensus::peers::Sharding;
+use quorate_env::Disk;
+
+use crate::config::Config;
+use crate::identity::Identity;
+use crate::start_error::StartError;
+
+/// The directory of `shard`, below the data directory of its machine.
+pub fn directory_of(data_dir: &Path, shard: ShardId) -> PathBuf {
+    data_dir.join("shards").join(shard.to_string())
+}
+
+/// Saves `identity` in place of one that had `shards_before`. If it is the first with shards, their
+/// directories are made first. What a crash has left of them has never been used.
+pub(crate) fn save(
+    disk: &dyn Disk,
+    dir: &Path,
+    identity: &Identity,
+    shards_before: u16,
+) -> io::Result<()> {
+    for shard in (1..=identity.shards).filter(|_| shards_before == 0) {
+        let below = directory_of(dir, ShardId(shard));
+        let Identity { name, instance, engine, .. } = identity.clone();
+        disk.create_dir_all(&below)?;
+        Identity { name, instance, engine, shard, ..Identity::default() }.save(disk, &below)?;
+    }
+    identity.save(disk, dir)
+}
+
+/// Checks that `config` fits the directory. Marks the new directory of a shard as such, and leaves
+/// a root only its part of the engine's caches.
+pub(crate) fn fit(
+    disk: &dyn Disk,
+    config: &mut Config,
+    identity: &mut Identity,
+) -> Result<(), StartError> {
+    let (shard, is_new) = (config.sharding.shard(), identity.cluster.0 == 0);
+    if is_new && identity.shard == 0 && shard != 0 {
+        identity.shard = shard;
+        identity.save(disk, &config.data_dir)?;
+    }
+    let shards = identity.shards.max(config.sharding.shards());
+    if shards != 0
+        && let Some(part) = config.cellar.part(shards + 1)
+    {
+        config.cellar = part;
+    }
+    let dir = config.data_dir.display();
+    let why = match (config.sharding, identity.shards) {
+        _ if shard == 0 && identity.shard != 0 => format!(
+            "{dir} is the directory of shard {}, which runs only with its root: give the data \
+             directory that has it below `shards`",
+            identity.shard
+        ),
+        _ if shard != identity.shard => {
+            format!("{dir} is not the directory of shard {shard}: put the right one back")
+        }
+        (Sharding::Unsupported, 1..) => format!(
+            "data directory {dir} has shards, and a node inside of a program can't run them: use \
+             `quorate serve`"
+        ),
+        (asked, found) if !is_new && let Err(why) = check_number(found, asked) => {
+            format!("data directory {dir}: {why}")
+        }
+        _ => return Ok(()),
+    };
+    Err(StartError::Usage(why))
+}
+
+/// Checks that a node with the setting `asked` fits a cluster that has `found` shards.
+pub(crate) fn check_number(found: u16, asked: Sharding) -> Result<(), String> {
+    let asked = asked.shards();
+    if asked == 0 || asked == found {
+        return Ok(());
+    }
+    let found = if found == 0 { "no".to_owned() } else { found.to_string() };
+    Err(format!(
+        "the cluster has {found} shards, and the node was started with {asked}. The number is \
+         chosen for a new cluster and stays: start the node without the setting shards"
+    ))
+}

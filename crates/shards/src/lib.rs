@@ -1,0 +1,14 @@
+//! A machine of a cluster with shards: its members, and the way of commands to them
+//! (`docs/decisions/0070`).
+//!
+//! A shard is a whole Raft group, and each [`Member`] is an ordinary node on a thread of its own.
+//! The [`Machine`] starts them beside the root's node, and keeps them in step with it. The
+//! [`Router`] takes that node's place for the front-ends. Without shards, none of this exists.
+
+mod machine;
+mod member;
+mod router;
+
+pub use machine::Machine;
+pub use member::Member;
+pub use router::Router;

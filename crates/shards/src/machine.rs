@@ -1,0 +1,171 @@
+//! The members of one process: the root's node, and the member of each shard.
+
+mod leads;
+mod removal;
+mod rounds;
+mod votes;
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_api::api::Administering;
+use quorate_api::shards::{ShardId, ShardMap, ShardStatus};
+use quorate_api::versioned::first;
+use quorate_api::{AdminRequest, Api as _, Status};
+use quorate_env::{Env, Stream};
+use quorate_node::Node;
+use quorate_node::shards::named_shard;
+use tokio::sync::{mpsc, watch};
+
+use self::rounds::Rounds;
+use crate::member::Member;
+
+/// How long another machine may take to say which shard it wants.
+const HELLO_TIME: Duration = Duration::from_secs(3);
+
+/// The members of this process, on the root's thread. Cheap to clone.
+#[derive(Clone)]
+pub struct Machine(Rc<Parts>);
+
+struct Parts {
+    env: Env,
+    root: Node,
+    members: Vec<Member>,
+    /// True until all members of the shards have loaded their data.
+    is_loading: Cell<bool>,
+    /// True from the moment at which the process begins to shut down.
+    is_draining: Cell<bool>,
+    /// The shards for which a change of members or of the leader is under way.
+    changing: RefCell<Vec<ShardId>>,
+    leaders: watch::Sender<()>,
+    /// Why a member had to stop.
+    end: watch::Sender<Option<String>>,
+}
+
+impl std::fmt::Debug for Machine {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Machine({} shards)", self.0.members.len())
+    }
+}
+
+impl Machine {
+    /// Starts the members of the `shards` shards of `root`. They need neither its state nor its
+    /// majority to vote.
+    pub fn start(env: &Env, root: Node, shards: u16) -> Self {
+        let (news, woken) = mpsc::channel(1);
+        let start = |shard| Member::start(env, root.config_of_shard(ShardId(shard)), news.clone());
+        let members = (1..=shards).map(start).collect();
+        let machine = Self(Rc::new(Parts {
+            env: env.clone(),
+            root,
+            members,
+            is_loading: Cell::new(true),
+            is_draining: Cell::new(false),
+            changing: RefCell::default(),
+            leaders: watch::Sender::new(()),
+            end: watch::Sender::new(None),
+        }));
+        env.tasks.spawn(Box::pin(Rounds::begin(machine.clone()).run(woken)));
+        machine
+    }
+
+    /// The member of the root.
+    pub fn root(&self) -> &Node {
+        &self.0.root
+    }
+
+    /// The members of the shards, that of shard 1 first.
+    pub fn members(&self) -> &[Member] {
+        &self.0.members
+    }
+
+    /// The map of the shards; `None` until the root has its state.
+    pub fn map(&self) -> Option<Arc<ShardMap>> {
+        self.root().layout().map(|layout| Arc::clone(&layout.map))
+    }
+
+    /// True while any member loads its data.
+    pub fn is_loading(&self) -> bool {
+        self.0.is_loading.get() || self.root().is_loading()
+    }
+
+    /// The status of the root, with those of the shards.
+    pub fn status(&self) -> Status {
+        let (mut status, root) = (self.root().status(), self.root().root_report());
+        let describe = |member: &Member| {
+            let slots = root.layout.as_ref().and_then(|layout| layout.map.slots(member.shard()));
+            let (shard, slots) = (member.shard(), slots.cloned().unwrap_or_default());
+            ShardStatus { shard, slots, member: member.status() }
+        };
+        status.shards = self.members().iter().map(describe).collect();
+        status.loading |= self.0.is_loading.get();
+        status.max_memory_bytes = root.smallest_memory_bytes;
+        status
+    }
+
+    /// Passes an operator's request to the root. The shards follow its members.
+    pub fn administer(&self, request: AdminRequest) -> Administering {
+        match request {
+            AdminRequest::Leave { member, caution } => {
+                Box::pin(removal::remove(self.clone(), member, caution))
+            }
+            request => self.root().administer(request),
+        }
+    }
+
+    /// Signals when a shard has got another leader, or has lost it.
+    pub fn leader_changes(&self) -> watch::Receiver<()> {
+        self.0.leaders.subscribe()
+    }
+
+    /// As [`Node::serve_peer`], for the member that the connection names.
+    pub async fn serve_peer(&self, stream: Box<dyn Stream>) -> Option<Box<dyn Stream>> {
+        let late = async {
+            self.0.env.clock.sleep(HELLO_TIME).await;
+            None
+        };
+        let (shard, mut stream) = first(async { named_shard(stream).await.ok() }, late).await?;
+        // The root refuses a connection for a shard that does not exist.
+        let Some(member) = self.members().iter().find(|it| it.shard().0 == shard) else {
+            return self.root().serve_peer(stream).await;
+        };
+        // The other machine dials again until the member has loaded its data.
+        if member.is_open() {
+            let serving = member.ask(|node| async move {
+                // If this fails, the connection works all the same.
+                drop(stream.move_to_this_thread());
+                drop(node.serve_peer(stream).await);
+            });
+            serving.await;
+        }
+        None
+    }
+
+    /// Resolves with the reason when the member of a shard has to stop, or can't start.
+    pub async fn ended(&self) -> String {
+        let mut end = self.0.end.subscribe();
+        let why = end.wait_for(Option::is_some).await.ok().and_then(|why| why.clone());
+        why.unwrap_or_default()
+    }
+
+    /// As [`Node::drain`], for all members at once.
+    pub async fn drain(&self) {
+        self.0.is_draining.set(true);
+        let open = self.members().iter().filter(|member| member.is_open());
+        let draining =
+            Vec::from_iter(open.map(|it| it.ask(|node| async move { node.drain().await })));
+        self.root().drain().await;
+        for member in draining {
+            member.await;
+        }
+    }
+
+    /// As [`Node::close`], for the members of the shards. [`Machine::drain`] must come first.
+    pub async fn close(&self) {
+        for member in self.members().iter().filter(|member| member.is_open()) {
+            member.ask(|node| async move { node.close() }).await;
+        }
+    }
+}

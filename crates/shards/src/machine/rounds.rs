@@ -1,0 +1,208 @@
+//! Keeps the members of a machine in step, a few times a second. A round reads their reports, tells
+//! each member what it must know, and starts the changes that [`votes`] and [`leads`] ask for.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_api::status::{MemberStatus, Role};
+use quorate_api::versioned::first;
+use quorate_api::{AdminReply, AdminRequest, Api as _, Status};
+use quorate_env::Mono;
+use quorate_node::shards::{Neighbours, ShardReport};
+use tokio::sync::mpsc;
+
+use super::{Machine, leads, votes};
+use crate::member::{Member, REPORT_EVERY};
+
+/// A machine gets leads only when it has been reachable for so long. One that keeps crashing would
+/// take them down each time.
+const STEADY: Duration = Duration::from_secs(3);
+/// The pause after a change of members that has failed.
+const FAILED_CHANGE_PAUSE: Duration = Duration::from_secs(1);
+/// The pause after a transfer that has failed. Each attempt delays the shard's writes.
+const FAILED_TRANSFER_PAUSE: Duration = Duration::from_secs(30);
+
+pub(super) struct Rounds {
+    machine: Machine,
+    /// The number of each shard's leader at the last round.
+    leaders: Vec<u64>,
+    /// Since when the root reaches each machine.
+    reachable: BTreeMap<String, Mono>,
+    /// Since when no shard needs each member of the root.
+    unneeded: BTreeMap<u64, Mono>,
+}
+
+impl Rounds {
+    /// Gives each member its first job.
+    pub(super) fn begin(machine: Machine) -> Self {
+        let (reachable, unneeded) = (BTreeMap::new(), BTreeMap::new());
+        let rounds = Self { machine, leaders: Vec::new(), reachable, unneeded };
+        rounds.tell_members(&rounds.reports(), |_| true);
+        rounds
+    }
+
+    pub(super) async fn run(mut self, mut news: mpsc::Receiver<()>) {
+        loop {
+            let woken = async {
+                if news.recv().await.is_none() {
+                    std::future::pending::<()>().await;
+                }
+            };
+            first(self.machine.0.env.clock.sleep(REPORT_EVERY), woken).await;
+            self.round();
+        }
+    }
+
+    fn reports(&self) -> Vec<Arc<ShardReport>> {
+        self.machine.members().iter().map(Member::report).collect()
+    }
+
+    fn round(&mut self) {
+        let (reports, parts) = (self.reports(), &self.machine.0);
+        let leaders = Vec::from_iter(reports.iter().map(|report| report.status.leader));
+        if std::mem::replace(&mut self.leaders, leaders) != self.leaders {
+            parts.leaders.send_replace(());
+        }
+        if reports.iter().all(|report| !report.status.loading) {
+            parts.is_loading.set(false);
+        }
+        self.tell_members(&reports, Member::is_open);
+        if parts.is_draining.get() {
+            return;
+        }
+        let end = |member: &Member| Some(format!("shard {}: {}", member.shard(), member.end()?));
+        if let Some(why) = parts.members.iter().find_map(end) {
+            parts.end.send_replace(Some(why));
+            return;
+        }
+        let root = parts.root.status();
+        self.release(&root.members, &reports);
+        self.follow_root(&root.members, &reports);
+        self.spread_leads(&root, &reports);
+    }
+
+    fn tell_members(&self, reports: &[Arc<ShardReport>], is_told: fn(&Member) -> bool) {
+        let (root, members) = (self.machine.root(), self.machine.members());
+        let shards = u16::try_from(members.len()).unwrap_or(u16::MAX);
+        let shards_bytes = reports.iter().map(|report| report.used_bytes).sum();
+        root.share_memory(Neighbours { shards, shards_bytes, root_bytes: None });
+        let of_root = Arc::new(root.root_report());
+        for (member, report) in members.iter().zip(reports).filter(|(member, _)| is_told(member)) {
+            let (of_root, shards_bytes) = (Arc::clone(&of_root), shards_bytes - report.used_bytes);
+            member.spawn(move |_, node| {
+                let root_bytes = Some(of_root.used_bytes);
+                node.share_memory(Neighbours { shards, shards_bytes, root_bytes });
+                node.follow_root(&of_root);
+                Box::pin(async {})
+            });
+        }
+    }
+
+    /// Lets the root remove the members that no shard has needed for two rounds. One is too few: a
+    /// shard may just have given a vote which its report does not show yet.
+    fn release(&mut self, root: &[MemberStatus], reports: &[Arc<ShardReport>]) {
+        let now = self.machine.0.env.clock.now();
+        let voters = Vec::from_iter(reports.iter().map(|report| report.voters.as_deref()));
+        let unneeded = root.iter().filter(|machine| !votes::is_needed(root, machine, &voters));
+        self.unneeded = since(&self.unneeded, unneeded.map(|machine| machine.node), now);
+        let released = self.unneeded.iter().filter(|(_, at)| now.since(**at) >= 2 * REPORT_EVERY);
+        self.machine.root().release(released.map(|(node, _)| *node));
+    }
+
+    /// Starts the next change of members in each shard that this machine leads.
+    fn follow_root(&self, root: &[MemberStatus], reports: &[Arc<ShardReport>]) {
+        for (member, report) in self.machine.members().iter().zip(reports) {
+            let shard = Arc::clone(&report.status);
+            if shard.role == Role::Leader && votes::next_step(root, &shard.members).is_some() {
+                let work = change_members(self.machine.clone(), member.clone(), shard);
+                self.change(member, FAILED_CHANGE_PAUSE, work);
+            }
+        }
+    }
+
+    /// Hands one lead over, if this machine has too many.
+    fn spread_leads(&mut self, root: &Status, reports: &[Arc<ShardReport>]) {
+        let now = self.machine.0.env.clock.now();
+        let alive = root.members.iter().filter(|machine| machine.alive);
+        self.reachable = since(&self.reachable, alive.map(|machine| machine.id.clone()), now);
+        if !self.machine.0.changing.borrow().is_empty() {
+            return;
+        }
+        let is_steady =
+            |name: &str| self.reachable.get(name).is_some_and(|at| now.since(*at) >= STEADY);
+        let zone = root.policy.as_ref().and_then(|policy| policy.lead_in.as_ref());
+        let is_in_zone =
+            |name: &str| root.members.iter().any(|it| it.id == name && Some(&it.zone) == zone);
+        let shards = Vec::from_iter(reports.iter().map(|report| leads::Shard::of(report)));
+        let Some((at, to)) = leads::next_transfer(&root.id, &shards, is_steady, is_in_zone) else {
+            return;
+        };
+        if let Some(member) = self.machine.members().get(at) {
+            let work = ask_leader(
+                member.clone(),
+                AdminRequest::Transfer { to: Some(to.to_owned()) },
+                None,
+            );
+            self.change(member, FAILED_TRANSFER_PAUSE, work);
+        }
+    }
+
+    /// Runs `work`, which says whether it has succeeded, unless the shard is being changed already.
+    fn change(&self, member: &Member, pause: Duration, work: impl Future<Output = bool> + 'static) {
+        let (machine, shard) = (self.machine.clone(), member.shard());
+        if machine.0.changing.borrow().contains(&shard) {
+            return;
+        }
+        machine.0.changing.borrow_mut().push(shard);
+        self.machine.0.env.tasks.spawn(Box::pin(async move {
+            // The next decision needs a report that shows the result.
+            let pause = if work.await { REPORT_EVERY } else { pause };
+            machine.0.env.clock.sleep(pause).await;
+            machine.0.changing.borrow_mut().retain(|it| *it != shard);
+        }));
+    }
+}
+
+/// Since when each of `present` has been so, without a break.
+fn since<K: Ord>(
+    before: &BTreeMap<K, Mono>,
+    present: impl Iterator<Item = K>,
+    now: Mono,
+) -> BTreeMap<K, Mono> {
+    present
+        .map(|key| (before.get(&key).copied().unwrap_or(now), key))
+        .map(|(at, key)| (key, at))
+        .collect()
+}
+
+/// Takes the next step for a shard that had the status `shard`.
+async fn change_members(machine: Machine, member: Member, shard: Arc<Status>) -> bool {
+    // Order matters: a machine joins the root before it joins a shard. So if it is in `shard` and
+    // not in a root that is current after that, it has left. A root that is behind can't tell.
+    if machine.root().catch_up().await.is_err() {
+        return false;
+    }
+    let root = machine.root().status().members;
+    let Some((step, row)) = votes::next_step(&root, &shard.members) else { return true };
+    ask_leader(member, step.request(row), Some(row.node)).await
+}
+
+/// Makes the request if the member still leads, and still has the member with the number `about`.
+/// A request names a machine, and by now that name may be another machine's.
+async fn ask_leader(member: Member, request: AdminRequest, about: Option<u64>) -> bool {
+    let asking = member.ask(move |node| async move {
+        let status = node.status();
+        let is_there = about.is_none_or(|about| status.members.iter().any(|it| it.node == about));
+        if status.role != Role::Leader || !is_there {
+            return true;
+        }
+        let outcome = node.administer(request.clone()).await;
+        let is_done = outcome == Ok(AdminReply::Done);
+        if !is_done {
+            tracing::debug!(?request, ?outcome, "a change of the shard has to wait");
+        }
+        is_done
+    });
+    asking.await.unwrap_or_default()
+}

@@ -1,0 +1,173 @@
+//! The member of one shard on this machine: a node on a thread of its own.
+
+mod tasks;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_api::Status;
+use quorate_api::shards::ShardId;
+use quorate_api::status::Role;
+use quorate_api::versioned::first;
+use quorate_env::Env;
+use quorate_env::tasks::Task;
+use quorate_node::shards::ShardReport;
+use quorate_node::{Config, Node};
+use tokio::sync::{mpsc, oneshot, watch};
+
+use self::tasks::ShardTasks;
+
+/// How often a member reports to its machine.
+pub(crate) const REPORT_EVERY: Duration = Duration::from_millis(200);
+/// The same while it loads its data, because the whole machine waits for that.
+const LOADING_REPORT_EVERY: Duration = Duration::from_millis(20);
+
+type Job = Box<dyn FnOnce(Env, Node) -> Task + Send>;
+
+/// The member of a shard, as other threads see it. Its thread ends with the last clone.
+#[derive(Clone, Debug)]
+pub struct Member {
+    shard: ShardId,
+    /// Each caller limits what it has waiting here.
+    jobs: mpsc::UnboundedSender<Job>,
+    state: watch::Receiver<State>,
+}
+
+/// What a member has told its machine.
+#[derive(Debug, Default)]
+struct State {
+    report: Arc<ShardReport>,
+    /// Its node exists, and takes jobs.
+    is_open: bool,
+    /// Why it had to stop, or could not start.
+    end: Option<String>,
+}
+
+/// A member's way to its machine.
+#[derive(Clone)]
+struct Reporter {
+    state: watch::Sender<State>,
+    /// Wakes the machine.
+    news: mpsc::Sender<()>,
+}
+
+impl Member {
+    /// Starts the thread, which loads the data. The member sends on `news` when it has done so, when
+    /// its leader changes, and when it ends.
+    pub(crate) fn start(env: &Env, config: Config, news: mpsc::Sender<()>) -> Self {
+        let shard = ShardId(config.sharding.shard());
+        let (id, engine) = (config.id.clone(), config.cellar.kind().name());
+        let status = Status { id, engine, role: Role::Waiting, loading: true, ..Status::default() };
+        let report = Arc::new(ShardReport { status: Arc::new(status), ..ShardReport::default() });
+        let (told, state) = watch::channel(State { report, ..State::default() });
+        let (reporter, (jobs, waiting)) =
+            (Reporter { state: told, news }, mpsc::unbounded_channel());
+        let tasks = Arc::new(ShardTasks::new(Arc::clone(&env.tasks), shard));
+        let (span, theirs) = (tasks.span(), reporter.clone());
+        let own = Env { tasks, ..env.clone() };
+        let main = move || -> Task {
+            Box::pin(tracing::Instrument::instrument(live(own, config, waiting, theirs), span))
+        };
+        if let Err(error) = env.tasks.spawn_thread(&format!("shard-{shard}"), Box::new(main)) {
+            reporter.end(format!("its thread can't be started: {error}"));
+        }
+        Self { shard, jobs, state }
+    }
+
+    /// Its shard.
+    pub fn shard(&self) -> ShardId {
+        self.shard
+    }
+
+    /// Runs the task that `main` makes on the member's thread. Calls of `main` keep their order,
+    /// and wait until the node exists.
+    pub fn spawn(&self, main: impl FnOnce(Env, Node) -> Task + Send + 'static) {
+        // A member that has ended ends the process.
+        drop(self.jobs.send(Box::new(main)));
+    }
+
+    /// As [`Member::spawn`], and returns the result; `None` if the member has ended.
+    pub fn ask<T, F, M>(&self, main: M) -> impl Future<Output = Option<T>> + use<T, F, M>
+    where
+        T: Send + 'static,
+        F: Future<Output = T> + 'static,
+        M: FnOnce(Node) -> F + Send + 'static,
+    {
+        let (asker, answer) = oneshot::channel();
+        self.spawn(move |_, node| {
+            let work = main(node);
+            // The caller may have gone.
+            Box::pin(async move { drop(asker.send(work.await)) })
+        });
+        async { answer.await.ok() }
+    }
+
+    /// Its status at its last report.
+    pub fn status(&self) -> Arc<Status> {
+        Arc::clone(&self.state.borrow().report.status)
+    }
+
+    pub(crate) fn report(&self) -> Arc<ShardReport> {
+        Arc::clone(&self.state.borrow().report)
+    }
+
+    /// True when jobs run at once. Loading may take minutes, and they would pile up.
+    pub(crate) fn is_open(&self) -> bool {
+        self.state.borrow().is_open
+    }
+
+    /// Why it had to stop, or could not start.
+    pub(crate) fn end(&self) -> Option<String> {
+        self.state.borrow().end.clone()
+    }
+}
+
+impl Reporter {
+    fn wake_machine(&self) {
+        // If the channel is full, the machine is about to look anyway.
+        self.news.try_send(()).unwrap_or_default();
+    }
+
+    fn end(&self, why: String) {
+        self.state.send_modify(|state| state.end = Some(why));
+        self.wake_machine();
+    }
+
+    async fn report_for_ever(self, env: Env, node: Node) {
+        let mut changes = node.topology_changes();
+        loop {
+            let report = Arc::new(node.shard_report());
+            let facts = |status: &Status| (status.loading, status.leader, status.role);
+            let (now, before) = (facts(&report.status), facts(&self.state.borrow().report.status));
+            let pause = if report.status.loading { LOADING_REPORT_EVERY } else { REPORT_EVERY };
+            self.state.send_modify(|state| (state.report, state.is_open) = (report, true));
+            if now != before {
+                self.wake_machine();
+            }
+            // The node, which has the sender, outlives this task.
+            first(env.clock.sleep(pause), async { drop(changes.changed().await) }).await;
+        }
+    }
+}
+
+async fn live(
+    env: Env,
+    config: Config,
+    mut jobs: mpsc::UnboundedReceiver<Job>,
+    reporter: Reporter,
+) {
+    let node = match Node::start_async(&env, config).await {
+        Ok(node) => node,
+        Err(error) => return reporter.end(error.to_string()),
+    };
+    // Order matters: the first job tells the node about its machine, before it runs.
+    if let Some(job) = jobs.recv().await {
+        env.tasks.spawn(job(env.clone(), node.clone()));
+    }
+    let (running, of_end) = (node.clone(), reporter.clone());
+    env.tasks.spawn(Box::pin(async move { of_end.end(running.run().await.0) }));
+    env.tasks.spawn(Box::pin(reporter.report_for_ever(env.clone(), node.clone())));
+    while let Some(job) = jobs.recv().await {
+        env.tasks.spawn(job(env.clone(), node.clone()));
+    }
+}
