@@ -83,6 +83,8 @@ pub trait Api {
 /// Must: give exactly one answer per submission, in the order of submission; execute a read after
 /// the session's own earlier writes; never copy an argument more than once on the way to the log.
 /// Dropping a session gives up its answers, never the effects of its writes.
+///
+/// With shards, only commands of the same [scope](crate::scope::Scope) are executed in order.
 pub trait Session {
     /// Hands in a command flagged READ or WRITE in the table. Never blocks; a full queue is
     /// answered with [`Error::Overloaded`].

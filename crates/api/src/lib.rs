@@ -31,6 +31,7 @@ pub mod log;
 pub mod name;
 pub mod policy;
 pub mod reply;
+pub mod scope;
 pub mod shards;
 pub mod size;
 pub mod slot;

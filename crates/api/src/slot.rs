@@ -46,6 +46,11 @@ fn hash_tag(key: &[u8]) -> &[u8] {
     tag.unwrap_or(key)
 }
 
+/// The slot of all keys that begin with `prefix`, if it has a whole hash tag.
+pub(crate) fn tagged_slot(prefix: &[u8]) -> Option<u16> {
+    (hash_tag(prefix).len() < prefix.len()).then(|| slot(prefix))
+}
+
 /// The hash slot of `key`, as Redis Cluster computes it.
 #[inline]
 pub fn slot(key: &[u8]) -> u16 {

@@ -4,6 +4,7 @@
 use std::ops::RangeInclusive;
 
 use crate::Status;
+use crate::shards::ShardStatus;
 use crate::slot::SLOTS;
 use crate::status::MemberStatus;
 
@@ -15,8 +16,60 @@ pub const MASTER_NAME: &str = "quorate";
 pub struct Topology {
     /// See [`Status::is_cut_off`]. What such a node knows about the groups may be long out of date.
     pub is_cut_off: bool,
-    /// The groups whose last known leader has an address for clients.
+    /// The group, if its last known leader has an address for clients. With shards it is the root.
     pub groups: Vec<Group>,
+    /// What clients of Redis Cluster are shown. It is empty if `groups` is.
+    pub masters: Vec<Master>,
+}
+
+/// A master of Redis Cluster. Without shards that is the leader. With shards it is every machine,
+/// for the slots whose shards it leads: Redis Cluster knows no node that is also a replica.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Master {
+    /// The node.
+    pub member: Member,
+    /// Its hash slots, in ascending order.
+    pub slots: Vec<RangeInclusive<u16>>,
+    /// The highest term of the groups that have these slots.
+    pub epoch: u64,
+    /// Its replicas.
+    pub replicas: Vec<Member>,
+}
+
+impl Master {
+    /// The master, and then its replicas.
+    pub fn members(&self) -> impl Iterator<Item = &Member> {
+        std::iter::once(&self.member).chain(&self.replicas)
+    }
+
+    /// The masters of a cluster whose only group, or whose root, is `group`.
+    fn all(status: &Status, group: &Group) -> Vec<Self> {
+        let Group { slots, term, leader, followers } = group.clone();
+        if status.shards.is_empty() {
+            return vec![Self {
+                member: leader,
+                slots: vec![slots],
+                epoch: term,
+                replicas: followers,
+            }];
+        }
+        let alone = |member| Self { member, slots: Vec::new(), epoch: 0, replicas: Vec::new() };
+        let mut masters = Vec::from_iter([leader].into_iter().chain(followers).map(alone));
+        for ShardStatus { slots, member: shard, .. } in &status.shards {
+            // A machine has one name in all groups, but a number in each.
+            let leader = shard.members.iter().find(|it| it.node == shard.last_leader);
+            let machine = leader.and_then(|it| status.members.iter().find(|of| of.id == it.id));
+            let id = machine.map(|machine| node_id(&status.cluster, machine.node));
+            // Clients refuse a map with a gap, and any machine passes commands on to the leader.
+            let at = masters.iter().position(|it| Some(&it.member.id) == id.as_ref());
+            if let Some(master) = masters.get_mut(at.unwrap_or(0)) {
+                master.slots.extend_from_slice(slots.ranges());
+                master.slots.sort_by_key(|range| *range.start());
+                master.epoch = master.epoch.max(shard.term);
+            }
+        }
+        masters
+    }
 }
 
 /// Members that keep the same keys.
@@ -66,7 +119,8 @@ impl Topology {
             leader: Member::of(status, leader),
             followers: followers.into_iter().map(|member| Member::of(status, member)).collect(),
         });
-        Self { is_cut_off: status.is_cut_off, groups: group.into_iter().collect() }
+        let masters = group.as_ref().map(|group| Master::all(status, group)).unwrap_or_default();
+        Self { is_cut_off: status.is_cut_off, groups: group.into_iter().collect(), masters }
     }
 
     /// The group of the node that reports.

@@ -10,7 +10,9 @@ use crate::context::events;
 use crate::context::reading::Reading;
 use crate::context::stop::Outcome;
 use crate::generic::{self, kv};
-use crate::system::{backups, eviction, functions, import, scripts, staging, tables, users};
+use crate::system::{
+    backups, eviction, functions, import, scripts, shared, staging, tables, users,
+};
 use crate::types::{bitmap, hash, hyperloglog, list, set, sorted_set, stream, string};
 use crate::versioned;
 
@@ -48,22 +50,23 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
         Id::ScriptKeep => scripts::keep(on, args),
         Id::ScriptUsed => scripts::used(on, args),
         Id::ScriptFlush => scripts::flush(on),
-        Id::FunctionPut => functions::put(on, args),
-        Id::FunctionDelete => functions::delete(on, args),
-        Id::FunctionFlush => functions::flush(on),
+        Id::FunctionPut => functions::put(shared::changing(on), args),
+        Id::FunctionDelete => functions::delete(shared::changing(on), args),
+        Id::FunctionFlush => functions::flush(shared::changing(on)),
         Id::MemoryLimit => tables::limit(on, args),
-        Id::EvictionSet => eviction::set(on, args),
+        Id::EvictionSet => eviction::set(shared::changing(on), args),
         Id::Evict => eviction::evict(on, args),
         Id::KvUsed => eviction::restore(on, args),
         Id::AttemptRefused => Ok(refused_attempt(args)),
         Id::ImportStep => import::step(on, args),
         Id::ImportEnd => import::end(on),
         Id::BackupRecord => backups::record(on, args),
-        Id::AclPut => users::put(on, args),
-        Id::AclDelete => users::delete(on, args),
-        Id::AclRoles => users::roles::change(on, args),
+        Id::AclPut => users::put(shared::changing(on), args),
+        Id::AclDelete => users::delete(shared::changing(on), args),
+        Id::AclRoles => users::roles::change(shared::changing(on), args),
         Id::AlarmSet => versioned::alarms::set(on, args),
-        Id::KeyEvents => events::choose(on, args),
+        Id::KeyEvents => events::choose(shared::changing(on), args),
+        Id::SharedCopy => shared::copy(on, args),
         Id::StageBegin => staging::begin(on),
         Id::StagePut => staging::put(on, args),
         Id::StagePublish => staging::publish(on, args),
@@ -112,6 +115,8 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
         Id::FunctionDump => functions::dump(on),
         Id::FunctionStats => functions::stats(on, args),
         Id::ImportStatus => import::status(on),
+        Id::SharedList => shared::list(on),
+        Id::SharedDiff => shared::diff(on, args),
         Id::KvList => generic::listing::list(on, args),
         Id::KvDescribe => generic::listing::describe(on, args),
         Id::KvGet => kv::get(on, args),

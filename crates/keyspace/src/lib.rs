@@ -44,6 +44,7 @@ pub use commands::read_set::{
 pub use context::awaited::{AwaitedKind, BlockedOn};
 pub use context::budget::{Budget, reply_too_large};
 pub use context::patience::Patience;
+pub use generic::scan::{cursor_of_slot, slot_of_cursor};
 pub use generic::sort::stored;
 pub use keyspace::VersionedFigures;
 pub use keyspace::code::StoredCode;

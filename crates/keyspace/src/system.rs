@@ -6,6 +6,7 @@ pub mod functions;
 pub(crate) mod housekeep;
 pub(crate) mod import;
 pub mod scripts;
+pub(crate) mod shared;
 pub(crate) mod staging;
 pub(crate) mod tables;
 pub(crate) mod users;

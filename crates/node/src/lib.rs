@@ -46,6 +46,7 @@ mod watchers;
 pub use config::{Config, Entrance, JoinMode};
 pub use identity::IdentityError;
 pub use node::Node;
+pub use pubsub::of_root::RootHub;
 pub use quorate_consensus::Pace;
 pub use quorate_consensus::peers::{Formats, Secret};
 pub use quorate_engine::DiskFactory;

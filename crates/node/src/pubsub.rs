@@ -8,6 +8,7 @@ mod hub;
 mod key_events;
 mod losses;
 mod mailbox;
+pub(crate) mod of_root;
 mod reports;
 mod table;
 #[cfg(test)]
@@ -24,6 +25,7 @@ use quorate_consensus::peers::LinkKind;
 use quorate_replica::Replica;
 use quorate_replica::frames::{Frame, put_topic};
 
+use self::delivery::Origin;
 use self::hub::News;
 use self::losses::Losses;
 use crate::local::LocalNode;
@@ -67,6 +69,9 @@ impl Hub {
 
     /// Hands a message of a script of this node to all subscribers.
     pub(crate) fn broadcast(&self, replica: &Replica, formats: &MemberFormats, message: Message) {
+        if let Some(root) = &self.0.borrow().root {
+            return root.pass_on(message, Origin::Here);
+        }
         let told = self.send(message, &spread(replica, formats));
         if matches!(told, Told::Now(Err(_))) {
             self.lose(None);
@@ -94,6 +99,7 @@ impl Hub {
         // Take reports first, so that a member's subscription counts before its next message is
         // seen.
         let has_more = self.take_reports()
+            | self.serve_shards(&spread(replica, formats), cx.waker())
             | self.hand_out(&spread(replica, formats), &mut Context::from_waker(cx.waker()))
             | self.remove_leaving();
         self.submit_jobs(&*local.env.tasks);

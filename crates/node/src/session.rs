@@ -7,11 +7,13 @@ use std::time::Duration;
 
 use quorate_api::acl::AclVersion;
 use quorate_api::audit::Sender;
+use quorate_api::scope::{Scope, ScopedSession};
 use quorate_api::tracking::{Invalidations, Tracker};
 use quorate_api::{Answer, Call, Consistency, Error, Session, Transaction};
 use quorate_replica::{Follow, Pipeline};
 
 use crate::driver::Driver;
+use crate::node::Node;
 use crate::tracking::tracker::NodeTracker;
 
 /// A session on a node.
@@ -104,6 +106,30 @@ impl Session for NodeSession {
             follow.cut_short();
         }
         self.driver.borrow_mut().replica.cut_short(&self.pipeline);
+    }
+}
+
+impl ScopedSession for NodeSession {
+    fn act_in(&mut self, scope: Scope) {
+        self.pipeline.act_in(scope);
+    }
+}
+
+/// What a router needs besides [`quorate_api::Api`].
+impl Node {
+    /// Opens a session whose commands say what they need.
+    pub fn open_scoped(&self) -> Box<dyn ScopedSession> {
+        Box::new(NodeSession::open(&self.driver))
+    }
+
+    /// In a root: nothing that the shards copy has changed after this revision.
+    pub fn shared_revision(&self) -> u64 {
+        self.driver.borrow().replica.keyspace().shared_revision()
+    }
+
+    /// In a shard: the root's revision up to which it has copied every change.
+    pub fn copied_revision(&self) -> u64 {
+        self.driver.borrow().replica.keyspace().copied_revision()
     }
 }
 

@@ -352,7 +352,7 @@ fn encode(
     put: impl FnOnce(&mut Vec<u8>),
 ) {
     let Some(name) = name else {
-        entry::put_acl_version(out, mark.acl_version);
+        mark.conditions.put(out);
         return put(out);
     };
     let mut part = Vec::new();
@@ -360,6 +360,6 @@ fn encode(
     // The stored reply belongs to its user, even if the user's rights change.
     let fingerprint = xxh3_64_with_seed(&part, mark.user);
     entry::put_once(out, &name.client, name.sequence, fingerprint);
-    entry::put_acl_version(out, mark.acl_version);
+    mark.conditions.put(out);
     out.extend_from_slice(&part);
 }

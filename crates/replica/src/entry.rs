@@ -12,17 +12,18 @@
 //! 6  tried        reply | calls | { command } ...              (what a script has answered and written)
 //! 7  attempt      ticket | command                             (again, for a client that waits)
 //! 8  ACL version  revision                                     (the rights for the part behind it)
+//! 9  scope        first u16 LE | last u16 LE                   (what the part behind it needs)
 //! ```
 //!
 //! Numbers without a width are varints, and byte strings carry their length. A command is encoded
 //! once, from the connection's buffer. The same bytes are logged, sent and applied.
 
+mod conditions;
 mod cost;
 
 use std::collections::VecDeque;
 
 use cost::FORMAT_LONG;
-use quorate_api::acl::AclVersion;
 use quorate_api::command::{Flags, by_id};
 use quorate_api::limits::{
     ARGS_MAX, DATABASES, ENTRY_COMMANDS_MAX, TRANSACTION_COMMANDS_MAX, WATCHES_MAX,
@@ -34,6 +35,7 @@ use quorate_keyspace::keyspace::EXPECTED_MAX;
 
 use quorate_keyspace::{Upcoming, reply_codec};
 
+pub(crate) use conditions::Conditions;
 pub(crate) use cost::{EntryCost, LONG_ARGS, Work, cost, is_long, mark};
 
 /// The format of entries.
@@ -55,6 +57,7 @@ const HOUSEKEEP: u8 = 5;
 const TRIED: u8 = 6;
 const ATTEMPT: u8 = 7;
 const ACL_VERSION: u8 = 8;
+const SCOPE: u8 = 9;
 
 /// The bytes are not an entry of this version: the replica can't apply it and must stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -62,23 +65,6 @@ const ACL_VERSION: u8 = 8;
 pub struct EntryError {
     at: usize,
     what: &'static str,
-}
-
-/// Appends the ACL version under which the next part was checked. `Parts` reads both as one part.
-pub(crate) fn put_acl_version(out: &mut Vec<u8>, acl_version: AclVersion) {
-    if acl_version != AclVersion::IMPLIED {
-        out.push(ACL_VERSION);
-        put_varint(out, acl_version.0);
-    }
-}
-
-/// The offset in `part` after its ACL version, or 0 if it has none.
-fn behind_acl_version(part: &[u8]) -> usize {
-    let ends = |byte: &u8| byte & 0x80 == 0;
-    match part {
-        [ACL_VERSION, rest @ ..] => rest.iter().position(ends).map_or(part.len(), |at| at + 2),
-        _ => 0,
-    }
 }
 
 /// Appends a command.
@@ -100,8 +86,8 @@ pub(crate) fn put_tried(out: &mut Vec<u8>, reply: &[u8], count: usize, calls: &[
 /// Appends another attempt at the command that waits under `ticket`; `part` is what [`put_command`]
 /// made of it.
 pub(crate) fn put_attempt(out: &mut Vec<u8>, ticket: u64, part: &[u8]) {
-    let (acl_version, part) = part.split_at(behind_acl_version(part));
-    out.extend_from_slice(acl_version);
+    let (conditions, part) = part.split_at(Conditions::length_in(part));
+    out.extend_from_slice(conditions);
     out.push(ATTEMPT);
     put_varint(out, ticket);
     out.extend_from_slice(part.get(1..).unwrap_or_default());
@@ -287,14 +273,14 @@ pub(crate) struct Parts<'a> {
     at: usize,
     /// The argument spans of the current part, and of those that were read ahead.
     spans: Vec<Span>,
-    /// Parts that were read ahead, each with its rights and where it ends.
-    ahead: VecDeque<(Part, AclVersion, usize)>,
+    /// Parts that were read ahead, each with its conditions and where it ends.
+    ahead: VecDeque<(Part, Conditions, usize)>,
     /// The error that ended the reading ahead.
     failed: Option<EntryError>,
     /// The end of the last part that was returned.
     given: usize,
-    /// The rights for the current part.
-    acl_version: AclVersion,
+    /// Those of the current part.
+    conditions: Conditions,
 }
 
 impl<'a> Parts<'a> {
@@ -314,8 +300,8 @@ impl<'a> Parts<'a> {
 
     /// Parts without a header, as they are forwarded.
     pub(crate) fn bare(bytes: &'a [u8], spans: Vec<Span>) -> Self {
-        let (ahead, acl_version) = (VecDeque::new(), AclVersion::IMPLIED);
-        Self { bytes, at: 0, spans, ahead, failed: None, given: 0, acl_version }
+        let (ahead, conditions) = (VecDeque::new(), Conditions::NONE);
+        Self { bytes, at: 0, spans, ahead, failed: None, given: 0, conditions }
     }
 
     /// True when nothing is left to give out.
@@ -333,9 +319,9 @@ impl<'a> Parts<'a> {
         self.bytes.get(start..self.given).unwrap_or_default()
     }
 
-    /// The rights under which the current part was checked.
-    pub(crate) fn acl_version(&self) -> AclVersion {
-        self.acl_version
+    /// What must hold for the current part to take effect.
+    pub(crate) fn conditions(&self) -> Conditions {
+        self.conditions
     }
 
     /// Gives the reused memory back.
@@ -459,19 +445,18 @@ impl<'a> Parts<'a> {
     pub(crate) fn next(&mut self) -> Result<Option<Part>, EntryError> {
         self.read_ahead();
         match self.ahead.pop_front() {
-            Some((part, acl_version, end)) => {
-                (self.acl_version, self.given) = (acl_version, end);
+            Some((part, conditions, end)) => {
+                (self.conditions, self.given) = (conditions, end);
                 Ok(Some(part))
             }
             None => self.failed.map_or(Ok(None), Err),
         }
     }
 
-    fn read(&mut self) -> Result<(Part, AclVersion), EntryError> {
-        let (mut kind, mut acl_version) = (self.u8()?, AclVersion::IMPLIED);
-        if kind == ACL_VERSION {
-            acl_version = AclVersion(self.varint()?);
-            kind = self.u8()?;
+    fn read(&mut self) -> Result<(Part, Conditions), EntryError> {
+        let (mut kind, mut conditions) = (self.u8()?, Conditions::NONE);
+        if kind >= ACL_VERSION {
+            (conditions, kind) = self.read_conditions(kind)?;
         }
         let part = match kind {
             COMMAND => Part::Command(self.command()?),
@@ -496,7 +481,7 @@ impl<'a> Parts<'a> {
             ATTEMPT => Part::Attempt { ticket: self.varint()?, command: self.command()? },
             _ => return Err(self.wrong("unknown part")),
         };
-        Ok((part, acl_version))
+        Ok((part, conditions))
     }
 
     /// Reads ahead until the parts have [`EXPECTED_MAX`] commands, unless parts from the last call
@@ -510,9 +495,9 @@ impl<'a> Parts<'a> {
         while commands < EXPECTED_MAX && self.ahead.len() < AHEAD_MAX && self.at < self.bytes.len()
         {
             match self.read() {
-                Ok((part, acl_version)) => {
+                Ok((part, conditions)) => {
                     commands += part.commands().len();
-                    self.ahead.push_back((part, acl_version, self.at));
+                    self.ahead.push_back((part, conditions, self.at));
                 }
                 Err(error) => {
                     self.failed = Some(error);

@@ -93,7 +93,7 @@ impl Reads {
             let part = parts.next().map_err(|error| Stop(format!("a read of ours: {error}")))?;
             let Some(part) = part else { break };
             let (keyspace, has_scripts) = (on.keyspace(), part.has_scripts());
-            if let Err(error) = rights::check(keyspace, parts.acl_version()) {
+            if let Err(error) = rights::check(keyspace, on.machine.catalog(), parts.conditions()) {
                 self.served += 1;
                 on.answer(waiter, Err(error));
                 continue;
@@ -119,8 +119,7 @@ impl Reads {
             match outcome {
                 Ok(outcome) => self.finish(on, read, outcome),
                 Err(EngineError::Deferred(cause)) => {
-                    let scripts =
-                        has_scripts.then(|| scripts.prepare_read(on, parts.acl_version()));
+                    let scripts = has_scripts.then(|| scripts.prepare_read(on, parts.conditions()));
                     self.deferred.defer(on, read, cause, scripts);
                 }
                 Err(error) => return Err(error.into()),

@@ -18,6 +18,7 @@ use std::task::{Context, Poll, Waker};
 use quorate_api::acl::AclVersion;
 use quorate_api::audit::Sender;
 use quorate_api::limits::UNREAD_BYTES_MAX;
+use quorate_api::scope::Scope;
 use quorate_api::{Answer, Consistency, Error, Reply};
 pub(crate) use quorate_keyspace::reply_size::bytes_of;
 
@@ -26,6 +27,7 @@ pub(crate) use self::executed::Stopwatch;
 use self::read_order::ReadOrder;
 pub(crate) use self::read_order::Retracted;
 use self::senders::Senders;
+use crate::entry::Conditions;
 
 /// A command that waits for the session's earlier ones, encoded as a part.
 #[derive(Debug)]
@@ -185,6 +187,7 @@ struct State {
     tickets: Vec<u64>,
     /// The rights of its user, if it has one.
     acl_version: Option<AclVersion>,
+    scope: Option<Scope>,
     signature: Option<u64>,
     senders: Senders,
     executed: Executed,
@@ -311,6 +314,17 @@ impl Pipeline {
         self.0.borrow_mut().acl_version = Some(acl_version);
     }
 
+    /// Its commands take effect only if the group owns `scope`, from now on.
+    pub fn act_in(&self, scope: Scope) {
+        self.0.borrow_mut().scope = Some(scope);
+    }
+
+    /// What must hold for its next command.
+    pub(crate) fn conditions(&self) -> Conditions {
+        let State { acl_version, scope, .. } = *self.0.borrow();
+        Conditions { acl_version: acl_version.unwrap_or(AclVersion::TRUSTED), scope }
+    }
+
     /// Its commands are those of `sender` from now on.
     pub fn act_as(&self, sender: Sender) {
         let state = &mut *self.0.borrow_mut();
@@ -325,7 +339,7 @@ impl Pipeline {
 
     /// The rights of its user.
     pub(crate) fn acl_version(&self) -> AclVersion {
-        self.0.borrow().acl_version.unwrap_or(AclVersion::TRUSTED)
+        self.conditions().acl_version
     }
 
     pub(crate) fn consistency(&self) -> Option<Consistency> {

@@ -13,6 +13,7 @@ use quorate_env::Mono;
 use quorate_keyspace::Keyspace;
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::entry::Conditions;
 use crate::frames::Frame;
 use crate::local::Local;
 use crate::session::{Pipeline, Waiter};
@@ -23,8 +24,7 @@ const SPREAD_TIME: Duration = Duration::from_secs(5);
 /// The user and rights with which a command is logged.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Mark {
-    /// The rights under which it was checked.
-    pub(crate) acl_version: AclVersion,
+    pub(crate) conditions: Conditions,
     /// The user: 0 for `default`, and for users without a record.
     pub(crate) user: u64,
 }
@@ -32,20 +32,21 @@ pub(crate) struct Mark {
 impl Mark {
     /// The mark for the commands of this pipeline.
     pub(crate) fn of(keyspace: &Keyspace, pipeline: &Pipeline) -> Self {
-        let (users, acl_version) = (keyspace.users(), pipeline.acl_version());
-        match acl_version {
+        let (users, conditions) = (keyspace.users(), pipeline.conditions());
+        match conditions.acl_version {
             // While `default` has no record, its commands need no mark.
             AclVersion::TRUSTED if !users.has_default() => {
-                Self { acl_version: AclVersion::IMPLIED, user: 0 }
+                let acl_version = AclVersion::IMPLIED;
+                Self { conditions: Conditions { acl_version, ..conditions }, user: 0 }
             }
-            AclVersion::IMPLIED | AclVersion::TRUSTED => Self { acl_version, user: 0 },
+            AclVersion::IMPLIED | AclVersion::TRUSTED => Self { conditions, user: 0 },
             acl_version => {
                 // `default` keeps the id 0 when it gets a record, so that a repeated request is
                 // still recognized as coming from the same user.
                 let known =
                     users.of_acl_version(acl_version).filter(|known| known.name != DEFAULT_USER);
                 let user = known.map_or(0, |known| xxh3_64(&known.name));
-                Self { acl_version, user }
+                Self { conditions, user }
             }
         }
     }

@@ -620,6 +620,12 @@ pub enum CommandId {
     AclRoles = 680,
     /// ALARM.SET.
     AlarmSet = 681,
+    /// SHARED.LIST.
+    SharedList = 695,
+    /// SHARED.DIFF.
+    SharedDiff = 696,
+    /// SHARED.COPY.
+    SharedCopy = 697,
 }
 
 /// Above the highest number. Each family has a range: hashes from 256, sorted sets from 288, sets

@@ -147,6 +147,18 @@ pub(super) const COMMANDS: &[Spec] = &[
         .write()
         .flags(Flags::INTERNAL)
         .doc("0.4.0", "O(1)", "Raises or disarms etcd's alarm NOSPACE.", "member raised"),
+    Spec::data(Id::SharedList, "SHARED.LIST", 1, Family::Internal, Format(4), Cost::ByElements)
+        .read()
+        .flags(Flags::INTERNAL)
+        .doc("0.4.0", "O(N)", "Lists what a shard has copied from the root.", ""),
+    Spec::data(Id::SharedDiff, "SHARED.DIFF", 2, Family::Internal, Format(4), Cost::ByElements)
+        .read()
+        .flags(Flags::INTERNAL)
+        .doc("0.4.0", "O(N)", "Compares the root with the list of a shard.", "list"),
+    Spec::data(Id::SharedCopy, "SHARED.COPY", 2, Family::Internal, Format(4), Cost::ByElements)
+        .write()
+        .flags(Flags::INTERNAL)
+        .doc("0.4.0", "O(N)", "Gives a shard the changes of the root.", "difference"),
     Spec::data(Id::ImportStatus, "IMPORT.STATUS", 1, Family::Internal, Format(3), Cost::ByValues)
         .read()
         .flags(Flags::INTERNAL)

@@ -51,7 +51,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "7.0.0",
             "O(N) where N is the number of shard channels to subscribe to.",
-            "Listens for messages published to shard channels. All nodes together are one shard.",
+            "Listens for messages published to shard channels, on any node.",
             "shardchannel [shardchannel ...]",
         ),
     row(Id::Sunsubscribe, "SUNSUBSCRIBE", -1)

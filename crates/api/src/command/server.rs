@@ -116,7 +116,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "3.0.0",
             "Depends on the subcommand.",
-            "With the setting cluster-mode: shows the nodes to clients of Redis Cluster, as one shard.",
+            "With the setting cluster-mode: shows the nodes to clients of Redis Cluster.",
             "subcommand [argument ...]",
         )
         .sub(&[

@@ -18,7 +18,7 @@ use quorate_engine::EngineError;
 
 use crate::context::reading::Reading;
 use crate::context::stop::Outcome;
-use crate::layout::slot::POSITION_BITS;
+use crate::layout::slot::{HASH_BITS, POSITION_BITS, SLOTS};
 use crate::layout::{space, system_space};
 use crate::types::scan::{Options, cursor};
 
@@ -41,18 +41,33 @@ fn undo_double(number: u64) -> u64 {
     if double.to_string() == number.to_string() { double as u64 } else { number }
 }
 
+fn position_of(cursor: u64) -> u64 {
+    let is_short = cursor >> f64::MANTISSA_DIGITS == 0 && cursor % (1 << MARK_BITS) == SHORT_MARK;
+    if is_short { cursor >> MARK_BITS << LEFT_OUT_BITS } else { undo_double(cursor) }
+}
+
+fn short_cursor(position: u64) -> u64 {
+    if position == 0 { 0 } else { position >> FINE_BITS | SHORT_MARK }
+}
+
+/// The slot at which SCAN goes on from this cursor; `None` if it is no cursor, or beyond all slots.
+pub fn slot_of_cursor(text: &[u8]) -> Option<u16> {
+    u16::try_from(position_of(cursor(text)?) >> HASH_BITS).ok().filter(|slot| *slot < SLOTS)
+}
+
+/// The cursor from which SCAN goes on with the first key of `slot`; 0 beyond the last slot.
+pub fn cursor_of_slot(slot: u16) -> u64 {
+    short_cursor(u64::from(slot % SLOTS) << HASH_BITS)
+}
+
 /// SCAN cursor [MATCH pattern] [COUNT count] [TYPE type].
 pub(crate) fn scan(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let cursor = cursor(args.at(1)).ok_or_else(|| Reply::err("invalid cursor"))?;
     let options = Options::parse(on, args.iter_from(2), None)?;
     let format = system_space::node_key(system_space::CLUSTER_FORMAT);
     let (keys, next) = if on.reader.get(format.as_slice())?.is_some() {
-        let is_short =
-            cursor >> f64::MANTISSA_DIGITS == 0 && cursor % (1 << MARK_BITS) == SHORT_MARK;
-        let from =
-            if is_short { cursor >> MARK_BITS << LEFT_OUT_BITS } else { undo_double(cursor) };
-        let (keys, next) = page(on, from, options.count, LEFT_OUT_BITS)?;
-        (keys, if next == 0 { 0 } else { next >> FINE_BITS | SHORT_MARK })
+        let (keys, next) = page(on, position_of(cursor), options.count, LEFT_OUT_BITS)?;
+        (keys, short_cursor(next))
     } else if on.is_replicated {
         // The reply to a request with an idempotency key is stored in the state. So all replicas
         // must give the same reply, including those of version 0.1.0, whose cursors are whole

@@ -25,6 +25,16 @@ impl Keyspace {
         alarms::members(&self.store.system.alarms)
     }
 
+    /// In a root: nothing that the shards copy has changed after this revision.
+    pub fn shared_revision(&self) -> u64 {
+        self.store.system.shared_revision
+    }
+
+    /// In a shard: the root's revision up to which it has copied every change.
+    pub fn copied_revision(&self) -> u64 {
+        self.store.system.copied.whole
+    }
+
     /// True while an import lets no key expire.
     pub fn holds_expiry(&self) -> bool {
         self.store.system.databases.get().holds_expiry

@@ -25,11 +25,12 @@
 //! [01][31]                        scheduled backups: version u64, content; see `backups`
 //! [01][32]                        the counters of the versioned keys; see `versioned`
 //! [01][33]                        the alarms that operators have raised; see `versioned`
+//! [01][38]                        in a shard: how far it has copied from the root; see `shared`
 //! ```
 
 use quorate_engine::{EngineError, Reader};
 
-use crate::layout::codec::Decoder;
+use crate::layout::codec::{Decoder, numbers};
 use crate::layout::space::{KeyBuf, SYSTEM, damaged};
 
 /// Kinds of system records.
@@ -56,6 +57,7 @@ const IMPORT: u8 = 0x30;
 const BACKUPS: u8 = 0x31;
 const VERSIONED: u8 = 0x32;
 const ALARMS: u8 = 0x33;
+const COPIED: u8 = 0x38;
 
 /// The layout that this version reads and writes.
 const FORMAT: u8 = 1;
@@ -272,6 +274,36 @@ pub(crate) fn role_key(name: &[u8]) -> KeyBuf {
 /// Key of the alarms that operators have raised.
 pub(crate) fn alarms_key() -> KeyBuf {
     kind(ALARMS)
+}
+
+/// Key of [`Copied`].
+pub(crate) fn copied_key() -> KeyBuf {
+    kind(COPIED)
+}
+
+/// How far a shard has copied users, functions and settings from the root.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Copied {
+    /// How many differences it has taken.
+    pub(crate) copies: u64,
+    /// The root's revision from which the last one was made.
+    pub(crate) begun: u64,
+    /// The root's revision up to which it has every change.
+    pub(crate) whole: u64,
+}
+
+impl Copied {
+    pub(crate) fn load(reader: &dyn Reader) -> Result<Self, EngineError> {
+        let stored = reader.get(copied_key().as_slice())?;
+        let words = stored.map_or(Ok([0; 3]), |stored| numbers(&stored));
+        let [copies, begun, whole] =
+            words.map_err(|_| damaged("record of copies"))?.map(i64::cast_unsigned);
+        Ok(Self { copies, begun, whole })
+    }
+
+    pub(crate) fn encode(self) -> [[u8; 8]; 3] {
+        [self.copies, self.begun, self.whole].map(u64::to_be_bytes)
+    }
 }
 
 /// What every entry changes: written once per entry.

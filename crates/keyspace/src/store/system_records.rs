@@ -13,6 +13,7 @@ use super::users;
 use crate::layout::codec::Decoder;
 use crate::layout::database::Databases;
 use crate::layout::housekeeping::Housekeeping;
+use crate::layout::revision::revision_after;
 use crate::layout::space::{KeyBuf, damaged};
 use crate::layout::{system_space, versioned_state};
 
@@ -38,6 +39,11 @@ pub(crate) struct SystemRecords {
     pub(crate) once: Cached<OnceTable>,
     /// All users, as their records say.
     pub(crate) users: Arc<Users>,
+    /// In a shard: how far it has copied from the root.
+    pub(crate) copied: system_space::Copied,
+    /// Nothing that shards copy has changed after this revision. It is not stored, and may differ
+    /// between members.
+    pub(crate) shared_revision: u64,
     /// True while flushed databases or deleted collections wait for clearing.
     pub(crate) garbage: bool,
 }
@@ -66,6 +72,8 @@ impl SystemRecords {
             )?,
             once: cached(engine, &system_space::once_table_key(), fresh, OnceTable::decode)?,
             users: users::load(engine)?,
+            copied: system_space::Copied::load(engine)?,
+            shared_revision: revision_after(engine.applied()),
             garbage: false,
         })
     }

@@ -39,7 +39,8 @@ pub(crate) fn decode(name: &[u8], record: &[u8]) -> Option<Known> {
     })
 }
 
-fn load_roles(engine: &dyn Engine) -> Result<Roles, EngineError> {
+/// Reads the roles and their revisions.
+pub(crate) fn load_roles(engine: &dyn Engine) -> Result<Roles, EngineError> {
     let mut roles = Roles::default();
     let Some(record) = engine.get(system_space::role_revisions_key().as_slice())? else {
         return Ok(roles);

@@ -43,7 +43,7 @@ pub(super) type Spread<'a> = &'a dyn Fn(&Message, &mut Losses);
 
 /// Where a message was published.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Origin {
+pub(super) enum Origin {
     Here,
     /// On another member. Keyspace notifications count as such too, because each member makes its
     /// own and must not send them on.
@@ -255,6 +255,9 @@ impl Hub {
     /// Queues a message for this node's subscribers only, or drops it if the queue is full.
     pub(super) fn arrive(&self, message: Message) {
         let mut state = self.0.borrow_mut();
+        if let Some(root) = &state.root {
+            return root.pass_on(message, Origin::Elsewhere);
+        }
         if !state.arrived.has_space(&message) {
             return state.losses.add(None);
         }
@@ -297,7 +300,8 @@ impl Hub {
     }
 
     pub(super) fn directory(&self) -> Directory {
-        self.0.borrow().directory.clone()
+        let State { root, directory, .. } = &*self.0.borrow();
+        root.as_ref().map_or_else(|| directory.clone(), |root| root.lock().directory.clone())
     }
 
     /// The searches for the lane.

@@ -17,6 +17,7 @@ use super::delivery::Queue;
 use super::directory::Directory;
 use super::losses::Losses;
 use super::mailbox::{SubscriberQueue, UnreadBytes};
+use super::of_root::RootHub;
 use super::reports::Reports;
 use super::table::Table;
 
@@ -64,6 +65,10 @@ pub(super) struct State {
     uninformed: BTreeSet<NodeId>,
     /// Messages that were dropped.
     pub(super) losses: Losses,
+    /// In a root: how the shards reach this hub.
+    pub(super) offered: Option<RootHub>,
+    /// In a shard: the hub that has its subscribers.
+    pub(super) root: Option<RootHub>,
     /// Wakes the node's loop.
     waker: Option<Waker>,
 }
@@ -198,7 +203,8 @@ impl Hub {
 
     /// True when this node has a subscriber.
     pub(crate) fn has_subscribers(&self) -> bool {
-        !self.0.borrow().mailboxes.is_empty()
+        let State { root, mailboxes, .. } = &*self.0.borrow();
+        !mailboxes.is_empty() || root.as_ref().is_some_and(|root| root.lock().has_subscribers)
     }
 
     pub(super) fn counts(&self) -> TopicCounts {

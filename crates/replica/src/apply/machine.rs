@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use quorate_api::command::Flags;
-use quorate_api::{Answer, CommandId, Reply};
+use quorate_api::{Answer, CommandId, Error, Reply};
 use quorate_consensus::{Body, Committed, Configuration, Index, NodeId, Term};
 use quorate_engine::{Background, Engine, EngineError};
 use quorate_keyspace::{Budget, Flush, Keyspace, Moment, Read, blocked_on};
@@ -14,7 +14,7 @@ use crate::apply::carry;
 use crate::apply::error::ApplyError;
 use crate::apply::queue::bytes_of;
 use crate::catalog::Catalog;
-use crate::entry::{Command, Part, Parts};
+use crate::entry::{Command, Conditions, Part, Parts};
 use crate::members::{self, Members, Note};
 use crate::propose::carried::CARRIED_FORMAT;
 use crate::read::outcome::outcome_of;
@@ -183,6 +183,10 @@ impl Machine {
 
     pub(crate) fn keyspace_mut(&mut self) -> &mut Keyspace {
         &mut self.keyspace
+    }
+
+    pub(crate) fn keyspace_and_catalog(&mut self) -> (&mut Keyspace, &Catalog) {
+        (&mut self.keyspace, &self.catalog)
     }
 
     /// The engine's background work, if it has any.
@@ -443,7 +447,7 @@ impl Machine {
                     continue;
                 }
                 Part::Attempt { ticket, command } => {
-                    let answer = match rights::check(&self.keyspace, parts.acl_version()) {
+                    let answer = match self.check(parts.conditions()) {
                         Ok(()) => Ok(self.attempt(&parts, &command)?),
                         Err(error) => Err(error),
                     };
@@ -453,7 +457,7 @@ impl Machine {
                 // Check rights first, because a user without them must not get a stored reply
                 // either.
                 Part::Command(_) | Part::Transaction { .. } | Part::Tried { .. }
-                    if let Err(error) = rights::check(&self.keyspace, parts.acl_version()) =>
+                    if let Err(error) = self.check(parts.conditions()) =>
                 {
                     name = None;
                     answers(owner, Told::Answer(Err(error)));
@@ -478,6 +482,11 @@ impl Machine {
         self.spans = parts.into_spans();
         self.writes += self.keyspace.position();
         Ok(housekeep)
+    }
+
+    #[inline]
+    fn check(&self, conditions: Conditions) -> Result<(), Error> {
+        rights::check(&self.keyspace, &self.catalog, conditions)
     }
 
     /// Tells what the last part has done: its flushes, and its revisions from position `first` on.
@@ -528,7 +537,7 @@ impl Machine {
         answers: Answers<'_>,
     ) -> Result<(), ApplyError> {
         while let Some(part) = reads.next()? {
-            if let Err(error) = rights::check(&self.keyspace, reads.acl_version()) {
+            if let Err(error) = self.check(reads.conditions()) {
                 answers(owner, Told::Answer(Err(error)));
                 continue;
             }

@@ -4,7 +4,7 @@ use quorate_api::Spec;
 use quorate_api::command::{Cost, Flags, by_id};
 use quorate_keyspace::may_supply;
 
-use super::{COMMAND, Part, Parts, behind_acl_version};
+use super::{COMMAND, Conditions, Part, Parts};
 
 /// An old format byte for long entries. It is read but never written, because not all builds can
 /// read it.
@@ -51,7 +51,7 @@ impl Work {
     /// The work of parts that this node has encoded. For one command only its head is read, because
     /// every SET passes here.
     pub(crate) fn of_parts(bytes: &[u8]) -> Self {
-        let bare = bytes.get(behind_acl_version(bytes)..).unwrap_or_default();
+        let bare = bytes.get(Conditions::length_in(bytes)..).unwrap_or_default();
         if let [COMMAND, _, low, high, args @ 0..0x80, ..] = *bare
             && let Some(spec) = by_id(u16::from_le_bytes([low, high]))
         {

@@ -28,8 +28,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_api::acl::{AclVersion, Known};
+use quorate_api::acl::Known;
 use quorate_api::limits::{ENTRY_BYTES_MAX, ENTRY_COMMANDS_MAX};
+use quorate_api::scope::Scope;
 use quorate_api::{ErrorCode, Message, Reply};
 use quorate_consensus::planted::{self, Planted};
 use quorate_engine::{Deferral, EngineError};
@@ -42,7 +43,8 @@ use self::ending::{Ending, Origin};
 pub(crate) use self::serving::{Blocked, Served};
 use crate::apply::carry::{self, Name};
 use crate::apply::error::ApplyError;
-use crate::entry::{self, Command, EntryCost, Part, Parts, Work};
+use crate::catalog::Catalog;
+use crate::entry::{self, Command, Conditions, EntryCost, Part, Parts, Work};
 use crate::propose::carried::Carrier;
 use crate::propose::free_space::{self, FreeSpace};
 use crate::rights;
@@ -71,6 +73,7 @@ pub(crate) struct Inputs<'a> {
     /// `None` while no client waits.
     pub(crate) clients: Option<&'a Blocked>,
     pub(crate) format: u64,
+    pub(crate) catalog: &'a Catalog,
     pub(crate) node: &'a ScriptNode,
 }
 
@@ -135,6 +138,7 @@ pub(crate) fn make_entry(
                 origin: None,
                 ending: None,
                 user: None,
+                scope: None,
                 growth: 0,
                 stopwatch: inputs.lane_clock.map(Stopwatch::start),
                 took: Vec::new(),
@@ -197,6 +201,8 @@ struct Run<'a, 's, 'c, 't> {
     ending: Option<Ending>,
     /// The user of the current part, if the user's rights are limited.
     user: Option<Arc<Known>>,
+    /// With shards: the data that the current part may use.
+    scope: Option<Scope>,
     /// About how many bytes the parts so far have added to the data.
     growth: u64,
     stopwatch: Option<Stopwatch<'c>>,
@@ -290,7 +296,7 @@ impl Run<'_, '_, '_, '_> {
         let is_settled = {
             let keyspace = &*self.calls.borrow().keyspace;
             let stored = |(client, sequence, print)| keyspace.once_before(client, sequence, print);
-            rights::check(keyspace, parts.acl_version()).is_err()
+            rights::check(keyspace, self.inputs.catalog, parts.conditions()).is_err()
                 || name.map(stored).transpose()?.flatten().is_some()
         };
         if !is_settled && let Some(refusal) = self.admit((parts, part), work)? {
@@ -301,7 +307,7 @@ impl Run<'_, '_, '_, '_> {
         if !part.is_tried() {
             self.out.extend_from_slice(part_bytes);
         } else if is_settled {
-            put_reply(&mut self.out, parts.acl_version(), &Reply::Nil);
+            put_reply(&mut self.out, parts.conditions(), &Reply::Nil);
         }
         if is_settled {
             return Ok(None);
@@ -341,7 +347,7 @@ impl Run<'_, '_, '_, '_> {
             self.served.has_refused = true;
             entry::put_refused_attempt(&mut self.out, *ticket, &error.message);
         } else {
-            put_reply(&mut self.out, parts.acl_version(), refusal);
+            put_reply(&mut self.out, parts.conditions(), refusal);
         }
     }
 
@@ -380,14 +386,15 @@ impl Run<'_, '_, '_, '_> {
         if calls.is_long() && entry::cost(self.input) < EntryCost::Long {
             return Err(Break::Unmarked);
         }
-        entry::put_acl_version(&mut self.out, parts.acl_version());
+        parts.conditions().put(&mut self.out);
         entry::put_tried(&mut self.out, &self.reply, calls.count, &calls.out);
         Ok(reply)
     }
 
     fn execute(&mut self, parts: &Parts<'_>, part: &Part) -> Result<Reply, Halted> {
-        self.user =
-            self.calls.borrow().keyspace.users().of_acl_version(parts.acl_version()).cloned();
+        let Conditions { acl_version, scope } = parts.conditions();
+        self.user = self.calls.borrow().keyspace.users().of_acl_version(acl_version).cloned();
+        self.scope = scope;
         match part {
             Part::Command(command) => self.command(parts, command),
             Part::Transaction { watches, commands } => {
@@ -428,11 +435,11 @@ impl Run<'_, '_, '_, '_> {
 
 /// Appends a part that changes nothing and has this reply. Applying it may still give another
 /// reply: a stored one, or a refusal for lack of rights.
-fn put_reply(out: &mut Vec<u8>, acl_version: AclVersion, reply: &Reply) {
+fn put_reply(out: &mut Vec<u8>, conditions: Conditions, reply: &Reply) {
     let mut encoded = Vec::new();
     let fits = reply_codec::encode(reply, &mut encoded, ENTRY_BYTES_MAX);
     assert!(fits, "a refusal is short");
-    entry::put_acl_version(out, acl_version);
+    conditions.put(out);
     entry::put_tried(out, &encoded, 0, &[]);
 }
 

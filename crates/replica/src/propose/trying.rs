@@ -131,6 +131,7 @@ impl Scripts {
         let time_us = env.clock.wall_us().max(self.time_us.get());
         self.time_us.set(time_us);
         let lua = limited(&mut self.lua, limits);
+        let (keyspace, catalog) = machine.keyspace_and_catalog();
         let inputs = Inputs {
             loop_since: Some((&*env.clock, env.clock.now())),
             lane_clock: None,
@@ -141,10 +142,11 @@ impl Scripts {
             known: plan.known,
             clients: plan.clients.as_ref(),
             format,
+            catalog,
             node: &node,
         };
         let (bytes, count) = (plan.bytes.clone(), taken.scripts());
-        let made = trial::make_entry(machine.keyspace_mut(), lua, &bytes, count, &inputs);
+        let made = trial::make_entry(keyspace, lua, &bytes, count, &inputs);
         if made.as_ref().is_err_and(ApplyError::is_deferred) {
             self.try_elsewhere(on, taken, plan);
             return None;
@@ -183,7 +185,7 @@ impl Scripts {
         self.time_us.set(time_us + count as u64);
         let (node, limits) =
             (ScriptNode::of(on, &self.shared), limits(on.settings.max_memory_bytes));
-        let clock = Arc::clone(&on.env.clock);
+        let (clock, catalog) = (Arc::clone(&on.env.clock), on.machine.catalog().clone());
         on.jobs.run(&*on.lanes.scripts, move || {
             let Plan { bytes, space, known, clients } = plan;
             let inputs = Inputs {
@@ -196,6 +198,7 @@ impl Scripts {
                 known,
                 clients: clients.as_ref(),
                 format,
+                catalog: &catalog,
                 node: &node,
             };
             let (made, fetched) = dry_run.run(|keyspace| {

@@ -1,6 +1,7 @@
 //! Replicas that are driven without a process.
 
 mod cluster;
+mod ownership;
 mod scripts;
 mod world;
 

@@ -7,6 +7,7 @@ use quorate_api::acl::Known;
 use quorate_api::channels::Inquiry;
 use quorate_api::command::{Flags, lookup};
 use quorate_api::limits::{ARGS_MAX, COMMAND_BYTES_MAX, DATABASES, VALUE_BYTES_MAX};
+use quorate_api::scope::Scope;
 use quorate_api::{CommandId, ErrorCode, Message, OwnedArgs, Reply, Spec, Topic, TopicKind};
 use quorate_script::Flags as Says;
 
@@ -27,6 +28,8 @@ pub(crate) struct ScriptContext {
     pub(crate) format: u64,
     /// The calling user, if the user's rights are limited.
     pub(crate) user: Option<Arc<Known>>,
+    /// With shards: the data that it may use.
+    pub(crate) scope: Option<Scope>,
 }
 
 /// How to handle a call.
@@ -144,6 +147,9 @@ impl ScriptContext {
         if bytes > COMMAND_BYTES_MAX || words.iter().any(|word| word.len() > VALUE_BYTES_MAX) {
             let text = "string exceeds maximum allowed size (proto-max-bulk-len)";
             return Err(Reply::err(text));
+        }
+        if let Some(scope) = self.scope.filter(|_| spec.is_read() || spec.is_write()) {
+            scope.admit_call(self.db, spec, OwnedArgs::new(words).as_args())?;
         }
         Ok(spec)
     }

@@ -4,14 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use quorate_api::acl::AclVersion;
 use quorate_api::{Args, OwnedArgs, Reply, Spec};
 use quorate_engine::{Deferral, EngineError};
 use quorate_env::{Clock, Mono};
 use quorate_keyspace::{Budget, Keyspace, Read, StoredCode};
 use quorate_script::{Halt, Host, Interpreter, Limits, LogLevel};
 
-use crate::entry::{Command, Part, Parts};
+use crate::entry::{Command, Conditions, Part, Parts};
 use crate::local::Local;
 use crate::propose::trial;
 use crate::read::outcome::outcome_of;
@@ -44,14 +43,23 @@ pub(crate) struct ScriptRead {
 }
 
 impl Scripts {
-    /// For a read that was checked under the rights of `acl_version`.
-    pub(crate) fn prepare_read(&self, on: &Local, acl_version: AclVersion) -> ScriptRead {
+    /// For a read with these conditions.
+    pub(crate) fn prepare_read(&self, on: &Local, conditions: Conditions) -> ScriptRead {
+        let Conditions { acl_version, scope } = conditions;
         let (time_us, format) = (on.env.clock.wall_us(), on.format());
         let user = on.keyspace().users().of_acl_version(acl_version).cloned();
         ScriptRead {
             node: ScriptNode::of(on, &self.shared),
             limits: limits(on.settings.max_memory_bytes),
-            context: ScriptContext { db: 0, time_us, may_write: false, full: None, format, user },
+            context: ScriptContext {
+                db: 0,
+                time_us,
+                may_write: false,
+                full: None,
+                format,
+                user,
+                scope,
+            },
             seed: on.env.rng.next_u64(),
             killed: None,
         }
@@ -76,7 +84,7 @@ impl Scripts {
             budget,
             on_loop: Some((keyspace, (&*on.env.clock, since))),
         };
-        self.prepare_read(on, parts.acl_version()).run(&mut self.lua, &state, (part, parts))
+        self.prepare_read(on, parts.conditions()).run(&mut self.lua, &state, (part, parts))
     }
 }
 

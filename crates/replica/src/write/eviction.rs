@@ -91,7 +91,7 @@ impl Eviction {
         if !on.is_leading()
             || !on.can_free_memory()
             // The policy of a restored backup, or of a flag that was removed, is about to end.
-            || on.keyspace().eviction_to_store(on.settings.eviction_policy).is_some()
+            || policy_to_store(on).is_some()
             || on.takes_no_entries()
         {
             return None;
@@ -231,7 +231,7 @@ impl Eviction {
         // The leader makes the policy in its own settings the cluster's policy, unless the last
         // leader's settings had the same one. So a policy chosen with CONFIG SET outlasts restarts
         // and elections.
-        if let Some(pairs) = on.keyspace().eviction_to_store(on.settings.eviction_policy) {
+        if let Some(pairs) = policy_to_store(on) {
             writes.push_setting(on, &mut self.configured_at, CommandId::EvictionSet, &pairs);
         }
         let evicts = on.keyspace().eviction_policy().evicts();
@@ -282,6 +282,12 @@ impl Eviction {
             self.told = Some(Size { applied, bytes, heard_at });
         }
     }
+}
+
+/// The arguments of EVICTION.SET for this node's own policy. A shard has the root's.
+fn policy_to_store(on: &Local) -> Option<[&'static str; 4]> {
+    let own = on.keyspace().eviction_to_store(on.settings.eviction_policy);
+    own.filter(|_| on.machine.catalog().ownership().is_none())
 }
 
 /// Tells all members which keys were read here, because any of them may be the next leader.

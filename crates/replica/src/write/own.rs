@@ -1,10 +1,9 @@
 //! Writes that no session has encoded: the steps of staging, and those of the node itself.
 
-use quorate_api::acl::AclVersion;
 use quorate_api::{Args, Call, CommandId, Consistency, OwnedArgs, command};
 use quorate_env::Mono;
 
-use crate::entry;
+use crate::entry::{self, Conditions};
 use crate::local::Local;
 use crate::session::{CommandKind, Pipeline, Turn, Waiter};
 use crate::users::Mark;
@@ -16,11 +15,11 @@ impl Writes {
         &mut self,
         on: &Local,
         waiter: Waiter,
-        (acl_version, db): (AclVersion, u8),
+        (conditions, db): (Conditions, u8),
         id: CommandId,
         args: Args<'_>,
     ) {
-        self.push(|| on.now(), 1, waiter, |out| put_own(out, (acl_version, db), id, args));
+        self.push(|| on.now(), 1, waiter, |out| put_own(out, (conditions, db), id, args));
     }
 
     /// Queues a write of the node itself, for whose answer nobody waits.
@@ -48,19 +47,19 @@ impl Writes {
 }
 
 /// The rights under which the node itself writes.
-pub(super) fn own_rights(on: &Local) -> AclVersion {
-    Mark::of(on.keyspace(), &Pipeline::default()).acl_version
+pub(super) fn own_rights(on: &Local) -> Conditions {
+    Mark::of(on.keyspace(), &Pipeline::default()).conditions
 }
 
 /// Appends a command as a part.
 pub(super) fn put_own(
     out: &mut Vec<u8>,
-    (acl_version, db): (AclVersion, u8),
+    (conditions, db): (Conditions, u8),
     id: CommandId,
     args: Args<'_>,
 ) {
     let (spec, consistency) = (command::spec(id), Consistency::Configured);
-    entry::put_acl_version(out, acl_version);
+    conditions.put(out);
     entry::put_command(out, &Call { spec, db, args, consistency, idempotency: None });
 }
 

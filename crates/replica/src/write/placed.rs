@@ -22,12 +22,11 @@ use std::slice::Iter;
 use std::sync::Arc;
 
 use quorate_api::Args;
-use quorate_api::acl::AclVersion;
 use quorate_keyspace::{Frozen, Keyspace, leaves_keys_known};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::apply::machine::Owner;
-use crate::entry::{self, Command, EntryCost, EntryError, Part, Parts, Work};
+use crate::entry::{self, Command, Conditions, EntryCost, EntryError, Part, Parts, Work};
 
 /// The position of a read in its batch.
 #[derive(Clone, Copy, Debug)]
@@ -163,9 +162,9 @@ impl<'a> Visit<'a> {
         Some(Box::new(PlacedView { view: keyspace.freeze_within()?, part: part.to_vec() }))
     }
 
-    /// The rights under which the read that `next` last returned was checked.
-    pub(crate) fn acl_version(&self) -> AclVersion {
-        self.current.as_ref().map_or(AclVersion::IMPLIED, |(_, parts)| parts.acl_version())
+    /// Those of the read that `next` last returned.
+    pub(crate) fn conditions(&self) -> Conditions {
+        self.current.as_ref().map_or(Conditions::NONE, |(_, parts)| parts.conditions())
     }
 
     pub(crate) fn args(&self, command: &Command) -> Args<'_> {

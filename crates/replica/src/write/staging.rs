@@ -13,7 +13,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
-use quorate_api::acl::AclVersion;
 use quorate_api::command::{self, Flags};
 use quorate_api::{Answer, Args, Call, CommandId, Error, OwnedArgs, Reply, Spec};
 use quorate_engine::EngineError;
@@ -22,7 +21,7 @@ use quorate_keyspace::{FetchedRecords, Keyspace, Plan, Planned};
 
 use crate::apply::lag::PATIENCE_TIMES;
 use crate::effects::Stop;
-use crate::entry::{self, Part, Parts};
+use crate::entry::{self, Conditions, Part, Parts};
 use crate::jobs::Job;
 use crate::local::Local;
 use crate::session::{Load, Pipeline, Waiter};
@@ -38,7 +37,7 @@ struct Request {
     db: u8,
     spec: &'static Spec,
     args: OwnedArgs,
-    acl_version: AclVersion,
+    conditions: Conditions,
     since: Mono,
     /// Counts it among the commands that wait on this node.
     _load: Load,
@@ -128,7 +127,7 @@ impl Staging {
             db: command.db,
             spec: command.spec,
             args: parts.args(&command).into(),
-            acl_version: parts.acl_version(),
+            conditions: parts.conditions(),
             since: on.now(),
             _load: writes.held.put(part.len()),
         };
@@ -291,8 +290,8 @@ impl Staging {
             Step::Publish(plan) => (CommandId::StagePublish, &plan.publish),
             Step::Plan => unreachable!("a plan is not sent"),
         };
-        let Request { db, acl_version, .. } = build.request;
-        writes.push_command(on, write_in(&build.session), (acl_version, db), id, args.as_args());
+        let Request { db, conditions, .. } = build.request;
+        writes.push_command(on, write_in(&build.session), (conditions, db), id, args.as_args());
         build.attempts += 1;
         self.build = Some(build);
     }
@@ -340,8 +339,8 @@ impl Request {
     }
 
     fn push_unchecked(self, on: &Local, writes: &mut Writes) {
-        let Self { waiter, db, spec, args, acl_version, .. } = self;
-        writes.push_command(on, waiter, (acl_version, db), spec.id, args.as_args());
+        let Self { waiter, db, spec, args, conditions, .. } = self;
+        writes.push_command(on, waiter, (conditions, db), spec.id, args.as_args());
     }
 }
 

@@ -103,7 +103,7 @@ impl Run<'_, '_, '_, '_> {
                 Err(error) => return error.into(),
             }
             let refusal = Reply::Error(ReplyError::own(BEHIND_A_REFUSAL));
-            put_reply(&mut self.out, parts.acl_version(), &refusal);
+            put_reply(&mut self.out, parts.conditions(), &refusal);
             self.requests += 1;
         }
         Break::Ends(self.here())

@@ -59,6 +59,7 @@ impl<'c, 't> Run<'_, '_, 'c, 't> {
             full: self.is_held_back().then_some(self.inputs.space.why),
             format: self.inputs.format,
             user: self.user.clone(),
+            scope: self.scope,
         }
     }
 

@@ -140,6 +140,7 @@ impl Play {
             known: self.known,
             clients: None,
             format: self.format,
+            catalog: &self.leader.catalog().clone(),
             node: &ScriptNode::new(&Three, Shared::default()),
         };
         let scripts = count(parts);

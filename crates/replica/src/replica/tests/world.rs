@@ -27,6 +27,7 @@ use quorate_keyspace::KeyChange;
 
 use crate::effects::Effect;
 use crate::members::Member;
+use crate::shards::ShardRecord;
 use crate::snapshots::Measured;
 use crate::{Jobs, Lanes, Listeners, Machine, Pipeline, Replica, Report, Settings, Start, Stop};
 
@@ -165,6 +166,7 @@ pub(super) struct Setup {
     pub(super) engine: Box<dyn Engine>,
     /// The first voters of its cluster.
     pub(super) members: Vec<(NodeId, Member)>,
+    pub(super) shards: Option<ShardRecord>,
 }
 
 impl Setup {
@@ -175,6 +177,7 @@ impl Setup {
             settings: settings(),
             engine: Box::new(MemoryEngine::new()),
             members: (1..=count).map(|n| (NodeId(n), member(&format!("n{n}")))).collect(),
+            shards: None,
         }
     }
 }
@@ -205,7 +208,12 @@ impl World {
 
     /// Goes on with what `disk` has.
     pub(super) fn on(disk: Arc<dyn Disk>) -> Self {
-        let mut world = Self::member(NodeId(1), Setup { disk, ..Setup::new(1) });
+        Self::alone(Setup { disk, ..Setup::new(1) })
+    }
+
+    /// The only voter.
+    pub(super) fn alone(setup: Setup) -> Self {
+        let mut world = Self::member(NodeId(1), setup);
         world.replica.set_may_lead(true);
         world.speak_as("a");
         world
@@ -213,7 +221,7 @@ impl World {
 
     /// Bootstraps, or replays the log that the disk has.
     pub(super) fn member(node: NodeId, setup: Setup) -> Self {
-        let Setup { disk, settings, engine, members } = setup;
+        let Setup { disk, settings, engine, members, shards } = setup;
         let outside = Arc::new(Outside::default());
         let env = Env {
             clock: Arc::clone(&outside) as Arc<dyn Clock>,
@@ -232,7 +240,7 @@ impl World {
         let (log, mut machine) = (Rc::new(RefCell::new(log)), Machine::open(engine).unwrap());
         let hard_state = found.groups.get(&GroupId(1)).map(|group| group.hard_state);
         let mark = hard_state.map(|_| {
-            machine.bootstrap(&members, FORMAT_NEWEST, None).unwrap();
+            machine.bootstrap(&members, FORMAT_NEWEST, shards.clone()).unwrap();
             let configuration = machine.configuration().clone();
             SnapshotMark { index: Index(1), term: Term(1), configuration }
         });
@@ -258,7 +266,7 @@ impl World {
         let mut replica = Replica::new(&env, start, jobs);
         replica.set_cluster_limits(u64::MAX, BTreeSet::new());
         if hard_state.is_none() {
-            replica.bootstrap(&members, FORMAT_NEWEST, None).unwrap();
+            replica.bootstrap(&members, FORMAT_NEWEST, shards).unwrap();
         }
         replica.join(1, Mono::default()).unwrap();
         Self {

@@ -1,0 +1,302 @@
+//! With shards: which part of the data a request needs (`docs/decisions/0071`).
+//!
+//! The router chooses a group by it, and a script's calls are checked against it. The rules are
+//! those of Redis Cluster, and do not depend on the map: what works with two shards works with any
+//! number.
+
+use crate::command::{Family, Keys};
+use crate::limits::DATABASES;
+use crate::slot::{SLOTS, slot, tagged_slot};
+use crate::{Args, CommandId as Id, ErrorCode, Reply, ReplyError, Session, Spec, Transaction};
+
+/// Data that one group must own as a whole to execute a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// These slots of database 0.
+    Slots {
+        /// The lowest.
+        first: u16,
+        /// The highest.
+        last: u16,
+    },
+    /// The databases 1 to 15.
+    Databases,
+    /// What the root has: versioned keys, users, functions and settings.
+    Root,
+}
+
+/// A session on one member of a cluster with shards.
+pub trait ScopedSession: Session {
+    /// Declares the scope of later submissions. They are refused unless the group owns it.
+    fn act_in(&mut self, scope: Scope);
+}
+
+/// What a command needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Need {
+    /// No data: it may have keys, but this call names none.
+    Nothing,
+    /// This scope.
+    One(Scope),
+    /// Its keys are in several slots.
+    SeveralSlots,
+    /// Every shard.
+    AllShards,
+}
+
+/// How the need of a command is found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Rule {
+    /// By the keys that it names.
+    Keys,
+    /// By its keys, and by another database that it may name.
+    KeysAndDatabase,
+    /// By its keys, and by the patterns from which it makes more.
+    KeysAndPatterns,
+    /// It works on a whole database.
+    Database,
+    TwoDatabases,
+    /// Its first argument is a slot.
+    Slot,
+    AllShards,
+    Root,
+    Refused(&'static str),
+}
+
+const CROSS_SLOT: &str = "CROSSSLOT";
+
+/// `None` for a command that nobody has decided on.
+#[inline]
+fn rule(spec: &Spec) -> Option<Rule> {
+    Some(match spec.id {
+        Id::Move | Id::Copy => Rule::KeysAndDatabase,
+        Id::Sort | Id::SortRo => Rule::KeysAndPatterns,
+        Id::Dbsize | Id::Keys | Id::Scan | Id::Randomkey | Id::Flushdb | Id::KvList => {
+            Rule::Database
+        }
+        Id::Swapdb => Rule::TwoDatabases,
+        Id::SlotCount | Id::SlotKeys => Rule::Slot,
+        Id::Flushall | Id::ScriptLoad | Id::ScriptExists | Id::ScriptFlush => Rule::AllShards,
+        Id::FunctionList | Id::FunctionDump | Id::FunctionStats => Rule::Root,
+        Id::AlarmSet | Id::BackupRecord => Rule::Root,
+        Id::ImportStatus | Id::ImportStep | Id::ImportEnd => {
+            Rule::Refused("this version can't import into those")
+        }
+        Id::StageBegin | Id::StagePut | Id::StagePublish | Id::StageDrop => OF_MEMBERS,
+        Id::ScriptKeep | Id::ScriptUsed | Id::FunctionPut | Id::AttemptRefused => OF_MEMBERS,
+        Id::MemoryLimit | Id::Evict => OF_MEMBERS,
+        Id::SharedList | Id::SharedDiff | Id::SharedCopy => OF_MEMBERS,
+        id if changes_shared(id) || spec.family == Family::Versioned => Rule::Root,
+        _ if spec.keys != Keys::NONE => Rule::Keys,
+        _ => return None,
+    })
+}
+
+const OF_MEMBERS: Rule = Rule::Refused("only a member sends it, to its own group");
+
+/// True for a command that changes what the shards copy from the root: users, functions, and the
+/// settings of eviction and of events.
+#[inline]
+pub fn changes_shared(id: Id) -> bool {
+    matches!(id, Id::AclPut | Id::AclDelete | Id::AclRoles | Id::KeyEvents | Id::EvictionSet)
+        || matches!(
+            id,
+            Id::FunctionLoad | Id::FunctionRestore | Id::FunctionDelete | Id::FunctionFlush
+        )
+}
+
+/// True for the error of a request that needs more than one scope.
+pub fn is_cross_slot(error: &ReplyError) -> bool {
+    error.code == ErrorCode::Own && error.message.starts_with(CROSS_SLOT)
+}
+
+fn cross_slot(text: &str) -> Reply {
+    Reply::Error(ReplyError::own(format!("{CROSS_SLOT} {text}")))
+}
+
+/// The error for keys in several slots, in the words of Redis Cluster.
+pub fn several_slots() -> Reply {
+    cross_slot("Keys in request don't hash to the same slot")
+}
+
+fn two_databases() -> Reply {
+    cross_slot("With shards, no request can use both database 0 and another database")
+}
+
+impl Scope {
+    /// One slot.
+    pub fn slot(slot: u16) -> Self {
+        Self::Slots { first: slot, last: slot }
+    }
+
+    /// The scope of `key` in the database `db`.
+    pub fn of_key(db: u8, key: &[u8]) -> Self {
+        if db == 0 { Self::slot(slot(key)) } else { Self::Databases }
+    }
+
+    /// The one scope of all watched keys and commands. It is the root's if they name no data.
+    ///
+    /// # Errors
+    /// The reply, if there is none.
+    pub fn of_transaction(transaction: &Transaction) -> Result<Self, Reply> {
+        let calls = transaction.calls.iter();
+        let calls = calls.map(|call| Self::of_part(call.db, call.spec, call.args.as_args()));
+        let watches = transaction.watches.iter().map(|it| Ok(Some(Self::of_key(it.db, &it.key))));
+        let mut found = None;
+        for scope in calls.chain(watches).filter_map(Result::transpose) {
+            let scope = scope?;
+            let first = *found.get_or_insert(scope);
+            if first != scope {
+                return Err(first.excludes(scope));
+            }
+        }
+        Ok(found.unwrap_or(Self::Root))
+    }
+
+    /// Checks a call of a script that runs in this scope.
+    ///
+    /// # Errors
+    /// The reply to the call.
+    pub fn admit_call(self, db: u8, spec: &Spec, args: Args<'_>) -> Result<(), Reply> {
+        match (self, Self::of_part(db, spec, args)?) {
+            (_, None) => Ok(()),
+            (own, Some(other)) if own == other => Ok(()),
+            (Self::Slots { .. }, Some(Self::Slots { .. })) => {
+                Err(cross_slot("Script attempted to access keys that do not hash to the same slot"))
+            }
+            (Self::Root, _) => Err(cross_slot(
+                "Script attempted to access a key, but was called without keys: with shards, pass \
+                 it a key of the same slot",
+            )),
+            (own, Some(other)) => Err(own.excludes(other)),
+        }
+    }
+
+    /// The scope of a command that is part of a transaction or a script.
+    fn of_part(db: u8, spec: &Spec, args: Args<'_>) -> Result<Option<Self>, Reply> {
+        match Need::of(db, spec, args)? {
+            Need::Nothing => Ok(None),
+            Need::One(scope) => Ok(Some(scope)),
+            Need::SeveralSlots => Err(several_slots()),
+            Need::AllShards => Err(cross_slot(&format!(
+                "{} works on all shards, so it can't be part of a transaction or a script",
+                spec.name.replace('.', " ")
+            ))),
+        }
+    }
+
+    /// The error for a request that needs both this scope and `other`.
+    fn excludes(self, other: Self) -> Reply {
+        match (self, other) {
+            (Self::Root, _) | (_, Self::Root) => cross_slot(
+                "With shards, versioned keys and FUNCTION can't be in one request with other keys",
+            ),
+            (Self::Databases, _) | (_, Self::Databases) => two_databases(),
+            (Self::Slots { .. }, Self::Slots { .. }) => several_slots(),
+        }
+    }
+}
+
+impl Need {
+    /// What a command needs that is executed in the database `db`.
+    ///
+    /// # Errors
+    /// The reply, if it can't work with shards.
+    #[inline]
+    pub fn of(db: u8, spec: &Spec, args: Args<'_>) -> Result<Self, Reply> {
+        match rule(spec) {
+            Some(Rule::Keys) => Ok(Self::of_keys(db, spec, args)),
+            rule => {
+                Self::by(rule.unwrap_or(Rule::Refused("it is no command on data")), db, spec, args)
+            }
+        }
+    }
+
+    #[inline]
+    fn of_keys(db: u8, spec: &Spec, args: Args<'_>) -> Self {
+        if db != 0 {
+            return Self::One(Scope::Databases);
+        }
+        let mut slots = spec.key_positions(args).map(|at| slot(args.at(at)));
+        match slots.next() {
+            None => Self::Nothing,
+            Some(first) if slots.all(|other| other == first) => Self::One(Scope::slot(first)),
+            Some(_) => Self::SeveralSlots,
+        }
+    }
+
+    #[inline(never)]
+    fn by(rule: Rule, db: u8, spec: &Spec, args: Args<'_>) -> Result<Self, Reply> {
+        Ok(match rule {
+            Rule::KeysAndDatabase => {
+                let other = destination(spec, args).and_then(database);
+                if other.is_some_and(|other| (other == 0) != (db == 0)) {
+                    return Err(two_databases());
+                }
+                Self::of_keys(db, spec, args)
+            }
+            Rule::KeysAndPatterns if db == 0 => {
+                check_patterns(args)?;
+                Self::of_keys(db, spec, args)
+            }
+            Rule::Keys | Rule::KeysAndPatterns => Self::of_keys(db, spec, args),
+            Rule::TwoDatabases => match [1, 2].map(|at| database(args.at(at))) {
+                [Some(0), Some(1..)] | [Some(1..), Some(0)] => return Err(two_databases()),
+                _ => Self::One(Scope::Databases),
+            },
+            Rule::Database | Rule::Slot if db != 0 => Self::One(Scope::Databases),
+            Rule::Database | Rule::AllShards => Self::AllShards,
+            // Any group can tell the client that this is no slot.
+            Rule::Slot => number(args.at(1))
+                .filter(|slot| *slot < SLOTS)
+                .map_or(Self::Nothing, |slot| Self::One(Scope::slot(slot))),
+            Rule::Root => Self::One(Scope::Root),
+            Rule::Refused(why) => {
+                let name = spec.name.replace('.', " ");
+                return Err(Reply::err(format!("{name} does not work with shards: {why}")));
+            }
+        })
+    }
+}
+
+fn number(word: &[u8]) -> Option<u16> {
+    str::from_utf8(word).ok()?.parse().ok()
+}
+
+/// `None` for a word that the command itself refuses.
+fn database(word: &[u8]) -> Option<u16> {
+    number(word).filter(|db| *db < DATABASES.into())
+}
+
+/// The argument of MOVE or COPY that names a database. Of several, the last one counts.
+fn destination<'a>(spec: &Spec, args: Args<'a>) -> Option<&'a [u8]> {
+    if spec.id == Id::Move {
+        return args.get(2);
+    }
+    args.get((3..args.len()).rfind(|at| args.at(*at).eq_ignore_ascii_case(b"DB"))? + 1)
+}
+
+/// Refuses a SORT whose patterns may name keys outside of the slot of its key.
+fn check_patterns(args: Args<'_>) -> Result<(), Reply> {
+    let mut at = 2;
+    while let Some(word) = args.get(at) {
+        let is = |name: &&str| word.eq_ignore_ascii_case(name.as_bytes());
+        let option = ["BY", "GET"].into_iter().find(is);
+        let pattern = args.at(at + 1);
+        // A pattern without `*` reads no key.
+        if let Some(option) = option
+            && let Some(star) = pattern.iter().position(|byte| *byte == b'*')
+            && pattern.get(..star).and_then(tagged_slot) != Some(slot(args.at(1)))
+        {
+            return Err(Reply::err(format!(
+                "{option} option of SORT denied in Cluster mode when keys formed by the pattern \
+                 may be in different slots."
+            )));
+        }
+        at += if is(&"LIMIT") { 3 } else { 1 + usize::from(option.is_some() || is(&"STORE")) };
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;

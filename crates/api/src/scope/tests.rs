@@ -1,0 +1,108 @@
+//! The rules for each command, and for commands that come together.
+
+use super::*;
+use crate::command::{self, Flags};
+use crate::{OwnedCall, Watch};
+
+/// The commands that a connection answers itself. With shards they need no data, or reach them
+/// through a command that has a rule. A new one is added here once it is known to be right with
+/// shards, and to `docs/reference/shards.md` if it behaves differently there.
+const OF_CONNECTIONS: &str = "ACL AUTH CLIENT CLUSTER COMMAND CONFIG DEBUG DISCARD DUMP ECHO EXEC \
+    FUNCTION HELLO HOTKEYS IMPORT INFO LATENCY LCS LEADER MONITOR MULTI PING PSUBSCRIBE PUBLISH \
+    PUBSUB PUNSUBSCRIBE QUIT READONLY READWRITE REPLCONF RESET RESTORE ROLE SCRIPT SELECT SENTINEL \
+    SLOWLOG SPUBLISH SSUBSCRIBE SUBSCRIBE SUNSUBSCRIBE SYNC TIME UNSUBSCRIBE UNWATCH WAIT WAITAOF \
+    WATCH";
+
+#[test]
+fn somebody_has_decided_how_each_command_works_with_shards() {
+    for spec in (0..=u16::MAX).filter_map(command::by_id) {
+        let name = spec.name;
+        if !spec.is_read() && !spec.is_write() {
+            let is_known = OF_CONNECTIONS.split(' ').any(|known| known == name);
+            assert!(is_known, "{name}: see OF_CONNECTIONS");
+            continue;
+        }
+        let rule = rule(spec).unwrap_or_else(|| panic!("{name} has no rule"));
+        let names_database = spec.syntax.split([' ', '[', ']', '-']).any(|word| word == "db");
+        let reaches_further = names_database || spec.flags.has(Flags::SEEKS);
+        assert!(rule != Rule::Keys || !reaches_further, "{name} reaches beyond its keys");
+    }
+}
+
+fn call(db: u8, line: &str) -> OwnedCall {
+    OwnedCall { db, ..OwnedCall::new(line.split(' ')).unwrap() }
+}
+
+fn text(reply: Reply) -> String {
+    let Reply::Error(error) = reply else { panic!("{reply:?}") };
+    error.spelled().into_owned()
+}
+
+fn need(db: u8, line: &str) -> Result<Need, String> {
+    let call = call(db, line);
+    Need::of(db, call.spec, call.args.as_args()).map_err(text)
+}
+
+#[test]
+fn a_command_needs_the_slot_of_its_keys_in_database_0_only() {
+    let of_a = Ok(Need::One(Scope::slot(15_495)));
+    assert_eq!(need(0, "GET a"), of_a);
+    assert_eq!(need(0, "ZUNIONSTORE {a}1 2 {a}2 a"), of_a);
+    assert_eq!(need(0, "XREAD COUNT 1 STREAMS a {a}1 0 0"), of_a);
+    assert_eq!(need(0, "SLOT.COUNT 15495"), of_a);
+    assert_eq!(need(0, "GEORADIUS a 0 0 1 km STORE b"), Ok(Need::SeveralSlots));
+    assert_eq!(need(0, "EVAL script 0"), Ok(Need::Nothing));
+    assert_eq!(need(0, "DBSIZE"), Ok(Need::AllShards));
+    for line in ["MSET a 1 b 2", "DBSIZE", "EVAL script 0", "SORT a BY * GET w*", "SWAPDB 1 2"] {
+        assert_eq!(need(1, line), Ok(Need::One(Scope::Databases)), "{line}");
+    }
+    assert_eq!(need(1, "FLUSHALL"), Ok(Need::AllShards));
+    assert_eq!(need(1, "VKV.PUT a 1"), Ok(Need::One(Scope::Root)));
+}
+
+#[test]
+fn nothing_passes_between_database_0_and_another() {
+    let refused = [
+        (0, "MOVE a 1"),
+        (2, "MOVE a 0"),
+        (0, "COPY a {a}1 DB 0 REPLACE db 3"),
+        (1, "COPY a b DB 0"),
+        (1, "SWAPDB 0 1"),
+        (0, "SWAPDB 15 0"),
+    ];
+    for (db, line) in refused {
+        assert_eq!(need(db, line), Err(text(two_databases())), "{line}");
+    }
+    for (db, line) in [(1, "MOVE a 2"), (0, "COPY a {a}1 DB 0"), (0, "MOVE a 99")] {
+        assert!(matches!(need(db, line), Ok(Need::One(_))), "{line}");
+    }
+}
+
+#[test]
+fn the_patterns_of_sort_must_have_the_tag_of_its_key_before_the_star() {
+    for line in ["SORT a BY {a}w* GET # GET {a}*->f", "SORT a BY nosort", "SORT a STORE {a}*"] {
+        assert!(matches!(need(0, line), Ok(Need::One(_))), "{line}");
+    }
+    for pattern in ["w*", "*{a}", "{b}*", "{a*}", "a*", "{}{a}*"] {
+        let refusal = need(0, &format!("SORT_RO a LIMIT 0 1 GET {pattern}")).unwrap_err();
+        assert!(refusal.starts_with("ERR GET option of SORT denied"), "{pattern}");
+    }
+}
+
+#[test]
+fn a_transaction_has_one_scope_with_its_watched_keys() {
+    let scope = |watched: &[&'static str], lines: &[(u8, &str)]| {
+        let watch = |key: &&'static str| Watch { db: 0, key: (*key).into(), revision: 0, seen: 0 };
+        let calls = lines.iter().map(|(db, line)| call(*db, line)).collect();
+        let watches = watched.iter().map(watch).collect();
+        Scope::of_transaction(&Transaction { watches, calls, idempotency: None }).map_err(text)
+    };
+    assert_eq!(scope(&["{a}1"], &[(0, "EVAL s 0"), (0, "GET a")]), Ok(Scope::slot(15_495)));
+    assert_eq!(scope(&[], &[(1, "GET a"), (2, "FLUSHDB")]), Ok(Scope::Databases));
+    assert_eq!(scope(&[], &[(0, "EVAL s 0")]), Ok(Scope::Root));
+    assert_eq!(scope(&["b"], &[(0, "GET a")]), Err(text(several_slots())));
+    assert_eq!(scope(&[], &[(0, "MGET a b")]), Err(text(several_slots())));
+    assert_eq!(scope(&[], &[(0, "GET a"), (1, "GET a")]), Err(text(two_databases())));
+    assert!(scope(&[], &[(0, "GET a"), (0, "VKV.PUT a 1")]).unwrap_err().contains("versioned"));
+    assert!(scope(&[], &[(0, "FLUSHDB")]).unwrap_err().contains("FLUSHDB works on all shards"));
+}

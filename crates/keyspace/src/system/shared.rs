@@ -1,0 +1,183 @@
+//! What the shards copy from the root: the records of users, of functions, and of the settings of
+//! eviction and events (`docs/decisions/0071`).
+//!
+//! ```text
+//!   shard: SHARED.LIST  ──►  root: SHARED.DIFF list  ──►  shard: SHARED.COPY difference
+//!
+//! list        copies u64 | { key | xxh3 of the value u64 } ...     keys and values after their
+//! difference  copies u64 | revision u64 | is whole u8              lengths, u32
+//!             | { key | 0, or 1 and value } ...
+//! ```
+//!
+//! Any machine may do this at any time. A difference takes effect only on the state that was
+//! listed, and only if it is not from an older state of the root than the last one.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_api::acl::DEFAULT_USER;
+use quorate_api::{Args, KeyEvents, Reply};
+use quorate_engine::{EngineError, Reader};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::context::applying::Applying;
+use crate::context::reading::Reading;
+use crate::context::stop::Outcome;
+use crate::layout::codec::{Decoder, put_slice};
+use crate::layout::space::{KeyBuf, damaged};
+use crate::layout::system_space::{self, Copied};
+use crate::store::eviction::Eviction;
+use crate::store::{Store, users};
+
+/// A difference takes no more users once it has this many bytes. The rest comes with the next one.
+const USERS_BYTES_MAX: usize = 1024 * 1024;
+
+/// The prefixes of the records. A shard needs no role, since roles are about versioned keys. It
+/// needs their revisions, from which the ACL versions of their holders are derived.
+fn prefixes() -> [KeyBuf; 5] {
+    [
+        system_space::users_prefix(),
+        system_space::functions_key(),
+        system_space::role_revisions_key(),
+        system_space::key_events_key(),
+        system_space::eviction_key(),
+    ]
+}
+
+fn user_name(key: &[u8]) -> Option<&[u8]> {
+    key.strip_prefix(system_space::users_prefix().as_slice())
+}
+
+fn visit(reader: &dyn Reader, mut take: impl FnMut(&[u8], &[u8])) -> Result<(), EngineError> {
+    prefixes().iter().try_for_each(|prefix| {
+        reader.visit(prefix.as_slice(), &prefix.end(), &mut |key, value| {
+            take(key, value);
+            ControlFlow::Continue(())
+        })
+    })
+}
+
+/// Notes that the command under way may change such a record.
+pub(crate) fn changing<'a, 'b>(on: &'a mut Applying<'b>) -> &'a mut Applying<'b> {
+    on.store.system.shared_revision = on.revision;
+    on
+}
+
+/// SHARED.LIST, in a shard.
+pub(crate) fn list(on: &Reading<'_>) -> Outcome {
+    let mut out = Copied::load(on.reader)?.copies.to_be_bytes().to_vec();
+    visit(on.reader, |key, value| {
+        put_slice(&mut out, key);
+        out.extend_from_slice(&xxh3_64(value).to_be_bytes());
+    })?;
+    Ok(Reply::Bulk(out.into()))
+}
+
+fn parse_list(list: &[u8]) -> Option<(u64, BTreeMap<&[u8], u64>)> {
+    let (mut list, mut hashes) = (Decoder::new(list), BTreeMap::new());
+    let copies = list.u64()?;
+    while !list.is_empty() {
+        hashes.insert(list.slice()?, list.u64()?);
+    }
+    Some((copies, hashes))
+}
+
+/// SHARED.DIFF list, in the root.
+pub(crate) fn diff(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+    let (copies, mut theirs) = parse_list(args.at(1)).ok_or_else(Reply::syntax)?;
+    let (mut changes, mut is_whole) = (Vec::new(), true);
+    visit(on.reader, |key, value| {
+        if theirs.remove(key) == Some(xxh3_64(value)) {
+            return;
+        }
+        // Each user is one record. Those of functions depend on each other, and must go together.
+        if changes.len() >= USERS_BYTES_MAX && user_name(key).is_some() {
+            is_whole = false;
+            return;
+        }
+        put_slice(&mut changes, key);
+        changes.push(1);
+        put_slice(&mut changes, value);
+    })?;
+    for key in theirs.keys() {
+        put_slice(&mut changes, key);
+        changes.push(0);
+    }
+    let head = [copies, on.seen].map(u64::to_be_bytes);
+    Ok(Reply::Bulk([head.as_flattened(), &[is_whole.into()], &changes].concat().into()))
+}
+
+struct Difference<'a> {
+    copies: u64,
+    revision: u64,
+    is_whole: bool,
+    changes: Vec<(&'a [u8], Option<&'a [u8]>)>,
+}
+
+impl<'a> Difference<'a> {
+    fn parse(bytes: &'a [u8]) -> Option<Self> {
+        let (mut bytes, mut changes, prefixes) = (Decoder::new(bytes), Vec::new(), prefixes());
+        let (copies, revision, is_whole) = (bytes.u64()?, bytes.u64()?, bytes.u8()? == 1);
+        while !bytes.is_empty() {
+            let is_shared = |key: &&[u8]| prefixes.iter().any(|it| key.starts_with(it.as_slice()));
+            let key = bytes.slice().filter(is_shared)?;
+            changes.push((key, if bytes.u8()? == 0 { None } else { Some(bytes.slice()?) }));
+        }
+        Some(Self { copies, revision, is_whole, changes })
+    }
+}
+
+/// SHARED.COPY difference, in a shard. Returns the root's revision up to which it has every change.
+pub(crate) fn copy(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+    let Difference { copies, revision, is_whole, changes } =
+        Difference::parse(args.at(1)).ok_or_else(Reply::syntax)?;
+    let before = on.store.system.copied;
+    if copies != before.copies || revision < before.begun {
+        return Ok(Reply::Int(before.whole.cast_signed()));
+    }
+    let mut concerns_roles = false;
+    for (key, value) in changes {
+        match value {
+            Some(value) => on.store.put(key, Bytes::copy_from_slice(value))?,
+            None => on.store.delete(key)?,
+        }
+        reload(on.store, key, value)?;
+        // Without a record, `default` may be the guest that etcd's authentication makes of it.
+        concerns_roles |= key == system_space::role_revisions_key().as_slice()
+            || user_name(key) == Some(DEFAULT_USER);
+    }
+    if concerns_roles {
+        let roles = users::load_roles(on.store.engine())?;
+        Arc::make_mut(&mut on.store.system.users).set_roles(roles);
+    }
+    let whole = if is_whole { revision } else { before.whole };
+    let copied = Copied { copies: copies + 1, begun: revision, whole };
+    on.store.put_copy(system_space::copied_key().as_slice(), copied.encode().as_flattened())?;
+    on.store.system.copied = copied;
+    Ok(Reply::Int(whole.cast_signed()))
+}
+
+/// Updates what the store keeps decoded of the record `key`.
+fn reload(store: &mut Store, key: &[u8], value: Option<&[u8]>) -> Result<(), EngineError> {
+    if let Some(name) = user_name(key) {
+        let all = Arc::make_mut(&mut store.system.users);
+        match value {
+            Some(record) => all.put(users::decode(name, record).ok_or_else(|| damaged("user"))?),
+            None => _ = all.remove(name),
+        }
+    } else if key == system_space::key_events_key().as_slice() {
+        let events = KeyEvents::parse(value.unwrap_or_default());
+        store.set_key_events(events.ok_or_else(|| damaged("notify-keyspace-events"))?);
+    } else if key == system_space::eviction_key().as_slice() {
+        let Eviction { settings, configured, .. } = Eviction::load(store.engine())?;
+        let eviction = &mut store.system.eviction;
+        (eviction.settings, eviction.configured) = (settings, configured);
+        eviction.fit_usage();
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;

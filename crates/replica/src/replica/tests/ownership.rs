@@ -1,0 +1,54 @@
+//! A shard executes only what its own record allows, whatever a router sends it.
+
+use std::task::{Context, Poll, Waker};
+
+use quorate_api::scope::Scope;
+use quorate_api::shards::{ShardId, ShardMap};
+use quorate_api::{Answer, Error, Idempotency, OwnedCall, Reply};
+
+use super::world::{Setup, World};
+use crate::shards::{Ownership, ShardRecord};
+
+const OWN: Scope = Scope::Slots { first: 8192, last: 16_383 };
+
+/// Sends `requests` as one pipeline. Each write has the idempotency key of its text.
+fn ask(world: &mut World, requests: &[(Scope, &str)]) -> Vec<Answer> {
+    let pipeline = world.replica.open_session();
+    for (scope, line) in requests {
+        let idempotency = Some(Idempotency { client: line.to_string().into(), sequence: 0 });
+        let call = OwnedCall { idempotency, ..OwnedCall::new(line.split(' ')).unwrap() };
+        pipeline.act_in(*scope);
+        world.replica.submit(&pipeline, &call.as_call());
+    }
+    world.settle();
+    let answer = |_| match pipeline.poll_answer(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(answer) => answer,
+        Poll::Pending => panic!("no answer"),
+    };
+    requests.iter().map(answer).collect()
+}
+
+#[test]
+fn a_request_for_data_that_the_shard_does_not_own_is_not_applied_and_not_remembered() {
+    let slots = ShardMap::even(2).slots(ShardId(2)).unwrap().clone();
+    let shards = Some(ShardRecord::Shard(Ownership { shard: ShardId(2), slots }));
+    let mut world = World::alone(Setup { shards, ..Setup::new(1) });
+    world.pass_ms(1500);
+    let script = "EVAL return(redis.call('INCR','a')) 1 a";
+    let partly = Scope::Slots { first: 8191, last: 8192 };
+    for foreign in [Scope::slot(0), partly, Scope::Databases, Scope::Root] {
+        // A read alone, a read between writes, and writes with and without a trial.
+        let read = (foreign, "GET a");
+        let mut answers = ask(&mut world, &[read]);
+        answers.extend(ask(&mut world, &[(foreign, "INCR a"), read, (foreign, script)]));
+        for answer in answers {
+            let Err(Error::NotApplied { reason, .. }) = answer else { panic!("{answer:?}") };
+            assert!(reason.contains("does not own"), "{reason}");
+        }
+    }
+    let of_a = Scope::of_key(0, b"a");
+    // The trial must not count the refused write either, or the script would answer 3.
+    let requests = [(partly, "INCRBY a 1"), (OWN, "INCR a"), (of_a, script), (of_a, "GET a")];
+    let answers = ask(&mut world, &requests);
+    assert_eq!(answers[1..], [Reply::Int(1), Reply::Int(2), Reply::bulk(b"2")].map(Ok));
+}
