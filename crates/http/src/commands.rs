@@ -94,6 +94,7 @@ async fn prepare(link: &mut Link, command: &[&[u8]]) -> Result<(), Problem> {
     let kind = match why.split(' ').next() {
         Some("NOPERM" | "NOAUTH") => ProblemKind::Forbidden,
         Some("ERR") => ProblemKind::BadRequest,
+        Some("CROSSSLOT") => ProblemKind::Refused,
         Some("OVERLOADED") => ProblemKind::Overloaded,
         _ => ProblemKind::NotApplied,
     };

@@ -66,7 +66,7 @@ impl Session {
                 self.read_meter();
                 self.info(args)
             }
-            Id::Role => role::role(&self.server.api.status()),
+            Id::Role => role::role(&self.server),
             Id::Leader => role::leader(&self.server.api.status()),
             Id::Slowlog => self.slowlog(args).unwrap_or_else(|error| error),
             Id::Hotkeys => self.hotkeys(args).unwrap_or_else(|error| error),

@@ -44,7 +44,7 @@ const DIFFERENCES: &str = "
 
 - Every node answers `SENTINEL`, and sends its own subscribers `+switch-master`, `+sdown`, `-sdown`, `+slave` and `+sentinel`. A pattern such as `*`
   gets these, too. `PUBLISH` to them is refused, and so it is to `+odown`, `-odown`, `+replica-reconf-done` and `+slave-reconf-done`.
-- With `--cluster-mode` there is no `MOVED` and no `CROSSSLOT`, and `SELECT` works. A script may use any key, and its `INFO` says `cluster_enabled:0`.
+- With `--cluster-mode` there is no `MOVED`, and `SELECT` works. A script's `INFO` says `cluster_enabled:0`. Only [shards](shards.md) bring `CROSSSLOT`.
 - All members need the same `--cluster-mode` and `--master-name`. `redis-benchmark --cluster` refuses a single shard, and `redis-cli --cluster backup`
   fails: use `redis-cli --rdb`.
 - A node that can't tell who leads closes the connection instead of answering, so that the client asks the next one.
@@ -56,7 +56,7 @@ const DIFFERENCES: &str = "
 **Pub/sub**
 
 - `PUBLISH` and `PUBSUB` count the subscribers of all nodes; `pubsub_channels` and `pubsub_patterns` of INFO count those of this node.
-- All nodes together are one shard. Shard channels are names of their own, which patterns don't reach.
+- Shard channels reach all nodes. They are names of their own, which patterns don't reach.
 - `notify-keyspace-events` is one setting of the whole cluster and outlives restarts. Set it by itself, outside of MULTI. The events are
   those of Redis 8.8, without `keymiss` (class `m`) and the channels for fields of hashes (`S`, `T`, `I`, `V`).
 

@@ -2,6 +2,7 @@
 //! transaction, and where local replies are spliced into its answer.
 
 use quorate_api::limits::{CHANNEL_BYTES_MAX, COMMAND_BYTES_MAX, TRANSACTION_COMMANDS_MAX};
+use quorate_api::scope::is_cross_slot;
 use quorate_api::{Answer, Args, CommandId, Consistency, Error, OwnedArgs, OwnedCall, Reply, Spec};
 use quorate_api::{Transaction, Watch, command, command::Flags};
 
@@ -251,6 +252,7 @@ impl Splice {
     ) -> Answer {
         let replies = match answer? {
             Reply::Array(replies) => replies,
+            Reply::Error(why) if is_cross_slot(&why) => return Ok(Reply::Error(why)),
             // One of the commands can't be executed now. Nil would mean that a watched key has
             // changed.
             Reply::Error(why) => {

@@ -1,39 +1,92 @@
-//! Takes the place of the node for the front-ends.
+//! The router: takes the node's place for all front-ends, and sends each command to the group that
+//! has its data (`docs/decisions/0071`).
+//!
+//! ```text
+//!   root's thread                                          a member's thread
+//!   session ── sessions ─┬─ the root's session
+//!                        └─ links ══ a batch per turn ══►  relay ── a session for each client
+//!                                 ◄══ answers ═══════════
+//! ```
+
+mod admin;
+mod bodies;
+mod copies;
+mod exchange;
+mod gathering;
+mod group;
+mod layout;
+mod links;
+mod listing;
+mod relay;
+mod session;
+mod sessions;
+mod shared;
+mod sums;
+#[cfg(test)]
+mod tests;
+mod tracker;
 
 use std::rc::Rc;
 
 use quorate_api::acl::{AclVersion, Roster};
 use quorate_api::api::{Administering, CatchingUp};
 use quorate_api::backup::{Backing, Export};
-use quorate_api::tracking::TrackingFigures;
+use quorate_api::functions::Running;
+use quorate_api::tracking::{TRACKED_KEYS_DEFAULT, TrackingFigures};
 use quorate_api::versioned::watch::WatchStream;
 use quorate_api::{
     AdminRequest, Api, Args, Channels, Consistency, Error, Figures, Session, Spec, Status, Topology,
 };
 use quorate_env::Env;
 
-use crate::machine::Machine;
+use self::relay::Relay;
+use self::session::RoutedSession;
+use self::shared::Shared;
+use crate::Machine;
 
-/// The [`Api`] of a machine.
-#[derive(Debug)]
+/// A machine with shards, as its front-ends see it.
 pub struct Router {
     machine: Machine,
+    shared: Rc<Shared>,
+}
+
+impl std::fmt::Debug for Router {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Router")
+    }
 }
 
 impl Router {
-    /// Starts to route the commands of this machine's clients.
-    pub fn start(_: &Env, machine: Machine) -> Rc<dyn Api> {
-        Rc::new(Self { machine })
+    /// Starts its tasks, on this thread and on those of the members.
+    pub fn start(env: &Env, machine: Machine) -> Rc<dyn Api> {
+        let (root, asked) = (machine.root().clone(), machine.clone());
+        let map = move || match asked.map() {
+            _ if asked.is_loading() => Err(Error::loading()),
+            map => map.ok_or_else(|| Error::not_applied("this machine has no map of shards yet")),
+        };
+        let hub = root.offer_hub();
+        let (shared, ends) = Shared::start(env, Rc::new(root), machine.members().len(), map);
+        for (member, end) in machine.members().iter().zip(ends) {
+            let hub = hub.clone();
+            member.spawn(move |env, node| {
+                node.use_hub(hub);
+                Box::pin(Relay::new(env, Box::new(node), end).run())
+            });
+            env.tasks.spawn(Box::pin(copies::keep_current(Rc::downgrade(&shared), member.clone())));
+        }
+        let router = Self { machine, shared };
+        router.limit_tracking(TRACKED_KEYS_DEFAULT);
+        Rc::new(router)
     }
 }
 
 impl Api for Router {
     fn open(&self) -> Box<dyn Session> {
-        self.machine.root().open()
+        Box::new(RoutedSession::open(&self.shared))
     }
 
     fn status(&self) -> Status {
-        self.machine.status()
+        sums::with_shards(self.machine.status())
     }
 
     fn figures(&self) -> Figures {
@@ -41,7 +94,7 @@ impl Api for Router {
     }
 
     fn topology(&self) -> Topology {
-        self.machine.root().topology()
+        Topology::of(&self.machine.status())
     }
 
     fn is_loading(&self) -> bool {
@@ -49,7 +102,13 @@ impl Api for Router {
     }
 
     fn administer(&self, request: AdminRequest) -> Administering {
-        self.machine.administer(request)
+        match request {
+            AdminRequest::Wait { index, replicas, timeout_ms } => {
+                admin::wait(&self.machine, index, replicas, timeout_ms)
+            }
+            AdminRequest::KillScript => admin::kill_script(&self.machine),
+            request => self.machine.administer(request),
+        }
     }
 
     fn back_up(&self, consistency: Consistency) -> Backing {
@@ -65,7 +124,7 @@ impl Api for Router {
     }
 
     fn free(&self, garbage: Box<dyn Send>) {
-        self.machine.root().free(garbage);
+        self.shared.root.free(garbage);
     }
 
     fn roster(&self) -> Rc<Roster> {
@@ -76,8 +135,10 @@ impl Api for Router {
         self.machine.root().catch_up()
     }
 
-    fn running_function(&self) -> Option<quorate_api::functions::Running> {
-        self.machine.root().running_function()
+    fn running_function(&self) -> Option<Running> {
+        let of_shards = self.shared.links.borrow().reports().into_iter().map(|it| it.running);
+        let all = of_shards.chain([self.machine.root().running_function()]);
+        all.flatten().max_by_key(|running| running.duration)
     }
 
     fn is_read_only_script(&self, spec: &Spec, args: Args<'_>) -> bool {
@@ -89,11 +150,17 @@ impl Api for Router {
     }
 
     fn tracking(&self) -> TrackingFigures {
-        self.machine.root().tracking()
+        // Every group has all prefixes.
+        let mut sum = self.machine.root().tracking();
+        for report in self.shared.links.borrow().reports() {
+            sum.keys += report.tracking.keys;
+            sum.items += report.tracking.items;
+        }
+        sum
     }
 
     fn limit_tracking(&self, keys_max: usize) {
-        self.machine.root().limit_tracking(keys_max);
+        self.shared.links.borrow_mut().limit_tracking(keys_max);
     }
 
     fn revision(&self) -> i64 {

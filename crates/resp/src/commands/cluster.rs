@@ -1,10 +1,11 @@
-//! CLUSTER, on a node with `--cluster-mode`: each group is a shard, whose master is the leader
-//! (`docs/decisions/0033`).
+//! CLUSTER, on a node with `--cluster-mode` (`docs/decisions/0033`).
 //!
 //! Ports are integers here, unlike in the replies of SENTINEL.
 
+use std::ops::RangeInclusive;
+
 use quorate_api::slot::{SLOTS, slot};
-use quorate_api::topology::{Group, Member, Topology};
+use quorate_api::topology::{Master, Member, Topology};
 use quorate_api::{Args, CommandId as Id, OwnedArgs, Reply, command};
 
 use crate::calls::Counted;
@@ -39,17 +40,18 @@ impl Session {
             return Reply::err("Command not allowed inside a transaction");
         }
         let topology = self.server.api.topology();
-        let groups = topology.groups.iter();
+        let masters = topology.masters.iter();
         if asks("INFO") {
             info(&topology)
-        } else if topology.groups.is_empty() {
+        } else if topology.masters.is_empty() {
             crate::error::no_topology()
         } else if asks("SLOTS") {
-            Reply::Array(groups.map(slots).collect())
+            Reply::Array(masters.flat_map(slots).collect())
         } else if asks("SHARDS") {
-            Reply::Array(groups.map(shard).collect())
+            Reply::Array(masters.map(shard).collect())
         } else if asks("NODES") {
-            let lines = groups.flat_map(|group| group.members().map(|it| line(group, it) + "\n"));
+            let lines =
+                masters.flat_map(|master| master.members().map(|it| line(master, it) + "\n"));
             text(lines.collect())
         } else {
             replicas(&topology, args.at(2))
@@ -89,42 +91,45 @@ fn port_number(port: &str) -> Reply {
 }
 
 fn info(topology: &Topology) -> Reply {
-    let Topology { is_cut_off, groups } = topology;
-    let assigned: usize = groups.iter().map(|group| group.slots.len()).sum();
+    let Topology { is_cut_off, masters, .. } = topology;
+    let assigned: usize = masters.iter().flat_map(|it| &it.slots).map(ExactSizeIterator::len).sum();
+    let own = masters.iter().find(|master| master.members().any(|it| it.is_myself));
     let served = if *is_cut_off { 0 } else { assigned };
     let fields = [
         ("slots_assigned", assigned as u64),
         ("slots_ok", served as u64),
         ("slots_pfail", 0),
         ("slots_fail", (assigned - served) as u64),
-        ("known_nodes", groups.iter().flat_map(Group::members).count().max(1) as u64),
-        ("size", groups.len() as u64),
-        ("current_epoch", groups.iter().map(|group| group.term).max().unwrap_or_default()),
-        ("my_epoch", topology.own_group().map_or(0, |group| group.term)),
+        ("known_nodes", masters.iter().flat_map(Master::members).count().max(1) as u64),
+        ("size", masters.iter().filter(|master| !master.slots.is_empty()).count() as u64),
+        ("current_epoch", masters.iter().map(|master| master.epoch).max().unwrap_or_default()),
+        ("my_epoch", own.map_or(0, |master| master.epoch)),
     ];
     let state = if served == usize::from(SLOTS) { "ok" } else { "fail" };
     let lines = fields.map(|(name, value)| format!("cluster_{name}:{value}\r\n"));
     text(format!("cluster_state:{state}\r\n{}", lines.concat()))
 }
 
-/// An entry of CLUSTER SLOTS. It must have all members that can serve, because some clients forget
-/// the addresses that they began with.
-fn slots(group: &Group) -> Reply {
+/// The entries of CLUSTER SLOTS. They must have all members that can serve, because some clients
+/// forget the addresses that they began with.
+fn slots(master: &Master) -> impl Iterator<Item = Reply> {
     let node = |member: &Member| {
         let (host, port) = host_and_port(&member.addr);
         Reply::Array(vec![bulk(host), port_number(port), bulk(&member.id), Reply::Map(Vec::new())])
     };
-    let followers = group.followers.iter().filter(|member| member.has_data_to_offer());
-    let nodes = std::iter::once(&group.leader).chain(followers).map(node);
-    Reply::Array(range(group).into_iter().chain(nodes).collect())
+    master.slots.iter().map(move |slots| {
+        let replicas = master.replicas.iter().filter(|member| member.has_data_to_offer());
+        let nodes = std::iter::once(&master.member).chain(replicas).map(node);
+        Reply::Array(range(slots).into_iter().chain(nodes).collect())
+    })
 }
 
-fn range(group: &Group) -> [Reply; 2] {
-    [group.slots.start(), group.slots.end()].map(|slot| Reply::Int((*slot).into()))
+fn range(slots: &RangeInclusive<u16>) -> [Reply; 2] {
+    [slots.start(), slots.end()].map(|slot| Reply::Int((*slot).into()))
 }
 
 /// An entry of CLUSTER SHARDS.
-fn shard(group: &Group) -> Reply {
+fn shard(master: &Master) -> Reply {
     let node = |member: &Member| {
         let (host, port) = host_and_port(&member.addr);
         let health = match (member.is_down, member.is_catching_up) {
@@ -137,41 +142,44 @@ fn shard(group: &Group) -> Reply {
             ("port", port_number(port)),
             ("ip", bulk(host)),
             ("endpoint", bulk(host)),
-            ("role", bulk(if member.id == group.leader.id { "master" } else { "replica" })),
+            ("role", bulk(if member.id == master.member.id { "master" } else { "replica" })),
             ("replication-offset", Reply::Int(member.offset.try_into().unwrap_or(i64::MAX))),
             ("health", bulk(health)),
         ];
         Reply::Map(fields.map(|(name, value)| (bulk(name), value)).into())
     };
     Reply::Map(vec![
-        (bulk("slots"), Reply::Array(range(group).into())),
-        (bulk("nodes"), Reply::Array(group.members().map(node).collect())),
+        (bulk("slots"), Reply::Array(master.slots.iter().flat_map(range).collect())),
+        (bulk("nodes"), Reply::Array(master.members().map(node).collect())),
     ])
 }
 
 /// A line of CLUSTER NODES.
-fn line(group: &Group, member: &Member) -> String {
+fn line(master: &Master, member: &Member) -> String {
     let (host, port) = host_and_port(&member.addr);
     let (_, peer_port) = host_and_port(&member.peer_addr);
-    let (role, master, slots) = if member.id == group.leader.id {
-        ("master", "-", format!(" {}-{}", group.slots.start(), group.slots.end()))
+    let (role, follows, slots) = if member.id == master.member.id {
+        let slots = master.slots.iter().map(|it| format!(" {}-{}", it.start(), it.end()));
+        ("master", "-", slots.collect())
     } else {
-        ("slave", &*group.leader.id, String::new())
+        ("slave", &*master.member.id, String::new())
     };
     let myself = if member.is_myself { "myself," } else { "" };
     // This reply has no flag for a replica that is loading.
     let fail = if member.has_data_to_offer() { "" } else { ",fail" };
     let link = if member.is_down { "disconnected" } else { "connected" };
-    let (id, term) = (&member.id, group.term);
-    format!("{id} {host}:{port}@{peer_port} {myself}{role}{fail} {master} 0 0 {term} {link}{slots}")
+    let (id, epoch) = (&member.id, master.epoch);
+    format!(
+        "{id} {host}:{port}@{peer_port} {myself}{role}{fail} {follows} 0 0 {epoch} {link}{slots}"
+    )
 }
 
 /// CLUSTER REPLICAS and SLAVES.
 fn replicas(topology: &Topology, id: &[u8]) -> Reply {
     let is_meant = |member: &Member| member.id.as_bytes() == id;
-    match topology.groups.iter().find(|group| group.members().any(is_meant)) {
-        Some(group) if is_meant(&group.leader) => {
-            Reply::Array(group.followers.iter().map(|it| bulk(&line(group, it))).collect())
+    match topology.masters.iter().find(|master| master.members().any(is_meant)) {
+        Some(master) if is_meant(&master.member) => {
+            Reply::Array(master.replicas.iter().map(|it| bulk(&line(master, it))).collect())
         }
         Some(_) => Reply::err("The specified node is not a master"),
         None => Reply::err(format!("Unknown node {}", shown(id))),

@@ -4,6 +4,7 @@
 //! between, and breaks the watch. If the client itself flushes, the connection can avoid that: one
 //! transaction flushes and reads the revisions again, provided that nothing has touched the keys.
 
+use quorate_api::scope::is_cross_slot;
 use quorate_api::{
     Answer, Args, Call, CommandId, Consistency, OwnedArgs, OwnedCall, Reply, Spec, Transaction,
     command,
@@ -13,6 +14,12 @@ use crate::blocked::Blocked;
 use crate::calls::Counted;
 use crate::replies::{Awaited, Due};
 use crate::session::Session;
+
+/// True if a plain flush must follow: a watch was already broken, or the flush is for all shards
+/// and so can't be in a transaction.
+fn is_left_undone(reply: &Reply) -> bool {
+    matches!(reply, Reply::NilArray) || matches!(reply, Reply::Error(it) if is_cross_slot(it))
+}
 
 impl Session {
     pub(crate) fn flush_watched(&mut self, spec: &'static Spec, of: Counted, args: Args<'_>) {
@@ -43,8 +50,7 @@ impl Session {
                 self.watches.renew(replies);
                 Ok(reply)
             }
-            Ok(Reply::NilArray) => {
-                // A watch was already broken, so a plain flush will do.
+            Ok(reply) if is_left_undone(&reply) => {
                 let &OwnedCall { spec, db, ref args, consistency, .. } = call;
                 let args = args.as_args();
                 self.node.submit(Call { spec, db, args, consistency, idempotency: None });

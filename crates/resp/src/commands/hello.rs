@@ -1,6 +1,5 @@
 //! HELLO, RESET and QUIT: how a connection begins, begins again, and ends.
 
-use quorate_api::status::Role;
 use quorate_api::{Args, ErrorCode, Reply};
 
 use crate::commands::client;
@@ -110,7 +109,7 @@ impl Session {
     }
 
     fn introduce(&self) -> Reply {
-        let is_leader = self.server.api.status().role == Role::Leader;
+        let is_master = self.server.replicas(&self.server.api.status()).is_some();
         let field = |name: &str, value: Reply| (Reply::bulk(name.as_bytes()), value);
         let bulk = |text: &str| Reply::bulk(text.as_bytes());
         // Order matters: in RESP2 this is a flat list, and clients know Redis' fields by their
@@ -121,7 +120,7 @@ impl Session {
             field("proto", Reply::Int(self.replies.protocol.number())),
             field("id", Reply::Int(self.profile.id.cast_signed())),
             field("mode", bulk(self.server.mode())),
-            field("role", bulk(if is_leader { "master" } else { "replica" })),
+            field("role", bulk(if is_master { "master" } else { "replica" })),
             field("modules", Reply::Array(Vec::new())),
             field("server_name", bulk("quorate")),
             field("quorate_version", bulk(&self.server.version)),

@@ -3,7 +3,6 @@
 use quorate_api::alarm::{Alarm, AlarmKind};
 use quorate_api::backup::BackupStatus;
 use quorate_api::figures::{Figure, Value, seconds};
-use quorate_api::status::Role;
 use quorate_api::{Args, Reply, Status};
 use quorate_env::Usage;
 
@@ -275,10 +274,9 @@ fn stats(facts: &Facts<'_>, lines: &mut Lines) {
 
 fn replication(facts: &Facts<'_>, lines: &mut Lines) {
     let status = &facts.status;
-    if status.role == Role::Leader {
+    if let Some(others) = facts.session.server.replicas(status) {
         lines.put("role", "master");
-        let others: Vec<_> =
-            status.members.iter().filter(|member| member.node != status.node).collect();
+        let others = Vec::from_iter(others);
         lines.put("connected_slaves", others.iter().filter(|member| member.alive).count());
         for (at, member) in others.into_iter().enumerate() {
             let (host, port) = host_and_port(&member.addr);

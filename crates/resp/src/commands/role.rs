@@ -3,6 +3,8 @@
 use quorate_api::status::{MemberStatus, Role};
 use quorate_api::{Reply, Status};
 
+use crate::server::Server;
+
 /// Splits `host:port`. Redis shows IPv6 addresses without brackets.
 pub(crate) fn host_and_port(addr: &str) -> (&str, &str) {
     let (host, port) = addr.rsplit_once(':').unwrap_or((addr, "0"));
@@ -32,10 +34,23 @@ fn offset(index: u64) -> i64 {
     i64::try_from(index).unwrap_or(i64::MAX)
 }
 
+impl Server {
+    /// The replicas of this node; `None` if it is no master. To clients of Cluster, every machine
+    /// with shards is a master without replicas.
+    pub(crate) fn replicas<'a>(
+        &self,
+        status: &'a Status,
+    ) -> Option<impl Iterator<Item = &'a MemberStatus> + use<'a>> {
+        let is_alone = self.is_cluster_mode && !status.shards.is_empty();
+        let others = status.members.iter().filter(move |it| it.node != status.node && !is_alone);
+        (is_alone || status.role == Role::Leader).then_some(others)
+    }
+}
+
 /// ROLE.
-pub(crate) fn role(status: &Status) -> Reply {
-    if status.role == Role::Leader {
-        let others = status.members.iter().filter(|member| member.node != status.node);
+pub(crate) fn role(server: &Server) -> Reply {
+    let status = &server.api.status();
+    if let Some(others) = server.replicas(status) {
         // As in Redis, a replica is listed when it has the data.
         let others = others.filter(|member| !member.is_catching_up);
         let replica = |member: &MemberStatus| {

@@ -6,6 +6,7 @@
 use std::task::Poll;
 
 use quorate_api::command::{Family, Flags, lookup};
+use quorate_api::scope::changes_shared;
 use quorate_api::{
     Answer, Args, Call, CommandId as Id, Consistency, Error, ErrorCode, Reply, Spec,
 };
@@ -275,8 +276,9 @@ impl Session {
         let read = self.track_read(spec, args);
         self.submit(asked, asked_args.as_args());
         let (due, muted) = (due(spec, args), self.muted);
-        if finish.is_work() {
-            // One at a time, because making the reply keeps the node's thread busy.
+        // One at a time, because making the reply keeps the node's thread busy, or because the next
+        // command may call a function that the shards have yet to copy.
+        if finish.is_work() || changes_shared(asked.id) {
             self.blocked = Blocked::Answers;
         }
         self.replies.await_other(Awaited::Translated { of, finish, due, muted });

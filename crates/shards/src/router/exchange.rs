@@ -1,0 +1,232 @@
+//! What passes between the root's thread and a member's, and how its bytes are counted.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Wake, Waker};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_api::acl::AclVersion;
+use quorate_api::audit::Sender;
+use quorate_api::scope::Scope;
+use quorate_api::{Answer, Args, Consistency, OwnedArgs, OwnedCall, Span, Spec, Transaction};
+
+use super::group::Report;
+
+/// Names a client's session on all threads.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct SessionId {
+    /// Its place in the tables of sessions, which is used again.
+    pub(super) index: usize,
+    /// Tells it from earlier sessions in that place, whose answers may still be on their way.
+    pub(super) generation: u64,
+}
+
+/// What a client has declared for its later submissions.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Caller {
+    pub(super) consistency: Option<Consistency>,
+    pub(super) acl_version: Option<AclVersion>,
+    pub(super) sender: Option<Sender>,
+}
+
+/// A request of a session to a member.
+#[derive(Debug)]
+pub(super) enum Request {
+    /// A command whose arguments are in its batch.
+    Call {
+        scope: Scope,
+        spec: &'static Spec,
+        db: u8,
+        consistency: Consistency,
+        spans: Range<usize>,
+    },
+    Other(Box<Other>),
+}
+
+/// The requests that are larger, or rare.
+#[derive(Debug)]
+pub(super) enum Other {
+    /// The first one of a session opens it.
+    Caller(Caller),
+    Call(Scope, OwnedCall),
+    Transact(Scope, Transaction),
+    CutShort,
+    Close,
+    BeginTracking,
+    TrackKeys(OwnedArgs),
+    TrackPrefixes(Vec<Bytes>),
+    HearOwnWrites(bool),
+    EndTracking,
+    /// This one is for the member, and belongs to no session.
+    LimitTracking(usize),
+}
+
+/// Requests of many sessions, in order.
+#[derive(Debug, Default)]
+pub(super) struct Batch {
+    pub(super) requests: Vec<(SessionId, Request)>,
+    pub(super) bytes: Vec<u8>,
+    pub(super) spans: Vec<Span>,
+    /// The memory that all of it takes.
+    pub(super) weight: usize,
+}
+
+/// The memory of arguments.
+#[inline]
+pub(super) fn weight_of(args: Args<'_>) -> usize {
+    args.payload_bytes() + args.len() * size_of::<Span>()
+}
+
+pub(super) fn weight_of_transaction(Transaction { watches, calls, .. }: &Transaction) -> usize {
+    let watched = watches.iter().map(|watch| size_of_val(watch) + watch.key.len());
+    watched.chain(calls.iter().map(|it| size_of_val(it) + weight_of(it.args.as_args()))).sum()
+}
+
+/// An answer of a member.
+#[derive(Debug)]
+pub(super) struct Answered {
+    pub(super) answer: Answer,
+    /// How long its command has been executed on lanes.
+    pub(super) took: Duration,
+    /// Counts a large answer until the front-end takes it.
+    pub(super) load: Option<Load>,
+}
+
+impl From<Answer> for Answered {
+    fn from(answer: Answer) -> Self {
+        Self { answer, took: Duration::ZERO, load: None }
+    }
+}
+
+/// Whether a command of a session is blocked.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Waiting {
+    #[default]
+    No,
+    /// An element may have been popped for it.
+    MayBeServed,
+    /// Its member has no leader, and knows that nothing was popped.
+    Unserved,
+}
+
+/// What a member tells a session.
+#[derive(Debug)]
+pub(super) enum Event {
+    Answer(Answered),
+    Waiting(Waiting),
+    /// These keys have changed; `None`: any key may have.
+    Invalidation(Option<Vec<Bytes>>, Load),
+}
+
+/// The meeting place of the two threads. Each side takes the lock about twice per turn.
+#[derive(Debug)]
+pub(super) struct Exchange {
+    state: Mutex<State>,
+    /// The weight of the batches that the member has not yet worked through.
+    pub(super) queued_bytes: AtomicUsize,
+    /// The weight of the submissions that it has taken out of them, and not yet answered.
+    pub(super) unanswered_bytes: AtomicUsize,
+    /// The bytes of large answers and invalidations that are not taken yet, of all members.
+    pub(super) untaken_bytes: Arc<AtomicUsize>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct State {
+    pub(super) batches: VecDeque<Batch>,
+    /// Empty batches, whose memory is used again.
+    pub(super) spare: Vec<Batch>,
+    pub(super) events: Vec<(SessionId, Event)>,
+    /// The places of the sessions that the relay should look at.
+    pub(super) woken: Vec<usize>,
+    pub(super) report: Report,
+    /// The member's thread has ended.
+    pub(super) is_over: bool,
+    pub(super) relay: Option<Waker>,
+    pub(super) router: Option<Waker>,
+}
+
+impl Exchange {
+    pub(super) fn new(untaken_bytes: Arc<AtomicUsize>) -> Self {
+        let (state, queued_bytes, unanswered_bytes) = Default::default();
+        Self { state, queued_bytes, unanswered_bytes, untaken_bytes }
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Changes the state, and wakes the task that `change` returns once the lock is free.
+    pub(super) fn change(&self, change: impl FnOnce(&mut State) -> Option<Waker>) {
+        let waker = change(&mut self.lock());
+        waker.into_iter().for_each(Waker::wake);
+    }
+}
+
+/// Has the relay look at one session, and counts what the relay has sent to it.
+#[derive(Debug)]
+pub(super) struct Signal {
+    index: usize,
+    exchange: Arc<Exchange>,
+    untaken_bytes: AtomicUsize,
+    /// The relay waits until something is taken.
+    is_paused: AtomicBool,
+}
+
+impl Signal {
+    pub(super) fn new(exchange: &Arc<Exchange>, index: usize) -> Arc<Self> {
+        let (untaken_bytes, is_paused) = Default::default();
+        Arc::new(Self { index, exchange: Arc::clone(exchange), untaken_bytes, is_paused })
+    }
+
+    /// True while less than `bytes_max` are not taken. Otherwise the relay is woken when some are.
+    #[inline]
+    pub(super) fn has_space(&self, bytes_max: usize) -> bool {
+        let fits = || self.untaken_bytes.load(Ordering::SeqCst) < bytes_max;
+        fits() || {
+            // Order matters: the last load may have been dropped before the flag was set.
+            self.is_paused.store(true, Ordering::SeqCst);
+            fits()
+        }
+    }
+
+    /// Counts `bytes` until the load is dropped.
+    pub(super) fn put(self: &Arc<Self>, bytes: usize) -> Load {
+        self.untaken_bytes.fetch_add(bytes, Ordering::SeqCst);
+        self.exchange.untaken_bytes.fetch_add(bytes, Ordering::Relaxed);
+        Load { signal: Arc::clone(self), bytes }
+    }
+}
+
+impl Wake for Signal {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        self.exchange.change(|state| {
+            state.woken.push(self.index);
+            state.relay.take()
+        });
+    }
+}
+
+/// Bytes that are counted by a [`Signal`]. It must not be dropped under the lock of its exchange.
+#[derive(Debug)]
+pub(super) struct Load {
+    signal: Arc<Signal>,
+    bytes: usize,
+}
+
+impl Drop for Load {
+    fn drop(&mut self) {
+        let Self { signal, bytes } = self;
+        signal.exchange.untaken_bytes.fetch_sub(*bytes, Ordering::Relaxed);
+        signal.untaken_bytes.fetch_sub(*bytes, Ordering::SeqCst);
+        if signal.is_paused.swap(false, Ordering::SeqCst) {
+            signal.wake_by_ref();
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! What the router needs of a group's local member, on that member's thread.
+
+use quorate_api::Api;
+use quorate_api::functions::Running;
+use quorate_api::scope::ScopedSession;
+use quorate_api::tracking::TrackingFigures;
+use quorate_node::Node;
+
+/// Facts about a member for which the root's thread can't wait.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Report {
+    pub(super) tracking: TrackingFigures,
+    pub(super) running: Option<Running>,
+    /// The root's revision up to which the shard has copied every change.
+    pub(super) copied_revision: u64,
+}
+
+/// A [`Node`], or its double in tests. The methods are those of the node.
+pub(super) trait Group {
+    fn open_scoped(&self) -> Box<dyn ScopedSession>;
+    fn report(&self) -> Report;
+    fn has_leader(&self) -> bool;
+    fn shared_revision(&self) -> u64;
+    fn limit_tracking(&self, keys_max: usize);
+    fn free(&self, garbage: Box<dyn Send>);
+}
+
+impl Group for Node {
+    fn open_scoped(&self) -> Box<dyn ScopedSession> {
+        Self::open_scoped(self)
+    }
+
+    fn report(&self) -> Report {
+        let (tracking, running) = (self.tracking(), self.running_function());
+        Report { tracking, running, copied_revision: self.copied_revision() }
+    }
+
+    fn has_leader(&self) -> bool {
+        let status = self.status();
+        status.leader != 0 && !status.is_cut_off
+    }
+
+    fn shared_revision(&self) -> u64 {
+        Self::shared_revision(self)
+    }
+
+    fn limit_tracking(&self, keys_max: usize) {
+        Api::limit_tracking(self, keys_max);
+    }
+
+    fn free(&self, garbage: Box<dyn Send>) {
+        Api::free(self, garbage);
+    }
+}
