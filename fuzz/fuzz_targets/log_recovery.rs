@@ -12,6 +12,7 @@ use quorate_consensus::{GroupId, Index, Term};
 
 const CONFIG: LogConfig = LogConfig {
     segment_bytes: 16 * 1024,
+    logs: 1,
     reserve_bytes: 1024,
     retry_after: std::time::Duration::from_secs(1),
 };

@@ -88,6 +88,7 @@ mod security;
 mod seed;
 mod sessions;
 mod settings;
+mod shards;
 mod shutdown;
 mod snapshot;
 mod splits;

@@ -12,6 +12,7 @@ pub(crate) mod inspect;
 pub(crate) mod lists;
 pub(crate) mod member;
 pub(crate) mod recover;
+pub(crate) mod shard;
 pub(crate) mod shell;
 pub(crate) mod status;
 pub(crate) mod versioned;

@@ -130,7 +130,10 @@ async fn wait_until_ready(
         for node in nodes.iter() {
             let report = nodes::report(env, &node.addr).await.ok().filter(Report::is_leaders);
             if let Some(report) = report.filter(|report| has_all(nodes, report)) {
-                return Ok(Some(report));
+                let voters = report.members.iter().filter(|member| member.voter).count();
+                if nodes::vote_in_all_shards(env, &node.addr, voters).await {
+                    return Ok(Some(report));
+                }
             }
         }
         if Instant::now() > deadline {

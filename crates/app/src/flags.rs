@@ -21,6 +21,7 @@ mod page;
 mod recover;
 pub(crate) mod s3;
 mod serve;
+mod shard;
 mod shared;
 mod shell;
 mod status;
@@ -60,6 +61,8 @@ pub(crate) const STATUS: &CommandTable = &status::TABLE;
 pub(crate) const SLOWLOG: &CommandTable = &status::SLOWLOG;
 /// Shows the clients of all members.
 pub(crate) const CLIENTS: &CommandTable = &status::CLIENTS;
+/// Shows the shards.
+pub(crate) const SHARD_LIST: &CommandTable = &shard::LIST;
 /// Asks a node whether it is healthy.
 pub(crate) const HEALTH: &CommandTable = &health::TABLE;
 /// Looks for problems of a cluster.
@@ -115,6 +118,7 @@ pub(crate) const COMMANDS: &[&CommandTable] = &[
     &member::TRANSFER,
     &member::REPLACE,
     &member::POLICY,
+    SHARD_LIST,
     &config::SHOW,
     &config::SET,
     &config::RESET,
@@ -138,6 +142,7 @@ pub(crate) const COMMANDS: &[&CommandTable] = &[
 /// Commands with the same first word, and what they are for.
 pub(crate) const GROUPS: &[(&str, &str)] = &[
     ("member", "Shows and changes the members of a cluster"),
+    ("shard", "Shows the shards of a cluster"),
     ("config", "Shows and changes the settings of all members"),
     ("backup", "Makes, lists, checks and restores backups"),
     ("inspect", "Shows what a stopped node's directory holds, and changes nothing"),

@@ -67,6 +67,7 @@ pub fn run(version: &'static str) -> ExitCode {
         "status" => status::run(invocation.flags, &mut out),
         "slowlog" => commands::lists::slowlog::run(invocation.flags, &mut out),
         "clients" => commands::lists::clients::run(invocation.flags, &mut out),
+        "shard list" => commands::shard::list(invocation.flags, &mut out),
         "health" => health::run(invocation.flags, &mut out),
         "doctor" => doctor::run(invocation.flags, &mut out),
         "recover" => recover::run(invocation.flags, &mut out),

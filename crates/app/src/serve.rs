@@ -16,12 +16,16 @@ pub(crate) mod variables;
 
 use std::io::Write;
 use std::path::Path;
+use std::rc::Rc;
+use std::time::Duration;
 
 use quorate::tls::{MemberFiles, Renewal, Tls};
 use quorate::{AuditLog, End, Env, IdentityError, ServeError, Server, StartError};
+use quorate_api::Api;
 use quorate_api::versioned::first;
 use quorate_backup::{Plan, Schedules};
 use quorate_client::progress;
+use quorate_node::shards::WITHOUT_SETTING;
 use tokio::sync::mpsc;
 
 use self::keeper::{Keeper, Running, Sources};
@@ -34,6 +38,9 @@ use crate::settings::stored::Stored;
 use crate::settings::{file, path};
 use crate::stop::Stop;
 use crate::{private, stop};
+
+/// How often the members of shards are asked whether they have loaded their data.
+const LOADING_PAUSE: Duration = Duration::from_millis(50);
 
 /// What the nodes of the demo have in addition. `serve` has none, whatever its settings say.
 pub(crate) trait Harness {
@@ -195,7 +202,7 @@ async fn serve(
     if let Some(harness) = harness {
         harness.attach(&env, &server);
     }
-    notify::tell(notify::State::Ready);
+    env.tasks.spawn(Box::pin(tell_when_loaded(env.clone(), server.api())));
     if progress::is_shown() {
         env.tasks.spawn(Box::pin(joining::show(env.clone(), server.api())));
     }
@@ -209,6 +216,14 @@ async fn serve(
             Err(ended(&dir, &format!("this node had to stop: {why}"), Failure::Told))
         }
     }
+}
+
+/// Tells systemd that the start is complete. The members of shards load their data after the root.
+async fn tell_when_loaded(env: Env, api: Rc<dyn Api>) {
+    while api.status().shards.iter().any(|shard| shard.member.loading) {
+        env.clock.sleep(LOADING_PAUSE).await;
+    }
+    notify::tell(notify::State::Ready);
 }
 
 async fn run_until(server: &Server, mut stop: Stop, harness: Option<&dyn Harness>) -> End {
@@ -233,7 +248,7 @@ fn is_of_settings(error: &ServeError) -> bool {
         ServeError::Node(StartError::Identity(
             IdentityError::OtherEngine { .. } | IdentityError::OtherName { .. }
         ))
-    )
+    ) || matches!(error, ServeError::Node(StartError::Usage(why)) if why.ends_with(WITHOUT_SETTING))
 }
 
 /// Logs why the node in `dir` has ended. That is `failure`, unless the node was removed.

@@ -59,9 +59,11 @@ async fn readyz(Through(client): Through, request: Request) -> Result<Response, 
 }
 
 async fn readiness(client: &Client, uri: &Uri) -> Result<Response, Problem> {
-    let mut checks = checks(&client.health().await?);
+    let status = client.health().await?;
+    let mut checks = checks(&status);
+    checks.extend(shards(&status));
     if checks.iter().all(|check| check.ok) {
-        let current = current(client).await;
+        let current = current(client, &status).await;
         if !current.ok {
             checks.retain(|check| check.name != "writable");
             checks.push(no_writes());
@@ -86,14 +88,27 @@ async fn readiness(client: &Client, uri: &Uri) -> Result<Response, Problem> {
 
 /// Whether this node can answer a read that sees every write acknowledged so far. After a restart,
 /// a node does not know by itself how many writes it has missed.
-async fn current(client: &Client) -> Check {
-    let (ok, detail) = match client.read(["GET", ""], Consistency::Linearizable).await {
+async fn current(client: &Client, status: &Status) -> Check {
+    // DBSIZE goes to every shard.
+    let read: &[&str] = if status.shards.is_empty() { &["GET", ""] } else { &["DBSIZE"] };
+    let (ok, detail) = match client.read(read, Consistency::Linearizable).await {
         Ok(_) => (true, "reads see every write".to_owned()),
         Err(problem) => {
             (false, format!("a linearizable read was not served: {}", problem.detail()))
         }
     };
     Check { name: "current", ok, detail }
+}
+
+/// Whether this node's members of all shards are ready. It names the first that is not.
+fn shards(status: &Status) -> Option<Check> {
+    let failure = status.shards.iter().find_map(|shard| {
+        let failed = checks(&shard.member).into_iter().find(|check| !check.ok)?;
+        Some(format!("shard {}: {}", shard.shard, failed.detail))
+    });
+    let (count, ok) = (status.shards.len(), failure.is_none());
+    let detail = failure.unwrap_or_else(|| format!("all {count} are ready"));
+    (count > 0 && !status.loading).then_some(Check { name: "shards", ok, detail })
 }
 
 /// No node can accept writes.

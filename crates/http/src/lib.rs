@@ -44,6 +44,7 @@ mod query;
 mod rights;
 mod server;
 pub mod settings;
+mod shards;
 mod status;
 mod v1;
 mod versioned;

@@ -159,7 +159,7 @@ fn decide(own: &NodeInfo, others: &[Responder], nodes: usize) -> Step {
     let shards = own.sharding.shards();
     if let Some(other) = initial_members.iter().find(|info| info.sharding.shards() != shards) {
         return Step::Wait(format!(
-            "{} is started with {} shards, this node with {shards}: give all the same setting shards",
+            "{} is started with {} shards, this node with {shards}: give all the same number",
             other.name,
             other.sharding.shards()
         ));

@@ -124,6 +124,9 @@ pub struct Config {
     /// Its part in a cluster with shards. Only the binary runs shards.
     #[doc(hidden)]
     pub sharding: Sharding,
+    /// How many nodes of this process share the volume: with shards, one more than those.
+    #[doc(hidden)]
+    pub nodes_in_process: u16,
 }
 
 /// The cache of an engine that an offline tool opens.
@@ -155,6 +158,14 @@ impl Config {
             scrub_every: self.scrub_every,
             patience: self.patience,
             busy_reply_threshold: self.busy_reply_threshold,
+        }
+    }
+
+    /// Leaves this node its part of the volume and of the engine's caches, beside `shards` others.
+    pub(crate) fn divide(&mut self, shards: u16) {
+        self.nodes_in_process = shards + 1;
+        if let Some(part) = self.cellar.part(self.nodes_in_process) {
+            self.cellar = part;
         }
     }
 
@@ -216,6 +227,7 @@ impl Config {
             backups_on_data_volume: Arc::default(),
             io_threads: 0,
             sharding: Sharding::Unsupported,
+            nodes_in_process: 1,
         }
     }
 }

@@ -210,8 +210,10 @@ fn find(env: &Env, config: &Config, identity: &Identity) -> Result<DiskContents,
             if env.disk.list(&log).is_ok_and(|files| !files.is_empty()) { manifest } else { log };
         return Err(Damaged::Yes(format!("{} is gone", gone.display())));
     }
-    let settings = LogConfig { segment_bytes: config.segment_bytes, ..LogConfig::default() };
+    let (segment_bytes, logs) = (config.segment_bytes, config.nodes_in_process.into());
+    let settings = LogConfig { segment_bytes, logs, ..LogConfig::default() };
     let volume = volume::measure(&*env.disk, dir).map_err(|error| Damaged::Not(error.into()))?;
+    let volume = Measured { free: volume.free / logs, ..volume };
     let settings = LogConfig {
         reserve_bytes: settings.reserve_bytes.min(config.segment_bytes / 8),
         ..settings

@@ -21,7 +21,7 @@ use crate::membership::votes::has_caught_up;
 use crate::node::Node;
 use crate::start::{FirstState, bootstrap_cluster};
 
-pub use directories::directory_of;
+pub use directories::{WITHOUT_SETTING, directory_of};
 pub use quorate_consensus::peers::{Sharding, named_shard};
 pub use quorate_replica::Neighbours;
 pub use quorate_replica::shards::Layout;
@@ -83,11 +83,11 @@ impl Node {
     /// The settings for the member of `shard` on the machine of this root.
     pub fn config_of_shard(&self, shard: ShardId) -> Config {
         let local = &self.driver.borrow().local;
-        let (config, shards) = (&local.config, local.identity.shards);
+        let (mut config, shards) = (local.config.clone(), local.identity.shards);
+        config.divide(shards);
         let log_bytes = config.snapshot_log_bytes;
         Config {
             data_dir: directory_of(&config.data_dir, shard),
-            cellar: config.cellar.part(shards + 1).unwrap_or_else(|| Arc::clone(&config.cellar)),
             sharding: Sharding::Shard { shard: shard.0, root: local.identity.cluster },
             // It looks for the members of the root, see `follow_root`.
             entrance: JoinMode::Wait,
@@ -99,7 +99,7 @@ impl Node {
             snapshot_log_bytes: (log_bytes / u64::from(shards))
                 .max(log_bytes.min(SNAPSHOT_LOG_BYTES_MIN)),
             backups: None,
-            ..config.clone()
+            ..config
         }
     }
 

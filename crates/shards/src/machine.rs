@@ -14,7 +14,7 @@ use quorate_api::api::Administering;
 use quorate_api::shards::{ShardId, ShardMap, ShardStatus};
 use quorate_api::versioned::first;
 use quorate_api::{AdminRequest, Api as _, Status};
-use quorate_env::{Env, Stream};
+use quorate_env::{Env, Mono, Stream};
 use quorate_node::Node;
 use quorate_node::shards::named_shard;
 use tokio::sync::{mpsc, watch};
@@ -39,6 +39,8 @@ struct Parts {
     is_draining: Cell<bool>,
     /// The shards for which a change of members or of the leader is under way.
     changing: RefCell<Vec<ShardId>>,
+    /// No lead is handed over before this.
+    next_transfer: Cell<Mono>,
     leaders: watch::Sender<()>,
     /// Why a member had to stop.
     end: watch::Sender<Option<String>>,
@@ -64,6 +66,7 @@ impl Machine {
             is_loading: Cell::new(true),
             is_draining: Cell::new(false),
             changing: RefCell::default(),
+            next_transfer: Cell::default(),
             leaders: watch::Sender::new(()),
             end: watch::Sender::new(None),
         }));

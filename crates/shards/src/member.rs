@@ -52,8 +52,8 @@ struct Reporter {
 }
 
 impl Member {
-    /// Starts the thread, which loads the data. The member sends on `news` when it has done so, when
-    /// its leader changes, and when it ends.
+    /// Starts the thread, which loads the data. The member sends on `news` when it has done so,
+    /// when its leader changes, and when it ends.
     pub(crate) fn start(env: &Env, config: Config, news: mpsc::Sender<()>) -> Self {
         let shard = ShardId(config.sharding.shard());
         let (id, engine) = (config.id.clone(), config.cellar.kind().name());

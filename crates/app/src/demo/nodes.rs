@@ -6,14 +6,16 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
+use quorate_client::http::Server;
 use quorate_client::report::{self, Report};
 use quorate_env::Env;
 use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
 
 use super::child;
 use super::pipe::{Orders, Pipes, Sample, State};
 use super::plan::Plan;
-use crate::commands::inspect;
+use crate::commands::{inspect, shard};
 use crate::failure::Failure;
 use crate::flags::SERVE;
 
@@ -103,7 +105,7 @@ impl Node {
         command.args([child::COMMAND, "--id", &id, "--listen", &addr]);
         command.arg("--data-dir").arg(&dir);
         command.arg("--max-memory").arg(plan.max_memory_bytes.to_string());
-        command.args(entrance);
+        command.args(entrance).args(plan.shards.map(|shards| format!("--shards={shards}")));
         // The user's settings for other nodes must not affect these.
         for (name, _) in std::env::vars_os() {
             if name.to_string_lossy().starts_with(SERVE.env_prefix) {
@@ -275,6 +277,16 @@ impl Nodes {
 /// It does not answer.
 pub(super) async fn report(env: &Env, addr: &str) -> Result<Report, String> {
     report::ask(env, addr, None, PATIENCE).await
+}
+
+/// True if each of `voters` has its vote in all shards, as far as the node at `addr` knows.
+pub(super) async fn vote_in_all_shards(env: &Env, addr: &str, voters: usize) -> bool {
+    let server = Server { addr: addr.to_owned(), login: None };
+    let has_all = |shard: &Value| {
+        shard::items(&shard["members"]).filter(|member| member["voter"] == true).count() >= voters
+    };
+    let asked = tokio::time::timeout(PATIENCE, server.ask(env, shard::REQUEST, &Value::Null)).await;
+    matches!(asked, Ok(Ok(view)) if shard::items(&view["shards"]).all(has_all))
 }
 
 /// The path of this binary, in the shortest form that works here.

@@ -35,6 +35,8 @@ pub(super) struct Plan {
     pub(super) dir: PathBuf,
     /// Each node's share of the memory.
     pub(super) max_memory_bytes: u64,
+    /// The number of shards, if the user has chosen one.
+    pub(super) shards: Option<u16>,
     port: u16,
     /// The port of the drill's page, if the user has chosen one.
     drill_port: Option<u16>,
@@ -103,7 +105,8 @@ impl Plan {
             (before, port) => before.or(port).unwrap_or(PORT),
         };
         let max_memory_bytes = (memory::default_limit() / nodes.len() as u64).max(1 << 20);
-        Ok(Self { nodes, dir, max_memory_bytes, port, drill_port, found })
+        let shards = layers.parse("shards", settings::shards)?;
+        Ok(Self { nodes, dir, max_memory_bytes, shards, port, drill_port, found })
     }
 
     /// True when some of its nodes existed before.

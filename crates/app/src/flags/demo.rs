@@ -18,6 +18,11 @@ pub(super) const TABLE: CommandTable = CommandTable {
                 "NUMBER",
                 "How many nodes, from 1 to 7. Default: 3, or as many as the demo to resume has.",
             ),
+            Flag::value(
+                "shards",
+                "NUMBER",
+                "How many shards, up to 64. Default: none, or those of the demo to resume.",
+            ),
             Flag::dir("dir", "Where their data and logs go.").default("demo"),
             Flag::value(
                 "port",

@@ -18,6 +18,8 @@ pub struct LogConfig {
     /// begins with a smaller one. A log that must stay small has smaller ones, too, except for
     /// batches that need one of this size: see [`super::Log::keep_within`].)
     pub segment_bytes: u64,
+    /// How many logs like this one share the volume. Each usually has so much smaller segments.
+    pub logs: u64,
     /// The part of the allocated space that new proposals leave free. So on a full disk there is
     /// still space for votes, terms, commit indexes and purge points. In a small segment it is an
     /// eighth.
@@ -30,6 +32,7 @@ impl Default for LogConfig {
     fn default() -> Self {
         Self {
             segment_bytes: 64 * 1024 * 1024,
+            logs: 1,
             reserve_bytes: 4 * 1024 * 1024,
             retry_after: Duration::from_secs(1),
         }

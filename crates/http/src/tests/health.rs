@@ -1,5 +1,6 @@
 //! Health, metrics, the index and its documents.
 
+use quorate_api::shards::{ShardId, ShardStatus, Slots};
 use quorate_api::status::Role;
 use quorate_api::{Error, Status};
 
@@ -35,6 +36,24 @@ fn livez_fails_when_only_a_restart_helps() {
     world.node.status.stopped = Some("fsync failed".to_owned());
     let problem = world.get("GET /livez").problem(503, "stopped");
     assert!(problem["detail"].as_str().unwrap().contains("fsync failed"));
+}
+
+#[test]
+fn a_node_is_not_ready_while_its_member_of_one_shard_is_not() {
+    let mut world = World::new();
+    let shard = |number, member: Status| ShardStatus {
+        shard: ShardId(number),
+        slots: Slots::default(),
+        member: member.into(),
+    };
+    let ready = world.node.status.clone();
+    world.node.status.shards =
+        vec![shard(1, ready.clone()), shard(2, Status { leader: 0, ..ready })];
+    let problem = world.get("GET /readyz").problem(503, "not-ready");
+    assert!(problem["detail"].as_str().unwrap().starts_with("shard 2: no leader"), "{problem}");
+    let listed = world.get("GET /v1/cluster/shards").json();
+    assert_eq!(listed["shards"][0]["leader"], "node1");
+    assert!(listed["shards"][1]["leader"].is_null(), "{listed}");
 }
 
 #[test]

@@ -7,6 +7,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use quorate_api::limits::SHARDS_MAX;
 use quorate_api::shards::ShardId;
 use quorate_consensus::peers::Sharding;
 use quorate_env::Disk;
@@ -14,6 +15,9 @@ use quorate_env::Disk;
 use crate::config::Config;
 use crate::identity::Identity;
 use crate::start_error::StartError;
+
+/// The end of the refusal of a node whose number of shards is not that of its cluster.
+pub const WITHOUT_SETTING: &str = "start the node without the setting shards";
 
 /// The directory of `shard`, below the data directory of its machine.
 pub fn directory_of(data_dir: &Path, shard: ShardId) -> PathBuf {
@@ -38,7 +42,7 @@ pub(crate) fn save(
 }
 
 /// Checks that `config` fits the directory. Marks the new directory of a shard as such, and leaves
-/// a root only its part of the engine's caches.
+/// a root only its part of what the nodes of a process share.
 pub(crate) fn fit(
     disk: &dyn Disk,
     config: &mut Config,
@@ -50,10 +54,8 @@ pub(crate) fn fit(
         identity.save(disk, &config.data_dir)?;
     }
     let shards = identity.shards.max(config.sharding.shards());
-    if shards != 0
-        && let Some(part) = config.cellar.part(shards + 1)
-    {
-        config.cellar = part;
+    if shards != 0 {
+        config.divide(shards);
     }
     let dir = config.data_dir.display();
     let why = match (config.sharding, identity.shards) {
@@ -79,6 +81,9 @@ pub(crate) fn fit(
 
 /// Checks that a node with the setting `asked` fits a cluster that has `found` shards.
 pub(crate) fn check_number(found: u16, asked: Sharding) -> Result<(), String> {
+    if usize::from(found) > SHARDS_MAX {
+        return Err(format!("the cluster has {found} shards, and this version runs {SHARDS_MAX}"));
+    }
     let asked = asked.shards();
     if asked == 0 || asked == found {
         return Ok(());
@@ -86,6 +91,6 @@ pub(crate) fn check_number(found: u16, asked: Sharding) -> Result<(), String> {
     let found = if found == 0 { "no".to_owned() } else { found.to_string() };
     Err(format!(
         "the cluster has {found} shards, and the node was started with {asked}. The number is \
-         chosen for a new cluster and stays: start the node without the setting shards"
+         chosen for a new cluster and stays: {WITHOUT_SETTING}"
     ))
 }

@@ -18,9 +18,9 @@ use crate::member::{Member, REPORT_EVERY};
 /// A machine gets leads only when it has been reachable for so long. One that keeps crashing would
 /// take them down each time.
 const STEADY: Duration = Duration::from_secs(3);
-/// The pause after a change of members that has failed.
+/// The pause after a change that has failed.
 const FAILED_CHANGE_PAUSE: Duration = Duration::from_secs(1);
-/// The pause after a transfer that has failed. Each attempt delays the shard's writes.
+/// No other transfer follows one that has failed for so long. Each attempt delays a shard's writes.
 const FAILED_TRANSFER_PAUSE: Duration = Duration::from_secs(30);
 
 pub(super) struct Rounds {
@@ -116,7 +116,7 @@ impl Rounds {
             let shard = Arc::clone(&report.status);
             if shard.role == Role::Leader && votes::next_step(root, &shard.members).is_some() {
                 let work = change_members(self.machine.clone(), member.clone(), shard);
-                self.change(member, FAILED_CHANGE_PAUSE, work);
+                self.change(member, work);
             }
         }
     }
@@ -126,7 +126,8 @@ impl Rounds {
         let now = self.machine.0.env.clock.now();
         let alive = root.members.iter().filter(|machine| machine.alive);
         self.reachable = since(&self.reachable, alive.map(|machine| machine.id.clone()), now);
-        if !self.machine.0.changing.borrow().is_empty() {
+        let parts = &self.machine.0;
+        if now < parts.next_transfer.get() || !parts.changing.borrow().is_empty() {
             return;
         }
         let is_steady =
@@ -144,12 +145,19 @@ impl Rounds {
                 AdminRequest::Transfer { to: Some(to.to_owned()) },
                 None,
             );
-            self.change(member, FAILED_TRANSFER_PAUSE, work);
+            let machine = self.machine.clone();
+            self.change(member, async move {
+                let is_done = work.await;
+                if !is_done {
+                    machine.0.next_transfer.set(machine.0.env.clock.now() + FAILED_TRANSFER_PAUSE);
+                }
+                is_done
+            });
         }
     }
 
     /// Runs `work`, which says whether it has succeeded, unless the shard is being changed already.
-    fn change(&self, member: &Member, pause: Duration, work: impl Future<Output = bool> + 'static) {
+    fn change(&self, member: &Member, work: impl Future<Output = bool> + 'static) {
         let (machine, shard) = (self.machine.clone(), member.shard());
         if machine.0.changing.borrow().contains(&shard) {
             return;
@@ -157,7 +165,7 @@ impl Rounds {
         machine.0.changing.borrow_mut().push(shard);
         self.machine.0.env.tasks.spawn(Box::pin(async move {
             // The next decision needs a report that shows the result.
-            let pause = if work.await { REPORT_EVERY } else { pause };
+            let pause = if work.await { REPORT_EVERY } else { FAILED_CHANGE_PAUSE };
             machine.0.env.clock.sleep(pause).await;
             machine.0.changing.borrow_mut().retain(|it| *it != shard);
         }));

@@ -38,7 +38,12 @@ impl WriteQueue {
     }
 
     pub(in crate::log) fn usual_bytes(&self) -> u64 {
-        let part = self.bytes_max / PARTS / ROUND_BYTES * ROUND_BYTES;
+        let of_many = if self.config.logs > 1 {
+            self.config.segment_bytes / self.config.logs
+        } else {
+            u64::MAX
+        };
+        let part = of_many.min(self.bytes_max / PARTS) / ROUND_BYTES * ROUND_BYTES;
         part.clamp(self.least_bytes(), self.config.segment_bytes)
     }
 

@@ -1,0 +1,272 @@
+//! The machines of a cluster with shards: how they start, fail, come and go.
+
+use std::fs;
+
+use super::{planned, shards, three_machines, wait_for_members, wait_until_equal};
+use crate::client::Outcome;
+use crate::cluster::{Cluster, ENGINES, JoinMode};
+use crate::gate::Gate;
+use crate::http;
+use crate::patience::{LONG, until};
+use crate::quorate::{done, refused, run};
+use crate::writer::Load;
+
+/// Ends the load, and checks that all it wrote is there, in all shards.
+#[track_caller]
+fn prove(load: Load, cluster: &Cluster) {
+    load.go_on(60);
+    load.prove(cluster);
+    wait_until_equal(cluster);
+    let listed = shards(cluster, cluster.running()[0]).unwrap();
+    assert!(listed.iter().all(|shard| shard["keys"] != 0), "{listed:?}");
+}
+
+/// How many shards `node` leads.
+fn leads(cluster: &Cluster, node: usize) -> Result<usize, String> {
+    Ok(shards(cluster, node)?.iter().filter(|shard| shard["role"] == "leader").count())
+}
+
+#[track_caller]
+fn wait_until_all_lead(cluster: &Cluster) {
+    until("every machine leads a shard", LONG, || {
+        let all = cluster.running().into_iter().map(|node| leads(cluster, node));
+        let all = all.collect::<Result<Vec<_>, _>>()?;
+        if all.contains(&0) { Err(format!("they lead {all:?}")) } else { Ok(()) }
+    });
+}
+
+#[track_caller]
+fn alone(flags: &[&str]) -> Cluster {
+    let mut cluster = Cluster::empty(&[]);
+    cluster.add_with_flags(JoinMode::Bootstrap, flags);
+    wait_for_members(&cluster, "n1");
+    cluster
+}
+
+#[test]
+fn no_write_is_lost_when_one_machine_is_killed_and_then_all() {
+    for flags in ENGINES {
+        let mut cluster = three_machines(flags);
+        let load = Load::start(&cluster, 3);
+        load.go_on(60);
+        let victim = (0..3).max_by_key(|node| leads(&cluster, *node).unwrap()).unwrap();
+        cluster.kill(&[victim]);
+        load.go_on(60);
+        cluster.restart(victim);
+        load.go_on(60);
+        cluster.kill(&[0, 1, 2]);
+        (0..3).for_each(|node| cluster.restart(node));
+        wait_for_members(&cluster, "n1 n2 n3");
+        prove(load, &cluster);
+    }
+}
+
+#[test]
+fn machines_that_are_killed_while_they_bootstrap_make_each_shard_once() {
+    let mut cluster = planned(&[]);
+    (0..3).for_each(|node| cluster.restart(node));
+    for (node, moment) in ["agreeing to bootstrap", "bootstrapped a cluster"].iter().enumerate() {
+        // A machine may be added by the others before it gets so far itself.
+        until(moment, LONG, || {
+            let log = cluster.log_text(node);
+            let is_there = log.contains(moment) || log.contains("added to the cluster");
+            if is_there { Ok(()) } else { Err(log) }
+        });
+        cluster.restart_after_kill(node);
+    }
+    wait_for_members(&cluster, "n1 n2 n3");
+    prove(Load::start(&cluster, 2), &cluster);
+}
+
+#[test]
+fn machines_join_and_leave_until_none_of_the_first_is_left() {
+    for flags in ENGINES {
+        let mut cluster = Cluster::empty(flags);
+        cluster.add_with_flags(JoinMode::Bootstrap, &["--shards", "4"]);
+        let first = cluster.addr(0).to_owned();
+        let (second, third) = (cluster.plan(&["--join", &first]), cluster.plan(&[]));
+        let load = Load::start(&cluster, 2);
+        load.go_on(60);
+        cluster.restart(second);
+        wait_for_members(&cluster, "n1 n2");
+        // Of two voters, the one that stays needs the other's vote to be alone.
+        done(&["member", "remove", "n1", "--addr", cluster.addr(second)]);
+        assert_eq!(cluster.wait_for_end(0, LONG).code(), Some(3));
+        wait_for_members(&cluster, "n2");
+        load.go_on(30);
+        cluster.restart(third);
+        cluster.wait_for_log(third, "listening on");
+        done(&["member", "replace", "n2", cluster.addr(third), "--addr", cluster.addr(second)]);
+        assert_eq!(cluster.wait_for_end(second, LONG).code(), Some(3));
+        wait_for_members(&cluster, "n3");
+        prove(load, &cluster);
+    }
+}
+
+#[test]
+fn a_machine_that_has_lost_a_shard_or_its_disk_gets_all_back() {
+    let mut cluster = three_machines(&["--replace-lost"]);
+    let load = Load::start(&cluster, 2);
+    for (node, lost) in [(0, "shards/2"), (1, "shards/3/log"), (2, "")] {
+        load.go_on(40);
+        cluster.kill(&[node]);
+        fs::remove_dir_all(cluster.recipe(node).data_dir.join(lost)).unwrap();
+        cluster.restart(node);
+        cluster.wait_until_ready();
+        wait_for_members(&cluster, "n1 n2 n3");
+    }
+    prove(load, &cluster);
+}
+
+#[test]
+fn the_only_machine_does_not_begin_a_lost_shard_anew() {
+    let mut cluster = alone(&["--shards", "2"]);
+    // `foo` is in shard 2, `bar` in shard 1.
+    cluster.tell(0, &["SET", "foo", "1"]);
+    cluster.tell(0, &["SET", "bar", "2"]);
+    cluster.kill(&[0]);
+    fs::remove_dir_all(cluster.recipe(0).data_dir.join("shards/2")).unwrap();
+    cluster.restart(0);
+    assert_eq!(cluster.ask::<String>(0, &["GET", "bar"]), "2");
+    let (outcome, _) = cluster.try_once(0, &["GET", "foo"]);
+    assert!(matches!(outcome, Outcome::NotApplied(_)), "{outcome:?}");
+    let unready = http::get(cluster.addr(0), "/readyz").unwrap();
+    assert!(
+        unready.status == 503 && unready.text().contains("shards/2 is new"),
+        "{}",
+        unready.text()
+    );
+    assert!(done(&["shard", "list", "--addr", cluster.addr(0)]).contains("n1 is not in shard 2"));
+
+    // Damage that no other machine can heal ends the whole process.
+    cluster.kill(&[0]);
+    fs::remove_dir_all(cluster.recipe(0).data_dir.join("shards/1/log")).unwrap();
+    cluster.restart(0);
+    assert_eq!(cluster.wait_for_end(0, LONG).code(), Some(1));
+    cluster.wait_for_log(0, "had to stop: shard 1: ");
+}
+
+#[test]
+fn leads_spread_by_themselves_and_are_handed_over_at_a_shutdown() {
+    let mut cluster = three_machines(&[]);
+    wait_until_all_lead(&cluster);
+    let listed = done(&["shard", "list", "--addr", cluster.addr(1)]);
+    assert!(listed.contains("4096-8191") && listed.contains("n1,n2,n3"), "{listed}");
+    assert!(cluster.terminate(0).success());
+    let log = cluster.log_text(0);
+    for shard in 1..=4 {
+        let is_role =
+            |line: &&str| line.contains(&format!("shard={shard}}}")) && line.contains("role=");
+        let last = log.lines().rfind(is_role).unwrap();
+        assert!(!last.contains("role=Leader"), "{last}");
+    }
+    cluster.restart(0);
+    wait_until_all_lead(&cluster);
+}
+
+#[test]
+fn the_policy_moves_the_votes_of_a_lost_machine_in_all_shards() {
+    let mut cluster = three_machines(&[]);
+    let policy = ["--voters", "3", "--replace-after", "2s", "--forget-after", "4s"];
+    done(&[&["member", "policy", "--addr", cluster.addr(1)], &policy[..]].concat());
+    cluster.add(JoinMode::Join);
+    wait_for_members(&cluster, "n1 n2 n3 (n4)");
+    let load = Load::start(&cluster, 2);
+    cluster.kill(&[0]);
+    wait_for_members(&cluster, "n2 n3 n4");
+    prove(load, &cluster);
+}
+
+#[test]
+fn the_members_of_shards_encrypt_what_they_send() {
+    let mut cluster = Cluster::empty(&[]);
+    let secret = cluster.dir().join("secret");
+    fs::write(&secret, "a secret of thirty-odd characters").unwrap();
+    cluster.give_all(&["--shards", "2", "--cluster-secret-file", &secret.display().to_string()]);
+    cluster.add(JoinMode::Bootstrap);
+    let first = cluster.addr(0).to_owned();
+    let node = cluster.plan(&["--join", &first]);
+    let gate = Gate::to(cluster.addr(node));
+    cluster.recipe_mut(node).set(&["--advertise", &gate.addr]);
+    cluster.restart(node);
+    wait_for_members(&cluster, "n1 n2");
+    for key in ["foo", "bar"] {
+        cluster.tell(0, &["SET", key, "what nobody else must know"]);
+    }
+    wait_until_equal(&cluster);
+    assert!(gate.has_heard(b"QUORATE") && !gate.has_heard(b"what nobody else must know"));
+}
+
+#[test]
+fn one_shard_may_fill_the_memory_of_the_machine_and_all_together_no_more() {
+    let cluster = alone(&["--shards", "4", "--max-memory", "40mb"]);
+    let value = "x".repeat(200_000);
+    let mut written = 0;
+    let is_taken = |key: String| {
+        let mut connection = crate::client::connect(cluster.addr(0)).unwrap();
+        let outcome = crate::client::command(&["SET", &key, &value]).exec(&mut connection);
+        outcome.inspect_err(|error| assert_eq!(error.code(), Some("OOM"), "{error}")).is_ok()
+    };
+    until("one shard holds three quarters of the limit", LONG, || {
+        written += usize::from(is_taken(format!("{{one}}{written}")));
+        if written >= 140 { Ok(()) } else { Err(format!("it has {written} values")) }
+    });
+    written += (0..200).filter(|number| is_taken(format!("key:{number}"))).count();
+    assert!((150..=210).contains(&written), "{written} values of 200 kB");
+}
+
+#[test]
+fn another_number_of_shards_is_refused_with_the_reason() {
+    let mut cluster = alone(&["--shards", "2"]);
+    let other = cluster.add_with_flags(JoinMode::Join, &["--shards", "3"]);
+    cluster.wait_for_log(other, "the cluster has 2 shards, and the node was started with 3");
+    let program = quorate::Builder::new("p1").listen("127.0.0.1:0").join([cluster.addr(0)]);
+    let error = program.start_blocking().unwrap_err().to_string();
+    assert!(error.contains("a node inside of a program can't run them"), "{error}");
+    assert_eq!(cluster.status(0).unwrap().names(), ["n1"]);
+
+    cluster.kill(&[0]);
+    cluster.recipe_mut(0).set(&["--shards", "3"]);
+    cluster.restart(0);
+    assert_eq!(cluster.wait_for_end(0, LONG).code(), Some(2));
+    cluster.wait_for_log(0, "the cluster has 2 shards, and the node was started with 3");
+
+    let mut plain = Cluster::of(1);
+    assert!(done(&["shard", "list", "--addr", plain.addr(0)]).starts_with("no shards"));
+    plain.kill(&[0]);
+    plain.recipe_mut(0).set(&["--shards", "2"]);
+    plain.restart(0);
+    assert_eq!(plain.wait_for_end(0, LONG).code(), Some(2));
+    plain.wait_for_log(0, "the cluster has no shards");
+}
+
+#[test]
+fn tools_that_would_treat_only_one_raft_group_refuse() {
+    let mut cluster = alone(&["--shards", "2"]);
+    let (addr, file) = (cluster.addr(0).to_owned(), cluster.dir().join("file"));
+    for command in [&["backup", "create"][..], &["export"]] {
+        let said = refused(&[command, &[file.to_str().unwrap(), "--addr", &addr]].concat());
+        assert!(said.contains("has shards") && !file.exists(), "{command:?}: {said}");
+    }
+    assert!(cluster.terminate(0).success());
+    let root = cluster.recipe(0).data_dir.clone();
+    for dir in [root.clone(), root.join("shards/1")] {
+        for command in [&["recover", "--yes"][..], &["inspect", "log"]] {
+            let said = refused(&[command, &["--data-dir", dir.to_str().unwrap()]].concat());
+            assert!(said.contains("a cluster with shards"), "{command:?}: {said}");
+        }
+        let error = quorate::Builder::new("n1").data_dir(&dir).start_blocking().unwrap_err();
+        assert!(error.to_string().contains("shard"), "{error}");
+    }
+}
+
+#[test]
+fn the_most_shards_run_on_few_threads_and_one_more_is_refused() {
+    let mut cluster = Cluster::empty(&["--shards", "64"]);
+    cluster.add(JoinMode::Bootstrap);
+    wait_for_members(&cluster, "n1");
+    let threads = fs::read_dir(format!("/proc/{}/task", cluster.process(0).id())).unwrap().count();
+    assert!(threads < 64 * 10, "{threads} threads");
+    let ended = run(&["serve", "--shards", "65", "--print-config"]);
+    assert!(ended.code == Some(2) && ended.err.contains("64"), "{ended:?}");
+}
