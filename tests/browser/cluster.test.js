@@ -122,6 +122,32 @@ test("the buttons do what quorate member does", async (t) => {
   });
 });
 
+test("zones, the policy and a spare that takes a vote are shown", async (t) => {
+  const [leader, follower, other] = await startCluster(t, ["--zone", "eu-1a"]);
+  const policy = (/** @type {string} */ replace_after) =>
+    follower.ask("v1/cluster/policy", {
+      method: "PUT",
+      body: JSON.stringify({ voters: 3, replace_after, forget_after: "1d", lead_in: "eu-1a" }),
+    });
+  await policy("5m");
+  await new Node(t, "n4", ["--join", leader.addr, "--zone", "eu-1b"]).start().answers("readyz");
+  const page = await open(t, follower.url, { failures: /status of 503/ });
+  await sees(row(page, "n4"), /^spare$/);
+  await sees(row(page, "n4"), "eu-1b");
+  await page.getByRole("img", { name: "n4: spare" }).waitFor();
+  await sees(card(page, "Members"), "A spare takes the vote of one that is silent for 5m.");
+  await sees(card(page, "Doctor"), "3 of 3 voters are in eu-1a");
+  await checkLooks(page, "cluster-with-spare");
+
+  await policy("1s");
+  await other.kill();
+  await sees(card(page, "Events"), `n4 takes the vote of ${other.id}`);
+  await sees(card(page, "Events"), `${other.id} has lost its vote and stays as a spare`);
+  await sees(row(page, "n4"), /^follower$/);
+  await sees(row(page, other.id), /^spare$/);
+  await checkLooks(page, "cluster-healed");
+});
+
 test("a backup that fails shows until one succeeds", async (t) => {
   const node = new Node(t, "n1", ["--bootstrap", "--backup-every", "2s"]);
   const otherVolume = mkdtempSync("/dev/shm/quorate-browser-");
@@ -145,6 +171,33 @@ test("a backup that fails shows until one succeeds", async (t) => {
   rmSync(backups);
   renameSync(`${backups}-moved`, backups);
   await sees(card(page, "Backup"), "every 2 s");
+});
+
+test("the span that the archive can restore follows the writes, and its failure shows", async (t) => {
+  const node = new Node(t, "n1", ["--bootstrap", "--archive-every", "1s"]);
+  const otherVolume = mkdtempSync("/dev/shm/quorate-browser-");
+  t.after(() => rmSync(otherVolume, { recursive: true }));
+  const backups = join(otherVolume, "backups");
+  node.flags.push("--backup-to", backups);
+  const page = await open(t, (await node.start().answers("readyz")).url);
+  await page.getByRole("link", { name: "Backups" }).click();
+  const archive = card(page, "Archive");
+  await sees(archive, /Restorable from.*, entry \d+/s);
+
+  const write = async () => {
+    await node.run(["INCR", "counter"]);
+    return (await (await fetch(new URL("v1/node", node.url))).json()).applied;
+  };
+  const reaches = (/** @type {number} */ index) =>
+    sees(archive, new RegExp(`Restorable to[\\s\\d:-]*, entry ${index}(?!\\d)`));
+  await reaches(await write());
+  await checkLooks(page, "archive");
+
+  renameSync(backups, `${backups}-moved`);
+  const waiting = await write();
+  await sees(archive, `n1 reports: ${backups}`);
+  renameSync(`${backups}-moved`, backups);
+  await reaches(waiting);
 });
 
 test("a full store and backups beside the data show on every view", async (t) => {

@@ -21,7 +21,7 @@ use crate::membership::votes::has_caught_up;
 use crate::node::Node;
 use crate::start::{FirstState, bootstrap_cluster};
 
-pub use directories::{WITHOUT_SETTING, directory_of};
+pub use directories::{NO_BACKUPS, WITHOUT_SETTING, directory_of};
 pub use quorate_consensus::peers::{Sharding, named_shard};
 pub use quorate_replica::Neighbours;
 pub use quorate_replica::shards::Layout;

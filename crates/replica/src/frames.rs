@@ -81,6 +81,8 @@ pub enum Frame {
     TransferAt { transfer: u64, offset: u64 },
     /// From the leader: which members don't catch up, and why. Empty when all do again.
     Behind { text: String },
+    /// How far the archive is, and what the sender can do for it; encoded by the node.
+    Archive { report: Bytes },
     /// To the leader: the sender is in another zone than the table says.
     Zone { zone: String },
     /// From the leader: an operator has chosen who leads, so the policy must leave that alone.
@@ -191,13 +193,20 @@ impl Frame {
             Self::TransferAsk { transfer } => head(42, &[*transfer]),
             Self::TransferAt { transfer, offset } => head(43, &[*transfer, *offset]),
             Self::Executed { number, us } => head(44, &[*number, *us]),
+            Self::Archive { .. } => head(50, &[]),
             Self::Zone { .. } => head(52, &[]),
             Self::LeaderChosen => head(53, &[]),
         }
+        self.encode_tail(out);
+    }
+
+    /// Appends what follows the tag and the numbers.
+    fn encode_tail(&self, out: &mut Vec<u8>) {
         match self {
             Self::Forward { parts: rest, .. }
             | Self::ReadPass { part: rest, .. }
             | Self::ReadPassed { answer: rest, .. }
+            | Self::Archive { report: rest }
             | Self::Subscriptions { counts: rest, .. } => out.extend_from_slice(rest),
             Self::AdminAsk { request: bytes, .. }
             | Self::AdminAnswer { answer: bytes, .. }
@@ -240,19 +249,7 @@ impl Frame {
                 term: read_last_term(&mut reader)?,
             },
             5 => Self::TimestampRequest { timestamp_ms: reader.varint()? },
-            6 => {
-                let wall_ms = reader.varint()?;
-                let (index, digest) = (Index(reader.varint()?), reader.varint()?);
-                Self::Health {
-                    wall_ms,
-                    checkpoint: (index.0 != 0).then_some((index, digest)),
-                    max_memory_bytes: reader.varint()?,
-                    lagging: reader.bool()?,
-                    disk_delay_ms: reader.varint()?,
-                    // Earlier versions do not send the alarms.
-                    alarms: if reader.left() == 0 { 0 } else { reader.varint()? },
-                }
-            }
+            6 => read_health(&mut reader)?,
             7 => Self::AdminAsk { number: reader.varint()?, request: reader.bytes()? },
             8 => Self::AdminAnswer { number: reader.varint()?, answer: reader.bytes()? },
             9 => Self::Removed,
@@ -286,12 +283,27 @@ impl Frame {
             42 => Self::TransferAsk { transfer: reader.varint()? },
             43 => Self::TransferAt { transfer: reader.varint()?, offset: reader.varint()? },
             44 => Self::Executed { number: reader.varint()?, us: reader.varint()? },
+            50 => Self::Archive { report: reader.rest() },
             52 => Self::Zone { zone: reader.text()? },
             53 => Self::LeaderChosen,
             other => return Err(DecodeError::Tag(other.into())),
         };
         Ok((group, frame))
     }
+}
+
+fn read_health(reader: &mut Reader) -> Result<Frame, DecodeError> {
+    let wall_ms = reader.varint()?;
+    let (index, digest) = (Index(reader.varint()?), reader.varint()?);
+    Ok(Frame::Health {
+        wall_ms,
+        checkpoint: (index.0 != 0).then_some((index, digest)),
+        max_memory_bytes: reader.varint()?,
+        lagging: reader.bool()?,
+        disk_delay_ms: reader.varint()?,
+        // Earlier versions do not send the alarms.
+        alarms: if reader.left() == 0 { 0 } else { reader.varint()? },
+    })
 }
 
 /// A term at the end of a frame, which earlier versions do not send.
@@ -341,6 +353,7 @@ mod tests {
             Frame::ReadAnswer { number: 1, index: Index(5), now_ms: 77, term: Term(4) },
             Frame::Committed { index: Index(9), term: Term(4) },
             Frame::Watching,
+            Frame::Archive { report: Bytes::from_static(b"r") },
             Frame::Transfer { transfer: 1 << 60, refusal: "no space".to_owned() },
             Frame::Behind { text: String::new() },
             Frame::Zone { zone: "a".to_owned() },

@@ -19,6 +19,10 @@ use crate::start_error::StartError;
 /// The end of the refusal of a node whose number of shards is not that of its cluster.
 pub const WITHOUT_SETTING: &str = "start the node without the setting shards";
 
+/// Why a machine with shards takes no schedule of backups. Its archive would have only the root.
+pub const NO_BACKUPS: &str =
+    "the cluster has shards, and this version can't back up or archive those: leave backup-to out";
+
 /// The directory of `shard`, below the data directory of its machine.
 pub fn directory_of(data_dir: &Path, shard: ShardId) -> PathBuf {
     data_dir.join("shards").join(shard.to_string())
@@ -74,6 +78,7 @@ pub(crate) fn fit(
         (asked, found) if !is_new && let Err(why) = check_number(found, asked) => {
             format!("data directory {dir}: {why}")
         }
+        (_, 1..) if config.backups.is_some() => format!("data directory {dir}: {NO_BACKUPS}"),
         _ => return Ok(()),
     };
     Err(StartError::Usage(why))

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_api::acl::Roster;
 use quorate_consensus::peers::ClusterId;
-use quorate_consensus::{Change, Index, NodeId, ProposeError, Term};
+use quorate_consensus::{Body, Change, Group, Index, NodeId, ProposeError, Term};
 use quorate_env::Mono;
 
 use super::Replica;
@@ -38,11 +38,22 @@ impl Replica {
         self.local.waker = Some(waker);
     }
 
+    /// True while the log has a change of members that the table does not show yet. For Raft a
+    /// change ends with its commit, but it may then wait behind a long entry.
+    pub fn is_changing_members(&self) -> bool {
+        self.local.group.as_ref().is_some_and(Group::is_changing)
+            || self.apply_queue.unapplied().any(|entry| matches!(entry.body, Body::Change { .. }))
+    }
+
     /// Proposes a change of members.
     ///
     /// # Errors
     /// Nothing was appended.
     pub fn change_members(&mut self, change: &Change) -> Result<(Index, Term), ProposeError> {
+        // Otherwise it was decided by an outdated table, and may give a number or a vote twice.
+        if self.is_changing_members() {
+            return Err(ProposeError::Busy);
+        }
         self.local.group.as_mut().ok_or(ProposeError::NotLeader)?.change(change)
     }
 
@@ -226,6 +237,12 @@ impl Replica {
     pub fn set_share_of_volume(&mut self, share: Measured) {
         let (engine_bytes, now) = (self.keyspace().engine().stats().disk_bytes, self.now());
         self.local.disk_share.note(share, engine_bytes, now);
+    }
+
+    /// Keeps the log after the entry `archived`, as far as there is space. `None`: there is no
+    /// archive.
+    pub fn keep_for_archive(&mut self, archived: Option<Index>) {
+        self.local.disk_share.archived = archived;
     }
 
     /// Divides the volume anew if much was applied since the last time; true if it did.
