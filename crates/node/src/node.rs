@@ -166,6 +166,9 @@ impl Node {
             driver.events.fail_all(&ending);
             driver.replica.begin_to_drain();
             driver.health.archive.begin_to_drain(&driver.replica);
+            if driver.local.is_shard() {
+                driver.health.gossip.hurry(driver.local.now());
+            }
             driver.watchers.wake_all();
             let flushed = driver.replica.flush_before_the_end();
             let deadline = driver.local.now() + HAND_OVER_TIME;

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use quorate_api::command::Flags;
-use quorate_api::{Answer, CommandId, Reply};
+use quorate_api::{Answer, CommandId, Error, Reply};
 use quorate_consensus::{Body, Committed, Configuration, Index, NodeId, Term};
 use quorate_engine::{Background, Engine, EngineError};
 use quorate_keyspace::{Budget, Flush, Keyspace, Moment, Read, blocked_on};
@@ -14,11 +14,12 @@ use crate::apply::carry;
 use crate::apply::error::ApplyError;
 use crate::apply::queue::bytes_of;
 use crate::catalog::Catalog;
-use crate::entry::{Command, Part, Parts};
+use crate::entry::{Command, Conditions, Part, Parts};
 use crate::members::{self, Members, Note};
 use crate::propose::carried::CARRIED_FORMAT;
 use crate::read::outcome::outcome_of;
 use crate::rights;
+use crate::shards::ShardRecord;
 use crate::taken_over::TakenOver;
 use crate::write::placed::{Interposed, PlacedView, Visit};
 
@@ -184,6 +185,10 @@ impl Machine {
         &mut self.keyspace
     }
 
+    pub(crate) fn keyspace_and_catalog(&mut self) -> (&mut Keyspace, &Catalog) {
+        (&mut self.keyspace, &self.catalog)
+    }
+
     /// The engine's background work, if it has any.
     pub(crate) fn background(&mut self) -> Option<&mut dyn Background> {
         self.keyspace.engine_mut().background_mut()
@@ -251,6 +256,7 @@ impl Machine {
         &mut self,
         initial_members: &[(NodeId, members::Member)],
         format: u64,
+        shards: Option<ShardRecord>,
     ) -> Result<(), ApplyError> {
         self.keyspace.begin(Moment { index: 1, timestamp_ms: 0, seed: 0 });
         self.catalog.bootstrap(&mut self.keyspace, initial_members)?;
@@ -258,6 +264,9 @@ impl Machine {
         self.configuration = Configuration { voters, ..Configuration::default() };
         self.save_configuration()?;
         self.catalog.raise_format(&mut self.keyspace, format)?;
+        if let Some(record) = shards {
+            self.catalog.set_shards(&mut self.keyspace, record)?;
+        }
         self.keyspace.finish()?;
         Ok(())
     }
@@ -448,7 +457,7 @@ impl Machine {
                     continue;
                 }
                 Part::Attempt { ticket, command } => {
-                    let answer = match rights::check(&self.keyspace, parts.acl_version()) {
+                    let answer = match self.check(parts.conditions()) {
                         Ok(()) => Ok(self.attempt(&parts, &command)?),
                         Err(error) => Err(error),
                     };
@@ -458,7 +467,7 @@ impl Machine {
                 // Check rights first, because a user without them must not get a stored reply
                 // either.
                 Part::Command(_) | Part::Transaction { .. } | Part::Tried { .. }
-                    if let Err(error) = rights::check(&self.keyspace, parts.acl_version()) =>
+                    if let Err(error) = self.check(parts.conditions()) =>
                 {
                     name = None;
                     answers(owner, Told::Answer(Err(error)));
@@ -483,6 +492,11 @@ impl Machine {
         self.spans = parts.into_spans();
         self.writes += self.keyspace.position();
         Ok(housekeep)
+    }
+
+    #[inline]
+    fn check(&self, conditions: Conditions) -> Result<(), Error> {
+        rights::check(&self.keyspace, &self.catalog, conditions)
     }
 
     /// Tells what the last part has done: its flushes, and its revisions from position `first` on.
@@ -533,7 +547,7 @@ impl Machine {
         answers: Answers<'_>,
     ) -> Result<(), ApplyError> {
         while let Some(part) = reads.next()? {
-            if let Err(error) = rights::check(&self.keyspace, reads.acl_version()) {
+            if let Err(error) = self.check(reads.conditions()) {
                 answers(owner, Told::Answer(Err(error)));
                 continue;
             }
