@@ -35,7 +35,6 @@ fn add(sum: &mut Status, of: &Status) {
         (&mut sum.engine_waiting, of.engine_waiting),
         (&mut sum.engine_disk_bytes, of.engine_disk_bytes),
         (&mut sum.engine_waited_reads, of.engine_waited_reads),
-        (&mut sum.max_memory_bytes, of.max_memory_bytes),
         (&mut sum.cold_reads, of.cold_reads),
         (&mut sum.script_reruns, of.script_reruns),
         (&mut sum.writes, of.writes),
@@ -47,8 +46,7 @@ fn add(sum: &mut Status, of: &Status) {
         (&mut sum.keyspace_misses, of.keyspace_misses),
         (&mut sum.lazily_freed, of.lazily_freed),
     ];
-    // The highest number stands for no limit.
-    pairs.into_iter().for_each(|(sum, more)| *sum = sum.saturating_add(more));
+    pairs.into_iter().for_each(|(sum, more)| *sum += more);
     // Most scripts are in every shard.
     sum.scripts = sum.scripts.max(of.scripts);
     sum.has_garbage |= of.has_garbage;
