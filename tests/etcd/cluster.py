@@ -137,8 +137,10 @@ class Cluster:
                f"--metrics-listen=127.0.0.1:{port + METRICS_OFFSET}"]
         # With so small a cache and log, reads do go to the disk, and restarts load a snapshot.
         small = ["--cache-size=1mb"] if engine == "disk" else []
-        return [binary, "serve", f"--id=n{port}", f"--data-dir={work}/n{port}", f"--engine={engine}", *small, "--snapshot-log-size=256kb",
-                f"--bootstrap-expect={len(self.ports)}", f"--peers={peers}", *(tls if self.tls else [f"--listen=127.0.0.1:{port}"])]
+        shards = [f"--shards={count}"] if (count := os.environ.get("QUORATE_TEST_SHARDS")) else []
+        return [binary, "serve", *shards, f"--id=n{port}", f"--data-dir={work}/n{port}", f"--engine={engine}", *small,
+                "--snapshot-log-size=256kb", f"--bootstrap-expect={len(self.ports)}", f"--peers={peers}",
+                *(tls if self.tls else [f"--listen=127.0.0.1:{port}"])]
 
     def etcd(self, port: int) -> list[str]:
         work, url, peer = self.work, self.urls[self.ports.index(port)], f"http://127.0.0.1:{port + 1}"

@@ -61,7 +61,7 @@ impl Connection {
 
 /// Plays lines of the form `who: commands => what it reads`; either side may be empty. The
 /// connection `far` is at the second address, `old` speaks RESP2, and `$who` is a connection's id.
-fn play(script: &str, [near, far]: [&str; 2]) {
+pub(crate) fn play(script: &str, [near, far]: [&str; 2]) {
     let open = |name| {
         let (addr, protocol) =
             (if name == "far" { far } else { near }, if name == "old" { "2" } else { "3" });

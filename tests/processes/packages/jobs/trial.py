@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""trial.py BINARY [--minutes M] [--only NAME,...]: job queues on three nodes whose leader is killed every 30 seconds.
+"""trial.py BINARY [--minutes M] [--only NAME,...] [--shards N]: job queues on three nodes whose leader is killed every 30 seconds.
 
 Each package has a program here, which runs as a producer and as workers. All of them know a single address, that of a balancer in
 front of the nodes. They record what they send and do, and `verdict.py` compares that with what the package promises.
@@ -159,6 +159,9 @@ def kill_leaders(nodes, programs, seconds):
     kills, end = [], time.time() + seconds
     while not kills or time.time() < end:
         leader = until("all nodes are there", lambda: tend(programs) or leader_of(nodes))
+        if "SHARDS" in os.environ:
+            until("all shards are there", lambda: tend(programs) or all(http_("GET", it.port, "/readyz").status == 200 for it in nodes))
+            leader = nodes[len(kills) % len(nodes)]
         leader.kill()
         kills.append(now_ms())
         print(f"{kills[-1]}: killed {leader.name}", flush=True)
@@ -186,6 +189,7 @@ def main():
     parser.add_argument("binary")
     parser.add_argument("--minutes", type=float, default=10)
     parser.add_argument("--only", default=",".join(NAMES))
+    parser.add_argument("--shards", help="with so many shards; each node leads some, and all are killed in turn")
     options = parser.parse_args()
     names = options.only.split(",")
     if unknown := set(names) - set(NAMES):
@@ -196,8 +200,11 @@ def main():
     for name in names:
         (folder / name).touch()
 
-    first = Node(options.binary, "n1", f"{folder}/n1").start("--bootstrap").ready()
-    nodes = [first] + [Node(options.binary, name, f"{folder}/{name}").start("--join", first.addr) for name in ("n2", "n3")]
+    flags = []
+    if options.shards:
+        os.environ["SHARDS"], flags = options.shards, ["--shards", options.shards, "--cluster-mode=true"]
+    first = Node(options.binary, "n1", f"{folder}/n1", *flags).start("--bootstrap").ready()
+    nodes = [first] + [Node(options.binary, name, f"{folder}/{name}", *flags).start("--join", first.addr).ready() for name in ("n2", "n3")]
     until("three voters", lambda: sum(it["voter"] for it in http_("GET", first.port, "/v1/node").json()["members"]) == 3)
     balancer = Balancer(nodes)
     programs = [Program(commands[name], name, role, balancer.addr, folder)

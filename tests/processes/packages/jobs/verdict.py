@@ -37,6 +37,7 @@ PROMISES = {
     "arq": Promise(unacknowledged=2),
     "bee_queue": Promise(unacknowledged=1),
     "bullmq": Promise(unacknowledged=1, resent=1),
+    "bullmq_queues": Promise(unacknowledged=1, resent=1),
     # It stores its copy of a job only after BRPOP.
     "celery": Promise(popped=1, unacknowledged=2, resent=1),
     # The same after BZPOPMIN. A second receiver would put the first one's copy back, even without a failure.

@@ -1,0 +1,226 @@
+//! What clients see of a cluster with four shards.
+
+use std::collections::BTreeSet;
+
+use redis::Value;
+
+use super::three_machines;
+use crate::client::{Link, Outcome, command, connect};
+use crate::cluster::{Cluster, ENGINES};
+use crate::patience::{LONG, until};
+use crate::{http, tool, tracking};
+
+/// A key of each shard.
+const KEYS: [&str; 4] = ["b", "c", "d", "a"];
+
+#[test]
+fn commands_scripts_users_messages_and_http_work_over_all_shards() {
+    for (near, engine) in ENGINES.into_iter().enumerate() {
+        let cluster = three_machines(engine);
+        let scripts =
+            [include_str!("keys.txt"), include_str!("scripts.txt"), include_str!("messages.txt")];
+        for script in scripts {
+            tracking::play(script, [cluster.addr(near), cluster.addr(2)]);
+        }
+        scans_lists_and_sums_have_each_key_once(&cluster);
+        http_has_tags_idempotency_keys_and_transactions(&cluster);
+    }
+}
+
+fn info(cluster: &Cluster, field: &str) -> String {
+    let info: String = cluster.ask(0, &["INFO"]);
+    let value = info.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
+    value.unwrap_or_default().to_owned()
+}
+
+/// Sends a SET for each of `keys`, in one pipeline.
+fn fill(cluster: &Cluster, keys: &BTreeSet<String>, value: &str) {
+    let mut pipeline = redis::pipe();
+    keys.iter().for_each(|key| _ = pipeline.set(key, value).ignore());
+    pipeline.exec(&mut connect(cluster.addr(0)).unwrap()).unwrap();
+}
+
+fn scans_lists_and_sums_have_each_key_once(cluster: &Cluster) {
+    let name = |number: usize| format!("{}{number}", ["", "dir/", "other/"][number % 3]);
+    let keys = BTreeSet::from_iter((0..300).map(name));
+    fill(cluster, &keys, "v");
+
+    let (mut cursor, mut scanned) = ("0".to_owned(), Vec::new());
+    for node in (0..3).cycle() {
+        let page: Vec<String>;
+        (cursor, page) = cluster.ask(node, &["SCAN", &cursor, "COUNT", "20"]);
+        scanned.extend(page);
+        if cursor == "0" {
+            break;
+        }
+    }
+    let mut listed: Vec<String> = cluster.ask(1, &["KEYS", "*"]);
+    for found in [&mut scanned, &mut listed] {
+        found.sort();
+        assert!(found.iter().eq(&keys), "{found:?}");
+    }
+    let drawn = (0..100).map(|_| cluster.ask::<String>(2, &["RANDOMKEY"]));
+    let shards = drawn.map(|key| quorate_api::slot::slot(key.as_bytes()) / 4096);
+    assert_eq!(BTreeSet::from_iter(shards).len(), 4);
+
+    let (mut after, mut names) = (String::new(), Vec::new());
+    loop {
+        let path = format!("/v1/keys?separator=/&limit=7{after}");
+        let page = http::get(cluster.addr(1), &path).unwrap().json();
+        let of_keys = page["keys"].as_array().unwrap().iter().map(|key| &key["key"]);
+        let all = of_keys.chain(page["prefixes"].as_array().unwrap());
+        names.extend(all.map(|name| name.as_str().unwrap().to_owned()));
+        let Some(next) = page["next"].as_str() else { break };
+        after = format!("&after={next}");
+    }
+    let top = keys.iter().map(String::as_str).filter(|key| !key.contains('/'));
+    assert_eq!(names, Vec::from_iter(top.chain(["dir/", "other/"])));
+
+    until("INFO has the keys of all shards", LONG, || {
+        let row = info(cluster, "db0");
+        if row.starts_with("keys=300,") { Ok(()) } else { Err(row) }
+    });
+}
+
+fn http_has_tags_idempotency_keys_and_transactions(cluster: &Cluster) {
+    let send = |node, line: &str, headers: &[(&str, &str)], body: &str| {
+        http::request(cluster.addr(node), line, headers, body.as_bytes()).unwrap()
+    };
+    for key in KEYS {
+        let put = format!("PUT /v1/kv/{key}");
+        let once = [("If-None-Match", "*"), ("Idempotency-Key", key)];
+        let [first, again] = [0, 1].map(|node| send(node, &put, &once, "one"));
+        let tag = first.header("etag").unwrap();
+        assert_eq!((first.status, again.status, again.header("etag")), (201, 201, Some(tag)));
+        assert_eq!([2, 0].map(|at| send(at, &put, &[("If-Match", tag)], "two").status), [204, 412]);
+        assert_eq!(send(1, &format!("GET /v1/kv/{key}"), &[], "").text(), "two");
+    }
+    let commands = |body| send(0, "POST /v1/commands", &[], body);
+    let watched = r#"{"commands":[["SET","{e}1","v"]],"watch":[{"key":"e","revision":null}]}"#;
+    assert!(commands(watched).text().contains("OK"));
+    let apart = r#"{"commands":[["DEL","a"],["DEL","b"]],"transaction":true}"#;
+    assert_eq!(commands(apart).text().matches("CROSSSLOT").count(), 2);
+    let pairs = send(0, "POST /key", &[], r#"{"a":"1","b":"2"}"#);
+    assert!(pairs.status == 409 && pairs.text().contains("CROSSSLOT"), "{}", pairs.text());
+    assert_eq!(cluster.ask::<Vec<String>>(2, &["MGET", "a", "b"]), ["two", "two"]);
+}
+
+#[test]
+fn every_shard_evicts_by_the_policy_that_was_set_in_the_root() {
+    let cluster = three_machines(&["--max-memory", "40mb"]);
+    assert_eq!(info(&cluster, "maxmemory"), (40 << 20).to_string());
+    cluster.tell(1, &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
+    // Few at a time: a starved machine can't confirm megabytes in time.
+    for round in 0..150 {
+        let keys = BTreeSet::from_iter((0..4).map(|number| format!("{round}:{number}")));
+        fill(&cluster, &keys, &"v".repeat(100_000));
+    }
+    until("keys are evicted down to the limit", LONG, || {
+        let [evicted, used] = ["evicted_keys", "used_memory"].map(|it| info(&cluster, it));
+        let fits = evicted != "0" && used.parse::<u64>().unwrap() <= 40 << 20;
+        if fits { Ok(()) } else { Err(format!("{evicted} evicted, {used} bytes")) }
+    });
+}
+
+#[test]
+fn a_script_in_one_shard_holds_up_no_other_counts_subscribers_and_can_be_killed() {
+    let cluster = three_machines(&["--busy-reply-threshold", "100ms"]);
+    let mut listener = connect(cluster.addr(2)).unwrap();
+    let mut listening = listener.as_pubsub();
+    listening.subscribe("news").unwrap();
+    for key in KEYS {
+        until("the shard's leader knows of the subscriber", LONG, || {
+            let script = "return redis.call('PUBLISH', 'news', 'hello')";
+            let count: usize = cluster.ask(0, &["EVAL", script, "1", key]);
+            if count == 1 { Ok(()) } else { Err(count.to_string()) }
+        });
+    }
+    let mut endless = connect(cluster.addr(0)).unwrap();
+    let words = ["EVAL", "while true do end", "1", "d"];
+    endless.send_packed_command(&command(&words).get_packed_command()).unwrap();
+    let mut connection = connect(cluster.addr(1)).unwrap();
+    until("the shard is busy", LONG, || match command(&["SET", "d", "1"]).exec(&mut connection) {
+        Err(error) if error.code() == Some("BUSY") => Ok(()),
+        other => Err(format!("{other:?}")),
+    });
+    assert!(matches!(cluster.try_once(1, &["SET", "a", "1"]).0, Outcome::Done(_)));
+    // A change that one shard can't take is not acknowledged, and reaches it later.
+    let change = command(&["ACL", "SETUSER", "app", "on", "nopass", "~*", "+@all"]);
+    connection.set_read_timeout(Some(LONG)).unwrap();
+    let error = change.exec(&mut connection).unwrap_err().to_string();
+    assert!(error.contains("UNKNOWN") && error.contains("shard 3 does not have it"), "{error}");
+    cluster.tell(2, &["SCRIPT", "KILL"]);
+    assert!(format!("{:?}", endless.recv_response()).contains("killed"));
+    command(&["AUTH", "app", "any"]).exec(&mut connection).unwrap();
+    until("the shard knows the user", LONG, || {
+        command(&["SET", "d", "1"]).exec(&mut connection).map_err(|error| error.to_string())
+    });
+}
+
+/// Nothing is popped for a client that has gone. One whose machine is cut off is sent away.
+fn waits_end_with_their_clients_and_with_the_majority(mut cluster: Cluster) {
+    let mut waiting = connect(cluster.addr(0)).unwrap();
+    let words = ["XREAD", "BLOCK", "0", "STREAMS", "d", "$"];
+    waiting.send_packed_command(&command(&words).get_packed_command()).unwrap();
+    let mut gone = connect(cluster.addr(0)).unwrap();
+    gone.send_packed_command(&command(&["BLPOP", "a", "0"]).get_packed_command()).unwrap();
+    let blocked = |cluster: &Cluster, count: &str| {
+        until("so many clients are blocked", LONG, || {
+            let found = info(cluster, "blocked_clients");
+            if found == count { Ok(()) } else { Err(found) }
+        });
+    };
+    blocked(&cluster, "2");
+    drop(gone);
+    blocked(&cluster, "1");
+    cluster.tell(0, &["RPUSH", "a", "job"]);
+    assert_eq!(cluster.ask::<usize>(1, &["LLEN", "a"]), 1);
+    cluster.kill(&[1]);
+    waiting.set_read_timeout(Some(LONG)).unwrap();
+    assert!(waiting.recv_response().is_err_and(|error| !error.is_timeout()));
+}
+
+/// The address of the master of each range of slots, as `node` tells it.
+fn masters(cluster: &Cluster, node: usize) -> Result<Vec<String>, String> {
+    type Range = (u16, u16, (String, u16, String, Value));
+    match Link::new(cluster.addr(node)).call::<Vec<Range>>(&["CLUSTER", "SLOTS"]) {
+        Outcome::Done(ranges) => {
+            let slots: u16 = ranges.iter().map(|(first, last, _)| last - first + 1).sum();
+            assert_eq!(slots, quorate_api::slot::SLOTS);
+            Ok(ranges.iter().map(|(.., (host, port, ..))| format!("{host}:{port}")).collect())
+        }
+        other => Err(format!("{other:?}")),
+    }
+}
+
+#[test]
+fn clients_see_each_machine_as_the_master_of_what_it_leads_while_machines_fail() {
+    let mut cluster = three_machines(&["--cluster-mode", "true"]);
+    let spread_over = |cluster: &Cluster| {
+        until("the running machines are the masters", LONG, || {
+            let (named, running) = (masters(cluster, 0)?, cluster.running_addrs());
+            let is_spread = BTreeSet::from_iter(&named) == BTreeSet::from_iter(&running);
+            if is_spread && named == masters(cluster, 1)? { Ok(()) } else { Err(named.join(" ")) }
+        });
+    };
+    spread_over(&cluster);
+    for node in 0..3 {
+        assert_eq!(cluster.ask::<(String, u64, Vec<Value>)>(node, &["ROLE"]).0, "master");
+    }
+    cluster.tell(0, &["SET", "a", "1"]);
+    assert_eq!(cluster.ask::<Vec<String>>(1, &["CLUSTER", "GETKEYSINSLOT", "15495", "9"]), ["a"]);
+    cluster.tell(0, &["DEL", "a"]);
+    if tool::is_there(&["redis-cli", "--version"]) {
+        until("redis-cli finds no fault", LONG, || {
+            let said = tool::run(&["redis-cli", "--cluster", "check", cluster.addr(0)], "", LONG);
+            if said.success { Ok(()) } else { Err(said.text) }
+        });
+    }
+    let leader = cluster.addr(cluster.leader());
+    let (host, port): (String, String) =
+        cluster.ask(0, &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", "quorate"]);
+    assert_eq!(format!("{host}:{port}"), leader);
+    cluster.kill(&[2]);
+    spread_over(&cluster);
+    waits_end_with_their_clients_and_with_the_majority(cluster);
+}
