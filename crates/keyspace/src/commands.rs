@@ -9,7 +9,7 @@ use crate::context::applying::Applying;
 use crate::context::events;
 use crate::context::reading::Reading;
 use crate::context::stop::Outcome;
-use crate::generic::{self, kv};
+use crate::generic::{self, expire, kv};
 use crate::system::{
     backups, eviction, functions, import, scripts, shared, staging, tables, users,
 };
@@ -38,10 +38,8 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
         Id::Decrby => string::counter::decrby(on, args),
         Id::Incrbyfloat => string::counter::incrbyfloat(on, args),
         Id::Del | Id::Unlink => generic::keys::delete(on, args),
-        Id::Expire | Id::Pexpire | Id::Expireat | Id::Pexpireat => {
-            generic::expire::expire(on, id, args)
-        }
-        Id::Persist => generic::expire::persist(on, args),
+        Id::Expire | Id::Pexpire | Id::Expireat | Id::Pexpireat => expire::expire(on, id, args),
+        Id::Persist => expire::persist(on, args),
         Id::Rename | Id::Renamenx => generic::transfer::rename(on, id, args),
         Id::Copy => generic::transfer::copy(on, args),
         Id::Move => generic::transfer::move_key(on, args),
@@ -101,7 +99,7 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
         Id::Getrange | Id::Substr => string::range::getrange(on, args),
         Id::Exists | Id::Touch => generic::keys::exists(on, args),
         Id::Type => generic::keys::type_of(on, args),
-        Id::Ttl | Id::Pttl | Id::Expiretime | Id::Pexpiretime => generic::expire::ttl(on, id, args),
+        Id::Ttl | Id::Pttl | Id::Expiretime | Id::Pexpiretime => expire::ttl(on, id, args),
         Id::Keys => generic::keys::keys(on, args),
         Id::Randomkey => generic::random::randomkey(on),
         Id::Scan => generic::scan::scan(on, args),

@@ -286,7 +286,8 @@ pub(super) async fn vote_in_all_shards(env: &Env, addr: &str, voters: usize) -> 
         shard::items(&shard["members"]).filter(|member| member["voter"] == true).count() >= voters
     };
     let asked = tokio::time::timeout(PATIENCE, server.ask(env, shard::REQUEST, &Value::Null)).await;
-    matches!(asked, Ok(Ok(view)) if shard::items(&view["shards"]).all(has_all))
+    let Ok(Ok(view)) = asked else { return false };
+    view.get("shards").is_some_and(|shards| shard::items(shards).all(has_all))
 }
 
 /// The path of this binary, in the shortest form that works here.

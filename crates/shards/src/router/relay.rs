@@ -101,9 +101,9 @@ impl Relay {
                 self.report();
             }
             self.turn(cx);
-            Poll::Pending
+            Poll::Pending::<()>
         })
-        .await
+        .await;
     }
 
     fn report(&mut self) {
@@ -246,7 +246,7 @@ impl Relay {
                 }
             }
             (Other::HearOwnWrites(hears), Some(tracking)) => {
-                tracking.tracker.hear_own_writes(hears)
+                tracking.tracker.hear_own_writes(hears);
             }
             (Other::EndTracking, tracking) => *tracking = None,
             (Other::TrackKeys(_) | Other::TrackPrefixes(_) | Other::HearOwnWrites(_), None)

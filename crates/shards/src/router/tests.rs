@@ -94,7 +94,7 @@ impl Modelled {
                     assert_eq!(one.message[..9], other.message[..9]);
                 }
                 (reply, expected) => {
-                    assert!(reply == expected, "{reply:.99?}, not {expected:.99?}")
+                    assert!(reply == expected, "{reply:.99?}, not {expected:.99?}");
                 }
             }
         }
