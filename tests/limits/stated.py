@@ -160,7 +160,8 @@ STRANGER_REQUEST = limit("stranger-request", "8 KiB", ETCD, "ETCD_STRANGER_BYTES
 VOTERS = limit("voters", "7", ONLY_HTTP, "VOTERS_MAX", row("voters, members"))
 MEMBERS = limit("members", "32", ONLY_HTTP, "MEMBERS_MAX", row("voters, members"))
 SHARDS = limit("shards", "64", ONLY_HTTP, "SHARDS_MAX", row("shards"),
-               elsewhere=("tests/processes/shards/machines.rs::the_most_shards_run_on_few_threads_and_one_more_is_refused", "it needs a cluster of its own"))
+               elsewhere=("tests/processes/shards/machines.rs::the_most_shards_run_on_few_threads_and_one_more_is_refused",
+                        "it needs a cluster of its own"))
 NODE_NAME = limit("node-name", "64", ONLY_HTTP, "ID_BYTES_MAX", Place("reference/settings", "This node's name"))
 
 # Constants of limits.rs that only set a pace: nothing is refused at them, and no client can tell where they are.
