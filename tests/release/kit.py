@@ -137,7 +137,7 @@ class ReplyError(str):
     """An error reply."""
 
 
-NOT_APPLIED = ("TRYAGAIN", "CLUSTERDOWN", "OVERLOADED")
+NOT_APPLIED = ("TRYAGAIN", "CLUSTERDOWN", "OVERLOADED", "LOADING")
 
 
 class Resp:
