@@ -303,6 +303,11 @@ impl Local {
         self.memory_share.map_or(self.settings.max_memory_bytes, |share| share.machine_bytes)
     }
 
+    /// The smallest limit of all machines. With shards, `memory_limit` is only a share of it.
+    pub fn smallest_memory_bytes(&self) -> u64 {
+        self.memory_share.map_or(self.memory_limit, |share| share.smallest_bytes)
+    }
+
     /// How many members share this process, this one included.
     pub fn members_on_machine(&self) -> u64 {
         self.memory_share.map_or(0, |share| u64::from(share.neighbours.shards)) + 1

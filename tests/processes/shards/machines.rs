@@ -212,7 +212,10 @@ fn one_shard_may_fill_the_memory_of_the_machine_and_all_together_no_more() {
         if written >= 140 { Ok(()) } else { Err(format!("it has {written} values")) }
     });
     written += (0..200).filter(|number| is_taken(format!("key:{number}"))).count();
-    assert!((150..=210).contains(&written), "{written} values of 200 kB");
+    // The limit holds 209. Members hear of each other's data a little later, so fast writes exceed
+    // it. If each had the whole limit, all 340 would be taken.
+    assert!((150..=270).contains(&written), "{written} values of 200 kB");
+    cluster.wait_for_log(0, "the data has reached the lowest max-memory, 40 MiB");
 }
 
 #[test]

@@ -190,8 +190,10 @@ fn memory_full(who: &str, local: &LocalNode, replica: &Replica) -> (String, Stri
     };
     // The memory of a disk engine is its cache, which says nothing about the data.
     let stats = (!local.config.keeps_on_disk()).then(|| replica.keyspace().engine().stats());
-    let raise = raising_memory(stats.map_or(0, |it| it.memory_bytes), replica.memory_limit());
-    let limit = size::rounded(replica.memory_limit());
+    // Advice that began with a shard's share would lower the limit.
+    let limit = replica.smallest_memory_bytes();
+    let raise = raising_memory(stats.map_or(0, |it| it.memory_bytes), limit);
+    let limit = size::rounded(limit);
     (
         format!("the data has reached the lowest max-memory, {limit} on {who}{eviction}"),
         format!("delete keys, or run {raise} if the machines have that much memory{or_else}"),
