@@ -423,9 +423,9 @@ const BEHAVIOUR: Family = Family {
         .default(quorate_api::topology::MASTER_NAME),
         Flag::switch(
             "cluster-mode",
-            "Answer clients of Redis Cluster: they see one shard, whose master is the leader. \
-             Other clients work as before, unless they choose their mode by what the node says. \
-             Give it to every member.",
+            "Answer clients of Redis Cluster. Their master is the leader, or with shards every \
+             node. Other clients work as before, unless they choose their mode by what the node \
+             says. Give it to every member.",
         ),
         Flag::value(
             "watch-progress-interval",
