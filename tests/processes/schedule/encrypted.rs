@@ -123,7 +123,7 @@ fn a_new_key_makes_a_backup_due_and_no_request_changes_or_shows_it() {
     fs::write(&key, "").unwrap();
     cluster.process(0).signal(Signal::HUP);
     cluster.wait_for_log(0, "the file has no key");
-    fs::write(&key, old.clone() + &fs::read_to_string(&new).unwrap()).unwrap();
+    fs::write(&key, old + &fs::read_to_string(&new).unwrap()).unwrap();
     cluster.process(0).signal(Signal::HUP);
     newest_with(&cluster, &new_id);
     let counted = |flags: &[&str]| {
