@@ -139,8 +139,10 @@ test("zones, the policy and a spare that takes a vote are shown", async (t) => {
   await sees(card(page, "Doctor"), "3 of 3 voters are in eu-1a");
   await checkLooks(page, "cluster-with-spare");
 
-  await policy("1s");
+  // Order matters: with so short a time, a voter that only waits for a core could lose its vote.
   await other.kill();
+  await sees(card(page, "State"), "2 of 3 voters");
+  await policy("1s");
   await sees(card(page, "Events"), `n4 takes the vote of ${other.id}`);
   await sees(card(page, "Events"), `${other.id} has lost its vote and stays as a spare`);
   await sees(row(page, "n4"), /^follower$/);
@@ -188,8 +190,12 @@ test("the span that the archive can restore follows the writes, and its failure 
     await node.run(["INCR", "counter"]);
     return (await (await fetch(new URL("v1/node", node.url))).json()).applied;
   };
+  // The node writes entries of its own, so the archive may skip the index.
   const reaches = (/** @type {number} */ index) =>
-    sees(archive, new RegExp(`Restorable to[\\s\\d:-]*, entry ${index}(?!\\d)`));
+    until(`the archive reaches ${index}`, async () => {
+      const last = (await archive.textContent())?.match(/Restorable to[\s\d:-]*, entry (\d+)/);
+      return Number(last?.[1]) >= index;
+    });
   await reaches(await write());
   await checkLooks(page, "archive");
 

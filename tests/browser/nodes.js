@@ -78,14 +78,21 @@ export class Node {
   }
 
   /**
+   * Repeats a request that was not applied, as clients do: an election, or a change of members that
+   * the leader makes by itself, can come at any time.
+   *
    * @param {string} path
    * @param {RequestInit} [options]
    * @returns {Promise<any>}
    */
   async ask(path, options) {
-    const response = await fetch(this.url + path, { headers: this.headers, ...options });
-    const body = await response.text();
-    assert.ok(response.ok, body);
+    let body = "";
+    await until(`${this.id} takes ${path}`, async () => {
+      const response = await fetch(this.url + path, { headers: this.headers, ...options });
+      body = await response.text();
+      assert.ok(response.ok || body.includes('"outcome":"not-applied"'), body);
+      return response.ok;
+    });
     return body && JSON.parse(body);
   }
 

@@ -1,5 +1,7 @@
 // The parts of the dashboard, found as a user finds them: by their roles and names.
 
+import { until } from "./browser.js";
+
 /** @import {Locator, Page} from "playwright-core" */
 
 /**
@@ -35,13 +37,19 @@ export async function submit(page, action, fields = {}) {
 }
 
 /**
- * The same, for an action that must succeed.
+ * The same, for an action that must succeed. Like a user, it tries again if the dialog says so.
  *
  * @param {Parameters<typeof submit>} args
  */
 export async function confirm(...args) {
+  const [page, action] = args;
+  const dialog = page.locator("dialog");
   await submit(...args);
-  await args[0].locator("dialog").waitFor({ state: "detached" });
+  await until(`${action} is done`, async () => {
+    if (await dialog.getByText("It is safe to send the request again").isVisible())
+      await click(dialog, action);
+    return (await dialog.count()) === 0;
+  });
 }
 
 /**
