@@ -211,7 +211,8 @@ impl Replica {
     /// Proposes the entry that a trial has made, or puts its batches back and returns false. The
     /// entry may be larger than the trial's input: if the log is busy making space for it, the
     /// trial is repeated.
-    pub(crate) fn end_trial(&mut self, Outcome { mut taken, made }: Outcome) -> Result<bool, Stop> {
+    pub(crate) fn end_trial(&mut self, outcome: Outcome) -> Result<bool, Stop> {
+        let Outcome { mut taken, made, is_killed } = outcome;
         let (queue, group) = (&mut self.tickets.queue, self.local.group());
         let mut is_accepted = |made: &Made| {
             queue.still_wants(&taken.attempts)
@@ -225,7 +226,7 @@ impl Replica {
         let made = match made {
             Ok(Some(made)) if is_accepted(&made) => made,
             made => {
-                self.give_back(taken);
+                self.give_back(taken, is_killed);
                 return made.map(|_| false).map_err(|error| Stop(error.to_string()));
             }
         };
@@ -243,15 +244,19 @@ impl Replica {
 
     /// Abandons the running trial, because this node has lost its lead or is stopping.
     pub(crate) fn give_up_trial(&mut self) {
-        if let Some(taken) = self.scripts.give_up() {
-            self.give_back(taken);
+        if let Some(Outcome { taken, is_killed, .. }) = self.scripts.give_up() {
+            self.give_back(taken, is_killed);
         }
     }
 
-    /// Puts back what was certainly not proposed.
-    fn give_back(&mut self, taken: Taken) {
+    /// Puts back what was certainly not proposed. If a script in it `is_killed`, the writes are
+    /// refused instead: that script would begin again, here or on the next leader.
+    fn give_back(&mut self, taken: Taken, is_killed: bool) {
         self.tickets.queue.give_back(&taken.attempts);
         self.writes.give_back(taken);
+        if is_killed {
+            self.writes.refuse_as_busy(&mut self.local);
+        }
     }
 
     /// Runs before each entry, unless the policy is `noeviction`. `None`: the entry may be made.

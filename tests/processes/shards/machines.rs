@@ -27,7 +27,7 @@ fn leads(cluster: &Cluster, node: usize) -> Result<usize, String> {
 }
 
 #[track_caller]
-fn wait_until_all_lead(cluster: &Cluster) {
+pub(super) fn wait_until_all_lead(cluster: &Cluster) {
     until("every machine leads a shard", LONG, || {
         let all = cluster.running().into_iter().map(|node| leads(cluster, node));
         let all = all.collect::<Result<Vec<_>, _>>()?;

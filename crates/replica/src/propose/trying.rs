@@ -3,7 +3,8 @@
 //!
 //! During a trial on the lane nothing else may enter the log: writes wait, and reads continue. If a
 //! change of members enters it anyway, or a blocked client of the entry gives up, the trial starts
-//! again. If the leader loses its lead, the trial has changed nothing.
+//! again, unless a script was killed in it. If the leader loses its lead, the trial has changed
+//! nothing.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -36,6 +37,8 @@ pub(crate) struct Outcome {
     pub(crate) taken: Taken,
     /// The entry to propose; `None` if the trial must be repeated.
     pub(crate) made: Result<Option<Made>, ApplyError>,
+    /// SCRIPT KILL was acknowledged during the trial, so it must not be repeated.
+    pub(crate) is_killed: bool,
 }
 
 /// What a trial makes an entry of.
@@ -60,7 +63,9 @@ pub(crate) struct Trying {
     last: (Index, Term),
     since: Mono,
     told_at: Mono,
+    /// Asks the lane to end one script. The lane clears it.
     killed: Arc<AtomicBool>,
+    is_killed: bool,
     is_given_up: Arc<AtomicBool>,
 }
 
@@ -68,6 +73,10 @@ impl Trying {
     /// Its result is of use only if this node still leads, and the log has not grown.
     fn is_current(&self, on: &Local) -> bool {
         on.is_leading() && on.group().map(Group::last) == Some(self.last)
+    }
+
+    fn end(self, made: Result<Option<Made>, ApplyError>) -> Outcome {
+        Outcome { taken: self.taken, made, is_killed: self.is_killed }
     }
 }
 
@@ -107,11 +116,11 @@ impl Scripts {
 
     /// The keys of trial `number` were fetched. `None`: it goes on later, or was given up.
     pub(crate) fn fetched(&mut self, on: &mut Local, number: u64) -> Option<Outcome> {
-        let trying = self.trying.take_if(|trying| trying.number == number)?;
+        let mut trying = self.trying.take_if(|trying| trying.number == number)?;
         let is_current = trying.is_current(on);
-        match trying.waiting.filter(|_| is_current) {
+        match trying.waiting.take().filter(|_| is_current) {
             Some(plan) => self.try_here(on, trying.taken, plan),
-            None => Some(Outcome { taken: trying.taken, made: Ok(None) }),
+            None => Some(trying.end(Ok(None))),
         }
     }
 
@@ -152,7 +161,7 @@ impl Scripts {
             return None;
         }
         machine.tried_on_loop = last.0.next();
-        Some(Outcome { taken, made: made.map(Some) })
+        Some(Outcome { taken, made: made.map(Some), is_killed: false })
     }
 
     /// Records a trial as under way. Nothing else may enter the log until it ends.
@@ -169,6 +178,7 @@ impl Scripts {
             since,
             told_at: since,
             killed,
+            is_killed: false,
             is_given_up,
         })
     }
@@ -228,20 +238,24 @@ impl Scripts {
             made.took.iter().for_each(|(nth, took)| tell_time(on, &trying.taken, *nth, *took));
         }
         let made = if is_deferred { Ok(None) } else { made.map(|it| is_current.then_some(it)) };
-        Some(Outcome { taken: trying.taken, made })
+        Some(trying.end(made))
     }
 
     /// Ends the trial on the lane, and returns its batches unchanged.
-    pub(crate) fn give_up(&mut self) -> Option<Taken> {
+    pub(crate) fn give_up(&mut self) -> Option<Outcome> {
         let trying = self.trying.take()?;
         trying.is_given_up.store(true, Ordering::Relaxed);
-        Some(trying.taken)
+        Some(trying.end(Ok(None)))
     }
 
     /// Ends the script that keeps writes waiting; false: there is none.
-    pub(crate) fn kill(&self) -> bool {
-        let running = self.trying.as_ref().filter(|it| it.waiting.is_none());
-        running.map(|it| it.killed.store(true, Ordering::Relaxed)).is_some()
+    pub(crate) fn kill(&mut self) -> bool {
+        let Some(running) = self.trying.as_mut().filter(|it| it.waiting.is_none()) else {
+            return false;
+        };
+        running.killed.store(true, Ordering::Relaxed);
+        running.is_killed = true;
+        true
     }
 
     /// Tells the members whose batches wait for a slow script. Returns how long it has run.

@@ -25,9 +25,14 @@ impl Writes {
     pub(crate) fn refuse_if_busy(&mut self, on: &mut Local, ran: Option<Duration>) {
         let threshold = on.settings.busy_reply_threshold;
         if !threshold.is_zero() && ran.is_some_and(|ran| ran > threshold) {
-            self.refuse_open(on, &Error::busy());
-            refuse(on, self.take_inbound(), Refusal::Script);
+            self.refuse_as_busy(on);
         }
+    }
+
+    /// Refuses all writes that are not proposed, because of a script.
+    pub(crate) fn refuse_as_busy(&mut self, on: &mut Local) {
+        self.refuse_open(on, &Error::busy());
+        refuse(on, self.take_inbound(), Refusal::Script);
     }
 
     /// True while the next batch should gather more.

@@ -118,6 +118,7 @@ impl Script {
         match *words {
             ["pass", ms] => cluster.pass(ms.parse().unwrap()),
             ["transfer", from, to] => cluster.nodes[position(from)].replica.transfer(id(to)),
+            ["kill", node] => assert!(cluster.nodes[position(node)].replica.kill_script()),
             ["isolate", node] => cluster.isolated = Some(id(node)),
             // The same later, before anybody else gets the entry or the piece with this text.
             ["isolate", node, "at", text] => cluster.isolate_at = Some((id(node), text.to_owned())),
