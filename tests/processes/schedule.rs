@@ -21,7 +21,12 @@ use crate::{http, quorate};
 
 /// Waits until `backup` in the node's status is as `wanted`, and returns it.
 #[track_caller]
-fn shown(cluster: &Cluster, node: usize, what: &str, wanted: impl Fn(&Value) -> bool) -> Value {
+pub(crate) fn shown(
+    cluster: &Cluster,
+    node: usize,
+    what: &str,
+    wanted: impl Fn(&Value) -> bool,
+) -> Value {
     until(what, 2 * LONG, || {
         let answer = http::get(cluster.addr(node), "/v1/node").map_err(|it| it.to_string())?;
         let backup = answer.json()["backup"].take();
@@ -49,7 +54,7 @@ fn metric(cluster: &Cluster, node: usize, name: &str) -> u64 {
     value.unwrap_or_else(|| panic!("no {name} in {page}")).parse().unwrap()
 }
 
-fn names(dir: &Path) -> BTreeSet<String> {
+pub(crate) fn names(dir: &Path) -> BTreeSet<String> {
     let entries = fs::read_dir(dir).into_iter().flatten();
     entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
 }
@@ -83,13 +88,13 @@ fn fill(cluster: &Cluster, node: usize, megabytes: u64) {
     }
 }
 
-fn contents(cluster: &Cluster, node: usize) -> BTreeMap<String, Vec<u8>> {
+pub(crate) fn contents(cluster: &Cluster, node: usize) -> BTreeMap<String, Vec<u8>> {
     let keys: Vec<String> = cluster.ask(node, &["KEYS", "*"]);
     keys.iter().map(|key| (key.clone(), cluster.ask(node, &["DUMP", key]))).collect()
 }
 
 /// A node of the backup that `source` names.
-fn restored(source: &[&str], flags: &[&str]) -> Cluster {
+pub(crate) fn restored(source: &[&str], flags: &[&str]) -> Cluster {
     let engine = if flags == ON_DISK { "disk" } else { "memory" };
     let mut new = Cluster::empty(if flags.is_empty() { &["--engine", "memory"] } else { flags });
     let data = new.dir().join("restored");

@@ -1,5 +1,6 @@
 //! Clusters with shards. This file starts them and looks at their shards.
 
+mod backups;
 mod clients;
 mod machines;
 

@@ -9,7 +9,8 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 
 pub use self::history::{
-    Age, BackupStatus, Failure, HISTORY_BYTES_MAX, History, Maker, Restorable, Schedule, Success,
+    Age, BackupStatus, Failure, HISTORY_BYTES_MAX, History, Maker, Restorable, Schedule,
+    ShardHistory, Success,
 };
 use crate::Error;
 

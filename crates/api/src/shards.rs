@@ -17,6 +17,11 @@ impl ShardId {
     pub const ROOT: Self = Self(0);
     /// The shard that also has the databases 1 to 15.
     pub const FIRST: Self = Self(1);
+
+    /// What messages call its group.
+    pub fn name(self) -> String {
+        if self == Self::ROOT { "the root".to_owned() } else { format!("shard {self}") }
+    }
 }
 
 impl fmt::Display for ShardId {

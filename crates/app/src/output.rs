@@ -79,6 +79,14 @@ pub(crate) fn is_for_programs(table: &'static CommandTable, flags: &Layer) -> bo
     matches!(chosen(&Layers::new(table, vec![flags.clone(), env])), Ok(Output::Json))
 }
 
+/// The JSON `object` with one more field, if there is one.
+pub(crate) fn with(mut object: Value, field: Option<(&str, Value)>) -> Value {
+    if let (Some(fields), Some((name, value))) = (object.as_object_mut(), field) {
+        fields.insert(name.to_owned(), value);
+    }
+    object
+}
+
 /// Shows some values with their names.
 pub(crate) fn show(
     facts: &[(&str, Value)],

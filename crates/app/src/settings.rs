@@ -127,12 +127,6 @@ impl Settings {
         let members = tls::of_members(layers)?;
         let audit = audit::of_node(layers)?;
         let backups = backup::plan::of_node(layers)?;
-        if backups.is_some() && server.node.sharding.shards() != 0 {
-            return Err(Failure::usage(
-                "this version can't back up a cluster with shards: leave --backup-to or --shards \
-                 out",
-            ));
-        }
         server.node.backups = backups.as_ref().map(Plan::schedule);
         let stop_on_eof = layers.is_on("stop-on-eof")?;
         Ok(Self { server, tls, members, audit, backups, logging, stop_on_eof })

@@ -9,13 +9,19 @@
 //! `upload` stores files for a node, and `upkeep` removes them. `state` builds the state at a
 //! target, `verify` replays everything, and `spans` says what can be restored. All go by the names
 //! of the files, which `listing` reads a page at a time.
+//!
+//! With shards, each `group` has such an archive in the same place, and a part in each backup.
 
+mod ends;
+mod entries;
 mod error;
+mod group;
 mod listing;
 mod name;
 mod reading;
 mod spans;
 mod state;
+mod target;
 #[cfg(test)]
 mod tests;
 mod time;
@@ -25,13 +31,18 @@ mod verify;
 
 pub use quorate_api::backup::archive::{Gap, Point, Run};
 
+pub use self::entries::{Entries, Found};
 pub use self::error::ArchiveError;
+pub use self::group::{Group, groups};
 pub use self::listing::runs_after;
-pub use self::reading::read_entries;
-pub use self::spans::{Span, end_of_all, index_before, spans};
-pub use self::state::{Built, Target, state_at};
+pub(crate) use self::reading::contents_of;
+use self::reading::read_entries;
+pub use self::spans::{Span, end_of_all, goes_on_after, spans, spans_with_shards};
+pub use self::state::{Built, state_at};
+pub use self::target::Target;
 pub use self::time::{exact_time, parse_time};
 pub use self::upkeep::{prune, restorable};
+pub(crate) use self::upkeep::{prune_shards, restorable_with_shards};
 pub(crate) use self::upload::Uploader;
 pub use self::upload::carry_out;
 pub use self::verify::{Replayed, verify};

@@ -1,12 +1,14 @@
 //! The names of scheduled backups: `quorate-<cluster>-20260131T230000Z-<index>.qbk`, with
 //! `.partial` after it until the file is verified. A backup that an operator has made ends with
-//! `.manual.qbk` instead, so the retention of no version counts or removes it.
+//! `.manual.qbk` instead, so the retention of no version counts or removes it. With shards, their
+//! number follows the index: `-4shards`.
 
 use std::fmt;
 
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
+use quorate_api::limits::SHARDS_MAX;
 
 use crate::destination::File;
 
@@ -14,6 +16,7 @@ const TIME: &str = "%Y%m%dT%H%M%SZ";
 pub(crate) const PARTIAL: &str = ".partial";
 const SCHEDULED: &str = ".qbk";
 const MANUAL: &str = ".manual.qbk";
+const SHARDS: &str = "shards";
 
 /// What a name says. The order is that of time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,6 +27,8 @@ pub struct Name {
     pub index: u64,
     /// The id of its cluster.
     pub cluster: String,
+    /// Its shards; 0 if it has none. With shards, index and cluster are the root's.
+    pub shards: u16,
 }
 
 impl Name {
@@ -43,9 +48,11 @@ impl Name {
             at_ms: parse_time(time)?,
             index: index.parse().ok()?,
             cluster: cluster.to_owned(),
+            shards: parts.next().map_or(Some(0), |it| it.strip_suffix(SHARDS)?.parse().ok())?,
         };
         let is_id = cluster.bytes().all(|byte| byte.is_ascii_hexdigit());
-        (is_id && name.to_string() == text).then_some(name)
+        (is_id && usize::from(name.shards) <= SHARDS_MAX && name.to_string() == text)
+            .then_some(name)
     }
 
     /// The same for the name of a file that is not verified yet.
@@ -69,7 +76,11 @@ impl Name {
 
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}-{}.qbk", Self::prefix_of(&self.cluster), time(self.at_ms), self.index)
+        write!(f, "{}{}-{}", Self::prefix_of(&self.cluster), time(self.at_ms), self.index)?;
+        if self.shards > 0 {
+            write!(f, "-{}{SHARDS}", self.shards)?;
+        }
+        f.write_str(SCHEDULED)
     }
 }
 
@@ -107,12 +118,14 @@ mod tests {
 
     #[test]
     fn a_name_has_cluster_time_and_index() {
-        let name = Name { at_ms: 951_782_399_000, index: 7, cluster: "0a1b".to_owned() };
+        let name = Name { at_ms: 951_782_399_000, index: 7, cluster: "0a1b".to_owned(), shards: 0 };
         assert_eq!(name.to_string(), "quorate-0a1b-20000228T235959Z-7.qbk");
         assert_eq!(Name::parse(&name.to_string()).as_ref(), Some(&name));
         assert_eq!(name.manual(), "quorate-0a1b-20000228T235959Z-7.manual.qbk");
         assert_eq!(Name::parse_manual(&name.manual()).as_ref(), Some(&name));
-        assert_eq!(Name::parse_partial(&name.partial()), Some(name));
+        assert_eq!(Name::parse_partial(&name.partial()).as_ref(), Some(&name));
+        let with_shards = Name::parse("quorate-0a1b-20000228T235959Z-7-4shards.qbk");
+        assert_eq!(with_shards, Some(Name { shards: 4, ..name }));
     }
 
     #[test]
@@ -124,6 +137,8 @@ mod tests {
             "quorate-0a1b-20000228T235959Z-07.qbk",
             "quorate-0a1b-20000230T235959Z-7.qbk",
             "quorate-mine-20000228T235959Z-7.qbk",
+            "quorate-0a1b-20000228T235959Z-7-0shards.qbk",
+            "quorate-0a1b-20000228T235959Z-7-65shards.qbk",
             "quorate-.qbk",
         ] {
             assert_eq!(Name::parse(text), None, "{text}");

@@ -133,7 +133,7 @@ mod tests {
     use crate::{Directory, Encrypted, Keys};
 
     fn name(cluster: &str, second: u64) -> String {
-        Name { at_ms: second * 1000, index: 1, cluster: cluster.to_owned() }.to_string()
+        Name { at_ms: second * 1000, index: 1, cluster: cluster.to_owned(), shards: 0 }.to_string()
     }
 
     fn limits(count: usize, age_s: Option<u64>) -> Retention {

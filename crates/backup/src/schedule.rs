@@ -16,14 +16,14 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use quorate_api::backup::archive::Errand;
-use quorate_api::backup::{Failure, History, Restorable, Schedule, Success};
+use quorate_api::backup::archive::{ArchiveStatus, Errand};
+use quorate_api::backup::{BackupStatus, Failure, History, Schedule, ShardHistory, Success};
 use quorate_api::status::Role;
 use quorate_api::{CommandId, Handle, Status, command};
 
 use self::record::Record;
-use self::work::Progress;
-use crate::archive::Uploader;
+use self::work::{Progress, Reached};
+use crate::archive::{Uploader, contents_of};
 use crate::{Destination, File, Name, Retention};
 
 /// How often the work is looked at, and how often its member's name is renewed.
@@ -213,12 +213,12 @@ impl Scheduler {
             }
             if !has_caught_up {
                 // After a start, the record may still be an old one that names this member's place.
-                has_caught_up = self.record.catch_up();
+                has_caught_up = self.record.catch_up(&status);
                 continue;
             }
             let history = &backup.history;
             self.has_seen_own_place |= history.last.as_ref().is_some_and(|it| it.place == place);
-            let has_gap = backup.archive.as_ref().is_some_and(turn::is_due_after_gap);
+            let has_gap = archives(&status, &backup).flatten().any(turn::is_due_after_gap);
             let has_vanished = self.missed.is_some() && self.missed == history.last;
             let is_regular = self.has_seen_own_place && !has_gap && !has_vanished;
             let due_ms = if is_regular { turn::due_ms(history, every_ms) } else { 0 };
@@ -233,8 +233,9 @@ impl Scheduler {
             if since.elapsed() >= turn::wait(&status, history, self.record.token, self.plan.every) {
                 due = None;
                 if let Some(at_ms) = self.record.claim(&status.id, &backup, due_ms) {
-                    let archived = backup.archive.as_ref().and_then(|archive| archive.end);
-                    self.attempt(&status, history, at_ms, archived.unwrap_or_default().index);
+                    let ends = archives(&status, &backup).map(|it| it.and_then(|it| it.end));
+                    let archived = ends.map(|end| end.unwrap_or_default().index).collect();
+                    self.attempt(&status, history, at_ms, archived);
                 }
             }
         }
@@ -261,8 +262,8 @@ impl Scheduler {
     }
 
     /// `before` is the record that this member has replaced with its name, and `archived` the last
-    /// entry of the archive at that time.
-    fn attempt(&mut self, status: &Status, before: &History, at_ms: u64, archived: u64) {
+    /// entry of each group's archive at that time.
+    fn attempt(&mut self, status: &Status, before: &History, at_ms: u64, archived: Vec<u64>) {
         let destination = self.plan.destination.to_string();
         let (plan, history) = (self.plan.clone(), before.clone());
         let prepare = move |it: &Progress| work::prepare(&plan, &history, at_ms, it);
@@ -270,6 +271,7 @@ impl Scheduler {
         let lacks_last = found.as_ref().is_ok_and(|found| found.lacks_last);
         let vanished = self.visible_last(status, before).filter(|_| lacks_last);
         let outcome = found.and_then(|it| it.adopted.map_or_else(|| self.make(status, at_ms), Ok));
+        let outcome = outcome.and_then(|success| Ok((self.reached(before, &success)?, success)));
         let now_ms = self.record.now_ms();
         let failure = |reason| Failure { at_ms: now_ms, by: status.id.clone(), reason };
         let vanished = vanished.map(|Success { name, place, .. }| {
@@ -278,12 +280,9 @@ impl Scheduler {
                  it unmounted, or does something else remove files there?"
             ))
         });
-        let place = self.plan.archive_every.map(|_| self.plan.schedule().place());
-        let is_same_archive = before.last.as_ref().map(|last| &last.place) == place.as_ref();
-        let restorable = before.restorable.filter(|_| is_same_archive);
         let noted = self.record.release(&|history| match &outcome {
-            Ok(success) => {
-                history.restorable = restorable;
+            Ok((reached, success)) => {
+                (history.restorable, history.shards) = (reached.restorable, reached.shards.clone());
                 (history.last, history.pending) = (Some(success.clone()), None);
                 (history.failure, history.failures_in_a_row) = (vanished.clone(), 0);
                 history.failures += u64::from(vanished.is_some());
@@ -292,17 +291,17 @@ impl Scheduler {
         });
         match (outcome, noted) {
             (Err(reason), _) => tracing::warn!(destination, "scheduled backup failed: {reason}"),
-            (Ok(Success { name, .. }), Err(reason)) => {
+            (Ok((_, Success { name, .. })), Err(reason)) => {
                 tracing::warn!(destination, "{name} is stored, but not recorded: {reason}");
             }
-            (Ok(success), Ok(())) => {
+            (Ok((reached, success)), Ok(())) => {
                 let Success { name, bytes, .. } = &success;
                 tracing::info!(destination, name, bytes, "scheduled backup stored and verified");
                 vanished.iter().for_each(|failure| tracing::warn!("{}", failure.reason));
                 self.has_seen_own_place = true;
                 // Order matters: entries may go only after the backups that need them.
                 let pruned = self.prune(&status.cluster, &success);
-                let kept_up = self.keep_up_archive(&status.cluster, restorable, archived);
+                let kept_up = self.keep_up_archive(&status.cluster, reached, archived);
                 if let Err(reason) = pruned.and(kept_up) {
                     let failure = failure(reason);
                     self.record.note(&|it| {
@@ -314,9 +313,33 @@ impl Scheduler {
         }
     }
 
+    /// What is still known of the archive after the backup `success`, and where the shards are in
+    /// it.
+    fn reached(&mut self, before: &History, success: &Success) -> Result<Reached, String> {
+        let place = self.plan.archive_every.map(|_| self.plan.schedule().place());
+        let is_same_archive = before.last.as_ref().map(|last| &last.place) == place.as_ref();
+        let restorable = before.restorable.filter(|_| is_same_archive);
+        let mut shards = Vec::new();
+        if Name::parse(&success.name).is_some_and(|name| name.shards > 0) {
+            let destination = Arc::clone(&self.plan.destination);
+            let file = File { name: success.name.clone(), bytes: success.bytes };
+            let read =
+                move |_: &Progress| contents_of(&*destination, &file).map_err(io::Error::other);
+            let mut known = before.shards.iter().copied().filter(|_| restorable.is_some());
+            for part in self.supervise(As::Maker, Progress::default(), read)?.shards {
+                shards.push(ShardHistory {
+                    last: part.state.index,
+                    ..known.next().unwrap_or_default()
+                });
+            }
+        }
+        Ok(Reached { restorable, shards })
+    }
+
     fn make(&mut self, status: &Status, at_ms: u64) -> Result<Success, String> {
         let backup = self.record.back_up()?;
-        let name = Name { at_ms, index: backup.index, cluster: status.cluster.clone() };
+        let shards = u16::try_from(status.shards.len()).unwrap_or(u16::MAX);
+        let name = Name { at_ms, index: backup.index, cluster: status.cluster.clone(), shards };
         let (destination, named) = (Arc::clone(&self.plan.destination), name.clone());
         let expected_bytes = status.engine_payload_bytes;
         let store = move |it: &Progress| work::store(&*destination, &named, expected_bytes, it);
@@ -369,17 +392,18 @@ impl Scheduler {
     fn keep_up_archive(
         &mut self,
         cluster: &str,
-        known: Option<Restorable>,
-        archived: u64,
+        known: Reached,
+        archived: Vec<u64>,
     ) -> Result<(), String> {
         if self.plan.archive_every.is_none() {
             return Ok(());
         }
         let (plan, cluster) = (self.plan.clone(), cluster.to_owned());
-        let work = move |it: &Progress| work::keep_up_archive(&plan, &cluster, known, archived, it);
+        let work =
+            move |it: &Progress| work::keep_up_archive(&plan, &cluster, known, &archived, it);
         let outcome = self.supervise(As::AnyMember, Progress::default(), work);
-        let outcome = outcome.and_then(|(restorable, others)| {
-            self.record.note(&|history| history.restorable = restorable);
+        let outcome = outcome.and_then(|(reached, others)| {
+            self.record.note(&|history| reached.note_in(history));
             others.map_err(|error| error.to_string())
         });
         outcome
@@ -433,8 +457,18 @@ const BLOCKS_WRITES: &str = "the values that were overwritten meanwhile take the
 /// True if a leader refuses writes because of the old values that a frozen state keeps. On a
 /// follower, the node itself ends such a backup.
 fn blocks_writes(status: &Status) -> bool {
-    status.role == Role::Leader
+    let is_blocked = status.role == Role::Leader
         && status.engine == "memory"
         && status.engine_memory_bytes > status.max_memory_bytes
-        && status.engine_held_bytes > status.max_memory_bytes / 16
+        && status.engine_held_bytes > status.max_memory_bytes / 16;
+    is_blocked || status.shards.iter().any(|shard| blocks_writes(&shard.member))
+}
+
+/// The archive of each group on this machine, that of the root first.
+fn archives<'a>(
+    status: &'a Status,
+    root: &'a BackupStatus,
+) -> impl Iterator<Item = Option<&'a ArchiveStatus>> {
+    let shards = status.shards.iter().map(|shard| shard.member.backup.as_ref()?.archive.as_ref());
+    [root.archive.as_ref()].into_iter().chain(shards)
 }

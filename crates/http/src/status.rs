@@ -92,6 +92,8 @@ struct Archive<'a> {
 
 #[derive(Debug, Serialize)]
 struct Gap {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    shard: Option<u16>,
     first: u64,
     last: u64,
 }
@@ -112,7 +114,7 @@ impl<'a> From<(Duration, &'a ArchiveStatus)> for Archive<'a> {
             to_index: to.index,
             to_ms: to.at_ms,
         };
-        let gap = it.gap.filter(|gap| gap.first > 0);
+        let (gap, shard) = (it.gap.filter(|gap| gap.first > 0), it.shard_of_gap.map(|it| it.0));
         Self {
             every_ms: every.as_millis(),
             index: it.end.map(|end| end.index),
@@ -120,7 +122,7 @@ impl<'a> From<(Duration, &'a ArchiveStatus)> for Archive<'a> {
             lag_ms: it.lag_ms,
             overdue: it.is_overdue,
             failure: it.failure.as_deref(),
-            gap: gap.map(|gap| Gap { first: gap.first, last: gap.last }),
+            gap: gap.map(|gap| Gap { shard, first: gap.first, last: gap.last }),
             restorable: it.restorable.map(span),
         }
     }

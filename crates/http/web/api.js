@@ -52,7 +52,7 @@ import { percentEncoded } from "./bytes.js";
  * @property {number} lag_ms
  * @property {boolean} overdue
  * @property {string | null} failure
- * @property {{first: number, last: number} | null} gap
+ * @property {{shard?: number, first: number, last: number} | null} gap
  * @property {{from_index: number, from_ms: number, to_index: number, to_ms: number} | null} restorable
  *
  * @typedef {object} Alarm

@@ -18,7 +18,7 @@ const facts = (all) => html`
 const archived = ({ every_ms, by, lag_ms, overdue, failure, gap, restorable: span }) => html`
   <${Card} title="Archive" tools=${overdue && html`<span class="badge bad">Overdue</span>`}>
     ${failure && html`<p class="notice bad">${failure}</p>`}
-    ${gap && html`<p class="notice bad">The entries ${count(gap.first)} to ${count(gap.last)} are missing. Later ones can be restored after the next backup.</p>`}
+    ${gap && html`<p class="notice bad">The entries ${count(gap.first)} to ${count(gap.last)}${gap.shard ? ` of shard ${gap.shard}` : ""} are missing. Later ones can be restored after the next backup.</p>`}
     ${
       span
         ? facts({

@@ -70,6 +70,7 @@ impl Admission for PeerAdmission {
             !driver.membership.is_gone(&driver.replica, info.node)
                 && !driver.membership.processes.has_successor(info)
                 && driver.local.identity.taken_over_by.is_none()
+                && !driver.local.of_root.is_taken_over
         })
     }
 

@@ -19,7 +19,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_api::backup::archive::{ArchiveCounts, ArchiveStatus, Gap, Point};
+use quorate_api::backup::archive::{ArchiveCounts, ArchiveStatus, Errand, Gap, Point};
 use quorate_api::backup::{History, Restorable, Schedule, Success};
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{Index, NodeId};
@@ -27,7 +27,7 @@ use quorate_env::Mono;
 use quorate_replica::Replica;
 use quorate_replica::divergence::FRESH;
 use quorate_replica::frames::Frame;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, mpsc};
 
 use self::marks::Marks;
 use self::report::{Activity, Progress, Report};
@@ -81,6 +81,8 @@ pub(crate) struct Archive {
     moved_at: Option<Mono>,
     /// Tells the task in [`upload`] to make an attempt.
     turn: Rc<Notify>,
+    /// To whoever touches the destination, once that task runs.
+    pub(crate) errands: Option<mpsc::Sender<Errand>>,
     /// The last report that was sent.
     told: Option<(Mono, Activity)>,
     /// The node is about to end, and has applied up to this entry.
@@ -100,7 +102,7 @@ fn last_backup<'a>(history: &'a History, schedule: &Schedule) -> Option<&'a Succ
 
 /// The index of that backup, and how far back the archive reached at that time.
 fn recorded(local: &LocalNode, replica: &Replica) -> Option<(u64, Option<Restorable>)> {
-    let history = History::of(&local.identity.cluster.to_string(), replica.keyspace().backups().1);
+    let history = local.backup_history(replica);
     let last = last_backup(&history, local.config.backups.as_ref()?)?;
     Some((last.index, history.restorable))
 }
@@ -250,7 +252,7 @@ impl Archive {
         replica: &Replica,
     ) -> Option<ArchiveStatus> {
         let (every, now) = (self.setting?.every, replica.now());
-        let Progress { reach, by, .. } = self.known.progress;
+        let Progress { reach, settled, by } = self.known.progress;
         let last =
             last_backup(history, schedule).map(|it| Point { index: it.index, at_ms: it.at_ms });
         let oldest = history.restorable.filter(|_| last.is_some()).map(|it| it.from);
@@ -264,11 +266,13 @@ impl Archive {
         let lag = self.known.marks.age(now);
         Some(ArchiveStatus {
             end: reach.map(|reach| reach.end),
+            settled,
             by: replica.members().get(by).map(|member| member.name.clone()).unwrap_or_default(),
             restorable,
             lag_ms: u64::try_from(lag.as_millis()).unwrap_or(u64::MAX),
             is_overdue: lag > every.saturating_add(every.max(GRACE_MIN)),
             gap: gap.filter(|gap| last.is_some_and(|last| last.index < gap.last)),
+            shard_of_gap: None,
             failure: failures.find_map(|(node, why)| {
                 Some(format!("{} reports: {}", replica.name_of(node), why?))
             }),

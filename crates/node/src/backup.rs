@@ -2,14 +2,17 @@
 //!
 //! `file` is the format, and `making` streams a backup from a node. The crate `offline` restores
 //! it. `exporting` streams an RDB file instead. `entries` is the same format for the archive.
+//! `parts` puts the backups of a root and its shards into one file.
 
 mod entries;
 mod exporting;
 mod file;
 mod making;
+mod parts;
 
 pub use entries::{EntryReader, EntryWriter};
 pub(crate) use exporting::export;
 pub use file::{BackupError, Header, START_BYTES, Unpacker};
-pub use making::write_backup;
-pub(crate) use making::{Reader, back_up, on_lane};
+pub use making::{Reader, write_backup};
+pub(crate) use making::{back_up, barrier, on_lane};
+pub use parts::{Contents, Frozen, Part, in_group};

@@ -25,16 +25,6 @@ pub fn is_recovering(env: &Env, dir: &Path) -> io::Result<bool> {
     env.disk.exists(&dir.join(WORKSHOP).join(crate::identity::FILE))
 }
 
-/// Why the offline tools refuse `dir`: they would treat only one of its Raft groups.
-pub fn refusal_of_shards(dir: &Path, identity: &crate::identity::Identity) -> Option<String> {
-    identity.has_shards().then(|| {
-        format!(
-            "{} belongs to a cluster with shards, and this version can't inspect or recover those",
-            dir.display()
-        )
-    })
-}
-
 /// Why a node can't start from `dir`: a recovery there was interrupted in the middle.
 pub(crate) fn unfinished(env: &Env, dir: &Path) -> Option<String> {
     let there = is_recovering(env, dir).unwrap_or_default();

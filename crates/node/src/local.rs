@@ -1,5 +1,6 @@
 //! What this node knows about itself.
 
+use quorate_api::backup::History;
 use quorate_consensus::peers::{NodeInfo, Sharding};
 use quorate_consensus::{Group, NodeId};
 use quorate_env::disk::DirLock;
@@ -19,8 +20,19 @@ pub(crate) struct LocalNode {
     pub(crate) join_status: JoinStatus,
     pub(crate) started_at: Mono,
     pub(crate) backup_age: quorate_api::backup::Age,
+    /// In a shard: what the root on this machine has told.
+    pub(crate) of_root: OfRoot,
     /// Held for as long as the node lives.
     pub(crate) _lock: Box<dyn DirLock>,
+}
+
+/// What the member of a shard keeps of its root's reports.
+#[derive(Debug, Default)]
+pub(crate) struct OfRoot {
+    /// Only the root has a record of backups.
+    pub(crate) backups: History,
+    /// Only the root saves this, and tells its peers.
+    pub(crate) is_taken_over: bool,
 }
 
 impl LocalNode {
@@ -62,6 +74,16 @@ impl LocalNode {
     /// True for the member of a shard.
     pub(crate) fn is_shard(&self) -> bool {
         self.identity.shard != 0
+    }
+
+    /// What is recorded of the scheduled backups.
+    pub(crate) fn backup_history(&self, replica: &Replica) -> History {
+        if self.is_shard() {
+            return self.of_root.backups.clone();
+        }
+        let cluster = Some(self.identity.cluster).filter(|cluster| cluster.0 != 0);
+        let cluster = cluster.map(|it| it.to_string()).unwrap_or_default();
+        History::of(&cluster, replica.keyspace().backups().1)
     }
 
     /// How many initial members this node expects, itself included; 0 if it is not bootstrapping.

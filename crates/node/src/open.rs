@@ -29,7 +29,7 @@ use crate::health::Health;
 use crate::identity::{self, Identity, IdentityError};
 use crate::join_status::{JoinStatus, at_first};
 use crate::lease_clock::LeaseClock;
-use crate::local::LocalNode;
+use crate::local::{LocalNode, OfRoot};
 use crate::mailbox::Mailbox;
 use crate::membership::Membership;
 use crate::pubsub::Hub;
@@ -478,6 +478,7 @@ fn assemble(
         join_status: JoinStatus::default(),
         started_at: env.clock.now(),
         backup_age: quorate_api::backup::Age::default(),
+        of_root: OfRoot::default(),
         _lock: lock,
     };
     Ok(Driver {

@@ -82,10 +82,6 @@ impl Registration {
         }
         let shards = hello.info.sharding.shards();
         directories::check_number(shards, local.config.sharding)?;
-        if shards != 0 && local.config.backups.is_some() {
-            tracing::warn!("this node can't be added: {}", directories::NO_BACKUPS);
-            return Err(directories::NO_BACKUPS.to_owned());
-        }
         let under_way = !self.callers.is_empty();
         let (caller, registered) = oneshot::channel();
         self.callers.push(caller);

@@ -6,14 +6,17 @@ pub(crate) mod directories;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_api::backup::archive::Errand;
+use quorate_api::backup::{History, Schedule};
 use quorate_api::shards::ShardId;
-use quorate_api::{Api as _, Error, Status};
+use quorate_api::{Api as _, Consistency, Error, Status};
 use quorate_consensus::NodeId;
-use quorate_consensus::peers::ClusterId;
 use quorate_replica::Stop;
 use quorate_replica::members::DesiredRole;
 use quorate_replica::shards::{Ownership, ShardRecord};
+use tokio::sync::mpsc;
 
+use crate::backup::barrier;
 use crate::config::{Config, JoinMode};
 use crate::driver::Driver;
 use crate::health::gossip::SLOW;
@@ -21,7 +24,7 @@ use crate::membership::votes::has_caught_up;
 use crate::node::Node;
 use crate::start::{FirstState, bootstrap_cluster};
 
-pub use directories::{NO_BACKUPS, WITHOUT_SETTING, directory_of};
+pub use directories::{WITHOUT_SETTING, cluster_of_shard, directory_of};
 pub use quorate_consensus::peers::{Sharding, named_shard};
 pub use quorate_replica::Neighbours;
 pub use quorate_replica::shards::Layout;
@@ -50,6 +53,12 @@ pub struct RootReport {
     closed: Option<String>,
     memory_bytes: u64,
     busy_reply_threshold: Duration,
+    /// Its schedule of backups, and their record.
+    backups: Option<(Schedule, History)>,
+    errands: Option<mpsc::Sender<Errand>>,
+    /// It has just started, and waits for a standby that may have taken over.
+    awaits_standby: bool,
+    is_taken_over: bool,
 }
 
 /// What a machine must know of the member of a shard.
@@ -98,7 +107,6 @@ impl Node {
             replace_lost: true,
             snapshot_log_bytes: (log_bytes / u64::from(shards))
                 .max(log_bytes.min(SNAPSHOT_LOG_BYTES_MIN)),
-            backups: None,
             ..config
         }
     }
@@ -110,7 +118,7 @@ impl Node {
 
     /// The report of a root.
     pub fn root_report(&self) -> RootReport {
-        let Driver { local, replica, membership, health, .. } = &*self.driver.borrow();
+        let Driver { local, replica, membership, health, take_over, .. } = &*self.driver.borrow();
         let others = membership.addresses.others_in(replica, replica.members()).into_iter();
         let others = others.filter(|(.., addr)| !addr.is_empty());
         RootReport {
@@ -121,6 +129,10 @@ impl Node {
             closed: replica.why_closed_to_clients().map(str::to_owned),
             memory_bytes: replica.machine_memory_bytes(),
             busy_reply_threshold: local.config.busy_reply_threshold,
+            backups: local.config.backups.clone().map(|it| (it, local.backup_history(replica))),
+            errands: health.archive.errands.clone(),
+            awaits_standby: take_over.awaits_standby(replica),
+            is_taken_over: local.identity.taken_over_by.is_some(),
         }
     }
 
@@ -151,6 +163,22 @@ impl Node {
         }
     }
 
+    /// The schedule of a root that has an archive, and where its errands go.
+    pub fn archive(&self) -> Option<(Schedule, mpsc::Sender<Errand>)> {
+        let Driver { local, health, .. } = &*self.driver.borrow();
+        let schedule = local.config.backups.as_ref().filter(|it| it.archive_every.is_some());
+        schedule.cloned().zip(health.archive.errands.clone())
+    }
+
+    /// An entry that is not earlier than any write of this group that was answered before the call.
+    ///
+    /// # Errors
+    /// As for any read.
+    pub async fn read_index(&self) -> Result<u64, Error> {
+        barrier(self, Consistency::Linearizable).await?;
+        Ok(self.with(|it| it.replica.applied().0))
+    }
+
     /// Tells a member what the others on its machine hold.
     pub fn share_memory(&self, neighbours: Neighbours) {
         self.driver.borrow_mut().replica.share_memory(neighbours);
@@ -163,8 +191,16 @@ impl Node {
 
     /// Tells the member of a shard about the root. An initial member bootstraps its shard here.
     pub fn follow_root(&self, root: &RootReport) {
+        self.follow_backups(root);
         let driver = &mut *self.driver.borrow_mut();
-        let Driver { local, replica, health, .. } = driver;
+        let Driver { local, replica, health, membership, .. } = driver;
+        if root.is_taken_over {
+            // Without links it neither votes nor acknowledges entries.
+            local.of_root.is_taken_over = true;
+            membership.addresses.drop_links();
+        } else if !root.awaits_standby {
+            replica.await_learners(false);
+        }
         local.config.seeds = root.others.iter().map(|(_, addr)| addr.clone()).collect();
         health.split.follow_root(replica, root.closed.as_deref());
         replica.set_busy_reply_threshold(root.busy_reply_threshold);
@@ -175,6 +211,21 @@ impl Node {
         if let Err(stop) = bootstrap_shard(driver, root) {
             driver.stop(stop.0);
             driver.replica.wake();
+        }
+    }
+
+    fn follow_backups(&self, root: &RootReport) {
+        let schedule = root.backups.as_ref().map(|(schedule, _)| schedule);
+        if self.with(|it| it.local.config.backups.as_ref() != schedule) {
+            self.set_backups(schedule.cloned());
+        }
+        let Some((_, history)) = &root.backups else { return };
+        let lacks_errands = self.with(|Driver { local, health, .. }| {
+            local.of_root.backups = history.of_shard(ShardId(local.identity.shard));
+            health.archive.errands.is_none()
+        });
+        if let Some(errands) = root.errands.as_ref().filter(|_| lacks_errands) {
+            self.send_errands_to(errands.clone());
         }
     }
 }
@@ -191,15 +242,14 @@ fn bootstrap_shard(driver: &mut Driver, root: &RootReport) -> Result<(), Stop> {
     let (shard, members) = (ShardId(local.identity.shard), &layout.initial_members);
     let own = members.iter().find(|(_, member)| member.instance == local.identity.instance);
     let (Some((own, _)), Some(slots)) = (own, layout.map.slots(shard)) else { return Ok(()) };
-    let mut seed = shard.0.to_le_bytes().to_vec();
+    let Sharding::Shard { root: cluster, .. } = local.config.sharding else { return Ok(()) };
     for (node, member) in members {
-        seed.extend_from_slice(&member.instance.to_le_bytes());
         if let Some((_, addr)) = root.others.iter().find(|(name, _)| *name == member.name) {
             membership.addresses.found_at(*node, String::new(), addr.clone());
         }
     }
     let first = FirstState {
-        cluster: ClusterId(xxhash_rust::xxh3::xxh3_64(&seed) | 1),
+        cluster: cluster_of_shard(cluster, shard),
         members,
         format: FIRST_FORMAT,
         shards: Some(ShardRecord::Shard(Ownership { shard, slots: slots.clone() })),

@@ -1,7 +1,7 @@
 //! The status of this node and of the other members.
 
 use quorate_api::Status;
-use quorate_api::backup::{BackupStatus, History};
+use quorate_api::backup::BackupStatus;
 use quorate_api::status::{self, MemberStatus};
 use quorate_consensus::{Group, NodeId};
 use quorate_replica::Replica;
@@ -64,9 +64,7 @@ pub(crate) fn backup_status(
     archive: &Archive,
 ) -> Option<BackupStatus> {
     let schedule = local.config.backups.clone()?;
-    let (version, record) = replica.keyspace().backups();
-    let cluster = Some(local.identity.cluster).filter(|cluster| cluster.0 != 0);
-    let history = History::of(&cluster.map(|it| it.to_string()).unwrap_or_default(), record);
+    let (version, history) = (replica.keyspace().backups().0, local.backup_history(replica));
     let uptime_ms = millis(replica.now().since(local.started_at));
     let age_ms = local.backup_age.in_ms(&history, replica.keyspace().timestamp_ms(), uptime_ms);
     let archive = archive.status((&schedule, &history), replica);

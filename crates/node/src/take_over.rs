@@ -9,6 +9,9 @@
 //!
 //! An old member that knows serves no client and takes no part in Raft. It ends when those who may
 //! not know are no majority.
+//!
+//! With shards, all this is the root's business. The member of a shard [follows](crate::shards) the
+//! root on its machine: it waits for a standby as long, and then stops with it.
 
 mod calls;
 
@@ -71,6 +74,8 @@ pub(crate) fn is_old(replica: &Replica, cluster: ClusterId) -> bool {
 pub(crate) fn refusal(local: &LocalNode, replica: &Replica, cluster: ClusterId) -> Option<String> {
     let own = local.identity.cluster;
     match local.identity.taken_over_by {
+        // Not the words that the caller would save: its own root has to hear them.
+        None if local.of_root.is_taken_over => Some("its root was taken over".to_owned()),
         Some(by) if cluster == own => Some(format!("{TAKEN_OVER}{by}")),
         Some(by) => Some(format!("its cluster was taken over by cluster {by}")),
         None => is_old(replica, cluster).then(|| format!("{TAKEN_OVER}{own}")),
@@ -135,6 +140,9 @@ impl TakeOver {
         addresses: &AddressBook,
         registration: &Registration,
     ) -> Result<(), Stop> {
+        if local.is_shard() {
+            return Ok(());
+        }
         self.await_learners(local, replica);
         let Some(by) = local.identity.taken_over_by else {
             if !replica.old_clusters().is_empty() && self.begin_round(local) {
@@ -189,28 +197,38 @@ impl TakeOver {
         self.rounds += 1;
     }
 
-    /// Ends the wait that began with the start, see [`LEARNER_WAIT`]. A learner that accepts this
-    /// node's link is still in its cluster.
+    /// True until the wait that began with the start is over, or nobody is missing.
+    pub(crate) fn awaits_standby(&self, replica: &Replica) -> bool {
+        match self.wait {
+            Wait::Loading => is_replaying(replica) || misses_standby(replica),
+            Wait::Since(_) => true,
+            Wait::Over => false,
+        }
+    }
+
+    /// Ends that wait, see [`LEARNER_WAIT`].
     fn await_learners(&mut self, local: &LocalNode, replica: &mut Replica) {
         let since = match self.wait {
             Wait::Over => return,
             Wait::Since(since) => since,
-            Wait::Loading
-                if replica.group().map(Group::committed_at_start) > Some(replica.applied()) =>
-            {
-                return;
-            }
+            Wait::Loading if is_replaying(replica) => return,
             Wait::Loading => local.now(),
         };
-        let misses_one = replica
-            .members()
-            .iter()
-            .any(|(node, member)| is_standby(replica, node, member) && !replica.is_reachable(node));
-        if misses_one && local.now().since(since) < LEARNER_WAIT {
+        if misses_standby(replica) && local.now().since(since) < LEARNER_WAIT {
             self.wait = Wait::Since(since);
         } else {
             self.wait = Wait::Over;
             replica.await_learners(false);
         }
     }
+}
+
+fn is_replaying(replica: &Replica) -> bool {
+    replica.group().map(Group::committed_at_start) > Some(replica.applied())
+}
+
+/// A learner that accepts this node's link is still in its cluster.
+fn misses_standby(replica: &Replica) -> bool {
+    let mut members = replica.members().iter();
+    members.any(|(node, member)| is_standby(replica, node, member) && !replica.is_reachable(node))
 }

@@ -5,6 +5,7 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 
 use quorate_api::backup::{Export, Target};
+use quorate_api::shards::ShardId;
 pub use quorate_consensus::log::LogEntry;
 #[doc(hidden)]
 pub use quorate_consensus::planted;
@@ -26,7 +27,7 @@ const WORKED_EVERY_BYTES: usize = 1024 * 1024;
 const ENTRY_BYTES_MIN: usize = 4096;
 const RDB_PART_BYTES: usize = 256 * 1024;
 
-/// The state of a cluster at one entry, outside of any node.
+/// The state of a Raft group at one entry, outside of any node.
 #[derive(Debug)]
 pub struct Replay {
     machine: Machine,
@@ -36,16 +37,16 @@ pub struct Replay {
 }
 
 impl Replay {
-    /// Loads a backup: into memory, or into a disk engine in the empty directory `engine_dir`.
+    /// Loads the part of a backup that `unpacker` is at: into memory, or into a disk engine in the
+    /// empty directory `engine_dir`.
     ///
     /// # Errors
     /// [`RestoreError::Backup`], or [`RestoreError::Failed`] if that directory fails.
     pub fn load(
-        input: &mut dyn Read,
+        unpacker: &mut Unpacker<'_>,
         engine_dir: Option<&Path>,
         progress: Progress<'_>,
     ) -> Result<Self, RestoreError> {
-        let mut unpacker = Unpacker::new(input)?;
         let kind = engine_dir.map_or(EngineKind::Memory, |_| EngineKind::Disk);
         let engine = factory_of(kind).fresh(engine_dir.unwrap_or(Path::new("")));
         let mut restore = Restore::new(engine.map_err(failed)?);
@@ -100,6 +101,12 @@ impl Replay {
         self.header
     }
 
+    /// Whose state it is; `None` in a cluster without shards.
+    pub fn shard(&self) -> Option<ShardId> {
+        let catalog = self.machine.catalog();
+        catalog.ownership().map(|it| it.shard).or(catalog.layout().map(|_| ShardId::ROOT))
+    }
+
     /// The state.
     pub fn keyspace(&self) -> &Keyspace {
         self.machine.keyspace()
@@ -133,17 +140,21 @@ impl Replay {
     }
 }
 
-/// Reads a backup to its end and checks it. Returns the digest of its state.
+/// Reads a backup to its end and checks it. Returns the digest of each group, the root first.
 ///
 /// # Errors
 /// [`RestoreError::Backup`].
-pub fn digest_of_backup(input: &mut dyn Read) -> Result<u64, RestoreError> {
-    let mut digest = 0;
-    sift(&mut Unpacker::new(input)?, &mut |_| (), &mut |sifted| {
-        if let Sifted::System(keyspace) = sifted {
-            digest = keyspace.digest();
+pub fn digests_of_backup(input: &mut dyn Read) -> Result<Vec<u64>, RestoreError> {
+    let (mut unpacker, mut digests) = (Unpacker::new(input)?, Vec::new());
+    loop {
+        sift(&mut unpacker, &mut |_| (), &mut |sifted| {
+            if let Sifted::System(keyspace) = sifted {
+                digests.push(keyspace.digest());
+            }
+            Ok(())
+        })?;
+        if !unpacker.next_shard()? {
+            return Ok(digests);
         }
-        Ok(())
-    })?;
-    Ok(digest)
+    }
 }

@@ -3,27 +3,35 @@
 //! The new cluster has an id of its own, members of its own, and revisions far above any that the
 //! old one may have given since: an ETag, a WATCH or a fencing token from a write that the backup
 //! does not hold is never equal to one from after.
+//!
+//! With shards, all groups go on from the same index. So the new root is later than any root from
+//! which a shard has copied users and functions, and each shard takes its copy.
 
 use std::io::Read;
 use std::ops::ControlFlow;
 use std::path::Path;
 
 use quorate_api::backup::archive::Point;
-use quorate_consensus::peers::ClusterId;
+use quorate_api::limits::SHARDS_MAX;
+use quorate_api::shards::ShardId;
+pub use quorate_consensus::peers::ClusterId;
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{Configuration, Index, NodeId, SnapshotMark, Term};
 use quorate_engine::{EngineError, Reader as _};
 use quorate_env::Env;
+use quorate_keyspace::Keyspace;
 pub use quorate_keyspace::snapshot::KeyCounts;
 use quorate_keyspace::snapshot::{RestoreError as Stream, Sieve, Sifted, StreamWriter, TakeSifted};
-use quorate_node::backup::Unpacker;
-pub use quorate_node::backup::{BackupError, Header, START_BYTES};
+pub use quorate_node::backup::{BackupError, Contents, Header, Part, START_BYTES, Unpacker};
 use quorate_node::directory::{ApplyError, Machine, Member, clear_away, clear_engine};
 use quorate_node::identity::{self, Identity};
+pub use quorate_node::shards::cluster_of_shard;
+use quorate_node::shards::directory_of;
 use quorate_node::{Config, IdentityError};
 
 use crate::fresh_log;
 use crate::new_state::{NewState, PIECE_BYTES};
+use crate::owners::Owners;
 
 /// How far indexes, and with them revisions, jump: more than the old cluster writes after the
 /// backup, at a hundred entries a second for four months, or at a hundred thousand for three hours.
@@ -31,6 +39,8 @@ use crate::new_state::{NewState, PIECE_BYTES};
 const JUMP: u64 = 1 << 30;
 /// A revision has space for an index below this.
 const INDEX_END: u64 = 1 << 44;
+/// The number of the only member.
+const NODE: NodeId = NodeId(1);
 /// The record of the databases ends within this many bytes of the stream.
 const COUNTED_BYTES_MIN: usize = 4096;
 
@@ -42,6 +52,8 @@ pub type Progress<'a> = &'a mut dyn FnMut(u64);
 pub struct Verified {
     /// What it says of itself.
     pub header: Header,
+    /// Its shards; 0 if it has none.
+    pub shards: u16,
     /// Keys in all databases.
     pub keys: u64,
     /// Records of all kinds.
@@ -52,11 +64,21 @@ pub struct Verified {
     pub raw_bytes: u64,
 }
 
+impl Verified {
+    /// Adds the part that was read next.
+    fn add(&mut self, part: Self) {
+        (self.keys, self.records) = (self.keys + part.keys, self.records + part.records);
+        (self.file_bytes, self.raw_bytes) = (part.file_bytes, part.raw_bytes);
+    }
+}
+
 /// A backup whose every byte is as it was made; of what it means, nothing was looked at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Checked {
     /// What it says of itself.
     pub header: Header,
+    /// Its shards; 0 if it has none.
+    pub shards: u16,
     /// Bytes of the file.
     pub file_bytes: u64,
     /// Bytes of what it holds.
@@ -106,7 +128,7 @@ pub(crate) fn told(error: Stream) -> RestoreError {
     }
 }
 
-/// Reads a backup to its end, checks all of it, and gives what is in it to `take`.
+/// Reads one part of a backup to its end, checks all of it, and gives what is in it to `take`.
 pub(crate) fn sift(
     unpacker: &mut Unpacker<'_>,
     progress: Progress<'_>,
@@ -132,7 +154,14 @@ pub(crate) fn sift(
     }
     let records = sieve.finish(&mut checked).map_err(told)?;
     let (file_bytes, raw_bytes) = (unpacker.file_bytes(), unpacker.raw_bytes());
-    Ok(Verified { header, keys, records, file_bytes, raw_bytes })
+    Ok(Verified {
+        header,
+        shards: unpacker.contents().count(),
+        keys,
+        records,
+        file_bytes,
+        raw_bytes,
+    })
 }
 
 /// Reads the header of a backup.
@@ -149,6 +178,12 @@ pub fn header(input: &mut dyn Read) -> Result<Header, BackupError> {
 /// [`BackupError`].
 pub fn key_counts(input: &mut dyn Read) -> Result<KeyCounts, BackupError> {
     let (mut unpacker, mut start) = (Unpacker::new(input)?, Vec::new());
+    if let Contents { shards, versioned_keys, .. } = unpacker.contents()
+        && !shards.is_empty()
+    {
+        let keys = shards.iter().fold(0_u64, |keys, part| keys.saturating_add(part.keys));
+        return Ok(KeyCounts { keys, versioned_keys: Some(*versioned_keys) });
+    }
     // The first block has only the head of the stream. The second is full, or the last one.
     while start.len() < COUNTED_BYTES_MIN
         && let Some(raw) = unpacker.block()?
@@ -164,9 +199,10 @@ pub fn key_counts(input: &mut dyn Read) -> Result<KeyCounts, BackupError> {
 /// [`BackupError`].
 pub fn check(input: &mut dyn Read) -> Result<Checked, BackupError> {
     let mut unpacker = Unpacker::new(input)?;
-    while unpacker.block()?.is_some() {}
+    while unpacker.next_shard()? {}
     let (file_bytes, raw_bytes) = (unpacker.file_bytes(), unpacker.raw_bytes());
-    Ok(Checked { header: unpacker.header(), file_bytes, raw_bytes })
+    let contents = unpacker.contents();
+    Ok(Checked { header: contents.header, shards: contents.count(), file_bytes, raw_bytes })
 }
 
 /// Reads a backup to its end and checks all of it, as a restore would; needs little memory, however
@@ -176,10 +212,26 @@ pub fn check(input: &mut dyn Read) -> Result<Checked, BackupError> {
 /// [`RestoreError::Backup`].
 pub fn verify(input: &mut dyn Read, progress: Progress<'_>) -> Result<Verified, RestoreError> {
     let mut unpacker = Unpacker::new(input)?;
-    sift(&mut unpacker, progress, &mut |sifted| match sifted {
-        Sifted::System(keyspace) => Machine::of(*keyspace).map(drop).map_err(unusable),
-        Sifted::Record(..) => Ok(()),
-    })
+    let mut owners = Owners::new(unpacker.contents().count());
+    let mut check = |unpacker: &mut Unpacker<'_>| {
+        let shard = unpacker.shard();
+        sift(unpacker, progress, &mut |sifted| match sifted {
+            Sifted::System(keyspace) => admitted(*keyspace, shard, &mut owners).map(drop),
+            Sifted::Record(..) => Ok(()),
+        })
+    };
+    let mut verified = check(&mut unpacker)?;
+    while unpacker.next_shard()? {
+        verified.add(check(&mut unpacker)?);
+    }
+    Ok(verified)
+}
+
+/// The state of the system records `keyspace`, if it may be that of `shard`.
+fn admitted(keyspace: Keyspace, shard: ShardId, owners: &mut Owners) -> Result<Machine, Stream> {
+    let machine = Machine::of(keyspace).map_err(unusable)?;
+    owners.admit(shard, &machine).map_err(EngineError::Damage)?;
+    Ok(machine)
 }
 
 pub(crate) fn unusable(error: ApplyError) -> Stream {
@@ -190,7 +242,9 @@ pub(crate) fn unusable(error: ApplyError) -> Stream {
 }
 
 /// A backup's stream on its way into another cluster.
-struct Passage {
+struct Passage<'a> {
+    shard: ShardId,
+    owners: &'a mut Owners,
     state: NewState,
     stream: StreamWriter,
     /// Not written yet.
@@ -199,12 +253,12 @@ struct Passage {
     now_ms: u64,
 }
 
-impl Passage {
+impl Passage<'_> {
     fn take(&mut self, sifted: Sifted<'_>, begin: (Index, NodeId, &Member)) -> Result<(), Stream> {
         match sifted {
             Sifted::System(keyspace) => {
                 let (index, node, member) = begin;
-                let mut machine = Machine::of(*keyspace).map_err(unusable)?;
+                let mut machine = admitted(*keyspace, self.shard, self.owners)?;
                 machine.bootstrap_beyond(index, node, member, self.now_ms).map_err(unusable)?;
                 self.stream = StreamWriter::begin(index.0, &mut self.piece);
                 machine.keyspace().view().visit(&[], &[], &mut |key, value| {
@@ -268,7 +322,7 @@ pub async fn restore_beyond(
     check_place(env, dir)?;
     let mut unpacker = Unpacker::new(input)?;
     let end = if planted::is(Planted::JumpFromTarget) { Point::default() } else { end };
-    let last = end.index.max(unpacker.header().index.0);
+    let last = unpacker.contents().groups().fold(end.index, |last, (_, it)| last.max(it.index));
     if last >= INDEX_END - 2 * JUMP {
         return Err(failed(format!("there are no revisions left after the index {last}")));
     }
@@ -288,38 +342,94 @@ async fn restore_as(
     env: &Env,
     unpacker: &mut Unpacker<'_>,
     config: &Config,
-    (mut identity, first): (Identity, Point),
+    (identity, first): (Identity, Point),
     progress: Progress<'_>,
 ) -> Result<Restored, RestoreError> {
-    let (dir, header) = (&config.data_dir, unpacker.header());
+    let (dir, shards) = (&config.data_dir, unpacker.contents().count());
     clear_away(env, dir, &identity).map_err(failed)?;
     clear_engine(env, config).map_err(failed)?;
-    let node = NodeId(1);
-    let index = Index(first.index);
-    let term = Term(header.term.0 + 1);
-    // Its addresses are what it is started with: it says so as soon as it leads.
-    let name = config.id.clone();
-    let member = Member { name, instance: identity.instance, ..Member::default() };
-    let mark = SnapshotMark { index, term, configuration: Configuration::of_one(node) };
-    let state = NewState::begin(env, dir, &*config.cellar, mark.clone()).map_err(failed)?;
-    let mut passage =
-        Passage { state, stream: StreamWriter::default(), piece: Vec::new(), now_ms: first.at_ms };
-    let sifted =
-        sift(unpacker, progress, &mut |sifted| passage.take(sifted, (index, node, &member)));
-    let verified = match sifted {
-        Ok(verified) => verified,
-        Err(error) => {
-            passage.state.abandon();
-            return Err(error);
+    // An attempt that was interrupted may have been with another backup.
+    for shard in (1..).map(ShardId).take(SHARDS_MAX) {
+        if env.disk.exists(&directory_of(dir, shard)).map_err(failed)? {
+            empty_shard(env, config, &identity, shard)?;
         }
-    };
-    passage.finish().map_err(failed)?;
-    fresh_log::write(env, &dir.join("log"), &mark).await.map_err(failed)?;
-    // Order matters: only with the state on the disk is this node somebody.
-    identity.cluster = ClusterId(env.rng.next_u64() | 1);
-    identity.node = node;
-    identity.save(&*env.disk, dir).map_err(failed)?;
-    Ok(Restored { verified, cluster: identity.cluster, index })
+    }
+    let mut groups = NewGroups { env, identity: &identity, first, owners: Owners::new(shards) };
+    let mut verified = groups.write(unpacker, config, progress).await?;
+    let cluster = ClusterId(env.rng.next_u64() | 1);
+    while unpacker.next_shard()? {
+        let shard = unpacker.shard();
+        let config = empty_shard(env, config, &identity, shard)?;
+        verified.add(groups.write(unpacker, &config, progress).await?);
+        let cluster = cluster_of_shard(cluster, shard);
+        let own = Identity { cluster, node: NODE, ..identity.of_shard(shard) };
+        own.save(&*env.disk, &config.data_dir).map_err(failed)?;
+    }
+    // Order matters: only with all states on the disk is this node somebody. Until then, no start
+    // looks at a shard.
+    Identity { cluster, node: NODE, shards, ..identity }.save(&*env.disk, dir).map_err(failed)?;
+    Ok(Restored { verified, cluster, index: Index(first.index) })
+}
+
+/// Makes the directory of `shard` a new one, below that of `root`. Returns its settings.
+fn empty_shard(
+    env: &Env,
+    config: &Config,
+    root: &Identity,
+    shard: ShardId,
+) -> Result<Config, RestoreError> {
+    let (mut config, identity) = (config.clone(), root.of_shard(shard));
+    config.data_dir = directory_of(&config.data_dir, shard);
+    env.disk.create_dir_all(&config.data_dir).map_err(failed)?;
+    identity.save(&*env.disk, &config.data_dir).map_err(failed)?;
+    clear_away(env, &config.data_dir, &identity).map_err(failed)?;
+    clear_engine(env, &config).map_err(failed)?;
+    Ok(config)
+}
+
+/// What all groups of the new machine have in common.
+struct NewGroups<'a> {
+    env: &'a Env,
+    identity: &'a Identity,
+    first: Point,
+    owners: Owners,
+}
+
+impl NewGroups<'_> {
+    /// Writes the state and the log of the part that `unpacker` is at, where `config` has them.
+    async fn write(
+        &mut self,
+        unpacker: &mut Unpacker<'_>,
+        config: &Config,
+        progress: Progress<'_>,
+    ) -> Result<Verified, RestoreError> {
+        let (env, dir, logs) = (self.env, &config.data_dir, self.owners.groups());
+        let (index, term) = (Index(self.first.index), Term(unpacker.header().term.0 + 1));
+        // Its addresses are what it is started with: it says so as soon as it leads.
+        let (name, instance) = (config.id.clone(), self.identity.instance);
+        let member = Member { name, instance, ..Member::default() };
+        let mark = SnapshotMark { index, term, configuration: Configuration::of_one(NODE) };
+        let mut passage = Passage {
+            shard: unpacker.shard(),
+            owners: &mut self.owners,
+            state: NewState::begin(env, dir, &*config.cellar, mark.clone()).map_err(failed)?,
+            stream: StreamWriter::default(),
+            piece: Vec::new(),
+            now_ms: self.first.at_ms,
+        };
+        let sifted =
+            sift(unpacker, progress, &mut |sifted| passage.take(sifted, (index, NODE, &member)));
+        let verified = match sifted {
+            Ok(verified) => verified,
+            Err(error) => {
+                passage.state.abandon();
+                return Err(error);
+            }
+        };
+        passage.finish().map_err(failed)?;
+        fresh_log::write(env, &dir.join("log"), &mark, logs).await.map_err(failed)?;
+        Ok(verified)
+    }
 }
 
 /// Whether a backup can be restored into `dir`, before a long file is read for nothing.

@@ -10,12 +10,18 @@ use quorate_env::Env;
 use quorate_node::directory::GROUP;
 
 /// Writes an empty log to `dir` that goes on after `mark`; when this returns, it is on the disk.
+/// So many `logs` share the volume.
 ///
 /// # Errors
 /// Why it is not, in words.
-pub(crate) async fn write(env: &Env, dir: &Path, mark: &SnapshotMark) -> Result<(), String> {
-    let (mut log, _) =
-        Log::open(env, dir, LogConfig::default()).map_err(|error| error.to_string())?;
+pub(crate) async fn write(
+    env: &Env,
+    dir: &Path,
+    mark: &SnapshotMark,
+    logs: u64,
+) -> Result<(), String> {
+    let config = LogConfig { logs, ..LogConfig::default() };
+    let (mut log, _) = Log::open(env, dir, config).map_err(|error| error.to_string())?;
     let batch = LogBatch {
         group: GROUP,
         reset_to: Some((mark.index, mark.term)),

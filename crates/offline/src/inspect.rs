@@ -43,6 +43,10 @@ pub struct Owner {
     pub node: u64,
     /// The cluster in hexadecimal.
     pub cluster: String,
+    /// In the directory of a root: how many shards are below it.
+    pub shards: u16,
+    /// In the directory of a shard: which one it is.
+    pub shard: u16,
     /// Whether it knows that it was removed from the cluster, or that its cluster was taken over.
     pub removed: bool,
 }
@@ -50,8 +54,8 @@ pub struct Owner {
 impl From<Identity> for Owner {
     fn from(identity: Identity) -> Self {
         let removed = identity.has_ended();
-        let Identity { name, node, cluster, .. } = identity;
-        Self { id: name, node: node.0, cluster: cluster.to_string(), removed }
+        let Identity { name, node, cluster, shards, shard, .. } = identity;
+        Self { id: name, node: node.0, cluster: cluster.to_string(), shards, shard, removed }
     }
 }
 
@@ -164,9 +168,6 @@ fn hold(env: &Env, dir: &Path) -> Result<LockedDirectory, InspectError> {
         _ => unreadable(format!("{}: {error}", text())),
     })?;
     let identity = look(&env, dir)?;
-    if let Some(why) = quorate_node::directory::refusal_of_shards(dir, &identity) {
-        return Err(unreadable(why));
-    }
     Ok(LockedDirectory { engine: identity.engine, owner: identity.into(), env, _lock: lock })
 }
 

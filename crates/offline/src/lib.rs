@@ -9,5 +9,6 @@ pub mod backup;
 mod fresh_log;
 pub mod inspect;
 mod new_state;
+mod owners;
 pub mod recover;
 mod stored;

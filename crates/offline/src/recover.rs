@@ -17,6 +17,8 @@
 //! state is built beside the old one and takes its place by renames, which are repeated when a
 //! crash comes between.
 
+mod shards;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -88,6 +90,8 @@ pub struct Survivor {
     pub unfinished: bool,
     /// The cluster that has taken the place of its own, if it has heard of one.
     pub taken_over_by: Option<String>,
+    /// What it has of each shard, shard 1 first. All else is then about the root.
+    pub shards: Vec<Self>,
 }
 
 /// What a recovery has made.
@@ -98,10 +102,12 @@ pub struct NewCluster {
     pub cluster: String,
     /// The index from which it goes on.
     pub index: u64,
-    /// Where the old log and snapshots are.
+    /// Where the old log and snapshots are. Those of a shard are in its own directory.
     pub kept: Vec<PathBuf>,
     /// The addresses at which it stops the members of the old cluster; none after a plain recovery.
     pub stops: Vec<String>,
+    /// Its shards; 0 if it has none.
+    pub shards: u16,
 }
 
 /// How far a look or a recovery is.
@@ -157,11 +163,12 @@ fn unusable(error: impl std::fmt::Display) -> RecoverError {
 /// # Errors
 /// [`RecoverError`].
 pub fn look(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<Survivor, RecoverError> {
+    shards::refuse_directory_of_shard(env, dir)?;
     let (unfinished, stored) = stored(env, dir, tell)?;
-    // So that the one which is chosen can be recovered.
-    stored::read_all(&stored.machine, &mut |records| tell(Step::Check { records }))
-        .map_err(unusable)?;
-    Ok(stored.describe(unfinished))
+    let survivor = Survivor { unfinished, ..stored.check(tell)? };
+    // Some shards may be those of the new cluster already.
+    let shards = if unfinished { Vec::new() } else { shards::look(env, dir, &stored, tell)? };
+    Ok(Survivor { shards, ..survivor })
 }
 
 /// Makes a cluster of one of what is in `dir`.
@@ -194,9 +201,10 @@ async fn make_cluster(
     old: Old,
     tell: Tell<'_>,
 ) -> Result<NewCluster, RecoverError> {
+    shards::refuse_directory_of_shard(env, dir)?;
     if is_recovering(env, dir)? {
-        let (_, lock) = open_identity(env, dir)?;
-        let made = take_place(env, dir)?;
+        let (identity, lock) = open_identity(env, dir)?;
+        let made = finish(env, dir, identity.shards)?;
         drop(lock);
         // Only the new state says which kind of recovery was begun.
         let (_, stored) = stored(env, dir, tell)?;
@@ -204,17 +212,12 @@ async fn make_cluster(
     }
     let (_, mut stored) = stored(env, dir, tell)?;
     let workshop = dir.join(WORKSHOP);
-    clear(env, &workshop)?;
     let cluster = ClusterId(env.rng.next_u64() | 1);
+    shards::prepare(env, dir, (&stored, cluster), tell).await?;
     let mark = stored.begin_anew(cluster, old, env.clock.wall_ms())?;
-    let view = stored.machine.keyspace().view();
-    let factory = factory_of(stored.identity.engine);
-    let mut written = |bytes| tell(Step::Write { bytes });
-    new_state::write(env, &workshop, &*factory, mark.clone(), view, &mut written)
-        .map_err(unusable)?;
-    fresh_log::write(env, &workshop.join("log"), &mark).await.map_err(unusable)?;
-    // Order matters: with this file the new state is complete, and from here on it takes the old
-    // one's place, whatever happens.
+    stored.write(env, &workshop, (&mark, stored.identity.shards), tell).await?;
+    // Order matters: with this file the new states are complete, and from here on they take the old
+    // ones' places, whatever happens.
     let voters = mark.configuration.voters.first().copied();
     let identity = Identity {
         cluster,
@@ -227,7 +230,13 @@ async fn make_cluster(
         ..stored.identity.clone()
     };
     identity.save(&*env.disk, &workshop)?;
-    Ok(NewCluster { stops: stored.stopped_by(cluster), ..take_place(env, dir)? })
+    Ok(NewCluster { stops: stored.stopped_by(cluster), ..finish(env, dir, identity.shards)? })
+}
+
+/// Puts the new states in their places. The root's is the last, because no node starts until then.
+fn finish(env: &Env, dir: &Path, shards: u16) -> Result<NewCluster, RecoverError> {
+    shards::take_places(env, dir, shards)?;
+    take_place(env, dir, &dir.join(WORKSHOP))
 }
 
 fn open_identity(env: &Env, dir: &Path) -> Result<(Identity, Box<dyn DirLock>), RecoverError> {
@@ -236,9 +245,6 @@ fn open_identity(env: &Env, dir: &Path) -> Result<(Identity, Box<dyn DirLock>), 
     }
     let bytes = read_file(&*env.disk, &dir.join(FILE))?;
     let found = Identity::of(bytes).map_err(unusable)?;
-    if let Some(why) = quorate_node::directory::refusal_of_shards(dir, &found) {
-        return Err(RecoverError::Unusable(why));
-    }
     Ok(identity::open(&*env.disk, &*env.rng, dir, &found.name, found.engine)?)
 }
 
@@ -281,7 +287,14 @@ fn stored(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<(bool, StoredState), 
 }
 
 impl StoredState {
-    fn describe(&self, unfinished: bool) -> Survivor {
+    /// Reads every byte, so that the survivor which is chosen can be recovered.
+    fn check(&self, tell: Tell<'_>) -> Result<Survivor, RecoverError> {
+        stored::read_all(&self.machine, &mut |records| tell(Step::Check { records }))
+            .map_err(unusable)?;
+        Ok(self.describe())
+    }
+
+    fn describe(&self) -> Survivor {
         let keyspace = self.machine.keyspace();
         let own = self.identity.node;
         let others = self.machine.catalog().members().iter().filter(|(node, _)| *node != own);
@@ -298,9 +311,31 @@ impl StoredState {
                 .map(|(_, member)| (member.name.clone(), member.client_addr.clone()))
                 .collect(),
             in_doubt: self.in_doubt,
-            unfinished,
             taken_over_by: self.identity.taken_over_by.map(|cluster| cluster.to_string()),
+            ..Survivor::default()
         }
+    }
+
+    /// The entry with which the new cluster begins.
+    fn jump(&self) -> (Index, Term) {
+        (Index(self.last.0.0 + JUMP), Term(self.last.1.0.max(self.hard_state.term.0) + 1))
+    }
+
+    /// Writes the state as that of `mark` into `workshop`, on a machine with so many `shards`.
+    async fn write(
+        &self,
+        env: &Env,
+        workshop: &Path,
+        (mark, shards): (&SnapshotMark, u16),
+        tell: Tell<'_>,
+    ) -> Result<(), RecoverError> {
+        clear(env, workshop)?;
+        let (view, factory) = (self.machine.keyspace().view(), factory_of(self.identity.engine));
+        let mut written = |bytes| tell(Step::Write { bytes });
+        new_state::write(env, workshop, &*factory, mark.clone(), view, &mut written)
+            .map_err(unusable)?;
+        let logs = u64::from(shards) + 1;
+        fresh_log::write(env, &workshop.join("log"), mark, logs).await.map_err(unusable)
     }
 
     /// The addresses of the cluster that `cluster` has last taken over.
@@ -316,8 +351,7 @@ impl StoredState {
         old: Old,
         now_ms: u64,
     ) -> Result<SnapshotMark, RecoverError> {
-        let index = Index(self.last.0.0 + JUMP);
-        let term = Term(self.last.1.0.max(self.hard_state.term.0) + 1);
+        let (index, term) = self.jump();
         let note = RecoveredFrom { cluster: self.identity.cluster, last: self.last, into: cluster };
         let catalog = self.machine.catalog();
         let taken_over = (old == Old::IsStopped).then(|| {
@@ -377,8 +411,7 @@ fn clear(env: &Env, workshop: &Path) -> Result<(), RecoverError> {
 
 /// Puts the old state aside and the new one in its place. Each step is done once, however often
 /// this is begun: what is in the workshop is not yet in its place.
-fn take_place(env: &Env, dir: &Path) -> Result<NewCluster, RecoverError> {
-    let workshop = dir.join(WORKSHOP);
+fn take_place(env: &Env, dir: &Path, workshop: &Path) -> Result<NewCluster, RecoverError> {
     let bytes = read_file(&*env.disk, &workshop.join(FILE))?;
     let identity = Identity::of(bytes).map_err(unusable)?;
     let mut kept = Vec::new();
@@ -392,7 +425,7 @@ fn take_place(env: &Env, dir: &Path) -> Result<NewCluster, RecoverError> {
             }
             env.disk.rename(&new, &place)?;
             env.disk.sync_dir(dir)?;
-            env.disk.sync_dir(&workshop)?;
+            env.disk.sync_dir(workshop)?;
         }
         if env.disk.exists(&aside)? {
             kept.push(aside);
@@ -400,10 +433,11 @@ fn take_place(env: &Env, dir: &Path) -> Result<NewCluster, RecoverError> {
     }
     identity.save(&*env.disk, dir)?;
     env.disk.remove(&workshop.join(FILE))?;
-    env.disk.sync_dir(&workshop)?;
+    env.disk.sync_dir(workshop)?;
     // The new log is empty after the state.
     let above = Env { disk: Arc::new(Overlay::new(Arc::clone(&env.disk))), ..env.clone() };
     let (log, _) = Log::open(&above, &dir.join("log"), LogConfig::default()).map_err(unusable)?;
     let index = log.purged(GROUP).0.0;
-    Ok(NewCluster { cluster: identity.cluster.to_string(), index, kept, stops: Vec::new() })
+    let (cluster, shards) = (identity.cluster.to_string(), identity.shards);
+    Ok(NewCluster { cluster, index, kept, stops: Vec::new(), shards })
 }

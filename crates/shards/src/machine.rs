@@ -1,5 +1,6 @@
 //! The members of one process: the root's node, and the member of each shard.
 
+mod backups;
 mod leads;
 mod removal;
 mod rounds;
@@ -19,6 +20,7 @@ use quorate_node::Node;
 use quorate_node::shards::named_shard;
 use tokio::sync::{mpsc, watch};
 
+use self::backups::Ends;
 use self::rounds::Rounds;
 use crate::member::Member;
 
@@ -42,6 +44,7 @@ struct Parts {
     /// No lead is handed over before this.
     next_transfer: Cell<Mono>,
     leaders: watch::Sender<()>,
+    ends: RefCell<Ends>,
     /// Why a member had to stop.
     end: watch::Sender<Option<String>>,
 }
@@ -68,9 +71,11 @@ impl Machine {
             changing: RefCell::default(),
             next_transfer: Cell::default(),
             leaders: watch::Sender::new(()),
+            ends: RefCell::default(),
             end: watch::Sender::new(None),
         }));
         env.tasks.spawn(Box::pin(Rounds::begin(machine.clone()).run(woken)));
+        env.tasks.spawn(Box::pin(machine.clone().keep_ends()));
         machine
     }
 
@@ -105,6 +110,7 @@ impl Machine {
         status.shards = self.members().iter().map(describe).collect();
         status.loading |= self.0.is_loading.get();
         status.max_memory_bytes = root.smallest_memory_bytes;
+        self.0.ends.borrow().cover_shards(&mut status);
         status
     }
 
@@ -156,6 +162,10 @@ impl Machine {
     /// As [`Node::drain`], for all members at once.
     pub async fn drain(&self) {
         self.0.is_draining.set(true);
+        self.with_last_ends(self.drain_members()).await;
+    }
+
+    async fn drain_members(&self) {
         let open = self.members().iter().filter(|member| member.is_open());
         let draining =
             Vec::from_iter(open.map(|it| it.ask(|node| async move { node.drain().await })));

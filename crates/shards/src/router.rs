@@ -38,6 +38,7 @@ use quorate_api::{
     AdminRequest, Api, Args, Channels, Consistency, Error, Figures, Session, Spec, Status, Topology,
 };
 use quorate_env::Env;
+use quorate_node::backup::Reader;
 
 use self::relay::Relay;
 use self::session::RoutedSession;
@@ -112,11 +113,11 @@ impl Api for Router {
     }
 
     fn back_up(&self, consistency: Consistency) -> Backing {
-        self.machine.root().back_up(consistency)
+        Box::pin(self.machine.clone().back_up(consistency, Reader::Client))
     }
 
     fn back_up_on_schedule(&self) -> Backing {
-        self.machine.root().back_up_on_schedule()
+        Box::pin(self.machine.clone().back_up(Consistency::Linearizable, Reader::Schedule))
     }
 
     fn export(&self, export: Export, consistency: Consistency) -> Backing {

@@ -149,3 +149,39 @@ fn a_restore_that_dies_at_any_disk_operation_is_done_by_the_next() {
         say(&format!("{deaths} deaths of a restore to the {engine} engine"));
     }
 }
+
+#[test]
+fn with_shards_a_recovery_and_a_restore_that_die_are_finished_by_the_next() {
+    let mut old = Cluster::empty(&["--engine", "memory"]);
+    old.add_with_flags(JoinMode::Bootstrap, &["--shards", "2"]);
+    old.wait_until_ready();
+    // One key for each shard.
+    ["foo", "bar"].iter().for_each(|key| old.tell(0, &["SET", key, "v"]));
+    let file = old.dir().join("backup").display().to_string();
+    done(&["backup", "create", &file, "--addr", old.addr(0)]);
+    old.kill(&[0]);
+    let template = old.recipe(0).data_dir.clone();
+    let restore = ["backup", "restore", &file, "--id", "n1", "--engine", "disk"];
+    for (words, engine) in [(&["recover", "--yes"][..], "memory"), (&restore, "disk")] {
+        let mut node = Cluster::empty(&["--engine", engine]);
+        let line =
+            |dir: &str| words.iter().chain(&["--data-dir", dir]).map(|&it| it.to_owned()).collect();
+        let prepare = |dir: &Path| {
+            if words[0] == "recover" {
+                copy(&template, dir);
+            }
+        };
+        say(&format!("again: {}", node.again()));
+        let (place, seed) = (node.dir().to_owned(), node.seed());
+        let deaths = walk(&place, seed, &prepare, &line, |dir| {
+            let at = node.add_as(JoinMode::Wait, |recipe| {
+                recipe.name = "n1".to_owned();
+                recipe.data_dir.clone_from(&dir);
+            });
+            assert_eq!(node.ask::<i64>(at, &["EXISTS", "foo", "bar"]), 2);
+            node.kill(&[at]);
+            fs::remove_dir_all(dir).unwrap();
+        });
+        say(&format!("{deaths} deaths of {words:?}"));
+    }
+}

@@ -247,17 +247,11 @@ fn another_number_of_shards_is_refused_with_the_reason() {
 fn tools_that_would_treat_only_one_raft_group_refuse() {
     let mut cluster = alone(&["--shards", "2"]);
     let (addr, file) = (cluster.addr(0).to_owned(), cluster.dir().join("file"));
-    for command in [&["backup", "create"][..], &["export"]] {
-        let said = refused(&[command, &[file.to_str().unwrap(), "--addr", &addr]].concat());
-        assert!(said.contains("has shards") && !file.exists(), "{command:?}: {said}");
-    }
+    let said = refused(&["export", file.to_str().unwrap(), "--addr", &addr]);
+    assert!(said.contains("has shards") && !file.exists(), "{said}");
     assert!(cluster.terminate(0).success());
     let root = cluster.recipe(0).data_dir.clone();
     for dir in [root.clone(), root.join("shards/1")] {
-        for command in [&["recover", "--yes"][..], &["inspect", "log"]] {
-            let said = refused(&[command, &["--data-dir", dir.to_str().unwrap()]].concat());
-            assert!(said.contains("a cluster with shards"), "{command:?}: {said}");
-        }
         let error = quorate::Builder::new("n1").data_dir(&dir).start_blocking().unwrap_err();
         assert!(error.to_string().contains("shard"), "{error}");
     }

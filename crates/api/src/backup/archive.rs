@@ -5,6 +5,7 @@ use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::Error;
+use crate::shards::ShardId;
 
 /// The state after an entry. The order is that of the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -67,13 +68,28 @@ pub enum Errand {
         /// Takes the answer.
         done: oneshot::Sender<Result<(), String>>,
     },
+    /// With shards: replaces the file that says how far the archive of each group is whole.
+    StoreEnds {
+        /// The id of the root's cluster.
+        cluster: String,
+        /// The name of this machine, for the file's temporary name.
+        by: String,
+        /// For the root and each shard: an entry of its archive, and a time up to which no client's
+        /// write has followed that entry.
+        ends: Vec<Point>,
+        /// Takes the answer.
+        done: oneshot::Sender<Result<(), String>>,
+    },
 }
 
-/// The archive, as a member sees it.
+/// The archive, as a member sees it. A machine with shards has the worst of all groups, with the
+/// indexes of the root.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ArchiveStatus {
     /// Its last entry; `None` until a member has looked at the destination.
     pub end: Option<Point>,
+    /// No client's write up to this entry waits for it.
+    pub settled: u64,
     /// The member that has stored the last file; empty if that is not known.
     pub by: String,
     /// The first and the last state of the newest span that can be restored.
@@ -84,6 +100,8 @@ pub struct ArchiveStatus {
     pub is_overdue: bool,
     /// Entries that it lacks and that the last backup lacks, too. Another backup is due then.
     pub gap: Option<Gap>,
+    /// The shard whose entries those are, unless they are of this member's own log.
+    pub shard_of_gap: Option<ShardId>,
     /// Why a member could not add to it, since it has last grown.
     pub failure: Option<String>,
     /// What has happened since this member started.

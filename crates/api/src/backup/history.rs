@@ -4,10 +4,12 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use super::archive::{ArchiveStatus, Point};
+use crate::shards::ShardId;
 
 /// The longest text in the record. Longer ones are cut.
 const TEXT_BYTES_MAX: usize = 600;
-/// The longest record: it has ten texts and a few numbers.
+/// The longest record: it has ten texts, of which seven are names, and a few numbers for each
+/// shard.
 pub const HISTORY_BYTES_MAX: usize = 8192;
 /// The least time by which a backup may be late. With less, a change of leader would be enough to
 /// make it overdue.
@@ -100,6 +102,17 @@ pub struct Restorable {
     pub checked: u64,
 }
 
+/// What the root's record says of a shard. The numbers are indexes of that shard's log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ShardHistory {
+    /// Its state in the last good backup.
+    pub last: u64,
+    /// Its state in the backup of [`Restorable::from`]; 0 if that is not known.
+    pub from: u64,
+    /// As [`Restorable::checked`].
+    pub checked: u64,
+}
+
 /// The last scheduled backups, and the attempts that have failed since.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
@@ -120,6 +133,8 @@ pub struct History {
     pub pending: Option<Success>,
     /// How far back the archive reaches in the place of `last`.
     pub restorable: Option<Restorable>,
+    /// The same for each shard, shard 1 first.
+    pub shards: Vec<ShardHistory>,
 }
 
 fn cut(text: &str) -> &str {
@@ -169,6 +184,10 @@ impl Decoder<'_> {
         Some(Restorable { from, checked: self.number()? })
     }
 
+    fn shard(&mut self) -> Option<ShardHistory> {
+        Some(ShardHistory { last: self.number()?, from: self.number()?, checked: self.number()? })
+    }
+
     fn optional<T>(&mut self, read: impl FnOnce(&mut Self) -> Option<T>) -> Option<Option<T>> {
         if self.number()? == 0 { Some(None) } else { read(self).map(Some) }
     }
@@ -189,10 +208,29 @@ impl History {
             None => put(&mut out, &[0], &[]),
         }
         put_success(&mut out, self.pending.as_ref());
-        if let Some(Restorable { from, checked }) = self.restorable {
+        if self.restorable.is_some() || !self.shards.is_empty() {
+            let Restorable { from, checked } = self.restorable.unwrap_or_default();
             put(&mut out, &[from.index, from.at_ms, checked], &[]);
         }
+        if !self.shards.is_empty() {
+            put(&mut out, &[self.shards.len() as u64], &[]);
+            self.shards.iter().for_each(|it| put(&mut out, &[it.last, it.from, it.checked], &[]));
+        }
         out
+    }
+
+    /// What the archive of `shard` must know of the root's record, with the indexes of its own log.
+    #[must_use]
+    pub fn of_shard(&self, shard: ShardId) -> Self {
+        let Some((_, own)) = (1..).zip(&self.shards).find(|(number, _)| *number == shard.0) else {
+            return Self::default();
+        };
+        let restorable = self.restorable.filter(|_| own.from > 0).map(|it| Restorable {
+            from: Point { index: own.from, ..it.from },
+            checked: own.checked,
+        });
+        let last = self.last.clone().map(|last| Success { index: own.last, ..last });
+        Self { last, restorable, ..Self::default() }
     }
 
     /// Decodes the history of `cluster`. An empty record, or one of another cluster, gives an empty
@@ -215,7 +253,8 @@ impl History {
             })?,
             maker: from.optional(|it| Some(Maker { token: it.number()?, by: it.text()? }))?,
             pending: from.optional(Decoder::success)?,
-            restorable: from.restorable(),
+            restorable: from.restorable().filter(|it| it.from.index > 0),
+            shards: (0..from.number().unwrap_or(0)).map_while(|_| from.shard()).collect(),
         })
     }
 }
@@ -289,6 +328,7 @@ mod tests {
             failures_in_a_row: 2,
             maker: Some(Maker { by: text(), token: 7 }),
             restorable: None,
+            shards: Vec::new(),
         }
     }
 
@@ -305,6 +345,23 @@ mod tests {
         let with_archive = History { restorable, ..full("x") };
         let record = [record, [1_u64, 2, 3].map(u64::to_be_bytes).concat()].concat();
         assert_eq!((with_archive.encode(), History::of("c", &record)), (record, with_archive));
+    }
+
+    #[test]
+    fn the_numbers_of_the_most_shards_follow_fit_and_are_given_to_each() {
+        let shards = vec![ShardHistory { last: 9, from: 7, checked: 8 }; crate::limits::SHARDS_MAX];
+        let mut history = History { shards, ..full(&"x".repeat(TEXT_BYTES_MAX)) };
+        let (record, start) = (history.encode(), full(&"x".repeat(TEXT_BYTES_MAX)).encode().len());
+        assert_eq!(
+            record[start..][..56],
+            [0_u64, 0, 0, 64, 9, 7, 8].map(u64::to_be_bytes).concat()
+        );
+        assert!(record.len() <= HISTORY_BYTES_MAX && History::of("c", &record) == history);
+        let restorable =
+            |index, checked| Some(Restorable { from: Point { index, at_ms: 2 }, checked });
+        history.restorable = restorable(1, 3);
+        let own = history.of_shard(ShardId(2));
+        assert_eq!((own.last.unwrap().index, own.restorable), (9, restorable(7, 8)));
     }
 
     #[test]

@@ -13,7 +13,7 @@ pub(crate) mod spans;
 pub(crate) mod state;
 mod upload;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
@@ -85,6 +85,11 @@ fn show(facts: &[(&str, Value)], json: bool, out: &mut dyn Write) -> Result<(), 
     output::show(&Vec::from_iter(shown), json, out)
 }
 
+/// The fact that a backup has shards. Its index, term and last write are then the root's.
+fn of_shards(shards: u16) -> Option<(&'static str, Value)> {
+    (shards > 0).then(|| ("shards", shards.into()))
+}
+
 /// `quorate backup create`.
 ///
 /// # Errors
@@ -105,8 +110,8 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         Source { net: Arc::clone(&env.net), server: server.clone(), stale: stale.unwrap_or(false) };
     let (begun, target) = if target.holds_files(&layers)? {
         // The name has the index, which only the backup itself tells.
-        let (begun, header) = source.clone().begin().with_header().map_err(Failure::other)?;
-        (Some(begun), target.file_for(&layers, &header)?)
+        let (begun, contents) = source.clone().begin().with_header().map_err(Failure::other)?;
+        (Some(begun), target.file_for(&layers, &contents)?)
     } else {
         (None, target)
     };
@@ -133,7 +138,7 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         }
     };
     let Some(checked) = checked else { return Ok(()) };
-    let Checked { header, file_bytes, raw_bytes } = checked;
+    let Checked { header, shards, file_bytes, raw_bytes } = checked;
     let mut facts = vec![
         ("file", Value::from(target)),
         ("cluster", header.cluster.to_string().into()),
@@ -144,6 +149,7 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         ("bytes", file_bytes.into()),
         ("bytes_restored", raw_bytes.into()),
     ];
+    facts.extend(of_shards(shards));
     facts.extend(
         keys.ids().rsplit(',').next().filter(|id| !id.is_empty()).map(|id| ("key_id", id.into())),
     );
@@ -162,17 +168,19 @@ pub(crate) fn list(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let destination = Place::of(&layers, "place")?.ok_or_else(missing)?.destination(&layers)?;
     let mut counter = Counter::new(&*destination);
     let backups = place::backups_in(&*destination)?;
-    let clusters = BTreeSet::from_iter(backups.iter().map(|(name, _)| name.cluster.clone()));
+    let clusters =
+        BTreeMap::from_iter(backups.iter().map(|(it, _)| (it.cluster.clone(), it.shards)));
     let backups = backups.into_iter();
     let backups = Vec::from_iter(backups.map(|(name, file)| (counter.count(&file), name, file)));
     let keys = |counts: Option<KeyCounts>| counts.map(|it| it.keys);
     let versioned = |counts: Option<KeyCounts>| counts?.versioned_keys;
     if json {
-        let object = |(counts, Name { at_ms, index, cluster }, File { name, bytes })| {
-            json!({
+        let object = |(counts, Name { at_ms, index, cluster, shards }, File { name, bytes })| {
+            let object = json!({
                 "name": name, "cluster": cluster, "at_ms": at_ms, "index": index, "bytes": bytes,
                 "keys": keys(counts), "versioned_keys": versioned(counts),
-            })
+            });
+            output::with(object, of_shards(shards))
         };
         let backups = Vec::from_iter(backups.into_iter().map(object));
         let spans = spans::as_json(&*destination, &clusters)?;
@@ -201,7 +209,7 @@ fn unusable(name: &str, error: &RestoreError) -> Failure {
 
 fn facts(backup: &Input, verified: &Verified) -> Vec<(&'static str, Value)> {
     let header = verified.header;
-    vec![
+    let facts = [
         ("file", backup.name.clone().into()),
         ("cluster", header.cluster.to_string().into()),
         ("index", header.index.0.into()),
@@ -212,7 +220,8 @@ fn facts(backup: &Input, verified: &Verified) -> Vec<(&'static str, Value)> {
         ("records", verified.records.into()),
         ("bytes", backup.bytes().unwrap_or(verified.file_bytes).into()),
         ("bytes_restored", verified.raw_bytes.into()),
-    ]
+    ];
+    facts.into_iter().chain(of_shards(verified.shards)).collect()
 }
 
 /// Reads the whole backup, and checks that it is complete.
@@ -269,7 +278,7 @@ pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> 
     backup::check_place(&env, Path::new(&dir))
         .map_err(|error| Failure::other(error.to_string()))?;
     let (restored, source, notice) = match state::target(&layers)? {
-        Some(target) => replay::restore(&layers, target, (&env, &config))?,
+        Some(target) => replay::restore(&layers, (target, json), (&env, &config))?,
         None => restore_backup(&layers, &dir, (&env, &config))?,
     };
     let file = layers.get("config").map(|given| given.text);

@@ -3,15 +3,17 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
+use quorate_api::shards::ShardId;
 use quorate_api::size;
 use quorate_env::real::Executor;
+use quorate_node::shards::directory_of;
 use quorate_offline::inspect::{self, InspectError, Member, Owner};
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
 use crate::flags::table::CommandTable;
 use crate::flags::{INSPECT_ENGINE, INSPECT_LOG, INSPECT_SNAPSHOT};
-use crate::output::{moment, table};
+use crate::output::{self, moment, table};
 use crate::settings::layers::{Layer, Layers};
 use crate::settings::{self, path};
 
@@ -32,7 +34,17 @@ fn question(table: &'static CommandTable, flags: Layer) -> Result<Question, Fail
     let words = [("table", false), ("json", true)];
     let json = layers.parse("output", |text| settings::choice(text, &words))?;
     let dir = layers.require("data-dir", path::resolve, "name a node's directory")?;
-    Ok(Question { dir: dir.into(), json: json.unwrap_or(false), layers })
+    let mut dir = PathBuf::from(dir);
+    if let Some(shard) = layers.parse("shard", settings::shards)?.filter(|shard| *shard > 0) {
+        let shards = look(|env| inspect::owner(env, &dir))?.map_or(0, |owner| owner.shards);
+        if shard > shards {
+            let why =
+                format!("{} has {shards} shards, so there is no shard {shard}", dir.display());
+            return Err(Failure::other(why));
+        }
+        dir = directory_of(&dir, ShardId(shard));
+    }
+    Ok(Question { dir, json: json.unwrap_or(false), layers })
 }
 
 /// Whether the node in `dir` knows that it was removed from its cluster for good, or that its
@@ -51,13 +63,21 @@ fn look<T>(work: impl FnOnce(&quorate::Env) -> Result<T, InspectError>) -> Resul
 }
 
 fn owner_json(owner: &Owner) -> Value {
-    json!({ "id": owner.id, "node": owner.node, "cluster": owner.cluster })
+    let of_shards =
+        [("shards", owner.shards), ("shard", owner.shard)].into_iter().find(|it| it.1 > 0);
+    let object = json!({ "id": owner.id, "node": owner.node, "cluster": owner.cluster });
+    output::with(object, of_shards.map(|(name, number)| (name, number.into())))
 }
 
 fn owner_line(owner: &Owner) -> String {
-    match owner.node {
+    let line = match owner.node {
         0 => format!("node {}, in no cluster", owner.id),
         node => format!("node {} (number {node}) of cluster {}", owner.id, owner.cluster),
+    };
+    match (owner.shards, owner.shard) {
+        (0, 0) => line,
+        (0, shard) => format!("shard {shard}: {line}"),
+        (shards, _) => format!("the root: {line}. --shard 1 to {shards} shows a shard"),
     }
 }
 

@@ -6,14 +6,14 @@ use std::path::Path;
 
 use quorate::env::Env;
 use quorate::recover::{NewCluster, Step, Survivor, look, recover, take_over};
+use quorate_api::shards::ShardId;
 use quorate_client::progress::{Progress, Unit};
 use quorate_env::real::Executor;
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
 use crate::flags::RECOVER;
-use crate::output::moment;
-use crate::output::{self, Output};
+use crate::output::{self, Output, moment, table};
 use crate::settings::layers::{Layer, Layers};
 use crate::settings::path;
 
@@ -75,7 +75,8 @@ async fn carry_out(
     if output == Output::Table
         && let Some(survivor) = &survivor
     {
-        let mut lines = lines(survivor, now_ms).into_iter().chain(rival(survivor, takes_over));
+        let all = if survivor.shards.is_empty() { lines } else { lines_with_shards };
+        let mut lines = all(survivor, now_ms).into_iter().chain(rival(survivor, takes_over));
         lines.try_for_each(|line| writeln!(out, "{line}"))?;
         out.flush()?;
     }
@@ -123,15 +124,50 @@ fn tell(progress: &mut Progress, step: Step) {
     }
 }
 
-fn lines(it: &Survivor, now_ms: u64) -> Vec<String> {
+fn whose(it: &Survivor) -> String {
     let others: Vec<_> = it.others.iter().map(|(id, addr)| format!("{id} ({addr})")).collect();
     let others = if others.is_empty() {
         "which has no other members".to_owned()
     } else {
         format!("whose other members are {}", others.join(", "))
     };
+    format!("{} of cluster {}, {others}", it.id, it.cluster)
+}
+
+/// A row for each group. An interrupted recovery shows no shards, so this is none.
+fn lines_with_shards(it: &Survivor, now_ms: u64) -> Vec<String> {
+    let groups = || [it].into_iter().chain(&it.shards).zip((0..).map(ShardId));
+    let row = |(group, shard): (&Survivor, ShardId)| {
+        let name = if shard == ShardId::ROOT { "root".to_owned() } else { shard.to_string() };
+        let numbers = [group.term, group.last, group.commit, group.keys].map(|it| it.to_string());
+        let last_write = moment::show(group.stamp_ms, now_ms);
+        [name, group.id.clone()].into_iter().chain(numbers).chain([last_write]).collect()
+    };
+    let headings = ["SHARD", "FROM", "TERM", "LAST ENTRY", "COMMITTED", "KEYS", "LAST WRITE"];
+    let mut lines = vec![whose(it), String::new()];
+    lines.extend(table::lines(&headings, &Vec::from_iter(groups().map(row))));
+    let said = [
+        "",
+        "Kept: all entries up to the last, also those of which it does not know whether they were \
+         acknowledged.",
+        "Lost: whatever other members have acknowledged beyond those.",
+        "A survivor with a higher term, or with a higher entry of the same term, has more. Recover \
+         the one that has the most of the root. If another has more of a shard, first put a copy \
+         of its shards/NUMBER in the place of this one's.",
+    ];
+    lines.extend(said.map(str::to_owned));
+    lines.extend(groups().filter(|(group, _)| group.in_doubt).map(|(_, shard)| {
+        let name = shard.name();
+        format!(
+            "The end of the log of {name} is damaged: it has acknowledged more than it still has."
+        )
+    }));
+    lines
+}
+
+fn lines(it: &Survivor, now_ms: u64) -> Vec<String> {
     let mut lines = vec![
-        format!("{} of cluster {}, {others}", it.id, it.cluster),
+        whose(it),
         format!("last entry     {} of term {}", it.last, it.term),
         format!("last write     {}", moment::show(it.stamp_ms, now_ms)),
         format!("keys           {}", it.keys),
@@ -191,11 +227,12 @@ fn after(made: Option<&NewCluster>, takes_over: bool) -> Vec<String> {
         return vec![String::new(), format!("Nothing was changed. --yes does it{more}.")];
     };
     let kept: Vec<_> = made.kept.iter().map(|path| path.display().to_string()).collect();
+    let below = if made.shards == 0 { "" } else { ", and likewise in the directory of each shard" };
     let mut lines = vec![
         String::new(),
         format!("Recovered: cluster {} of one member, which goes on from entry \
             {}.", made.cluster, made.index),
-        format!("The old state is kept in {}.", kept.join(" and ")),
+        format!("The old state is kept in {}{below}.", kept.join(" and ")),
         "Start this node as before. Empty the data directories of all other members and start them \
          with --join.".to_owned(),
     ];
@@ -209,18 +246,23 @@ fn after(made: Option<&NewCluster>, takes_over: bool) -> Vec<String> {
     lines
 }
 
-fn describe(survivor: Option<&Survivor>, made: Option<&NewCluster>, now_ms: u64) -> Value {
-    let survivor = survivor.map(|it| {
-        json!({
-            "id": it.id, "cluster": it.cluster, "last": it.last, "term": it.term,
-            "commit": it.commit,
-            "snapshot": it.snapshot, "stamp_ms": it.stamp_ms,
-            "age_ms": now_ms.saturating_sub(it.stamp_ms), "keys": it.keys, "in_doubt": it.in_doubt,
-            "unfinished": it.unfinished, "taken_over_by": it.taken_over_by,
-            "others": it.others.iter().map(|(id, addr)| json!({ "id": id,
-            "addr": addr })).collect::<Vec<_>>(),
-        })
+fn describe_group(it: &Survivor, now_ms: u64) -> Value {
+    let others = it.others.iter().map(|(id, addr)| json!({ "id": id, "addr": addr }));
+    let object = json!({
+        "id": it.id, "cluster": it.cluster, "last": it.last, "term": it.term, "commit": it.commit,
+        "snapshot": it.snapshot, "stamp_ms": it.stamp_ms,
+        "age_ms": now_ms.saturating_sub(it.stamp_ms), "keys": it.keys, "in_doubt": it.in_doubt,
+        "unfinished": it.unfinished, "taken_over_by": it.taken_over_by,
+        "others": Vec::from_iter(others),
     });
+    let shards = it.shards.iter().zip(1_u16..).map(|(group, shard)| {
+        output::with(describe_group(group, now_ms), Some(("shard", shard.into())))
+    });
+    output::with(object, (!it.shards.is_empty()).then(|| ("shards", shards.collect())))
+}
+
+fn describe(survivor: Option<&Survivor>, made: Option<&NewCluster>, now_ms: u64) -> Value {
+    let survivor = survivor.map(|it| describe_group(it, now_ms));
     let made = made.map(|it| {
         let kept: Vec<_> = it.kept.iter().map(|path| path.display().to_string()).collect();
         json!({ "cluster": it.cluster, "index": it.index, "kept": kept, "stops": it.stops })

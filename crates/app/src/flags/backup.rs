@@ -24,7 +24,8 @@ const PLACE: Flag =
 pub(super) const BEFORE: Flag = Flag::value(
     "before",
     "INDEX",
-    "Takes the state before this entry of the archive. `quorate backup log` finds it.",
+    "Takes the state before this entry of the archive. `quorate backup log` finds it. With shards, \
+     it is SHARD:INDEX, and the other shards stop at its time, or before the same flush.",
 )
 .on_command_line_only();
 pub(super) const UNTIL: Flag = Flag::value(
@@ -97,9 +98,10 @@ pub(super) const LIST: CommandTable = CommandTable {
 pub(super) const LOG: CommandTable = CommandTable {
     name: "backup log",
     about: "Shows the writes in an archive, one entry a line, the oldest first",
-    after: "A line begins with the entry's index, for `quorate backup restore --before`. It has \
-        commands and keys, but no values or passwords. Writes in MULTI and in scripts are found, \
-        too. With --output json, each line is one object.",
+    after: "A line begins with the entry's index, for `quorate backup restore --before`; with \
+        shards it is SHARD:INDEX, and 0 is the root. A line has commands and keys, but no values \
+        or passwords. Writes in MULTI and in scripts are found, too. With --output json, each \
+        line is one object.",
     env_prefix: "QUORATE_",
     families: &[
         Family {

@@ -4,6 +4,12 @@ use super::shared::OUTPUT;
 use super::table::{CommandTable, Family, Flag};
 
 const DATA_DIR: Flag = Flag::dir("data-dir", "The directory of a node that is not running.");
+const SHARD: Flag = Flag::value(
+    "shard",
+    "NUMBER",
+    "Shows this shard. Without it, a node with shards shows its root.",
+)
+.on_command_line_only();
 const AFTER: &str = "The directory is never written: it is read through a copy in memory, what an \
     engine has on the disk through links in a temporary directory. One that a running node uses is \
     refused.";
@@ -17,6 +23,7 @@ pub(super) const LOG: CommandTable = CommandTable {
         heading: "Options",
         flags: &[
             DATA_DIR,
+            SHARD,
             Flag::value("from", "INDEX", "The first entry shown; the last 20 unless given.")
                 .on_command_line_only(),
             Flag::value("count", "NUMBER", "How many entries are shown.")
@@ -33,7 +40,7 @@ pub(super) const SNAPSHOT: CommandTable = CommandTable {
         byte of it",
     after: AFTER,
     env_prefix: "QUORATE_",
-    families: &[Family { heading: "Options", flags: &[DATA_DIR, OUTPUT] }],
+    families: &[Family { heading: "Options", flags: &[DATA_DIR, SHARD, OUTPUT] }],
 };
 
 pub(super) const ENGINE: CommandTable = CommandTable {
@@ -41,5 +48,5 @@ pub(super) const ENGINE: CommandTable = CommandTable {
     about: "Shows a node's state: what is kept, and what the log says is committed after it",
     after: AFTER,
     env_prefix: "QUORATE_",
-    families: &[Family { heading: "Options", flags: &[DATA_DIR, OUTPUT] }],
+    families: &[Family { heading: "Options", flags: &[DATA_DIR, SHARD, OUTPUT] }],
 };

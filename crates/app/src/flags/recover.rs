@@ -9,8 +9,9 @@ pub(super) const TABLE: CommandTable = CommandTable {
         good",
     after: "If a majority can come back, start its nodes instead. Run it with --dry-run on every \
         survivor first, and recover the one with the highest term, among those the one with the \
-        highest entry: what others had beyond that is lost. The node must be stopped. The old log \
-        and state are kept, so the disk needs space for both old and new. Afterwards start the \
+        highest entry: what others had beyond that is lost. With shards, compare each shard, and \
+        copy its directory from the survivor that has the most. The node must be stopped. The old \
+        log and state are kept, so the disk needs space for both old and new. Afterwards start the \
         node as before; all others join it with empty data directories. Exit code 0 when it is \
         done, 1 when it can't be, 2 for wrong usage.",
     env_prefix: "QUORATE_",

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::io;
 
+use quorate_api::shards::ShardId;
 use quorate_offline::backup::{BackupError, RestoreError};
 
 use crate::{Destination, File};
@@ -27,6 +28,18 @@ impl ArchiveError {
     pub(super) fn of(destination: &dyn Destination, file: &File, why: impl fmt::Display) -> Self {
         let name = format!("{}/{}", destination.to_string().trim_end_matches('/'), file.name);
         Self::File { name, why: why.to_string() }
+    }
+
+    /// Names the group, if there are several. The error of a backup names its part itself.
+    pub(super) fn in_group(self, shard: Option<ShardId>) -> Self {
+        let Some(group) = shard.map(ShardId::name) else { return self };
+        match self {
+            Self::File { name, why } if name.ends_with(super::name::SUFFIX) => {
+                Self::File { name, why: format!("{why} (it is a file of {group})") }
+            }
+            Self::Unreachable(why) => Self::Unreachable(format!("{group}: {why}")),
+            error => error,
+        }
     }
 
     /// For a backup.

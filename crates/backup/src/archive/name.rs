@@ -9,7 +9,7 @@ use quorate_api::backup::archive::{Point, Run};
 
 use crate::name::{PARTIAL, parse_time, time};
 
-const SUFFIX: &str = ".qar";
+pub(super) const SUFFIX: &str = ".qar";
 
 /// How the names of one cluster begin.
 pub(super) fn prefix_of(cluster: &str) -> String {

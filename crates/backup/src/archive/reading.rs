@@ -1,8 +1,12 @@
 //! Reads the files of a place, and checks that each is what its name says.
 
+use std::collections::BTreeMap;
+use std::path::Path;
+
 use quorate_api::backup::archive::{Point, Run};
-use quorate_offline::archive::{EntryReader, LogEntry, Replay};
-use quorate_offline::backup::{self, BackupError, Header, Progress};
+use quorate_api::shards::ShardId;
+use quorate_offline::archive::{EntryReader, LogEntry, Replay, digests_of_backup};
+use quorate_offline::backup::{BackupError, Contents, Header, Progress, Unpacker};
 
 use super::ArchiveError;
 use crate::encryption::stored_bytes_max;
@@ -10,23 +14,20 @@ use crate::{Destination, File, Name};
 
 /// The header of a backup has far fewer bytes.
 const HEADER_BYTES_MAX: u64 = 4096;
+/// A target may be between the parts of a backup, so that some groups need the one before.
+const OPEN_MAX: usize = 2;
 
 pub(super) fn point_of(header: &Header) -> Point {
     Point { index: header.index.0, at_ms: header.timestamp_ms }
 }
 
-/// Gives the entries of a file to `take`, and returns the digest of the state after them.
-///
-/// # Errors
-/// [`ArchiveError::File`], or that of `take`.
-pub fn read_entries<E: From<ArchiveError>>(
+/// Opens the file of `run`.
+pub(super) fn open_entries(
     destination: &dyn Destination,
     (run, file): (&Run, &File),
-    take: &mut dyn FnMut(LogEntry) -> Result<(), E>,
-) -> Result<u64, E> {
-    let unusable = |error: BackupError| ArchiveError::of_entries(destination, file, error.into());
-    let mut input = destination.open(file).map_err(|error| unusable(error.into()))?;
-    let mut reader = EntryReader::new(&mut *input).map_err(unusable)?;
+) -> Result<EntryReader<'static>, ArchiveError> {
+    let reader = destination.open(file).map_err(BackupError::from).and_then(EntryReader::new);
+    let reader = reader.map_err(|it| ArchiveError::of_entries(destination, file, it.into()))?;
     let (header, first) = (reader.header(), reader.next_index().0);
     let found = Run { cluster: header.cluster.to_string(), first, end: point_of(&header) };
     if found != *run {
@@ -34,12 +35,23 @@ pub fn read_entries<E: From<ArchiveError>>(
             "it is not what its name says: it has the entries {first} to {} of cluster {}",
             found.end.index, found.cluster
         );
-        return Err(ArchiveError::of(destination, file, why).into());
+        return Err(ArchiveError::of(destination, file, why));
     }
+    Ok(reader)
+}
+
+/// Gives the entries of a file to `take`, and returns the digest of the state after them.
+pub(super) fn read_entries(
+    destination: &dyn Destination,
+    (run, file): (&Run, &File),
+    take: &mut dyn FnMut(LogEntry) -> Result<(), ArchiveError>,
+) -> Result<u64, ArchiveError> {
+    let unusable = |error: BackupError| ArchiveError::of_entries(destination, file, error.into());
+    let mut reader = open_entries(destination, (run, file))?;
     while let Some(entry) = reader.entry().map_err(unusable)? {
         take(entry)?;
     }
-    Ok(reader.finish().map_err(unusable)?)
+    reader.finish().map_err(unusable)
 }
 
 /// Is called with the state, and with the entry that comes next or `None` at the end of a file.
@@ -68,34 +80,89 @@ pub(super) fn replay_file(
     look(replay, None)
 }
 
-/// The state that a backup has, by its header.
+/// What the start of a backup says.
+pub(crate) fn contents_of(
+    destination: &dyn Destination,
+    file: &File,
+) -> Result<Contents, BackupError> {
+    let start = destination.open(&file.start(stored_bytes_max(HEADER_BYTES_MAX)))?;
+    Ok(Unpacker::new(start)?.contents().clone())
+}
+
+/// The state that a backup has of the group in `name`, by its header.
 pub(super) fn point_of_backup(
     destination: &dyn Destination,
     (name, file): &(Name, File),
 ) -> Result<Point, ArchiveError> {
-    let start = file.start(stored_bytes_max(HEADER_BYTES_MAX));
-    let header = destination.open(&start).map_err(BackupError::from);
-    let header = header.and_then(|mut input| backup::header(&mut *input));
-    let header = header.map_err(|error| ArchiveError::of(destination, file, error))?;
-    let (cluster, index) = (header.cluster.to_string(), header.index.0);
-    if (&cluster, index) != (&name.cluster, name.index) {
-        let why =
-            format!("it is not what its name says: it has entry {index} of cluster {cluster}");
-        return Err(ArchiveError::of(destination, file, why));
-    }
-    Ok(point_of(&header))
+    let contents = contents_of(destination, file);
+    let contents = contents.map_err(|error| ArchiveError::of(destination, file, error))?;
+    let found = contents
+        .groups()
+        .find(|(cluster, state)| cluster.to_string() == name.cluster && state.index == name.index);
+    found.filter(|_| contents.count() == name.shards).map(|(_, state)| state).ok_or_else(|| {
+        let (Header { index, cluster, .. }, shards) = (contents.header, contents.count());
+        let with =
+            if shards == name.shards { String::new() } else { format!(", with {shards} shards") };
+        let why = format!(
+            "it is not what its name says: it has entry {index} of cluster {cluster}{with}"
+        );
+        ArchiveError::of(destination, file, why)
+    })
 }
 
-/// Loads a backup, as [`Replay::load`] does.
-pub(super) fn load(
-    destination: &dyn Destination,
-    file: &File,
-    engine_dir: Option<&std::path::Path>,
-    progress: Progress<'_>,
-) -> Result<Replay, ArchiveError> {
-    let mut input = destination
-        .open(file)
-        .map_err(|it| ArchiveError::of(destination, file, BackupError::from(it)))?;
-    Replay::load(&mut *input, engine_dir, progress)
-        .map_err(|error| ArchiveError::of_backup(destination, file, error))
+/// Reads backups for one group after the other. A file can only be read from its start, so it stays
+/// open for the next shard.
+pub(super) struct Backups<'a> {
+    destination: &'a dyn Destination,
+    /// The state is in memory, or in this empty directory.
+    engine_dir: Option<&'a Path>,
+    open: BTreeMap<String, Unpacker<'static>>,
+    digests: BTreeMap<String, Vec<u64>>,
+}
+
+impl<'a> Backups<'a> {
+    pub(super) fn new(destination: &'a dyn Destination, engine_dir: Option<&'a Path>) -> Self {
+        Self { destination, engine_dir, open: BTreeMap::new(), digests: BTreeMap::new() }
+    }
+
+    /// Loads the part of `shard`, as [`Replay::load`] does. [`point_of_backup`] must have found it.
+    pub(super) fn load(
+        &mut self,
+        file: &File,
+        shard: Option<ShardId>,
+        progress: Progress<'_>,
+    ) -> Result<Replay, ArchiveError> {
+        let (destination, wanted) = (self.destination, shard.unwrap_or_default());
+        let mut load = || {
+            let mut unpacker = match self.open.remove(&file.name).filter(|it| it.shard() < wanted) {
+                Some(unpacker) => unpacker,
+                None => Unpacker::new(destination.open(file).map_err(BackupError::from)?)?,
+            };
+            while unpacker.shard() < wanted && unpacker.next_shard()? {}
+            let replay = Replay::load(&mut unpacker, self.engine_dir, progress)?;
+            if self.open.len() == OPEN_MAX {
+                self.open.pop_first();
+            }
+            self.open.extend(shard.map(|_| (file.name.clone(), unpacker)));
+            Ok(replay)
+        };
+        load().map_err(|error| ArchiveError::of_backup(destination, file, error))
+    }
+
+    /// The digest of the part of `shard`. The whole file is checked, once.
+    pub(super) fn digest(
+        &mut self,
+        file: &File,
+        shard: Option<ShardId>,
+    ) -> Result<Option<u64>, ArchiveError> {
+        if !self.digests.contains_key(&file.name) {
+            let input = self.destination.open(file).map_err(|it| BackupError::from(it).into());
+            let digests = input.and_then(|mut input| digests_of_backup(&mut *input));
+            let digests =
+                digests.map_err(|it| ArchiveError::of_backup(self.destination, file, it))?;
+            self.digests.insert(file.name.clone(), digests);
+        }
+        let at = usize::from(shard.unwrap_or_default().0);
+        Ok(self.digests.get(&file.name).and_then(|all| all.get(at).copied()))
+    }
 }

@@ -5,11 +5,14 @@ use std::io;
 
 use quorate_api::backup::archive::Point;
 
-use super::listing::{backups_of, chains_after, reach};
+use super::group::if_readable;
+use super::listing::{backups_of, chains_after, reach, runs_after};
 use super::reading::point_of_backup;
-use crate::{Destination, Name, all_backups_among, backups_among};
+use super::{ArchiveError, Group, groups};
+use crate::{Destination, File, Name, all_backups_among};
 
 /// A backup, and the entries that follow it without a gap. Each state in it can be restored.
+/// With shards, only its times count, and the indexes are 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
     /// The backup.
@@ -23,7 +26,7 @@ pub(super) fn named_point(name: &Name) -> Point {
     Point { index: name.index, at_ms: name.at_ms }
 }
 
-/// The spans of `cluster`, the oldest first. It lists all files of the archive.
+/// The spans of a `cluster` without shards, the oldest first. It lists all files of the archive.
 ///
 /// # Errors
 /// The destination failed.
@@ -41,6 +44,66 @@ pub fn spans(destination: &dyn Destination, cluster: &str) -> io::Result<Vec<Spa
     Ok(spans.collect())
 }
 
+/// The same for a cluster with shards: the times that all its groups can be restored to.
+///
+/// # Errors
+/// [`ArchiveError`].
+pub fn spans_with_shards(
+    destination: &dyn Destination,
+    cluster: &str,
+) -> Result<Vec<Span>, ArchiveError> {
+    Ok(common_spans(destination, &groups(destination, cluster)?)?)
+}
+
+pub(super) fn common_spans(
+    destination: &dyn Destination,
+    groups: &[Group],
+) -> io::Result<Vec<Span>> {
+    let chains = groups.iter().map(|group| {
+        let oldest = group.backups.first().map_or(0, |(name, _)| name.index);
+        chains_after(destination, &group.cluster, oldest)
+    });
+    let (chains, mut spans) = (chains.collect::<io::Result<Vec<_>>>()?, Vec::<Span>::new());
+    for (name, file) in groups.iter().take(1).flat_map(|root| &root.backups) {
+        let mut all = groups.iter().zip(&chains);
+        let common = all.try_fold((name.at_ms, u64::MAX), |(from_ms, to_ms), (group, chains)| {
+            let state = *group.states.get(&file.name)?;
+            let chain = chains.iter().find(|it| (it.after..it.end.index).contains(&state.index));
+            let end = group.whole_until_ms(chain.map_or(state, |chain| chain.end));
+            Some((from_ms.max(state.at_ms), to_ms.min(end)))
+        });
+        let Some((from_ms, to_ms)) = common.filter(|(from, to)| from < to) else { continue };
+        let [from, to] = [from_ms, to_ms].map(|at_ms| Point { index: 0, at_ms });
+        match spans.last_mut().filter(|last| last.to >= from) {
+            Some(last) => last.to = last.to.max(to),
+            None => spans.push(Span { from, to }),
+        }
+    }
+    Ok(spans)
+}
+
+/// A name for each group in `backup`. If its start can't be read, only the root is known.
+fn parts_of(destination: &dyn Destination, backup: &(Name, File)) -> io::Result<Vec<Name>> {
+    let (name, _) = backup;
+    let contents = if name.shards > 0 { if_readable(destination, backup)? } else { None };
+    let Some(contents) = contents else { return Ok(vec![name.clone()]) };
+    let groups = contents.groups();
+    Ok(groups.map(|(id, it)| Name { cluster: id.to_string(), index: it.index, ..*name }).collect())
+}
+
+/// True if the archive of any group has entries after `backup`.
+///
+/// # Errors
+/// The destination failed.
+pub fn goes_on_after(destination: &dyn Destination, backup: &(Name, File)) -> io::Result<bool> {
+    for part in parts_of(destination, backup)? {
+        if runs_after(destination, &part.cluster, part.index).next().transpose()?.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// The latest state of `cluster` in the place, where its newest backup is `newest`.
 pub(super) fn end_of(destination: &dyn Destination, newest: &Name) -> io::Result<Point> {
     Ok(reach(destination, &newest.cluster, newest.index)?.end.max(named_point(newest)))
@@ -54,20 +117,13 @@ pub(super) fn end_of(destination: &dyn Destination, newest: &Name) -> io::Result
 pub fn end_of_all(destination: &dyn Destination) -> io::Result<Point> {
     let mut backups = all_backups_among(&destination.list(Name::PREFIX)?);
     backups.sort_by_key(|(name, _)| name.index);
-    let newest = BTreeMap::from_iter(backups.iter().map(|(name, _)| (&name.cluster, name)));
-    newest.into_values().try_fold(Point::default(), |all, newest| {
-        let end = end_of(destination, newest)?;
-        Ok(Point { index: all.index.max(end.index), at_ms: all.at_ms.max(end.at_ms) })
-    })
-}
-
-/// An entry of `cluster` from before `at_ms`, and not long before if the backups tell one; else 0.
-///
-/// # Errors
-/// The destination failed.
-pub fn index_before(destination: &dyn Destination, cluster: &str, at_ms: u64) -> io::Result<u64> {
-    let backups = backups_among(&destination.list(&Name::prefix_of(cluster))?);
-    // A backup's state is a little later than its name, but earlier than the next backup's name.
-    let mut earlier = backups.iter().rev().filter(|(name, _)| name.at_ms + 1000 < at_ms);
-    Ok(earlier.nth(1).map_or(0, |(name, _)| name.index))
+    let newest = BTreeMap::from_iter(backups.iter().map(|backup| (&backup.0.cluster, backup)));
+    let mut all = Point::default();
+    for backup in newest.into_values() {
+        for part in parts_of(destination, backup)? {
+            let end = end_of(destination, &part)?;
+            all = Point { index: all.index.max(end.index), at_ms: all.at_ms.max(end.at_ms) };
+        }
+    }
+    Ok(all)
 }

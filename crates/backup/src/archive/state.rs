@@ -12,38 +12,11 @@ use quorate_offline::archive::{LogEntry, Replay, logged};
 use quorate_offline::backup::Header;
 use quorate_offline::recover::{Step, Tell};
 
-use super::listing::{Way, backups_of, way_from};
-use super::reading::{load, point_of_backup, replay_file};
-use super::spans::{end_of, named_point};
-use super::{ArchiveError, exact_time, spans};
-use crate::{Destination, File, Name};
-
-/// The state that is wanted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Target {
-    /// That before the entry with this index.
-    Before(u64),
-    /// That after the last entry whose timestamp is not later than these Unix milliseconds.
-    Until(u64),
-    /// The latest one in the place.
-    End,
-}
-
-impl Target {
-    /// True if the state at `point` has something that it must not have.
-    fn is_before(self, point: Point) -> bool {
-        match self {
-            Self::Before(index) => index <= point.index,
-            Self::Until(at_ms) => at_ms < point.at_ms,
-            Self::End => false,
-        }
-    }
-
-    /// True if no entry after `point` can belong to it.
-    fn is_reached_at(self, point: Point) -> bool {
-        self.is_before(Point { index: point.index.saturating_add(1), ..point })
-    }
-}
+use super::listing::{Way, way_from};
+use super::reading::{Backups, point_of_backup, replay_file};
+use super::spans::{common_spans, end_of, named_point};
+use super::{ArchiveError, Group, Target, ends, exact_time, groups, spans};
+use crate::{Destination, File};
 
 /// A state that was built, and whose digest is the cluster's.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,11 +31,13 @@ pub struct Built {
     pub entries: u64,
     /// The latest state of its cluster in the place.
     pub end: Point,
+    /// The same for each shard, shard 1 first. All else is then about the root.
+    pub shards: Vec<Self>,
 }
 
-/// Builds the state of `cluster` at `target`, and shows it to `take`, once. What `take` makes of it
-/// counts only if this function succeeds. The state is in memory, or in the empty directory
-/// `engine_dir`.
+/// Builds the state of each group of `cluster` at `target`, the root's first, and shows it to
+/// `take`, once. What `take` makes of them counts only if this function succeeds. One state exists
+/// at a time: in memory, or in the empty directory `engine_dir`.
 ///
 /// # Errors
 /// [`ArchiveError`]. It never ends early.
@@ -73,12 +48,66 @@ pub fn state_at(
     take: &mut dyn FnMut(&Replay) -> io::Result<()>,
     tell: Tell<'_>,
 ) -> Result<Built, ArchiveError> {
-    let backups = backups_of(destination, cluster)?;
-    let search = Search { destination, cluster, backups: &backups, target };
-    let (backup, from, way) = search.way()?;
-    let end = backups.last().map_or(Ok(from), |(newest, _)| end_of(destination, newest))?;
+    let groups = groups(destination, cluster)?;
+    let (targets, at_ms) = target.of_groups(destination, &groups)?;
+    let searches = groups.iter().zip(targets);
+    let ways = searches.map(|(group, target)| {
+        let search = Search { destination, root: cluster, group, target };
+        search.way().map(|way| (search, way)).map_err(|error| error.in_group(group.shard))
+    });
+    let ways = ways.collect::<Result<Vec<_>, _>>().map_err(|error| match error {
+        ArchiveError::Unreachable(cause) if groups.len() > 1 => {
+            with_nearest_times(destination, &groups, at_ms, &cause)
+        }
+        error => error,
+    })?;
+    let (mut backups, mut shards) = (Backups::new(destination, engine_dir), Vec::new());
+    for (search, way) in ways {
+        let built = build(&search, way, &mut backups, take, tell);
+        shards.push(built.map_err(|error| error.in_group(search.group.shard))?);
+    }
+    let root = shards.remove(0);
+    Ok(Built { shards, ..root })
+}
+
+/// The error with this `cause`, which names the times around `at_ms` that all `groups` have.
+fn with_nearest_times(
+    destination: &dyn Destination,
+    groups: &[Group],
+    at_ms: u64,
+    cause: &str,
+) -> ArchiveError {
+    let spans = match common_spans(destination, groups) {
+        Ok(spans) => spans,
+        Err(error) => return ArchiveError::Unreachable(format!("{cause}. Besides, {error}")),
+    };
+    let all = spans.iter().flat_map(|span| [span.from.at_ms, span.to.at_ms]);
+    let (later, earlier): (Vec<_>, Vec<_>) = all.partition(|it| *it > at_ms);
+    let nearest = earlier.into_iter().max().into_iter().chain(later.into_iter().min());
+    with_nearest(cause, &Vec::from_iter(nearest.map(|it| format!("the time '{}'", exact_time(it)))))
+}
+
+fn with_nearest(cause: &str, targets: &[String]) -> ArchiveError {
+    ArchiveError::Unreachable(match targets {
+        [] => cause.to_owned(),
+        [only] => format!("{cause}. The nearest possible target is {only}"),
+        both => format!("{cause}. The nearest possible targets are {}", both.join(" and ")),
+    })
+}
+
+/// Builds the state of one group.
+fn build(
+    search: &Search<'_>,
+    (backup, from, way): (&File, Point, Way),
+    backups: &mut Backups<'_>,
+    take: &mut dyn FnMut(&Replay) -> io::Result<()>,
+    tell: Tell<'_>,
+) -> Result<Built, ArchiveError> {
+    let Search { destination, group, target, .. } = *search;
+    let end = group.backups.last().map_or(Ok(from), |(newest, _)| end_of(destination, newest))?;
     let mut loaded = |bytes| tell(Step::Load { bytes, of: backup.bytes });
-    let mut replay = load(destination, backup, engine_dir, &mut loaded)
+    let mut replay = backups
+        .load(backup, group.shard, &mut loaded)
         .map_err(|error| search.with_way_around(from.index, error))?;
     let mut taken = None;
     let mut look = |replay: &Replay, next: Option<&LogEntry>| {
@@ -101,21 +130,22 @@ pub fn state_at(
     }
     let (header, digest) = taken.expect("the end of the way is the last state that is taken");
     let (backup, entries) = (backup.name.clone(), header.index.0 - from.index);
-    Ok(Built { header, digest, backup, entries, end })
+    Ok(Built { header, digest, backup, entries, end, shards: Vec::new() })
 }
 
 /// Finds the files for a target by their names, before anything long is read.
 struct Search<'a> {
     destination: &'a dyn Destination,
-    cluster: &'a str,
-    backups: &'a [(Name, File)],
+    /// The id of the whole cluster.
+    root: &'a str,
+    group: &'a Group,
     target: Target,
 }
 
 impl<'a> Search<'a> {
     /// The last backup before the target, and its state.
     fn backup(&self) -> Result<Option<(&'a File, Point)>, ArchiveError> {
-        for backup in self.backups.iter().rev() {
+        for backup in self.group.backups.iter().rev() {
             if !self.target.is_before(named_point(&backup.0)) {
                 // Only the header has the exact time.
                 let point = point_of_backup(self.destination, backup)
@@ -131,7 +161,7 @@ impl<'a> Search<'a> {
     /// Adds a way out to the `error` of the backup at `index`, if an earlier one leads there. It is
     /// not taken unasked: that replay is longer, and the fault may be a key that was left out.
     fn with_way_around(&self, index: u64, error: ArchiveError) -> ArchiveError {
-        let Self { destination, cluster, backups, .. } = *self;
+        let Self { destination, group: Group { cluster, backups, .. }, .. } = *self;
         let ArchiveError::File { name, why } = &error else { return error };
         let earlier = backups.iter().rfind(|(name, _)| name.index < index).filter(|earlier| {
             let is_there = |way: &Way| way.end.index >= index;
@@ -147,27 +177,34 @@ impl<'a> Search<'a> {
     }
 
     fn way(&self) -> Result<(&'a File, Point, Way), ArchiveError> {
-        let Self { destination, cluster, target, .. } = *self;
+        let Self { destination, root, group, target } = *self;
         let Some((backup, from)) = self.backup()? else {
             return Err(
                 self.unreachable(&format!("{destination} has no backup that is early enough"))
             );
         };
-        let way = way_from(destination, cluster, from, |way| target.is_reached_at(way.end))?;
+        let way = way_from(destination, &group.cluster, from, |way| target.is_reached_at(way.end))?;
         let is_whole = match target {
-            Target::Before(_) => target.is_reached_at(way.end),
-            Target::Until(at_ms) => way.end.at_ms >= at_ms,
-            Target::End => way.resumes_at.is_none(),
+            Target::Before(_) | Target::BeforeIn(..) => target.is_reached_at(way.end),
+            Target::Until(at_ms) => group.whole_until_ms(way.end) >= at_ms,
+            Target::End => way.resumes_at.is_none() && way.end.index >= group.end.index,
         };
         if is_whole || (way.resumes_at.is_some() && planted::is(Planted::MissingFileIgnored)) {
             return Ok((backup, from, way));
         }
         let last = &way.files.last().map_or(backup, |(_, file)| file).name;
-        Err(self.unreachable(&match way.resumes_at {
+        let lost_end = (way.end.index < group.end.index).then(|| group.end.index.saturating_add(1));
+        Err(self.unreachable(&match way.resumes_at.or(lost_end) {
             Some(next) => format!(
                 "{destination} lacks the file after {last}, with the entries {} to {}",
                 way.end.index + 1,
                 next - 1
+            ),
+            None if group.shard.is_some() => format!(
+                "its archive in {destination} ends with {last}, and {} does not show that it had \
+                 no later write before the target. That file follows the writes within \
+                 archive-every while the cluster runs",
+                ends::name(root)
             ),
             None => format!(
                 "the archive in {destination} ends with {last}, before the target. An idle \
@@ -177,27 +214,26 @@ impl<'a> Search<'a> {
         }))
     }
 
-    /// The error with this `cause`, which names the possible targets around the wanted one.
+    /// The error with this `cause`. Without shards it names the possible targets around the wanted
+    /// one.
     fn unreachable(&self, cause: &str) -> ArchiveError {
-        let spans = match spans(self.destination, self.cluster) {
+        if self.group.shard.is_some() {
+            return ArchiveError::Unreachable(cause.to_owned());
+        }
+        let spans = match spans(self.destination, &self.group.cluster) {
             Ok(spans) => spans,
             Err(error) => return ArchiveError::Unreachable(format!("{cause}. Besides, {error}")),
         };
         let is_alone = |it: &Point| {
             !spans.iter().any(|span| (span.from.index..=span.to.index).contains(&it.index))
         };
-        let alone = self.backups.iter().map(|(name, _)| named_point(name)).filter(is_alone);
+        let alone = self.group.backups.iter().map(|(name, _)| named_point(name)).filter(is_alone);
         let all = spans.iter().flat_map(|span| [span.from, span.to]).chain(alone);
         let (later, earlier): (Vec<_>, Vec<_>) = all.partition(|it| self.target.is_before(*it));
         let nearest = earlier.into_iter().max().into_iter().chain(later.into_iter().min());
         let shown = |it: Point| {
             format!("before entry {} ({})", it.index.saturating_add(1), exact_time(it.at_ms))
         };
-        let nearest = Vec::from_iter(nearest.map(shown));
-        ArchiveError::Unreachable(match nearest.as_slice() {
-            [] => cause.to_owned(),
-            [only] => format!("{cause}. The nearest possible target is {only}"),
-            both => format!("{cause}. The nearest possible targets are {}", both.join(" and ")),
-        })
+        with_nearest(cause, &Vec::from_iter(nearest.map(shown)))
     }
 }

@@ -23,7 +23,7 @@ fn run(first: u64, last: u64) -> Run {
 }
 
 fn backup(cluster: &str, index: u64) -> Name {
-    Name { at_ms: index * 1000, index, cluster: cluster.to_owned() }
+    Name { at_ms: index * 1000, index, cluster: cluster.to_owned(), shards: 0 }
 }
 
 /// Empty files: the backups at these indexes, and the runs of these entries.
@@ -109,7 +109,7 @@ fn real() -> (tempfile::TempDir, Directory, Vec<(Run, File)>) {
 fn a_replay_counts_the_backups_that_no_entries_lead_to() {
     let (dir, place, files) = real();
     let (Run { cluster, end, .. }, last) = &files[1];
-    let name = Name { at_ms: end.at_ms, index: end.index, cluster: cluster.clone() };
+    let name = Name { at_ms: end.at_ms, index: end.index, cluster: cluster.clone(), shards: 0 };
     let mut later = Vec::new();
     let mut take = |replay: &Replay| replay.write_backup(&mut later);
     state_at(&place, (cluster, Target::End), None, &mut take, &mut |_| ()).unwrap();

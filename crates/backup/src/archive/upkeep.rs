@@ -3,21 +3,22 @@
 
 use std::io;
 
-use quorate_api::backup::Restorable;
 use quorate_api::backup::archive::Point;
+use quorate_api::backup::{Restorable, ShardHistory};
+use quorate_api::shards::ShardId;
 
-use super::listing::{extend, files_after};
+use super::group::{cluster_of, if_readable};
+use super::listing::{Chain, extend, files_after};
 use super::name;
-use crate::{Destination, Name, backups_among};
+use super::spans::named_point;
+use crate::{Destination, File, Name, backups_among};
 
 /// The scheduled backups, in the order of the log. An operator's backup keeps no entries, or the
 /// archive would grow for ever.
-fn scheduled(destination: &dyn Destination, cluster: &str) -> io::Result<Vec<Point>> {
-    let backups = backups_among(&destination.list(&Name::prefix_of(cluster))?).into_iter();
-    let mut points =
-        Vec::from_iter(backups.map(|(it, _)| Point { index: it.index, at_ms: it.at_ms }));
-    points.sort();
-    Ok(points)
+fn scheduled(destination: &dyn Destination, cluster: &str) -> io::Result<Vec<(Name, File)>> {
+    let mut backups = backups_among(&destination.list(&Name::prefix_of(cluster))?);
+    backups.sort_by_key(|(name, _)| named_point(name));
+    Ok(backups)
 }
 
 /// Removes the files that end at or before the oldest scheduled backup, the oldest first, while it
@@ -30,7 +31,31 @@ pub fn prune(
     cluster: &str,
     goes_on: &dyn Fn() -> bool,
 ) -> io::Result<()> {
-    let Some(oldest) = scheduled(destination, cluster)?.first().copied() else { return Ok(()) };
+    let backups = scheduled(destination, cluster)?;
+    let Some((oldest, _)) = backups.first() else { return Ok(()) };
+    prune_until(destination, cluster, named_point(oldest), goes_on)
+}
+
+/// As [`prune`], for the shards of `cluster`. While the oldest backup can't be read, for example
+/// with the present keys, nobody knows which entries it needs, and all stay.
+pub(crate) fn prune_shards(
+    destination: &dyn Destination,
+    cluster: &str,
+    goes_on: &dyn Fn() -> bool,
+) -> io::Result<()> {
+    let backups = scheduled(destination, cluster)?;
+    let oldest = backups.first().map(|it| if_readable(destination, it)).transpose()?.flatten();
+    let shards = oldest.iter().flat_map(|contents| contents.groups().skip(1));
+    let mut shards = shards.take_while(|_| goes_on());
+    shards.try_for_each(|(id, state)| prune_until(destination, &id.to_string(), state, goes_on))
+}
+
+fn prune_until(
+    destination: &dyn Destination,
+    cluster: &str,
+    oldest: Point,
+    goes_on: &dyn Fn() -> bool,
+) -> io::Result<()> {
     let mut surplus: Option<String> = None;
     for file in files_after(destination, cluster, 0) {
         let file = file?;
@@ -60,8 +85,52 @@ pub fn restorable(
     step: &dyn Fn(),
 ) -> io::Result<Option<Restorable>> {
     let known = known.unwrap_or_default();
+    let chain = last_chain(destination, cluster, (known.from.index, known.checked), step)?;
+    let mut backups = scheduled(destination, cluster)?.into_iter().map(|it| named_point(&it.0));
+    let Some(chain) = chain else {
+        return Ok(backups.next_back().map(|from| Restorable { from, checked: 0 }));
+    };
+    let from = backups.find(|backup| backup.index >= chain.after);
+    Ok(from.map(|from| Restorable { from, checked: chain.end.index }))
+}
+
+/// The oldest backup of `cluster` from the root's entry `index` on, after which no shard lacks an
+/// entry. Brings the last results in `shards` up to date.
+pub(crate) fn restorable_with_shards(
+    destination: &dyn Destination,
+    (cluster, index): (&str, u64),
+    shards: &mut [ShardHistory],
+    step: &dyn Fn(),
+) -> io::Result<Option<Point>> {
+    let mut least = Vec::new();
+    for (known, shard) in shards.iter_mut().zip((1..).map(ShardId)) {
+        let own = cluster_of(cluster, shard);
+        let chain = last_chain(destination, &own, (known.from, known.checked), step)?;
+        least.push(chain.map_or(known.last, |chain| chain.after));
+        known.checked = chain.map_or(0, |chain| chain.end.index);
+    }
+    for backup in scheduled(destination, cluster)?.iter().filter(|(name, _)| name.index >= index) {
+        step();
+        let Some(contents) = if_readable(destination, backup)? else { continue };
+        if contents.shards.iter().zip(&least).all(|(part, least)| part.state.index >= *least) {
+            let parts = shards.iter_mut().zip(&contents.shards);
+            parts.for_each(|(known, part)| known.from = part.state.index);
+            return Ok(Some(named_point(&backup.0)));
+        }
+    }
+    Ok(None)
+}
+
+/// The files without a gap at the end of an archive, which was known to have none from the entry
+/// `from` up to the entry `checked`. Removes what failed attempts have left after that.
+fn last_chain(
+    destination: &dyn Destination,
+    cluster: &str,
+    (from, checked): (u64, u64),
+    step: &dyn Fn(),
+) -> io::Result<Option<Chain>> {
     let (mut chains, mut partial) = (Vec::new(), Vec::new());
-    for file in files_after(destination, cluster, known.checked.saturating_sub(1)) {
+    for file in files_after(destination, cluster, checked.saturating_sub(1)) {
         let file = file?;
         step();
         if let Some(run) = name::parse(&file.name) {
@@ -72,14 +141,9 @@ pub fn restorable(
             partial.push(file.name);
         }
     }
-    let backups = scheduled(destination, cluster)?;
-    let Some(chain) = chains.last() else {
-        return Ok(backups.last().map(|from| Restorable { from: *from, checked: 0 }));
-    };
+    let Some(chain) = chains.pop() else { return Ok(None) };
     let is_overtaken = |it: &str| name::parse_partial(it).is_some_and(|run| run.end < chain.end);
     destination.abort_uploads(&name::prefix_of(cluster), &is_overtaken)?;
-    let is_unbroken = known.checked > 0 && chain.after <= known.checked;
-    let after = if is_unbroken { known.from.index } else { chain.after };
-    let from = backups.into_iter().find(|backup| backup.index >= after);
-    Ok(from.map(|from| Restorable { from, checked: chain.end.index }))
+    let is_unbroken = checked > 0 && chain.after <= checked;
+    Ok(Some(Chain { after: if is_unbroken { from } else { chain.after }, ..chain }))
 }

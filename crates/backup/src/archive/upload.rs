@@ -1,5 +1,6 @@
-//! The thread that carries out a node's errands at the destination. It decides nothing.
+//! The threads that carry out a node's errands at the destination. They decide nothing.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
@@ -9,33 +10,48 @@ use quorate_api::Error;
 use quorate_api::backup::archive::{Errand, Run};
 use tokio::sync::mpsc;
 
-use super::{ArchiveError, listing, name, read_entries};
+use super::{ArchiveError, ends, listing, name, read_entries};
 use crate::{Destination, File};
 
-/// Where errands are carried out; `None` while there is no archive.
-type Place = Arc<Mutex<Option<Arc<dyn Destination>>>>;
+/// Each group gets a thread, up to this many. A file takes five requests to S3, so one thread would
+/// not get round all shards in an interval.
+const THREADS_MAX: usize = 8;
 
 /// Stores a node's archive, until the node has stopped.
 #[derive(Debug)]
 pub(crate) struct Uploader {
-    /// Until the thread starts, with the first place.
-    errands: Option<mpsc::Receiver<Errand>>,
-    place: Place,
+    shared: Arc<Shared>,
+    /// The first thread starts with the first place.
+    has_started: bool,
+}
+
+#[derive(Debug)]
+struct Shared {
+    /// Where errands are carried out; `None` while there is no archive.
+    place: Mutex<Option<Arc<dyn Destination>>>,
+    /// With the groups for which there is a thread. Any thread takes any errand.
+    errands: Mutex<(mpsc::Receiver<Errand>, BTreeSet<String>)>,
 }
 
 impl Uploader {
     pub(crate) fn new(errands: mpsc::Receiver<Errand>) -> Self {
-        Self { errands: Some(errands), place: Place::default() }
+        let shared = Shared { place: Mutex::default(), errands: (errands, BTreeSet::new()).into() };
+        Self { shared: Arc::new(shared), has_started: false }
     }
 
     /// Later errands go to `destination`.
     pub(crate) fn follow(&mut self, destination: Option<Arc<dyn Destination>>) -> io::Result<()> {
-        let errands = self.errands.take_if(|_| destination.is_some());
-        *self.place.lock().unwrap_or_else(PoisonError::into_inner) = destination;
-        let (Some(mut errands), place) = (errands, Arc::clone(&self.place)) else { return Ok(()) };
+        let is_first = destination.is_some() && !std::mem::replace(&mut self.has_started, true);
+        *self.shared.place.lock().unwrap_or_else(PoisonError::into_inner) = destination;
+        if is_first { Arc::clone(&self.shared).start_thread() } else { Ok(()) }
+    }
+}
+
+impl Shared {
+    fn start_thread(self: Arc<Self>) -> io::Result<()> {
         let work = move || {
-            while let Some(errand) = errands.blocking_recv() {
-                let destination = place.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            while let Some(errand) = self.next() {
+                let destination = self.place.lock().unwrap_or_else(PoisonError::into_inner).clone();
                 // Without one, the node has given this errand up already.
                 if let Some(destination) = destination {
                     carry_out(&*destination, errand);
@@ -43,6 +59,22 @@ impl Uploader {
             }
         };
         thread::Builder::new().name("backup-archive".to_owned()).spawn(work).map(drop)
+    }
+
+    fn next(self: &Arc<Self>) -> Option<Errand> {
+        let (errands, groups) = &mut *self.errands.lock().unwrap_or_else(PoisonError::into_inner);
+        let errand = errands.blocking_recv()?;
+        let (Errand::Find { cluster, .. }
+        | Errand::Store { run: Run { cluster, .. }, .. }
+        | Errand::StoreEnds { cluster, .. }) = &errand;
+        if groups.len() < THREADS_MAX
+            && groups.insert(cluster.clone())
+            && groups.len() > 1
+            && let Err(error) = Arc::clone(self).start_thread()
+        {
+            tracing::warn!("can't start another thread for the archive: {error}");
+        }
+        Some(errand)
     }
 }
 
@@ -58,6 +90,10 @@ pub fn carry_out(destination: &dyn Destination, errand: Errand) {
         Errand::Store { run, token, pieces, done } => {
             let prepared = prepared.map_err(ArchiveError::from);
             let stored = prepared.and_then(|()| store(destination, &run, token, pieces));
+            drop(done.send(stored.map_err(|error| error.to_string())));
+        }
+        Errand::StoreEnds { cluster, by, ends, done } => {
+            let stored = prepared.and_then(|()| ends::store(destination, (&cluster, &by), &ends));
             drop(done.send(stored.map_err(|error| error.to_string())));
         }
     }
@@ -81,7 +117,7 @@ fn store(
         upload.write_all(&piece)?;
     }
     let file = File { name: partial, bytes: upload.finish()? };
-    let checked = read_entries::<ArchiveError>(destination, (run, &file), &mut |_| Ok(()));
+    let checked = read_entries(destination, (run, &file), &mut |_| Ok(()));
     checked.and_then(|_| Ok(destination.rename(&file, &name::of(run))?)).inspect_err(|_| {
         // Each attempt would leave one. If this fails, too, the maker of a backup removes it.
         drop(destination.remove(&file.name));

@@ -81,7 +81,12 @@ mod tests {
 
     /// The file's size stands for its keys.
     fn backup(hour: u64, keys: u64) -> (Name, File) {
-        let name = Name { at_ms: MONDAY_MS + hour * HOUR_MS, index: 1, cluster: "aa".to_owned() };
+        let name = Name {
+            at_ms: MONDAY_MS + hour * HOUR_MS,
+            index: 1,
+            cluster: "aa".to_owned(),
+            shards: 0,
+        };
         (name.clone(), File { name: name.to_string(), bytes: keys })
     }
 

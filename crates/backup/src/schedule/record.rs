@@ -59,7 +59,11 @@ impl Record {
     }
 
     /// True if the node has now applied all that was committed before this call.
-    pub(super) fn catch_up(&self) -> bool {
+    pub(super) fn catch_up(&self, status: &Status) -> bool {
+        // DBSIZE would go only to the shards, and the record is the root's.
+        if !status.shards.is_empty() {
+            return self.executor.run(self.node.catch_up()).is_ok();
+        }
         let call = OwnedCall::new(["DBSIZE"]).expect("a command of the table");
         let call = OwnedCall { consistency: Consistency::Linearizable, ..call };
         self.executor.run(self.node.call(call)).is_ok()

@@ -29,7 +29,8 @@ pub(super) fn due_ms(history: &History, every_ms: u64) -> u64 {
 /// it does not, each cut of the logs widens the gap, and a backup for each would displace the older
 /// ones long before their time.
 pub(super) fn is_due_after_gap(archive: &ArchiveStatus) -> bool {
-    archive.gap.zip(archive.end).is_some_and(|(gap, end)| end.index > gap.last)
+    let own = archive.gap.filter(|_| archive.shard_of_gap.is_none());
+    own.zip(archive.end).is_some_and(|(gap, end)| end.index > gap.last)
 }
 
 /// True for a member that is in touch with a leader and has caught up.
@@ -39,6 +40,7 @@ pub(super) fn is_fit(status: &Status) -> bool {
         && !status.loading
         && !status.is_cut_off
         && status.commit.saturating_sub(status.applied) <= UNAPPLIED_MAX
+        && status.shards.iter().all(|shard| is_fit(&shard.member))
 }
 
 /// How long the member with `token` leaves a due backup to others, while the record is unchanged.

@@ -7,7 +7,8 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use quorate_api::Backup;
-use quorate_api::backup::{History, Restorable, Success};
+use quorate_api::backup::{History, Restorable, ShardHistory, Success};
+use quorate_api::shards::ShardId;
 
 use super::Plan;
 use crate::{Destination, File, Name, Retention, archive};
@@ -138,29 +139,58 @@ pub(super) fn prune(
     plan.retention.apply(destination, &history.cluster, now_ms, &is_good)
 }
 
-/// Finds out how far back the archive reaches, where the members have stored up to the entry
-/// `archived`. Then removes old entries; that and a shorter archive are the second outcome.
+/// How far back the archive reaches, as the record has it.
+#[derive(Debug)]
+pub(super) struct Reached {
+    pub(super) restorable: Option<Restorable>,
+    pub(super) shards: Vec<ShardHistory>,
+}
+
+impl Reached {
+    /// Another member may have recorded a later backup meanwhile, which stays.
+    pub(super) fn note_in(&self, history: &mut History) {
+        history.restorable = self.restorable;
+        for (recorded, found) in history.shards.iter_mut().zip(&self.shards) {
+            *recorded = ShardHistory { last: recorded.last, ..*found };
+        }
+    }
+}
+
+/// Finds out how far back the archive reaches, where the members of each group have stored up to
+/// the entry in `archived`. Then removes old entries; that and a shorter archive are the second
+/// outcome.
 pub(super) fn keep_up_archive(
     plan: &Plan,
     cluster: &str,
-    known: Option<Restorable>,
-    archived: u64,
+    Reached { restorable, mut shards }: Reached,
+    archived: &[u64],
     progress: &Progress,
-) -> io::Result<(Option<Restorable>, io::Result<()>)> {
-    let (destination, begun) = (&*plan.destination, Instant::now());
-    let restorable = archive::restorable(destination, cluster, known, &|| drop(progress.step()))?;
-    if let Some(Restorable { checked, .. }) = restorable.filter(|it| it.checked < archived) {
-        return Ok((
-            None,
-            Err(io::Error::other(format!(
-                "in {destination} it ends with entry {checked}, but the members have stored entry \
+) -> io::Result<(Reached, io::Result<()>)> {
+    let (destination, begun, step) = (&*plan.destination, Instant::now(), || drop(progress.step()));
+    let mut restorable = archive::restorable(destination, cluster, restorable, &step)?;
+    if let Some(root) = restorable.filter(|_| !shards.is_empty()) {
+        let whose = (cluster, root.from.index);
+        let from = archive::restorable_with_shards(destination, whose, &mut shards, &step)?;
+        restorable = from.map(|from| Restorable { from, ..root });
+    }
+    let checked =
+        restorable.map(|it| [it.checked].into_iter().chain(shards.iter().map(|it| it.checked)));
+    let mut ends = checked.into_iter().flatten().zip(archived).zip((0..).map(ShardId));
+    if let Some(((checked, archived), shard)) = ends.find(|((found, stored), _)| found < *stored) {
+        let of = if shards.is_empty() { String::new() } else { format!(" of {}", shard.name()) };
+        let why = format!(
+            "in {destination} it ends with entry {checked}{of}, but the members have stored entry \
              {archived}. Do all of them see the same directory, and does nothing else remove files?"
-            ))),
-        ));
+        );
+        return Ok((Reached { restorable: None, shards }, Err(io::Error::other(why))));
     }
     // This member makes no backup meanwhile, so a long removal goes on after the next one.
     let goes_on = || progress.step().is_ok() && begun.elapsed() < plan.every / 2;
-    Ok((restorable, archive::prune(destination, cluster, &goes_on)))
+    let mut pruned = archive::prune(destination, cluster, &goes_on);
+    if !shards.is_empty() {
+        pruned = pruned.and_then(|()| archive::prune_shards(destination, cluster, &goes_on));
+    }
+    Ok((Reached { restorable, shards }, pruned))
 }
 
 fn verifies(destination: &dyn Destination, name: &Name, file: &File, progress: &Progress) -> bool {
@@ -206,8 +236,8 @@ fn verify(
     let mut input = Watched(destination.open(file)?, progress);
     let verified = quorate_offline::backup::verify(&mut input, &mut |_| {});
     let verified = verified.map_err(|error| failed(error.to_string()))?;
-    let found = (verified.header.cluster.to_string(), verified.header.index.0);
-    if found != (name.cluster.clone(), name.index) {
+    let found = (verified.header.cluster.to_string(), verified.header.index.0, verified.shards);
+    if found != (name.cluster.clone(), name.index, name.shards) {
         return Err(failed(format!("{} is another backup", file.name)));
     }
     Ok(())
@@ -222,7 +252,7 @@ mod tests {
     use crate::Directory;
 
     fn name(at_ms: u64) -> Name {
-        Name { at_ms, index: 1, cluster: "aa".to_owned() }
+        Name { at_ms, index: 1, cluster: "aa".to_owned(), shards: 0 }
     }
 
     #[test]

@@ -80,7 +80,9 @@ async fn check_only_versioned(call: &Call, consistency: Consistency) -> Result<(
     if !has_others && users.get(DEFAULT_USER).is_some_and(|known| known.user.is_guest()) {
         return Ok(());
     }
-    let has_more = has_others || !status.databases.is_empty() || status.has_garbage;
+    // The figures of shards are older than their states in the backup, and so prove nothing.
+    let has_keys = !status.databases.is_empty() || status.has_garbage || !status.shards.is_empty();
+    let has_more = has_others || has_keys;
     let counts = OwnedCall { consistency, ..internal(CommandId::FunctionStats, &[b"SCRIPTS"]) };
     match server.execute(AclVersion::TRUSTED, &counts).await? {
         Reply::Map(counts) if !has_more && counts.iter().all(|it| it.1 == Reply::Int(0)) => Ok(()),

@@ -32,9 +32,18 @@ type Outcome<T> = Result<T, String>;
 
 impl Node {
     /// Starts this node's work on the archive, which rests unless [`crate::Config::backups`] has
-    /// one. The caller carries out the errands, one at a time. Call it once, on the node's thread.
+    /// one. The caller carries out the errands, those of the shards too. Call it once, on the
+    /// node's thread.
     pub fn archive_errands(&self) -> mpsc::Receiver<Errand> {
+        // An attempt packs nothing until its errand is taken. So this also limits the memory of all
+        // shards together.
         let (errands, receiver) = mpsc::channel(1);
+        self.send_errands_to(errands);
+        receiver
+    }
+
+    pub(crate) fn send_errands_to(&self, errands: mpsc::Sender<Errand>) {
+        self.with(|it| it.health.archive.errands = Some(errands.clone()));
         let (tasks, turn) =
             self.with(|it| (it.local.env.tasks.clone(), Rc::clone(&it.health.archive.turn)));
         let mut attempt = Attempt { node: self.clone(), errands, place: None };
@@ -46,7 +55,6 @@ impl Node {
                 attempt.end(outcome);
             }
         }));
-        receiver
     }
 }
 

@@ -109,12 +109,12 @@ impl<'a> EntryReader<'a> {
     ///
     /// # Errors
     /// [`BackupError`]; a whole backup is foreign.
-    pub fn new(input: &'a mut dyn Read) -> Result<Self, BackupError> {
+    pub fn new(input: impl Read + 'a) -> Result<Self, BackupError> {
         match Unpacker::of_any_kind(input)? {
             (unpacker, Kind::EntriesAfter(index)) => {
                 Ok(Self { unpacker, index, block: Bytes::new() })
             }
-            (_, Kind::State) => Err(BackupError::Foreign),
+            (_, Kind::State | Kind::WithShards) => Err(BackupError::Foreign),
         }
     }
 

@@ -64,6 +64,11 @@ pub(crate) async fn export(
     export: Export,
     consistency: Consistency,
 ) -> Result<Backup, Error> {
+    if node.driver.borrow().local.identity.has_shards() {
+        return Err(Error::not_applied(
+            "this cluster has shards, and this version can't export those",
+        ));
+    }
     barrier(&node, consistency).await?;
     let (index, exporting) = {
         let driver = node.driver.borrow();

@@ -2,8 +2,9 @@
 //!
 //! ```text
 //! "QUORBKUP" | format u32 | header length u32 | header crc32c u32 | header
-//! { length u32 | raw length u32 | crc32c u32 of the bytes, salted by the block's number | zstd frame } ...
-//! 0 u32 | crc32c u32 of the trailer | blocks u64 | raw bytes u64 | xxh3-64 of all raw bytes u64
+//! { length u32 | raw length u32 | crc32c u32 of the bytes, salted by the block's number | zstd
+//! frame } ... 0 u32 | crc32c u32 of the trailer | blocks u64 | raw bytes u64 | xxh3-64 of all raw
+//! bytes u64
 //! ```
 //!
 //! Numbers outside of the header are little endian. The header is varints: kind, cluster, group,
@@ -12,18 +13,22 @@
 //! two backups of one index are the same bytes. (Format 1 has no creation time.)
 //!
 //! Kind 1 is a whole state. Kind 2 is a file of the archive: [the entries](super::entries) after
-//! the base index, up to the index. A file is written without seeking, so it can go to a pipe or,
-//! in parts, to an object store.
+//! the base index, up to the index. Kind 3 begins the backup of [a cluster with
+//! shards](super::parts). A file is written without seeking, so it can go to a pipe or, in parts,
+//! to an object store.
 //!
 //! In a file that etcd's clients have saved, zeros follow up to a multiple of 512 bytes, and then
 //! the SHA-256 of all that. They accept no other end.
 
 use std::io::{self, Read};
 
+use quorate_api::shards::ShardId;
 use quorate_consensus::codec::{Reader, put_varint};
 use quorate_consensus::peers::ClusterId;
 use quorate_consensus::{Index, Term};
 use xxhash_rust::xxh3::Xxh3;
+
+use super::parts::Contents;
 
 const MAGIC: &[u8; 8] = b"QUORBKUP";
 const FORMAT: u32 = 2;
@@ -31,6 +36,7 @@ const FORMAT: u32 = 2;
 const TIMELESS: u32 = 1;
 const FULL: u64 = 1;
 const ENTRIES: u64 = 2;
+const WITH_SHARDS: u64 = 3;
 /// Bytes of a block before they are compressed; only the first and the last one are smaller.
 pub(super) const BLOCK_BYTES: usize = 1024 * 1024;
 /// More than zstd can make of a block. A longer block is damaged.
@@ -53,10 +59,12 @@ pub(super) enum Kind {
     State,
     /// The entries after this one.
     EntriesAfter(Index),
+    /// The states of a root and of its shards.
+    WithShards,
 }
 
 /// The header of a backup.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Header {
     /// The cluster of which it was made.
     pub cluster: ClusterId,
@@ -110,10 +118,12 @@ pub(super) fn damage(what: impl Into<String>) -> BackupError {
 }
 
 impl Header {
-    fn encode(&self, kind: Kind) -> Vec<u8> {
+    /// The start of a file. The numbers `more` end its header.
+    pub(super) fn encode(&self, kind: Kind, more: &[u64]) -> Vec<u8> {
         let (kind, base) = match kind {
             Kind::State => (FULL, 0),
             Kind::EntriesAfter(base) => (ENTRIES, base.0),
+            Kind::WithShards => (WITH_SHARDS, 0),
         };
         let mut header = Vec::new();
         for number in [
@@ -128,6 +138,7 @@ impl Header {
         ] {
             put_varint(&mut header, number);
         }
+        more.iter().for_each(|number| put_varint(&mut header, *number));
         let mut out = MAGIC.to_vec();
         out.extend_from_slice(&FORMAT.to_le_bytes());
         out.extend_from_slice(&length(&header).to_le_bytes());
@@ -136,11 +147,11 @@ impl Header {
         out
     }
 
-    fn decode(format: u32, bytes: Vec<u8>) -> Result<(Self, Kind), BackupError> {
+    fn decode(format: u32, bytes: Vec<u8>) -> Result<(Contents, Kind), BackupError> {
         let mut reader = Reader::new(bytes.into());
         let malformed = |_| damage("the header is malformed");
         let kind = reader.varint().map_err(malformed)?;
-        if kind != FULL && kind != ENTRIES {
+        if ![FULL, ENTRIES, WITH_SHARDS].contains(&kind) {
             return Err(BackupError::Version(format!("kind {kind}")));
         }
         let mut number = || reader.varint().map_err(malformed);
@@ -154,14 +165,19 @@ impl Header {
         };
         let kind = match (kind, Index(number()?)) {
             (FULL, Index(0)) => Kind::State,
+            (WITH_SHARDS, Index(0)) => Kind::WithShards,
             (ENTRIES, base) if base < header.index => Kind::EntriesAfter(base),
             _ => return Err(damage("its base index does not fit")),
         };
         if format != TIMELESS {
             header.taken_ms = number()?;
         }
+        let mut contents = Contents { header, ..Contents::default() };
+        if kind == Kind::WithShards {
+            contents.decode_shards(&mut reader).map_err(malformed)?;
+        }
         reader.end().map_err(malformed)?;
-        Ok((header, kind))
+        Ok((contents, kind))
     }
 }
 
@@ -187,7 +203,7 @@ impl Packer {
     pub(super) fn new(header: &Header, kind: Kind) -> io::Result<(Self, Vec<u8>)> {
         let level = if kind == Kind::State { LEVEL } else { LEVEL_OF_ENTRIES };
         let zstd = zstd::bulk::Compressor::new(level)?;
-        Ok((Self { blocks: 0, raw_bytes: 0, hash: Xxh3::new(), zstd }, header.encode(kind)))
+        Ok((Self { blocks: 0, raw_bytes: 0, hash: Xxh3::new(), zstd }, header.encode(kind, &[])))
     }
 
     /// The next block.
@@ -216,20 +232,31 @@ impl Packer {
     }
 }
 
-/// Reads a file from front to back, checking everything.
+/// Reads a file from front to back, checking everything. With shards it reads the root's part, and
+/// then one part after each [`Unpacker::next_shard`].
 pub struct Unpacker<'a> {
-    input: &'a mut dyn Read,
+    input: Box<dyn Read + 'a>,
+    contents: Contents,
+    part: Reading,
+    raw_bytes: u64,
+    file_bytes: u64,
+    zstd: zstd::bulk::Decompressor<'static>,
+}
+
+/// The part that is being read. Without shards it is the whole file.
+#[derive(Default)]
+struct Reading {
+    shard: ShardId,
     header: Header,
     blocks: u64,
     raw_bytes: u64,
-    file_bytes: u64,
     hash: Xxh3,
-    zstd: zstd::bulk::Decompressor<'static>,
+    has_ended: bool,
 }
 
 impl std::fmt::Debug for Unpacker<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Unpacker").field("header", &self.header).finish_non_exhaustive()
+        f.debug_struct("Unpacker").field("header", &self.part.header).finish_non_exhaustive()
     }
 }
 
@@ -238,55 +265,105 @@ impl<'a> Unpacker<'a> {
     ///
     /// # Errors
     /// [`BackupError`].
-    pub fn new(input: &'a mut dyn Read) -> Result<Self, BackupError> {
+    pub fn new(input: impl Read + 'a) -> Result<Self, BackupError> {
         match Self::of_any_kind(input)? {
             (unpacker, Kind::State) => Ok(unpacker),
+            (mut unpacker, Kind::WithShards) => unpacker.begin(ShardId::ROOT).map(|()| unpacker),
             (_, Kind::EntriesAfter(_)) => Err(BackupError::Entries),
         }
     }
 
-    pub(super) fn of_any_kind(input: &'a mut dyn Read) -> Result<(Self, Kind), BackupError> {
-        let mut magic = Vec::new();
-        input.take(MAGIC.len() as u64).read_to_end(&mut magic)?;
-        if magic != MAGIC {
-            return Err(BackupError::Foreign);
-        }
-        let header = Header {
-            cluster: ClusterId(0),
-            group: 0,
-            index: Index(0),
-            term: Term(0),
-            timestamp_ms: 0,
-            taken_ms: 0,
-        };
+    pub(super) fn of_any_kind(input: impl Read + 'a) -> Result<(Self, Kind), BackupError> {
         let mut unpacker = Self {
-            input,
-            header,
-            blocks: 0,
+            input: Box::new(input),
+            contents: Contents::default(),
+            part: Reading::default(),
             raw_bytes: 0,
-            file_bytes: MAGIC.len() as u64,
-            hash: Xxh3::new(),
+            file_bytes: 0,
             zstd: zstd::bulk::Decompressor::new()?,
         };
-        let format = unpacker.number()?;
+        let (contents, kind) = unpacker.read_header()?;
+        (unpacker.part.header, unpacker.contents) = (contents.header, contents);
+        Ok((unpacker, kind))
+    }
+
+    fn read_header(&mut self) -> Result<(Contents, Kind), BackupError> {
+        match self.take(MAGIC.len()) {
+            Ok(magic) if magic == MAGIC => {}
+            Err(BackupError::Short) if !self.contents.shards.is_empty() => {
+                return Err(BackupError::Short);
+            }
+            Ok(_) | Err(BackupError::Short) => return Err(BackupError::Foreign),
+            Err(error) => return Err(error),
+        }
+        let format = self.number()?;
         if !(TIMELESS..=FORMAT).contains(&format) {
             return Err(BackupError::Version(format!("format {format}")));
         }
-        let (bytes, sum) = (unpacker.number()?, unpacker.number()?);
+        let (bytes, sum) = (self.number()?, self.number()?);
         if bytes as usize > HEADER_BYTES_MAX {
             return Err(damage("the header is too long"));
         }
-        let bytes = unpacker.take(bytes as usize)?;
+        let bytes = self.take(bytes as usize)?;
         if crc32c::crc32c(&bytes) != sum {
             return Err(damage("the header's checksum is wrong"));
         }
-        let (header, kind) = Header::decode(format, bytes)?;
-        Ok((Self { header, ..unpacker }, kind))
+        Header::decode(format, bytes)
     }
 
-    /// The header of the backup.
+    /// Reads the header of the part of `shard`, which must be the one that the file announces.
+    fn begin(&mut self, shard: ShardId) -> Result<(), BackupError> {
+        self.part = Reading { shard, ..Reading::default() };
+        let (Contents { header, .. }, kind) = self.read_header().map_err(|it| self.named(it))?;
+        if kind != Kind::State || !self.contents.has(shard, &header) {
+            return Err(self.named(damage("its part is of another shard or another backup")));
+        }
+        self.part.header = header;
+        Ok(())
+    }
+
+    /// Says in which part `error` was found, if there are several.
+    fn named(&self, error: BackupError) -> BackupError {
+        let what = match error {
+            error if self.contents.shards.is_empty() => return error,
+            BackupError::Damage(what) => what,
+            BackupError::Short => "it ends early".to_owned(),
+            BackupError::Foreign => "its part does not begin as a backup".to_owned(),
+            error => return error,
+        };
+        damage(format!("{}: {what}", self.part.shard.name()))
+    }
+
+    /// Checks what is left of this part, and goes on to that of the next shard. Returns false at
+    /// the end of the file.
+    ///
+    /// # Errors
+    /// [`BackupError`].
+    pub fn next_shard(&mut self) -> Result<bool, BackupError> {
+        while self.block()?.is_some() {}
+        if self.is_last_part() {
+            return Ok(false);
+        }
+        self.begin(ShardId(self.part.shard.0 + 1)).map(|()| true)
+    }
+
+    fn is_last_part(&self) -> bool {
+        self.part.shard.0 == self.contents.count()
+    }
+
+    /// What the whole file says of itself.
+    pub fn contents(&self) -> &Contents {
+        &self.contents
+    }
+
+    /// Whose part is being read. Without shards, that is the root.
+    pub fn shard(&self) -> ShardId {
+        self.part.shard
+    }
+
+    /// The header of that part.
     pub fn header(&self) -> Header {
-        self.header
+        self.part.header
     }
 
     /// Bytes of the file read so far.
@@ -294,7 +371,7 @@ impl<'a> Unpacker<'a> {
         self.file_bytes
     }
 
-    /// Bytes of the stream so far.
+    /// Bytes of the streams so far.
     pub fn raw_bytes(&self) -> u64 {
         self.raw_bytes
     }
@@ -315,16 +392,20 @@ impl<'a> Unpacker<'a> {
         Ok(u32::from_le_bytes(*bytes))
     }
 
-    /// The data of the next block; `None` at the valid end of the file.
+    /// The data of the next block; `None` at the valid end of the part.
     ///
     /// # Errors
     /// [`BackupError`].
     pub fn block(&mut self) -> Result<Option<Vec<u8>>, BackupError> {
+        if self.part.has_ended { Ok(None) } else { self.read_block().map_err(|it| self.named(it)) }
+    }
+
+    fn read_block(&mut self) -> Result<Option<Vec<u8>>, BackupError> {
         let packed_bytes = self.number()?;
         if packed_bytes == 0 {
             return self.end().map(|()| None);
         }
-        let number = self.blocks;
+        let number = self.part.blocks;
         let wrong = |what: &str| damage(format!("block {number}: {what}"));
         let (raw_bytes, sum) = (self.number()?, self.number()?);
         if packed_bytes > PACKED_BYTES_MAX || raw_bytes as usize > BLOCK_BYTES {
@@ -339,9 +420,10 @@ impl<'a> Unpacker<'a> {
         if raw.len() != raw_bytes as usize {
             return Err(wrong("it has another length than it says"));
         }
-        self.blocks += 1;
+        self.part.blocks += 1;
+        self.part.raw_bytes += raw.len() as u64;
+        self.part.hash.update(&raw);
         self.raw_bytes += raw.len() as u64;
-        self.hash.update(&raw);
         Ok(Some(raw))
     }
 
@@ -352,15 +434,20 @@ impl<'a> Unpacker<'a> {
             return Err(damage("the end's checksum is wrong"));
         }
         let mut expected = Vec::with_capacity(TRAILER_BYTES);
-        for number in [self.blocks, self.raw_bytes, self.hash.digest()] {
+        for number in [self.part.blocks, self.part.raw_bytes, self.part.hash.digest()] {
             expected.extend_from_slice(&number.to_le_bytes());
         }
         if trailer != expected {
             return Err(damage("its end does not match its content"));
         }
+        self.part.has_ended = true;
+        if !self.is_last_part() {
+            return Ok(());
+        }
         let padding = self.file_bytes.next_multiple_of(ETCD_SECTOR_BYTES) - self.file_bytes;
         let mut rest = Vec::new();
-        let found = self.input.take(padding + ETCD_DIGEST_BYTES + 1).read_to_end(&mut rest)? as u64;
+        let most = padding + ETCD_DIGEST_BYTES + 1;
+        let found = self.input.by_ref().take(most).read_to_end(&mut rest)? as u64;
         // etcd's digest is not verified: our own checksums have already covered all data.
         let zeros = rest.iter().take_while(|byte| **byte == 0).count() as u64;
         if found > 0 && (found != padding + ETCD_DIGEST_BYTES || zeros < padding) {
@@ -372,121 +459,4 @@ impl<'a> Unpacker<'a> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn header() -> Header {
-        Header {
-            cluster: ClusterId(5),
-            group: 1,
-            index: Index(300),
-            term: Term(2),
-            timestamp_ms: 9,
-            taken_ms: 10,
-        }
-    }
-
-    fn packed(blocks: &[&[u8]]) -> Vec<u8> {
-        let (mut packer, mut file) = Packer::new(&header(), Kind::State).unwrap();
-        blocks.iter().for_each(|raw| packer.block(raw, &mut file).unwrap());
-        packer.end(&mut file);
-        file
-    }
-
-    fn unpacked(file: &[u8]) -> Result<Vec<u8>, BackupError> {
-        let mut input = file;
-        let mut unpacker = Unpacker::new(&mut input)?;
-        assert_eq!(unpacker.header(), header());
-        let mut stream = Vec::new();
-        while let Some(raw) = unpacker.block()? {
-            stream.extend_from_slice(&raw);
-        }
-        Ok(stream)
-    }
-
-    #[test]
-    fn the_bytes_of_a_backup_are_fixed() {
-        let file = packed(&[b"stream"]);
-        assert_eq!(&file[..12], b"QUORBKUP\x02\0\0\0");
-        assert_eq!(file[12..16], [9, 0, 0, 0]);
-        assert_eq!(file[20..29], [1, 5, 1, 0xac, 2, 2, 9, 0, 10]);
-        assert_eq!(file[33..37], [6, 0, 0, 0]);
-        // The zstd frame's own magic.
-        assert_eq!(file[41..45], [0x28, 0xb5, 0x2f, 0xfd]);
-        let end = &file[file.len() - 32..];
-        assert_eq!(end[..4], [0; 4]);
-        assert_eq!(end[8..24], [1, 0, 0, 0, 0, 0, 0, 0, 6, 0, 0, 0, 0, 0, 0, 0]);
-    }
-
-    #[test]
-    fn what_was_packed_comes_back() {
-        let large = vec![7; BLOCK_BYTES];
-        assert_eq!(unpacked(&packed(&[])).unwrap(), b"");
-        assert_eq!(unpacked(&packed(&[b"a", &large, b"b"])).unwrap().len(), BLOCK_BYTES + 2);
-    }
-
-    #[test]
-    fn every_flipped_bit_and_every_cut_is_noticed() {
-        let file = packed(&[b"one block", b"another block"]);
-        for bit in 0..file.len() * 8 {
-            let mut damaged = file.clone();
-            damaged[bit / 8] ^= 1 << (bit % 8);
-            assert!(unpacked(&damaged).is_err(), "bit {bit}");
-        }
-        for len in 0..file.len() {
-            assert!(unpacked(&file[..len]).is_err(), "cut to {len}");
-        }
-        assert!(unpacked(&[file.as_slice(), b"x"].concat()).is_err());
-    }
-
-    #[test]
-    fn the_end_that_etcds_clients_demand_is_accepted_only_in_its_exact_length() {
-        let mut file = packed(&[b"stream"]);
-        let own = file.len();
-        file.resize(512, 0);
-        file.extend([7; 33]);
-        let accepted = (0..=file.len()).filter(|length| unpacked(&file[..*length]).is_ok());
-        assert_eq!(Vec::from_iter(accepted), [own, 512 + 32]);
-        file[511] = 1;
-        assert!(unpacked(&file[..512 + 32]).is_err());
-    }
-
-    #[test]
-    fn a_backup_of_the_first_format_is_read_and_does_not_say_when_it_was_made() {
-        let file = packed(&[b"stream"]);
-        let mut old = file[..8].to_vec();
-        old.extend_from_slice(&[1, 0, 0, 0, 8, 0, 0, 0]);
-        old.extend_from_slice(&crc32c::crc32c(&file[20..28]).to_le_bytes());
-        old.extend_from_slice(&file[20..28]);
-        old.extend_from_slice(&file[29..]);
-        let mut input = old.as_slice();
-        let mut unpacker = Unpacker::new(&mut input).unwrap();
-        assert_eq!(unpacker.header(), Header { taken_ms: 0, ..header() });
-        assert_eq!(unpacker.block().unwrap().unwrap(), b"stream");
-        assert_eq!(unpacker.block().unwrap(), None);
-    }
-
-    #[test]
-    fn blocks_in_another_order_are_noticed() {
-        let file = packed(&[b"first", b"other"]);
-        let start = 29;
-        let len = (file.len() - start - 32) / 2;
-        let (first, rest) = file[start..].split_at(len);
-        let (second, end) = rest.split_at(len);
-        let swapped = [&file[..start], second, first, end].concat();
-        assert!(matches!(unpacked(&swapped), Err(BackupError::Damage(_))));
-    }
-
-    #[test]
-    fn other_versions_and_kinds_are_named() {
-        let mut newer = packed(&[]);
-        newer[8] = 3;
-        assert!(unpacked(&newer).unwrap_err().to_string().contains("format 3"));
-        let unknown = Header::decode(FORMAT, vec![3, 5, 1, 9, 2, 9, 4, 8]).unwrap_err();
-        assert!(unknown.to_string().contains("kind 3"));
-        let (_, entries) = Packer::new(&header(), Kind::EntriesAfter(Index(1))).unwrap();
-        assert!(matches!(unpacked(&entries), Err(BackupError::Entries)));
-        assert!(matches!(unpacked(b"PK\x03\x04 something else"), Err(BackupError::Foreign)));
-        assert!(matches!(unpacked(b""), Err(BackupError::Foreign)));
-    }
-}
+mod tests;

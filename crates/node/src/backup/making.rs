@@ -22,7 +22,7 @@ use crate::driver::Driver;
 use crate::node::Node;
 
 /// The most pieces that are queued for the reader.
-const PIECES_MAX: usize = 2;
+pub(super) const PIECES_MAX: usize = 2;
 /// How often the memory is checked while the reader takes nothing. Writes wait longer for space.
 const CHECKED_EVERY: Duration = Duration::from_millis(100);
 
@@ -60,16 +60,25 @@ pub(super) trait Pieces: Send + 'static {
 }
 
 /// Who takes a backup.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Reader {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reader {
+    /// An operator.
     Client,
     /// A scheduled backup may still fail after the last piece, so it counts as good only once its
     /// success is recorded.
     Schedule,
 }
 
+impl Reader {
+    pub(super) fn has_taken_all(self, driver: &mut Driver) {
+        if self == Self::Client {
+            driver.backed_up_ms = Some(driver.local.env.clock.wall_ms());
+        }
+    }
+}
+
 /// A backup in the making.
-struct Making {
+pub(super) struct Making {
     reader: Reader,
     export: Export,
     packer: Packer,
@@ -113,9 +122,7 @@ impl Pieces for Making {
     }
 
     fn completed(&self, driver: &mut Driver) {
-        if self.reader == Reader::Client {
-            driver.backed_up_ms = Some(driver.local.env.clock.wall_ms());
-        }
+        self.reader.has_taken_all(driver);
     }
 
     fn next(&mut self) -> Result<Option<Bytes>, Failed> {
@@ -146,6 +153,12 @@ pub(crate) async fn back_up(
     reader: Reader,
 ) -> Result<Backup, Error> {
     barrier(&node, consistency).await?;
+    let (header, making, beginning) = freeze(&node, reader)?;
+    Ok(stream(node, header.index.0, making, Some(beginning)))
+}
+
+/// Begins a backup of the present state. Also returns its header and its first piece.
+pub(super) fn freeze(node: &Node, reader: Reader) -> Result<(Header, Making, Bytes), Error> {
     let (header, view) = {
         let driver = node.driver.borrow();
         let Some(group) = driver.replica.group() else { return Err(driver.replica.no_leader()) };
@@ -162,7 +175,7 @@ pub(crate) async fn back_up(
     };
     let failed = |error: io::Error| Error::not_applied(format!("begin a backup: {error}"));
     let (making, beginning) = Making::new(&header, view, reader).map_err(failed)?;
-    Ok(stream(node, header.index.0, making, Some(beginning)))
+    Ok((header, making, beginning))
 }
 
 /// Streams the state at `index`, making the pieces as fast as the reader takes them.
@@ -175,12 +188,7 @@ pub(super) fn stream<P: Pieces>(node: Node, index: u64, making: P, first: Option
 }
 
 /// A dummy read. When it is answered, this node's state is recent enough.
-pub(super) async fn barrier(node: &Node, consistency: Consistency) -> Result<(), Error> {
-    if node.driver.borrow().local.identity.has_shards() {
-        return Err(Error::not_applied(
-            "this cluster has shards, and this version can't back up or export those",
-        ));
-    }
+pub(crate) async fn barrier(node: &Node, consistency: Consistency) -> Result<(), Error> {
     // Use DBSIZE, because a read of one key may be answered before entries about other keys are
     // applied.
     let call = OwnedCall::new(["DBSIZE"]).ok_or_else(|| Error::not_applied("no such command"))?;
@@ -198,7 +206,7 @@ pub(super) async fn barrier(node: &Node, consistency: Consistency) -> Result<(),
     Ok(())
 }
 
-async fn pump<P: Pieces>(
+pub(super) async fn pump<P: Pieces>(
     node: Node,
     mut making: P,
     mut piece: Option<Bytes>,

@@ -113,7 +113,8 @@ fn look(
     let lacks_leader = isolation.is_cut_off() && !seen.has(AlarmKind::NotServing);
     seen.add_if(AlarmKind::NoLeader, lacks_leader);
     seen.add_if(AlarmKind::NotCatchingUp, replica.not_catching_up().is_some());
-    if let Some(backup) = backup {
+    // A shard has its own archive, but its backups are the root's.
+    if let Some(backup) = backup.filter(|_| !local.is_shard()) {
         seen.add_if(AlarmKind::BackupFailed, backup.history.failure.is_some());
         seen.add_if(AlarmKind::BackupOverdue, backup.is_overdue);
         let is_beside_data = local.config.backups_on_data_volume.load(Ordering::Relaxed);

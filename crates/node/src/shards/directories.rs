@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_api::limits::SHARDS_MAX;
 use quorate_api::shards::ShardId;
-use quorate_consensus::peers::Sharding;
+use quorate_consensus::peers::{ClusterId, Sharding};
 use quorate_env::Disk;
 
 use crate::config::Config;
@@ -19,9 +19,15 @@ use crate::start_error::StartError;
 /// The end of the refusal of a node whose number of shards is not that of its cluster.
 pub const WITHOUT_SETTING: &str = "start the node without the setting shards";
 
-/// Why a machine with shards takes no schedule of backups. Its archive would have only the root.
-pub const NO_BACKUPS: &str =
-    "the cluster has shards, and this version can't back up or archive those: leave backup-to out";
+/// The cluster id of `shard`. It follows from the root's, so a directory, a part of a backup or a
+/// file of the archive shows where it belongs.
+pub fn cluster_of_shard(root: ClusterId, shard: ShardId) -> ClusterId {
+    if shard == ShardId::ROOT {
+        return root;
+    }
+    let seed = [root.0, shard.0.into()].map(u64::to_le_bytes);
+    ClusterId(xxhash_rust::xxh3::xxh3_64(seed.as_flattened()) | 1)
+}
 
 /// The directory of `shard`, below the data directory of its machine.
 pub fn directory_of(data_dir: &Path, shard: ShardId) -> PathBuf {
@@ -38,11 +44,19 @@ pub(crate) fn save(
 ) -> io::Result<()> {
     for shard in (1..=identity.shards).filter(|_| shards_before == 0) {
         let below = directory_of(dir, ShardId(shard));
-        let Identity { name, instance, engine, .. } = identity.clone();
         disk.create_dir_all(&below)?;
-        Identity { name, instance, engine, shard, ..Identity::default() }.save(disk, &below)?;
+        identity.of_shard(ShardId(shard)).save(disk, &below)?;
     }
     identity.save(disk, dir)
+}
+
+impl Identity {
+    /// That of a new directory for `shard`, on the machine of this root.
+    #[must_use]
+    pub fn of_shard(&self, shard: ShardId) -> Self {
+        let Self { name, instance, engine, .. } = self.clone();
+        Self { name, instance, engine, shard: shard.0, ..Self::default() }
+    }
 }
 
 /// Checks that `config` fits the directory. Marks the new directory of a shard as such, and leaves
@@ -71,6 +85,14 @@ pub(crate) fn fit(
         _ if shard != identity.shard => {
             format!("{dir} is not the directory of shard {shard}: put the right one back")
         }
+        (Sharding::Shard { root, .. }, _)
+            if !is_new && identity.cluster != cluster_of_shard(root, ShardId(shard)) =>
+        {
+            format!(
+                "{dir} belongs to another cluster than the directory above it: put the right one \
+                 back, or move it away to fetch the shard from the other machines"
+            )
+        }
         (Sharding::Unsupported, 1..) => format!(
             "data directory {dir} has shards, and a node inside of a program can't run them: use \
              `quorate serve`"
@@ -78,7 +100,6 @@ pub(crate) fn fit(
         (asked, found) if !is_new && let Err(why) = check_number(found, asked) => {
             format!("data directory {dir}: {why}")
         }
-        (_, 1..) if config.backups.is_some() => format!("data directory {dir}: {NO_BACKUPS}"),
         _ => return Ok(()),
     };
     Err(StartError::Usage(why))

@@ -12,7 +12,7 @@ use quorate_client::http::Server;
 use quorate_client::progress::{Progress, Unit};
 use quorate_env::real::Executor;
 use quorate_env::{Net, Stream};
-use quorate_offline::backup::{self, BackupError, Checked, Header};
+use quorate_offline::backup::{self, BackupError, Checked, Contents, Unpacker};
 use tokio::io::AsyncReadExt as _;
 
 /// A node that sends nothing for this long counts as gone.
@@ -109,12 +109,13 @@ impl Transfer {
     ///
     /// # Errors
     /// It could not be fetched; the text gives the reason.
-    pub(super) fn with_header(mut self) -> Result<(Self, Header), String> {
+    pub(super) fn with_header(mut self) -> Result<(Self, Contents), String> {
         // The other thread ends if the header is wrong, so here it can only be incomplete.
         while let Ok(piece) = self.pieces.recv() {
             self.start.extend(piece);
-            if let Ok(header) = backup::header(&mut self.start.as_slice()) {
-                return Ok((self, header));
+            let contents = Unpacker::new(self.start.as_slice()).map(|it| it.contents().clone());
+            if let Ok(contents) = contents {
+                return Ok((self, contents));
             }
         }
         Err(outcome(self.fetching).err().unwrap_or_else(|| BackupError::Short.to_string()))

@@ -1,21 +1,23 @@
-//! `quorate backup log`: the writes in an archive, one entry a line.
+//! `quorate backup log`: the writes in an archive, one entry a line. With shards, the entries of
+//! all groups come in the order of their times.
 
 mod writes;
 
 use std::io::Write;
 
-use quorate_backup::archive::{self, Point, exact_time};
+use quorate_api::shards::ShardId;
+use quorate_backup::archive::{self, Entries, Found, Gap, Point, exact_time};
 use quorate_client::progress;
 use quorate_env::mux::Protocol;
-use quorate_offline::archive::{LogEntry, logged};
+use quorate_offline::archive::logged;
 use serde_json::json;
 
 use self::writes::{Filter, Shown};
-use super::place::{self, failed};
+use super::place::failed;
 use super::{show_warnings, state, wants_json};
 use crate::failure::Failure;
 use crate::flags::BACKUP_LOG;
-use crate::output::moment;
+use crate::output::{self, moment};
 use crate::settings::layers::Layer;
 use crate::settings::tool;
 
@@ -32,75 +34,101 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let (json, since_ms) = (wants_json(&layers)?, state::since_ms(&layers)?);
     let (filter, destination) = (Filter::of(&layers)?, state::destination(&layers, "place")?);
     let cluster = state::cluster(&layers, &*destination)?;
-    let mut after = archive::index_before(&*destination, &cluster, since_ms).map_err(failed)?;
-    let (mut first, mut end) = (None, None::<Point>);
-    // The archive of an idle cluster ends before its backups.
-    if archive::runs_after(&*destination, &cluster, after).next().is_none() {
-        after = 0;
+    let (groups, mut logs) = (archive::groups(&*destination, &cluster)?, Vec::new());
+    for group in &groups {
+        let entries = Entries::since(&*destination, group, since_ms);
+        let mut log = Log { shard: group.shard, entries, first: None, next: None };
+        log.advance(&filter)?;
+        logs.push(log);
     }
-    for found in archive::runs_after(&*destination, &cluster, after) {
-        let (run, file) = found.map_err(failed)?;
-        let before = end.replace(run.end).map_or(0, |end| end.index);
-        if run.end.at_ms < since_ms {
-            continue;
-        }
-        if before > 0 && run.first > before + 1 {
-            progress::say(&format!("the entries {} to {} are missing", before + 1, run.first - 1));
-        }
-        archive::read_entries(&*destination, (&run, &file), &mut |entry: LogEntry| {
-            let at_ms = logged::timestamp_ms(&entry);
-            let Some(at_ms) = at_ms.filter(|it| *it >= since_ms && entry.index.0 > before) else {
-                return Ok(());
-            };
-            let point = Point { index: entry.index.0, at_ms };
-            first.get_or_insert(point);
-            let unknown =
-                |why| failed(format!("{}: {why}", place::within(&*destination, &file.name)));
-            let (writes, more) = matching(&entry, &filter).map_err(unknown)?;
-            show(point, (&writes, more), json, out)
-        })?;
+    let at_ms = |log: &Log<'_>| log.next.as_ref().map(|line| line.point.at_ms);
+    while let Some(log) = logs.iter_mut().filter(|it| it.next.is_some()).min_by_key(|it| at_ms(it))
+    {
+        log.show(json, out)?;
+        log.advance(&filter)?;
     }
+    let ends = logs.iter().filter_map(|log| Some((log.entries.end()?, log)));
     let none = || failed(format!("{destination} has no archive: set archive-every on the nodes"));
-    let (end, now_ms) = (end.ok_or_else(none)?, quorate::env::real::env().clock.wall_ms());
+    let (end, last) = ends.max_by_key(|(end, _)| end.at_ms).ok_or_else(none)?;
     out.flush()?;
     // Retention or a gap may have taken the start of the time that was asked for.
-    let began = first.map_or_else(String::new, |Point { index, at_ms }| {
-        format!("The search began with entry {index} of {}. ", exact_time(at_ms))
-    });
+    let firsts = logs.iter().filter_map(|log| Some((log.first?, log)));
+    let began =
+        firsts.min_by_key(|(first, _)| first.at_ms).map_or_else(String::new, |(it, log)| {
+            format!(
+                "The search began with entry {} of {}. ",
+                log.name(it.index),
+                exact_time(it.at_ms)
+            )
+        });
     progress::say(&format!(
         "{began}The archive ends with entry {} of {}. Newer writes arrive within archive-every.",
-        end.index,
-        moment::show(end.at_ms, now_ms)
+        last.name(end.index),
+        moment::show(end.at_ms, quorate::env::real::env().clock.wall_ms())
     ));
     Ok(())
 }
 
-/// The first writes of `entry` that `filter` lets through, and how many more there are.
-fn matching(entry: &LogEntry, filter: &Filter) -> Result<(Vec<Shown>, usize), String> {
-    let (mut writes, mut more) = (Vec::new(), 0);
-    let found = logged::each_write(entry, &mut |logged| {
-        filter.each_match(logged, &mut |write| {
-            if writes.len() < WRITES_MAX { writes.push(write.shown()) } else { more += 1 }
-        });
-    });
-    found.map_err(|error| format!("entry {} is of a later version: {error}", entry.index))?;
-    Ok((writes, more))
+/// The archive of one group.
+struct Log<'a> {
+    shard: Option<ShardId>,
+    entries: Entries<'a>,
+    /// The first entry that was looked at.
+    first: Option<Point>,
+    next: Option<Line>,
 }
 
-fn show(
-    Point { index, at_ms }: Point,
-    (writes, more): (&[Shown], usize),
-    json: bool,
-    out: &mut dyn Write,
-) -> Result<(), Failure> {
-    if writes.is_empty() {
-        return Ok(());
+/// The first writes of an entry that match, and how many more there are.
+struct Line {
+    point: Point,
+    writes: Vec<Shown>,
+    more: usize,
+}
+
+impl Log<'_> {
+    /// An entry, as `--before` takes it.
+    fn name(&self, index: u64) -> String {
+        self.shard.map_or_else(|| index.to_string(), |shard| format!("{shard}:{index}"))
     }
-    if json {
-        let line = json!({ "index": index, "at_ms": at_ms, "writes": writes, "more": more });
-        return Ok(writeln!(out, "{line}")?);
+
+    /// Finds the next entry with a write that `filter` lets through.
+    fn advance(&mut self, filter: &Filter) -> Result<(), Failure> {
+        self.next = None;
+        while self.next.is_none()
+            && let Some(found) = self.entries.read()?
+        {
+            let (point, entry) = match found {
+                Found::Entry(point, entry) => (point, entry),
+                Found::Missing(Gap { first, last }) => {
+                    let (first, last) = (self.name(first), self.name(last));
+                    progress::say(&format!("the entries {first} to {last} are missing"));
+                    continue;
+                }
+            };
+            self.first.get_or_insert(point);
+            let (mut writes, mut more) = (Vec::new(), 0);
+            let read = logged::each_write(&entry, &mut |logged| {
+                filter.each_match(logged, &mut |write| {
+                    if writes.len() < WRITES_MAX { writes.push(write.shown()) } else { more += 1 }
+                });
+            });
+            read.map_err(|error| self.entries.unknown(point.index, error))?;
+            self.next = (!writes.is_empty()).then_some(Line { point, writes, more });
+        }
+        Ok(())
     }
-    let mut words = Vec::from_iter(writes.iter().map(Shown::to_string));
-    words.extend((more > 0).then(|| format!("and {more} more")));
-    Ok(writeln!(out, "{index}  {}  {}", exact_time(at_ms), words.join("; "))?)
+
+    fn show(&self, json: bool, out: &mut dyn Write) -> Result<(), Failure> {
+        let Some(Line { point: Point { index, at_ms }, writes, more }) = &self.next else {
+            return Ok(());
+        };
+        if json {
+            let line = json!({ "index": index, "at_ms": at_ms, "writes": writes, "more": more });
+            let shard = self.shard.map(|shard| ("shard", shard.0.into()));
+            return Ok(writeln!(out, "{}", output::with(line, shard))?);
+        }
+        let mut words = Vec::from_iter(writes.iter().map(Shown::to_string));
+        words.extend((*more > 0).then(|| format!("and {more} more")));
+        Ok(writeln!(out, "{}  {}  {}", self.name(*index), exact_time(*at_ms), words.join("; "))?)
+    }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_backup::s3::{self, Bucket, Encryption, Location, Style};
 use quorate_backup::{Destination, Directory, Encrypted, File, Name, all_backups_among};
-use quorate_offline::backup::Header;
+use quorate_offline::backup::Contents;
 
 use super::encryption;
 use crate::commands::destination::STANDARD;
@@ -125,12 +125,13 @@ impl Place {
         }
     }
 
-    /// A new file in this directory or prefix, for the backup with `header`.
-    pub(super) fn file_for(&self, layers: &Layers, header: &Header) -> Result<Self, Failure> {
+    /// A new file in this directory or prefix, for the backup with `contents`.
+    pub(super) fn file_for(&self, layers: &Layers, contents: &Contents) -> Result<Self, Failure> {
         let destination = self.destination(layers)?;
         destination.prepare().map_err(failed)?;
+        let (header, shards) = (contents.header, contents.count());
         let (cluster, index) = (header.cluster.to_string(), header.index.0);
-        let mut name = Name { at_ms: header.taken_ms, index, cluster };
+        let mut name = Name { at_ms: header.taken_ms, index, cluster, shards };
         if find(&*destination, &name.manual())?.is_some() {
             // Names have whole seconds. Waiting keeps their order that of the backups.
             std::thread::sleep(Duration::from_secs(1));

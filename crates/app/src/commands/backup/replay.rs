@@ -4,22 +4,25 @@ use std::io::Write;
 use std::path::Path;
 
 use quorate::NodeConfig;
+use quorate_api::shards::ShardId;
 use quorate_backup::archive::{self, Built, Gap, Replayed, Target, exact_time};
 use quorate_client::progress;
 use quorate_env::Env;
+use quorate_offline::backup::Part;
 use serde_json::{Value, json};
 
 use super::place::{self, failed};
 use super::state::{self, EngineDir, Scratch, State};
 use super::{Made, make_node, show};
 use crate::failure::Failure;
+use crate::output::table;
 use crate::settings::layers::Layers;
 use crate::settings::{self, path};
 
 /// Makes a node of the state at `target`. It is checked before the directory is touched.
 pub(super) fn restore(
     layers: &Layers,
-    target: Target,
+    (target, json): (Target, bool),
     (env, config): (&Env, &NodeConfig),
 ) -> Result<Made, Failure> {
     let destination = state::destination(layers, "file")?;
@@ -31,9 +34,9 @@ pub(super) fn restore(
     // Order matters: the old cluster may have gone on during the replay.
     let end = archive::end_of_all(&*destination).map_err(failed)?;
     let restored = make_node((env, config), ("the replayed state", state.open()?), end)?;
-    let Built { header, digest, backup, entries, end } = state.built;
-    let facts = vec![
-        ("file", place::within(&*destination, &backup).into()),
+    let Built { header, digest, ref backup, entries, end, ref shards } = state.built;
+    let mut facts = vec![
+        ("file", place::within(&*destination, backup).into()),
         ("cluster", header.cluster.to_string().into()),
         ("replayed", entries.into()),
         ("index", header.index.0.into()),
@@ -42,14 +45,34 @@ pub(super) fn restore(
         ("keys", restored.verified.keys.into()),
         ("archive_end", end.index.into()),
     ];
+    let (table, when) = if shards.is_empty() {
+        (String::new(), format!("entry {}, at {}", header.index, exact_time(header.timestamp_ms)))
+    } else {
+        let (objects, table) = of_shards(shards, &state.contents.shards);
+        facts.push(("shards", if json { objects } else { shards.len().into() }));
+        (format!("\n{table}\n"), "these entries".to_owned())
+    };
     let notice = format!(
-        "\nEverything is as it was after entry {}, at {}. Whatever was undone later is back, too: \
+        "{table}\nEverything is as it was after {when}. Whatever was undone later is back, too: \
          deleted users, revoked passwords, finished jobs and released locks. Revoke those \
-         passwords again, and check the queues before you start the workers.\n",
-        header.index.0,
-        exact_time(header.timestamp_ms)
+         passwords again, and check the queues before you start the workers.\n"
     );
     Ok((restored, facts, notice))
+}
+
+/// Where each shard has stopped, for programs and for people.
+fn of_shards(shards: &[Built], parts: &[Part]) -> (Value, String) {
+    let (mut objects, mut rows) = (Vec::new(), Vec::new());
+    for ((built, Part { state, keys }), shard) in shards.iter().zip(parts).zip(1_u64..) {
+        objects.push(json!({
+            "shard": shard, "replayed": built.entries, "index": state.index, "keys": keys,
+            "last_write_ms": state.at_ms, "digest": format!("{:016x}", built.digest),
+        }));
+        let numbers = [shard, built.entries, state.index, *keys].map(|it| it.to_string());
+        rows.push(numbers.into_iter().chain([exact_time(state.at_ms)]).collect());
+    }
+    let lines = table::lines(&["SHARD", "REPLAYED", "INDEX", "KEYS", "LAST WRITE"], &rows);
+    (objects.into(), lines.join("\n"))
 }
 
 /// Replays the archive in the argument FILE.
@@ -66,9 +89,46 @@ pub(super) fn verify(layers: &Layers, json: bool, out: &mut dyn Write) -> Result
     let dir = EngineDir::new(Scratch { parent: &parent, is_on_disk, handles_signals: false })?;
     let (whose, dir) = ((cluster.as_str(), since_ms), dir.as_ref().map(EngineDir::path));
     let replayed = archive::verify(&*destination, whose, dir, &mut state::progress())?;
-    let Replayed { from, to, digest, backups, backups_after_end, files, entries, gaps } = replayed;
+    let mut all = vec![("cluster", Value::from(cluster))];
+    all.extend(facts(&replayed, json));
+    if !replayed.shards.is_empty() {
+        let object = |(it, shard): (&Replayed, u16)| {
+            let facts = facts(it, json).into_iter().chain([("shard", shard.into())]);
+            Value::Object(facts.map(|(name, value)| (name.to_owned(), value)).collect())
+        };
+        let objects = replayed.shards.iter().zip(1..).map(object).collect();
+        all.push(("shards", if json { objects } else { replayed.shards.len().into() }));
+    }
+    show(&all, json, out)?;
+    if !replayed.shards.is_empty() && !json {
+        let row = |(it, shard): (&Replayed, u64)| {
+            let numbers = [shard, it.from.index, it.to.index, it.files, it.entries];
+            numbers.iter().map(u64::to_string).chain([exact_time(it.to.at_ms)]).collect()
+        };
+        let rows = Vec::from_iter(replayed.shards.iter().zip(1..).map(row));
+        let lines = table::lines(&["SHARD", "FROM", "TO", "FILES", "ENTRIES", "LAST WRITE"], &rows);
+        writeln!(out, "\n{}", lines.join("\n"))?;
+    } else if replayed.shards.is_empty() && replayed.backups_after_end > 0 {
+        progress::say(
+            "warning: the archive ends before the newest backup, so no entries lead to it. That is \
+             normal if no client has written since; otherwise ask `quorate doctor`",
+        );
+    }
+    let gaps = gaps(&replayed);
+    if gaps.is_empty() {
+        return Ok(());
+    }
+    Err(failed(format!(
+        "{destination} lacks the files with the entries {}. All others are whole; --since leaves \
+         out a gap that is known",
+        gaps.join(", ")
+    )))
+}
+
+/// What the replay of one group has found.
+fn facts(replayed: &Replayed, json: bool) -> Vec<(&'static str, Value)> {
+    let Replayed { from, to, digest, backups, backups_after_end, files, entries, .. } = *replayed;
     let mut facts = vec![
-        ("cluster", Value::from(cluster)),
         ("from_index", from.index.into()),
         ("from_ms", from.at_ms.into()),
         ("to_index", to.index.into()),
@@ -80,21 +140,17 @@ pub(super) fn verify(layers: &Layers, json: bool, out: &mut dyn Write) -> Result
         ("entries", entries.into()),
     ];
     let object = |Gap { first, last }: &Gap| json!({ "first": first, "last": last });
-    facts.extend(json.then(|| ("gaps", gaps.iter().map(object).collect())));
-    show(&facts, json, out)?;
-    if backups_after_end > 0 {
-        progress::say(
-            "warning: the archive ends before the newest backup, so no entries lead to it. That is \
-             normal if no client has written since; otherwise ask `quorate doctor`",
-        );
+    facts.extend(json.then(|| ("gaps", replayed.gaps.iter().map(object).collect())));
+    facts
+}
+
+/// The gaps of all groups, in words.
+fn gaps(root: &Replayed) -> Vec<String> {
+    let mut all = Vec::new();
+    for (group, shard) in [root].into_iter().chain(&root.shards).zip((0..).map(ShardId)) {
+        let of =
+            if root.shards.is_empty() { String::new() } else { format!(" of {}", shard.name()) };
+        all.extend(group.gaps.iter().map(|Gap { first, last }| format!("{first} to {last}{of}")));
     }
-    if gaps.is_empty() {
-        return Ok(());
-    }
-    let gaps = Vec::from_iter(gaps.iter().map(|Gap { first, last }| format!("{first} to {last}")));
-    Err(failed(format!(
-        "{destination} lacks the files with the entries {}. All others are whole; --since leaves \
-         out a gap that is known",
-        gaps.join(", ")
-    )))
+    all
 }

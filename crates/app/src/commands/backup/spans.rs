@@ -1,6 +1,6 @@
 //! What the archive beside some backups can restore.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Write};
 
 use quorate_backup::Destination;
@@ -12,6 +12,9 @@ use super::input::Input;
 use super::place::failed;
 use crate::failure::Failure;
 use crate::output::table;
+
+/// The ids of clusters, and how many shards each has.
+type Clusters = BTreeMap<String, u16>;
 
 /// A policy from before the archive may allow only the names of backups.
 fn unless_forbidden<T: Default>(listed: io::Result<T>) -> Result<T, Failure> {
@@ -26,11 +29,19 @@ fn unless_forbidden<T: Default>(listed: io::Result<T>) -> Result<T, Failure> {
 
 fn of_all<'a>(
     destination: &dyn Destination,
-    clusters: &'a BTreeSet<String>,
+    clusters: &'a Clusters,
 ) -> Result<Vec<(&'a str, Span)>, Failure> {
     let mut all = Vec::new();
-    for cluster in clusters {
-        let spans = unless_forbidden(archive::spans(destination, cluster))?;
+    for (cluster, shards) in clusters {
+        let spans = match shards {
+            0 => unless_forbidden(archive::spans(destination, cluster))?,
+            // They need the contents of files, and a list must work without the right to read
+            // those.
+            _ => archive::spans_with_shards(destination, cluster).unwrap_or_else(|error| {
+                progress::say(&format!("the archive of {cluster} is left out: {error}"));
+                Vec::new()
+            }),
+        };
         all.extend(spans.into_iter().map(|span| (cluster.as_str(), span)));
     }
     all.sort_by_key(|(_, span)| span.to.at_ms);
@@ -40,12 +51,13 @@ fn of_all<'a>(
 /// The spans of `clusters`, for programs.
 pub(super) fn as_json(
     destination: &dyn Destination,
-    clusters: &BTreeSet<String>,
+    clusters: &Clusters,
 ) -> Result<Value, Failure> {
+    let index = |point: Point| Some(point.index).filter(|index| *index > 0);
     let object = |(cluster, Span { from, to })| {
         json!({
-            "cluster": cluster, "from_index": from.index, "from_ms": from.at_ms,
-            "to_index": to.index, "to_ms": to.at_ms,
+            "cluster": cluster, "from_index": index(from), "from_ms": from.at_ms,
+            "to_index": index(to), "to_ms": to.at_ms,
         })
     };
     Ok(of_all(destination, clusters)?.into_iter().map(object).collect())
@@ -54,11 +66,12 @@ pub(super) fn as_json(
 /// The same for people; nothing if there are none.
 pub(super) fn show(
     destination: &dyn Destination,
-    clusters: &BTreeSet<String>,
+    clusters: &Clusters,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let row = |(cluster, Span { from, to }): (&str, Span)| {
-        let entries = format!("{} to {}", from.index, to.index);
+        let entries =
+            if to.index == 0 { "-".to_owned() } else { format!("{} to {}", from.index, to.index) };
         vec![cluster.to_owned(), exact_time(from.at_ms), exact_time(to.at_ms), entries]
     };
     let rows = Vec::from_iter(of_all(destination, clusters)?.into_iter().map(row));
@@ -72,11 +85,18 @@ pub(super) fn show(
 /// How far the clusters have gone whose files are beside `backup`, if it was chosen as the newest.
 /// Warns if the archive has more than it.
 pub(crate) fn end_beside(backup: &Input) -> Result<Point, Failure> {
-    let Some(((destination, _), name)) = backup.stored.as_ref().zip(backup.chosen.as_ref()) else {
+    let Some(((destination, file), name)) = backup.stored.as_ref().zip(backup.chosen.as_ref())
+    else {
         return Ok(Point::default());
     };
     let end = unless_forbidden(archive::end_of_all(&**destination))?;
-    if end.index > name.index {
+    let goes_on = match name.shards {
+        0 => end.index > name.index,
+        _ => {
+            unless_forbidden(archive::goes_on_after(&**destination, &(name.clone(), file.clone())))?
+        }
+    };
+    if goes_on {
         progress::say(&format!(
             "warning: the archive goes on after this backup, up to {}. To restore those writes, \
              too, add --until end, or --before with the index of a mistake",

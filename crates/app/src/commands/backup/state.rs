@@ -8,13 +8,17 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_api::duration::{self, LONGEST};
+use quorate_api::limits::SHARDS_MAX;
+use quorate_api::shards::ShardId;
 use quorate_backup::Destination;
 use quorate_backup::archive::{self, ArchiveError, Built, Target};
 use quorate_client::progress::{Progress, Unit};
 use quorate_env::disk::DirLock;
 use quorate_offline::archive::Replay;
+use quorate_offline::backup::{Contents, Header, Part, RestoreError, Unpacker};
 use quorate_offline::recover::Step;
 
+use super::input::Input;
 use super::place::{self, Place, failed};
 use crate::commands::destination::{STANDARD, within};
 use crate::failure::Failure;
@@ -49,8 +53,18 @@ pub(crate) fn target(layers: &Layers) -> Result<Option<Target>, Failure> {
     if until.is_some() {
         refuse(layers, &["before"], "give only one of --before and --until")?;
     }
-    let before = layers.parse("before", |text| settings::number(text, 1..=u64::MAX))?;
-    Ok(until.or(before.map(Target::Before)))
+    Ok(until.or(layers.parse("before", before)?))
+}
+
+/// An entry as `backup log` names it: INDEX, or SHARD:INDEX.
+fn before(text: &str) -> Result<Target, String> {
+    let Some((shard, index)) = text.split_once(':') else {
+        return settings::number(text, 1..=u64::MAX).map(Target::Before);
+    };
+    let shard = shard.parse().ok().filter(|shard| usize::from(*shard) <= SHARDS_MAX).map(ShardId);
+    let entry = shard.zip(index.parse().ok().filter(|index| *index > 0));
+    let advice = "name an entry as `backup log` shows it, such as 48113, or with shards 2:48113";
+    entry.map(|(shard, index)| Target::BeforeIn(shard, index)).ok_or_else(|| advice.to_owned())
 }
 
 /// The Unix milliseconds of `--since`, which is an age or a time; 0 without it.
@@ -193,8 +207,31 @@ pub(crate) fn progress() -> impl FnMut(Step) {
     }
 }
 
-/// Builds the state at `target`, and shows it to `take`. What `take` makes of it counts only if
-/// this succeeds, because the digest is compared afterwards.
+/// Shows the state of each group in `backup` to `take`, the root's first. Returns the root's
+/// header. What `take` makes of them counts only if this succeeds.
+///
+/// # Errors
+/// The backup can't be read or is damaged, or `take` has failed.
+pub(crate) fn visit_backup(
+    backup: &Input,
+    scratch: Scratch<'_>,
+    take: &mut dyn FnMut(&Replay) -> io::Result<()>,
+) -> Result<Header, Failure> {
+    let unusable = |error: RestoreError| failed(format!("{}: {error}", backup.name));
+    let (dir, mut progress, bytes) = (EngineDir::new(scratch)?, Progress::new(), backup.bytes());
+    let mut tell = |done| progress.show("loaded", Unit::Bytes, done, bytes);
+    let mut unpacker = backup.open().and_then(Unpacker::new).map_err(|it| unusable(it.into()))?;
+    loop {
+        let loaded = Replay::load(&mut unpacker, dir.as_ref().map(EngineDir::path), &mut tell);
+        take(&loaded.map_err(unusable)?).map_err(|error| within(scratch.parent, &error))?;
+        if !unpacker.next_shard().map_err(|it| unusable(it.into()))? {
+            return Ok(unpacker.contents().header);
+        }
+    }
+}
+
+/// Builds the state of each group at `target`, and shows it to `take`, the root's first. What
+/// `take` makes of them counts only if this succeeds, because the digests are compared afterwards.
 ///
 /// # Errors
 /// A file is missing, damaged or foreign, or the archive does not have the target.
@@ -213,6 +250,8 @@ pub(crate) fn visit(
 /// The state at a target, as a plain backup that only this process can read.
 pub(crate) struct State {
     pub(crate) built: Built,
+    pub(crate) contents: Contents,
+    /// The part of each group.
     file: fs::File,
 }
 
@@ -226,9 +265,19 @@ impl State {
         scratch: Scratch<'_>,
     ) -> Result<Self, Failure> {
         let mut file = unlinked_file(scratch.parent)?;
-        let mut write = |replay: &Replay| replay.write_backup(&mut file);
+        let mut contents = Contents::default();
+        let mut write = |replay: &Replay| {
+            let keyspace = replay.keyspace();
+            if replay.shard().unwrap_or_default() == ShardId::ROOT {
+                (contents.header, contents.versioned_keys) =
+                    (replay.header(), keyspace.versioned().keys);
+            } else {
+                contents.shards.push(Part::of(keyspace));
+            }
+            replay.write_backup(&mut file)
+        };
         let built = visit(layers, destination, target, scratch, &mut write)?;
-        Ok(Self { built, file })
+        Ok(Self { built, contents, file })
     }
 
     /// The backup from its start, and its size. An earlier reader must not be used any more.
@@ -238,6 +287,11 @@ impl State {
     pub(crate) fn open(&self) -> Result<(Box<dyn Read>, Option<u64>), Failure> {
         let mut file = self.file.try_clone().map_err(failed)?;
         let bytes = file.rewind().and_then(|()| file.metadata()).map_err(failed)?.len();
-        Ok((Box::new(BufReader::with_capacity(1 << 20, file)), Some(bytes)))
+        let start = self.contents.encode();
+        let bytes = bytes + start.len() as u64;
+        Ok((
+            Box::new(io::Cursor::new(start).chain(BufReader::with_capacity(1 << 20, file))),
+            Some(bytes),
+        ))
     }
 }

@@ -8,7 +8,6 @@ use std::path::Path;
 use quorate_backup::archive::Target;
 use quorate_backup::s3::Location;
 use quorate_backup::{Destination as _, Directory, Keys, Name};
-use quorate_client::progress::{Progress, Unit};
 use quorate_import::Selection;
 use quorate_import::backup::{Mode, Receiver, Tally};
 use quorate_offline::archive::Replay;
@@ -16,7 +15,7 @@ use quorate_offline::backup::{self, BackupError, Header};
 use serde_json::Value;
 
 use crate::commands::backup::input::{Input, Newest};
-use crate::commands::backup::state::{self, EngineDir, Scratch};
+use crate::commands::backup::state::{self, Scratch};
 use crate::commands::backup::{show_warnings, spans};
 use crate::commands::destination::{STANDARD, within};
 use crate::failure::Failure;
@@ -110,15 +109,17 @@ fn write_backup(
     let input = Input::of(layers, "source", Newest::OfOneCluster)?;
     // Only for its warning: --merge would replace keys with older values than the archive has.
     spans::end_beside(&input)?;
-    let dir = EngineDir::new(scratch)?;
-    let (mut progress, bytes) = (Progress::new(), input.bytes());
-    let mut tell = |done| progress.show("loaded", Unit::Bytes, done, bytes);
-    let load =
-        |mut content| Replay::load(&mut content, dir.as_ref().map(EngineDir::path), &mut tell);
-    let loaded = input.open().map_err(Into::into).and_then(load);
-    let loaded = loaded.map_err(|error| Failure::other(format!("{}: {error}", input.name)))?;
-    let versioned_keys = loaded.write_rdb(rdb).map_err(|error| within(scratch.parent, &error))?;
-    Ok(Written { source: input.name, header: loaded.header(), versioned_keys })
+    let mut versioned_keys = 0;
+    let mut take = |replay: &Replay| write_rdb(replay, rdb).map(|keys| versioned_keys = keys);
+    let header = state::visit_backup(&input, scratch, &mut take)?;
+    Ok(Written { source: input.name, header, versioned_keys })
+}
+
+fn write_rdb(replay: &Replay, rdb: &mut fs::File) -> io::Result<u64> {
+    if replay.shard().is_some() {
+        return Err(io::Error::other("the source has shards, and this version can't import those"));
+    }
+    replay.write_rdb(rdb)
 }
 
 fn write_replayed(
@@ -128,7 +129,7 @@ fn write_replayed(
     rdb: &mut fs::File,
 ) -> Result<Written, Failure> {
     let (destination, mut versioned_keys) = (state::destination(layers, "source")?, 0);
-    let mut take = |replay: &Replay| replay.write_rdb(rdb).map(|keys| versioned_keys = keys);
+    let mut take = |replay: &Replay| write_rdb(replay, rdb).map(|keys| versioned_keys = keys);
     let built = state::visit(layers, &*destination, target, scratch, &mut take)?;
     Ok(Written { source: destination.to_string(), header: built.header, versioned_keys })
 }

@@ -8,7 +8,6 @@ use quorate::Server;
 use quorate_api::{Api, size};
 use quorate_backup::{Plan, Schedules};
 use quorate_node::Node;
-use quorate_node::shards::NO_BACKUPS;
 
 use crate::flags::SERVE;
 use crate::serve::logging::Refilter;
@@ -97,9 +96,6 @@ impl Running {
             }
             Effect::History(bytes) => self.node.limit_history(bytes),
             Effect::Log(filter) => (self.refilter)(*filter).map_err(|error| error.to_string())?,
-            Effect::Backups(Some(_)) if !self.api.status().shards.is_empty() => {
-                return Err(NO_BACKUPS.to_owned());
-            }
             Effect::Backups(plan) => {
                 let schedule = plan.as_ref().map(Plan::schedule);
                 self.backups.follow(plan).map_err(|error| error.to_string())?;

@@ -111,7 +111,7 @@ impl Place {
             file.extend(piece.ok()?);
         }
         let (index, place) = (backup.index, schedule().place());
-        let name = Name { at_ms, index, cluster: history.cluster.clone() }.to_string();
+        let name = Name { at_ms, index, cluster: history.cluster.clone(), shards: 0 }.to_string();
         self.call(|it| Some(it.files.insert(name.clone(), file))).ok()?;
         history.last = Some(Success { at_ms, index, name, place, ..Success::default() });
         history.restorable =

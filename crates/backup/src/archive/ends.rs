@@ -1,0 +1,103 @@
+//! With shards: the file that says how far the archive of each group is whole. Only it can tell an
+//! idle group from one whose last files are missing.
+//!
+//! ```text
+//! "QUORENDS" | { index u64 | time u64 } ...  the root first | MD5 of the file's name and all
+//! before
+//! ```
+//!
+//! Every machine replaces it. Each version stays true, so their order does not matter.
+
+use std::io::{self, Read as _};
+
+use md5::{Digest as _, Md5};
+use quorate_api::backup::archive::Point;
+
+use super::ArchiveError;
+use crate::name::PARTIAL;
+use crate::{Destination, File};
+
+const MAGIC: &[u8] = b"QUORENDS";
+const BYTES_MAX: u64 = 64 * 1024;
+/// The file may be replaced between its listing and its reading.
+const TRIES: usize = 3;
+
+pub(super) fn name(cluster: &str) -> String {
+    format!("archive-{cluster}.ends")
+}
+
+fn encode(name: &str, ends: &[Point]) -> Vec<u8> {
+    let mut out = MAGIC.to_vec();
+    out.extend(ends.iter().flat_map(|end| [end.index, end.at_ms]).flat_map(u64::to_le_bytes));
+    let sum = Md5::digest([name.as_bytes(), &out].concat());
+    out.extend_from_slice(&sum);
+    out
+}
+
+fn decode(name: &str, bytes: &[u8]) -> Option<Vec<Point>> {
+    let (numbers, _) = bytes.strip_prefix(MAGIC)?.split_last_chunk::<16>()?;
+    let pairs = numbers.as_chunks::<8>().0.as_chunks::<2>().0.iter();
+    let numbers = pairs.map(|pair| pair.map(u64::from_le_bytes));
+    let ends = Vec::from_iter(numbers.map(|[index, at_ms]| Point { index, at_ms }));
+    (encode(name, &ends) == bytes).then_some(ends)
+}
+
+/// Replaces the file of `cluster`, for the machine `by`.
+pub(super) fn store(
+    destination: &dyn Destination,
+    (cluster, by): (&str, &str),
+    ends: &[Point],
+) -> io::Result<()> {
+    let name = name(cluster);
+    let write = |to: &str| {
+        let mut upload = destination.create(to, 0)?;
+        upload.write_all(&encode(&name, ends))?;
+        upload.finish()
+    };
+    // An object appears whole, or not at all.
+    if !destination.is_directory() {
+        return write(&name).map(drop);
+    }
+    let partial = format!("{name}.{by}{PARTIAL}");
+    destination.remove(&partial)?;
+    destination.rename(&File { bytes: write(&partial)?, name: partial }, &name)
+}
+
+/// The ends of the groups of `cluster`; none if there is no such file.
+pub(super) fn read(
+    destination: &dyn Destination,
+    cluster: &str,
+) -> Result<Vec<Point>, ArchiveError> {
+    let name = name(cluster);
+    let attempt = || {
+        let file = destination.list(&name)?.into_iter().find(|file| file.name == name);
+        let Some(file) = file else { return Ok(Vec::new()) };
+        let mut bytes = Vec::new();
+        let read =
+            destination.open(&file).and_then(|it| it.take(BYTES_MAX).read_to_end(&mut bytes));
+        read.map_err(|error| ArchiveError::of(destination, &file, error))?;
+        let why = "it is damaged, or of another cluster. Move it away: a time can then be restored \
+                   only if every group has a later entry";
+        decode(&name, &bytes).ok_or_else(|| ArchiveError::of(destination, &file, why))
+    };
+    (1..TRIES).fold(attempt(), |outcome, _| outcome.or_else(|_| attempt()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_ends_have_their_documented_bytes_and_damage_or_another_name_is_noticed() {
+        let ends = vec![Point { index: 1, at_ms: 2 }, Point { index: 3, at_ms: 4 }];
+        let bytes = encode("a", &ends);
+        let numbers = [1_u64, 2, 3, 4].map(u64::to_le_bytes).concat();
+        assert_eq!((&bytes[..8], &bytes[8..40], bytes.len()), (MAGIC, &numbers[..], 56));
+        assert_eq!((decode("a", &bytes), decode("b", &bytes)), (Some(ends), None));
+        for at in 0..bytes.len() {
+            let mut damaged = bytes.clone();
+            damaged[at] ^= 1;
+            assert_eq!((decode("a", &damaged), decode("a", &bytes[..at])), (None, None));
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Reads the entries of one group's archive in order, for those who search it.
+
+use std::io;
+
+use quorate_api::backup::archive::{Gap, Point, Run};
+use quorate_offline::archive::{EntryReader, LogEntry, logged};
+use quorate_offline::backup::BackupError;
+
+use super::listing::runs_after;
+use super::reading::open_entries;
+use super::{ArchiveError, Group};
+use crate::{Destination, File, Name};
+
+/// What comes next in an archive.
+#[derive(Debug)]
+pub enum Found {
+    /// An entry that has a time. The others have no writes.
+    Entry(Point, LogEntry),
+    /// No file so far has these entries.
+    Missing(Gap),
+}
+
+/// The entries of a group, each once. One file is open at a time.
+pub struct Entries<'a> {
+    destination: &'a dyn Destination,
+    group: &'a Group,
+    runs: Box<dyn Iterator<Item = io::Result<(Run, File)>> + 'a>,
+    open: Option<(EntryReader<'static>, File)>,
+    since_ms: u64,
+    /// The last entry of the files before the one that is open.
+    before: u64,
+    end: Option<Point>,
+}
+
+impl std::fmt::Debug for Entries<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Entries").field("end", &self.end).finish_non_exhaustive()
+    }
+}
+
+impl<'a> Entries<'a> {
+    /// Those from the file on that has the entry after `index`.
+    pub(super) fn after(destination: &'a dyn Destination, group: &'a Group, index: u64) -> Self {
+        let runs = Box::new(runs_after(destination, &group.cluster, index));
+        Self { destination, group, runs, open: None, since_ms: 0, before: 0, end: None }
+    }
+
+    /// Those that are not earlier than `since_ms`.
+    pub fn since(destination: &'a dyn Destination, group: &'a Group, since_ms: u64) -> Self {
+        // A backup's state is a little later than its name, but earlier than the next backup's
+        // name.
+        let scheduled = group.backups.iter().filter(|(_, file)| Name::parse(&file.name).is_some());
+        let mut earlier = scheduled.rev().filter(|(name, _)| name.at_ms + 1000 < since_ms);
+        let index = earlier.nth(1).map(|(name, _)| name.index);
+        // The archive of an idle cluster ends before its backups.
+        let index =
+            index.filter(|it| runs_after(destination, &group.cluster, *it).next().is_some());
+        Self { since_ms, ..Self::after(destination, group, index.unwrap_or(0)) }
+    }
+
+    /// The last entry of the files so far.
+    pub fn end(&self) -> Option<Point> {
+        self.end
+    }
+
+    /// `None` after the last file.
+    ///
+    /// # Errors
+    /// The place can't be listed, or a file can't be used.
+    pub fn read(&mut self) -> Result<Option<Found>, ArchiveError> {
+        self.find().map_err(|error| error.in_group(self.group.shard))
+    }
+
+    fn find(&mut self) -> Result<Option<Found>, ArchiveError> {
+        loop {
+            if let Some((mut reader, file)) = self.open.take() {
+                let unusable =
+                    |it: BackupError| ArchiveError::of_entries(self.destination, &file, it.into());
+                while let Some(entry) = reader.entry().map_err(unusable)? {
+                    let (index, at_ms) = (entry.index.0, logged::timestamp_ms(&entry));
+                    if let Some(at_ms) =
+                        at_ms.filter(|it| *it >= self.since_ms && index > self.before)
+                    {
+                        self.open = Some((reader, file));
+                        return Ok(Some(Found::Entry(Point { index, at_ms }, entry)));
+                    }
+                }
+                reader.finish().map_err(unusable)?;
+            }
+            let Some((run, file)) = self.runs.next().transpose()? else { return Ok(None) };
+            self.before = self.end.replace(run.end).map_or(0, |end| end.index);
+            if run.end.at_ms < self.since_ms {
+                continue;
+            }
+            self.open = Some((open_entries(self.destination, (&run, &file))?, file));
+            if self.before > 0 && run.first > self.before + 1 {
+                return Ok(Some(Found::Missing(Gap {
+                    first: self.before + 1,
+                    last: run.first - 1,
+                })));
+            }
+        }
+    }
+
+    /// The error for the entry that was read last, if it can't be understood.
+    pub fn unknown(&self, index: u64, error: impl std::fmt::Display) -> ArchiveError {
+        let why = format!("entry {index} is of a later version: {error}");
+        match &self.open {
+            Some((_, file)) => ArchiveError::of(self.destination, file, why),
+            None => ArchiveError::Failed(why),
+        }
+    }
+}

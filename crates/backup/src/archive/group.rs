@@ -1,0 +1,98 @@
+//! The Raft groups of a cluster, as a place has them. Each has an archive under its own cluster id.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+
+use quorate_api::backup::archive::Point;
+use quorate_api::shards::ShardId;
+use quorate_offline::backup::{BackupError, ClusterId, Contents, cluster_of_shard};
+
+use super::listing::backups_of;
+use super::reading::contents_of;
+use super::{ArchiveError, ends};
+use crate::{Destination, File, Name};
+
+/// A cluster without shards, or the root or a shard of one with them.
+#[derive(Clone, Debug, Default)]
+pub struct Group {
+    /// `None` in a cluster without shards.
+    pub shard: Option<ShardId>,
+    /// Its cluster id.
+    pub cluster: String,
+    /// In the order of the log. The names have this group's cluster and index.
+    pub(super) backups: Vec<(Name, File)>,
+    /// With shards: its state in each backup that can be read, by the file's name.
+    pub(super) states: BTreeMap<String, Point>,
+    /// With shards: an entry that its archive has had, and a time up to which no write has
+    /// followed.
+    pub(super) end: Point,
+}
+
+impl Group {
+    /// The latest time at which the group is known to have had the state `reached`.
+    pub(super) fn whole_until_ms(&self, reached: Point) -> u64 {
+        if reached.index >= self.end.index {
+            reached.at_ms.max(self.end.at_ms)
+        } else {
+            reached.at_ms
+        }
+    }
+}
+
+/// The id of `shard`, in the cluster with the id `root`.
+pub(super) fn cluster_of(root: &str, shard: ShardId) -> String {
+    let root = ClusterId(u64::from_str_radix(root, 16).unwrap_or_default());
+    cluster_of_shard(root, shard).to_string()
+}
+
+/// The start of a backup; `None` if it is gone or damaged, does not fit the keys, or is another
+/// one.
+pub(super) fn if_readable(
+    destination: &dyn Destination,
+    (name, file): &(Name, File),
+) -> io::Result<Option<Contents>> {
+    let is_named = |it: &Contents| {
+        let found = (it.header.cluster.to_string(), it.header.index.0, it.count());
+        found == (name.cluster.clone(), name.index, name.shards)
+    };
+    match contents_of(destination, file) {
+        Err(BackupError::Io(error)) if error.kind() != ErrorKind::NotFound => Err(error),
+        contents => Ok(contents.ok().filter(is_named)),
+    }
+}
+
+/// The groups of `cluster`, the root first. With shards, it reads the start of each backup.
+///
+/// # Errors
+/// [`ArchiveError`].
+pub fn groups(destination: &dyn Destination, cluster: &str) -> Result<Vec<Group>, ArchiveError> {
+    let backups = backups_of(destination, cluster)?;
+    let shards = backups.last().map_or(0, |(name, _)| name.shards);
+    if shards == 0 {
+        return Ok(vec![Group { cluster: cluster.to_owned(), backups, ..Group::default() }]);
+    }
+    let ends = ends::read(destination, cluster)?;
+    let mut groups = Vec::from_iter((0..=shards).map(ShardId).map(|shard| Group {
+        shard: Some(shard),
+        cluster: cluster_of(cluster, shard),
+        end: ends.get(usize::from(shard.0)).copied().unwrap_or_default(),
+        ..Group::default()
+    }));
+    for backup @ (name, file) in &backups {
+        let contents = if_readable(destination, backup)?;
+        let mut states = contents.iter().flat_map(Contents::groups).map(|(_, state)| state);
+        for group in groups.iter_mut().take(usize::from(name.shards) + 1) {
+            let state = states.next();
+            group.states.extend(state.map(|state| (file.name.clone(), state)));
+            // One that can't be read keeps its place, and is reported if it is needed.
+            let index = match state {
+                Some(state) => state.index,
+                None if group.shard == Some(ShardId::ROOT) => name.index,
+                None => group.backups.last().map_or(0, |(earlier, _)| earlier.index),
+            };
+            let cluster = group.cluster.clone();
+            group.backups.push((Name { index, cluster, ..*name }, file.clone()));
+        }
+    }
+    Ok(groups)
+}

@@ -1,0 +1,173 @@
+//! The state that is wanted, and where each group stops for it.
+//!
+//! The groups have no common order but the times of their entries. So an entry of one shard means
+//! its time in the others. But the router sends some commands to several shards, where they get
+//! different times, and no part of such a mistake may be restored.
+
+use quorate_api::CommandId as Id;
+use quorate_api::backup::archive::Point;
+use quorate_api::shards::ShardId;
+use quorate_offline::archive::LogEntry;
+use quorate_offline::archive::logged::{self, Within};
+
+use super::{ArchiveError, Entries, Found, Group};
+use crate::Destination;
+
+/// The parts of one flush are at most so far apart, by the clocks of their leaders.
+const FLUSH_APART_MS: u64 = 10_000;
+/// Deletions are too common to be told apart. So only one of the same millisecond counts as a part,
+/// and one that is up to this much earlier gets a warning.
+const DELETION_APART_MS: u64 = 100;
+
+/// The state that is wanted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Target {
+    /// That before the entry with this index, in a cluster without shards.
+    Before(u64),
+    /// That before this entry of a shard or of the root.
+    BeforeIn(ShardId, u64),
+    /// That after the last entry whose timestamp is not later than these Unix milliseconds.
+    Until(u64),
+    /// The latest one in the place.
+    End,
+}
+
+impl Target {
+    /// True if the state at `point` has something that it must not have.
+    pub(super) fn is_before(self, point: Point) -> bool {
+        match self {
+            Self::Before(index) | Self::BeforeIn(_, index) => index <= point.index,
+            Self::Until(at_ms) => at_ms < point.at_ms,
+            Self::End => false,
+        }
+    }
+
+    /// True if no entry after `point` can belong to it.
+    pub(super) fn is_reached_at(self, point: Point) -> bool {
+        self.is_before(Point { index: point.index.saturating_add(1), ..point })
+    }
+
+    /// The target of each of `groups`, and the time that they have in common.
+    pub(super) fn of_groups(
+        self,
+        destination: &dyn Destination,
+        groups: &[Group],
+    ) -> Result<(Vec<Self>, u64), ArchiveError> {
+        let at_ms = match (self, groups.len()) {
+            (Self::Before(index), 2..) => {
+                return Err(ArchiveError::Failed(format!(
+                    "the cluster has shards, and each has an entry {index} of its own: name the \
+                     entry as `backup log` shows it, such as 1:{index} for that of shard 1"
+                )));
+            }
+            (Self::BeforeIn(_, index), ..2) => {
+                let why = format!("the cluster has no shards: name the entry only as {index}");
+                return Err(ArchiveError::Failed(why));
+            }
+            (Self::BeforeIn(shard, index), _) => {
+                return around(destination, groups, (shard, index));
+            }
+            (Self::Until(at_ms), _) => at_ms,
+            (Self::Before(_) | Self::End, _) => u64::MAX,
+        };
+        Ok((vec![self; groups.len()], at_ms))
+    }
+}
+
+/// A write that the router may have sent to other shards, too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Divided {
+    Deletion,
+    Flush,
+}
+
+/// True if `entry` has such a write. One of a later version is reported when it is replayed.
+fn has(entry: &LogEntry, wanted: Divided) -> bool {
+    let mut has = false;
+    let read = logged::each_write(entry, &mut |write| {
+        let kind = match (write.spec.id, write.db) {
+            (Id::Flushall, _) | (Id::Flushdb, 0) => Divided::Flush,
+            (Id::Del | Id::Unlink, 0) => Divided::Deletion,
+            _ => return,
+        };
+        has |= kind == wanted && write.within == Within::Nothing;
+    });
+    read.is_ok() && has
+}
+
+fn around(
+    destination: &dyn Destination,
+    groups: &[Group],
+    (shard, index): (ShardId, u64),
+) -> Result<(Vec<Target>, u64), ArchiveError> {
+    let Some(own) = groups.get(usize::from(shard.0)) else {
+        let why = format!("there is no shard {shard}: the cluster has {}", groups.len() - 1);
+        return Err(ArchiveError::Failed(why));
+    };
+    let mut entries = Entries::after(destination, own, index.saturating_sub(1));
+    let (at_ms, entry) = loop {
+        match entries.read()? {
+            Some(Found::Entry(point, entry)) if point.index == index => break (point.at_ms, entry),
+            Some(Found::Entry(point, _)) if point.index < index => {}
+            Some(Found::Missing(_)) => {}
+            Some(Found::Entry(..)) | None => {
+                return Err(ArchiveError::Unreachable(format!(
+                    "{destination} has no entry {index} of {} with writes: take one that `backup \
+                     log` shows, or a time",
+                    shard.name()
+                )));
+            }
+        }
+    };
+    let divided = [Divided::Flush, Divided::Deletion].into_iter().find(|kind| has(&entry, *kind));
+    let (mut targets, mut earlier) = (Vec::new(), Vec::new());
+    for (group, its) in groups.iter().zip((0..).map(ShardId)) {
+        let kind = divided.filter(|_| its != shard && its != ShardId::ROOT);
+        let part = kind.map(|kind| nearest(destination, group, kind, at_ms)).transpose()?.flatten();
+        targets.push(match part {
+            _ if its == shard => Target::Before(index),
+            Some(part) if kind == Some(Divided::Flush) || part.at_ms == at_ms => {
+                Target::Before(part.index)
+            }
+            part => {
+                earlier.extend(part.map(|part| (part.at_ms, its, part.index)));
+                Target::Until(at_ms)
+            }
+        });
+    }
+    if let Some((first_ms, shard, index)) = earlier.into_iter().min() {
+        tracing::warn!(
+            "warning: the deletion in entry {shard}:{index} is {} ms earlier, and is not undone. \
+             If it is a part of the same command, name that entry instead",
+            at_ms - first_ms
+        );
+    }
+    Ok((targets, at_ms))
+}
+
+/// The entry of `group` with such a write that is nearest to `at_ms`. A deletion is not later.
+fn nearest(
+    destination: &dyn Destination,
+    group: &Group,
+    kind: Divided,
+    at_ms: u64,
+) -> Result<Option<Point>, ArchiveError> {
+    let (before_ms, after_ms) = match kind {
+        Divided::Flush => (FLUSH_APART_MS, FLUSH_APART_MS),
+        Divided::Deletion => (DELETION_APART_MS, 0),
+    };
+    let mut entries = Entries::since(destination, group, at_ms.saturating_sub(before_ms));
+    let mut nearest = None::<Point>;
+    while let Some(found) = entries.read()? {
+        let Found::Entry(point, entry) = found else { continue };
+        let distance_ms = point.at_ms.abs_diff(at_ms);
+        let is_nearer = nearest.is_none_or(|it| distance_ms < it.at_ms.abs_diff(at_ms));
+        if point.at_ms > at_ms && (distance_ms > after_ms || !is_nearer) {
+            break;
+        }
+        if is_nearer && has(&entry, kind) {
+            nearest = Some(point);
+        }
+    }
+    Ok(nearest)
+}
