@@ -130,6 +130,34 @@ bugs! {
     MissingFileIgnored,
     /// The revisions of a restored cluster jump from its target, not from the end of the archive.
     JumpFromTarget,
+    /// The router sends some commands to the wrong shard. That alone must do no harm.
+    Misroutes,
+    /// The same, and a shard applies writes to slots that it does not own.
+    MisroutedWriteApplied,
+    /// The same, and a shard answers reads of slots that it does not own.
+    MisroutedReadAnswered,
+    /// A shard's directory that was lost is made again with the instance of the root.
+    LostShardKeepsInstance,
+    /// The root removes a machine that still votes in a shard.
+    RemovalIgnoresShards,
+    /// The root removes a machine by what a member of a shard knows, which may be behind.
+    RemovalOnStaleShard,
+    /// A shard's leader changes its members by a root that may be behind.
+    RemovalOnStaleRoot,
+    /// A machine that has lost its vote in the root keeps it in the shards.
+    ShardsKeepVotes,
+    /// No machine gives the lead of a shard away.
+    LeadsStay,
+    /// Only the machine whose client has changed a user copies that into the shards.
+    LeaderCopiesNothing,
+    /// A change of a user is answered before the shards have it.
+    AnsweredBeforeCopy,
+    /// The router passes on the answer of whichever shard has one.
+    AnswersOvertake,
+    /// Two SETs of one session change places on the way to their shard.
+    SetsChangePlaces,
+    /// A divided write of which a part is refused counts as not applied.
+    PartIsNotApplied,
 }
 
 thread_local! {

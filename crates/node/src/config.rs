@@ -14,6 +14,8 @@ use quorate_engine::{DiskFactory, DiskOptions, EngineFactory, EngineKind, Memory
 use quorate_replica::Settings;
 use quorate_replica::format::FORMATS;
 
+use crate::shards::ShardStarter;
+
 /// The only group so far. A replica is given its group, and does not know this constant.
 pub const GROUP: GroupId = GroupId(1);
 
@@ -127,6 +129,9 @@ pub struct Config {
     /// How many nodes of this process share the volume: with shards, one more than those.
     #[doc(hidden)]
     pub nodes_in_process: u16,
+    /// Starts the members of its shards, in place of [`Node::start_async`](crate::Node).
+    #[doc(hidden)]
+    pub shard_starter: Option<Arc<dyn ShardStarter>>,
 }
 
 /// The cache of an engine that an offline tool opens.
@@ -228,6 +233,7 @@ impl Config {
             io_threads: 0,
             sharding: Sharding::Unsupported,
             nodes_in_process: 1,
+            shard_starter: None,
         }
     }
 }

@@ -48,8 +48,8 @@ pub use config::{Config, Entrance, JoinMode};
 pub use identity::IdentityError;
 pub use node::Node;
 pub use pubsub::of_root::RootHub;
-pub use quorate_consensus::Pace;
 pub use quorate_consensus::peers::{Formats, Secret};
+pub use quorate_consensus::{Pace, planted};
 pub use quorate_engine::DiskFactory;
 #[cfg(feature = "failpoints")]
 pub use quorate_engine::point;

@@ -75,7 +75,19 @@ impl Node {
     /// # Errors
     /// [`StartError`].
     pub async fn start_async(env: &Env, config: Config) -> Result<Self, StartError> {
-        Self::of(env, load::read(env, config).await?, None)
+        Self::start_async_observed(env, config, None).await
+    }
+
+    /// As [`Node::start_async`], with an observer.
+    ///
+    /// # Errors
+    /// [`StartError`].
+    pub async fn start_async_observed(
+        env: &Env,
+        config: Config,
+        observer: Option<Rc<dyn Observer>>,
+    ) -> Result<Self, StartError> {
+        Self::of(env, load::read(env, config).await?, observer)
     }
 
     /// As [`Node::start`], with an observer.

@@ -3,6 +3,7 @@
 
 pub(crate) mod directories;
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use quorate_api::backup::{History, Schedule};
 use quorate_api::shards::ShardId;
 use quorate_api::{Api as _, Consistency, Error, Status};
 use quorate_consensus::NodeId;
+use quorate_env::Env;
 use quorate_replica::Stop;
 use quorate_replica::members::DesiredRole;
 use quorate_replica::shards::{Ownership, ShardRecord};
@@ -23,6 +25,7 @@ use crate::health::gossip::SLOW;
 use crate::membership::votes::has_caught_up;
 use crate::node::Node;
 use crate::start::{FirstState, bootstrap_cluster};
+use crate::start_error::StartError;
 
 pub use directories::{WITHOUT_SETTING, cluster_of_shard, directory_of};
 pub use quorate_consensus::peers::{Sharding, named_shard};
@@ -38,6 +41,15 @@ const FIRST_FORMAT: u64 = 4;
 /// With a shorter log, a shard would make snapshots all the time.
 const SNAPSHOT_LOG_BYTES_MIN: u64 = 64 * 1024 * 1024;
 
+/// The start of a node.
+pub type Starting = Pin<Box<dyn Future<Output = Result<Node, StartError>>>>;
+
+/// Starts the members of a machine's shards. Only the simulator has one, to observe them.
+pub trait ShardStarter: std::fmt::Debug + Send + Sync {
+    /// Is called on the member's thread.
+    fn start(&self, env: &Env, config: Config) -> Starting;
+}
+
 /// What the members of the shards must know of the root on their machine.
 #[derive(Clone, Debug)]
 pub struct RootReport {
@@ -49,6 +61,9 @@ pub struct RootReport {
     pub smallest_memory_bytes: u64,
     /// The names and peer addresses of the other machines.
     others: Vec<(String, String)>,
+    /// The addresses of those that it reaches. A member that asks a dead machine to be added waits
+    /// for half a minute, and meanwhile its shard lacks a vote that the root has given.
+    seeds: Vec<String>,
     /// Why it serves no clients.
     closed: Option<String>,
     memory_bytes: u64,
@@ -121,10 +136,12 @@ impl Node {
         let Driver { local, replica, membership, health, take_over, .. } = &*self.driver.borrow();
         let others = membership.addresses.others_in(replica, replica.members()).into_iter();
         let others = others.filter(|(.., addr)| !addr.is_empty());
+        let reached = others.clone().filter(|(node, ..)| replica.is_reachable(*node));
         RootReport {
             layout: replica.layout().cloned(),
             used_bytes: replica.keyspace().used_bytes(),
             smallest_memory_bytes: health.gossip.smallest_memory(replica.own_memory_limit()),
+            seeds: reached.map(|(.., addr)| addr).collect(),
             others: others.map(|(node, _, addr)| (replica.name_of(node), addr)).collect(),
             closed: replica.why_closed_to_clients().map(str::to_owned),
             memory_bytes: replica.machine_memory_bytes(),
@@ -201,7 +218,7 @@ impl Node {
         } else if !root.awaits_standby {
             replica.await_learners(false);
         }
-        local.config.seeds = root.others.iter().map(|(_, addr)| addr.clone()).collect();
+        local.config.seeds.clone_from(&root.seeds);
         health.split.follow_root(replica, root.closed.as_deref());
         replica.set_busy_reply_threshold(root.busy_reply_threshold);
         if replica.machine_memory_bytes() != root.memory_bytes {

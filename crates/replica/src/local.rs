@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use quorate_api::Error;
 use quorate_consensus::peers::{ClusterId, LinkKind};
+use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{Configuration, Group, GroupId, GroupRole, Index, NodeId, SharedLog, Term};
 use quorate_engine::Background;
 use quorate_env::{Env, Mono};
@@ -317,6 +318,7 @@ impl Local {
     /// when the root removes it, and a shard of two voters could then never go on.
     pub fn is_needed_by_shards(&self, node: NodeId) -> bool {
         self.layout().is_some()
+            && !planted::is(Planted::RemovalIgnoresShards)
             && self.members().get(node).is_some()
             && !self.leavers.released.contains(&node)
     }

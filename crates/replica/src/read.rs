@@ -93,7 +93,9 @@ impl Reads {
             let part = parts.next().map_err(|error| Stop(format!("a read of ours: {error}")))?;
             let Some(part) = part else { break };
             let (keyspace, has_scripts) = (on.keyspace(), part.has_scripts());
-            if let Err(error) = rights::check(keyspace, on.machine.catalog(), parts.conditions()) {
+            if let Err(error) = rights::check(keyspace, on.machine.catalog(), parts.conditions())
+                && !planted::is(Planted::MisroutedReadAnswered)
+            {
                 self.served += 1;
                 on.answer(waiter, Err(error));
                 continue;

@@ -2,6 +2,7 @@
 
 mod backups;
 mod leads;
+mod release;
 mod removal;
 mod rounds;
 mod votes;

@@ -156,7 +156,11 @@ async fn live(
     mut jobs: mpsc::UnboundedReceiver<Job>,
     reporter: Reporter,
 ) {
-    let node = match Node::start_async(&env, config).await {
+    let started = match config.shard_starter.clone() {
+        Some(starter) => starter.start(&env, config).await,
+        None => Node::start_async(&env, config).await,
+    };
+    let node = match started {
         Ok(node) => node,
         Err(error) => return reporter.end(error.to_string()),
     };

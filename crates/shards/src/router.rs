@@ -17,6 +17,7 @@ mod group;
 mod layout;
 mod links;
 mod listing;
+mod planted;
 mod relay;
 mod session;
 mod sessions;

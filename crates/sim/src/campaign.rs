@@ -14,7 +14,8 @@ use crate::engines::Engines;
 use crate::fault::kind::Tally;
 use crate::fault::{FaultKind, Profile};
 use crate::member;
-use crate::run::{Disks, Leases, Lifetimes, Report, Setup, plan, run_plan};
+use crate::run::{Report, plan, run_plan};
+use crate::setup::{Disks, Leases, Lifetimes, Setup};
 use crate::shrink::{Cut, shrink};
 use crate::toy::{self, Defect};
 use crate::world::Recording;
@@ -77,6 +78,8 @@ pub struct Outcome {
     pub seed: u64,
     /// The cluster.
     pub setup: String,
+    /// It has shards.
+    pub has_shards: bool,
     /// Broken promises.
     pub violations: Vec<Violation>,
     /// The smallest run that still breaks them; empty when it was not searched for.
@@ -115,6 +118,16 @@ impl Campaign {
                 profile.kinds.sort_unstable();
                 Setup { policy: true, nodes: drawn.nodes.max(3), spares: 2, profile, ..drawn }
             }
+            Some(name) if name == "shards" => Setup::without_shards(seed, boot).with_shards(seed),
+            // Members come and go, also while the shards are bootstrapped.
+            Some(name) if name == "shard-members" => {
+                let mut profile = Profile::members();
+                profile.kinds.extend([FaultKind::RemoveNode; 2]);
+                profile.kinds.extend([FaultKind::CutGroup; 3]);
+                let (together, policy) = (seed.is_multiple_of(2), seed % 8 >= 6);
+                let usual = Setup { spares: 2, sessions: 2, shards: 2, ..Setup::new(boot) };
+                Setup { profile, together, policy, ..usual }
+            }
             Some(name) => {
                 let profile = Profile::named(if name == CONTROL { "beyond" } else { name })?;
                 let web = self.toy.is_none();
@@ -134,6 +147,7 @@ impl Campaign {
                         let engines = Engines::Mixed { odd: seed.is_multiple_of(2) };
                         Setup { versioned: true, lease: true, sessions: 1, sizes, engines, ..usual }
                     }
+                    "groups" => Setup { shards: 2, together: true, ..usual },
                     "members" => Setup { spares: 2, ..usual },
                     // A single node has no other node to fetch its state from.
                     "power" => Setup { nodes: 1 + 2 * (seed % 2), padding: 1500, ..usual },
@@ -178,6 +192,7 @@ impl Campaign {
         let outcome = Outcome {
             seed,
             setup: format!("{setup:?}"),
+            has_shards: setup.shards > 0,
             violations,
             shrunk: String::new(),
             digest: report.digest,
@@ -260,6 +275,8 @@ impl Campaign {
 pub struct Summary {
     /// How many seeds were run.
     pub seeds: u64,
+    /// How many of them had shards.
+    pub seeds_with_shards: u64,
     /// How many seeds broke a promise.
     pub failed: u64,
     /// How often each kind of fault had an effect.
@@ -277,6 +294,7 @@ impl Summary {
     /// Adds the result of one seed.
     pub fn add(&mut self, outcome: &Outcome) {
         self.seeds += 1;
+        self.seeds_with_shards += u64::from(outcome.has_shards);
         self.failed += u64::from(!outcome.violations.is_empty());
         self.took += outcome.took;
         self.healing = self.healing.slower(outcome.healing);

@@ -1,17 +1,20 @@
 //! The checks: one file per property. Most of them look only at the clients' history. [`election`],
 //! [`log_matching`], [`completeness`] and [`machine`] judge how the promises are kept; for that,
 //! members report what they do. [`whole`] looks at what members report about their disks.
-//! [`lifetime`] needs a run in which all clocks were right.
+//! [`lifetime`] needs a run in which all clocks were right. [`bootstrap`], [`following`],
+//! [`ownership`] and [`removals`] are about shards.
 //!
 //! [`witness`] and [`linearizable`] are the strongest. The first judges keys that live as long as
 //! the run, when replies contain a place in the order of writes. The second searches for an order,
 //! for keys with short histories. These two imply the others. But the others are easier to read
 //! when they fail, and they also check what these two must leave undecided.
 
+pub mod bootstrap;
 pub mod completeness;
 pub mod durable;
 pub mod election;
 pub mod expiry;
+pub mod following;
 pub mod honest;
 pub(crate) mod judgement;
 pub mod lifetime;
@@ -22,9 +25,11 @@ pub mod machine;
 pub mod model;
 pub mod monotonic;
 pub mod once;
+pub mod ownership;
 pub mod panics;
 pub mod queue;
 pub mod quiet;
+pub mod removals;
 pub mod removed;
 pub mod replies;
 #[cfg(test)]

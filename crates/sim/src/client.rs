@@ -8,6 +8,7 @@
 pub mod connection;
 pub mod operator;
 pub mod probe;
+pub mod shards;
 pub mod versioned;
 pub mod web;
 pub mod workload;
@@ -22,6 +23,7 @@ use std::time::Duration;
 use quorate_env::Env;
 
 use crate::history::{Asker, Command, History, OperationId, Outcome};
+use crate::shards::tags;
 use crate::world::Now;
 
 /// Failures are counted by this many of their first words.
@@ -60,6 +62,8 @@ pub struct Clients {
     pub padding: Rc<str>,
     /// Some writes over HTTP have an idempotency key, and are repeated.
     pub names: bool,
+    /// A hash tag of each shard. Without shards there is one, which is empty.
+    pub tags: Rc<[String]>,
 }
 
 impl Clients {
@@ -72,7 +76,19 @@ impl Clients {
             nodes: nodes.into(),
             padding: "".into(),
             names: true,
+            tags: tags(0).into(),
         }
+    }
+
+    /// Clients of a cluster with this many shards; 0: none.
+    #[must_use]
+    pub fn with_shards(self, shards: u16) -> Self {
+        self.history.borrow_mut().has_shards = shards > 0;
+        Self { tags: tags(shards).into(), ..self }
+    }
+
+    fn has_shards(&self) -> bool {
+        self.history.borrow().has_shards
     }
 
     fn call(&self, asker: Asker, commands: Vec<Command>) -> OperationId {

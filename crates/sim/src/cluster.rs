@@ -16,6 +16,8 @@ use crate::world::{HostId, World};
 
 /// The port of every node, on its own host.
 pub const PORT: u16 = 7000;
+/// The data directory of every node.
+pub const DATA_DIR: &str = "/data";
 /// The port at which every node accepts an operator's orders.
 pub const OPERATOR_PORT: u16 = 7001;
 
@@ -78,6 +80,8 @@ pub struct NodeSpec {
     pub sizes: Sizes,
     /// The kind of its engine.
     pub engine: EngineKind,
+    /// How many shards a cluster has that it bootstraps.
+    pub shards: u16,
     /// Observes it.
     pub watch: Rc<Watch>,
 }
@@ -87,6 +91,8 @@ pub struct NodeSpec {
 pub enum JoinMode {
     /// It bootstraps the cluster.
     Bootstraps,
+    /// It bootstraps the cluster together with the other nodes up to this number.
+    Expects(u64),
     /// It asks the others to be added.
     Joins,
     /// It waits until somebody adds it.
@@ -133,6 +139,7 @@ pub struct Cluster {
     engines: Engines,
     members: Rc<[Member]>,
     has_zones: bool,
+    shards: u16,
     slots: Vec<Slot>,
     watch: Rc<Watch>,
 }
@@ -163,13 +170,36 @@ impl Cluster {
         };
         let slots = members.iter().map(slot).collect();
         let engines = Engines::default();
-        Self { boot, sizes, engines, members, has_zones: false, slots, watch: Rc::default() }
+        Self {
+            boot,
+            sizes,
+            engines,
+            members,
+            has_zones: false,
+            shards: 0,
+            slots,
+            watch: Rc::default(),
+        }
     }
 
     /// Makes some of the nodes keep their data on disk.
     #[must_use]
     pub fn with_engines(self, engines: Engines) -> Self {
         Self { engines, ..self }
+    }
+
+    /// Gives the cluster this many shards; 0: none.
+    #[must_use]
+    pub fn with_shards(self, shards: u16) -> Self {
+        Self { shards, ..self }
+    }
+
+    /// Lets all nodes bootstrap the cluster together, and not the first one alone.
+    pub fn bootstrap_together(&mut self) {
+        let count = self.live().count() as u64;
+        for slot in self.slots.iter_mut().filter(|slot| slot.part == Part::Node) {
+            slot.entrance = JoinMode::Expects(count);
+        }
     }
 
     /// Puts the hosts into the zones `z1`, `z2` and `z0`, in turn.
@@ -334,7 +364,7 @@ impl Cluster {
         let known = known.filter(|(_, slot)| matches!(slot.part, Part::Node | Part::Leaving));
         let members = known.map(|(member, _)| member.clone()).collect();
         let boot = Rc::clone(&self.boot);
-        let (sizes, watch) = (self.sizes, Rc::clone(&self.watch));
+        let (sizes, shards, watch) = (self.sizes, self.shards, Rc::clone(&self.watch));
         let engine = self.engines.of(member.number);
         let zone = if self.has_zones { format!("z{}", member.number % 3) } else { String::new() };
         world.start(host, move |env| {
@@ -347,11 +377,12 @@ impl Cluster {
                 env,
                 operator_addr: format!("{}:{OPERATOR_PORT}", member.name),
                 addr: member.addr,
-                data_dir: PathBuf::from("/data"),
+                data_dir: PathBuf::from(DATA_DIR),
                 members,
                 restarts,
                 sizes,
                 engine,
+                shards,
                 watch,
             })
         });

@@ -77,6 +77,17 @@ const RARE_BRANCHES: &[&str] = &[
     "Flip in /data/snapshots",
 ];
 
+/// Those that as many seeds with shards must reach.
+const SHARD_BRANCHES: &[&str] = &[
+    "Flip in /data/shards",
+    "a command of several slots was done",
+    "a deleted user was tried",
+    "a divided write was done in part",
+    "a message followed its write",
+    "a new function was tried",
+    "a new user was tried",
+];
+
 /// What the seeds of a campaign should have reached, but did not. With `strictly`, the number of
 /// seeds does not matter.
 pub fn missed(summary: &Summary, strictly: bool) -> Vec<String> {
@@ -84,9 +95,12 @@ pub fn missed(summary: &Summary, strictly: bool) -> Vec<String> {
         return Vec::new();
     }
     let kinds = FaultKind::ALL.iter().filter(|kind| summary.tally.count(**kind) == 0);
+    let with_shards = summary.seeds_with_shards >= SEEDS_MIN;
+    let kinds = kinds.filter(|kind| with_shards || !kind.needs_shards());
     let kinds = kinds.map(|kind| format!("{kind:?}"));
     let all = strictly || summary.seeds >= RARE_SEEDS_MIN;
     let branches = BRANCHES.iter().chain(RARE_BRANCHES.iter().filter(|_| all));
+    let branches = branches.chain(SHARD_BRANCHES.iter().filter(|_| with_shards));
     let reached = |branch: &&&str| summary.branches.keys().any(|said| said.starts_with(**branch));
     let branches = branches.filter(|branch| !reached(branch));
     kinds.chain(branches.map(|branch| format!("{branch:?}"))).collect()

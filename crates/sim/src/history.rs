@@ -3,6 +3,7 @@
 use std::fmt;
 use std::rc::Rc;
 
+use crate::shards::{self, Order};
 use crate::world::SimTime;
 
 /// A key.
@@ -150,6 +151,8 @@ pub enum Reply {
     Revision(u64),
     /// The write was refused, because its condition was not met.
     Refused,
+    /// The key is gone. Whether it was there is not known: the reply counts other keys, too.
+    Gone,
     /// A reply that none of our commands should get.
     Unexpected(Rc<str>),
 }
@@ -179,6 +182,7 @@ impl fmt::Display for Reply {
             Self::At(value, revision) => write!(f, "{value} at {revision}"),
             Self::Revision(revision) => write!(f, "at {revision}"),
             Self::Refused => f.write_str("refused"),
+            Self::Gone => f.write_str("gone"),
             Self::Unexpected(what) => write!(f, "unexpected {what}"),
         }
     }
@@ -302,6 +306,8 @@ pub struct History {
     pub operations: Vec<Operation>,
     /// Named operations that were answered twice.
     pub repeats: Vec<Repeat>,
+    /// The cluster has shards, so its keys have several orders.
+    pub has_shards: bool,
 }
 
 impl History {
@@ -341,6 +347,11 @@ impl History {
         for operation in &mut self.operations {
             operation.asker.stale |= operation.asker.lease;
         }
+    }
+
+    /// The order that the commands on `key` belong to. Without shards there is only one.
+    pub fn order_of(&self, key: &str) -> Order {
+        if self.has_shards { shards::order_of(key) } else { None }
     }
 
     /// Every key, sorted.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_sim::campaign::{Campaign, Outcome, Summary};
 use quorate_sim::coverage;
-use quorate_sim::run::Disks;
+use quorate_sim::setup::Disks;
 use quorate_sim::shrink::Cut;
 use quorate_sim::toy::Defect;
 use quorate_sim::world::Recording;
@@ -25,7 +25,8 @@ usage: quorate-sim [--seed N | --seeds A..B | --hours H [--from A]] [option ...]
   --covered       fail when a fault or a rare branch was never reached, however few the seeds
   --profile NAME  three nodes and this profile (calm, first, harsh, lease, handover, answers,
                   beyond, members, power, cut, doubt, versioned, policy, all) instead of
-                  the seed's; beyond-judged is beyond with lease reads judged as well, which must fail
+                  the seed's; beyond-judged is beyond with lease reads judged as well, which must fail.
+                  With shards: shards (the seed's cluster and faults), groups, shard-members
   --lying-disks   syncs do nothing: the control, which must fail
   --toy DEFECT    a toy in the node's place: none, stale-reads, lazy-sync, lying-refusal,
                   torn-blocks, stays-down

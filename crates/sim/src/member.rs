@@ -4,20 +4,25 @@
 //! It runs the same [`Server`] as the binary. There is another port for an operator's orders, which
 //! are no HTTP requests here.
 
+mod process;
+
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate::{Listen, ServeError, Server, ServerConfig};
+use quorate_api::shards::ShardId;
 use quorate_api::status::{MemberStatus, Wish};
 use quorate_api::{AdminReply, AdminRequest, Api, Caution, Error, MemberPolicy, Place};
 use quorate_engine::EngineKind;
 use quorate_env::tasks::Task;
 use quorate_env::{Env, Listener, Stream};
 use quorate_node::observer::Observer;
+use quorate_node::shards::Sharding;
 use quorate_node::{Config, JoinMode, Node, StartError};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use self::process::Process;
 use crate::check::whole;
 use crate::cluster::{self, Boot, NodeSpec};
 use crate::engines::WaitingFactory;
@@ -73,19 +78,32 @@ fn config(spec: &NodeSpec) -> Config {
     let others = spec.members.iter().filter(|member| member.number != spec.number);
     config.entrance = match spec.entrance {
         cluster::JoinMode::Bootstraps => JoinMode::Bootstrap,
+        cluster::JoinMode::Expects(count) => {
+            let initial = others.filter(|member| member.number <= count);
+            config.seeds = initial.map(|member| member.addr.clone()).collect();
+            JoinMode::Expect(usize::try_from(count).unwrap_or(usize::MAX))
+        }
         cluster::JoinMode::Joins => {
             JoinMode::Join(others.map(|member| member.addr.clone()).collect())
         }
         cluster::JoinMode::Waits => JoinMode::Wait,
     };
+    config.sharding = match (spec.shards, &config.entrance) {
+        (0, _) => Sharding::Unsupported,
+        (shards, JoinMode::Bootstrap | JoinMode::Expect(_)) => Sharding::Root { shards },
+        (_, JoinMode::Join(_) | JoinMode::Wait) => Sharding::None,
+    };
     config
 }
 
 /// Runs until the node stops for good; then the process ends.
-async fn live(spec: NodeSpec, config: Config, started: Rc<Started>) {
+async fn live(spec: NodeSpec, mut config: Config, started: Rc<Started>) {
     let env = spec.env.clone();
-    let observer: Rc<dyn Observer> =
-        Rc::new(Seat { host: spec.host, watch: Rc::clone(&spec.watch) });
+    let process = (spec.shards > 0).then(|| Process::begin(spec.host, &spec.watch, &mut config));
+    let observer: Rc<dyn Observer> = Rc::new(match process {
+        Some(_) => Seat::of_group(spec.host, ShardId::ROOT, &spec.watch),
+        None => Seat::new(spec.host, &spec.watch),
+    });
     let config = ServerConfig {
         listeners: vec![Listen::all(&config.peer_addr)],
         node: config,
@@ -102,6 +120,9 @@ async fn live(spec: NodeSpec, config: Config, started: Rc<Started>) {
         Err(ServeError::Node(error)) => return tracing::error!(%error, "not started"),
         Err(error @ ServeError::Listen { .. }) => return tracing::error!(%error, "no port"),
     };
+    if let Some(process) = &process {
+        process.members.borrow_mut().insert(ShardId::ROOT, server.node().clone());
+    }
     let operators = match env.net.listen(&spec.operator_addr) {
         Ok(listener) => listener,
         Err(error) => return tracing::error!(%error, "no port"),

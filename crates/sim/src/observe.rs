@@ -1,27 +1,37 @@
 //! Observation: members report what they do, and the checks look at it at once.
 
 use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::ControlFlow;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
 
+use quorate_api::shards::{ShardId, ShardMap};
+use quorate_api::{Api as _, Status};
 use quorate_consensus::observer::{Appended, GroupObserver, Moment};
 use quorate_consensus::{Index, NodeId, Term};
 use quorate_keyspace::snapshot::export;
 use quorate_keyspace::{Keyspace, Spent};
+use quorate_node::Node;
 use quorate_node::observer::{Applied, Observer};
 
+use crate::check::bootstrap::Numbers;
 use crate::check::completeness::Committed;
 use crate::check::election::Elections;
+use crate::check::following::{self, Copied};
 use crate::check::log_matching::Logs;
 use crate::check::machine::{Machines, State};
+use crate::check::ownership;
+use crate::check::removals::Removals;
 use crate::check::violation::Violation;
 use crate::client::versioned::Versioned;
+use crate::shards::name_of;
 use crate::world::HostId;
 use crate::world::rng::fold;
 
 const CONTENT_EVERY: u64 = 16;
-/// How many violations are reported; the others follow from them.
+/// How many violations of one property are reported; the others follow from them.
 const TOLD_MAX: usize = 3;
 
 /// At which indexes all records of a member are hashed, to compare them with the others'.
@@ -36,10 +46,19 @@ pub enum Hashing {
     Always,
 }
 
+/// The members in one process with shards, by their groups.
+pub(crate) type Members = RefCell<BTreeMap<ShardId, Node>>;
+
 /// Observes the members of a run.
 #[derive(Default)]
 pub struct Watch {
-    checks: RefCell<Checks>,
+    /// Each Raft group gets its checks with its first report. Without shards there is only one.
+    groups: RefCell<BTreeMap<ShardId, Checks>>,
+    violations: RefCell<Vec<Violation>>,
+    processes: RefCell<BTreeMap<HostId, Weak<Members>>>,
+    /// The root's map of shards at the last look.
+    map: RefCell<Option<Arc<ShardMap>>>,
+    removals: RefCell<Removals>,
     moments: RefCell<Vec<(HostId, Moment)>>,
     leased: Cell<u64>,
     most_excess: Cell<u64>,
@@ -48,30 +67,28 @@ pub struct Watch {
     pub versioned: OnceCell<Rc<Versioned>>,
 }
 
-/// The connection between one process and the checks. Checks know nodes, but faults know hosts.
+/// The connection between one member and the checks. Checks know nodes, but faults know hosts.
 #[derive(Debug)]
 pub struct Seat {
-    /// The host of the process.
-    pub host: HostId,
-    /// The observer.
-    pub watch: Rc<Watch>,
+    host: HostId,
+    /// `None` without shards.
+    group: Option<ShardId>,
+    watch: Rc<Watch>,
+    /// The member of a shard has started without a number, and has not got one since.
+    pub(crate) lacks_number: Cell<bool>,
 }
 
+/// The checks of one Raft group.
 #[derive(Debug, Default)]
 struct Checks {
     elections: Elections,
     logs: Logs,
     committed: Committed,
     machines: Machines,
-    violations: Vec<Violation>,
-}
-
-impl Checks {
-    fn tell(&mut self, violation: Option<Violation>) {
-        if self.violations.len() < TOLD_MAX {
-            self.violations.extend(violation);
-        }
-    }
+    numbers: Numbers,
+    /// With shards: the highest index that was applied, and what shards copy of the state there.
+    newest: u64,
+    copied: Option<Copied>,
 }
 
 impl fmt::Debug for Watch {
@@ -108,17 +125,67 @@ impl Watch {
 
     /// True when any node has ever led. Toys never do, and have no votes.
     pub fn has_leaders(&self) -> bool {
-        self.checks.borrow().elections.any()
+        self.groups.borrow().values().any(|checks| checks.elections.any())
     }
 
-    /// The digest that the members had at `index`, if any has been there.
+    /// The digest that the members of the root had at `index`, if any has been there.
     pub fn digest_at(&self, index: u64) -> Option<u64> {
-        self.checks.borrow().machines.digest_at(Index(index))
+        self.groups.borrow().get(&ShardId::ROOT)?.machines.digest_at(Index(index))
     }
 
     /// The violations that were found.
     pub fn violations(&self) -> Vec<Violation> {
-        self.checks.borrow().violations.clone()
+        self.violations.borrow().clone()
+    }
+
+    /// Takes a violation, unless there are enough of its property.
+    pub(crate) fn tell(&self, violation: Violation) {
+        let mut all = self.violations.borrow_mut();
+        if all.iter().filter(|it| it.property == violation.property).count() < TOLD_MAX {
+            all.push(violation);
+        }
+    }
+
+    /// The place for the members of a new process on `host`. They are forgotten when it is dropped.
+    pub(crate) fn members_on(&self, host: HostId) -> Rc<Members> {
+        let members = Rc::default();
+        self.processes.borrow_mut().insert(host, Rc::downgrade(&members));
+        members
+    }
+
+    /// With shards: the members that run, with their hosts and groups.
+    pub fn members(&self) -> Vec<(HostId, ShardId, Node)> {
+        let mut all = Vec::new();
+        for (host, members) in &*self.processes.borrow() {
+            let members = members.upgrade().map(|it| it.borrow().clone()).unwrap_or_default();
+            all.extend(members.into_iter().map(|(group, node)| (*host, group, node)));
+        }
+        all
+    }
+
+    fn statuses(&self) -> Vec<(ShardId, Status)> {
+        self.members().into_iter().map(|(_, group, node)| (group, node.status())).collect()
+    }
+
+    /// With shards: looks at the map and at the tables of members. Must be called a few times a
+    /// second, between two steps of the world.
+    pub fn look(&self) {
+        let mut roots = self.members().into_iter().filter(|(_, group, _)| *group == ShardId::ROOT);
+        if let Some(layout) = roots.find_map(|(.., node)| node.layout()) {
+            self.map.replace(Some(Arc::clone(&layout.map)));
+        }
+        let found = self.removals.borrow_mut().see(&self.statuses());
+        found.into_iter().for_each(|violation| self.tell(violation));
+    }
+
+    /// How the shards differ from the root now. After the faults that must end.
+    pub fn differences(&self) -> Vec<Violation> {
+        let Some(map) = self.map.borrow().clone() else { return Vec::new() };
+        let groups = self.groups.borrow();
+        let copied = |group| groups.get(&group)?.copied.as_ref();
+        let mut all = following::check(&map, &self.statuses(), copied);
+        all.extend(self.removals.borrow().without_reason());
+        all
     }
 }
 
@@ -132,25 +199,54 @@ fn content(state: &Keyspace) -> Option<u64> {
     Some(hash)
 }
 
+impl Seat {
+    /// That of a node without shards.
+    pub fn new(host: HostId, watch: &Rc<Watch>) -> Self {
+        Self { host, group: None, watch: Rc::clone(watch), lacks_number: Cell::new(false) }
+    }
+
+    /// That of the member of a shard, or of the root.
+    pub fn of_group(host: HostId, group: ShardId, watch: &Rc<Watch>) -> Self {
+        Self { group: Some(group), ..Self::new(host, watch) }
+    }
+
+    /// Runs a check of this member's group.
+    fn check(&self, check: impl FnOnce(&mut Checks) -> Option<Violation>) {
+        let groups = &mut *self.watch.groups.borrow_mut();
+        let found = check(groups.entry(self.group.unwrap_or_default()).or_default());
+        let Some(mut violation) = found else { return };
+        if let Some(group) = self.group {
+            violation.evidence = format!("{}: {}", name_of(group), violation.evidence);
+        }
+        self.watch.tell(violation);
+    }
+
+    /// With shards, looks at a state that no member of the group has had before.
+    fn check_newest(&self, state: &Keyspace, looks_at_keys: bool) {
+        let Some(group) = self.group else { return };
+        self.check(|checks| {
+            if state.applied() <= checks.newest {
+                return None;
+            }
+            (checks.newest, checks.copied) = (state.applied(), Some(Copied::of(state)));
+            let map = self.watch.map.borrow();
+            ownership::check(map.as_deref().filter(|_| looks_at_keys)?, group, state)
+        });
+    }
+}
+
 impl GroupObserver for Seat {
     fn voted(&self, node: NodeId, term: Term, candidate: NodeId) {
-        let checks = &mut *self.watch.checks.borrow_mut();
-        let violation = checks.elections.voted(node, term, candidate);
-        checks.tell(violation);
+        self.check(|checks| checks.elections.voted(node, term, candidate));
     }
 
     fn elected(&self, node: NodeId, term: Term, term_at: &dyn Fn(Index) -> Option<Term>) {
-        let checks = &mut *self.watch.checks.borrow_mut();
-        let violation = checks.elections.elected(node, term);
-        checks.tell(violation);
-        let violation = checks.committed.elected(node, term, term_at);
-        checks.tell(violation);
+        self.check(|checks| checks.elections.elected(node, term));
+        self.check(|checks| checks.committed.elected(node, term, term_at));
     }
 
     fn appended(&self, _: NodeId, entry: Appended) {
-        let checks = &mut *self.watch.checks.borrow_mut();
-        let violation = checks.logs.appended(entry);
-        checks.tell(violation);
+        self.check(|checks| checks.logs.appended(entry));
     }
 
     fn at(&self, _: NodeId, moment: Moment) {
@@ -160,10 +256,13 @@ impl GroupObserver for Seat {
 
 impl Observer for Seat {
     fn stood(&self, node: NodeId, state: &Keyspace) {
-        let checks = &mut *self.watch.checks.borrow_mut();
         let held = State { digest: state.digest(), content: content(state) };
-        let violation = checks.machines.stood(node, Index(state.applied()), held);
-        checks.tell(violation);
+        self.check(|checks| match self.lacks_number.take() {
+            true => checks.numbers.begins(node),
+            false => checks.numbers.goes_on(node),
+        });
+        self.check(|checks| checks.machines.stood(node, Index(state.applied()), held));
+        self.check_newest(state, true);
     }
 
     fn leased(&self, _: NodeId) {
@@ -173,12 +272,11 @@ impl Observer for Seat {
     fn turned(&self, node: NodeId, spent: Spent) {
         self.watch.most_excess.update(|most| most.max(spent.excess));
         if let Some(violation) = crate::check::turns::check(node, spent) {
-            self.watch.checks.borrow_mut().tell(Some(violation));
+            self.check(|_| Some(violation));
         }
     }
 
     fn applied(&self, node: NodeId, entry: Applied, state: &Keyspace) {
-        let checks = &mut *self.watch.checks.borrow_mut();
         let Applied { index, term, known_in } = entry;
         let looks = match self.watch.hashing.get() {
             Hashing::Never => false,
@@ -187,8 +285,10 @@ impl Observer for Seat {
         };
         let content = if looks { content(state) } else { None };
         let held = State { digest: state.digest(), content };
-        let violation = checks.machines.applied(node, index, term, held);
-        checks.tell(violation);
-        checks.committed.applied(index, term, known_in);
+        self.check(|checks| {
+            checks.committed.applied(index, term, known_in);
+            checks.machines.applied(node, index, term, held)
+        });
+        self.check_newest(state, looks);
     }
 }

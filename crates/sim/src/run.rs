@@ -3,26 +3,28 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
+
+use quorate_env::Env;
+use quorate_env::tasks::Task;
 
 use crate::check::judgement::Judgement;
 use crate::check::live::Healing;
 use crate::check::versioned::{self, Clocks};
 use crate::check::violation::Violation;
-use crate::check::{judge, lifetime, live, panics, quiet, removed, votes, whole};
+use crate::check::{following, judge, lifetime, live, panics, quiet, removed, votes, whole};
 use crate::client::operator::{Office, Request, Verdict, Vote, operator};
 use crate::client::probe::{Progress, Roll, probe};
 use crate::client::versioned::Versioned;
 use crate::client::workload::session;
-use crate::client::{Clients, Trust, web};
-use crate::cluster::{Boot, Cluster, Sizes};
-use crate::engines::Engines;
+use crate::client::{Clients, Trust, shards, web};
+use crate::cluster::Cluster;
 use crate::fault::kind::Tally;
-use crate::fault::{Act, Ambush, Effects, FaultKind, Plan, Profile, Scene, Step};
+use crate::fault::{Act, Ambush, Effects, FaultKind, Plan, Step};
 use crate::history::History;
-use crate::observe::Hashing;
+use crate::observe::{Hashing, Watch};
+use crate::setup::{Disks, Leases, Lifetimes, Setup};
 use crate::world::{Chance, Ending, HostId, Kill, Recording, SimTime, World};
 
 /// At the end, sessions have this much time to finish what they have begun.
@@ -35,171 +37,13 @@ const NAMES_LAST: Duration = Duration::from_secs(800);
 /// In one of this many seeds, all data of the members are compared at every index. In all seeds it
 /// would take too long.
 const CONTENT_SEEDS: u64 = 20;
-/// The seeds below this one have no policy for members: planted bugs must be found among them.
-const POLICY_SEEDS_FROM: u64 = 400;
 /// Every third session uses HTTP.
 const WEB_EVERY: u32 = 3;
 /// How often the probe and the operator are checked.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// The settings of a run.
-#[derive(Clone)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent switches")]
-pub struct Setup {
-    /// How many nodes.
-    pub nodes: u64,
-    /// How many hosts that may become nodes.
-    pub spares: u64,
-    /// How many sessions the clients have.
-    pub sessions: u32,
-    /// Some sessions use leases.
-    pub lease: bool,
-    /// How reads with a lease are judged.
-    pub leases: Leases,
-    /// Some sessions accept old data from their node.
-    pub stale: bool,
-    /// Some sessions use HTTP.
-    pub web: bool,
-    /// Each node also runs clients of the versioned keys.
-    pub versioned: bool,
-    /// Nodes have zones, and there is a policy for members if there are at least three.
-    pub policy: bool,
-    /// How many bytes are added to each value. A torn write then loses more of them.
-    pub padding: usize,
-    /// Limits at which nodes start new log segments, cut their logs and make snapshots.
-    pub sizes: Sizes,
-    /// Which nodes keep their data on disk.
-    pub engines: Engines,
-    /// The faults that may happen.
-    pub profile: Profile,
-    /// Whether the nodes' disks are honest.
-    pub disks: Disks,
-    /// What happens to keys whose time is over.
-    pub lifetimes: Lifetimes,
-    /// The program of a node.
-    pub boot: Rc<Boot>,
-}
-
-/// What happens to keys whose time is over.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Lifetimes {
-    /// They expire, exact to the millisecond.
-    #[default]
-    Kept,
-    /// They stay. Toys do not know the time, so this is not judged for them.
-    Ignored,
-}
-
-/// How reads are judged that use a lease.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Leases {
-    /// Like any other read. Either all clocks stay within the limits of leases, or the run must
-    /// show that one does not.
-    #[default]
-    Judged,
-    /// They may return old data, because clocks may be wrong by more than leases allow. All other
-    /// reads must be right.
-    Distrusted,
-}
-
-/// Whether synced data is durable.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Disks {
-    /// They are.
-    #[default]
-    Honest,
-    /// They are not. This is the control, in which lost acknowledged writes must be found.
-    Lying,
-}
-
-impl Setup {
-    /// Three nodes, five sessions, and the faults of the first profile.
-    pub fn new(boot: Rc<Boot>) -> Self {
-        Self {
-            nodes: 3,
-            spares: 0,
-            sessions: 5,
-            lease: false,
-            leases: Leases::Judged,
-            stale: false,
-            web: false,
-            versioned: false,
-            policy: false,
-            padding: 0,
-            sizes: Sizes::default(),
-            engines: Engines::Memory,
-            profile: Profile::first(),
-            disks: Disks::Honest,
-            lifetimes: Lifetimes::Kept,
-            boot,
-        }
-    }
-
-    /// The cluster of `seed`: the number of nodes, the sizes, and how its clients read.
-    pub fn drawn(seed: u64, boot: Rc<Boot>) -> Self {
-        let mut chance = Chance::new(seed, "setup");
-        let nodes = *chance.pick(&[1, 3, 3, 3, 3, 5, 5, 7]).unwrap_or(&3);
-        let lease = chance.one_in(3);
-        let sizes = Sizes {
-            segment_bytes: *chance.pick(&[64, 128, 256]).unwrap_or(&256) * 1024,
-            snapshot_log_bytes: *chance.pick(&[4, 16, 64]).unwrap_or(&64) * 1024,
-            entries_kept: *chance.pick(&[0, 8, 64, 1024]).unwrap_or(&1024),
-        };
-        let odd = chance.one_in(2);
-        let (memory, mixed, disk) = (Engines::Memory, Engines::Mixed { odd }, Engines::Disk);
-        let engines = *chance.pick(&[memory, memory, mixed, disk]).unwrap_or(&memory);
-        let drawn = Self {
-            nodes,
-            spares: chance.below(3),
-            sessions: u32::try_from(chance.within(4..10)).unwrap_or(5),
-            lease,
-            stale: chance.one_in(3),
-            web: true,
-            versioned: Chance::new(seed, "versioned").one_in(3),
-            policy: seed >= POLICY_SEEDS_FROM && Chance::new(seed, "policy").one_in(3),
-            padding: *chance.pick(&[0, 0, 0, 0, 800]).unwrap_or(&0),
-            sizes,
-            engines,
-            ..Self::new(boot)
-        };
-        // Reads that depend on no clock must be right even when other sessions use leases and the
-        // clocks are wrong.
-        let leases = if lease && chance.one_in(3) { Leases::Distrusted } else { Leases::Judged };
-        let within = lease && leases == Leases::Judged;
-        let mut profile = if within { Profile::all().within_lease() } else { Profile::all() };
-        // The nodes join one after the other.
-        profile.calm = Duration::from_secs(2 + nodes);
-        Self { leases, profile, ..drawn }
-    }
-
-    /// The hosts of the run. Their numbers are right if the cluster is the first thing that was
-    /// added to the world.
-    pub fn scene(&self) -> Scene {
-        Scene::new(self.nodes, self.spares, self.sessions.into(), self.lease)
-    }
-}
-
-impl fmt::Debug for Setup {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{} nodes and {} spares, {} sessions{}{}{}{}, {:?}, {:?}",
-            self.nodes,
-            self.spares,
-            self.sessions,
-            match (self.lease, self.leases) {
-                (false, _) => "",
-                (true, Leases::Judged) => ", leases",
-                (true, Leases::Distrusted) => ", leases beyond their bound",
-            },
-            if self.stale { ", stale reads" } else { "" },
-            if self.versioned { ", versioned keys" } else { "" },
-            if self.policy { ", a policy" } else { "" },
-            self.sizes,
-            self.engines
-        )
-    }
-}
+/// Makes the main task of a client that tells its own violations.
+type Main = fn(Clients, Rc<Watch>, Env) -> Task;
 
 /// The result of a run.
 #[derive(Clone, Debug)]
@@ -316,11 +160,13 @@ impl<'a> Run<'a> {
     fn new(world: &'a mut World, setup: &Setup, plan: &Plan) -> Self {
         let boot = Rc::clone(&setup.boot);
         let cluster = Cluster::new(world, setup.nodes, setup.spares, boot, setup.sizes)
-            .with_engines(setup.engines);
+            .with_engines(setup.engines)
+            .with_shards(setup.shards);
         if world.chance("content").one_in(CONTENT_SEEDS) {
             cluster.watch().set_hashing(Hashing::Always);
         }
-        let mut clients = Clients::new(world.clock(), cluster.addresses());
+        let mut clients =
+            Clients::new(world.clock(), cluster.addresses()).with_shards(setup.shards);
         clients.names = plan.rests() < NAMES_LAST;
         clients.padding = "x".repeat(setup.padding).into();
         if setup.versioned {
@@ -362,6 +208,9 @@ impl<'a> Run<'a> {
             self.cluster.give_zones();
             self.office.order(Request::Policy(setup.nodes));
         }
+        if setup.together {
+            self.cluster.bootstrap_together();
+        }
         self.cluster.start_all(self.world);
         for (host, number) in self.client_hosts.iter().zip(1..=setup.sessions) {
             let clients = self.clients.clone();
@@ -381,9 +230,19 @@ impl<'a> Run<'a> {
         let office = self.office.clone();
         self.list_members();
         self.world.start(host, move |env| operator(office, env));
+        if setup.shards > 0 {
+            for (name, main) in
+                [("admin", shards::administrator as Main), ("pub", shards::publisher)]
+            {
+                let (clients, watch) = (self.clients.clone(), self.cluster.watch());
+                let host = self.world.add_host(name);
+                self.client_hosts.push(host);
+                self.world.start(host, move |env| main(clients, watch, env));
+            }
+        }
         self.storm();
         self.make_peace();
-        self.prove_healing();
+        self.prove_healing(setup);
     }
 
     /// Carries out the plan. A node that ends again and again may still be restarting when peace
@@ -491,6 +350,7 @@ impl<'a> Run<'a> {
     fn pass(&mut self, until: SimTime) {
         let (watch, waits) = (self.cluster.watch(), !self.waiting.is_empty());
         let passed = self.world.run_until_or(until, || waits && watch.has_moments());
+        watch.look();
         self.spring();
         if passed {
             return;
@@ -530,7 +390,7 @@ impl<'a> Run<'a> {
     /// From [`live::AFTER_PEACE`] on, everything must happen within its time limit: every node
     /// serves, the operator's orders are carried out, votes are where they should be, and removed
     /// nodes have stopped by themselves.
-    fn prove_healing(&mut self) {
+    fn prove_healing(&mut self, setup: &Setup) {
         let before = live::IN_DOUBT_AND_LOST.map(|words| (words, self.world.times_said(words)));
         self.wait(LAST_REPLIES, || false);
         self.clients.stopping.set(true);
@@ -554,7 +414,9 @@ impl<'a> Run<'a> {
         self.wait(live::EVERYTHING.saturating_sub(spent), || progress.get().done);
         self.healing = Healing::new(asked, progress.get(), orders);
         let is_excused = before.iter().all(|(words, times)| self.world.times_said(words) > *times);
-        if is_excused && self.healing.first_write.is_none() {
+        // With shards, the group without a leader need not be the one that got the first write.
+        let lacks_leader = setup.shards > 0 && !(settled && progress.get().done);
+        if is_excused && (self.healing.first_write.is_none() || lacks_leader) {
             return;
         }
         let order = office.current().filter(|_| !settled);
@@ -568,6 +430,9 @@ impl<'a> Run<'a> {
         let running = gone.into_iter().filter(|host| self.world.is_up(*host));
         let running: Vec<String> = running.map(|host| self.world.name(host).to_owned()).collect();
         self.violations.extend(removed::check(running));
+        let watch = self.cluster.watch();
+        self.wait(following::WITHIN, || watch.differences().is_empty());
+        self.violations.extend(watch.differences());
     }
 
     /// Waits until `done`, but at most for `limit`, and restarts nodes that have ended.

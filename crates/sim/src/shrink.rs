@@ -8,7 +8,8 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use crate::fault::{Act, Plan};
-use crate::run::{Setup, run_plan};
+use crate::run::run_plan;
+use crate::setup::Setup;
 use crate::world::{HostId, Recording, SimTime};
 
 /// The most runs for one search.

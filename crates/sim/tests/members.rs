@@ -4,7 +4,8 @@
 use quorate_sim::engines::Engines;
 use quorate_sim::fault::{FaultKind, Plan};
 use quorate_sim::member::boot;
-use quorate_sim::run::{Setup, plan, run};
+use quorate_sim::run::{plan, run};
+use quorate_sim::setup::Setup;
 use quorate_sim::world::Recording;
 
 #[test]
@@ -34,7 +35,7 @@ type Fits = dyn Fn(&Setup, &Plan) -> bool;
 
 #[test]
 fn same_seed_gives_same_bytes_whatever_it_draws() {
-    let wanted: [(&str, &Fits); 6] = [
+    let wanted: [(&str, &Fits); 7] = [
         ("one node", &|setup, _| setup.nodes == 1),
         ("five nodes, leases", &|setup, _| setup.nodes == 5 && setup.lease),
         ("seven nodes", &|setup, _| setup.nodes == 7),
@@ -45,11 +46,14 @@ fn same_seed_gives_same_bytes_whatever_it_draws() {
         ("members that come and go", &|_, plan| {
             has(plan, &[FaultKind::ReplaceNode]) && has(plan, &[FaultKind::SucceedNode])
         }),
+        ("shards", &|setup, plan| {
+            setup.shards == 2 && setup.nodes == 3 && has(plan, &[FaultKind::CutGroup])
+        }),
         ("everybody rests", &|_, plan| !plan.rests().is_zero()),
     ];
     for (what, fits) in wanted {
         let setup = |seed| Setup::drawn(seed, boot());
-        let seed = (0..1_000).find(|seed| fits(&setup(*seed), &plan(*seed, &setup(*seed))));
+        let seed = (0..2_000).find(|seed| fits(&setup(*seed), &plan(*seed, &setup(*seed))));
         let seed = seed.unwrap_or_else(|| panic!("{what}: no seed"));
         let (setup, text) = (setup(seed), Recording::Text);
         assert!(setup.web, "every third session speaks HTTP");

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_consensus::planted::Planted;
 use quorate_sim::campaign::{CONTROL, Campaign, Outcome};
-use quorate_sim::run::Disks;
+use quorate_sim::setup::Disks;
 use quorate_sim::world::Recording;
 
 /// Where to search for a bug, and what must be found.
@@ -38,8 +38,9 @@ const RARE: &[Planted] = &[
 ];
 
 /// Bugs that the tests in `scenarios` find, because they need clients that these campaigns do not
-/// have.
+/// have. The first one must do no harm.
 const ELSEWHERE: &[Planted] = &[
+    Planted::Misroutes,
     Planted::TicketsHandedInEarly,
     Planted::NoBudget,
     Planted::SnapshotKeepsCaches,
@@ -65,6 +66,9 @@ const ELSEWHERE: &[Planted] = &[
     Planted::LogCutBeforeArchive,
     Planted::MissingFileIgnored,
     Planted::JumpFromTarget,
+    Planted::RemovalOnStaleShard,
+    Planted::RemovalOnStaleRoot,
+    Planted::LeaderCopiesNothing,
 ];
 
 /// In `beyond`, clocks are worse than leases allow. Even there, all reads without a lease must be
@@ -80,6 +84,8 @@ const PROFILES: &[&str] = &[
     "beyond",
     "versioned",
     "policy",
+    "shards",
+    "shard-members",
 ];
 
 /// The promises that clients notice.
@@ -88,7 +94,20 @@ const CLIENTS: &[&str] = &["linearizable", "durable", "honest", "once", "monoton
 const fn place(bug: Planted) -> Place {
     let everywhere = Place { profile: None, seeds: 150, properties: CLIENTS };
     let versioned = Place { profile: Some("versioned"), seeds: 60, properties: &["watch"] };
+    let groups = Place { profile: Some("groups"), seeds: 40, properties: CLIENTS };
     match bug {
+        Planted::MisroutedWriteApplied => Place { properties: &["ownership"], ..groups },
+        Planted::MisroutedReadAnswered | Planted::SetsChangePlaces | Planted::PartIsNotApplied => {
+            groups
+        }
+        Planted::LostShardKeepsInstance => Place { properties: &["bootstrapped once"], ..groups },
+        Planted::RemovalIgnoresShards => Place { properties: &["removed last"], ..groups },
+        Planted::ShardsKeepVotes => Place { properties: &["shard votes"], ..groups },
+        Planted::LeadsStay => {
+            Place { profile: Some("shard-members"), properties: &["leads"], ..groups }
+        }
+        Planted::AnsweredBeforeCopy => Place { properties: &["every shard"], ..groups },
+        Planted::AnswersOvertake => Place { properties: &["replies"], ..groups },
         Planted::WatchSplitsRevisions => versioned,
         Planted::WatchSkipsCompacted => Place { properties: &["watch", "progress"], ..versioned },
         Planted::WatchWithoutBarrier => Place { properties: &["revisions"], ..versioned },
@@ -207,6 +226,27 @@ fn a_list_that_is_not_one_state_and_a_lease_that_ends_early_are_found() {
             (Place { profile: Some("versioned"), seeds: 60, properties }, None);
         search(Some(bug), place, false, |outcome, _| found = Some(outcome.seed));
         println!("{properties:?}: seed {}", found.expect("not found"));
+    }
+}
+
+#[test]
+fn a_message_that_comes_before_its_write_is_found() {
+    let place = Place { profile: Some("groups"), seeds: 40, properties: &["messages"] };
+    let mut found = None;
+    search(Some(Planted::AnswersOvertake), place, false, |outcome, _| found = Some(outcome.seed));
+    println!("messages: seed {}", found.expect("not found"));
+}
+
+/// The shards refuse what is not theirs, so a wrong map costs only time.
+#[test]
+fn commands_that_go_to_the_wrong_shard_do_no_harm() {
+    let (planted, profile) = (Some(Planted::Misroutes), Some("groups".to_owned()));
+    let campaign = Campaign { planted, profile, ..Campaign::default() };
+    for seed in 0..2 {
+        let (outcome, _) = campaign.run(seed, Recording::Digest).expect("a profile");
+        assert_eq!(outcome.violations, [], "seed {seed}");
+        let refused = outcome.branches.keys().any(|said| said.contains("the shard that"));
+        assert!(refused, "seed {seed}: {:#?}", outcome.branches);
     }
 }
 

@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 
 use quorate_sim::fault::Profile;
-use quorate_sim::run::{Lifetimes, Report, Setup, plan, run, run_plan};
+use quorate_sim::run::{Report, plan, run, run_plan};
+use quorate_sim::setup::{Lifetimes, Setup};
 use quorate_sim::toy::{Defect, boot};
 use quorate_sim::world::Recording;
 

@@ -10,10 +10,11 @@ use std::path::{Path, PathBuf};
 use quorate_api::limits::SHARDS_MAX;
 use quorate_api::shards::ShardId;
 use quorate_consensus::peers::{ClusterId, Sharding};
+use quorate_consensus::planted::{self, Planted};
 use quorate_env::Disk;
 
 use crate::config::Config;
-use crate::identity::Identity;
+use crate::identity::{self, Identity};
 use crate::start_error::StartError;
 
 /// The end of the refusal of a node whose number of shards is not that of its cluster.
@@ -69,6 +70,9 @@ pub(crate) fn fit(
     let (shard, is_new) = (config.sharding.shard(), identity.cluster.0 == 0);
     if is_new && identity.shard == 0 && shard != 0 {
         identity.shard = shard;
+        if planted::is(Planted::LostShardKeepsInstance) {
+            identity.instance = instance_of_root(disk, &config.data_dir).unwrap_or_default();
+        }
         identity.save(disk, &config.data_dir)?;
     }
     let shards = identity.shards.max(config.sharding.shards());
@@ -103,6 +107,11 @@ pub(crate) fn fit(
         _ => return Ok(()),
     };
     Err(StartError::Usage(why))
+}
+
+/// Only a planted bug asks.
+fn instance_of_root(disk: &dyn Disk, of_shard: &Path) -> Option<u64> {
+    Some(identity::look(disk, of_shard.parent()?.parent()?)?.instance)
 }
 
 /// Checks that a node with the setting `asked` fits a cluster that has `found` shards.

@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use quorate_api::command::Flags;
 use quorate_api::{Answer, CommandId, Error, Reply};
+use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{Body, Committed, Configuration, Index, NodeId, Term};
 use quorate_engine::{Background, Engine, EngineError};
 use quorate_keyspace::{Budget, Flush, Keyspace, Moment, Read, blocked_on};
@@ -496,6 +497,9 @@ impl Machine {
 
     #[inline]
     fn check(&self, conditions: Conditions) -> Result<(), Error> {
+        if planted::is(Planted::MisroutedWriteApplied) {
+            return Ok(());
+        }
         rights::check(&self.keyspace, &self.catalog, conditions)
     }
 

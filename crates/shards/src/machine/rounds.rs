@@ -9,9 +9,11 @@ use quorate_api::status::{MemberStatus, Role};
 use quorate_api::versioned::first;
 use quorate_api::{AdminReply, AdminRequest, Api as _, Status};
 use quorate_env::Mono;
+use quorate_node::planted::{self, Planted};
 use quorate_node::shards::{Neighbours, ShardReport};
 use tokio::sync::mpsc;
 
+use super::release::Release;
 use super::{Machine, leads, votes};
 use crate::member::{Member, REPORT_EVERY};
 
@@ -29,15 +31,14 @@ pub(super) struct Rounds {
     leaders: Vec<u64>,
     /// Since when the root reaches each machine.
     reachable: BTreeMap<String, Mono>,
-    /// Since when no shard needs each member of the root.
-    unneeded: BTreeMap<u64, Mono>,
+    release: Release,
 }
 
 impl Rounds {
     /// Gives each member its first job.
     pub(super) fn begin(machine: Machine) -> Self {
-        let (reachable, unneeded) = (BTreeMap::new(), BTreeMap::new());
-        let rounds = Self { machine, leaders: Vec::new(), reachable, unneeded };
+        let (reachable, release) = Default::default();
+        let rounds = Self { machine, leaders: Vec::new(), reachable, release };
         rounds.tell_members(&rounds.reports(), |_| true);
         rounds
     }
@@ -77,9 +78,11 @@ impl Rounds {
             return;
         }
         let root = parts.root.status();
-        self.release(&root.members, &reports);
+        self.release.round(&self.machine, &root.members, &reports);
         self.follow_root(&root.members, &reports);
-        self.spread_leads(&root, &reports);
+        if !planted::is(Planted::LeadsStay) {
+            self.spread_leads(&root, &reports);
+        }
     }
 
     fn tell_members(&self, reports: &[Arc<ShardReport>], is_told: fn(&Member) -> bool) {
@@ -97,17 +100,6 @@ impl Rounds {
                 Box::pin(async {})
             });
         }
-    }
-
-    /// Lets the root remove the members that no shard has needed for two rounds. One is too few: a
-    /// shard may just have given a vote which its report does not show yet.
-    fn release(&mut self, root: &[MemberStatus], reports: &[Arc<ShardReport>]) {
-        let now = self.machine.0.env.clock.now();
-        let voters = Vec::from_iter(reports.iter().map(|report| report.voters.as_deref()));
-        let unneeded = root.iter().filter(|machine| !votes::is_needed(root, machine, &voters));
-        self.unneeded = since(&self.unneeded, unneeded.map(|machine| machine.node), now);
-        let released = self.unneeded.iter().filter(|(_, at)| now.since(**at) >= 2 * REPORT_EVERY);
-        self.machine.root().release(released.map(|(node, _)| *node));
     }
 
     /// Starts the next change of members in each shard that this machine leads.
@@ -173,7 +165,7 @@ impl Rounds {
 }
 
 /// Since when each of `present` has been so, without a break.
-fn since<K: Ord>(
+pub(super) fn since<K: Ord>(
     before: &BTreeMap<K, Mono>,
     present: impl Iterator<Item = K>,
     now: Mono,
@@ -188,7 +180,7 @@ fn since<K: Ord>(
 async fn change_members(machine: Machine, member: Member, shard: Arc<Status>) -> bool {
     // Order matters: a machine joins the root before it joins a shard. So if it is in `shard` and
     // not in a root that is current after that, it has left. A root that is behind can't tell.
-    if machine.root().catch_up().await.is_err() {
+    if !planted::is(Planted::RemovalOnStaleRoot) && machine.root().catch_up().await.is_err() {
         return false;
     }
     let root = machine.root().status().members;

@@ -6,6 +6,7 @@
 use quorate_api::limits::VOTERS_MAX;
 use quorate_api::status::{MemberStatus, Wish};
 use quorate_api::{AdminRequest, Caution};
+use quorate_node::planted::{self, Planted};
 
 /// What happens to a member of a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +60,7 @@ pub(super) fn next_step<'a>(
         };
         match (should_vote(root, machine), row.voter, row.wish == Wish::Vote) {
             (true, false, false) if voters < VOTERS_MAX => Some(Step::Promote),
+            (false, true, _) if planted::is(Planted::ShardsKeepVotes) => None,
             (false, true, _) if voters > wanted || voters == VOTERS_MAX => Some(Step::Demote),
             (false, false, true) => Some(Step::Demote),
             _ => None,

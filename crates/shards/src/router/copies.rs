@@ -11,6 +11,7 @@ use quorate_api::shards::ShardId;
 use quorate_api::status::Role;
 use quorate_api::versioned::first;
 use quorate_api::{CommandId, Consistency, Error, OwnedArgs, OwnedCall, Reply, command};
+use quorate_node::planted::{self, Planted};
 use tokio::sync::watch;
 
 use super::layout::{ROOT, Target};
@@ -55,6 +56,9 @@ impl Copies {
 pub(super) async fn spread(shared: Rc<Shared>) -> Result<(), Error> {
     let (revision, mut copied) = (shared.root.shared_revision(), shared.copies.copied.subscribe());
     shared.copies.wanted.send_replace(revision);
+    if planted::is(Planted::AnsweredBeforeCopy) {
+        return Ok(());
+    }
     let is_done = |all: &Vec<u64>| all.iter().all(|copied| *copied >= revision);
     first(async { drop(copied.wait_for(is_done).await) }, shared.env.clock.sleep(PATIENCE)).await;
     let lacking = copied.borrow().iter().position(|copied| *copied < revision);
@@ -74,6 +78,7 @@ pub(super) async fn keep_current(shared: Weak<Shared>, member: Member) {
     while let Some(shared) = shared.upgrade() {
         let reported = shared.links.borrow().report(shard).copied_revision;
         let (asked, leads) = (*wanted.borrow_and_update(), member.status().role == Role::Leader);
+        let leads = leads && !planted::is(Planted::LeaderCopiesNothing);
         let due = if leads { shared.root.shared_revision() } else { asked };
         let mut pause = LOOK_EVERY;
         if shared.copies.raise(shard, reported) < due {

@@ -10,6 +10,7 @@ use quorate_api::slot::slot;
 use quorate_api::{Answer, Call, CommandId as Id, Error, OwnedArgs, Reply, Spec, command};
 use quorate_env::Rng;
 use quorate_keyspace::{cursor_of_slot, slot_of_cursor};
+use quorate_node::planted::{self, Planted};
 
 use super::exchange::Answered;
 use super::layout::{Layout, ROOT, Target};
@@ -138,7 +139,8 @@ impl Gathering {
         let (shard, failed) = self.asked.iter().zip(answers).find(|(_, it)| has_failed(it))?;
         let may_have_effect =
             |it: &Answer| !has_failed(it) || matches!(it, Err(Error::Unknown { .. }));
-        if !self.is_write || !answers.iter().any(may_have_effect) {
+        let is_whole = !self.is_write || planted::is(Planted::PartIsNotApplied);
+        if is_whole || !answers.iter().any(may_have_effect) {
             return Some(failed.clone());
         }
         let why = match failed {

@@ -18,6 +18,7 @@ use super::exchange::{
     weight_of_transaction,
 };
 use super::group::{Group, Report};
+use super::planted::swap_sets;
 
 /// A batch of this weight is sent without waiting for the end of the turn.
 pub(super) const BATCH_BYTES: usize = 256 * 1024;
@@ -196,6 +197,7 @@ impl Links {
         let Some(link) = self.links.get_mut(place(shard)).filter(|it| !it.is_over) else { return };
         let (request, weight) = make(&mut link.batch);
         link.batch.requests.push((id, request));
+        swap_sets(&mut link.batch.requests);
         link.batch.weight += REQUEST_BYTES + weight;
         if link.batch.weight >= BATCH_BYTES {
             link.send();

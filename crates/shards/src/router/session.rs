@@ -20,12 +20,14 @@ use quorate_api::{
     Answer, Args, Call, CommandId as Id, Consistency, Error, OwnedArgs, Reply, Session, Spec,
     Transaction,
 };
+use quorate_node::planted::{self, Planted};
 
 use super::bodies::{Bodies, Sha};
 use super::copies;
 use super::exchange::{Answered, Other, Waiting};
 use super::gathering::{self, Gathering};
 use super::layout::Target;
+use super::planted::misroute;
 use super::sessions::Sessions;
 use super::shared::Shared;
 
@@ -123,6 +125,7 @@ impl RoutedSession {
         // The root needs no map, and serves while the members load their data.
         let shard =
             if scope == Scope::Root { ShardId::ROOT } else { shared.layout()?.shard_of(scope) };
+        let shard = misroute(shared, shard);
         shared.links.borrow().admit(shard)?;
         if let Some(keys) = self.tracked.take() {
             self.sessions.track_keys(&keys, |_| shard);
@@ -259,6 +262,16 @@ impl RoutedSession {
         }
     }
 
+    /// The answer to the second submission. Only a planted bug asks.
+    fn overtake(&mut self, cx: &mut Context<'_>) -> Option<Answer> {
+        let (&Owed::By(_), &Owed::By(second)) = (self.owed.front()?, self.owed.get(1)?) else {
+            return None;
+        };
+        let Poll::Ready(answered) = self.sessions.poll_answer(second, cx) else { return None };
+        self.owed.remove(1);
+        Some(answered.answer)
+    }
+
     fn waiting(&self) -> Waiting {
         let mut links = self.sessions.shared.links.borrow_mut();
         links.inbox(self.sessions.id).map_or(Waiting::No, |inbox| inbox.waiting)
@@ -292,6 +305,11 @@ impl Session for RoutedSession {
     }
 
     fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Answer> {
+        if planted::is(Planted::AnswersOvertake)
+            && let Some(answer) = self.overtake(cx)
+        {
+            return Poll::Ready(answer);
+        }
         let Answered { answer, took, .. } = ready!(match self.owed.front() {
             Some(Owed::By(shard)) => self.sessions.poll_answer(*shard, cx),
             Some(Owed::Otherwise(_)) => self.poll_otherwise(cx),

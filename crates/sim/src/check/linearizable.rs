@@ -281,7 +281,7 @@ fn execute(group: &Group<'_>, model: &Model, operation: &Operation) -> Option<Mo
             next.expire(&group.keys, command);
         }
         let reply: Reply = next.execute(&group.keys, command);
-        if expected.is_some_and(|expected| expected != Some(&reply)) {
+        if expected.is_some_and(|it| it != Some(&reply) && it != Some(&Reply::Gone)) {
             return None;
         }
     }

@@ -82,7 +82,9 @@ fn state<'a>(writers: &Writers<'_>, command: &'a Command, reply: &'a Reply) -> O
             let count = value.parse().ok().filter(|_| !known);
             Some(count.map_or(State::Value(value), State::Count))
         }
-        (Command::Del(_), Reply::Int(_)) | (Command::Remove(..), Reply::Ok) => Some(State::Absent),
+        (Command::Del(_), Reply::Int(_) | Reply::Gone) | (Command::Remove(..), Reply::Ok) => {
+            Some(State::Absent)
+        }
         (Command::Incr(_), Reply::Int(count)) => Some(State::Count(*count)),
         (Command::Append(..), Reply::Int(length)) => Some(State::Length(*length)),
         (command, reply) => command.written().filter(|_| reply.is_done()).map(State::Value),

@@ -22,7 +22,7 @@ fn fits(command: &Command, reply: &Reply) -> bool {
         Command::Get(_) => matches!(reply, Reply::Nil | Reply::Value(_)),
         Command::Set(..) | Command::SetPx(..) => matches!(reply, Reply::Ok),
         Command::SetIfEq { .. } => matches!(reply, Reply::Ok | Reply::Nil),
-        Command::Del(_) => matches!(reply, Reply::Int(0 | 1)),
+        Command::Del(_) => matches!(reply, Reply::Int(0 | 1) | Reply::Gone),
         Command::Incr(_) | Command::Append(..) => matches!(reply, Reply::Int(_)),
         Command::Read(_) => matches!(reply, Reply::Nil | Reply::At(..)),
         Command::Put { condition: Condition::None, .. } => matches!(reply, Reply::Revision(_)),

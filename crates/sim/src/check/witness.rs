@@ -1,6 +1,8 @@
 //! Linearizability by witness: the revisions in replies show in which order writes took effect. So
 //! there is nothing to search, however long the history is.
 //!
+//! With shards each slot has an order of its own, and is judged by itself.
+//!
 //! A revision is a place in the one order of all writes of all keys. So each operation has a place,
 //! or a range of places, in that order: a write is at its revision, and a read of it is anywhere
 //! from there up to the next write of the key. What remains is to check real time (Herlihy and Wing
@@ -29,6 +31,7 @@ use std::fmt;
 use self::line::Line;
 use super::violation::Violation;
 use crate::history::{Command, Condition, History, Key, Operation, Outcome, Reply};
+use crate::shards::Order;
 
 /// The beginning of keys whose values come with revisions.
 pub const REGISTERS: &str = "v.";
@@ -70,9 +73,20 @@ pub struct Witnessed {
 
 /// Judges these keys.
 pub fn check(history: &History) -> Witnessed {
+    let mut orders: BTreeMap<Order, BTreeSet<&Key>> = BTreeMap::new();
+    for key in keys(history) {
+        orders.entry(history.order_of(key)).or_default().insert(key);
+    }
+    let mut found = Witnessed::default();
+    orders.values().for_each(|keys| check_order(history, keys, &mut found));
+    found.violations.truncate(TOLD_MAX);
+    found
+}
+
+/// Judges keys that have one order.
+fn check_order(history: &History, judged: &BTreeSet<&Key>, found: &mut Witnessed) {
     let mut lines: BTreeMap<&Key, Line<'_>> = BTreeMap::new();
     let mut counters: BTreeMap<&Key, Vec<&Operation>> = BTreeMap::new();
-    let judged = keys(history);
     for operation in &history.operations {
         let key = operation.commands.first().map(Command::key);
         let Some(key) = key.filter(|key| judged.contains(key)) else { continue };
@@ -82,7 +96,6 @@ pub fn check(history: &History) -> Witnessed {
             counters.entry(key).or_default().push(operation);
         }
     }
-    let mut found = Witnessed::default();
     lines.iter_mut().for_each(|(key, line)| found.violations.extend(line.settle(key)));
     found.violations.extend(line::shared_revisions(&lines));
     let mut steps = Vec::new();
@@ -102,8 +115,6 @@ pub fn check(history: &History) -> Witnessed {
         found.placed += operations.len() as u64;
         found.violations.extend(counter::check(key, operations));
     }
-    found.violations.truncate(TOLD_MAX);
-    found
 }
 
 fn is_judged(operation: &Operation) -> bool {

@@ -1,5 +1,8 @@
 //! A client's connection: it sends commands, reads the replies, and writes their meaning to the
 //! history.
+//!
+//! Several commands are one transaction. But if their keys are in several slots of a cluster with
+//! shards, they are one MGET or DEL. That is not atomic, so each key is an operation of its own.
 
 use std::io;
 use std::rc::Rc;
@@ -11,6 +14,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::{Clients, Trust, within};
 use crate::history::{Asker, Command, Key, OperationId, Outcome, Reply, Value};
 use crate::resp::{Frame, Reader, encode_request};
+use crate::shards::database;
 
 /// How long a client tries to connect.
 pub(super) const CONNECT_LIMIT: Duration = Duration::from_millis(800);
@@ -23,6 +27,19 @@ pub(super) const REPLY_LIMIT: Duration = Duration::from_millis(3_500);
 const COMMITTED: &str = "a transaction under WATCH was committed";
 const ABORTED: &str = "a transaction under WATCH was aborted";
 const TRANSACTION: &str = "a transaction was committed";
+
+const DIVIDED: &str = "a command of several slots was done";
+const IN_PART: &str = "a divided write was done in part";
+
+/// What was sent together, and has no complete reply yet.
+#[derive(Clone)]
+struct UnderWay {
+    /// One operation, or one for each of the commands if they are divided.
+    ids: Vec<OperationId>,
+    commands: Vec<Command>,
+    /// A SELECT was sent before it.
+    selects: bool,
+}
 
 /// A transaction under WATCH.
 #[derive(Clone, Debug)]
@@ -41,7 +58,9 @@ pub struct Connection {
     reader: Reader,
     asker: Asker,
     /// Operations without a complete reply, the oldest first.
-    under_way: std::collections::VecDeque<(OperationId, Vec<Command>)>,
+    under_way: std::collections::VecDeque<UnderWay>,
+    /// The database after all that was sent.
+    db: u8,
     /// Replies to the oldest operation that have already arrived.
     come: Vec<Frame>,
 }
@@ -58,7 +77,7 @@ impl Connection {
         let stream = within(env, CONNECT_LIMIT, env.net.connect(addr)).await?.ok()?;
         let asker = trust.asker(session, env.rng.next_u64());
         let (reader, under_way) = (Reader::default(), Default::default());
-        let mut connection = Self { stream, reader, asker, under_way, come: Vec::new() };
+        let mut connection = Self { stream, reader, asker, under_way, db: 0, come: Vec::new() };
         let words: &[&str] = match trust {
             Trust::Quorum => return Some(connection),
             Trust::Lease => &["CLIENT", "CONSISTENCY", "LEASE"],
@@ -103,8 +122,7 @@ impl Connection {
             }
             let mut bytes = Vec::new();
             for commands in operations {
-                encode_operation(&commands, &mut bytes);
-                self.under_way.push_back((clients.call(self.asker, commands.clone()), commands));
+                self.begin(clients, commands, &mut bytes);
             }
             let sent = within(env, REPLY_LIMIT, self.stream.write_all(&bytes)).await;
             failure = match sent {
@@ -121,12 +139,49 @@ impl Connection {
                 None => Some("no reply in time".to_owned()),
             };
         }
-        for (id, _) in self.under_way.drain(..) {
+        for id in self.under_way.drain(..).flat_map(|it| it.ids) {
             let outcome = Outcome::Unknown(failure.as_deref().unwrap_or_default().into());
             clients.finish(id, outcome.clone());
             outcomes.push((id, outcome));
         }
         (outcomes, None)
+    }
+
+    /// Appends the requests for `commands`, and writes them to the history.
+    fn begin(&mut self, clients: &Clients, commands: Vec<Command>, into: &mut Vec<u8>) {
+        let selects = commands.first().is_some_and(|first| self.select(first.key(), into));
+        let order = |command: &Command| clients.history.borrow().order_of(command.key());
+        let ids = if commands.iter().map(order).min() == commands.iter().map(order).max() {
+            encode_operation(&commands, into);
+            vec![clients.call(self.asker, commands.clone())]
+        } else {
+            let name = if commands.iter().all(Command::is_read) { "MGET" } else { "DEL" };
+            let keys = commands.iter().map(|command| &**command.key());
+            encode_request(&Vec::from_iter([name].into_iter().chain(keys)), into);
+            commands.iter().map(|it| clients.call(self.asker, vec![it.clone()])).collect()
+        };
+        self.under_way.push_back(UnderWay { ids, commands, selects });
+    }
+
+    /// Appends a SELECT if `key` is in another database; true if so.
+    fn select(&mut self, key: &str, into: &mut Vec<u8>) -> bool {
+        let is_other = std::mem::replace(&mut self.db, database(key)) != self.db;
+        if is_other {
+            encode_request(&["SELECT", &self.db.to_string()], into);
+        }
+        is_other
+    }
+
+    /// Sends requests that are no part of the history.
+    pub(super) async fn send(&mut self, requests: &[&[&str]]) -> Option<()> {
+        let mut bytes = Vec::new();
+        requests.iter().for_each(|words| encode_request(words, &mut bytes));
+        self.stream.write_all(&bytes).await.ok()
+    }
+
+    /// The next `count` frames, if they come in time.
+    pub(super) async fn receive(&mut self, env: &Env, count: usize) -> Option<Vec<Frame>> {
+        within(env, REPLY_LIMIT, self.frames(count)).await?.ok()
     }
 
     /// Watches keys, reads them, and sets one of them in a transaction if nobody has changed any of
@@ -142,9 +197,10 @@ impl Connection {
         let keys = || [Some(&write), guard.as_ref()].into_iter().flatten();
         let mut bytes = Vec::new();
         let words: Vec<&str> = ["WATCH"].into_iter().chain(keys().map(|key| &**key)).collect();
+        let selects = self.select(&write, &mut bytes);
         encode_request(&words, &mut bytes);
         self.stream.write_all(&bytes).await.ok()?;
-        let answer = within(env, REPLY_LIMIT, self.frame()).await?.ok()?;
+        let answer = self.receive(env, 1 + usize::from(selects)).await?.pop()?;
         let reads = keys().map(|key| vec![Command::Get(Rc::clone(key))]).collect();
         let (read, open) = self.ask(env, clients, reads).await;
         open?;
@@ -199,22 +255,26 @@ impl Connection {
         clients: &Clients,
         outcomes: &mut Vec<(OperationId, Outcome)>,
     ) -> io::Result<()> {
-        while let Some((id, commands)) = self.under_way.front() {
-            let (id, commands) = (*id, commands.clone());
-            let outcome = outcome(&commands, self.replies(commands.len()).await?);
+        while let Some(UnderWay { ids, commands, selects }) = self.under_way.front().cloned() {
+            // A transaction has one reply for MULTI, one for each command, and one for EXEC.
+            let is_divided = ids.len() > 1;
+            let count = if commands.len() == ids.len() { 1 } else { commands.len() + 2 };
+            let outcome = outcome(&commands, self.frames(count + usize::from(selects)).await?);
             self.under_way.pop_front();
-            if commands.len() > 1 && matches!(outcome, Outcome::Done(_)) {
-                clients.now.count(TRANSACTION);
+            match &outcome {
+                Outcome::Done(_) if is_divided => clients.now.count(DIVIDED),
+                Outcome::Done(_) if count > 1 => clients.now.count(TRANSACTION),
+                Outcome::Unknown(why) if why.contains("in part") => clients.now.count(IN_PART),
+                _ => {}
             }
-            clients.finish(id, outcome.clone());
-            outcomes.push((id, outcome));
+            for (nth, id) in ids.into_iter().enumerate() {
+                let outcome =
+                    if is_divided { part(&commands, nth, &outcome) } else { outcome.clone() };
+                clients.finish(id, outcome.clone());
+                outcomes.push((id, outcome));
+            }
         }
         Ok(())
-    }
-
-    /// One reply, or for a transaction: one for MULTI, one for each command, one for EXEC.
-    async fn replies(&mut self, commands: usize) -> io::Result<Vec<Frame>> {
-        self.frames(if commands == 1 { 1 } else { commands + 2 }).await
     }
 
     async fn frames(&mut self, count: usize) -> io::Result<Vec<Frame>> {
@@ -298,6 +358,19 @@ fn outcome(commands: &[Command], mut frames: Vec<Frame>) -> Outcome {
         None => Vec::new(),
     };
     Outcome::Done(frames.into_iter().map(reply).collect())
+}
+
+/// What the outcome of a divided MGET or DEL means for the `nth` of its keys.
+fn part(commands: &[Command], nth: usize, whole: &Outcome) -> Outcome {
+    let Outcome::Done(replies) = whole else { return whole.clone() };
+    let all = i64::try_from(commands.len()).unwrap_or(i64::MAX);
+    let reply = match (commands.iter().all(Command::is_read), replies.as_slice()) {
+        (true, values) if values.len() == commands.len() => values.get(nth).cloned(),
+        (false, [Reply::Int(count)]) if (1..all).contains(count) => Some(Reply::Gone),
+        (false, [Reply::Int(count)]) if [0, all].contains(count) => Some(Reply::Int(count / all)),
+        _ => None,
+    };
+    Outcome::Done(vec![reply.unwrap_or_else(|| Reply::Unexpected(format!("{replies:?}").into()))])
 }
 
 fn reply(frame: Frame) -> Reply {

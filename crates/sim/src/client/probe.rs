@@ -62,7 +62,7 @@ impl Roll {
 pub struct Progress {
     /// Some node has accepted a write.
     pub wrote: Option<SimTime>,
-    /// How many nodes have accepted a write and served a read.
+    /// How many nodes have accepted a write and served a read, in each shard.
     pub serving: usize,
     /// Every node has done so.
     pub served: Option<SimTime>,
@@ -84,14 +84,17 @@ pub fn probe(clients: Clients, roll: Roll, env: Env, progress: Rc<Cell<Progress>
                 env.clock.sleep(RETRY).await;
                 continue;
             };
-            let (key, there) = (probe_key(&served.len().to_string()), || roll.has(&node));
-            let mut attempt = 0;
-            let write = &mut || {
-                attempt += 1;
-                Command::Set(key.clone(), format!("probe.{attempt}").into())
-            };
-            ask(&clients, &env, &node.1, &there, write).await;
-            ask(&clients, &env, &node.1, &there, &mut || Command::Get(key.clone())).await;
+            for tag in clients.tags.iter() {
+                let (key, there) =
+                    (probe_key(&format!("{}{tag}", served.len())), || roll.has(&node));
+                let mut attempt = 0;
+                let write = &mut || {
+                    attempt += 1;
+                    Command::Set(key.clone(), format!("probe.{attempt}").into())
+                };
+                ask(&clients, &env, &node.1, &there, write).await;
+                ask(&clients, &env, &node.1, &there, &mut || Command::Get(key.clone())).await;
+            }
             served.push(node);
             progress.set(Progress { serving: served.len(), ..progress.get() });
         }

@@ -64,7 +64,7 @@ impl Connection {
 }
 
 fn request(command: &Command, trust: Trust) -> Request {
-    let path = format!("/v1/kv/{}", command.key());
+    let path = format!("/v1/kv/{}", command.key().replace('{', "%7B").replace('}', "%7D"));
     let quoted = |revision: &u64| format!("\"{revision}\"");
     match command {
         Command::Put { value, condition, name, .. } => {
@@ -154,7 +154,7 @@ impl Session {
     }
 
     fn draw(&mut self) -> Command {
-        let key = register(&self.env);
+        let key = register(&self.clients, &self.env);
         self.values += 1;
         let (value, name): (Value, Rc<str>) = (
             format!("{}s{}.{}", self.clients.padding, self.number, self.values).into(),

@@ -16,6 +16,7 @@ use super::{Clients, Trust};
 use crate::check::model::EXPIRES;
 use crate::check::witness;
 use crate::history::{Command, Key, OperationId, Outcome, Reply, Value};
+use crate::shards::in_database;
 
 /// How long the keys of a round are used.
 const ROUND: Duration = Duration::from_secs(4);
@@ -35,9 +36,20 @@ const REGISTERS: u64 = 3;
 /// How many counters live as long as the run.
 const COUNTERS: u64 = 2;
 
-/// One of the registers that sessions of both protocols use.
-pub(super) fn register(env: &Env) -> Key {
-    format!("{}{}", witness::REGISTERS, env.rng.below(REGISTERS)).into()
+/// With shards: one operation in so many has keys of several slots, and one key in so many is in
+/// another database than 0.
+const DIVIDED_ONE_IN: u64 = 8;
+const ELSEWHERE_ONE_IN: u64 = 6;
+
+/// One of the registers that sessions of both protocols use. With shards, the first and the last
+/// shard each have some in one slot.
+pub(super) fn register(clients: &Clients, env: &Env) -> Key {
+    let tag = match clients.has_shards() && env.rng.below(2) == 0 {
+        true => clients.tags.last(),
+        false => clients.tags.first(),
+    };
+    let tag = tag.map_or("", String::as_str);
+    format!("{}{tag}{}", witness::REGISTERS, env.rng.below(REGISTERS)).into()
 }
 
 /// One client.
@@ -139,13 +151,33 @@ impl Session {
         format!("{}s{}.{next}", self.clients.padding, self.number).into()
     }
 
+    fn round(&self) -> u128 {
+        self.env.clock.now().since(self.since).as_millis() / ROUND.as_millis()
+    }
+
+    /// With shards it has a hash tag, unless it is in a database that needs none. So a longer name
+    /// can be in one transaction with it.
     fn key(&self, kind: &str, count: u64) -> Key {
-        let age = self.env.clock.now().since(self.since);
-        let round = age.as_millis() / ROUND.as_millis();
-        format!("{kind}{round}.{}", self.env.rng.below(count)).into()
+        let key = format!("{kind}{}.{}", self.round(), self.env.rng.below(count));
+        match self.clients.has_shards().then(|| self.env.rng.below(ELSEWHERE_ONE_IN * 2)) {
+            None => key.into(),
+            Some(db @ (1 | 2)) => in_database(db, &key).into(),
+            Some(_) => format!("{{{key}}}").into(),
+        }
+    }
+
+    /// MGET or DEL of registers in several slots, which the router divides.
+    fn divided(&self) -> Vec<Command> {
+        let command = if self.env.rng.below(3) == 0 { Command::Del } else { Command::Get };
+        let (round, first) = (self.round(), self.env.rng.below(3));
+        let key = |nth| format!("{{r{round}.{}}}", (first + nth) % 3).into();
+        (0..2 + self.env.rng.below(2)).map(key).map(command).collect()
     }
 
     fn draw(&mut self) -> Vec<Command> {
+        if self.clients.has_shards() && self.env.rng.below(DIVIDED_ONE_IN) == 0 {
+            return self.divided();
+        }
         let register = self.key("r", 3);
         let counter: Key = format!("{}{}", witness::COUNTERS, self.env.rng.below(COUNTERS)).into();
         vec![match self.env.rng.below(30) {
@@ -172,8 +204,8 @@ impl Session {
             }
             17 | 18 => Command::Get(self.key("t", 2)),
             19 => Command::Set(self.watched().write, self.value()),
-            20 | 21 => Command::Get(self::register(&self.env)),
-            22 => Command::Set(self::register(&self.env), self.value()),
+            20 | 21 => Command::Get(self::register(&self.clients, &self.env)),
+            22 => Command::Set(self::register(&self.clients, &self.env), self.value()),
             23 | 24 => Command::Incr(counter),
             25 => Command::Get(counter),
             26 => return self.pair(|session, key| Command::Set(key, session.value())),

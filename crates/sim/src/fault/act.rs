@@ -1,13 +1,17 @@
 //! Acts: the single steps of a plan, and how they change the world.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use quorate_api::shards::ShardId;
+use quorate_node::shards::directory_of;
+
 use super::ambush::{Ambush, Strike};
-use super::area::Area;
+use super::area;
 use super::partition::Link;
 use crate::client::operator::Office;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, DATA_DIR};
+use crate::world::net::Label;
 use crate::world::{Chance, HostId, Kill, Pause, World};
 
 /// One step.
@@ -23,6 +27,10 @@ pub enum Act {
     Cut(Vec<Link>),
     /// These links heal.
     Heal(Vec<Link>),
+    /// These links are cut for the members of one Raft group: a shard, or the root.
+    CutGroup(ShardId, Vec<Link>),
+    /// They heal.
+    HealGroup(ShardId, Vec<Link>),
     /// All links of a host become this many times slower.
     SlowLinks(HostId, u32),
     /// They have their normal speed again.
@@ -69,6 +77,8 @@ pub enum Act {
     LoseFile(HostId),
     /// The log loses a sector that it synced last.
     LoseSector(HostId),
+    /// The directory of a shard disappears.
+    LoseShard(HostId, ShardId),
     /// A spare host becomes a node that asks to be added.
     Enlist(HostId),
     /// The operator gets an order.
@@ -104,7 +114,10 @@ impl Act {
     pub fn hosts(&self) -> Vec<HostId> {
         match self {
             Self::Rest(_) | Self::Order(Order::Transfer(None)) => Vec::new(),
-            Self::Cut(links) | Self::Heal(links) => {
+            Self::Cut(links)
+            | Self::Heal(links)
+            | Self::CutGroup(_, links)
+            | Self::HealGroup(_, links) => {
                 links.iter().flat_map(|(from, to)| [*from, *to]).collect()
             }
             Self::Wait(Ambush { strike, .. }) => match strike {
@@ -138,6 +151,7 @@ impl Act {
             | Self::FlipBit(host)
             | Self::LoseFile(host)
             | Self::LoseSector(host)
+            | Self::LoseShard(host, _)
             | Self::Enlist(host)
             | Self::Order(
                 Order::Remove(host)
@@ -163,7 +177,8 @@ impl Act {
         match self {
             Self::Kill(host, Kill::Process) => world.kill(host, Kill::Process),
             Self::Kill(host, Kill::Power) => world.power_off(host),
-            Self::Cut(links) => return cut(world, links),
+            Self::Cut(links) => return cut(world, None, links),
+            Self::CutGroup(shard, links) => return cut(world, Some(shard.0), links),
             Self::SlowLinks(host, factor) => {
                 for other in cluster.hosts() {
                     world.wire().slow(host, other, factor);
@@ -193,6 +208,10 @@ impl Act {
             Self::LoseSector(host) => {
                 return lose_sector(world, host);
             }
+            Self::LoseShard(host, shard) => {
+                let dir = directory_of(Path::new(DATA_DIR), shard);
+                return !runs && world.disk(host).vanish_dir(&dir);
+            }
             Self::Enlist(host) => {
                 let spare = cluster.enlist(host);
                 cluster.start(world, host);
@@ -220,6 +239,11 @@ impl Act {
             Self::Heal(links) => {
                 links.into_iter().for_each(|(from, to)| world.wire().heal(from, to));
             }
+            Self::HealGroup(shard, links) => {
+                links
+                    .into_iter()
+                    .for_each(|(from, to)| world.wire().heal_for(Some(shard.0), from, to));
+            }
             Self::HastenLinks(host, factor) => {
                 for other in cluster.hosts() {
                     world.wire().hasten(host, other, factor);
@@ -238,15 +262,17 @@ impl Act {
             Self::FailReads(host, count) => world.disk(host).fail_reads(count),
             Self::StrayWrites(host, count) => {
                 let (disk, mut chance) = (world.disk(host), chance_of_harm(world, host));
-                let targets: Vec<&Path> = Area::ALL.iter().map(|area| area.dir()).collect();
-                if let Some(area) = Area::pick(disk, &mut chance) {
-                    disk.stray_writes(count, area.dir(), &targets);
+                let all = area::all(disk);
+                let targets: Vec<&Path> = all.iter().map(PathBuf::as_path).collect();
+                if let Some(area) = area::pick(disk, &mut chance) {
+                    disk.stray_writes(count, &area, &targets);
                 }
             }
             Self::Order(order) => cluster.order(world, order, office),
             Self::Wait(ambush) => waiting.push(ambush),
             Self::Kill(..)
             | Self::Cut(_)
+            | Self::CutGroup(..)
             | Self::SlowLinks(..)
             | Self::BreakBetween(..)
             | Self::Pause(..)
@@ -257,6 +283,7 @@ impl Act {
             | Self::FlipBit(_)
             | Self::LoseFile(_)
             | Self::LoseSector(_)
+            | Self::LoseShard(..)
             | Self::Enlist(_) => debug_assert!(false, "carried out at once"),
         }
     }
@@ -266,20 +293,21 @@ impl Act {
 /// acknowledged.
 fn lose_sector(world: &World, host: HostId) -> bool {
     let (disk, mut chance) = (world.disk(host), chance_of_harm(world, host));
-    let area = if chance.one_in(2) { Area::Engine } else { Area::Log };
-    let lost = disk.lose_sector(area.dir()).is_some();
+    let part = if chance.one_in(2) { area::ENGINE } else { area::LOG };
+    let Some(member) = chance.pick(&area::members(disk)).cloned() else { return false };
+    let lost = disk.lose_sector(&member.join(part)).is_some();
     if lost {
-        world.clock().count(&format!("Zero in {}", area.dir().display()));
+        world.clock().count(&format!("Zero in {}", member.join(part).display()));
     }
-    lost || area != Area::Log && disk.lose_sector(Area::Log.dir()).is_some()
+    lost || part != area::LOG && disk.lose_sector(&member.join(area::LOG)).is_some()
 }
 
 /// True when at least one of the links was intact, and a process runs on both of its hosts.
-fn cut(world: &World, links: Vec<Link>) -> bool {
+fn cut(world: &World, only: Option<Label>, links: Vec<Link>) -> bool {
     let mut cut = false;
     for (from, to) in links {
         cut |= !world.wire().is_cut(from, to) && world.is_up(from) && world.is_up(to);
-        world.wire().cut(from, to);
+        world.wire().cut_for(only, from, to);
     }
     cut
 }
@@ -296,16 +324,16 @@ fn chance_of_harm(world: &World, host: HostId) -> Chance {
 
 fn harm(world: &World, host: HostId, how: Harm) -> bool {
     let (disk, mut chance) = (world.disk(host), chance_of_harm(world, host));
-    let Some(area) = Area::pick(disk, &mut chance) else { return false };
+    let Some(area) = area::pick(disk, &mut chance) else { return false };
     let mut paths = disk.paths();
-    paths.retain(|path| path.starts_with(area.dir()));
+    paths.retain(|path| path.starts_with(&area));
     let Some(path) = chance.pick(&paths) else { return false };
     let harmed = match how {
         Harm::Flip => disk.flip_bit(path).is_some(),
         Harm::Lose => disk.vanish(path),
     };
     if harmed {
-        world.clock().count(&format!("{how:?} in {}", area.dir().display()));
+        world.clock().count(&format!("{how:?} in {}", area.display()));
     }
     harmed
 }

@@ -1,40 +1,35 @@
 //! The parts of a node whose files are damaged. The identity file is never damaged: a node that
 //! does not know who it is needs an operator.
 
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
+use crate::cluster::DATA_DIR;
 use crate::world::{Chance, DiskControl};
 
-/// A part of a node that has files.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Area {
-    /// The log.
-    Log,
-    /// Snapshots.
-    Snapshots,
-    /// The states of an engine on disk.
-    Engine,
+/// The directory of a member's log.
+pub const LOG: &str = "log";
+/// That of the states of an engine on disk.
+pub const ENGINE: &str = "engine";
+const PARTS: [&str; 3] = [LOG, "snapshots", ENGINE];
+
+/// The directories of the members on `disk`: the data directory, and that of each shard.
+pub fn members(disk: DiskControl<'_>) -> Vec<PathBuf> {
+    let below = Path::new(DATA_DIR).join("shards");
+    let of = |path: &PathBuf| Some(below.join(path.strip_prefix(&below).ok()?.iter().next()?));
+    let shards: BTreeSet<PathBuf> = disk.paths().iter().filter_map(of).collect();
+    [PathBuf::from(DATA_DIR)].into_iter().chain(shards).collect()
 }
 
-impl Area {
-    /// All parts.
-    pub const ALL: &[Self] = &[Self::Log, Self::Snapshots, Self::Engine];
+/// The directories of all parts of all members.
+pub fn all(disk: DiskControl<'_>) -> Vec<PathBuf> {
+    members(disk).iter().flat_map(|dir| PARTS.map(|part| dir.join(part))).collect()
+}
 
-    /// The directory with its files.
-    pub fn dir(self) -> &'static Path {
-        Path::new(match self {
-            Self::Log => "/data/log",
-            Self::Snapshots => "/data/snapshots",
-            Self::Engine => "/data/engine",
-        })
-    }
-
-    /// A part that has files on `disk`. All such parts are equally likely, however many files they
-    /// have.
-    pub fn pick(disk: DiskControl<'_>, chance: &mut Chance) -> Option<Self> {
-        let paths = disk.paths();
-        let has_files = |area: &Self| paths.iter().any(|path| path.starts_with(area.dir()));
-        let areas: Vec<Self> = Self::ALL.iter().copied().filter(has_files).collect();
-        chance.pick(&areas).copied()
-    }
+/// A part that has files on `disk`. All such parts are equally likely, however many files they
+/// have.
+pub fn pick(disk: DiskControl<'_>, chance: &mut Chance) -> Option<PathBuf> {
+    let (paths, mut areas) = (disk.paths(), all(disk));
+    areas.retain(|area| paths.iter().any(|path| path.starts_with(area)));
+    chance.pick(&areas).cloned()
 }

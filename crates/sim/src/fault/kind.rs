@@ -117,6 +117,11 @@ kinds! {
     PowerAtChange,
     /// The power of one machine or of all fails while a log is cut.
     PowerAtCut,
+    /// With shards: links are cut for one Raft group, and work for the others.
+    CutGroup,
+    /// With shards: the directory of one shard disappears. Only a minority of the disks is
+    /// affected.
+    LoseShard,
     /// A process ended by itself (it is started again).
     Exit,
 }
@@ -124,7 +129,15 @@ kinds! {
 impl FaultKind {
     /// True for kinds that change durable data on a disk.
     pub fn is_damage(self) -> bool {
-        matches!(self, Self::FlipBit | Self::StrayWrite | Self::LoseFile | Self::LoseSector)
+        matches!(
+            self,
+            Self::FlipBit | Self::StrayWrite | Self::LoseFile | Self::LoseSector | Self::LoseShard
+        )
+    }
+
+    /// True for kinds that only a cluster with shards can have.
+    pub fn needs_shards(self) -> bool {
+        matches!(self, Self::CutGroup | Self::LoseShard)
     }
 
     /// True for kinds that make a clock wrong.

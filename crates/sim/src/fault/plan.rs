@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_api::shards::ShardId;
 use quorate_consensus::observer::Moment;
 
 use super::act::{Act, Order};
@@ -96,6 +97,7 @@ impl Step {
     pub(super) fn is_the_point(&self) -> bool {
         match self.kind {
             FaultKind::LoseSector => matches!(self.act, Act::LoseSector(_)),
+            FaultKind::LoseShard => matches!(self.act, Act::LoseShard(..)),
             FaultKind::FailRead | FaultKind::PowerAtRecovery | FaultKind::PowerAtOperation => false,
             _ => true,
         }
@@ -130,13 +132,8 @@ impl Drawing<'_> {
         match kind {
             FaultKind::Kill => self.crash(at, over, host, Kill::Process),
             FaultKind::PowerOff => self.crash(at, over, host, Kill::Power),
-            FaultKind::KillAll | FaultKind::PowerOffAll => {
-                let how = if kind == FaultKind::KillAll { Kill::Process } else { Kill::Power };
-                for host in all {
-                    let over = at + self.chance.duration(self.profile.lasting.clone());
-                    self.crash(at, over, host, how);
-                }
-            }
+            FaultKind::KillAll => self.crash_all(at, Kill::Process),
+            FaultKind::PowerOffAll => self.crash_all(at, Kill::Power),
             FaultKind::PowerAtOperation => {
                 let ahead = self.chance.within(1..200);
                 self.add(at, Act::FailPowerAfter(host, ahead));
@@ -190,6 +187,8 @@ impl Drawing<'_> {
             | FaultKind::DemoteNode
             | FaultKind::PromoteNode
             | FaultKind::Transfer => self.members(at, host, kind),
+            FaultKind::CutGroup => self.cut_group(at, over, host),
+            FaultKind::LoseShard => self.lose_shard(at, over),
             FaultKind::Exit => {}
         }
     }
@@ -197,6 +196,13 @@ impl Drawing<'_> {
     fn crash(&mut self, at: SimTime, over: SimTime, host: HostId, how: Kill) {
         self.add(at, Act::Kill(host, how));
         self.add(over, Act::Start(host));
+    }
+
+    fn crash_all(&mut self, at: SimTime, how: Kill) {
+        for host in self.scene.all_nodes() {
+            let over = at + self.chance.duration(self.profile.lasting.clone());
+            self.crash(at, over, host, how);
+        }
     }
 
     /// Some pauses last minutes, some hours. After a while, nothing new happens on the other nodes.
@@ -280,6 +286,30 @@ impl Drawing<'_> {
             self.add(at, Act::Cut(links.clone()));
             self.add(over, Act::Heal(links));
         }
+    }
+
+    /// A number from `least` up to that of the last shard.
+    fn shard(&mut self, least: u64) -> ShardId {
+        let number = self.chance.within(least..u64::from(self.scene.shards) + 1);
+        ShardId(u16::try_from(number).unwrap_or(0))
+    }
+
+    fn cut_group(&mut self, at: SimTime, over: SimTime, host: HostId) {
+        let kinds = [FaultKind::Isolate, FaultKind::Isolate, FaultKind::Deafen, FaultKind::Split];
+        let kind = self.chance.pick(&kinds).copied().unwrap_or(FaultKind::Isolate);
+        let (group, links) = (self.shard(0), self.partition(kind, host));
+        if !links.is_empty() {
+            self.add(at, Act::CutGroup(group, links.clone()));
+            self.add(over, Act::HealGroup(group, links));
+        }
+    }
+
+    fn lose_shard(&mut self, at: SimTime, over: SimTime) {
+        let Some(victim) = self.chance.pick(self.scene.minority()).copied() else { return };
+        let shard = self.shard(1);
+        self.add(at, Act::Kill(victim, Kill::Process));
+        self.add(at, Act::LoseShard(victim, shard));
+        self.add(over, Act::Start(victim));
     }
 
     fn clock(&mut self, at: SimTime, over: SimTime, host: HostId, kind: FaultKind) {
@@ -518,9 +548,10 @@ mod tests {
 
     #[test]
     fn every_kind_is_drawn_by_some_seed() {
-        let scene = Scene::new(5, 2, 4, false);
+        let scene = Scene { shards: 2, ..Scene::new(5, 2, 4, false) };
         let drawn = |seed| {
-            let plan = Plan::draw(&mut Chance::new(seed, "plan"), &Profile::all(), &scene);
+            let profile = Profile::all().with_shards();
+            let plan = Plan::draw(&mut Chance::new(seed, "plan"), &profile, &scene);
             plan.faults.into_iter().map(|fault| fault.kind)
         };
         let kinds: std::collections::BTreeSet<FaultKind> = (0..200).flat_map(drawn).collect();

@@ -68,10 +68,10 @@ impl Profile {
         profile
     }
 
-    /// All kinds. Some seeds use nearly all of them, some two or three.
+    /// All kinds that need no shards. Some seeds use nearly all of them, some two or three.
     pub fn all() -> Self {
-        let mut kinds: Vec<FaultKind> =
-            FaultKind::ALL.iter().copied().filter(|kind| *kind != FaultKind::Exit).collect();
+        let mut kinds = FaultKind::ALL.to_vec();
+        kinds.retain(|kind| *kind != FaultKind::Exit && !kind.needs_shards());
         // These lead to something rare: a follower with a full disk that is asked for entries it
         // has missed.
         let full = [FaultKind::FullDisk; 3];
@@ -222,6 +222,13 @@ impl Profile {
         Self { kinds: vec![FaultKind::LoseSector], left_out_in_ten: 0..1, ..Self::power() }
     }
 
+    /// For a short time, faults that hit one Raft group of a machine and not the others.
+    pub fn groups() -> Self {
+        let kinds = vec![FaultKind::Kill, FaultKind::DemoteNode, FaultKind::RemoveNode];
+        let storm = Duration::from_secs(8)..Duration::from_secs(12);
+        Self { kinds, left_out_in_ten: 0..2, storm, ..Self::first() }.with_shards()
+    }
+
     /// No faults, for the same time.
     pub fn calm() -> Self {
         Self { kinds: Vec::new(), ..Self::first() }
@@ -242,9 +249,18 @@ impl Profile {
             "cut" => Self::cut(),
             "doubt" => Self::doubt(),
             "versioned" => Self::versioned(),
+            "groups" => Self::groups(),
             "all" => Self::all(),
             _ => return None,
         })
+    }
+
+    /// Adds the kinds that need shards.
+    #[must_use]
+    pub fn with_shards(mut self) -> Self {
+        self.kinds.extend([FaultKind::CutGroup; 5]);
+        self.kinds.extend([FaultKind::LoseShard; 2]);
+        self
     }
 
     /// Leaves out the kinds that break leases.

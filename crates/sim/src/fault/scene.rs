@@ -14,17 +14,25 @@ pub struct Scene {
     pub clients: Vec<HostId>,
     /// Leases are used, so clocks must stay within their limit.
     pub lease: bool,
+    /// How many shards there are at first.
+    pub shards: u16,
 }
 
 impl Scene {
-    /// A scene with this many hosts of each type.
+    /// A scene with this many hosts of each type, and without shards.
     pub fn new(nodes: u64, spares: u64, clients: u64, lease: bool) -> Self {
         let hosts: Vec<HostId> =
             (1..).take_while(|n| u64::from(*n) <= nodes + spares + clients).map(HostId).collect();
         let count = |n: u64| usize::try_from(n).unwrap_or(0);
         let (nodes, rest) = hosts.split_at(count(nodes));
         let (spares, clients) = rest.split_at(count(spares));
-        Self { nodes: nodes.into(), spares: spares.into(), clients: clients.into(), lease }
+        Self {
+            nodes: nodes.into(),
+            spares: spares.into(),
+            clients: clients.into(),
+            lease,
+            shards: 0,
+        }
     }
 
     /// Nodes and spares.

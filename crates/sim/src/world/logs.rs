@@ -1,8 +1,7 @@
 //! Log messages of the real code, as lines of the trace, without the real time.
 
 use std::fmt::{self, Write as _};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
@@ -17,7 +16,9 @@ use super::trace::Recording;
 struct Logs {
     shared: Arc<Shared>,
     recording: Recording,
-    spans: AtomicU64,
+    /// The fields of each span, such as its shard.
+    spans: Mutex<Vec<String>>,
+    entered: Mutex<Vec<Id>>,
 }
 
 /// Listens even if the world is not recorded, and ignores the messages then. If a thread had no
@@ -25,8 +26,8 @@ struct Logs {
 /// threads. It would then be missing in the text of another world.
 pub(crate) fn capture(shared: &Arc<Shared>) -> DefaultGuard {
     let recording = lock(&shared.trace).recording();
-    let spans = AtomicU64::new(1);
-    tracing::subscriber::set_default(Logs { shared: Arc::clone(shared), recording, spans })
+    let (spans, entered) = Default::default();
+    tracing::subscriber::set_default(Logs { shared: Arc::clone(shared), recording, spans, entered })
 }
 
 struct Line {
@@ -67,8 +68,12 @@ impl Subscriber for Logs {
         }
     }
 
-    fn new_span(&self, _: &Attributes<'_>) -> Id {
-        Id::from_u64(self.spans.fetch_add(1, Ordering::Relaxed))
+    fn new_span(&self, span: &Attributes<'_>) -> Id {
+        let mut line = Line { text: String::new(), message: String::new() };
+        span.record(&mut line);
+        let mut spans = lock(&self.spans);
+        spans.push(line.text);
+        Id::from_u64(spans.len() as u64)
     }
 
     fn record(&self, _: &Id, _: &Record<'_>) {}
@@ -77,7 +82,11 @@ impl Subscriber for Logs {
 
     fn event(&self, event: &Event<'_>) {
         let metadata = event.metadata();
-        let text = format!("{} {}:", metadata.level(), metadata.target());
+        let place =
+            lock(&self.entered).last().and_then(|id| usize::try_from(id.into_u64() - 1).ok());
+        let span =
+            place.and_then(|place| lock(&self.spans).get(place).cloned()).unwrap_or_default();
+        let text = format!("{}{span} {}:", metadata.level(), metadata.target());
         let mut line = Line { text, message: String::new() };
         event.record(&mut line);
         let host = *lock(&self.shared.current);
@@ -87,7 +96,11 @@ impl Subscriber for Logs {
         }
     }
 
-    fn enter(&self, _: &Id) {}
+    fn enter(&self, span: &Id) {
+        lock(&self.entered).push(span.clone());
+    }
 
-    fn exit(&self, _: &Id) {}
+    fn exit(&self, _: &Id) {
+        lock(&self.entered).pop();
+    }
 }

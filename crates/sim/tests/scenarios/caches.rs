@@ -48,9 +48,15 @@ struct Book {
     told: Rc<Cell<[u64; 2]>>,
     /// No counter is written any more, so no later invalidation hides a missing one.
     is_quiet: Rc<Cell<bool>>,
+    has_shards: bool,
 }
 
 impl Book {
+    /// A key that may be in one transaction with `key`.
+    fn beside(&self, key: &str, name: &str) -> String {
+        if self.has_shards { format!("{{{key}}}{name}") } else { name.to_owned() }
+    }
+
     fn acknowledge(&self, key: &str, value: i64) {
         let mut acknowledged = self.acknowledged.borrow_mut();
         let highest = acknowledged.entry(key.to_owned()).or_default();
@@ -124,8 +130,9 @@ impl Client {
         if self.cache.borrow().contains_key(key) {
             return self.ask(&[&["PING"]]).await.map(drop);
         }
+        let other = &*self.book.beside(key, "other");
         let reply = match env.rng.below(8) {
-            0 => self.ask(&[&["MULTI"], &["SET", "other", "v"], &["GET", key], &["EXEC"]]).await,
+            0 => self.ask(&[&["MULTI"], &["SET", other, "v"], &["GET", key], &["EXEC"]]).await,
             1 => self.ask(&[&["EVAL_RO", "return redis.call('GET', KEYS[1])", "1", key]]).await,
             2 => self.ask(&[&["EVAL", "return redis.call('GET', KEYS[1])", "1", key]]).await,
             3 if !self.book.is_quiet.get() => self.ask(&[&["INCR", key], &["GET", key]]).await,
@@ -141,7 +148,8 @@ impl Client {
         }
         let key = &*format!("k{}", env.rng.below(1 + env.rng.below(KEYS)));
         let reply = if env.rng.below(100) == 0 {
-            let long = [&["DEL"], &["absent"; 8500][..]].concat();
+            let absent = &*self.book.beside(key, "absent");
+            let long = [&["DEL"], &[absent; 8500][..]].concat();
             self.ask(&[&["MULTI"], &long, &["INCR", key], &["EXEC"]]).await?
         } else {
             self.ask(&[&["INCR", key]]).await?
@@ -186,7 +194,8 @@ struct Scene {
 
 impl Scene {
     fn new(mut sim: Sim) -> Self {
-        let (book, mut caches) = (Book::default(), Vec::new());
+        let (book, mut caches) = (Book { has_shards: sim.shards() > 0, ..Book::default() }, vec![]);
+        sim.look_at("filler");
         for addr in sim.cluster.addresses().to_vec() {
             for begin in CLIENTS.into_iter().chain([&[][..]]) {
                 let (addr, cache, book) = (addr.clone(), Cache::default(), book.clone());
@@ -275,14 +284,13 @@ impl Scene {
 }
 
 /// By how much an outdated value has stayed longer than it may, if one has.
-fn overstay(seed: u64, engine: EngineKind, fault: Fault) -> Option<Duration> {
+fn overstay(seed: u64, engine: EngineKind, shards: u16, fault: Fault) -> Option<Duration> {
     // With slow ticks, the follower has its snapshot before it begins to doubt its state.
     let tick = Duration::from_millis(if fault == Fault::Snapshot { 100 } else { 30 });
     let adjust = move |_: &NodeSpec, config: &mut Config| {
         (config.entries_kept, config.pace.tick) = (8, tick);
     };
-    let mut scene =
-        Scene::new(Sim::with(seed, 3, move |spec| spec.engine = engine, adjust, |_| ()));
+    let mut scene = Scene::new(Sim::of_three(seed, engine, shards, adjust));
     scene.watch_for(Duration::from_secs(2));
     let [some, all] = scene.book.told.get();
     assert!(some > 100 && all == 0, "without faults: {some} keys, {all} times everything");
@@ -297,14 +305,20 @@ fn overstay(seed: u64, engine: EngineKind, fault: Fault) -> Option<Duration> {
 
 #[test]
 fn no_outdated_value_stays_in_a_cache_whatever_happens_to_its_node() {
-    for (seed, engine, fault) in [
-        (1, EngineKind::Memory, Fault::CutOff),
-        (2, EngineKind::Memory, Fault::Snapshot),
-        (3, EngineKind::Disk, Fault::Snapshot),
-        (4, EngineKind::Disk, Fault::LeaderKilled),
-        (5, EngineKind::Memory, Fault::SmallTable),
+    for (seed, engine, shards, fault) in [
+        (1, EngineKind::Memory, 0, Fault::CutOff),
+        (2, EngineKind::Memory, 0, Fault::Snapshot),
+        (3, EngineKind::Disk, 0, Fault::Snapshot),
+        (4, EngineKind::Disk, 0, Fault::LeaderKilled),
+        (5, EngineKind::Memory, 0, Fault::SmallTable),
+        (6, EngineKind::Memory, 2, Fault::CutOff),
+        (7, EngineKind::Disk, 2, Fault::Snapshot),
     ] {
-        assert_eq!(overstay(seed, engine, fault), None, "seed {seed}, {engine:?}, {fault:?}");
+        assert_eq!(
+            overstay(seed, engine, shards, fault),
+            None,
+            "seed {seed}, {engine:?}, {fault:?}"
+        );
     }
 }
 
@@ -319,7 +333,7 @@ fn a_node_that_lets_its_clients_keep_their_caches_is_found() {
     ] {
         plant(Some(bug));
         // Not every run leaves an outdated value in a cache.
-        let found = (1..9).find_map(|seed| overstay(seed, EngineKind::Memory, fault));
+        let found = (1..9).find_map(|seed| overstay(seed, EngineKind::Memory, 0, fault));
         plant(None);
         assert!(found.is_some(), "{bug:?} was not found");
     }

@@ -36,6 +36,7 @@ mod rotting;
 mod round_trips;
 mod scripts;
 mod scrub;
+mod shards;
 mod sim;
 mod slow_disk;
 mod snapshots;

@@ -16,16 +16,22 @@ pub(crate) const RESERVE: u64 = 4 << 20;
 
 /// Three nodes. The leader has `engine`; the others keep their data in memory, within the limit.
 pub(crate) fn limited(engine: EngineKind) -> (Sim, [u64; 2]) {
+    limited_with_shards(engine, 0)
+}
+
+/// The same with this many shards, which share the limit.
+pub(crate) fn limited_with_shards(engine: EngineKind, shards: u16) -> (Sim, [u64; 2]) {
     let adjust = |_: &_, config: &mut Config| {
         (config.max_memory_bytes, config.snapshot_log_bytes) = (LIMIT, 1 << 30);
         (config.segment_bytes, config.scrub_every) = (16 << 20, Duration::from_secs(86_400));
     };
     let look = move |spec: &mut quorate_sim::cluster::NodeSpec| {
+        spec.shards = shards;
         spec.engine = if spec.number == 1 { engine } else { EngineKind::Memory };
     };
     let mut sim = Sim::with(1, 3, look, adjust, |_| ());
     sim.cluster.watch().set_hashing(Hashing::Never);
-    sim.until("it knows the limit", |sim| sim.status(1).max_memory_bytes == LIMIT);
+    sim.until("it knows the limit", |sim| shards > 0 || sim.status(1).max_memory_bytes == LIMIT);
     assert_eq!(sim.leader(), Some(1));
     (sim, [1, 2])
 }

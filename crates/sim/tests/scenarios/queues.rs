@@ -16,7 +16,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::sim::{Sim, is_not_applied, ok};
 
 const WORKERS: u64 = 3;
-const QUEUES: [&str; 2] = ["first", "second"];
 
 /// The fault that leaders have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +28,8 @@ enum Fault {
 
 #[derive(Clone, Default)]
 struct Book {
+    /// The keys of the two queues.
+    keys: [&'static str; 2],
     queues: Rc<RefCell<Queues>>,
     /// No more elements are pushed.
     is_over: Rc<Cell<bool>>,
@@ -82,7 +83,7 @@ async fn produce(env: Env, addr: String, name: String, book: Book) {
             return;
         }
         let element = format!("{name}.{number}");
-        let queue = QUEUES[usize::from(env.rng.below(2) == 1)];
+        let queue = book.keys[usize::from(env.rng.below(2) == 1)];
         let pushed = match connection.ask(&["RPUSH", queue, &element]).await {
             Some(Frame::Int(_)) => Pushed::Done,
             Some(frame) if is_not_applied(&frame) => Pushed::Refused,
@@ -101,7 +102,7 @@ async fn produce(env: Env, addr: String, name: String, book: Book) {
 async fn work(env: Env, addr: String, book: Book) {
     let mut connection = Connection::open(&env, &addr).await;
     while !book.is_over.get() {
-        let [first, second] = QUEUES;
+        let [first, second] = book.keys;
         let words: &[&str] = match env.rng.below(4) {
             0 => &["BRPOP", second, first, "0.3"],
             1 => &["BLMPOP", "0.2", "2", first, second, "LEFT"],
@@ -132,9 +133,11 @@ async fn work(env: Env, addr: String, book: Book) {
 }
 
 /// Makes leaders fail one after the other, and checks what became of the elements.
-fn play(seed: u64, engine: EngineKind, fault: Fault) -> (Queues, Vec<Violation>) {
-    let mut sim = Sim::with(seed, 3, move |spec| spec.engine = engine, |_, _| (), |_| ());
-    let book = Book::default();
+fn play(seed: u64, engine: EngineKind, shards: u16, fault: Fault) -> (Queues, Vec<Violation>) {
+    let mut sim = Sim::of_three(seed, engine, shards, |_, _| ());
+    let keys = ["first", if shards == 0 { "second" } else { "{first}second" }];
+    let book = Book { keys, ..Book::default() };
+    sim.look_at("first");
     for number in 1..=3 {
         let addr = sim.cluster.addresses()[usize::try_from(number - 1).unwrap()].clone();
         let start = |sim: &mut Sim, run: Box<dyn FnOnce(Env) -> Task>| {
@@ -173,7 +176,7 @@ fn play(seed: u64, engine: EngineKind, fault: Fault) -> (Queues, Vec<Violation>)
     book.is_over.set(true);
     sim.until("all have stopped", |_| book.at_work.get() == 0);
     sim.until("one leads", |sim| sim.leader().is_some());
-    for queue in QUEUES {
+    for queue in book.keys {
         let (Frame::Array(left), _) = sim.ask(1, &["LRANGE", queue, "0", "-1"]) else { panic!() };
         let text = |frame: Frame| match frame {
             Frame::Bulk(text) => text,
@@ -188,13 +191,15 @@ fn play(seed: u64, engine: EngineKind, fault: Fault) -> (Queues, Vec<Violation>)
 
 #[test]
 fn each_element_is_popped_once_and_none_is_lost_while_leaders_change() {
-    for (seed, engine, fault) in [
-        (1, EngineKind::Memory, Fault::CutOff),
-        (1, EngineKind::Memory, Fault::Killed),
-        (2, EngineKind::Disk, Fault::CutOff),
+    for (seed, engine, shards, fault) in [
+        (1, EngineKind::Memory, 0, Fault::CutOff),
+        (1, EngineKind::Memory, 0, Fault::Killed),
+        (2, EngineKind::Disk, 0, Fault::CutOff),
+        (3, EngineKind::Memory, 2, Fault::CutOff),
+        (4, EngineKind::Disk, 2, Fault::Killed),
     ] {
-        let (queues, violations) = play(seed, engine, fault);
-        assert_eq!(violations, [], "{engine:?}, {fault:?}");
+        let (queues, violations) = play(seed, engine, shards, fault);
+        assert_eq!(violations, [], "{engine:?}, {shards} shards, {fault:?}");
         assert!(queues.popped.len() > 50, "{} of {}", queues.popped.len(), queues.pushed.len());
     }
 }

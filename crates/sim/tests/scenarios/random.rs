@@ -13,9 +13,13 @@ mod promises;
 
 use std::time::Duration;
 
+use quorate_api::shards::ShardId;
 use quorate_sim::world::{Chance, Kill, Pause};
 
 use crate::sim::Sim;
+
+/// The number of shards of the tests that have some.
+const SHARDS: u16 = 2;
 
 /// What a run has found wrong.
 type Verdict = Result<(), String>;
@@ -78,11 +82,17 @@ fn strike(sim: &mut Sim, chance: &mut Chance, spared: Option<u64>) {
 }
 
 fn recover(sim: &mut Sim) {
-    sim.until("all have the same state", |sim| {
-        let all = sim.statuses();
-        let is_same = all.iter().all(|it| it.digest == all[0].digest && it.leader != 0);
-        all.len() == 3 && is_same && sim.leader().is_some()
-    });
+    let chosen = sim.group;
+    for group in 0..=sim.shards() {
+        sim.group = ShardId(group);
+        sim.until("all have the same state", |sim| {
+            let all = sim.statuses();
+            let is_same = all.iter().all(|it| it.digest == all[0].digest && it.leader != 0);
+            all.len() == 3 && is_same && sim.leader().is_some()
+        });
+    }
+    sim.group = chosen;
+    sim.until_shards_follow();
     // Links that were cut take a moment more.
     sim.run_for(Duration::from_secs(2));
 }

@@ -1,16 +1,20 @@
 //! A cluster of real nodes, whose internal state a test can read.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use quorate_api::shards::{ShardId, ShardMap};
+use quorate_api::slot::slot;
 use quorate_api::status::{Role, Status};
 use quorate_api::{Api, Consistency, Error};
+use quorate_engine::EngineKind;
 use quorate_env::tasks::Task;
 use quorate_env::{Env, Stream};
 use quorate_node::{Config, Node};
+use quorate_sim::check::following;
 use quorate_sim::cluster::{Boot, Cluster, NodeSpec, Sizes};
 use quorate_sim::member::boot_with;
 use quorate_sim::resp::{Frame, Reader, encode_request};
@@ -49,12 +53,15 @@ impl Asked {
     }
 }
 
-/// A world with a cluster and a client.
+/// A world with a cluster and a client. It has shards if `look` gives them to its nodes.
 pub(crate) struct Sim {
     pub(crate) world: World,
     pub(crate) cluster: Cluster,
     nodes: Nodes,
     client: HostId,
+    shards: Rc<Cell<u16>>,
+    /// With shards: the Raft group that [`Sim::node`], [`Sim::leader`] and the statuses are about.
+    pub(crate) group: ShardId,
 }
 
 impl Sim {
@@ -75,6 +82,22 @@ impl Sim {
         let mut sim = Self::unstarted(seed, count, look, adjust, started);
         sim.start_all(count);
         sim
+    }
+
+    /// Three nodes with this engine and this many shards.
+    pub(crate) fn of_three(
+        seed: u64,
+        engine: EngineKind,
+        shards: u16,
+        adjust: impl Fn(&NodeSpec, &mut Config) + 'static,
+    ) -> Self {
+        Self::with(
+            seed,
+            3,
+            move |spec| (spec.engine, spec.shards) = (engine, shards),
+            adjust,
+            |_| (),
+        )
     }
 
     /// The same for three nodes, each of which is given to `started` when it starts.
@@ -104,6 +127,32 @@ impl Sim {
                 all.len() as u64 == count && all.iter().all(|member| member.voter && member.alive)
             })
         });
+        self.until_shards_follow();
+    }
+
+    /// The number of shards; 0: none.
+    pub(crate) fn shards(&self) -> u16 {
+        self.shards.get()
+    }
+
+    /// Chooses the group that has `key`.
+    pub(crate) fn look_at(&mut self, key: &str) {
+        if self.shards() > 0 {
+            self.group = ShardMap::even(self.shards()).shard_of(slot(key.as_bytes()));
+        }
+    }
+
+    /// Lets time pass until the shards, if any, follow the root. No check may have found anything.
+    #[track_caller]
+    pub(crate) fn until_shards_follow(&mut self) {
+        let (watch, limit) = (self.cluster.watch(), self.world.now() + following::WITHIN);
+        watch.look();
+        while !watch.differences().is_empty() {
+            assert!(self.world.now() < limit, "{:#?}", watch.differences());
+            self.run_for(Duration::from_millis(100));
+            watch.look();
+        }
+        assert!(self.shards() == 0 || watch.violations().is_empty(), "{:#?}", watch.violations());
     }
 
     /// The same, but no node is started.
@@ -125,21 +174,33 @@ impl Sim {
         started: impl Fn(&NodeSpec, &Node) + 'static,
     ) -> Self {
         let nodes = Nodes::default();
-        let seen = Rc::clone(&nodes);
+        let (seen, shards) = (Rc::clone(&nodes), Rc::new(Cell::new(0)));
+        let told = Rc::clone(&shards);
         let watch = move |spec: &NodeSpec, node: &Node| {
             seen.borrow_mut().insert(spec.number, node.clone());
+            told.set(spec.shards);
             started(spec, node);
         };
         let boot: Rc<Boot> = boot_with(look, adjust, watch);
         let mut world = World::new(seed, Recording::Digest);
         let cluster = Cluster::new(&mut world, count, spares, boot, Sizes::default());
         let client = world.add_host("client");
-        Self { world, cluster, nodes, client }
+        Self { world, cluster, nodes, client, shards, group: ShardId::ROOT }
+    }
+
+    /// The members of the chosen group, by the numbers of their hosts.
+    fn members(&self) -> BTreeMap<u64, Node> {
+        if self.group == ShardId::ROOT {
+            return self.nodes.borrow().clone();
+        }
+        let all = self.cluster.watch().members().into_iter();
+        let chosen = all.filter(|(_, group, _)| *group == self.group);
+        chosen.map(|(host, _, node)| (host.0.into(), node)).collect()
     }
 
     /// The statuses of the nodes that are running.
     pub(crate) fn statuses(&self) -> Vec<Status> {
-        self.nodes.borrow().values().map(Api::status).collect()
+        self.members().values().map(Api::status).collect()
     }
 
     pub(crate) fn host(&self, number: u64) -> HostId {
@@ -147,16 +208,16 @@ impl Sim {
     }
 
     pub(crate) fn node(&self, number: u64) -> Node {
-        self.nodes.borrow()[&number].clone()
+        self.members()[&number].clone()
     }
 
     pub(crate) fn status(&self, number: u64) -> Status {
-        self.nodes.borrow()[&number].status()
+        self.node(number).status()
     }
 
     /// The leader, if exactly one node leads. This is the number of its host, not of the member.
     pub(crate) fn leader(&self) -> Option<u64> {
-        let nodes = self.nodes.borrow();
+        let nodes = self.members();
         let mut leading = nodes.iter().filter(|(_, node)| node.status().role == Role::Leader);
         let (number, _) = leading.next().filter(|_| leading.next().is_none())?;
         Some(*number)
@@ -281,7 +342,7 @@ impl Sim {
 
     /// Starts a backup at node `number`, and ends it at once. Returns its index.
     pub(crate) fn back_up(&mut self, number: u64) -> Result<u64, Error> {
-        let mut backing = self.nodes.borrow()[&number].back_up(Consistency::Linearizable);
+        let mut backing = self.node(number).back_up(Consistency::Linearizable);
         let limit = self.world.now() + LONG;
         loop {
             let polled = backing.as_mut().poll(&mut Context::from_waker(Waker::noop()));

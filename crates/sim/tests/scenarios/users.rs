@@ -27,8 +27,8 @@ async fn write(env: Env, addr: String, user: String, written: Rc<Cell<u64>>) {
 }
 
 /// What was written, with a fence after each user that was deleted.
-fn play(seed: u64, engine: EngineKind) -> Vec<String> {
-    let mut sim = Sim::with(seed, 3, move |spec| spec.engine = engine, |_, _| (), |_| ());
+fn play(seed: u64, engine: EngineKind, shards: u16) -> Vec<String> {
+    let mut sim = Sim::of_three(seed, engine, shards, |_, _| ());
     for round in 0..ROUNDS {
         let user = format!("u{round}");
         let rules = ["ACL", "SETUSER", &user, "on", ">pw", "+rpush", "~trail"];
@@ -59,6 +59,7 @@ fn play(seed: u64, engine: EngineKind) -> Vec<String> {
         others.iter().for_each(|other| sim.heal_both_ways(lonely, *other));
         sim.run_for(Duration::from_secs(1));
     }
+    sim.look_at("trail");
     sim.until("all have the same state", |sim| {
         let digests: Vec<_> = sim.statuses().iter().map(|status| status.digest).collect();
         digests.len() == 3 && digests.iter().all(|digest| *digest == digests[0])
@@ -73,9 +74,9 @@ fn play(seed: u64, engine: EngineKind) -> Vec<String> {
 
 #[test]
 fn no_command_of_a_user_takes_effect_behind_the_answer_to_its_deletion() {
-    for (seed, engine) in [(1, EngineKind::Memory), (2, EngineKind::Memory), (3, EngineKind::Disk)]
-    {
-        let trail = play(seed, engine);
+    let (memory, disk) = (EngineKind::Memory, EngineKind::Disk);
+    for (seed, engine, shards) in [(1, memory, 0), (2, memory, 0), (3, disk, 0), (4, memory, 2)] {
+        let trail = play(seed, engine, shards);
         for round in 0..ROUNDS {
             let (user, fence) = (format!("u{round}"), format!("no more of u{round}"));
             let fence = trail.iter().position(|it| *it == fence).expect("a fence");

@@ -1,5 +1,5 @@
 //! Between keys: a session that knows a revision has seen everything that was written before it, in
-//! every key.
+//! every key. With shards that holds within each slot.
 
 use std::collections::BTreeMap;
 
@@ -7,6 +7,7 @@ use super::{Who, who};
 use crate::check::violation::Violation;
 use crate::check::writers::Writers;
 use crate::history::{Command, History, Key, Operation, Reply, Value};
+use crate::shards::Order;
 
 /// The revisions at which the values of keys were written, as far as known, and by which operation.
 #[derive(Default)]
@@ -57,12 +58,13 @@ impl<'a> Revisions<'a> {
 /// Compares each read with the highest revision that its session had received.
 pub(super) fn check(history: &History, writers: &Writers<'_>) -> Vec<Violation> {
     let revisions = Revisions::new(history);
-    let mut floors: BTreeMap<Who, (u64, &Operation)> = BTreeMap::new();
+    let mut floors: BTreeMap<(Who, Order), (u64, &Operation)> = BTreeMap::new();
     let mut violations = Vec::new();
     for operation in &history.operations {
         for (command, reply) in operation.answered() {
             let told = revisions.told(command, reply);
-            if let Some((floor, by)) = floors.get(&who(operation)).filter(|_| command.is_read())
+            let whose = (who(operation), history.order_of(command.key()));
+            if let Some((floor, by)) = floors.get(&whose).filter(|_| command.is_read())
                 && let Some((least, value)) = revisions.last(command.key(), *floor)
             {
                 let writer = writers.of(command.key(), value);
@@ -80,9 +82,9 @@ pub(super) fn check(history: &History, writers: &Writers<'_>) -> Vec<Violation> 
                 }
             }
             let floor = told.map(|told| (told, operation));
-            let known = floors.get(&who(operation)).copied();
+            let known = floors.get(&whose).copied();
             let higher = floor.filter(|floor| known.is_none_or(|known| floor.0 > known.0));
-            floors.extend(higher.map(|floor| (who(operation), floor)));
+            floors.extend(higher.map(|floor| (whose, floor)));
         }
     }
     violations

@@ -172,6 +172,12 @@ impl<'a> DiskControl<'a> {
         lost
     }
 
+    /// Removes `dir` with all that it has, durably; true when it existed. No process may run there.
+    pub fn vanish_dir(self, dir: &Path) -> bool {
+        self.note(format_args!("{} vanishes", dir.display()));
+        self.with(|device| device.names.vanish_dir(dir))
+    }
+
     /// Removes `path`, durably; true when it existed.
     pub fn vanish(self, path: &Path) -> bool {
         self.note(format_args!("{} vanishes", path.display()));

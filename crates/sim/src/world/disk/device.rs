@@ -41,8 +41,8 @@ pub(crate) struct Device {
     /// How many of the next reads will fail.
     pub(crate) failing_reads: u32,
     pub(crate) stray: Option<Stray>,
-    /// The last write to a file of the log, if it went to a wrong place: its bytes and offset.
-    last_stray: Option<(InodeId, Vec<u8>, u64)>,
+    /// For each log, the last write to a file, if it went to a wrong place: its bytes and offset.
+    last_strays: BTreeMap<PathBuf, (InodeId, Vec<u8>, u64)>,
     pub(crate) slow: Overlap<u32>,
     pub(crate) struck: Struck,
     /// Syncs do nothing but report success.
@@ -112,7 +112,7 @@ impl Device {
             failing_writes: 0,
             failing_reads: 0,
             stray: None,
-            last_stray: None,
+            last_strays: BTreeMap::new(),
             slow: Overlap::default(),
             struck: Struck::default(),
             lies: false,
@@ -160,7 +160,7 @@ impl Device {
     }
 
     pub(crate) fn write(&mut self, inode: InodeId, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.last_stray.take_if(|last| last.0 == inode);
+        self.last_strays.retain(|_, last| last.0 != inode);
         if self.failing_writes > 0 {
             self.failing_writes -= 1;
             self.struck.writes += 1;
@@ -219,7 +219,7 @@ impl Device {
             *self.struck.strays.entry(stray.dir.clone()).or_default() += 1;
             stray.count -= 1;
             if stray.dir.ends_with("log") {
-                self.last_stray = Some((inode, bytes.to_vec(), offset));
+                self.last_strays.insert(stray.dir.clone(), (inode, bytes.to_vec(), offset));
             }
         }
         self.stray.take_if(|stray| stray.count == 0);
@@ -280,7 +280,7 @@ impl Device {
 
     /// Restores the state from when `copied` was made.
     pub(crate) fn restore(&mut self, copied: Copied) {
-        self.last_stray = None;
+        self.last_strays.clear();
         self.names = copied.names;
         self.inodes = copied.inodes;
         self.locks.clear();
@@ -288,7 +288,7 @@ impl Device {
 
     /// Replaces the disk by an empty one, without telling the node.
     pub(crate) fn wipe(&mut self) {
-        self.last_stray = None;
+        self.last_strays.clear();
         self.names = Names::default();
         self.inodes.clear();
         self.locks.clear();
@@ -304,12 +304,13 @@ impl Device {
         }
         // A log that lacks its last write as a whole looks as if that had never happened. No node
         // can survive this, so the write is in its right place, too.
-        if let Some((inode, bytes, offset)) = self.last_stray.take()
-            && let Some(file) = self.inodes.get_mut(&inode)
-            && offset + bytes.len() as u64 <= file.cached.len
-        {
-            file.write(&bytes, offset);
-            file.sync(self.operations);
+        for (inode, bytes, offset) in std::mem::take(&mut self.last_strays).into_values() {
+            if let Some(file) = self.inodes.get_mut(&inode)
+                && offset + bytes.len() as u64 <= file.cached.len
+            {
+                file.write(&bytes, offset);
+                file.sync(self.operations);
+            }
         }
         let named: BTreeSet<InodeId> = self.names.files().map(|(_, inode)| inode).collect();
         self.inodes.retain(|inode, _| named.contains(inode));

@@ -187,6 +187,22 @@ impl Names {
         self.now.files.iter().map(|(path, inode)| (path, *inode))
     }
 
+    /// Removes `dir` with all that it has, as if it had never existed.
+    pub(crate) fn vanish_dir(&mut self, dir: &Path) -> bool {
+        let was_there = self.is_dir(dir);
+        for tree in [&mut self.now, &mut self.durable] {
+            tree.files.retain(|path, _| !path.starts_with(dir));
+            tree.dirs.retain(|path| !path.starts_with(dir));
+        }
+        self.changes.retain(|change| match change {
+            Change::Create { path, .. }
+            | Change::Remove { path }
+            | Change::Rename { to: path, .. }
+            | Change::RenameDir { to: path, .. } => !path.starts_with(dir),
+        });
+        was_there
+    }
+
     /// Removes the file as if it had never existed.
     pub(crate) fn vanish(&mut self, path: &Path) -> bool {
         self.durable.files.remove(path);

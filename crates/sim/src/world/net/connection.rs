@@ -1,11 +1,12 @@
 //! A connection: two ends, and the bytes on their way to each.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::task::{Poll, Waker};
 
 use super::event::WireEvent;
 use super::id::{ConnectionId, Side};
+use super::labelled::Label;
 use super::tap::Tap;
 use super::turn::Turn;
 use super::wire::{RETRANSMIT_MAX, Wire};
@@ -99,12 +100,13 @@ pub(crate) struct Connection {
     acceptor: End,
     /// Follows what the dialler sends.
     tap: Tap,
+    label: Label,
 }
 
 impl Connection {
-    pub(crate) fn new(dialer: (HostId, String), acceptor: (HostId, String)) -> Self {
+    pub(crate) fn new(dialer: (HostId, String), acceptor: (HostId, String), label: Label) -> Self {
         let (dialer, acceptor) = (End::new(dialer.0, dialer.1), End::new(acceptor.0, acceptor.1));
-        Self { dialer, acceptor, tap: Tap::default() }
+        Self { dialer, acceptor, tap: Tap::default(), label }
     }
 
     pub(crate) fn end(&self, side: Side) -> &End {
@@ -155,11 +157,11 @@ impl Wire {
 
     pub(crate) fn deliver(&mut self, turn: &mut Turn, id: ConnectionId, side: Side) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
-        let (this, other) = connection.ends(side);
+        let (label, (this, other)) = (connection.label, connection.ends(side));
         if this.inbox.stalled {
             return;
         }
-        if self.links.is_cut(other.host, this.host) {
+        if self.links.is_cut(other.host, this.host, label) {
             this.inbox.stalled = true;
             return;
         }
@@ -194,11 +196,11 @@ impl Wire {
 
     pub(crate) fn reset(&mut self, turn: &mut Turn, id: ConnectionId, side: Side) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
-        let (this, other) = connection.ends(side);
+        let (label, (this, other)) = (connection.label, connection.ends(side));
         if this.gone || this.error.is_some() {
             return;
         }
-        if self.links.is_cut(other.host, this.host) {
+        if self.links.is_cut(other.host, this.host, label) {
             turn.later(RETRANSMIT_MAX, WireEvent::Reset(id, side));
             return;
         }
@@ -216,7 +218,7 @@ impl Wire {
         let Some(connection) = self.connections.get_mut(&id) else {
             return Poll::Ready(Err(io::ErrorKind::NotConnected.into()));
         };
-        let (this, other) = connection.ends(side);
+        let (label, (this, other)) = (connection.label, connection.ends(side));
         if let Some(error) = this.error {
             return Poll::Ready(Err(error.into()));
         }
@@ -234,7 +236,7 @@ impl Wire {
         }
         let bytes = inbox.arrived.make_contiguous().split_at(len).0.to_vec();
         inbox.arrived.drain(..len);
-        if self.links.is_cut(this.host, other.host) {
+        if self.links.is_cut(this.host, other.host, label) {
             inbox.withheld += len;
         } else {
             inbox.outstanding = inbox.outstanding.saturating_sub(len);
@@ -320,6 +322,9 @@ impl Wire {
     /// Sends the bytes that the cut from `from` to `to` has held back, or breaks the connection.
     pub(crate) fn healed(&mut self, turn: &mut Turn, from: HostId, to: HostId) {
         for (id, connection) in &mut self.connections {
+            if self.links.is_cut(from, to, connection.label) {
+                continue;
+            }
             for side in Side::BOTH {
                 let (this, other) = connection.ends(side);
                 if this.host == to && other.host == from && this.inbox.stalled {
@@ -372,7 +377,7 @@ impl Wire {
     /// Breaks the connections that `from` has opened to `to`. Their last frames will be sent again
     /// on the next one. False when there are none.
     pub(crate) fn repeat_frames(&mut self, turn: &mut Turn, from: HostId, to: HostId) -> bool {
-        let mut frames = Vec::new();
+        let mut frames: BTreeMap<_, Vec<u8>> = BTreeMap::new();
         for connection in self.connections.values_mut() {
             let (dialer, acceptor) = (&mut connection.dialer, &mut connection.acceptor);
             let live = dialer.error.is_none() && !dialer.gone;
@@ -380,27 +385,22 @@ impl Wire {
                 && (dialer.host, acceptor.host) == (from, to)
                 && !connection.tap.recent.is_empty()
             {
+                let frames = frames.entry((from, to, connection.label)).or_default();
                 frames.extend(connection.tap.recent.iter().flatten());
                 dialer.fail(turn);
                 acceptor.fail(turn);
             }
         }
         let some = !frames.is_empty();
-        if some {
-            self.repeats.insert((from, to), frames);
-        }
+        self.repeats.extend(frames);
         some
     }
 
     /// Sends frames from an earlier connection again, if there are any and a frame may begin here.
     fn repeat(&mut self, turn: &mut Turn, id: ConnectionId, link: (HostId, HostId)) {
         let connection = self.connections.get_mut(&id);
-        if !connection.as_ref().is_some_and(|it| it.tap.is_between_frames()) {
-            return;
-        }
-        let (Some(connection), Some(frames)) = (connection, self.repeats.remove(&link)) else {
-            return;
-        };
+        let Some(connection) = connection.filter(|it| it.tap.is_between_frames()) else { return };
+        let Some(frames) = self.repeats.remove(&(link.0, link.1, connection.label)) else { return };
         connection.acceptor.inbox.outstanding += frames.len();
         self.repeated += 1;
         turn.tell(link.0, format!("frames of another connection are repeated on {id}"));

@@ -1,5 +1,6 @@
 //! What a test can do to the network.
 
+use super::labelled::Label;
 use crate::world::host::HostId;
 use crate::world::shared::Shared;
 
@@ -22,18 +23,28 @@ impl<'a> WireControl<'a> {
 
     /// Cuts the link from `from` to `to`. The other direction is another link.
     pub fn cut(self, from: HostId, to: HostId) {
+        self.cut_for(None, from, to);
+    }
+
+    /// The same, with `only` for the connections that have this label.
+    pub fn cut_for(self, only: Option<Label>, from: HostId, to: HostId) {
         self.shared.turn(|wire, turn| {
-            if wire.links.cut(from, to) {
-                turn.tell(from, format!("cut to {to}"));
+            if wire.links.cut((from, to, only)) {
+                turn.tell(from, format!("cut to {to}{}", limited(only)));
             }
         });
     }
 
     /// Ends one cut from `from` to `to`. The link works again when it was the last one.
     pub fn heal(self, from: HostId, to: HostId) {
+        self.heal_for(None, from, to);
+    }
+
+    /// Ends one cut of [`WireControl::cut_for`].
+    pub fn heal_for(self, only: Option<Label>, from: HostId, to: HostId) {
         self.shared.turn(|wire, turn| {
-            if wire.links.heal(from, to) {
-                turn.tell(from, format!("healed to {to}"));
+            if wire.links.heal((from, to, only)) {
+                turn.tell(from, format!("healed to {to}{}", limited(only)));
                 wire.healed(turn, from, to);
             }
         });
@@ -47,14 +58,14 @@ impl<'a> WireControl<'a> {
             wire.repeats.clear();
             wire.links.cuts()
         });
-        for (from, to) in cuts {
-            self.heal(from, to);
+        for (from, to, only) in cuts {
+            self.heal_for(only, from, to);
         }
     }
 
-    /// True while nothing gets through.
+    /// True while nothing gets through that has no label.
     pub fn is_cut(self, from: HostId, to: HostId) -> bool {
-        self.shared.turn(|wire, _| wire.links.is_cut(from, to))
+        self.shared.turn(|wire, _| wire.links.is_cut(from, to, 0))
     }
 
     /// Makes messages from `from` to `to` take `factor` times as long, or longer if they already
@@ -140,4 +151,8 @@ impl<'a> WireControl<'a> {
             wire.break_between(turn, one, two)
         })
     }
+}
+
+fn limited(only: Option<Label>) -> String {
+    only.map(|label| format!(" for label {label}")).unwrap_or_default()
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::connection::Connection;
 use super::event::WireEvent;
 use super::id::{ConnectionId, DialId, Side};
+use super::labelled::{self, Label};
 use super::turn::Turn;
 use super::wire::Wire;
 use crate::world::host::HostId;
@@ -23,6 +24,7 @@ pub(crate) struct Dial {
     pub(crate) from: HostId,
     to: HostId,
     port: u16,
+    label: Label,
     attempts: u32,
     outcome: Option<Result<ConnectionId, io::ErrorKind>>,
     /// The dialler has got the result.
@@ -32,9 +34,11 @@ pub(crate) struct Dial {
 
 impl Wire {
     pub(crate) fn dial(&mut self, turn: &mut Turn, from: HostId, addr: &str) -> io::Result<DialId> {
+        let (addr, label) = labelled::split(addr);
         let (to, port) = self.resolve(from, addr)?;
         let id = self.id();
-        let dial = Dial { from, to, port, attempts: 0, outcome: None, known: false, waker: None };
+        let dial =
+            Dial { from, to, port, label, attempts: 0, outcome: None, known: false, waker: None };
         self.dials.insert(id, dial);
         turn.later(self.links.latency(from, to), WireEvent::Syn(id));
         turn.tell(from, format!("dial {id} {to}:{port}"));
@@ -43,15 +47,15 @@ impl Wire {
 
     pub(crate) fn syn(&mut self, turn: &mut Turn, id: DialId) {
         let Some(dial) = self.dials.get_mut(&id) else { return };
-        let (from, to, port) = (dial.from, dial.to, dial.port);
+        let (from, to, port, label) = (dial.from, dial.to, dial.port, dial.label);
         dial.attempts += 1;
         let attempts = dial.attempts;
-        let cut = self.links.is_cut(from, to) || self.links.is_cut(to, from);
+        let cut = self.links.is_cut(from, to, label) || self.links.is_cut(to, from, label);
         let backlog = self.backlogs.get(&(to, port)).map(|backlog| backlog.waiting.len());
         let outcome = match backlog {
             _ if cut || !self.is_powered(to) => None,
             Some(waiting) if waiting >= BACKLOG_MAX => None,
-            Some(_) => Some(Ok(self.establish(turn, from, (to, port)))),
+            Some(_) => Some(Ok(self.establish(turn, from, (to, port), label))),
             None => Some(Err(io::ErrorKind::ConnectionRefused)),
         };
         let after = match outcome {
@@ -69,12 +73,18 @@ impl Wire {
         turn.later(after, WireEvent::Dialed(id));
     }
 
-    fn establish(&mut self, turn: &mut Turn, from: HostId, to: (HostId, u16)) -> ConnectionId {
+    fn establish(
+        &mut self,
+        turn: &mut Turn,
+        from: HostId,
+        to: (HostId, u16),
+        label: Label,
+    ) -> ConnectionId {
         let port = self.free_port(from);
         let dialer = (from, self.address(from, port));
         let acceptor = (to.0, self.address(to.0, to.1));
         let id = self.id();
-        self.connections.insert(id, Connection::new(dialer, acceptor));
+        self.connections.insert(id, Connection::new(dialer, acceptor, label));
         if let Some(backlog) = self.backlogs.get_mut(&to) {
             backlog.waiting.push_back(id);
             turn.wake(&mut backlog.waker);

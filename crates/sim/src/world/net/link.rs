@@ -3,12 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::labelled::Label;
 use crate::world::host::HostId;
 use crate::world::overlap::Overlap;
 use crate::world::rng::Chance;
 
 /// One packet in this many is as late as a lost one that was sent again.
 const LATE_ONE_IN: u64 = 300;
+
+/// From where to where a link is cut, and for the connections with which label. `None`: for all.
+pub(crate) type Cut = (HostId, HostId, Option<Label>);
 
 struct Pace {
     base_us: u64,
@@ -24,7 +28,7 @@ pub(crate) struct Links {
     chance: Chance,
     paces: BTreeMap<(HostId, HostId), Pace>,
     /// How many cuts each link has.
-    cuts: BTreeMap<(HostId, HostId), u32>,
+    cuts: BTreeMap<Cut, u32>,
 }
 
 impl Links {
@@ -83,33 +87,33 @@ impl Links {
         }
     }
 
-    pub(crate) fn is_cut(&self, from: HostId, to: HostId) -> bool {
-        self.cuts.contains_key(&(from, to))
+    pub(crate) fn is_cut(&self, from: HostId, to: HostId, label: Label) -> bool {
+        [None, Some(label)].into_iter().any(|only| self.cuts.contains_key(&(from, to, only)))
     }
 
     /// Adds a cut; false when the link was cut before. A host can't be cut off from itself.
-    pub(crate) fn cut(&mut self, from: HostId, to: HostId) -> bool {
+    pub(crate) fn cut(&mut self, cut @ (from, to, _): Cut) -> bool {
         if from == to {
             return false;
         }
-        let cuts = self.cuts.entry((from, to)).or_default();
+        let cuts = self.cuts.entry(cut).or_default();
         *cuts += 1;
         *cuts == 1
     }
 
     /// Ends one cut; true when it was the last one.
-    pub(crate) fn heal(&mut self, from: HostId, to: HostId) -> bool {
-        let Some(cuts) = self.cuts.get_mut(&(from, to)) else { return false };
+    pub(crate) fn heal(&mut self, cut: Cut) -> bool {
+        let Some(cuts) = self.cuts.get_mut(&cut) else { return false };
         *cuts -= 1;
         let last = *cuts == 0;
         if last {
-            self.cuts.remove(&(from, to));
+            self.cuts.remove(&cut);
         }
         last
     }
 
     /// Every cut link, once for each of its cuts.
-    pub(crate) fn cuts(&self) -> Vec<(HostId, HostId)> {
+    pub(crate) fn cuts(&self) -> Vec<Cut> {
         let times = |count: u32| usize::try_from(count).unwrap_or(0);
         self.cuts.iter().flat_map(|(link, count)| vec![*link; times(*count)]).collect()
     }

@@ -9,6 +9,7 @@ use super::connection::Connection;
 use super::dial::Dial;
 use super::event::WireEvent;
 use super::id::{ConnectionId, DialId, Side};
+use super::labelled::Label;
 use super::link::Links;
 use super::turn::Turn;
 use crate::world::host::{HostId, Kill};
@@ -37,9 +38,9 @@ pub(crate) struct Wire {
     pub(super) late: BTreeMap<(HostId, HostId), Duration>,
     /// How often that has happened.
     pub(super) late_breaks: u64,
-    /// For each dialler and target, frames of a broken connection that will be sent again on the
-    /// next one.
-    pub(super) repeats: BTreeMap<(HostId, HostId), Vec<u8>>,
+    /// For each dialler, target and label, frames of a broken connection that will be sent again on
+    /// the next one.
+    pub(super) repeats: BTreeMap<(HostId, HostId, Label), Vec<u8>>,
     /// How often that has happened.
     pub(super) repeated: u64,
 }

@@ -6,21 +6,23 @@ use quorate_engine::EngineKind;
 use quorate_sim::resp::Frame;
 use quorate_sim::world::Chance;
 
-use super::{Verdict, check_seeds, ensure, recover, strike};
-use crate::memory::{is_oom, limited};
+use super::{SHARDS, Verdict, check_seeds, ensure, recover, strike};
+use crate::memory::{is_oom, limited_with_shards};
 use crate::sim::is_not_applied;
 
 /// Sends a pipeline through a follower, and strikes while it is under way.
-fn play(seed: u64) -> Verdict {
+fn play(seed: u64, shards: u16) -> Verdict {
     let mut chance = Chance::new(seed, "batches");
-    let (mut sim, _) = limited(EngineKind::Memory);
+    let (mut sim, _) = limited_with_shards(EngineKind::Memory, shards);
     for round in 0..6 {
         let key = &*format!("list{round}");
+        let large = &*if shards == 0 { "large".to_owned() } else { format!("{{{key}}}") };
+        sim.look_at(key);
         let follower = (sim.leader().unwrap() + chance.below(2)) % 3 + 1;
         let names = Vec::from_iter((0..80).map(|nth| nth.to_string()));
         let commands = Vec::from_iter(names.iter().map(|name| match chance.below(4) {
             // It never fits, so an entry ends before it.
-            0 => vec!["SETRANGE", "large", "30000000", "x"],
+            0 => vec!["SETRANGE", large, "30000000", "x"],
             1 => vec!["LLEN", key],
             _ => vec!["RPUSH", key, name],
         }));
@@ -69,5 +71,10 @@ fn is_unknown(reply: &Frame) -> bool {
 
 #[test]
 fn the_rest_of_a_batch_keeps_its_order_and_its_reads_and_is_honest_when_the_leader_fails() {
-    check_seeds("random::batches", 20, play);
+    check_seeds("random::batches", 20, |seed| play(seed, 0));
+}
+
+#[test]
+fn with_shards_a_pipeline_keeps_its_order_within_a_slot() {
+    check_seeds("random::batches", 2, |seed| play(seed, SHARDS));
 }

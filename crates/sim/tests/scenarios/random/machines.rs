@@ -10,7 +10,7 @@ use quorate_sim::cluster::NodeSpec;
 use quorate_sim::resp::Frame;
 use quorate_sim::world::{Chance, Kill, SimTime};
 
-use super::{Verdict, check_seeds, ensure};
+use super::{SHARDS, Verdict, check_seeds, ensure};
 use crate::healing::{TICK, in_zones, members, order, slowly};
 use crate::sim::{Sim, ok};
 
@@ -31,8 +31,9 @@ struct Fleet {
 }
 
 impl Fleet {
-    fn new(seed: u64, replace_after: Duration) -> Self {
-        let look = |spec: &mut NodeSpec| {
+    fn new(seed: u64, shards: u16, replace_after: Duration) -> Self {
+        let look = move |spec: &mut NodeSpec| {
+            spec.shards = shards;
             if spec.number.is_multiple_of(2) {
                 spec.name = format!("n{}", spec.number);
             }
@@ -113,6 +114,7 @@ impl Fleet {
             let voters = Vec::from_iter(members.iter().filter(|it| it.voter).map(|it| it.alive));
             if there == self.running.len() && voters == [true; 3] {
                 self.voters_min = 3;
+                self.sim.until_shards_follow();
                 return Ok(());
             }
         }
@@ -152,8 +154,8 @@ impl Fleet {
 }
 
 /// Replaces machines for `time`, and checks that all acknowledged keys are left.
-fn play(seed: u64, replace_after: Duration, time: Duration) -> Result<Fleet, String> {
-    let mut fleet = Fleet::new(seed, replace_after);
+fn play(seed: u64, shards: u16, replace_after: Duration, time: Duration) -> Result<Fleet, String> {
+    let mut fleet = Fleet::new(seed, shards, replace_after);
     if seed % 4 < 2 {
         fleet.join();
         fleet.heal()?;
@@ -175,16 +177,23 @@ fn play(seed: u64, replace_after: Duration, time: Duration) -> Result<Fleet, Str
 }
 
 fn play_briefly(seed: u64) -> Result<Fleet, String> {
-    play(seed, Duration::from_secs(20), Duration::from_mins(8))
+    play(seed, 0, Duration::from_secs(20), Duration::from_mins(8))
 }
 
 #[test]
 fn machines_die_and_join_and_the_cluster_keeps_its_voters_and_comes_to_rest() {
     if std::env::var_os("QUORATE_TEST_ALL").is_some() {
-        let for_days = |seed| play(seed, Duration::from_mins(5), Duration::from_hours(48))?.rest();
+        let for_days =
+            |seed| play(seed, 0, Duration::from_mins(5), Duration::from_hours(48))?.rest();
         return check_seeds("machines_die", 1, for_days);
     }
     check_seeds("machines_die", 2, |seed| play_briefly(seed)?.rest());
+}
+
+#[test]
+fn with_shards_machines_die_and_join_and_every_shard_keeps_the_voters_of_the_root() {
+    let (replace_after, time) = (Duration::from_secs(20), Duration::from_mins(8));
+    check_seeds("machines_die", 1, |seed| play(seed, SHARDS, replace_after, time).map(drop));
 }
 
 #[cfg(feature = "planted-bugs")]

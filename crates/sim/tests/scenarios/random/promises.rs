@@ -6,14 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use quorate_api::shards::ShardId;
 use quorate_engine::EngineKind;
 use quorate_env::Env;
 use quorate_env::tasks::Task;
 use quorate_sim::resp::Frame;
 use quorate_sim::world::Chance;
 
-use super::{Verdict, check_seeds, ensure, recover, strike};
-use crate::memory::limited;
+use super::{SHARDS, Verdict, check_seeds, ensure, recover, strike};
+use crate::memory::limited_with_shards;
 use crate::queues::Connection;
 use crate::sim::{Sim, ok};
 
@@ -36,6 +37,8 @@ struct Book {
     /// The acknowledged keys of the cache, and those that were found missing later.
     cached: Vec<String>,
     evicted: BTreeSet<String>,
+    /// The two keys of the transfers.
+    accounts: [&'static str; 2],
     is_over: bool,
 }
 
@@ -76,9 +79,10 @@ impl Client {
 
     async fn transfer(&mut self) -> Option<()> {
         let amount = self.name().to_string();
-        let sum = self.ask(&["EVAL", TRANSFER, "2", "debit", "credit", &amount]).await?;
+        let [debit, credit] = self.book.borrow().accounts;
+        let sum = self.ask(&["EVAL", TRANSFER, "2", debit, credit, &amount]).await?;
         self.check("a script is atomic", sum == Frame::Int(0), sum);
-        let both = self.ask(&["MGET", "debit", "credit"]).await?;
+        let both = self.ask(&["MGET", debit, credit]).await?;
         let sum: i64 = items(&both).iter().map(|it| text(it).parse::<i64>().unwrap()).sum();
         self.check("a script is atomic", sum == 0, both);
         Some(())
@@ -178,19 +182,25 @@ fn start_client(sim: &mut Sim, node: u64, kind: u64, book: Rc<RefCell<Book>>) {
     });
 }
 
-fn play(seed: u64) -> Verdict {
+fn play(seed: u64, shards: u16) -> Verdict {
     let mut chance = Chance::new(seed, "promises");
-    let (mut sim, _) = limited(if seed % 3 == 2 { EngineKind::Disk } else { EngineKind::Memory });
+    let engine = if seed % 3 == 2 { EngineKind::Disk } else { EngineKind::Memory };
+    let (mut sim, _) = limited_with_shards(engine, shards);
     assert_eq!(sim.ask(1, &["CONFIG", "SET", "maxmemory-policy", "volatile-lru"]).0, ok());
     assert_eq!(sim.ask(1, &["XGROUP", "CREATE", "stream", "g", "$", "MKSTREAM"]).0, ok());
-    let book = Rc::new(RefCell::new(Book::default()));
+    let accounts = ["debit", if shards == 0 { "credit" } else { "{debit}credit" }];
+    let book = Rc::new(RefCell::new(Book { accounts, ..Book::default() }));
     for (node, kind) in (1..=3).flat_map(|node| (0..6).map(move |kind| (node, kind))) {
         start_client(&mut sim, node, kind, Rc::clone(&book));
     }
-    for _ in 0..5 {
+    for round in 0..5 {
+        // The leader of each group has its turn.
+        sim.group = ShardId(round % (shards + 1));
         sim.run_for(chance.duration(Duration::from_millis(600)..Duration::from_millis(1500)));
         let applied = sim.statuses().iter().map(|it| it.applied).max().unwrap();
-        if let Ok(index) = sim.back_up(chance.within(1..4)) {
+        if shards == 0
+            && let Ok(index) = sim.back_up(chance.within(1..4))
+        {
             ensure(index >= applied, || format!("a backup at {index} lacks entry {applied}"))?;
         }
         strike(&mut sim, &mut chance, None);
@@ -210,5 +220,10 @@ fn play(seed: u64) -> Verdict {
 
 #[test]
 fn scripts_groups_messages_eviction_and_backups_keep_their_promises_under_faults() {
-    check_seeds("random::promises", 6, play);
+    check_seeds("random::promises", 6, |seed| play(seed, 0));
+}
+
+#[test]
+fn with_shards_scripts_groups_messages_and_eviction_keep_their_promises_under_faults() {
+    check_seeds("random::promises", 2, |seed| play(seed, SHARDS));
 }

@@ -1,0 +1,28 @@
+//! No Raft group holds a key that the root's map gives to another one (`docs/decisions/0071`).
+//!
+//! A read that the wrong shard answers leaves no trace in a state. It finds nothing, which the
+//! checks of the history notice.
+
+use quorate_api::shards::{ShardId, ShardMap};
+use quorate_api::slot::slot;
+use quorate_api::{OwnedCall, Reply};
+use quorate_keyspace::{Budget, Keyspace, Read};
+
+use super::violation::Violation;
+
+/// Judges a state of `group`.
+pub fn check(map: &ShardMap, group: ShardId, state: &Keyspace) -> Option<Violation> {
+    let wrong = |what: String| {
+        Some(Violation::new("ownership", format!("at {} it has {what}", state.applied())))
+    };
+    if let Some(other) = state.databases().iter().find(|it| it.db != 0 && group != ShardId::FIRST) {
+        return wrong(format!("keys in database {}", other.db));
+    }
+    let (frozen, all) = (state.freeze(), OwnedCall::new(["KEYS", "*"]).expect("a command"));
+    let read = frozen.read(&Budget::of_memory(u64::MAX), 0, 0, all.spec, all.args.as_args());
+    let Ok(Read::Reply(Reply::Array(keys))) = read else {
+        return wrong(format!("no list of its keys: {read:?}"));
+    };
+    let is_own = |key: &Reply| matches!(key, Reply::Bulk(key) if map.shard_of(slot(key)) == group);
+    wrong(format!("the key {:?}", keys.iter().find(|key| !is_own(key))?))
+}

@@ -1,0 +1,78 @@
+//! The members in one process of a cluster with shards. They are tasks of the simulator's thread,
+//! and end with their process.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+
+use quorate_api::Api as _;
+use quorate_api::shards::ShardId;
+use quorate_env::Env;
+use quorate_node::shards::{ShardStarter, Starting};
+use quorate_node::{Config, Node, StartError};
+
+use crate::check::whole;
+use crate::observe::{Members, Seat, Watch};
+use crate::world::HostId;
+use crate::world::net::Labelled;
+
+thread_local! {
+    /// The settings of a node must be `Send`, and checks are not. So they have only a number.
+    static PROCESSES: RefCell<BTreeMap<u64, Weak<Process>>> = RefCell::default();
+    static LAST_NUMBER: Cell<u64> = const { Cell::new(0) };
+}
+
+/// Lives as long as the process does.
+pub(super) struct Process {
+    number: u64,
+    host: HostId,
+    watch: Rc<Watch>,
+    pub(super) members: Rc<Members>,
+}
+
+impl Process {
+    /// From now on, the members of shards that are started with `config` are observed.
+    pub(super) fn begin(host: HostId, watch: &Rc<Watch>, config: &mut Config) -> Rc<Self> {
+        let number = LAST_NUMBER.replace(LAST_NUMBER.get() + 1);
+        let members = watch.members_on(host);
+        let process = Rc::new(Self { number, host, watch: Rc::clone(watch), members });
+        PROCESSES.with_borrow_mut(|all| all.insert(number, Rc::downgrade(&process)));
+        config.shard_starter = Some(Arc::new(Starter(number)));
+        process
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        PROCESSES.with_borrow_mut(|all| all.remove(&self.number));
+    }
+}
+
+#[derive(Debug)]
+struct Starter(u64);
+
+impl ShardStarter for Starter {
+    fn start(&self, env: &Env, config: Config) -> Starting {
+        let process = PROCESSES.with_borrow(|all| all.get(&self.0)?.upgrade());
+        let process = process.expect("no task outlives its process");
+        let shard = ShardId(config.sharding.shard());
+        let env = Env { net: Arc::new(Labelled(Arc::clone(&env.net), shard.0)), ..env.clone() };
+        Box::pin(async move {
+            let seat = Rc::new(Seat::of_group(process.host, shard, &process.watch));
+            let observer = Rc::<Seat>::clone(&seat);
+            let started = Node::start_async_observed(&env, config, Some(observer)).await;
+            match &started {
+                Ok(node) => {
+                    seat.lacks_number.set(node.status().node == 0);
+                    process.members.borrow_mut().insert(shard, node.clone());
+                }
+                Err(error @ StartError::AloneWithDamage(_)) => {
+                    tracing::error!(%error, "{}", whole::REFUSED);
+                }
+                Err(_) => {}
+            }
+            started
+        })
+    }
+}

@@ -1,0 +1,203 @@
+//! The settings of a run, and how a seed draws them.
+
+use std::fmt;
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::cluster::{Boot, Sizes};
+use crate::engines::Engines;
+use crate::fault::{Profile, Scene};
+use crate::world::Chance;
+
+/// The seeds below this one have no policy for members: planted bugs must be found among them.
+const POLICY_SEEDS_FROM: u64 = 400;
+/// The seeds below this one have no shards.
+const SHARDS_SEEDS_FROM: u64 = 1_000;
+
+/// The settings of a run.
+#[derive(Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent switches")]
+pub struct Setup {
+    /// How many nodes.
+    pub nodes: u64,
+    /// How many hosts that may become nodes.
+    pub spares: u64,
+    /// How many sessions the clients have.
+    pub sessions: u32,
+    /// Some sessions use leases.
+    pub lease: bool,
+    /// How reads with a lease are judged.
+    pub leases: Leases,
+    /// Some sessions accept old data from their node.
+    pub stale: bool,
+    /// Some sessions use HTTP.
+    pub web: bool,
+    /// Each node also runs clients of the versioned keys.
+    pub versioned: bool,
+    /// Nodes have zones, and there is a policy for members if there are at least three.
+    pub policy: bool,
+    /// How many shards the cluster begins with; 0: none.
+    pub shards: u16,
+    /// All nodes bootstrap the cluster together. Otherwise they join the first one.
+    pub together: bool,
+    /// How many bytes are added to each value. A torn write then loses more of them.
+    pub padding: usize,
+    /// Limits at which nodes start new log segments, cut their logs and make snapshots.
+    pub sizes: Sizes,
+    /// Which nodes keep their data on disk.
+    pub engines: Engines,
+    /// The faults that may happen.
+    pub profile: Profile,
+    /// Whether the nodes' disks are honest.
+    pub disks: Disks,
+    /// What happens to keys whose time is over.
+    pub lifetimes: Lifetimes,
+    /// The program of a node.
+    pub boot: Rc<Boot>,
+}
+
+/// What happens to keys whose time is over.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Lifetimes {
+    /// They expire, exact to the millisecond.
+    #[default]
+    Kept,
+    /// They stay. Toys do not know the time, so this is not judged for them.
+    Ignored,
+}
+
+/// How reads are judged that use a lease.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Leases {
+    /// Like any other read. Either all clocks stay within the limits of leases, or the run must
+    /// show that one does not.
+    #[default]
+    Judged,
+    /// They may return old data, because clocks may be wrong by more than leases allow. All other
+    /// reads must be right.
+    Distrusted,
+}
+
+/// Whether synced data is durable.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Disks {
+    /// They are.
+    #[default]
+    Honest,
+    /// They are not. This is the control, in which lost acknowledged writes must be found.
+    Lying,
+}
+
+impl Setup {
+    /// Three nodes, five sessions, and the faults of the first profile.
+    pub fn new(boot: Rc<Boot>) -> Self {
+        Self {
+            nodes: 3,
+            spares: 0,
+            sessions: 5,
+            lease: false,
+            leases: Leases::Judged,
+            stale: false,
+            web: false,
+            versioned: false,
+            policy: false,
+            shards: 0,
+            together: false,
+            padding: 0,
+            sizes: Sizes::default(),
+            engines: Engines::Memory,
+            profile: Profile::first(),
+            disks: Disks::Honest,
+            lifetimes: Lifetimes::Kept,
+            boot,
+        }
+    }
+
+    /// The cluster of `seed`: the number of nodes, the sizes, and how its clients read.
+    pub fn drawn(seed: u64, boot: Rc<Boot>) -> Self {
+        let has_shards = seed >= SHARDS_SEEDS_FROM && Chance::new(seed, "has shards").one_in(3);
+        let drawn = Self::without_shards(seed, boot);
+        if has_shards { drawn.with_shards(seed) } else { drawn }
+    }
+
+    /// The same cluster with shards, and with the faults that need them.
+    #[must_use]
+    pub fn with_shards(self, seed: u64) -> Self {
+        let mut chance = Chance::new(seed, "shards");
+        // The time of a run grows with the number of members.
+        let counts: &[u16] = if self.nodes > 5 { &[2] } else { &[1, 2, 2, 3, 4] };
+        let shards = chance.pick(counts).copied().unwrap_or(2);
+        let mut profile = self.profile.with_shards();
+        // The votes of the shards follow those of the root. Only then is damage on a minority.
+        profile.calm += Duration::from_secs(2);
+        Self { shards, together: chance.one_in(2), profile, ..self }
+    }
+
+    /// As [`Setup::drawn`], but never with shards.
+    pub fn without_shards(seed: u64, boot: Rc<Boot>) -> Self {
+        let mut chance = Chance::new(seed, "setup");
+        let nodes = *chance.pick(&[1, 3, 3, 3, 3, 5, 5, 7]).unwrap_or(&3);
+        let lease = chance.one_in(3);
+        let sizes = Sizes {
+            segment_bytes: *chance.pick(&[64, 128, 256]).unwrap_or(&256) * 1024,
+            snapshot_log_bytes: *chance.pick(&[4, 16, 64]).unwrap_or(&64) * 1024,
+            entries_kept: *chance.pick(&[0, 8, 64, 1024]).unwrap_or(&1024),
+        };
+        let odd = chance.one_in(2);
+        let (memory, mixed, disk) = (Engines::Memory, Engines::Mixed { odd }, Engines::Disk);
+        let engines = *chance.pick(&[memory, memory, mixed, disk]).unwrap_or(&memory);
+        let drawn = Self {
+            nodes,
+            spares: chance.below(3),
+            sessions: u32::try_from(chance.within(4..10)).unwrap_or(5),
+            lease,
+            stale: chance.one_in(3),
+            web: true,
+            versioned: Chance::new(seed, "versioned").one_in(3),
+            policy: seed >= POLICY_SEEDS_FROM && Chance::new(seed, "policy").one_in(3),
+            padding: *chance.pick(&[0, 0, 0, 0, 800]).unwrap_or(&0),
+            sizes,
+            engines,
+            ..Self::new(boot)
+        };
+        // Reads that depend on no clock must be right even when other sessions use leases and the
+        // clocks are wrong.
+        let leases = if lease && chance.one_in(3) { Leases::Distrusted } else { Leases::Judged };
+        let within = lease && leases == Leases::Judged;
+        let mut profile = if within { Profile::all().within_lease() } else { Profile::all() };
+        // The nodes join one after the other.
+        profile.calm = Duration::from_secs(2 + nodes);
+        Self { leases, profile, ..drawn }
+    }
+
+    /// The hosts of the run. Their numbers are right if the cluster is the first thing that was
+    /// added to the world.
+    pub fn scene(&self) -> Scene {
+        let scene = Scene::new(self.nodes, self.spares, self.sessions.into(), self.lease);
+        Scene { shards: self.shards, ..scene }
+    }
+}
+
+impl fmt::Debug for Setup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{} nodes and {} spares, {} sessions{}{}{}{}{}{}, {:?}, {:?}",
+            self.nodes,
+            self.spares,
+            self.sessions,
+            match (self.lease, self.leases) {
+                (false, _) => "",
+                (true, Leases::Judged) => ", leases",
+                (true, Leases::Distrusted) => ", leases beyond their bound",
+            },
+            if self.stale { ", stale reads" } else { "" },
+            if self.versioned { ", versioned keys" } else { "" },
+            if self.policy { ", a policy" } else { "" },
+            if self.shards > 0 { format!(", {} shards", self.shards) } else { String::new() },
+            if self.together { ", bootstrapped together" } else { "" },
+            self.sizes,
+            self.engines
+        )
+    }
+}

@@ -1,0 +1,42 @@
+//! Where keys are, in a cluster with shards.
+
+use quorate_api::shards::{ShardId, ShardMap};
+use quorate_api::slot::slot;
+
+/// The name of a Raft group, for people.
+pub fn name_of(group: ShardId) -> String {
+    if group == ShardId::ROOT { "the root".to_owned() } else { format!("shard {group}") }
+}
+
+/// For each of `shards` new shards, a hash tag of one of its slots, with its braces. Without shards
+/// there is one, which is empty.
+pub fn tags(shards: u16) -> Vec<String> {
+    if shards == 0 {
+        return vec![String::new()];
+    }
+    let map = ShardMap::even(shards);
+    let tag = |shard| {
+        let mut all = (0_u32..).map(|number| format!("{{t{number}}}"));
+        all.find(|tag| map.shard_of(slot(tag.as_bytes())) == shard)
+    };
+    map.iter().filter_map(|(shard, _)| tag(shard)).collect()
+}
+
+/// The name of `key` in the database `db`. A history has no databases, so the name tells which.
+pub fn in_database(db: u64, key: &str) -> String {
+    format!("db{db}:{key}")
+}
+
+/// The database of `key`.
+pub fn database(key: &str) -> u8 {
+    let named = key.strip_prefix("db").and_then(|rest| rest.split_once(':'));
+    named.and_then(|(db, _)| db.parse().ok()).unwrap_or(0)
+}
+
+/// Keys whose commands have one order: those of a slot of database 0, or all others (`None`).
+pub type Order = Option<u16>;
+
+/// The order that `key` belongs to, with shards.
+pub fn order_of(key: &str) -> Order {
+    (database(key) == 0).then(|| slot(key.as_bytes()))
+}

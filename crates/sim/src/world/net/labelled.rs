@@ -1,0 +1,35 @@
+//! Labels on connections, so that a fault can hit those of one part of a process and no others.
+
+use std::io;
+use std::sync::Arc;
+
+use quorate_env::net::Connecting;
+use quorate_env::{Listener, Net};
+
+/// The label of a connection, which its dialler has chosen. Most have 0.
+pub type Label = u16;
+
+/// The network of a process, for a part of it whose connections get a label.
+pub struct Labelled(pub Arc<dyn Net>, pub Label);
+
+impl std::fmt::Debug for Labelled {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Labelled({})", self.1)
+    }
+}
+
+impl Net for Labelled {
+    fn listen(&self, addr: &str) -> io::Result<Box<dyn Listener>> {
+        self.0.listen(addr)
+    }
+
+    fn connect(&self, addr: &str) -> Connecting {
+        self.0.connect(&format!("{addr}#{}", self.1))
+    }
+}
+
+/// The address that was dialled, and the label.
+pub(super) fn split(addr: &str) -> (&str, Label) {
+    let labelled = addr.split_once('#').and_then(|(addr, label)| Some((addr, label.parse().ok()?)));
+    labelled.unwrap_or((addr, 0))
+}

@@ -1,0 +1,145 @@
+//! Machines of which one Raft group is cut off, and so knows less than the others, and
+//! machines that join beside dead ones.
+
+use std::time::Duration;
+
+use quorate_api::shards::ShardId;
+use quorate_sim::cluster::OPERATOR_PORT;
+use quorate_sim::resp::Frame;
+use quorate_sim::world::Kill;
+
+use crate::healing::{in_zones, join, members, order};
+use crate::sim::{Sim, ok};
+
+const SHARD: ShardId = ShardId::FIRST;
+
+/// Three machines and a host for a fourth, with one shard. n1 leads both groups.
+fn with_a_shard() -> Sim {
+    let mut sim = in_zones(1, 1, |spec| spec.shards = 1, |_, _| ());
+    for group in [SHARD, ShardId::ROOT] {
+        sim.group = group;
+        assert_eq!(sim.leader(), Some(1));
+    }
+    sim
+}
+
+fn cut_off(sim: &Sim, group: ShardId, number: u64) {
+    for other in sim.cluster.hosts() {
+        sim.world.wire().cut_for(Some(group.0), sim.host(number), other);
+        sim.world.wire().cut_for(Some(group.0), other, sim.host(number));
+    }
+}
+
+/// Lets time pass under the checks.
+fn watch_for(sim: &mut Sim, seconds: u64) {
+    for _ in 0..10 * seconds {
+        sim.run_for(Duration::from_millis(100));
+        sim.cluster.watch().look();
+    }
+}
+
+/// The properties that are broken now, or have been.
+fn broken(sim: &Sim) -> Vec<&'static str> {
+    let all = [sim.cluster.watch().violations(), sim.cluster.watch().differences()].concat();
+    all.iter().map(|violation| violation.property).collect()
+}
+
+/// n3 is one of the shard's two voters when it is to be removed. n2 leads the root, and its member
+/// of the shard has never heard of that vote.
+fn remove_through_a_stale_shard() -> Sim {
+    let mut sim = with_a_shard();
+    for words in ["DEMOTE n2", "DEMOTE n3"] {
+        assert_eq!(order(&mut sim, words), ok());
+    }
+    sim.until_shards_follow();
+    watch_for(&mut sim, 1);
+    cut_off(&sim, SHARD, 2);
+    watch_for(&mut sim, 3);
+    for words in ["PROMOTE n2", "PROMOTE n3", "TRANSFER n2"] {
+        assert_eq!(order(&mut sim, words), ok());
+        watch_for(&mut sim, 1);
+    }
+    sim.group = SHARD;
+    let voters = sim.status(1).members.into_iter().filter(|it| it.voter).map(|it| it.id);
+    assert_eq!(Vec::from_iter(voters), ["n1", "n3"]);
+    sim.group = ShardId::ROOT;
+    sim.say_at(&format!("n2:{OPERATOR_PORT}"), &["LEAVE", "n3"]);
+    watch_for(&mut sim, 3);
+    sim.world.wire().heal_all();
+    watch_for(&mut sim, 7);
+    sim
+}
+
+#[test]
+fn no_machine_is_removed_for_the_word_of_a_member_that_is_cut_off() {
+    let mut sim = remove_through_a_stale_shard();
+    sim.until_shards_follow();
+    assert_eq!(sim.status(1).members.len(), 2, "it is removed when the shard can do without it");
+    assert_eq!(sim.ask(2, &["SET", "k", "v"]).0, ok());
+}
+
+/// n4 joins while the root on n1, which leads the shard, hears nothing.
+fn join_beside_a_stale_root() -> Sim {
+    let mut sim = with_a_shard();
+    assert_eq!(order(&mut sim, "TRANSFER n2"), ok());
+    watch_for(&mut sim, 1);
+    cut_off(&sim, ShardId::ROOT, 1);
+    join(&mut sim, 4);
+    sim.group = SHARD;
+    sim.until("it is in the shard", |sim| sim.status(1).members.len() == 4);
+    sim.cluster.watch().look();
+    watch_for(&mut sim, 3);
+    sim.world.wire().heal_all();
+    watch_for(&mut sim, 5);
+    sim
+}
+
+#[test]
+fn a_shard_removes_no_machine_that_its_leader_has_not_heard_of() {
+    join_beside_a_stale_root().until_shards_follow();
+}
+
+#[test]
+fn a_new_machine_does_not_wait_for_a_dead_one_before_it_joins_a_shard() {
+    let mut sim = with_a_shard();
+    sim.stop(1, Kill::Power);
+    join(&mut sim, 4);
+    let has_four = |sim: &Sim| members(sim).len() == 4;
+    sim.until("it is in the root", has_four);
+    watch_for(&mut sim, 2);
+    sim.group = SHARD;
+    assert!(has_four(&sim), "{:?}", members(&sim));
+}
+
+/// The only machine that knows that a client waits for a change dies before the shard has it.
+fn change_a_user_and_die() -> Sim {
+    let mut sim = with_a_shard();
+    cut_off(&sim, SHARD, 3);
+    let reply = sim.ask(3, &["ACL", "SETUSER", "new", "on"]).0;
+    assert!(matches!(&reply, Frame::Error(text) if text.contains("shard 1")), "{reply:?}");
+    sim.stop(3, Kill::Power);
+    watch_for(&mut sim, 1);
+    sim
+}
+
+#[test]
+fn the_leader_of_a_shard_copies_what_another_machine_has_left_half_done() {
+    assert_eq!(broken(&change_a_user_and_die()), [""; 0]);
+}
+
+#[cfg(feature = "planted-bugs")]
+#[test]
+fn machines_that_act_on_old_knowledge_or_not_at_all_are_found() {
+    use quorate_consensus::planted::{Planted, plant};
+
+    for (bug, play, property) in [
+        (Planted::RemovalOnStaleShard, remove_through_a_stale_shard as fn() -> Sim, "removed last"),
+        (Planted::RemovalOnStaleRoot, join_beside_a_stale_root, "stale root"),
+        (Planted::LeaderCopiesNothing, change_a_user_and_die, "copies"),
+    ] {
+        plant(Some(bug));
+        let found = broken(&play());
+        plant(None);
+        assert!(found.contains(&property), "{bug:?}: only {found:?}");
+    }
+}
