@@ -1,4 +1,5 @@
 # Alert rules for Prometheus. A cluster is a job in a namespace: give each one a job or a namespace of its own.
+# With shards, the figures of a Raft group have a series for each. The rules join them, so that one cause is one alert.
 groups:
   - name: quorate
     rules:
@@ -19,11 +20,11 @@ groups:
         annotations:
           summary: "No node of {{ $labels.job }} reports to Prometheus any more."
       - alert: QuorateNoLeader
-        expr: quorate_has_leader == 0
+        expr: min without (shard) (quorate_has_leader) == 0
         for: 15s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} knows no leader: no writes, no linearizable reads."
+          summary: "{{ $labels.instance }} knows no leader, of the cluster or of a shard: no writes, no linearizable reads."
       - alert: QuorateReadOnly
         # Nodes without a leader have the alert above. Nodes before 0.4.0 have no alarms.
         expr: >
@@ -39,13 +40,13 @@ groups:
             {{- else if eq $labels.kind "disk-full" }}Free disk space on {{ $labels.members }}, or delete data.
             {{- else }}`quorate doctor` says why, and what to do.{{ end }}
       - alert: QuorateMemberSilent
-        expr: quorate_member_alive == 0
+        expr: min by (job, namespace, member) (quorate_member_alive) == 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "The leader does not hear from {{ $labels.member }}: bring it back, or replace it."
       - alert: QuorateMemberBehind
-        expr: quorate_member_lag_entries > 10000
+        expr: max by (job, namespace, member) (quorate_member_lag_entries) > 10000
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -57,7 +58,10 @@ groups:
         annotations:
           summary: "A member of {{ $labels.job }} does not catch up. `quorate status` says why, and what to do."
       - alert: QuorateManyElections
-        expr: sum by (job, namespace) (increase(quorate_elections_won_total[15m])) > 3
+        # The lead of a shard moves twice when its machine restarts.
+        expr: >
+          sum by (job, namespace) (increase(quorate_elections_won_total{shard=""}[15m])) > 3
+          or max by (job, namespace) (sum by (job, namespace, shard) (increase(quorate_elections_won_total{shard!=""}[15m]))) > 6
         labels: {severity: warning}
         annotations:
           summary: "The leader changes often: look at disks, clocks and the network."

@@ -49,20 +49,20 @@ tests:
       - {alertname: QuorateReadOnly, eval_time: 8m, exp_alerts: []}
   - interval: 1m
     input_series:
-      - {series: 'quorate_member_alive{job="q", instance="bad"}', values: "0x30"}
-      - {series: 'quorate_member_alive{job="q", instance="good"}', values: "1x30"}
+      - {series: 'quorate_member_alive{job="q", instance="a", member="bad"}', values: "0x30"}
+      - {series: 'quorate_member_alive{job="q", instance="a", member="good"}', values: "1x30"}
     promql_expr_test:
-      - expr: count by (instance) (ALERTS{alertname="QuorateMemberSilent", alertstate="firing"})
+      - expr: count by (member) (ALERTS{alertname="QuorateMemberSilent", alertstate="firing"})
         eval_time: 5m
-        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+        exp_samples: [{labels: '{member="bad"}', value: 1}]
   - interval: 1m
     input_series:
-      - {series: 'quorate_member_lag_entries{job="q", instance="bad"}', values: "20000x30"}
-      - {series: 'quorate_member_lag_entries{job="q", instance="good"}', values: "20000x5 0x25"}
+      - {series: 'quorate_member_lag_entries{job="q", instance="a", member="bad"}', values: "20000x30"}
+      - {series: 'quorate_member_lag_entries{job="q", instance="a", member="good"}', values: "20000x5 0x25"}
     promql_expr_test:
-      - expr: count by (instance) (ALERTS{alertname="QuorateMemberBehind", alertstate="firing"})
+      - expr: count by (member) (ALERTS{alertname="QuorateMemberBehind", alertstate="firing"})
         eval_time: 15m
-        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+        exp_samples: [{labels: '{member="bad"}', value: 1}]
   - interval: 1m
     input_series:
       - {series: 'quorate_elections_won_total{job="bad", instance="a"}', values: "0+1x30"}
@@ -227,3 +227,26 @@ tests:
       - expr: count by (job) (ALERTS{alertname="QuorateArchiveGap", alertstate="firing"})
         eval_time: 10m
         exp_samples: [{labels: '{job="open"}', value: 1}, {labels: '{job="brief"}', value: 1}]
+  # With shards, the trouble of one raises the alert, and that of many raises it once.
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_has_leader{job="q", instance="a"}', values: "1x30"}
+      - {series: 'quorate_has_leader{job="q", instance="a", shard="1"}', values: "0x30"}
+      - {series: 'quorate_has_leader{job="q", instance="a", shard="2"}', values: "0x30"}
+      - {series: 'quorate_member_alive{job="q", instance="a", member="n3"}', values: "1x30"}
+      - {series: 'quorate_member_alive{job="q", instance="a", member="n3", shard="3"}', values: "0x30"}
+      - {series: 'quorate_member_alive{job="q", instance="b", member="n3", shard="4"}', values: "0x30"}
+      - {series: 'quorate_member_lag_entries{job="q", instance="a", member="n2", shard="3"}', values: "20000x30"}
+      - {series: 'quorate_member_lag_entries{job="q", instance="b", member="n2", shard="4"}', values: "20000x30"}
+      - {series: 'quorate_elections_won_total{job="q", instance="a", shard="1"}', values: "0+1x30"}
+      - {series: 'quorate_elections_won_total{job="q", instance="a", shard="2"}', values: "0+1x30"}
+      - {series: 'quorate_elections_won_total{job="restarted", instance="a", shard="1"}', values: "0x5 5x25"}
+      - {series: 'quorate_elections_won_total{job="restarted", instance="a", shard="2"}', values: "0x5 5x25"}
+    promql_expr_test:
+      - expr: count by (job, alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{job="q", alertname="QuorateNoLeader"}', value: 1}
+          - {labels: '{job="q", alertname="QuorateMemberSilent"}', value: 1}
+          - {labels: '{job="q", alertname="QuorateMemberBehind"}', value: 1}
+          - {labels: '{job="q", alertname="QuorateManyElections"}', value: 1}

@@ -103,7 +103,7 @@ fn each_event_has_its_line_and_no_log_has_a_secret_or_a_value() {
 }
 
 /// The events that a node has kept, up to the one with `last` in it.
-fn events_until(addr: &str, last: &str) -> String {
+pub(crate) fn events_until(addr: &str, last: &str) -> String {
     let mut stream = TcpStream::connect(addr).unwrap();
     write!(stream, "GET /v1/events?after=0-0 HTTP/1.1\r\nHost: {addr}\r\n\r\n").unwrap();
     let (mut reader, mut events) = (BufReader::new(stream), String::new());

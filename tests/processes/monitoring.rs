@@ -5,7 +5,7 @@ use std::fs;
 use std::process::{Command, Stdio};
 
 use crate::client::{command, connect};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, JoinMode};
 use crate::import::servers::free_port;
 use crate::patience::{LONG, until};
 use crate::{http, quorate, tool};
@@ -22,6 +22,14 @@ fn sample(page: &str, name: &str) -> Option<f64> {
     page.lines().find_map(|line| {
         line.strip_prefix("quorate_")?.strip_prefix(name)?.strip_prefix(' ')?.parse().ok()
     })
+}
+
+/// A node that has all metrics.
+fn with_shards() -> Cluster {
+    let mut cluster = Cluster::empty(&["--shards", "2"]);
+    cluster.add(JoinMode::Bootstrap);
+    crate::shards::wait_for_members(&cluster, "n1");
+    cluster
 }
 
 /// Name, type and meaning of each metric.
@@ -72,7 +80,7 @@ fn a_follower_times_each_step_of_a_write_and_info_has_the_same_figures() {
 
 #[test]
 fn the_manual_has_every_metric_and_dashboard_and_alerts_use_no_others() {
-    let page = page(&Cluster::of(1), 0);
+    let page = page(&with_shards(), 0);
     let all = metrics(&page);
     let names: BTreeSet<_> = all.iter().map(|[name, ..]| *name).collect();
     assert_eq!(names.len(), all.len(), "a name is there twice");
@@ -128,9 +136,11 @@ fn promtool_accepts_metrics_and_queries_and_each_alert_fires_when_it_should() {
         "etcd_server_proposals_committed_total",
     ];
     let is_misnamed = |line: &&str| misnamed.iter().any(|name| line.contains(name));
-    let all = page(&cluster, cluster.leader());
-    let checked = String::from_iter(all.split_inclusive('\n').filter(|line| !is_misnamed(line)));
-    tool::output_of(&["promtool", "check", "metrics"], &checked, LONG);
+    for all in [page(&cluster, cluster.leader()), page(&with_shards(), 0)] {
+        let checked =
+            String::from_iter(all.split_inclusive('\n').filter(|line| !is_misnamed(line)));
+        tool::output_of(&["promtool", "check", "metrics"], &checked, LONG);
+    }
 
     let [rules, tests, board] = ["alerts.yml", "alerts_test.yml", "grafana.json"]
         .map(|name| path(&format!("packaging/monitoring/{name}")));

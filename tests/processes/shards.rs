@@ -3,6 +3,7 @@
 mod backups;
 mod clients;
 mod machines;
+mod seen;
 
 use serde_json::Value;
 

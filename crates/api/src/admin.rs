@@ -1,6 +1,7 @@
 //! Requests of an operator to a member, through any front-end.
 
 use crate::event::{Event, EventPlace};
+use crate::shards::ShardId;
 
 /// A request about the group rather than about keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +50,15 @@ pub enum AdminRequest {
     },
     /// Return the newest entries that this node has on its disk.
     ListLog {
+        /// Only those with a lower index.
+        before: u64,
+        /// At most so many; fewer if they are large.
+        limit: u64,
+    },
+    /// The same for the log of a shard.
+    ListShardLog {
+        /// The shard.
+        shard: ShardId,
         /// Only those with a lower index.
         before: u64,
         /// At most so many; fewer if they are large.

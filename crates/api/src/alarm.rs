@@ -1,6 +1,8 @@
 //! Alarms: the lasting causes for which writes are refused, backups are not safe, or a member does
 //! not catch up (`docs/decisions/0052`). A node raises and ends them by itself.
 
+use crate::shards::ShardId;
+
 /// The cause of an alarm. Its number is its bit in [`AlarmKinds`], which members send to each
 /// other: it never changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -113,8 +115,8 @@ impl AlarmKinds {
     }
 }
 
-/// Whose clients an alarm concerns.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Whose clients an alarm concerns. The widest scope comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AlarmScope {
     /// The clients of all members, as far as the reporting node can tell.
     Cluster,
@@ -148,6 +150,15 @@ pub struct Alarm {
     pub text: String,
     /// The way out, in one line.
     pub advice: String,
+    /// With shards: the groups that have it, in order. The root may be one of them.
+    pub shards: Vec<ShardId>,
+}
+
+impl Alarm {
+    /// False if only shards have it. Then it does not concern the versioned keys.
+    pub fn is_in_root(&self) -> bool {
+        self.shards.first().is_none_or(|first| *first == ShardId::ROOT)
+    }
 }
 
 /// The command that raises a memory limit which `used` bytes have reached, or nearly. It adds only

@@ -1,6 +1,8 @@
 //! Events of a cluster, for those who watch it: changes of members and leaders, members that are
 //! silent, and flushes.
 
+use crate::shards::ShardId;
+
 /// Kinds of events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EventKind {
@@ -95,6 +97,9 @@ pub struct Event {
     pub member: String,
     /// The event as a sentence.
     pub text: String,
+    /// The shards in which it has happened, in order; none if it is about the root or the machines.
+    /// Such an event has no `index`.
+    pub shards: Vec<ShardId>,
 }
 
 /// The position of a reader of events.

@@ -2,6 +2,7 @@
 //!
 //! No label comes from a client: each of its values would be a series in Prometheus for ever.
 
+mod of_shards;
 mod of_status;
 
 use std::fmt::Display;
@@ -57,6 +58,9 @@ pub struct Figure {
     pub kind: Kind,
     /// Its values, which differ in their labels. There are none if nothing is known.
     pub samples: Vec<(Labels, Value)>,
+    /// The values of the shards, if it is about one Raft group; `samples` are then the root's.
+    /// Their last label is `shard`.
+    pub of_shards: Vec<(Labels, Value)>,
 }
 
 /// The list. Samples are added to the figure that was begun last.
@@ -90,10 +94,13 @@ impl Figures {
 
     /// The numbers of the figure `name`, each with the value of its first label.
     pub fn numbers<T: FromStr>(&self, name: &str) -> impl Iterator<Item = (&str, T)> {
-        self.samples(name).iter().filter_map(|(labels, value)| match value {
-            Value::Number(number) => Some((first(labels), number.parse().ok()?)),
-            Value::Durations(_) => None,
-        })
+        self.samples(name).iter().filter_map(number)
+    }
+
+    /// The same, with those of the shards.
+    pub fn numbers_of_all<T: FromStr>(&self, name: &str) -> impl Iterator<Item = (&str, T)> {
+        let figure = self.own.iter().find(|figure| figure.name == name).into_iter();
+        figure.flat_map(|it| it.samples.iter().chain(&it.of_shards)).filter_map(number)
     }
 
     /// The sum of the whole numbers of the figure `name`; `None` if it has none.
@@ -117,7 +124,7 @@ impl Figures {
 
     /// Begins a figure.
     pub fn begin(&mut self, name: &'static str, kind: Kind, help: &'static str) {
-        self.own.push(Figure { name, help, kind, samples: Vec::new() });
+        self.own.push(Figure { name, help, kind, samples: Vec::new(), of_shards: Vec::new() });
     }
 
     /// Adds a number.
@@ -161,6 +168,13 @@ impl Figures {
     fn add(&mut self, labels: &[(&'static str, &str)], value: Value) {
         let labels = labels.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
         self.own.last_mut().expect("a figure was begun").samples.push((labels, value));
+    }
+}
+
+fn number<T: FromStr>((labels, value): &(Labels, Value)) -> Option<(&str, T)> {
+    match value {
+        Value::Number(number) => Some((first(labels), number.parse().ok()?)),
+        Value::Durations(_) => None,
     }
 }
 

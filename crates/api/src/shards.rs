@@ -30,6 +30,50 @@ impl fmt::Display for ShardId {
     }
 }
 
+/// Some groups of a cluster with `count` shards, for people: "the root and shards 1-3 and 7". They
+/// must be in order.
+pub fn name_groups(groups: &[ShardId], count: usize) -> String {
+    let shards = groups.strip_prefix(&[ShardId::ROOT]).unwrap_or(groups);
+    let mut runs = Vec::new();
+    for run in shards.chunk_by(|one, next| one.0 + 1 == next.0) {
+        match run {
+            [first, _, .., last] => runs.push(format!("{first}-{last}")),
+            _ => runs.extend(run.iter().map(ToString::to_string)),
+        }
+    }
+    let named = match (shards, runs.as_slice()) {
+        (_, []) => return "the root".to_owned(),
+        ([only], _) => format!("shard {only}"),
+        _ if shards.len() == count => "all shards".to_owned(),
+        (_, [only]) => format!("shards {only}"),
+        (_, [before @ .., last]) => format!("shards {} and {last}", before.join(", ")),
+    };
+    if shards.len() < groups.len() { format!("the root and {named}") } else { named }
+}
+
+/// The sentence for the `leader` of the groups that [`name_groups`] has named.
+pub fn who_leads(leader: Option<&str>, groups: &str) -> String {
+    leader.map_or_else(|| format!("in {groups}, nobody leads"), |it| format!("{it} leads {groups}"))
+}
+
+/// Each different fact, with the groups that have it. So one cause is reported once.
+pub fn by_cause<T: PartialEq>(
+    facts: impl IntoIterator<Item = (ShardId, T)>,
+) -> Vec<(T, Vec<ShardId>)> {
+    let mut causes = Vec::<(T, Vec<ShardId>)>::new();
+    for (shard, fact) in facts {
+        match causes.iter_mut().find(|(known, _)| *known == fact) {
+            Some((_, shards)) => {
+                if let Err(at) = shards.binary_search(&shard) {
+                    shards.insert(at, shard);
+                }
+            }
+            None => causes.push((fact, vec![shard])),
+        }
+    }
+    causes
+}
+
 /// A set of slots.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Slots(Vec<RangeInclusive<u16>>);
@@ -143,6 +187,8 @@ pub struct ShardStatus {
     pub slots: Slots,
     /// The last status of its member on that machine.
     pub member: Arc<Status>,
+    /// On its leader: for some seconds, it has lacked a change of users, functions or settings.
+    pub lacks_copy: bool,
 }
 
 #[cfg(test)]
@@ -165,6 +211,20 @@ mod tests {
             }
         }
         assert_eq!(ShardMap::even(4).slots(ShardId(2)).unwrap().to_string(), "4096-8191");
+    }
+
+    #[test]
+    fn groups_are_named_in_few_words() {
+        for (groups, name) in [
+            (&[0][..], "the root"),
+            (&[0, 2], "the root and shard 2"),
+            (&[1, 2], "shards 1 and 2"),
+            (&[2, 3, 4], "shards 2-4"),
+            (&[1, 2, 3, 5, 6], "shards 1-3, 5 and 6"),
+            (&[1, 2, 3, 4, 5, 6], "all shards"),
+        ] {
+            assert_eq!(name_groups(&Vec::from_iter(groups.iter().copied().map(ShardId)), 6), name);
+        }
     }
 
     #[test]

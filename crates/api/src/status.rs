@@ -216,7 +216,8 @@ pub struct Status {
     pub members: Vec<MemberStatus>,
     /// The policy for members, if there is one.
     pub policy: Option<crate::MemberPolicy>,
-    /// The shards, if the cluster has any. The other fields are then about the root.
+    /// The shards, if the cluster has any. Amounts and alarms are then those of the whole machine;
+    /// role, members and indexes are the root's.
     pub shards: Vec<crate::shards::ShardStatus>,
     /// Engine kind, "memory" or "disk".
     pub engine: &'static str,
@@ -309,6 +310,21 @@ impl Status {
             *(if policy.is_volatile() { expiring } else { keys }) > 0
         };
         policy.evicts() && self.databases.iter().any(has_victims)
+    }
+
+    /// The keys of all databases.
+    pub fn keys(&self) -> u64 {
+        self.databases.iter().map(|(_, keys, _)| keys).sum()
+    }
+
+    /// The size of the data: in memory, or with the disk engine in its files.
+    pub fn data_bytes(&self) -> u64 {
+        if self.engine == "memory" { self.engine_memory_bytes } else { self.engine_disk_bytes }
+    }
+
+    /// What the log, the snapshot and the engine take on the disk.
+    pub fn disk_bytes(&self) -> u64 {
+        self.log_bytes + self.snapshot_bytes + self.engine_disk_bytes
     }
 
     /// The first alarm because of which writes through this node are refused.

@@ -166,6 +166,11 @@ fn invitation(plan: &Plan, nodes: &Nodes, report: &Report, drill: &str) -> Strin
     let addr = |number| format!("127.0.0.1:{}", port(Some(number)));
     let addrs = plan.nodes.iter().map(addr).collect::<Vec<_>>().join(",");
     let exe = nodes::exe_shown();
+    let (kill, raft) = if report.shards.is_empty() {
+        (format!("Kill the leader, {leader}, and see another one take over here"), "Raft")
+    } else {
+        (format!("Kill {leader}, and see the others take over its leads here"), "the root's Raft")
+    };
     format!(
         "Every node answers everything. With Redis' tools:\n\
          \n  \
@@ -181,11 +186,11 @@ fn invitation(plan: &Plan, nodes: &Nodes, report: &Report, drill: &str) -> Strin
          \n  \
            {exe} status --addr {addrs}\n\
          \n\
-         Kill the leader, {leader}, and see another one take over here:\n\
+         {kill}:\n\
          \n  \
            kill -9 {pid}\n\
          \n\
-         Or watch Raft in slow motion, and kill, pause and cut off nodes with a click:\n\
+         Or watch {raft} in slow motion, and kill, pause and cut off nodes with a click:\n\
          \n  \
            http://{drill}/\n\
          \n\

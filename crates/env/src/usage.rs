@@ -30,6 +30,8 @@ pub struct Usage {
     pub resident_bytes_peak: u64,
     /// Bytes of memory that the whole machine has.
     pub machine_bytes: u64,
+    /// The cores that it may use, as at the first look.
+    pub cores: usize,
     /// Open files and connections, if the system tells without a search.
     pub open_files: Option<u64>,
     /// The limit for those.

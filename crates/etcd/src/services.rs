@@ -15,7 +15,7 @@ use quorate_api::versioned::Request;
 use quorate_api::{CommandId, Consistency, Error, ErrorCode, OwnedArgs, OwnedCall, Reply, command};
 
 use self::auth::{roles, users};
-pub(crate) use self::cluster::{Needs, database_bytes, health};
+pub(crate) use self::cluster::{Needs, health};
 use crate::call::{Call, LARGE_BYTES};
 use crate::messages::{Done, Message, ResponseHeader};
 use crate::method::Method;

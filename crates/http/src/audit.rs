@@ -33,6 +33,9 @@ pub(crate) fn record(request: &AdminRequest) -> Option<Record> {
                 before => format!("{limit} before {before}"),
             })
         }
+        &AdminRequest::ListShardLog { shard, before, limit } => {
+            record(&AdminRequest::ListLog { before, limit })?.on([format!("shard {shard}")])
+        }
         AdminRequest::Wait { .. }
         | AdminRequest::KillScript
         | AdminRequest::ClusterStatus

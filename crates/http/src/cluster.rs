@@ -44,10 +44,12 @@ async fn node(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
 
 async fn cluster(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
     query::none(&uri)?;
-    match client.ask(AdminRequest::ClusterStatus).await? {
-        AdminReply::Status(status) => answer::json(&client, &ClusterView::from(&*status)),
-        _ => Err(Problem::unexpected_reply()),
-    }
+    let AdminReply::Status(status) = client.ask(AdminRequest::ClusterStatus).await? else {
+        return Err(Problem::unexpected_reply());
+    };
+    let (mut view, own) = (ClusterView::from(&*status), client.status().await?);
+    view.shards = crate::shards::of(&own);
+    answer::json(&client, &view)
 }
 
 /// The members, as the leader sees them.

@@ -38,6 +38,7 @@ const FILES: &[(&str, &str)] = files![
     "cluster/events.js",
     "cluster/members.js",
     "cluster/picture.js",
+    "cluster/shards.js",
     "cluster/summary.js",
     "console.css",
     "console.js",

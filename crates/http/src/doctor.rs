@@ -6,6 +6,8 @@ mod finding;
 mod placement;
 mod report;
 pub mod rules;
+mod shard;
+mod shards;
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -23,6 +25,7 @@ use serde_json::json;
 
 pub use self::finding::{Finding, State};
 pub use self::report::{Member, Report, ReportedAlarm};
+pub use self::shard::Shard;
 use crate::client::{Client, Through};
 use crate::error::Problem;
 use crate::{answer, query};

@@ -88,6 +88,8 @@ struct Data<'a> {
     index: Option<u64>,
     member: Option<&'a str>,
     text: &'a str,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    shards: Vec<u16>,
 }
 
 fn put(out: &mut Vec<u8>, run: u64, event: &Event) -> Result<(), serde_json::Error> {
@@ -96,6 +98,7 @@ fn put(out: &mut Vec<u8>, run: u64, event: &Event) -> Result<(), serde_json::Err
         index: Some(event.index).filter(|index| *index > 0),
         member: Some(event.member.as_str()).filter(|member| !member.is_empty()),
         text: &event.text,
+        shards: event.shards.iter().map(|shard| shard.0).collect(),
     };
     // JSON has no line breaks: neither in its strings nor, in this form, between them.
     let data = serde_json::to_string(&data)?;

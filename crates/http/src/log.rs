@@ -7,6 +7,7 @@ use axum::http::Uri;
 use axum::response::Response;
 use axum::routing::get;
 use quorate_api::log::{Command, Entry, Excerpt};
+use quorate_api::shards::ShardId;
 use quorate_api::{AdminReply, AdminRequest};
 use serde_json::{Value, json};
 
@@ -25,13 +26,22 @@ const LIMIT_DEFAULT: u64 = 50;
 const LIMIT_MAX: u64 = 100;
 
 async fn log(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
-    let given = Parameters::of(&uri, &["before", "limit"])?;
+    let given = Parameters::of(&uri, &["before", "limit", "shard"])?;
     let before = given.number("before", 0..=u64::MAX)?.unwrap_or(u64::MAX);
     let limit = given.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT_DEFAULT);
-    let AdminReply::Log(Excerpt { first, last, commit, entries }) =
-        client.ask(AdminRequest::ListLog { before, limit }).await?
-    else {
-        return Err(Problem::unexpected_reply());
+    let shard = given.number("shard", 0..=u16::MAX)?;
+    let request = match shard.map(ShardId) {
+        None | Some(ShardId::ROOT) => AdminRequest::ListLog { before, limit },
+        Some(shard) => AdminRequest::ListShardLog { shard, before, limit },
+    };
+    let Excerpt { first, last, commit, entries } = match client.ask(request).await? {
+        AdminReply::Log(excerpt) => excerpt,
+        AdminReply::Refused(why) => {
+            let detail =
+                format!("The log can't be read: {why}. GET /v1/cluster/shards lists them.");
+            return Err(Problem::bad(detail));
+        }
+        _ => return Err(Problem::unexpected_reply()),
     };
     let entries = Vec::from_iter(entries.into_iter().map(entry));
     answer::json(

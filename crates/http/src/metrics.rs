@@ -84,7 +84,7 @@ pub(crate) fn page(figures: &Figures) -> String {
     };
     let own = figures.all().iter().map(|figure| ("quorate_", figure));
     let aliases = figures.aliases().iter().map(|figure| ("", figure));
-    for (prefix, Figure { name, help, kind, samples }) in own.chain(aliases) {
+    for (prefix, Figure { name, help, kind, samples, of_shards }) in own.chain(aliases) {
         let kind = match kind {
             Kind::Gauge => "gauge",
             Kind::Counter => "counter",
@@ -92,7 +92,7 @@ pub(crate) fn page(figures: &Figures) -> String {
         };
         line(format_args!("# HELP {prefix}{name} {help}"));
         line(format_args!("# TYPE {prefix}{name} {kind}"));
-        for (labels, value) in samples {
+        for (labels, value) in samples.iter().chain(of_shards) {
             let mut sample = |suffix, bound: Option<&str>, value: &dyn Display| {
                 line(format_args!("{prefix}{name}{suffix}{} {value}", braced(labels, bound)));
             };

@@ -80,7 +80,9 @@ pub(crate) fn check_look(known: &Known) -> Verdict {
 pub(crate) fn check_request(known: &Known, request: &AdminRequest) -> Verdict {
     match request {
         AdminRequest::ClusterStatus => check_look(known),
-        AdminRequest::ReadLog { .. } | AdminRequest::ListLog { .. } => check_all(known),
+        AdminRequest::ReadLog { .. }
+        | AdminRequest::ListLog { .. }
+        | AdminRequest::ListShardLog { .. } => check_all(known),
         // A user who may change the members may see what becomes of them.
         AdminRequest::Events { .. } => check_members(known).or_else(|_| check_look(known)),
         _ => {

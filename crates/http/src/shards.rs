@@ -6,7 +6,9 @@ use axum::Router;
 use axum::http::Uri;
 use axum::response::Response;
 use axum::routing::get;
+use quorate_api::Status;
 use quorate_api::shards::ShardStatus;
+use quorate_api::status::{MemberStatus, Role};
 use serde::Serialize;
 
 use crate::client::{Client, Through};
@@ -24,8 +26,9 @@ struct Shards<'a> {
     shards: Vec<Shard<'a>>,
 }
 
+/// A shard as JSON.
 #[derive(Debug, Serialize)]
-struct Shard<'a> {
+pub(crate) struct Shard<'a> {
     shard: u16,
     /// The first and the last slot of each range.
     slots: Vec<[u16; 2]>,
@@ -33,11 +36,16 @@ struct Shard<'a> {
     members: Vec<Member<'a>>,
     role: &'static str,
     waits_for: Option<&'a str>,
+    trouble: Option<&'a str>,
+    read_only: Option<&'a str>,
     term: u64,
+    commit: u64,
     applied: u64,
     digest: String,
     keys: u64,
     memory_bytes: u64,
+    data_bytes: u64,
+    disk_bytes: u64,
 }
 
 #[derive(Debug, Serialize)]
@@ -45,25 +53,38 @@ struct Member<'a> {
     id: &'a str,
     voter: bool,
     alive: bool,
+    /// Only the leader knows it, and only of a member that has answered.
+    lag: Option<u64>,
+}
+
+/// Those of the node that has `status`.
+pub(crate) fn of(status: &Status) -> Vec<Shard<'_>> {
+    status.shards.iter().map(Shard::from).collect()
 }
 
 impl<'a> From<&'a ShardStatus> for Shard<'a> {
-    fn from(ShardStatus { shard, slots, member }: &'a ShardStatus) -> Self {
-        let members = member.members.iter();
+    fn from(ShardStatus { shard, slots, member, .. }: &'a ShardStatus) -> Self {
+        let row = |it: &'a MemberStatus| {
+            let lag = (member.role == Role::Leader && it.matched > 0).then_some(it.lag);
+            Member { id: &it.id, voter: it.voter, alive: it.alive, lag }
+        };
         Self {
             shard: shard.0,
             slots: slots.ranges().iter().map(|range| [*range.start(), *range.end()]).collect(),
             leader: status::leader(member).map(|leader| leader.id.as_str()),
-            members: members
-                .map(|it| Member { id: &it.id, voter: it.voter, alive: it.alive })
-                .collect(),
+            members: member.members.iter().map(row).collect(),
             role: member.role.as_str(),
             waits_for: member.waits_for.as_deref(),
+            trouble: member.trouble.as_deref(),
+            read_only: member.read_only.as_deref(),
             term: member.term,
+            commit: member.commit,
             applied: member.applied,
             digest: format!("{:016x}", member.digest),
-            keys: member.databases.iter().map(|(_, keys, _)| keys).sum(),
+            keys: member.keys(),
             memory_bytes: member.engine_memory_bytes,
+            data_bytes: member.data_bytes(),
+            disk_bytes: member.disk_bytes(),
         }
     }
 }
@@ -71,6 +92,5 @@ impl<'a> From<&'a ShardStatus> for Shard<'a> {
 async fn list(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
     query::none(&uri)?;
     let status = client.status().await?;
-    let shards = status.shards.iter().map(Shard::from).collect();
-    answer::json(&client, &Shards { seen_by: &status.id, shards })
+    answer::json(&client, &Shards { seen_by: &status.id, shards: of(&status) })
 }

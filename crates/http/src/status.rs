@@ -10,6 +10,7 @@ use quorate_api::status::MemberStatus;
 use serde::Serialize;
 
 use crate::policy::PolicyView;
+use crate::shards::{self, Shard};
 
 /// A status, divided into sections.
 #[derive(Debug, Serialize)]
@@ -48,6 +49,8 @@ pub(crate) struct View<'a> {
     databases: Vec<Database>,
     counters: Counters,
     backup: Option<Backup<'a>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    shards: Vec<Shard<'a>>,
 }
 
 #[derive(Debug, Serialize)]
@@ -58,12 +61,15 @@ struct AlarmView<'a> {
     members: &'a [String],
     text: &'a str,
     advice: &'a str,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    shards: Vec<u16>,
 }
 
 impl<'a> From<&'a Alarm> for AlarmView<'a> {
-    fn from(Alarm { kind, scope, members, text, advice }: &'a Alarm) -> Self {
+    fn from(Alarm { kind, scope, members, text, advice, shards }: &'a Alarm) -> Self {
+        let shards = shards.iter().map(|shard| shard.0).collect();
         let (affects, scope) = (kind.affects(), scope.as_str());
-        Self { kind: kind.as_str(), affects, scope, members, text, advice }
+        Self { kind: kind.as_str(), affects, scope, members, text, advice, shards }
     }
 }
 
@@ -242,6 +248,9 @@ pub(crate) struct ClusterView<'a> {
     members: Vec<Member<'a>>,
     policy: Option<PolicyView>,
     log: LogEnds,
+    /// They have other leaders, so this is the view of the node that was asked.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) shards: Vec<Shard<'a>>,
 }
 
 /// The first and the last entry of a log.
@@ -269,6 +278,7 @@ impl<'a> From<&'a Status> for ClusterView<'a> {
             members: status.members.iter().map(Member::from).collect(),
             policy: status.policy.as_ref().map(PolicyView::from),
             log: LogEnds { first: status.log_first, last: status.log_last },
+            shards: Vec::new(),
         }
     }
 }
@@ -371,6 +381,7 @@ impl<'a> From<&'a Status> for View<'a> {
             databases: databases(status),
             backup: status.backup.as_ref().map(Backup::from),
             counters: Counters::from(status),
+            shards: shards::of(status),
         }
     }
 }

@@ -61,8 +61,25 @@ import { percentEncoded } from "./bytes.js";
  * @property {"cluster" | "this-node" | "other-nodes"} scope
  * @property {string} text
  * @property {string} advice
+ * @property {number[]} [shards] Those that have it; 0 is the root.
+ *
+ * @typedef {object} Shard As one node sees it.
+ * @property {number} shard
+ * @property {number[][]} slots
+ * @property {string | null} leader
+ * @property {{id: string, voter: boolean, alive: boolean, lag: number | null}[]} members
+ * @property {string} role
+ * @property {string | null} waits_for
+ * @property {string | null} trouble
+ * @property {string | null} read_only
+ * @property {number} term
+ * @property {number} commit
+ * @property {number} applied
+ * @property {number} keys
+ * @property {number} data_bytes
  *
  * @typedef {object} NodeOnly
+ * @property {Shard[]} [shards] Only if the cluster has any.
  * @property {Alarm[]} alarms
  * @property {string | null} waits_for
  * @property {string | null} stopped

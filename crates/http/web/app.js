@@ -114,12 +114,16 @@ function Banner({ status: { value: node, error, at } }) {
 }
 
 /** @param {NodeStatus} node */
-function troubleOf({ id, stopped, trouble, read_only, alarms, waits_for }) {
+function troubleOf({ id, stopped, trouble, read_only, alarms, waits_for, shards }) {
   if (stopped) return `${id} has stopped: ${stopped}`;
   if (trouble) return `${id} does not serve: ${trouble}`;
   const isTold = alarms.some((it) => it.kind.startsWith("disk-"));
   if (read_only && !isTold) return `${id} takes no writes: ${read_only}`;
-  return waits_for && `${id} is waiting: ${waits_for}`;
+  if (waits_for) return `${id} is waiting: ${waits_for}`;
+  const closed = shards?.find((it) => it.trouble ?? it.waits_for);
+  return (
+    closed && `${id} does not serve shard ${closed.shard}: ${closed.trouble ?? closed.waits_for}`
+  );
 }
 
 /** @param {{status: Polled<NodeStatus | null>}} props */

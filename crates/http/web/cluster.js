@@ -5,6 +5,7 @@ import { Advice } from "./cluster/advice.js";
 import { Events } from "./cluster/events.js";
 import { Members } from "./cluster/members.js";
 import { Picture } from "./cluster/picture.js";
+import { Shards } from "./cluster/shards.js";
 import { Summary } from "./cluster/summary.js";
 import { Everyone } from "./everyone.js";
 import { counted } from "./format.js";
@@ -56,6 +57,7 @@ function Cards({ onChange, ...membership }) {
         <${Advice} />
       </div>
       <${Members} ...${overview} onChange=${onChange} />
+      ${membership.node.shards && html`<${Shards} node=${membership.node} />`}
       <${Events} />`;
   };
   return html`<${Everyone} node=${membership.node} load=${loadHistory} every=${1000}>${show}<//>`;
@@ -63,7 +65,9 @@ function Cards({ onChange, ...membership }) {
 
 /** @param {import("./app.js").ViewProps} props */
 export function Cluster({ node }) {
-  const about = node?.cluster && `${node.cluster} · ${counted(node.members.length, "member")}`;
+  const shards = node?.shards ? ` · ${counted(node.shards.length, "shard")}` : "";
+  const about =
+    node?.cluster && `${node.cluster} · ${counted(node.members.length, "member")}${shards}`;
   const show = (/** @type {Polled<Membership>} */ polled) =>
     loaded(polled, (it) => html`<${Cards} ...${it} onChange=${polled.refresh} />`);
   return html`

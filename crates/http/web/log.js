@@ -3,7 +3,7 @@
 import { get } from "./api.js";
 import { commandLine } from "./bytes.js";
 import { count, counted, size, time } from "./format.js";
-import { Card, Empty, Heading, loaded, table } from "./parts.js";
+import { Card, Empty, Heading, loaded, table, typed } from "./parts.js";
 import { Poll } from "./poll.js";
 import { Component, html } from "./view.js";
 
@@ -41,10 +41,10 @@ function content({ kind, commands, more, text }) {
     </details>`;
 }
 
-/** @extends {Component<import("./app.js").ViewProps, {before: number | null, isFollowing: boolean}>} */
+/** @extends {Component<import("./app.js").ViewProps, {shard: number, before: number | null, isFollowing: boolean}>} */
 export class Log extends Component {
-  /** @type {{before: number | null, isFollowing: boolean}} Each look is an audit record, so following is a choice. */
-  state = { before: null, isFollowing: false };
+  /** @type {{shard: number, before: number | null, isFollowing: boolean}} Each look is an audit record, so following is a choice. */
+  state = { shard: 0, before: null, isFollowing: false };
 
   /**
    * @param {Excerpt} excerpt
@@ -81,16 +81,28 @@ export class Log extends Component {
   }
 
   render() {
-    const { isFollowing } = this.state;
+    const { shard, isFollowing } = this.state;
+    const shards = this.props.node?.shards;
     const about = `What ${this.props.node?.id ?? "this node"} has in its log. Writes that arrive together share an entry.`;
-    const load = () => get("v1/log", { before: this.state.before, limit: 50 });
+    const load = () =>
+      get("v1/log", { shard: shard || null, before: this.state.before, limit: 50 });
     const show = (/** @type {import("./poll.js").Polled<Excerpt>} */ it) =>
       loaded(it, (excerpt) => this.list(excerpt, it.refresh));
     const toggle = () => this.setState({ before: null, isFollowing: !isFollowing });
+    const choose = (/** @type {Event} */ event) =>
+      this.setState({ shard: Number(typed(event)), before: null });
     return html`
       <${Heading} title="Raft log" about=${about}>
+        ${
+          shards &&
+          html`
+          <select aria-label="Shard" value=${shard} onChange=${choose}>
+            <option value="0">Root</option>
+            ${shards.map((it) => html`<option value=${it.shard}>Shard ${it.shard}</option>`)}
+          </select>`
+        }
         <label><input type="checkbox" checked=${isFollowing} onChange=${toggle} /> Follow</label>
       <//>
-      <${Poll} load=${load} every=${isFollowing ? 1000 : undefined}>${show}<//>`;
+      <${Poll} key=${shard} load=${load} every=${isFollowing ? 1000 : undefined}>${show}<//>`;
   }
 }

@@ -5,6 +5,7 @@
 //! durable: after a restart a reader gets all events of the new process.
 
 mod flushes;
+pub(crate) mod of_shards;
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -18,10 +19,11 @@ use quorate_replica::{ClusterState, Replica};
 use tokio::sync::oneshot;
 
 use self::flushes::Flushes;
+use self::of_shards::ForRoot;
 use crate::local::LocalNode;
 use crate::outcome::Outcome;
 
-/// Events that are kept for readers who are behind.
+/// Events that are kept for readers who are behind, and as many of the shards besides.
 const KEPT: usize = 1024;
 /// Flushes are kept besides those, so that they never push other events out.
 const FLUSHES_KEPT: usize = 32;
@@ -48,6 +50,7 @@ pub(crate) struct Events {
     /// The leader in the last event.
     leader: Option<NodeId>,
     flushes: Flushes,
+    for_root: ForRoot,
 }
 
 impl Events {
@@ -68,7 +71,8 @@ impl Events {
 
     fn push(&mut self, event: Event) {
         self.last = event.number;
-        let is_alike = |other: &Event| other.kind.is_flush() == event.kind.is_flush();
+        let class = |it: &Event| (!it.kind.is_flush()).then_some(it.shards.is_empty());
+        let is_alike = |other: &Event| class(other) == class(&event);
         let most = if event.kind.is_flush() { FLUSHES_KEPT } else { KEPT };
         if self.kept.iter().filter(|other| is_alike(other)).count() == most
             && let Some(oldest) = self.kept.iter().position(is_alike)
@@ -124,10 +128,10 @@ impl Events {
         text: String,
     ) {
         tracing::info!(member, index = index.0, text, "{}", kind.as_str());
-        let number = self.last + 1;
-        let wall_ms = local.env.clock.wall_ms();
-        let event =
-            Event { number, wall_ms, index: index.0, kind, member: member.to_owned(), text };
+        let (number, wall_ms) = (self.last + 1, local.env.clock.wall_ms());
+        let (member, shards) = (member.to_owned(), Vec::new());
+        let event = Event { number, wall_ms, index: index.0, kind, member, text, shards };
+        self.for_root.add(local, &event);
         self.push(event);
         self.answer(|_| false);
     }
@@ -177,12 +181,13 @@ impl Events {
 
     /// Reports a flush: now, or later if many come in a row.
     pub(crate) fn tell_of_flush(&mut self, local: &LocalNode, flushed: Flushed) {
-        self.flushes.add(flushed);
+        self.flushes.add(flushed, local.identity.shard);
         self.tell_of_due_flush(local, local.now());
     }
 
     fn tell_of_due_flush(&mut self, local: &LocalNode, now: Mono) {
         if let Some((flushed, text)) = self.flushes.take_due(now) {
+            self.for_root.add_flush(local, &flushed, &text);
             self.tell(local, flushes::kind(&flushed.flush), flushed.index, "", text);
             flushes::log_sender(&flushed);
         }
@@ -197,10 +202,11 @@ impl Events {
         self.leader = leader;
         let name =
             leader.and_then(|leader| replica.members().get(leader)).map(|it| it.name.clone());
+        let what = if local.identity.shards == 0 { "" } else { " the root" };
         let text = match (&name, leader) {
-            (Some(name), _) => format!("{name} leads, in term {}", replica.term()),
-            (None, Some(_)) => format!("another member leads, in term {}", replica.term()),
-            (None, None) => "nobody leads".to_owned(),
+            (Some(name), _) => format!("{name} leads{what}, in term {}", replica.term()),
+            (None, Some(_)) => format!("another member leads{what}, in term {}", replica.term()),
+            (None, None) => format!("nobody leads{what}"),
         };
         self.tell(local, EventKind::LeaderChanged, Index(0), &name.unwrap_or_default(), text);
     }
@@ -393,8 +399,8 @@ mod tests {
     }
 
     fn event(number: u64) -> Event {
-        let (member, text) = (String::new(), String::new());
-        Event { number, wall_ms: 0, index: 0, kind: EventKind::LeaderChanged, member, text }
+        let (kind, member, text) = (EventKind::LeaderChanged, String::new(), String::new());
+        Event { number, wall_ms: 0, index: 0, kind, member, text, shards: Vec::new() }
     }
 
     #[test]

@@ -2,27 +2,62 @@
 
 use std::time::Duration;
 
-use quorate_api::Figures;
 use quorate_api::backup::History;
 use quorate_api::figures::{
     APPLY, CLOCK_AHEAD, COMMIT, DISK_DELAY, FSYNC, Kind, ROUND_TRIP, seconds,
 };
+use quorate_api::{Figures, Histogram, Status};
 use quorate_env::Usage;
 
 use crate::driver::Driver;
+use crate::node::Node;
 
-pub(crate) fn describe(driver: &Driver, figures: &mut Figures) {
+/// How long the steps of a member's writes have taken.
+#[derive(Debug, Default)]
+pub struct Durations {
+    fsync: Histogram,
+    commit: Histogram,
+    apply: Histogram,
+}
+
+impl Durations {
+    /// Adds those of another member.
+    pub fn merge(&self, other: &Self) {
+        self.fsync.merge(&other.fsync);
+        self.commit.merge(&other.commit);
+        self.apply.merge(&other.apply);
+    }
+}
+
+impl Node {
+    /// Those since its start.
+    pub fn durations(&self) -> Durations {
+        let Driver { replica, volume, .. } = &*self.driver.borrow();
+        let (commit, apply) = (replica.timings().commit.clone(), replica.timings().apply.clone());
+        Durations { fsync: volume.fsyncs.clone(), commit, apply }
+    }
+
+    /// Its figures, with a status and durations that may be those of the whole machine.
+    pub fn figures_with(&self, status: &Status, durations: &Durations) -> Figures {
+        let driver = self.driver.borrow();
+        let mut figures = Figures::of(status, driver.local.config.version);
+        describe(&driver, durations, &mut figures);
+        figures
+    }
+}
+
+fn describe(driver: &Driver, durations: &Durations, figures: &mut Figures) {
     let Driver { replica, volume, health, local, .. } = driver;
-    figures.histogram(FSYNC, "Time of an fsync of the log.", &volume.fsyncs);
+    figures.histogram(FSYNC, "Time of an fsync of the log.", &durations.fsync);
     figures.histogram(
         COMMIT,
         "Time from proposing or forwarding a batch of writes until it is applied on this node.",
-        &replica.timings().commit,
+        &durations.commit,
     );
     figures.histogram(
         APPLY,
         "Time for which applying an entry held the node's main thread.",
-        &replica.timings().apply,
+        &durations.apply,
     );
     figures.begin(ROUND_TRIP, Kind::Histogram, "Time until a member answers, once a second.");
     for (node, member) in replica.members().iter() {

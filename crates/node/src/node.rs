@@ -299,10 +299,7 @@ impl Api for Node {
     }
 
     fn figures(&self) -> Figures {
-        let (status, driver) = (self.status(), self.driver.borrow());
-        let mut figures = Figures::of(&status, driver.local.config.version);
-        crate::figures::describe(&driver, &mut figures);
-        figures
+        self.figures_with(&self.status(), &self.durations())
     }
 
     fn status(&self) -> Status {
@@ -402,6 +399,9 @@ impl Api for Node {
                     node.driver.borrow().replica.list_log(before, limit, done);
                     let stopped = |_| Err(Error::not_applied("the node stopped"));
                     answer.await.unwrap_or_else(stopped).map(AdminReply::Log)
+                }
+                AdminRequest::ListShardLog { shard, .. } => {
+                    Ok(AdminReply::Refused(format!("this node has no shard {shard}")))
                 }
                 AdminRequest::Wait { index, replicas, timeout_ms } => Ok(AdminReply::Replicas(
                     node.wait_for_replicas(index, replicas, timeout_ms).await,

@@ -194,6 +194,7 @@ impl Requests {
             | AdminRequest::Events { .. }
             | AdminRequest::ReadLog { .. }
             | AdminRequest::ListLog { .. }
+            | AdminRequest::ListShardLog { .. }
             | AdminRequest::Wait { .. } => Action::Answer(refused("not a request for the leader")),
         };
         match action {

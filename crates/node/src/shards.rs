@@ -27,6 +27,8 @@ use crate::node::Node;
 use crate::start::{FirstState, bootstrap_cluster};
 use crate::start_error::StartError;
 
+pub use crate::events::of_shards::ShardEvent;
+pub use crate::figures::Durations;
 pub use directories::{WITHOUT_SETTING, cluster_of_shard, directory_of};
 pub use quorate_consensus::peers::{Sharding, named_shard};
 pub use quorate_replica::Neighbours;
@@ -87,6 +89,8 @@ pub struct ShardReport {
     pub voters: Option<Vec<String>>,
     /// On the leader: the voters that are fit to take the lead now.
     pub successors: Vec<String>,
+    /// The root's revision up to which it has copied every change.
+    pub copied_revision: u64,
 }
 
 impl Node {
@@ -177,6 +181,7 @@ impl Node {
             used_bytes: replica.keyspace().used_bytes(),
             voters: replica.has_state().then(|| names(&votes)),
             successors: names(&is_fit),
+            copied_revision: replica.keyspace().copied_revision(),
         }
     }
 

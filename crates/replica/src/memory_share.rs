@@ -71,6 +71,17 @@ impl Replica {
         self.take_smallest_limit(smallest_bytes);
     }
 
+    /// The limit that a machine needs for this member to hold `own_bytes`.
+    pub fn machine_bytes_for(&self, own_bytes: u64) -> u64 {
+        let Some(MemoryShare { neighbours, .. }) = self.memory_share else { return own_bytes };
+        match neighbours.root_bytes {
+            Some(of_root) if self.keyspace().eviction_policy().evicts() => {
+                of_root + own_bytes * u64::from(neighbours.shards)
+            }
+            _ => own_bytes + neighbours.bytes(),
+        }
+    }
+
     /// Takes the smallest memory limit of all members, or this replica's share of it.
     pub(crate) fn take_smallest_limit(&mut self, smallest_bytes: u64) {
         let Some(share) = self.memory_share else {

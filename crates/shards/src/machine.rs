@@ -1,6 +1,7 @@
 //! The members of one process: the root's node, and the member of each shard.
 
 mod backups;
+mod events;
 mod leads;
 mod release;
 mod removal;
@@ -15,7 +16,7 @@ use std::time::Duration;
 use quorate_api::api::Administering;
 use quorate_api::shards::{ShardId, ShardMap, ShardStatus};
 use quorate_api::versioned::first;
-use quorate_api::{AdminRequest, Api as _, Status};
+use quorate_api::{AdminRequest, Api as _, Error, Status};
 use quorate_env::{Env, Mono, Stream};
 use quorate_node::Node;
 use quorate_node::shards::named_shard;
@@ -42,6 +43,8 @@ struct Parts {
     is_draining: Cell<bool>,
     /// The shards for which a change of members or of the leader is under way.
     changing: RefCell<Vec<ShardId>>,
+    /// The shards that this machine leads, and that have lacked a change of the root for too long.
+    lack_copy: RefCell<Vec<ShardId>>,
     /// No lead is handed over before this.
     next_transfer: Cell<Mono>,
     leaders: watch::Sender<()>,
@@ -70,6 +73,7 @@ impl Machine {
             is_loading: Cell::new(true),
             is_draining: Cell::new(false),
             changing: RefCell::default(),
+            lack_copy: RefCell::default(),
             next_transfer: Cell::default(),
             leaders: watch::Sender::new(()),
             ends: RefCell::default(),
@@ -77,6 +81,7 @@ impl Machine {
         }));
         env.tasks.spawn(Box::pin(Rounds::begin(machine.clone()).run(woken)));
         env.tasks.spawn(Box::pin(machine.clone().keep_ends()));
+        env.tasks.spawn(Box::pin(events::pass_on(machine.clone())));
         machine
     }
 
@@ -106,7 +111,8 @@ impl Machine {
         let describe = |member: &Member| {
             let slots = root.layout.as_ref().and_then(|layout| layout.map.slots(member.shard()));
             let (shard, slots) = (member.shard(), slots.cloned().unwrap_or_default());
-            ShardStatus { shard, slots, member: member.status() }
+            let lacks_copy = self.0.lack_copy.borrow().contains(&shard);
+            ShardStatus { shard, slots, member: member.status(), lacks_copy }
         };
         status.shards = self.members().iter().map(describe).collect();
         status.loading |= self.0.is_loading.get();
@@ -120,6 +126,16 @@ impl Machine {
         match request {
             AdminRequest::Leave { member, caution } => {
                 Box::pin(removal::remove(self.clone(), member, caution))
+            }
+            AdminRequest::ListShardLog { shard, before, limit }
+                if let Some(member) = self.members().iter().find(|it| it.shard() == shard) =>
+            {
+                let request = AdminRequest::ListLog { before, limit };
+                let asking = member.is_open().then(|| member.ask(|node| node.administer(request)));
+                Box::pin(async {
+                    let answer = asking.ok_or_else(Error::loading)?.await;
+                    answer.unwrap_or_else(|| Err(Error::not_applied("the node stopped")))
+                })
             }
             request => self.root().administer(request),
         }

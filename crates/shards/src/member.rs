@@ -2,7 +2,7 @@
 
 mod tasks;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use quorate_api::Status;
@@ -11,7 +11,7 @@ use quorate_api::status::Role;
 use quorate_api::versioned::first;
 use quorate_env::Env;
 use quorate_env::tasks::Task;
-use quorate_node::shards::ShardReport;
+use quorate_node::shards::{Durations, ShardReport};
 use quorate_node::{Config, Node};
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -37,6 +37,8 @@ pub struct Member {
 #[derive(Debug, Default)]
 struct State {
     report: Arc<ShardReport>,
+    /// Histograms can't be shared between threads without the lock.
+    durations: Mutex<Durations>,
     /// Its node exists, and takes jobs.
     is_open: bool,
     /// Why it had to stop, or could not start.
@@ -111,6 +113,11 @@ impl Member {
         Arc::clone(&self.state.borrow().report)
     }
 
+    /// Adds its durations at its last report to `sum`.
+    pub(crate) fn add_durations_to(&self, sum: &Durations) {
+        sum.merge(&self.state.borrow().durations.lock().unwrap_or_else(PoisonError::into_inner));
+    }
+
     /// True when jobs run at once. Loading may take minutes, and they would pile up.
     pub(crate) fn is_open(&self) -> bool {
         self.state.borrow().is_open
@@ -140,7 +147,10 @@ impl Reporter {
             let facts = |status: &Status| (status.loading, status.leader, status.role);
             let (now, before) = (facts(&report.status), facts(&self.state.borrow().report.status));
             let pause = if report.status.loading { LOADING_REPORT_EVERY } else { REPORT_EVERY };
-            self.state.send_modify(|state| (state.report, state.is_open) = (report, true));
+            let durations = Mutex::new(node.durations());
+            self.state.send_modify(|state| {
+                (state.report, state.durations, state.is_open) = (report, durations, true);
+            });
             if now != before {
                 self.wake_machine();
             }

@@ -9,6 +9,7 @@
 //! ```
 
 mod admin;
+mod alarms;
 mod bodies;
 mod copies;
 mod exchange;
@@ -50,6 +51,8 @@ use crate::Machine;
 pub struct Router {
     machine: Machine,
     shared: Rc<Shared>,
+    /// Those of the process, if they are known.
+    cores: Option<usize>,
 }
 
 impl std::fmt::Debug for Router {
@@ -76,7 +79,7 @@ impl Router {
             });
             env.tasks.spawn(Box::pin(copies::keep_current(Rc::downgrade(&shared), member.clone())));
         }
-        let router = Self { machine, shared };
+        let router = Self { machine, shared, cores: env.tasks.usage().map(|usage| usage.cores) };
         router.limit_tracking(TRACKED_KEYS_DEFAULT);
         Rc::new(router)
     }
@@ -92,7 +95,16 @@ impl Api for Router {
     }
 
     fn figures(&self) -> Figures {
-        self.machine.root().figures()
+        let (root, members) = (self.machine.root(), self.machine.members());
+        let durations = root.durations();
+        members.iter().for_each(|member| member.add_durations_to(&durations));
+        let mut figures = root.figures_with(&self.status(), &durations);
+        figures.gauge_if_known(
+            "cores",
+            "With shards: the cores that the node may use.",
+            self.cores,
+        );
+        figures
     }
 
     fn topology(&self) -> Topology {

@@ -58,7 +58,7 @@ backup:
   sse: ""
   sseKmsKeyId: ""
 
-# Flags of `quorate serve`, such as `engine: disk` or `max-memory-policy: allkeys-lru`.
+# Flags of `quorate serve`, such as `engine: disk` or `max-memory-policy: allkeys-lru`. `shards` can't change after the installation.
 settings: {}
 
 # Kubernetes does not let these change after the installation.
@@ -68,6 +68,7 @@ storage:
   className: ""
 
 # The data may take three quarters of the memory limit. There is no CPU limit, because a throttled leader misses its heartbeats.
+# With shards, the memory limit and the volume are for all of them together, and each can use a core.
 resources:
   requests:
     cpu: 250m

@@ -14,6 +14,7 @@ impl Figures {
         for describe in [alarms, consensus, policy, members, log, data, traffic, backups, archive] {
             describe(&mut figures, status);
         }
+        super::of_shards::describe(&mut figures, &status.shards);
         figures
     }
 }
@@ -109,15 +110,18 @@ fn policy(figures: &mut Figures, status: &Status) {
 
 /// Only the leader knows how far the other members are.
 fn members(figures: &mut Figures, status: &Status) {
-    if status.role != Role::Leader {
+    let leads = status.role == Role::Leader;
+    // The leaders of shards add their samples later.
+    if !leads && status.shards.is_empty() {
         return;
     }
+    let known = if leads { status.members.as_slice() } else { &[] };
     figures.begin(
         "member_matched_index",
         Kind::Gauge,
         "Log index up to which the member has all entries on its disk.",
     );
-    for member in &status.members {
+    for member in known {
         figures.labelled(&[("member", &member.id)], member.matched);
     }
     figures.begin(
@@ -126,7 +130,7 @@ fn members(figures: &mut Figures, status: &Status) {
         "Entries by which the member is behind the leader.",
     );
     // The lag of a member is unknown until it has answered this leader.
-    for member in status.members.iter().filter(|member| member.matched > 0) {
+    for member in known.iter().filter(|member| member.matched > 0) {
         figures.labelled(&[("member", &member.id)], member.lag);
     }
     figures.begin(
@@ -134,7 +138,7 @@ fn members(figures: &mut Figures, status: &Status) {
         Kind::Gauge,
         "1 when the member was heard of within an election timeout.",
     );
-    for member in &status.members {
+    for member in known {
         figures.labelled(&[("member", &member.id)], u8::from(member.alive));
     }
 }

@@ -4,6 +4,7 @@
 pub(crate) mod own;
 #[cfg(test)]
 pub(crate) mod reports;
+pub(crate) mod shards;
 
 use std::io::Write;
 use std::time::Duration;
@@ -122,6 +123,11 @@ impl View {
         self.leader.as_ref().unwrap_or(&self.asked)
     }
 
+    /// The reports of all nodes that have answered. That of the asked one may be there twice.
+    fn reports(&self) -> Vec<&Report> {
+        self.rows.iter().filter_map(Row::report).chain([&self.asked]).collect()
+    }
+
     /// The lines for people.
     pub(crate) fn lines(&self) -> Vec<String> {
         let best = self.best();
@@ -148,6 +154,7 @@ impl View {
         add_zones(&mut headings, &mut rows, &zones);
         lines.extend(table::lines(&headings, &rows));
         lines.extend(self.rows.iter().filter_map(Row::silence));
+        lines.extend(shards::lines(&self.reports()));
         lines.extend(best.policy.iter().flat_map(|it| [String::new(), policy::line(it)]));
         lines.extend(best.restorable().into_iter().flat_map(|text| [String::new(), text]));
         let alarms = self.alarms();
@@ -224,7 +231,7 @@ impl View {
                 "disk_free_bytes": own.and_then(|it| it.disk_free_bytes),
             })
         };
-        json!({
+        let mut view = json!({
             "cluster": best.cluster,
             "term": best.term,
             "leader": best.leading().map(|leader| &leader.id),
@@ -239,7 +246,9 @@ impl View {
             "trouble": self.trouble(),
             "other_clusters": self.split().map(|(split, _)| split),
             "members": self.members().into_iter().map(describe).collect::<Vec<_>>(),
-        })
+        });
+        shards::add_json(&mut view, &self.reports());
+        view
     }
 
     /// The problem that keeps clients from writing, if there is one.
@@ -260,7 +269,7 @@ impl View {
             // A learner never asks for votes, so it never forgets its leader.
             Some(format!("{id} knows of no leader that it can reach"))
         } else {
-            None
+            shards::trouble(asked)
         }
     }
 }
@@ -317,6 +326,8 @@ mod tests {
         let view = View::of(Report::parse(&text).unwrap());
         assert!(view.trouble().unwrap().contains("no leader"));
         assert!(view.lines()[0].contains("leader none is known"));
+        let shard = View::of(Report::parse(&format!("{TEXT}shard1_raft_role:candidate")).unwrap());
+        assert!(shard.trouble().unwrap().starts_with("in shard 1, n1 knows of no leader"));
         let waiting = Report {
             id: "n4".to_owned(),
             role: "waiting".to_owned(),

@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use self::plot::Plot;
 use crate::commands::status::Question;
 use crate::commands::status::own::{self, Own, Row};
+use crate::commands::status::shards;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::output::advice::Advice;
@@ -140,9 +141,16 @@ impl Look {
         self.rows.iter().filter_map(Row::report)
     }
 
-    /// The highest entry that any member has.
-    fn last(&self) -> u64 {
-        self.reports().chain([&self.from]).map(|report| report.log_last).max().unwrap_or_default()
+    /// The entries that any member has, and that the one with `report` has not applied; with
+    /// shards, those of all groups together.
+    fn lag(&self, report: &Report) -> u64 {
+        let all = || self.reports().chain([&self.from]);
+        let of_shards = report.shards.iter().map(|own| {
+            let views = all().flat_map(|it| &it.shards).filter(|it| it.shard == own.shard);
+            (views.map(|it| it.own.log_last).max(), own.own.applied)
+        });
+        let groups = of_shards.chain([(all().map(|it| it.log_last).max(), report.applied)]);
+        groups.map(|(last, applied)| last.unwrap_or_default().saturating_sub(applied)).sum()
     }
 
     fn lines(&self) -> Vec<String> {
@@ -152,17 +160,18 @@ impl Look {
         if let Some(Rates { writes, reads }) = self.rates {
             head.push_str(&format!(", {writes} writes/s, {reads} reads/s"));
         }
-        let last = self.last();
-        let rows: Vec<_> = self.rows.iter().map(|row| cells(row, last)).collect();
+        let rows: Vec<_> = self.rows.iter().map(|row| cells(row, self)).collect();
         let heads =
             ["ID", "ROLE", "TERM", "COMMIT", "APPLIED", "LAG", "LOG", "SNAPSHOT", "FSYNC-P99"];
         let mut lines = vec![head, String::new()];
         lines.extend(table::lines(&[&heads[..], &own::HEADINGS].concat(), &rows));
         lines.extend(self.rows.iter().filter_map(Row::silence));
+        lines.extend(shards::leaders(&Vec::from_iter(self.reports())));
         for report in self.reports() {
             let Report { id, stopped, trouble, read_only, disk_slow, .. } = report;
             let troubles = [stopped, trouble, read_only, disk_slow].into_iter();
             lines.extend(troubles.filter(|it| !it.is_empty()).map(|it| format!("{id}: {it}")));
+            lines.extend(report.shard_troubles());
             lines.extend(report.split().map(|(split, _)| split));
         }
         lines.extend(self.alarms().iter().map(ToString::to_string));
@@ -174,12 +183,11 @@ impl Look {
     }
 
     fn json(&self) -> Value {
-        let last = self.last();
         let describe = |Row { id, addr, own }: &Row| match own {
             Err(why) => json!({ "id": id, "addr": addr, "trouble": why }),
             Ok(Own { report: it, engine, disk_free_bytes }) => json!({
                 "id": id, "addr": addr, "role": it.role, "term": it.term, "commit": it.commit,
-                "applied": it.applied, "lag": last.saturating_sub(it.applied),
+                "applied": it.applied, "lag": self.lag(it),
                 "log_bytes": it.log_bytes,
                 "snapshot_bytes": it.snapshot_bytes, "fsync_p99_us": it.fsync_p99_us,
                 "memory_bytes": it.memory.0, "version": it.version, "engine": engine,
@@ -191,7 +199,7 @@ impl Look {
                 "other_clusters": it.split().map(|(split, _)| split),
             }),
         };
-        json!({
+        let mut view = json!({
             "cluster": self.from.cluster,
             "leader": self.from.leading().map(|leader| &leader.id),
             "format": self.from.format,
@@ -199,12 +207,14 @@ impl Look {
             "writes_per_second": self.rates.map(|rates| rates.writes),
             "reads_per_second": self.rates.map(|rates| rates.reads),
             "members": self.rows.iter().map(describe).collect::<Vec<_>>(),
-        })
+        });
+        shards::add_json(&mut view, &Vec::from_iter(self.reports()));
+        view
     }
 }
 
 /// A member's line.
-fn cells(row: &Row, last: u64) -> Vec<String> {
+fn cells(row: &Row, look: &Look) -> Vec<String> {
     let figures = |it: &Report| {
         let us = it.fsync_p99_us;
         [
@@ -212,7 +222,7 @@ fn cells(row: &Row, last: u64) -> Vec<String> {
             it.term.to_string(),
             it.commit.to_string(),
             it.applied.to_string(),
-            last.saturating_sub(it.applied).to_string(),
+            look.lag(it).to_string(),
             size::rounded(it.log_bytes),
             size::rounded(it.snapshot_bytes),
             format!("{}.{:02}ms", us / 1000, us % 1000 / 10),

@@ -8,6 +8,7 @@ use quorate_env::Env;
 
 use super::drill::SharedDrill;
 use super::nodes;
+use crate::commands::status::shards;
 
 /// The last known state of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,6 +28,8 @@ pub(super) struct Watch {
     since: Instant,
     seen: BTreeMap<String, NodeState>,
     members: Members,
+    /// Who led the shards at the last look.
+    leaders: Option<String>,
 }
 
 /// The members according to the last report of a leader, and whether they have a vote.
@@ -70,13 +73,15 @@ impl Members {
 impl Watch {
     /// Begins with the members in the leader's `report`.
     pub(super) fn new(report: &Report) -> Self {
-        Self { since: Instant::now(), seen: BTreeMap::new(), members: Members::of(report) }
+        let (members, leaders) = (Members::of(report), shards::leaders(&[report]));
+        Self { since: Instant::now(), seen: BTreeMap::new(), members, leaders }
     }
 
     /// Checks all nodes, and returns messages about changes.
     pub(super) async fn look(&mut self, env: &Env, drill: &SharedDrill) -> Vec<String> {
         let mut news = drill.borrow_mut().take_news();
         let addrs = drill.borrow().nodes.addrs();
+        let mut reports = Vec::new();
         for (id, addr) in addrs {
             let report = nodes::report(env, &addr).await;
             let seen = self.seen.entry(id.clone()).or_default();
@@ -86,8 +91,13 @@ impl Watch {
             };
             let report = report.ok();
             news.extend(change(&id, seen, &now, report.as_ref()));
-            news.extend(report.map(|report| self.members.news(&report)).unwrap_or_default());
+            news.extend(report.iter().flat_map(|report| self.members.news(report)));
+            reports.extend(report);
             *seen = now;
+        }
+        let leaders = shards::leaders(&Vec::from_iter(&reports));
+        if std::mem::replace(&mut self.leaders, leaders) != self.leaders {
+            news.extend(self.leaders.clone());
         }
         let seconds = self.since.elapsed().as_secs_f64();
         news.into_iter().map(|text| format!("{seconds:7.1} s  {text}")).collect()
@@ -105,14 +115,15 @@ fn change(
         return None;
     }
     let term = report.map_or(0, |report| report.term);
+    let group = if report.is_some_and(|it| !it.shards.is_empty()) { " of the root" } else { "" };
     match (before, now) {
         (NodeState::Never, _) | (_, NodeState::Never) => None,
         (_, NodeState::Silent) => Some(format!("{id} does not answer")),
         (NodeState::Silent, NodeState::As(role)) => {
-            Some(format!("{id} answers again: {role}, term {term}"))
+            Some(format!("{id} answers again: {role}{group}, term {term}"))
         }
         (NodeState::As(old), NodeState::As(role)) => {
-            Some(format!("{id} was {old}, is {role} now, term {term}"))
+            Some(format!("{id} was {old}, is {role}{group} now, term {term}"))
         }
     }
 }

@@ -15,15 +15,17 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Follows the events of a node that has just started, until it stops.
 pub(crate) fn follow(node: Node, audit: Audit, clock: Arc<dyn Clock>) -> impl Future<Output = ()> {
     // A node that starts applies its log again. Events without an entry have the index 0, and
-    // change no member.
+    // change no member. The shards leave out by themselves what they apply again.
     let replayed = node.status().commit;
+    let is_new =
+        move |it: &&Event| it.index > replayed || (it.kind.is_flush() && !it.shards.is_empty());
     async move {
         let mut after = EventPlace::default();
         loop {
             match node.administer(AdminRequest::Events { after: Some(after) }).await {
                 Ok(AdminReply::Events { place, events }) => {
                     after = place;
-                    for event in events.iter().filter(|event| event.index > replayed) {
+                    for event in events.iter().filter(is_new) {
                         audit.note(Outcome::Ok, || record(event));
                     }
                 }
@@ -36,7 +38,10 @@ pub(crate) fn follow(node: Node, audit: Audit, clock: Arc<dyn Clock>) -> impl Fu
 
 fn record(event: &Event) -> Record {
     let member = Some(&event.member).filter(|member| !member.is_empty());
-    let detail = format!("entry {}: {}", event.index, event.text);
+    let detail = match event.index {
+        0 => event.text.clone(),
+        index => format!("entry {index}: {}", event.text),
+    };
     let subject = if event.kind.is_flush() { Subject::Flush } else { Subject::Members };
     Record::new(subject, event.kind.as_str()).on(member).with(detail)
 }

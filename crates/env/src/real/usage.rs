@@ -1,6 +1,7 @@
 //! The resources that this process has used, from `/proc`; nothing on systems without it.
 
 use std::fs::read_to_string;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use crate::usage::{CpuTime, Usage};
@@ -11,6 +12,10 @@ const USER_AT: usize = 11;
 const SYSTEM_AT: usize = 12;
 const USER_CHILDREN_AT: usize = 13;
 const SYSTEM_CHILDREN_AT: usize = 14;
+
+/// Finding this out takes several files of the control group.
+static CORES: LazyLock<usize> =
+    LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
 
 /// The present values.
 pub(super) fn usage() -> Option<Usage> {
@@ -32,6 +37,7 @@ pub(super) fn usage() -> Option<Usage> {
         resident_bytes: bytes(&status, "VmRSS:")?,
         resident_bytes_peak: bytes(&status, "VmHWM:")?,
         machine_bytes: bytes(&machine, "MemTotal:")?,
+        cores: *CORES,
         // Listing the directory would take long with many connections. Older kernels say 0.
         open_files: std::fs::metadata("/proc/self/fd").ok().map(|it| it.len()).filter(|it| *it > 0),
         open_files_max: rustix::process::getrlimit(rustix::process::Resource::Nofile).current,

@@ -24,6 +24,7 @@ fn without_space(status: &quorate_api::Status) -> BTreeSet<u64> {
     let is_of_space = |alarm: &&Alarm| {
         matches!(alarm.kind, AlarmKind::MemoryFull | AlarmKind::DiskFull)
             && alarm.scope != AlarmScope::OtherNodes
+            && alarm.is_in_root()
     };
     let names = Vec::from_iter(status.alarms.iter().filter(is_of_space).flat_map(|it| &it.members));
     let members = status.members.iter().filter(|member| names.contains(&&member.id));

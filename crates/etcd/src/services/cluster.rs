@@ -58,7 +58,7 @@ pub(super) async fn status(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     let status = call.server.api.status();
     let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     let is_in_memory = status.engine == "memory";
-    let size = database_bytes(&status);
+    let size = status.data_bytes();
     let no_leader = (status.leader == 0).then(|| Status::NO_LEADER.to_string());
     let alarms = alarms::members(&status).into_iter();
     let alarms = alarms.map(|member| format!("memberID:{member} alarm:NOSPACE "));
@@ -79,11 +79,6 @@ pub(super) async fn status(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
         downgrade_info: Some(DowngradeInfo::default()),
     };
     call.send(wire, &response)
-}
-
-/// What stands for the size of etcd's file.
-pub(crate) fn database_bytes(status: &quorate_api::Status) -> u64 {
-    if status.engine == "memory" { status.engine_memory_bytes } else { status.engine_disk_bytes }
 }
 
 /// Any member takes this request; in etcd only the leader does.

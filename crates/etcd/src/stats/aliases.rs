@@ -7,7 +7,6 @@ use quorate_api::{Figures, Status};
 
 use super::Stats;
 use crate::method::Method;
-use crate::services::database_bytes;
 use crate::status::Code;
 use crate::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
 
@@ -66,7 +65,7 @@ fn server(aliases: &mut Figures, status: &Status) {
 }
 
 fn size(aliases: &mut Figures, status: &Status, own: &Figures) {
-    let bytes = database_bytes(status);
+    let bytes = status.data_bytes();
     let help = "Size of the data: in memory, or with the disk engine in its files.";
     aliases.gauge("etcd_mvcc_db_total_size_in_bytes", help, bytes);
     let help = "The same, because space is freed without a defragmentation.";

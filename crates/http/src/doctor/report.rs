@@ -6,6 +6,8 @@ use quorate_api::status::MemberStatus;
 use quorate_api::{Figures, MemberPolicy, Status};
 use serde::Serialize;
 
+use super::shard::Shard;
+
 /// The time by which keys expire may differ this much from the wall clock before it is reported.
 const TIMESTAMPS_APART_MS: u64 = 5_000;
 
@@ -154,6 +156,10 @@ pub struct Report {
     pub members: Vec<Member>,
     /// The policy for members.
     pub policy: Option<MemberPolicy>,
+    /// The shards, if the cluster has any.
+    pub shards: Vec<Shard>,
+    /// The cores that it may use; 0 if that is not known.
+    pub cores: u64,
 }
 
 impl Report {
@@ -201,10 +207,12 @@ impl Report {
             certificates: certificates.map(|(file, at_s)| (file.to_owned(), at_s)).collect(),
             members: status.members.iter().map(Member::of).collect(),
             policy: status.policy.clone(),
+            shards: status.shards.iter().map(Shard::of).collect(),
+            cores: number("cores"),
         }
     }
 
-    /// Parses the text of `INFO raft server clients memory`; `None` when it is something else.
+    /// Parses `INFO raft server clients memory shards`; `None` when it is something else.
     pub fn parse(text: &str) -> Option<Self> {
         let mut report = Self::default();
         for line in text.lines() {
@@ -238,6 +246,7 @@ impl Report {
                 "quorate_version" => value.clone_into(&mut report.version),
                 "server_time_usec" => report.wall_us = value.parse().ok()?,
                 "connected_clients" => report.clients.0 = value.parse().ok()?,
+                "cores" => report.cores = value.parse().ok()?,
                 "maxclients" => report.clients.1 = value.parse().ok()?,
                 "writes" => report.commands.0 = value.parse().ok()?,
                 "reads" => report.commands.1 = value.parse().ok()?,
@@ -269,6 +278,7 @@ impl Report {
                 }
             }
         }
+        report.shards = Shard::parse_all(text, &report.id)?;
         (!report.role.is_empty()).then_some(report)
     }
 

@@ -18,6 +18,7 @@ pub type Clock<'a> = (&'a str, (i64, u64));
 /// The findings about the members that have `answered`, together.
 pub fn of_cluster(from: &Report, answered: &[&Report], known: &[Clock<'_>]) -> Vec<Finding> {
     let mut findings = vec![who_reaches_whom(answered), clocks(known), versions(from, answered)];
+    findings.extend(super::shards::findings(from, answered));
     if answered.iter().any(|report| report.holds_expiry) {
         let found = "no key expires, because an import has not ended";
         let advice = "finish `quorate import`; or, if it was given up or this data is from a \
@@ -77,8 +78,8 @@ pub fn leader(from: &Report) -> Finding {
     }
 }
 
-const BRING_BACK: &str = "bring voters back until a majority is reachable; if they are lost for \
-    good: `quorate recover --data-dir DIR --dry-run`";
+pub(super) const BRING_BACK: &str = "bring voters back until a majority is reachable; if they are \
+    lost for good: `quorate recover --data-dir DIR --dry-run`";
 
 /// Whether `from` reaches enough voters.
 pub fn voters(from: &Report) -> Finding {

@@ -128,6 +128,7 @@ impl Samples {
     fn sample(&self, at_ms: u64, second: &Second<'_>) -> Sample {
         let now = second.now;
         let sum = |names: &[&str]| names.iter().filter_map(|name| now.sum(name)).sum::<u64>();
+        let of_all = |name| now.numbers_of_all::<u64>(name).map(|(_, it)| it).sum::<u64>();
         let latency = second
             .durations(&["redis_request_duration_seconds", KEY_DURATION], |family| {
                 !UNTIMED_FAMILIES.contains(&family)
@@ -147,7 +148,7 @@ impl Samples {
             commit_p99_us: quantile_us(&second.durations(&[COMMIT], |_| true), 990),
             fsync_p50_us: quantile_us(&fsync, 500),
             fsync_p99_us: quantile_us(&fsync, 990),
-            lag: sum(&["commit_index"]).saturating_sub(sum(&["applied_index"])),
+            lag: of_all("commit_index").saturating_sub(of_all("applied_index")),
             memory_bytes: sum(&["engine_memory_bytes"]),
             resident_bytes: now.sum("process_resident_memory_bytes"),
             memory_limit_bytes: now
@@ -163,10 +164,12 @@ impl Samples {
 
     fn members(&self, second: &Second<'_>) -> Box<[Member]> {
         let member = |id: &str| {
-            let lag = second.now.numbers::<u64>("member_lag_entries").find(|(it, _)| *it == id);
+            let lags = second.now.numbers_of_all::<u64>("member_lag_entries");
+            let lag =
+                lags.filter(|(it, _)| *it == id).map(|(_, lag)| lag).reduce(u64::saturating_add);
             Member {
                 id: self.name(id),
-                lag: lag.map(|(_, lag)| u32::try_from(lag).unwrap_or(u32::MAX)),
+                lag: lag.map(|lag| u32::try_from(lag).unwrap_or(u32::MAX)),
                 round_trip_us: quantile_us(&second.durations(&[ROUND_TRIP], |it| it == id), 500),
             }
         };

@@ -37,6 +37,7 @@ pub(super) const PREFIX: &str = "/v1/nodes/";
 /// Its routes: those whose answers differ from member to member, and end soon.
 pub(super) fn routes() -> Router<Arc<Client>> {
     Router::new()
+        .route("/v1/nodes/{member}/cluster/shards", get(answer))
         .route("/v1/nodes/{member}/commands", post(answer))
         .route("/v1/nodes/{member}/history", get(answer))
         .route("/v1/nodes/{member}/settings", get(answer))

@@ -129,7 +129,8 @@ fn a_reader_of_events_goes_on_where_it_was() {
     world.node.failure = None;
     let text = "n4 has a vote now".to_owned();
     let (kind, member) = (EventKind::MemberPromoted, "n4".to_owned());
-    world.node.events = vec![Event { number: 8, wall_ms: 5, index: 77, kind, member, text }];
+    world.node.events =
+        vec![Event { number: 8, wall_ms: 5, index: 77, kind, member, text, shards: vec![] }];
     world.node.fails_when_told = true;
     let answer = world.get("GET /v1/events?after=ff-7");
     let text = answer.text();
@@ -144,7 +145,8 @@ fn what_happens_while_a_reader_connects_is_not_lost() {
     let mut world = World::new();
     let (kind, member) = (EventKind::MemberAdded, "n4".to_owned());
     let text = "n4 has come in".to_owned();
-    world.node.events = vec![Event { number: 2, wall_ms: 5, index: 77, kind, member, text }];
+    world.node.events =
+        vec![Event { number: 2, wall_ms: 5, index: 77, kind, member, text, shards: vec![] }];
     world.node.fails_when_told = true;
     let answer = world.get("GET /v1/events");
     let text = answer.text();

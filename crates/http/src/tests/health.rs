@@ -45,6 +45,7 @@ fn a_node_is_not_ready_while_its_member_of_one_shard_is_not() {
         shard: ShardId(number),
         slots: Slots::default(),
         member: member.into(),
+        lacks_copy: false,
     };
     let ready = world.node.status.clone();
     world.node.status.shards =

@@ -4,7 +4,7 @@ import { time } from "../format.js";
 import { Card, Empty } from "../parts.js";
 import { Component, html } from "../view.js";
 
-/** @typedef {{id: string, kind: keyof typeof TONES, at_ms: number, text: string}} ClusterEvent */
+/** @typedef {{id: string, kind: keyof typeof TONES, at_ms: number, text: string, shards?: number[]}} ClusterEvent */
 
 const TONES = {
   "leader-changed": "accent",
@@ -24,17 +24,20 @@ const TONES = {
 };
 const KEPT = 100;
 const FLUSHES_KEPT = 32;
+const OF_SHARDS_KEPT = 32;
 /** An id from no run of the node, which asks for all events that it has. */
 const BEGINNING = "0-0";
 const RETRY_MS = 2000;
 
 /**
  * The newest events. Flushes have a limit of their own, or an application's tests would push all others out.
+ * So have the events of shards, whose leads move more often.
  * @param {ClusterEvent[]} events
  */
 function kept(events) {
   const flushes = events.filter(({ kind }) => kind === "flushed" || kind === "swapped");
-  const old = flushes.slice(FLUSHES_KEPT);
+  const ofShards = events.filter((event) => event.shards && !flushes.includes(event));
+  const old = [...flushes.slice(FLUSHES_KEPT), ...ofShards.slice(OF_SHARDS_KEPT)];
   return events.filter((event) => !old.includes(event)).slice(0, KEPT);
 }
 

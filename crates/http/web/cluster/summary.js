@@ -3,6 +3,7 @@
 import { count, counted, duration, micros, NONE, size } from "../format.js";
 import { ratesOf } from "../history.js";
 import { html } from "../view.js";
+import { isLed } from "./shards.js";
 
 /** @import {View} from "../view.js" */
 
@@ -24,6 +25,13 @@ function State({ node, cluster, hasLeader }) {
   let [value, tone] = isWhole ? ["Available", "good"] : ["Degraded", "warn"];
   if (refuses) [value, tone] = ["No writes", "bad"];
   if (!hasLeader) [value, tone] = ["No leader", "bad"];
+  const unled = node.shards?.filter((it) => !isLed(it)) ?? [];
+  if (hasLeader && unled.length > 0) {
+    return html`
+      <${Tile} title="State" value="No leader" tone="bad">
+        in ${unled.length} of ${counted(node.shards?.length ?? 0, "shard")}
+      <//>`;
+  }
   return html`<${Tile} title="State" value=${value} tone=${tone}>${alive} of ${voters.length} voters answer<//>`;
 }
 
@@ -59,7 +67,9 @@ export function Summary(overview) {
   return html`
     <div class="tiles">
       <${State} ...${overview} />
-      <${Tile} title="Leader" value=${hasLeader ? cluster.id : NONE}>term ${count(cluster.term)}<//>
+      <${Tile} title="Leader" value=${hasLeader ? cluster.id : NONE}>
+        ${node.shards && "of the root, "}term ${count(cluster.term)}
+      <//>
       <${Tile} title="Requests / s" value=${count(latest.size > 0 ? reads + writes : null)}>
         ${p99 ? `p99 ${micros(p99)}` : `on ${counted(latest.size, "node")}`}
       <//>

@@ -65,6 +65,9 @@ export function askRename(db, facts, done) {
     await apply(db, facts, {
       commands: [["RENAMENX", facts.key, key]],
       ifZero: "A key has this name already.",
+    }).catch((error) => {
+      const why = "With shards, the new name must have the same slot: give both the same {tag}.";
+      throw error.message.includes("CROSSSLOT") ? new Error(`Nothing was changed. ${why}`) : error;
     });
     done(key);
   };

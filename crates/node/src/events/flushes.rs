@@ -28,9 +28,10 @@ pub(super) struct Flushes {
 
 impl Flushes {
     /// Gives `flushed` its line in the audit log of its client, and keeps it if it is the largest.
-    pub(super) fn add(&mut self, flushed: Flushed) {
+    /// `shard` is 0 unless this node is the member of one.
+    pub(super) fn add(&mut self, flushed: Flushed, shard: u16) {
         if let Some(sender) = &flushed.sender {
-            sender.audit.note(Outcome::Ok, || record(&flushed).by(sender.actor.clone()));
+            sender.audit.note(Outcome::Ok, || record(&flushed, shard).by(sender.actor.clone()));
         }
         self.others += u64::from(self.largest.is_some());
         if self.largest.as_ref().is_none_or(|held| keys(&held.flush) <= keys(&flushed.flush)) {
@@ -68,14 +69,15 @@ fn keys(flush: &Flush) -> u64 {
     flush.databases.iter().map(|(_, keys)| keys).sum()
 }
 
-fn record(Flushed { index, flush, .. }: &Flushed) -> Record {
+fn record(Flushed { index, flush, .. }: &Flushed, shard: u16) -> Record {
     let action = command::spec(flush.command).name.to_ascii_lowercase();
     let only = flush.databases.first().filter(|_| flush.command == CommandId::Flushdb);
     let record = Record { db: only.map(|(db, _)| *db), ..Record::new(Subject::Flush, action) };
-    record.with(format!("entry {}: {}", index.0, sentence(flush)))
+    let log = if shard == 0 { String::new() } else { format!(" of shard {shard}") };
+    record.with(format!("entry {}{log}: {}", index.0, sentence(flush)))
 }
 
-fn sentence(flush: &Flush) -> String {
+pub(super) fn sentence(flush: &Flush) -> String {
     let counted = |keys: u64| format!("{keys} key{}", if keys == 1 { "" } else { "s" });
     let databases = flush.databases.iter();
     if flush.command == CommandId::Swapdb {
@@ -101,7 +103,7 @@ mod tests {
         for index in 1..=5000 {
             let databases = vec![(3, if index == 777 { 900 } else { 1 })];
             let flush = Flush { command: CommandId::Flushdb, databases };
-            flushes.add(Flushed { index: Index(index), flush, sender: None });
+            flushes.add(Flushed { index: Index(index), flush, sender: None }, 0);
             told.extend(flushes.take_due(start));
         }
         assert_eq!(told.len(), BURST as usize);

@@ -59,6 +59,7 @@ pub(crate) fn encode_request(request: &AdminRequest) -> Bytes {
         | AdminRequest::Events { .. }
         | AdminRequest::ReadLog { .. }
         | AdminRequest::ListLog { .. }
+        | AdminRequest::ListShardLog { .. }
         | AdminRequest::Wait { .. } => {
             out.push(0);
         }

@@ -1,5 +1,7 @@
 //! INFO: the figures of the node and the front-end, in Redis' sections and one of our own.
 
+mod shards;
+
 use quorate_api::alarm::{Alarm, AlarmKind};
 use quorate_api::backup::BackupStatus;
 use quorate_api::figures::{Figure, Value, seconds};
@@ -28,7 +30,7 @@ struct Facts<'a> {
 type Section = fn(&Facts<'_>, &mut Lines);
 
 /// The sections in their order. By default INFO shows all except [`ON_REQUEST`].
-const SECTIONS: [(&str, Section); 16] = [
+const SECTIONS: [(&str, Section); 17] = [
     ("Server", server),
     ("Clients", clients),
     ("Memory", memory),
@@ -43,6 +45,7 @@ const SECTIONS: [(&str, Section); 16] = [
     ("Cluster", cluster),
     ("Keyspace", keyspace),
     ("Raft", raft),
+    ("Shards", shards::describe),
     ("Sentinel", sentinel),
     ("Metrics", metrics),
 ];
@@ -51,8 +54,8 @@ const SECTIONS: [(&str, Section); 16] = [
 const ON_REQUEST: [&str; 2] = ["Commandstats", "Latencystats"];
 
 /// These are shown only by name. Tools take a server that has the first for a sentinel without
-/// data, and the second repeats names of other sections.
-const BY_NAME: [&str; 2] = ["Sentinel", "Metrics"];
+/// data, the second repeats names of other sections, and the third may be long.
+const BY_NAME: [&str; 3] = ["Sentinel", "Metrics", "Shards"];
 
 /// Lines of the form `name:value`.
 #[derive(Default)]
@@ -239,7 +242,8 @@ fn persistence(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("aof_rewrite_in_progress", 0);
     lines.put("aof_rewrite_scheduled", 0);
     lines.put("aof_last_bgrewrite_status", "ok");
-    let writable = status.read_only.is_none() && status.stopped.is_none();
+    let mut groups = status.shards.iter().map(|shard| &*shard.member).chain([status]);
+    let writable = groups.all(|it| it.read_only.is_none() && it.stopped.is_none());
     lines.put("aof_last_write_status", if writable { "ok" } else { "err" });
     lines.put("aof_current_size", status.log_bytes);
 }
@@ -475,8 +479,8 @@ fn members(lines: &mut Lines, status: &Status) {
 
 /// All that `/metrics` has. The samples of a figure with labels are numbered.
 fn metrics(facts: &Facts<'_>, lines: &mut Lines) {
-    for Figure { name, samples, .. } in facts.session.server.api.figures().all() {
-        for (at, (labels, value)) in samples.iter().enumerate() {
+    for Figure { name, samples, of_shards, .. } in facts.session.server.api.figures().all() {
+        for (at, (labels, value)) in samples.iter().chain(of_shards).enumerate() {
             let value = match value {
                 Value::Number(number) if labels.is_empty() => number.clone(),
                 Value::Number(number) => format!("value={number}"),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_api::shards::ShardId;
 use quorate_api::status::{MemberStatus, Role};
 use quorate_api::versioned::first;
 use quorate_api::{AdminReply, AdminRequest, Api as _, Status};
@@ -24,6 +25,8 @@ const STEADY: Duration = Duration::from_secs(3);
 const FAILED_CHANGE_PAUSE: Duration = Duration::from_secs(1);
 /// No other transfer follows one that has failed for so long. Each attempt delays a shard's writes.
 const FAILED_TRANSFER_PAUSE: Duration = Duration::from_secs(30);
+/// A shard that is behind the root's users, functions and settings for so long is reported.
+const COPY_TIME: Duration = Duration::from_secs(3);
 
 pub(super) struct Rounds {
     machine: Machine,
@@ -32,13 +35,15 @@ pub(super) struct Rounds {
     /// Since when the root reaches each machine.
     reachable: BTreeMap<String, Mono>,
     release: Release,
+    /// Since when a shard is behind the root, and has stayed at this revision.
+    uncopied: BTreeMap<(ShardId, u64), Mono>,
 }
 
 impl Rounds {
     /// Gives each member its first job.
     pub(super) fn begin(machine: Machine) -> Self {
-        let (reachable, release) = Default::default();
-        let rounds = Self { machine, leaders: Vec::new(), reachable, release };
+        let (reachable, release, uncopied) = Default::default();
+        let rounds = Self { machine, leaders: Vec::new(), reachable, release, uncopied };
         rounds.tell_members(&rounds.reports(), |_| true);
         rounds
     }
@@ -83,6 +88,20 @@ impl Rounds {
         if !planted::is(Planted::LeadsStay) {
             self.spread_leads(&root, &reports);
         }
+        self.watch_copies(&reports);
+    }
+
+    /// Only the machine that leads a shard keeps it up to date, so only that one can judge.
+    fn watch_copies(&mut self, reports: &[Arc<ShardReport>]) {
+        let parts = &self.machine.0;
+        let (now, due) = (parts.env.clock.now(), parts.root.shared_revision());
+        let all = parts.members.iter().zip(reports);
+        let behind =
+            all.filter(|(_, it)| it.status.role == Role::Leader && it.copied_revision < due);
+        let behind = behind.map(|(member, report)| (member.shard(), report.copied_revision));
+        self.uncopied = since(&self.uncopied, behind, now);
+        let late = self.uncopied.iter().filter(|(_, at)| now.since(**at) >= COPY_TIME);
+        *parts.lack_copy.borrow_mut() = late.map(|((shard, _), _)| *shard).collect();
     }
 
     fn tell_members(&self, reports: &[Arc<ShardReport>], is_told: fn(&Member) -> bool) {

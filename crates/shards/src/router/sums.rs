@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quorate_api::Status;
 use quorate_api::status::ScriptCalls;
 
-/// Adds the figures of the members to those of the root. What is about one log stays the root's.
+/// Adds the figures of the members to those of the root. Places in a log stay the root's.
 pub(super) fn with_shards(mut sum: Status) -> Status {
     let shards = std::mem::take(&mut sum.shards);
     let (mut databases, mut calls) = (BTreeMap::new(), BTreeMap::new());
@@ -22,7 +22,8 @@ pub(super) fn with_shards(mut sum: Status) -> Status {
     sum.databases = databases.into_values().collect();
     sum.script_calls = calls.into_values().collect();
     shards.iter().for_each(|shard| add(&mut sum, &shard.member));
-    Status { shards, ..sum }
+    let alarms = super::alarms::of_machine(&sum.alarms, &shards);
+    Status { shards, alarms, ..sum }
 }
 
 fn add(sum: &mut Status, of: &Status) {
@@ -35,6 +36,14 @@ fn add(sum: &mut Status, of: &Status) {
         (&mut sum.engine_waiting, of.engine_waiting),
         (&mut sum.engine_disk_bytes, of.engine_disk_bytes),
         (&mut sum.engine_waited_reads, of.engine_waited_reads),
+        (&mut sum.engine_flushes, of.engine_flushes),
+        (&mut sum.log_bytes, of.log_bytes),
+        (&mut sum.log_segments, of.log_segments),
+        (&mut sum.fsyncs, of.fsyncs),
+        (&mut sum.snapshot_bytes, of.snapshot_bytes),
+        (&mut sum.snapshots_made, of.snapshots_made),
+        (&mut sum.snapshots_sent, of.snapshots_sent),
+        (&mut sum.snapshots_installed, of.snapshots_installed),
         (&mut sum.cold_reads, of.cold_reads),
         (&mut sum.script_reruns, of.script_reruns),
         (&mut sum.writes, of.writes),
@@ -50,4 +59,7 @@ fn add(sum: &mut Status, of: &Status) {
     // Most scripts are in every shard.
     sum.scripts = sum.scripts.max(of.scripts);
     sum.has_garbage |= of.has_garbage;
+    // All have the same disk, and an idle root does not notice that it is slow.
+    sum.fsync_p99_us = sum.fsync_p99_us.max(of.fsync_p99_us);
+    sum.disk_slow = sum.disk_slow.take().or_else(|| of.disk_slow.clone());
 }

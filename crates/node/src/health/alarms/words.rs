@@ -66,7 +66,7 @@ pub(super) fn alarm(
         _ => "backups are not safe: ".to_owned(),
     };
     let text = format!("{effect}{cause}").replace(['\r', '\n'], " ");
-    Alarm { kind, scope, members, text, advice }
+    Alarm { kind, scope, members, text, advice, shards: Vec::new() }
 }
 
 const TRIED_AGAIN: &str = "remove the cause; the members try again by themselves";
@@ -192,10 +192,13 @@ fn memory_full(who: &str, local: &LocalNode, replica: &Replica) -> (String, Stri
     let stats = (!local.config.keeps_on_disk()).then(|| replica.keyspace().engine().stats());
     // Advice that began with a shard's share would lower the limit.
     let limit = replica.smallest_memory_bytes();
-    let raise = raising_memory(stats.map_or(0, |it| it.memory_bytes), limit);
+    let needed = stats.map_or(0, |it| replica.machine_bytes_for(it.memory_bytes));
+    let raise = raising_memory(needed, limit);
+    // Each shard evicts alone, so the machine may be far from its limit.
+    let part = if local.is_shard() && policy.evicts() { "a shard's part of " } else { "" };
     let limit = size::rounded(limit);
     (
-        format!("the data has reached the lowest max-memory, {limit} on {who}{eviction}"),
+        format!("the data has reached {part}the lowest max-memory, {limit} on {who}{eviction}"),
         format!("delete keys, or run {raise} if the machines have that much memory{or_else}"),
     )
 }

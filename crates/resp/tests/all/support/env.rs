@@ -94,6 +94,7 @@ impl Tasks for Walled {
             system: Duration::from_millis(system),
         };
         Some(Usage {
+            cores: 2,
             process_id: 42,
             open_files: None,
             open_files_max: None,

@@ -1,0 +1,108 @@
+//! The shards in `quorate status`, each as its leader sees it if that has answered.
+
+use quorate_api::shards::{by_cause, name_groups, who_leads};
+use quorate_api::size;
+use quorate_client::report::{Member, Report};
+use quorate_http::doctor::Shard;
+use serde_json::{Value, json};
+
+use crate::output::table;
+
+const HEADINGS: [&str; 9] =
+    ["SHARD", "SLOTS", "LEADER", "TERM", "ENTRY", "KEYS", "MEMORY", "DISK", "BEHIND"];
+
+/// The sums, a table, and the troubles of members. None without shards.
+pub(super) fn lines(reports: &[&Report]) -> Vec<String> {
+    let shards = Shard::among(reports);
+    if shards.is_empty() {
+        return Vec::new();
+    }
+    let sum = |of: fn(&Shard) -> u64| shards.iter().map(|it| of(it)).sum::<u64>();
+    let [memory, disk] = [sum(|it| it.own.memory.0), sum(|it| it.disk_bytes)].map(size::rounded);
+    let keys = match sum(|it| it.keys) {
+        1 => "1 key".to_owned(),
+        keys => format!("{keys} keys"),
+    };
+    let sums = format!(
+        "Those are the roles in the root. The shards have {keys}, and take {memory} of memory and \
+         {disk} of disk on a node:"
+    );
+    let mut lines = vec![String::new(), sums, String::new()];
+    lines.extend(table::lines(&HEADINGS, &Vec::from_iter(shards.iter().map(|it| row(it)))));
+    for trouble in reports.iter().flat_map(|report| report.shard_troubles()) {
+        if !lines.contains(&trouble) {
+            lines.push(trouble);
+        }
+    }
+    lines
+}
+
+/// The entries that `member` lacks. Only the leader knows them.
+fn behind(shard: &Shard, member: &Member) -> Option<u64> {
+    (shard.own.is_leaders() && member.matched > 0).then_some(member.lag)
+}
+
+fn row(shard: &Shard) -> Vec<String> {
+    let late = shard.own.members.iter().filter_map(|it| match behind(shard, it) {
+        _ if !it.alive => Some(format!("{} silent", it.id)),
+        lag => lag.filter(|lag| *lag > 0).map(|lag| format!("{} by {lag}", it.id)),
+    });
+    let late = Vec::from_iter(late).join(", ");
+    vec![
+        shard.shard.to_string(),
+        shard.slots.clone(),
+        shard.leader().map_or("none", |leader| &leader.id).to_owned(),
+        shard.own.term.to_string(),
+        shard.own.commit.to_string(),
+        shard.keys.to_string(),
+        size::rounded(shard.own.memory.0),
+        size::rounded(shard.disk_bytes),
+        if late.is_empty() { "-".to_owned() } else { late },
+    ]
+}
+
+/// Who leads which shards, in one line; `None` without shards.
+pub(crate) fn leaders(reports: &[&Report]) -> Option<String> {
+    let shards = Shard::among(reports);
+    let led = shards.iter().map(|it| (it.shard, it.leader().map(|it| it.id.as_str())));
+    let each = by_cause(led).into_iter();
+    let each = each.map(|(who, led)| who_leads(who, &name_groups(&led, shards.len())));
+    (!shards.is_empty()).then(|| Vec::from_iter(each).join("; "))
+}
+
+/// Adds `shards` to `view`, if there are any.
+pub(crate) fn add_json(view: &mut Value, reports: &[&Report]) {
+    let describe = |shard: &Shard| {
+        let member = |it: &Member| {
+            let behind = behind(shard, it);
+            json!({"id": it.id, "voter": it.voter, "alive": it.alive, "behind": behind})
+        };
+        json!({
+            "shard": shard.shard.0, "slots": shard.slots, "seen_by": shard.own.id,
+            "leader": shard.leader().map(|leader| &leader.id),
+            "term": shard.own.term, "entry": shard.own.commit, "keys": shard.keys,
+            "memory_bytes": shard.own.memory.0, "disk_bytes": shard.disk_bytes,
+            "members": Vec::from_iter(shard.own.members.iter().map(member)),
+        })
+    };
+    let shards = Vec::from_iter(Shard::among(reports).into_iter().map(describe));
+    if let Some(view) = view.as_object_mut().filter(|_| !shards.is_empty()) {
+        view.insert("shards".to_owned(), shards.into());
+    }
+}
+
+/// The problem that keeps the clients of `asked` from writing to some shard, if there is one.
+pub(super) fn trouble(asked: &Report) -> Option<String> {
+    asked.shard_troubles().into_iter().next().or_else(|| {
+        let unled = asked.shards.iter().filter(|it| it.leader().is_none());
+        let unled = Vec::from_iter(unled.map(|it| it.shard));
+        (!unled.is_empty()).then(|| {
+            format!(
+                "in {}, {} knows of no leader: an election is under way, or it can't reach a \
+                 majority of the voters",
+                asked.name_shards(&unled),
+                asked.id
+            )
+        })
+    })
+}

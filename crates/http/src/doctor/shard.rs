@@ -1,0 +1,114 @@
+//! What a node reports about its members of the shards. Commands read it from `INFO shards`.
+
+use std::collections::BTreeMap;
+
+use quorate_api::Figures;
+use quorate_api::shards::{ShardId, ShardStatus, by_cause, name_groups};
+
+use super::report::{Member, Report};
+
+/// A shard, as one node sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Shard {
+    /// Its number.
+    pub shard: ShardId,
+    /// Its slots, as in `0-4095`.
+    pub slots: String,
+    /// Its keys.
+    pub keys: u64,
+    /// The size of its data: in memory, or with the disk engine in its files.
+    pub data_bytes: u64,
+    /// What its log, snapshot and engine take on the disk.
+    pub disk_bytes: u64,
+    /// On its leader: for some seconds, it has lacked a change of users, functions or settings.
+    pub lacks_copy: bool,
+    /// The report of the node's member. It has only what is about the Raft group.
+    pub own: Report,
+}
+
+impl Shard {
+    pub(super) fn of(ShardStatus { shard, slots, member, lacks_copy }: &ShardStatus) -> Self {
+        Self {
+            shard: *shard,
+            slots: slots.to_string(),
+            keys: member.keys(),
+            data_bytes: member.data_bytes(),
+            disk_bytes: member.disk_bytes(),
+            lacks_copy: *lacks_copy,
+            own: Report::of(member, &Figures::default(), 0),
+        }
+    }
+
+    /// Those in the INFO of the node `id`; `None` if their lines are wrong.
+    pub(super) fn parse_all(text: &str, id: &str) -> Option<Vec<Self>> {
+        let mut texts = BTreeMap::<u16, String>::new();
+        for line in text.lines().filter_map(|line| line.strip_prefix("shard")) {
+            if let Some((Ok(shard), line)) = line.split_once('_').map(|it| (it.0.parse(), it.1)) {
+                texts.entry(shard).or_default().extend([line, "\n"]);
+            }
+        }
+        texts.into_iter().map(|(shard, text)| Self::parse(ShardId(shard), &text, id)).collect()
+    }
+
+    fn parse(shard: ShardId, text: &str, id: &str) -> Option<Self> {
+        let own = Report { id: id.to_owned(), ..Report::parse(text)? };
+        let mut shard = Self { shard, own, ..Self::default() };
+        for (name, value) in text.lines().filter_map(|line| line.split_once(':')) {
+            match name {
+                "slots" => value.clone_into(&mut shard.slots),
+                "keys" => shard.keys = value.parse().ok()?,
+                "data_bytes" => shard.data_bytes = value.parse().ok()?,
+                "disk_bytes" => shard.disk_bytes = value.parse().ok()?,
+                "lacks_copy" => shard.lacks_copy = value == "1",
+                _ => {}
+            }
+        }
+        Some(shard)
+    }
+
+    /// The view of each shard that knows most: that of its newest leader, if that is among the
+    /// `reports`. Otherwise the first that knows a leader, or the members.
+    pub fn among<'a>(reports: &[&'a Report]) -> Vec<&'a Self> {
+        let mut all = Vec::from_iter(reports.iter().flat_map(|report| &report.shards));
+        all.sort_by_key(|it| {
+            let led_in = std::cmp::Reverse(it.own.is_leaders().then_some(it.own.term));
+            (it.shard, led_in, it.leader().is_none(), it.own.members.is_empty())
+        });
+        all.dedup_by_key(|it| it.shard);
+        all
+    }
+
+    /// Its leader, if the node reaches one. A learner never forgets one that has gone.
+    pub fn leader(&self) -> Option<&Member> {
+        self.own.leading().filter(|leader| leader.alive)
+    }
+
+    /// Why the node's member does not serve, although its `root` may.
+    pub fn trouble(&self, root: &Report) -> Option<String> {
+        let Report { stopped, trouble, waits_for, .. } = &self.own;
+        if !stopped.is_empty() {
+            Some(format!("has stopped: {stopped}"))
+        } else if !waits_for.is_empty() {
+            Some(format!("is no member yet: {waits_for}"))
+        } else {
+            (!trouble.is_empty() && *trouble != root.trouble)
+                .then(|| format!("does not serve: {trouble}"))
+        }
+    }
+}
+
+impl Report {
+    /// Some of its shards, for people.
+    pub fn name_shards(&self, shards: &[ShardId]) -> String {
+        name_groups(shards, self.shards.len())
+    }
+
+    /// A sentence for each cause that keeps this node from serving some of its shards.
+    pub fn shard_troubles(&self) -> Vec<String> {
+        let all = self.shards.iter().filter_map(|it| Some((it.shard, it.trouble(self)?)));
+        let sentence = |(why, shards): (_, Vec<_>)| {
+            format!("in {}, {} {why}", self.name_shards(&shards), self.id)
+        };
+        by_cause(all).into_iter().map(sentence).collect()
+    }
+}

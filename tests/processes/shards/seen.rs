@@ -1,0 +1,159 @@
+//! What an operator sees of shards: status, doctor, metrics, alarms, events and logs.
+
+use std::fs;
+use std::thread;
+
+use serde_json::{Value, json};
+
+use super::{three_machines, wait_for_members};
+use crate::audit::events_until;
+use crate::client::{command, connect};
+use crate::cluster::{Cluster, JoinMode};
+use crate::http;
+use crate::patience::{LONG, until};
+use crate::quorate::run;
+
+/// Waits until the text that `look` returns has all `parts`.
+#[track_caller]
+fn sees(parts: &[&str], look: impl Fn() -> String) {
+    until(&format!("there is {parts:?}"), LONG, || {
+        let text = look();
+        if parts.iter().all(|part| text.contains(part)) { Ok(()) } else { Err(text) }
+    });
+}
+
+/// The exit code and all output of a command of `quorate`, with single blanks.
+fn said(addr: &str, args: &[&str]) -> String {
+    let ended = run(&[args, &["--addr", addr]].concat());
+    let text = format!("exit {:?} {} {}", ended.code, ended.out, ended.err);
+    Vec::from_iter(text.split_whitespace()).join(" ")
+}
+
+fn page(addr: &str, path: &str) -> String {
+    http::get(addr, path).map_or_else(|error| error.to_string(), |answer| answer.text())
+}
+
+/// The alarm of `kind` on the node at `addr`, as soon as `fits` holds.
+#[track_caller]
+fn alarm(addr: &str, kind: &str, fits: impl Fn(&Value) -> bool) -> Value {
+    until(&format!("there is one alarm {kind}"), LONG, || {
+        let node = http::get(addr, "/v1/node").map_err(|error| error.to_string())?.json();
+        let all = node["alarms"].as_array().into_iter().flatten();
+        match Vec::from_iter(all.filter(|it| it["kind"] == kind)).as_slice() {
+            [only] if fits(only) => Ok((*only).clone()),
+            _ => Err(node["alarms"].to_string()),
+        }
+    })
+}
+
+#[test]
+fn sums_and_the_troubles_of_one_shard_are_seen_on_every_machine() {
+    let mut cluster = three_machines(&[]);
+    let addr = cluster.addr(2).to_owned();
+    // They are in the shards 1, 2, 2, 3 and 4.
+    for key in ["b", "c", "{c}2", "d", "a"] {
+        cluster.tell(0, &["SET", key, "v"]);
+    }
+    sees(&["exit Some(0)", "The shards have 5 keys", " 2 4096-8191 n"], || {
+        said(&addr, &["status"])
+    });
+    sees(&[r#""slots": "4096-8191", "term""#, r#""keys": 2"#], || {
+        said(&addr, &["status", "--output", "json"])
+    });
+    sees(&["shard leaders", " of 4 shards, n"], || said(&addr, &["doctor"]));
+    sees(&[r#""keys":5,"#], || page(&addr, "/v1/history"));
+    sees(&[r#""slots":[[4096,8191]]"#], || page(&addr, "/v1/cluster"));
+    sees(&[r#""seen_by":"n1""#], || page(&addr, "/v1/nodes/n1/cluster/shards"));
+    let metrics = [
+        "quorate_keys{db=\"0\"} 5\n",
+        "quorate_shard_keys{shard=\"2\"} 2\n",
+        "quorate_has_leader 1\nquorate_has_leader{shard=\"1\"} 1\n",
+    ];
+    sees(&metrics, || page(&addr, "/metrics"));
+    sees(&[r#"["SET","{c}2","v"]"#], || page(&addr, "/v1/log?shard=2"));
+    assert!(page(&addr, "/v1/log?shard=5").contains("this node has no shard 5"));
+    events_until(&addr, r#""shards":["#);
+
+    a_busy_script_is_an_alarm_of_its_shard(&cluster);
+
+    // The root and three shards come back, and shard 2 has lost its majority.
+    cluster.kill(&[0, 1]);
+    for node in [0, 1] {
+        fs::remove_dir_all(cluster.recipe(node).data_dir.join("shards/2")).unwrap();
+        cluster.restart(node);
+    }
+    alarm(&addr, "not-serving", |it| it["shards"] == json!([2]));
+    let status = [
+        "exit Some(1)",
+        "in shard 2, n3 does not serve: no leader is known",
+        "in shard 2, n1 is no member yet",
+        "ALARM not-serving: in shard 2, writes are refused",
+    ];
+    sees(&status, || said(&addr, &["status"]));
+    sees(&["exit Some(1)", "leader ok", "WRONG in shard 2, nobody leads"], || {
+        said(&addr, &["doctor"])
+    });
+    sees(&[r#""in shard 2, nobody leads""#], || page(&addr, "/v1/doctor"));
+    sees(&["quorate_has_leader{shard=\"2\"} 0\n"], || page(&addr, "/metrics"));
+    events_until(&addr, r#"nobody leads","shards":["#);
+}
+
+fn a_busy_script_is_an_alarm_of_its_shard(cluster: &Cluster) {
+    (0..3).for_each(|node| cluster.tell(node, &["CONFIG", "SET", "busy-reply-threshold", "50"]));
+    let addr = cluster.addr(0).to_owned();
+    // A change of the shard's leader ends the script, too.
+    let script = thread::spawn(move || {
+        until("the script is killed", 2 * LONG, || {
+            let mut connection = connect(&addr).map_err(|error| error.to_string())?;
+            let outcome = command(&["EVAL", "while true do end", "1", "d"]).exec(&mut connection);
+            let why = format!("{outcome:?}");
+            if why.contains("killed") { Ok(()) } else { Err(why) }
+        });
+    });
+    let busy = alarm(cluster.addr(1), "script-busy", |it| it["shards"] == json!([3]));
+    assert!(busy["text"].as_str().unwrap().starts_with("in shard 3, writes"), "{busy}");
+    until("the script ends", LONG, || {
+        let killed =
+            connect(cluster.addr(2)).and_then(|mut it| command(&["SCRIPT", "KILL"]).exec(&mut it));
+        if script.is_finished() { Ok(()) } else { Err(format!("{killed:?}")) }
+    });
+    script.join().unwrap();
+}
+
+#[test]
+fn a_full_machine_has_one_alarm_whose_advice_ends_it_and_a_flush_is_told_with_its_sum() {
+    let mut cluster = Cluster::empty(&[]);
+    let audit = cluster.dir().join("audit");
+    let flags = ["--shards", "4", "--engine", "memory", "--audit-log", audit.to_str().unwrap()];
+    cluster.add_with_flags(JoinMode::Bootstrap, &flags);
+    wait_for_members(&cluster, "n1");
+    let addr = cluster.addr(0).to_owned();
+    for key in ["a", "b", "c", "d"] {
+        cluster.tell(0, &["SETRANGE", key, "4000000", "v"]);
+    }
+    cluster.tell(0, &["CONFIG", "SET", "maxmemory", "5mb"]);
+    // The advice is for 16 MB, not for one shard's 4, once the members have heard of each other.
+    let full = alarm(&addr, "memory-full", |it| {
+        it["shards"] == json!([0, 1, 2, 3, 4]) && it["advice"].to_string().contains(" 20mb`")
+    });
+    assert!(full["text"].as_str().unwrap().starts_with("writes are refused"), "{full}");
+    assert_eq!(said(&addr, &["status"]).matches("ALARM memory-full").count(), 1);
+    let advised = full["advice"].as_str().unwrap().split('`').nth(1).unwrap();
+    let advised = Vec::from_iter(advised.split(' ').skip(1));
+    assert!(said(&addr, &advised).starts_with("exit Some(0)"), "{advised:?}");
+    sees(&[r#""alarms":[]"#], || page(&addr, "/v1/node"));
+    cluster.tell(0, &["SET", "{a}2", "v"]);
+
+    // It may fall into two of the moments in which events are collected.
+    cluster.tell(0, &["FLUSHALL"]);
+    let removed = |line: &str| {
+        let (_, rest) = line.split_once(r#""flushed""#)?.1.split_once("FLUSHALL has removed ")?;
+        rest.split(' ').next()?.parse::<u64>().ok()
+    };
+    until("the events have all five keys", LONG, || {
+        let lines = fs::read_to_string(&audit).unwrap();
+        if lines.lines().filter_map(removed).sum::<u64>() == 5 { Ok(()) } else { Err(lines) }
+    });
+    sees(&["of shard 4: FLUSHALL has removed 2 keys"], || fs::read_to_string(&audit).unwrap());
+    events_until(&addr, r#"from database 0","shards":["#);
+}
