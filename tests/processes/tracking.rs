@@ -5,7 +5,9 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
+use crate::client::connect;
 use crate::cluster::{Cluster, ENGINES};
+use crate::patience::{LONG, until};
 use crate::redis_differential::reference::Reference;
 use crate::tool;
 
@@ -110,6 +112,35 @@ fn a_node_without_a_majority_has_everything_dropped_and_lets_nothing_be_cached()
     assert_eq!(client.receive(), ">[invalidate nil]");
     client.send("GET k");
     assert_eq!([(); 2].map(|()| client.receive()), ["v", ">[invalidate [k]]"]);
+}
+
+#[test]
+fn tracking_that_begins_before_the_cluster_goes_on_or_is_closed_if_that_has_shards() {
+    for flags in [&[][..], &["--shards", "2"]] {
+        let mut cluster = Cluster::empty(flags);
+        let nodes = [(); 2].map(|()| cluster.plan(&[]));
+        let peers = cluster.addrs().join(",");
+        for node in nodes {
+            cluster.recipe_mut(node).set(&["--bootstrap-expect", "2", "--peers", &peers]);
+        }
+        cluster.restart(0);
+        let mut client = until("the node has loaded its data", LONG, || {
+            connect(cluster.addr(0)).map_err(|error| error.to_string())?;
+            let mut client = Connection::open(cluster.addr(0), "3");
+            client.send("CLIENT TRACKING ON BCAST");
+            let reply = client.receive();
+            if reply == "OK" { Ok(client) } else { Err(reply) }
+        });
+        cluster.restart(1);
+        cluster.tell(1, &["SET", "k", "v"]);
+        if flags.is_empty() {
+            // A new member may first tell that anything has changed.
+            let mut heard = std::iter::repeat_with(|| client.receive());
+            assert_eq!(heard.find(|it| it != ">[invalidate nil]").unwrap(), ">[invalidate [k]]");
+        } else {
+            client.reader.read_to_end(&mut Vec::new()).unwrap();
+        }
+    }
 }
 
 #[test]

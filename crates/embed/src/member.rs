@@ -3,7 +3,7 @@
 //! they get the router in place of the node.
 
 use std::cell::OnceCell;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -26,9 +26,6 @@ use quorate_shards::{Machine, Router};
 use tokio::sync::watch;
 
 use crate::listen::Fronts;
-
-/// How often a node that is in no cluster is asked whether it has joined one with shards.
-const SETTLE_PAUSE: Duration = Duration::from_millis(20);
 
 /// The node, once it exists.
 #[derive(Clone)]
@@ -130,8 +127,9 @@ impl Member {
 
     /// Resolves when this process has shards, which may be never.
     pub(crate) async fn with_shards(&self) -> &Machine {
-        while self.settled().is_none() {
-            self.0.env.clock.sleep(SETTLE_PAUSE).await;
+        self.started().await;
+        if let Some(node) = self.node() {
+            node.knows_shards().await;
         }
         match self.machine() {
             Some(machine) => machine,
@@ -157,6 +155,7 @@ impl Api for Member {
                 consistency: None,
                 acl_version: None,
                 sender: None,
+                tracking: None,
                 session: None,
             }),
         }
@@ -267,13 +266,26 @@ struct Early {
     consistency: Option<Consistency>,
     acl_version: Option<AclVersion>,
     sender: Option<Sender>,
+    /// The node's session that has made a tracker in that time, and the queue of that tracker.
+    tracking: Option<(Box<dyn Session>, Weak<Invalidations>)>,
     session: Option<Box<dyn Session>>,
 }
 
 impl Early {
+    /// `None` while no request may be served.
+    fn open(&mut self) -> Option<Box<dyn Session>> {
+        let api = self.member.settled()?;
+        match self.tracking.take_if(|_| self.member.machine().is_none()) {
+            Some((session, _)) => Some(session),
+            // No shard would tell this tracker of a change. Its connection is being closed.
+            None if self.tracking.as_ref().is_some_and(|it| it.1.strong_count() > 0) => None,
+            None => Some(api.open()),
+        }
+    }
+
     fn session(&mut self) -> Option<&mut Box<dyn Session>> {
         if self.session.is_none() {
-            self.session = self.member.settled().map(Api::open);
+            self.session = self.open();
             if let Some(node) = self.member.node().filter(|_| self.session.is_none()) {
                 self.why = node.why_it_waits();
             }
@@ -325,10 +337,12 @@ impl Session for Early {
     }
 
     fn track(&mut self, queue: Rc<Invalidations>) -> Result<Box<dyn Tracker>, Error> {
-        match self.session() {
-            Some(session) => session.track(queue),
-            None => Err(self.why.clone()),
+        if let Some(session) = self.session() {
+            return session.track(queue);
         }
+        let node = self.member.node().filter(|_| self.member.settled().is_none());
+        let session = node.ok_or_else(|| self.why.clone())?.open();
+        self.tracking.insert((session, Rc::downgrade(&queue))).0.track(queue)
     }
 
     fn act_as(&mut self, sender: Sender) {

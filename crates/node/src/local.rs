@@ -7,6 +7,7 @@ use quorate_env::disk::DirLock;
 use quorate_env::{Env, Mono};
 use quorate_replica::format::mismatch;
 use quorate_replica::{Replica, Stop};
+use tokio::sync::watch;
 
 use crate::config::{Config, JoinMode};
 use crate::identity::Identity;
@@ -17,6 +18,8 @@ pub(crate) struct LocalNode {
     pub(crate) env: Env,
     pub(crate) config: Config,
     pub(crate) identity: Identity,
+    /// Signals a new `identity`.
+    pub(crate) assumed: watch::Sender<()>,
     pub(crate) join_status: JoinStatus,
     pub(crate) started_at: Mono,
     pub(crate) backup_age: quorate_api::backup::Age,
@@ -99,6 +102,7 @@ impl LocalNode {
     pub(crate) fn assume(&mut self, replica: &mut Replica, identity: Identity) {
         replica.belong_to(identity.cluster, identity.node);
         self.identity = identity;
+        self.assumed.send_replace(());
     }
 
     /// Whether this node can go on: an entry or a snapshot may have raised the format.

@@ -472,6 +472,7 @@ fn assemble(
     replica.number_from(epoch);
     let watchers = Watchers::new(config.history_time, config.watch_progress_interval);
     let local = LocalNode {
+        assumed: tokio::sync::watch::Sender::new(()),
         env: env.clone(),
         config,
         identity,

@@ -278,7 +278,8 @@ impl Session {
         let (due, muted) = (due(spec, args), self.muted);
         // One at a time, because making the reply keeps the node's thread busy, or because the next
         // command may call a function that the shards have yet to copy.
-        if finish.is_work() || changes_shared(asked.id) {
+        let is_copied = changes_shared(asked.id) && !self.server.api.status().shards.is_empty();
+        if finish.is_work() || is_copied {
             self.blocked = Blocked::Answers;
         }
         self.replies.await_other(Awaited::Translated { of, finish, due, muted });
