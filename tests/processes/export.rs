@@ -19,12 +19,12 @@ fn filled(nodes: usize, flags: &[&str], program: &str) -> Cluster {
     cluster
 }
 
-fn file(cluster: &Cluster, name: &str) -> String {
+pub(crate) fn file(cluster: &Cluster, name: &str) -> String {
     text(&cluster.dir().join(name))
 }
 
 /// A server that has started with the file `name`.
-fn loaded(program: &str, cluster: &Cluster, name: &str) -> Redis {
+pub(crate) fn loaded(program: &str, cluster: &Cluster, name: &str) -> Redis {
     Redis::start(program, &["--dir", &text(cluster.dir()), "--dbfilename", name])
 }
 

@@ -1,10 +1,10 @@
 //! `quorate import`, from real servers and their files.
 
 mod backups;
-mod etcd;
+pub(crate) mod etcd;
 mod files;
 mod mapped;
-mod running;
+pub(crate) mod running;
 pub(crate) mod servers;
 mod users;
 mod verdicts;
@@ -20,13 +20,13 @@ use crate::patience::{LONG, until};
 use crate::quorate;
 
 /// `quorate import`, while it runs.
-struct Import {
+pub(crate) struct Import {
     child: Child,
     log: PathBuf,
 }
 
 impl Import {
-    fn through(cluster: &Cluster, node: usize, args: &[&str]) -> Self {
+    pub(crate) fn through(cluster: &Cluster, node: usize, args: &[&str]) -> Self {
         Self::at(cluster, cluster.addr(node), args)
     }
 
@@ -39,7 +39,7 @@ impl Import {
         Self { child: command.spawn().unwrap(), log: path }
     }
 
-    fn start(cluster: &Cluster, args: &[&str]) -> Self {
+    pub(crate) fn start(cluster: &Cluster, args: &[&str]) -> Self {
         Self::through(cluster, cluster.running()[0], args)
     }
 
@@ -47,12 +47,12 @@ impl Import {
         fs::read_to_string(&self.log).unwrap()
     }
 
-    fn signal(&self, signal: Signal) {
+    pub(crate) fn signal(&self, signal: Signal) {
         kill_process(Pid::from_child(&self.child), signal).unwrap();
     }
 
     #[track_caller]
-    fn caught_up(mut self) -> Self {
+    pub(crate) fn caught_up(mut self) -> Self {
         until("the import to catch up", 3 * LONG, || {
             assert!(self.child.try_wait().unwrap().is_none(), "{}", self.said());
             if self.said().contains("caught up") { Ok(()) } else { Err(self.said()) }
@@ -60,7 +60,7 @@ impl Import {
         self
     }
 
-    fn cut_over(self) -> Self {
+    pub(crate) fn cut_over(self) -> Self {
         self.signal(Signal::USR1);
         self
     }
@@ -76,13 +76,13 @@ impl Import {
     }
 
     #[track_caller]
-    fn succeeds(self) -> String {
+    pub(crate) fn succeeds(self) -> String {
         self.ends(0)
     }
 
     /// Waits for its failure, whose message has all of `parts`.
     #[track_caller]
-    fn fails_with(self, parts: &[&str]) {
+    pub(crate) fn fails_with(self, parts: &[&str]) {
         let said = self.ends(1);
         parts.iter().for_each(|part| assert!(said.contains(part), "no {part:?} in: {said}"));
     }
@@ -99,7 +99,7 @@ impl Drop for Import {
 
 /// Asserts that no import is under way, and that none has left its spool.
 #[track_caller]
-fn assert_finished(cluster: &Cluster) {
+pub(crate) fn assert_finished(cluster: &Cluster) {
     let status: redis::Value = cluster.ask(cluster.running()[0], &["IMPORT", "STATUS"]);
     assert_eq!(status, redis::Value::Nil);
     let names = fs::read_dir(cluster.dir()).unwrap().map(|entry| entry.unwrap().file_name());

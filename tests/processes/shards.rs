@@ -2,6 +2,7 @@
 
 mod backups;
 mod clients;
+mod import;
 mod machines;
 mod seen;
 

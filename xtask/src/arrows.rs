@@ -33,7 +33,7 @@ const CRATES: &[Row] = &[
     row("consensus", "quorate-consensus", &["env"]),
     row("replica", "quorate-replica", &["env", "engine", "api", "script", "keyspace", "consensus"]),
     row("node", "quorate-node", &["env", "engine", "api", "keyspace", "consensus", "replica"]),
-    row("shards", "quorate-shards", &["env", "api", "script", "keyspace", "node"]),
+    row("shards", "quorate-shards", &["env", "api", "script", "rdb", "keyspace", "node"]),
     row("offline", "quorate-offline", &["env", "engine", "api", "keyspace", "consensus", "node"]),
     row("resp", "quorate-resp", &["env", "api", "rdb"]),
     row("http", "quorate-http", &["env", "api"]),

@@ -7,7 +7,9 @@
 use crate::command::{Family, Keys};
 use crate::limits::DATABASES;
 use crate::slot::{SLOTS, slot, tagged_slot};
-use crate::{Args, CommandId as Id, ErrorCode, Reply, ReplyError, Session, Spec, Transaction};
+use crate::{
+    Args, CommandId as Id, ErrorCode, Reply, ReplyError, Session, Spec, Transaction, Watch,
+};
 
 /// Data that one group must own as a whole to execute a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,9 +81,8 @@ fn rule(spec: &Spec) -> Option<Rule> {
         Id::Flushall | Id::ScriptLoad | Id::ScriptExists | Id::ScriptFlush => Rule::AllShards,
         Id::FunctionList | Id::FunctionDump | Id::FunctionStats => Rule::Root,
         Id::AlarmSet | Id::BackupRecord => Rule::Root,
-        Id::ImportStatus | Id::ImportStep | Id::ImportEnd => {
-            Rule::Refused("this version can't import into those")
-        }
+        Id::ImportStatus | Id::ImportStep => Rule::Root,
+        Id::ImportEnd => Rule::AllShards,
         Id::StageBegin | Id::StagePut | Id::StagePublish | Id::StageDrop => OF_MEMBERS,
         Id::ScriptKeep | Id::ScriptUsed | Id::FunctionPut | Id::AttemptRefused => OF_MEMBERS,
         Id::MemoryLimit | Id::Evict => OF_MEMBERS,
@@ -103,6 +104,11 @@ pub fn changes_shared(id: Id) -> bool {
             id,
             Id::FunctionLoad | Id::FunctionRestore | Id::FunctionDelete | Id::FunctionFlush
         )
+}
+
+/// True for a command that makes its transaction a block of an import.
+fn is_of_import(id: Id) -> bool {
+    matches!(id, Id::ImportStep | Id::ImportStatus)
 }
 
 /// True for the error of a request that needs more than one scope.
@@ -140,6 +146,9 @@ impl Scope {
     /// The reply, if there is none.
     pub fn of_transaction(transaction: &Transaction) -> Result<Self, Reply> {
         let calls = transaction.calls.iter();
+        if calls.clone().any(|call| is_of_import(call.spec.id)) {
+            return Self::of_import(transaction);
+        }
         let calls = calls.map(|call| Self::of_part(call.db, call.spec, call.args.as_args()));
         let watches = transaction.watches.iter().map(|it| Ok(Some(Self::of_key(it.db, &it.key))));
         let mut found = None;
@@ -153,6 +162,38 @@ impl Scope {
         Ok(found.unwrap_or(Self::Root))
     }
 
+    /// The scope of a block of an import: all slots between those of its keys. The import knows the
+    /// map, and a block for each slot would cost a commit for every few keys. The commands of the
+    /// import and the flushes apply only to the group that has these keys.
+    fn of_import(transaction: &Transaction) -> Result<Self, Reply> {
+        let watches = transaction.watches.iter().filter(|it| it.seen != Watch::OF_IMPORT);
+        let mut scopes = Vec::from_iter(watches.map(|it| Self::of_key(it.db, &it.key)));
+        for call in transaction.calls.iter().filter(|call| !is_of_import(call.spec.id)) {
+            let (db, spec, args) = (call.db, call.spec, call.args.as_args());
+            match Need::of(db, spec, args)? {
+                Need::One(scope) => scopes.push(scope),
+                Need::SeveralSlots => {
+                    scopes.extend(spec.key_positions(args).map(|at| Self::of_key(db, args.at(at))));
+                }
+                Need::Nothing | Need::AllShards => {}
+            }
+        }
+        let first = scopes.pop().unwrap_or(Self::Root);
+        scopes
+            .into_iter()
+            .try_fold(first, |all, one| all.with(one).ok_or_else(|| all.excludes(one)))
+    }
+
+    /// The smallest scope that has both.
+    fn with(self, other: Self) -> Option<Self> {
+        match (self, other) {
+            (Self::Slots { first, last }, Self::Slots { first: from, last: to }) => {
+                Some(Self::Slots { first: first.min(from), last: last.max(to) })
+            }
+            _ => (self == other).then_some(self),
+        }
+    }
+
     /// Checks a call of a script that runs in this scope.
     ///
     /// # Errors
@@ -160,7 +201,7 @@ impl Scope {
     pub fn admit_call(self, db: u8, spec: &Spec, args: Args<'_>) -> Result<(), Reply> {
         match (self, Self::of_part(db, spec, args)?) {
             (_, None) => Ok(()),
-            (own, Some(other)) if own == other => Ok(()),
+            (own, Some(other)) if own.with(other) == Some(own) => Ok(()),
             (Self::Slots { .. }, Some(Self::Slots { .. })) => {
                 Err(cross_slot("Script attempted to access keys that do not hash to the same slot"))
             }

@@ -1,11 +1,11 @@
 //! Brings keys of a backup back into a cluster that serves its clients (`docs/decisions/0035`).
 //!
-//! The keys come as an RDB file. Each appears whole or not at all, so nothing is left to go on
-//! with: after a break, the same command begins again.
+//! The keys come as an RDB file for each Raft group. Each appears whole or not at all, so nothing
+//! is left to go on with: after a break, the same command begins again.
 
 mod restoring;
 
-use std::io::{BufReader, Read};
+use std::io::{BufRead as _, BufReader, Read};
 use std::time::Instant;
 
 use quorate_client::halt::{Halt, Outcome};
@@ -105,13 +105,14 @@ impl Receiver {
     pub fn open(way_in: &Endpoint, addrs: &[String], mode: Mode) -> Outcome<Self> {
         let mut target = Target::open(way_in, addrs)?;
         if mode != Mode::Check {
+            target.find_routes()?;
             restoring::earlier_run(&mut target)?;
             restoring::check_rights(&mut target)?;
         }
         Ok(Self(target))
     }
 
-    /// Compares or writes the keys of `selection` in the RDB file `input`.
+    /// Compares or writes the keys of `selection` in `input`, which has one RDB file or several.
     ///
     /// # Errors
     /// Not all were done. The text says how to go on.
@@ -121,7 +122,10 @@ impl Receiver {
         let mut give = |sink: &mut dyn Sink| {
             let (tally, progress) = (Tally::default(), Progress::new());
             let mut living = Living { sink, clock, tally, expired: 0, progress };
-            sink::snapshot(BufReader::new(&mut *input), [0, 0], selection, &mut living)?;
+            let mut input = BufReader::new(&mut *input);
+            while !input.fill_buf().map_err(|it| Halt::Failed(it.to_string()))?.is_empty() {
+                sink::snapshot(&mut input, [0, 0], selection, &mut living)?;
+            }
             Ok::<_, Halt>((living.tally, living.expired))
         };
         if mode == Mode::Check {

@@ -1,15 +1,18 @@
 //! Makes blocks for the cluster out of one shard's keys and commands.
 
-use std::sync::mpsc::SyncSender;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
-use quorate_api::Args;
 use quorate_api::limits::{COMMAND_BYTES_MAX, IMPORT_POSITION_BYTES_MAX, TRANSACTION_COMMANDS_MAX};
+use quorate_api::{Args, OwnedArgs};
 use quorate_client::halt::{Halt, Outcome, key_name};
 use quorate_client::redis::connection::{put_command, put_header, put_word};
 use quorate_rdb::{Key, Piece, Rebuild};
 
 use super::commands::{self, Commands};
 use super::record::Position;
+use super::routes::{Route, Routes};
 use super::sink::{Pieces, Sink};
 
 /// A block is full at these. With more arguments, nodes would apply it beside their loop.
@@ -19,19 +22,26 @@ pub(crate) const BYTES_TARGET: usize = 1024 * 1024;
 /// argument.
 pub(crate) const BYTES_MAX: usize = COMMAND_BYTES_MAX - 2 * IMPORT_POSITION_BYTES_MAX;
 pub(crate) const BYTES_PER_ARG: usize = 8;
-const COMMANDS_MAX: usize = TRANSACTION_COMMANDS_MAX - 4;
+const COMMANDS_MAX: usize = TRANSACTION_COMMANDS_MAX - 6;
 /// A longer string gets a SET of its own, which saves a copy and lets an error name it.
 const GATHERED_BYTES_MAX: usize = 16 * 1024;
 
 /// Commands that take effect together with a position.
 #[derive(Debug, Default)]
 pub(crate) struct Block {
+    /// The shard of the source.
     pub(crate) shard: usize,
+    /// [`Route::at`].
+    pub(crate) route: usize,
     /// The commands, and EXEC.
     pub(crate) bytes: Vec<u8>,
     /// Their number, without EXEC.
     pub(crate) commands: usize,
     pub(crate) position: Position,
+    /// For a shard of the cluster: tells the root's block when this one is applied.
+    pub(crate) precedes: Option<SyncSender<()>>,
+    /// For the root: the other ends of those.
+    pub(crate) follows: Vec<Receiver<()>>,
 }
 
 impl Block {
@@ -48,45 +58,87 @@ impl Block {
     }
 }
 
-pub(crate) struct Blocks {
-    writer: SyncSender<Block>,
-    block: Block,
-    /// The position of the last block that was sent.
-    sent: Position,
-    /// The database that the block has selected.
+/// What the next block has for one route.
+#[derive(Default)]
+struct Part {
+    bytes: Vec<u8>,
+    commands: usize,
+    /// The database that it has selected.
     db: Option<u64>,
-    /// Arguments and bytes of the block, as a node counts them.
-    args: usize,
-    bytes: usize,
     /// Strings without a deadline, for one MSET: a node takes that much faster than many SETs.
     pairs: Vec<u8>,
     pair_count: usize,
+}
+
+impl Part {
+    fn end_pairs(&mut self) {
+        if self.pair_count > 0 {
+            put_header(&mut self.bytes, '*', 1 + 2 * self.pair_count);
+            put_word(&mut self.bytes, b"MSET");
+            self.bytes.append(&mut self.pairs);
+            self.commands += 1;
+            self.pair_count = 0;
+        }
+    }
+}
+
+pub(crate) struct Blocks {
+    routes: Arc<Routes>,
+    /// One for each group of the cluster.
+    writers: Vec<SyncSender<Block>>,
+    shard: usize,
+    /// One for each route.
+    parts: Vec<Part>,
+    position: Position,
+    /// The position of the last block that was sent.
+    sent: Position,
+    /// By [`Route::at`]: the offset up to which an earlier process has replayed the commands.
+    pub(crate) replayed: BTreeMap<usize, u64>,
+    /// Arguments and bytes of all parts, as a node counts them.
+    args: usize,
+    bytes: usize,
     /// A transaction of the source is under way. It stays in one block if it can.
     pub(crate) is_in_transaction: bool,
 }
 
 impl Blocks {
-    pub(crate) fn new(writer: SyncSender<Block>, shard: usize, position: Position) -> Self {
+    pub(crate) fn new(
+        (routes, writers): (Arc<Routes>, Vec<SyncSender<Block>>),
+        shard: usize,
+        position: Position,
+    ) -> Self {
         Self {
-            writer,
-            block: Block { shard, position, ..Block::default() },
+            parts: routes.all().map(|_| Part::default()).collect(),
+            routes,
+            writers,
+            shard,
+            position,
             sent: Position::Start,
-            db: None,
+            replayed: BTreeMap::new(),
             args: 0,
             bytes: 0,
-            pairs: Vec::new(),
-            pair_count: 0,
             is_in_transaction: false,
         }
     }
 
     /// Adds a command for `db`.
     pub(crate) fn command(&mut self, db: u64, args: Args<'_>) -> Outcome<()> {
-        self.make_space(db, args.len(), args.payload_bytes())?;
-        self.end_pairs();
-        put_header(&mut self.block.bytes, '*', args.len());
-        args.iter_from(0).for_each(|word| put_word(&mut self.block.bytes, word));
-        self.block.commands += 1;
+        if !self.routes.has_shards() {
+            return self.put(0, db, args);
+        }
+        let routes = Arc::clone(&self.routes);
+        routes.divide(db, args)?.into_iter().try_for_each(|(route, db, other)| {
+            self.put(route.at, db, other.as_ref().map_or(args, OwnedArgs::as_args))
+        })
+    }
+
+    fn put(&mut self, route: usize, db: u64, args: Args<'_>) -> Outcome<()> {
+        if let Some(part) = self.make_space((route, db), args.len(), args.payload_bytes())? {
+            part.end_pairs();
+            put_header(&mut part.bytes, '*', args.len());
+            args.iter_from(0).for_each(|word| put_word(&mut part.bytes, word));
+            part.commands += 1;
+        }
         Ok(())
     }
 
@@ -99,97 +151,131 @@ impl Blocks {
         Ok(())
     }
 
-    /// Sends the block if more would not fit, and selects `db`.
-    fn make_space(&mut self, db: u64, args: usize, bytes: usize) -> Outcome<()> {
+    /// True if `route` has got what comes next already. A command must not run twice, and a key of
+    /// the snapshot would undo the commands after it.
+    fn is_replayed(&self, route: usize) -> bool {
+        self.replayed.get(&route).is_some_and(|replayed| match self.position {
+            Position::Commands { offset, .. } => offset < *replayed,
+            position => position != Position::Again,
+        })
+    }
+
+    /// Sends the block if more would not fit, and selects `db` in the part for `route`. `None` if
+    /// that route needs nothing from here.
+    fn make_space(
+        &mut self,
+        (route, db): (usize, u64),
+        args: usize,
+        bytes: usize,
+    ) -> Outcome<Option<&mut Part>> {
+        if self.is_replayed(route) {
+            return Ok(None);
+        }
         let bytes = bytes + args * BYTES_PER_ARG;
+        let commands = self.parts.get(route).map_or(0, |part| part.commands);
         let is_full = match self.is_in_transaction {
-            true => self.bytes + bytes > BYTES_MAX || self.block.commands >= COMMANDS_MAX,
+            true => self.bytes + bytes > BYTES_MAX || commands >= COMMANDS_MAX,
             false => self.args + args > ARGS_TARGET || self.bytes + bytes > BYTES_TARGET,
         };
         if is_full {
             self.flush()?;
         }
-        if self.db != Some(db) {
-            self.end_pairs();
-            put_command(&mut self.block.bytes, &["SELECT", &db.to_string()]);
-            self.block.commands += 1;
+        let part = self.parts.get_mut(route).expect("each route has a part");
+        if part.db != Some(db) {
+            part.end_pairs();
+            put_command(&mut part.bytes, &["SELECT", &db.to_string()]);
+            part.commands += 1;
             self.bytes += "SELECT15".len() + 2 * BYTES_PER_ARG;
-            self.db = Some(db);
+            part.db = Some(db);
         }
         self.args += args;
         self.bytes += bytes;
-        Ok(())
+        Ok(Some(part))
     }
 
-    fn end_pairs(&mut self) {
-        if self.pair_count > 0 {
-            put_header(&mut self.block.bytes, '*', 1 + 2 * self.pair_count);
-            put_word(&mut self.block.bytes, b"MSET");
-            self.block.bytes.append(&mut self.pairs);
-            self.block.commands += 1;
-            self.args += 1;
-            self.pair_count = 0;
-        }
-    }
-
-    /// Sends the block as it is, if it has commands or a new position.
+    /// Sends the block as it is, if it has commands or a new position. The root's part goes last.
     pub(crate) fn flush(&mut self) -> Outcome<()> {
-        self.end_pairs();
-        let Block { shard, position, commands, .. } = self.block;
-        if commands == 0 && position == self.sent {
+        if self.args == 0 && self.position == self.sent {
             return Ok(());
         }
-        put_command(&mut self.block.bytes, &["EXEC"]);
-        (self.sent, self.db, self.args, self.bytes) = (position, None, 0, 0);
-        let next = Block { shard, position, ..Block::default() };
-        self.writer.send(std::mem::replace(&mut self.block, next)).map_err(|_| Halt::Elsewhere)
+        (self.sent, self.args, self.bytes) = (self.position, 0, 0);
+        let (routes, mut follows) = (Arc::clone(&self.routes), Vec::new());
+        for route in routes.all().skip(1) {
+            if let Some(block) =
+                Some(self.take(route)).filter(|it| it.commands > route.added_commands())
+            {
+                let (precedes, applied) = sync_channel(1);
+                follows.push(applied);
+                self.send(route, Block { precedes: Some(precedes), ..block })?;
+            }
+        }
+        let block = self.take(routes.root());
+        self.send(routes.root(), Block { follows, ..block })
+    }
+
+    fn take(&mut self, route: &Route) -> Block {
+        let mut part = self.parts.get_mut(route.at).map(std::mem::take).unwrap_or_default();
+        part.end_pairs();
+        route.put_exec(&mut part.bytes);
+        let (shard, position, commands) =
+            (self.shard, self.position, part.commands + route.added_commands());
+        Block { shard, route: route.at, bytes: part.bytes, commands, position, ..Block::default() }
+    }
+
+    fn send(&self, route: &Route, block: Block) -> Outcome<()> {
+        self.writers.get(route.shard).and_then(|it| it.send(block).ok()).ok_or(Halt::Elsewhere)
     }
 }
 
 impl Sink for Blocks {
     fn key(&mut self, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
+        let route = self.routes.of_key(key.db, &key.name).at;
         let mut rebuild = Rebuild::new(&key.name, key.deadline_ms);
         while let Some(piece) = pieces()? {
             if let Piece::String(value) = &piece
                 && key.deadline_ms.is_none()
                 && key.name.len() + value.len() <= GATHERED_BYTES_MAX
             {
-                self.make_space(key.db, 2, key.name.len() + value.len())?;
-                put_word(&mut self.pairs, &key.name);
-                put_word(&mut self.pairs, value);
-                self.pair_count += 1;
+                let bytes = key.name.len() + value.len();
+                if let Some(part) = self.make_space((route, key.db), 2, bytes)? {
+                    put_word(&mut part.pairs, &key.name);
+                    put_word(&mut part.pairs, value);
+                    part.pair_count += 1;
+                    // The name of the MSET.
+                    self.args += usize::from(part.pair_count == 1);
+                }
                 continue;
             }
             let unfit = |cause| Halt::Unfit(format!("{}: {cause}", key_name(key.db, &key.name)));
             if let Some(command) = rebuild.command(&piece).map_err(unfit)? {
-                self.command(key.db, command.as_args())?;
+                self.put(route, key.db, command.as_args())?;
             }
         }
         Ok(())
     }
 
     fn library(&mut self, code: Vec<u8>) -> Outcome<()> {
-        let words = quorate_api::OwnedArgs::new([&b"FUNCTION"[..], b"LOAD", b"REPLACE", &code]);
+        let words = OwnedArgs::new([&b"FUNCTION"[..], b"LOAD", b"REPLACE", &code]);
         self.command(0, words.as_args())
     }
 
     fn reach(&mut self, position: Position) {
-        self.block.position = position;
+        self.position = position;
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::mpsc::sync_channel;
-
-    use quorate_api::OwnedArgs;
-
     use super::*;
 
     /// The blocks that `work` makes.
     fn made(work: impl FnOnce(&mut Blocks)) -> Vec<Block> {
+        made_for(Routes::default(), work)
+    }
+
+    fn made_for(routes: Routes, work: impl FnOnce(&mut Blocks)) -> Vec<Block> {
         let (writer, written) = sync_channel(100);
-        let mut blocks = Blocks::new(writer, 0, Position::Start);
+        let mut blocks = Blocks::new((routes.into(), vec![writer; 3]), 0, Position::Start);
         work(&mut blocks);
         blocks.flush().unwrap();
         written.try_iter().collect()
@@ -212,6 +298,24 @@ mod tests {
             let last = block.describe(block.commands - 1);
             assert_eq!(last, format!("\"INCR\" of key \"n{offset}\" of database 3"));
         }
+    }
+
+    #[test]
+    fn a_route_that_is_ahead_gets_only_the_commands_that_it_lacks_and_the_root_comes_last() {
+        // b is in shard 1, and a in shard 2.
+        let blocks = made_for(Routes::of_shards("0-8191 8192-16383").unwrap(), |blocks| {
+            blocks.replayed = [(1, 2), (3, 3)].into();
+            for offset in 1..=3 {
+                for (db, key) in [(0, "a"), (0, "b"), (1, "a")] {
+                    blocks.command(db, OwnedArgs::new(["INCR", key]).as_args()).unwrap();
+                }
+                blocks.reach(Position::Commands { offset, db: 0 });
+            }
+        });
+        let increments = |block: &Block| block.bytes.windows(4).filter(|it| it == b"INCR").count();
+        let found =
+            blocks.iter().map(|block| (block.route, increments(block), block.follows.len()));
+        assert_eq!(Vec::from_iter(found), [(1, 1, 0), (2, 3, 0), (0, 0, 2)]);
     }
 
     #[test]

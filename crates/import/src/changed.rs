@@ -1,8 +1,9 @@
-//! Follows a server into a cluster that has other keys: its commands only tell which keys must be
-//! copied again.
+//! Follows a server whose commands can't be replayed: they only tell which keys must be copied
+//! again.
 //!
-//! They can't be replayed there. That needs expiry to be held back, which would keep the other
-//! keys alive, too. A key that expires too early is copied again when it is renewed.
+//! A replay needs expiry to be held back, which would keep the cluster's other keys alive, too. And
+//! with shards it needs the keys of each command in one slot. A key that expires too early is
+//! copied again when it is renewed.
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Instant;
@@ -48,9 +49,15 @@ impl<'a> Changed<'a> {
             Some(Meaning::Select(selected)) => *db = selected,
             // It may remove copies that are newer than it. Their commands are still to come.
             Some(Meaning::Flush(databases)) => commands::flush(&databases, blocks)?,
+            Some(Meaning::Same) if commands::is(args.at(0), "FLUSHALL") => {
+                blocks.command(0, args)?;
+            }
             // SWAPDB would move such copies, and no command would tell of them again.
             Some(Meaning::Same | Meaning::Instead(_)) => {
-                return Err(translation::unfollowable(args, "the cluster has other keys"));
+                return Err(translation::unfollowable(
+                    args,
+                    "the cluster has other keys, or shards",
+                ));
             }
             Some(_) => {}
             None if command.hides_keys() && selection.mapping.database(*db).is_some() => {

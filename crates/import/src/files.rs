@@ -6,6 +6,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use quorate_api::Args;
 use quorate_client::halt::{Halt, Outcome};
 use quorate_client::progress::Unit;
 use quorate_client::redis::transfer::MARK_BYTES;
@@ -18,9 +19,11 @@ use super::compare::{Comparison, Touched};
 use super::manifest;
 use super::mapping::Selection;
 use super::record::{Position, Record};
+use super::routes::Routes;
 use super::sink::{self, Counted, Sink};
 use super::source::Source;
 use super::survey::Survey;
+use super::translation;
 
 const BUFFER_BYTES: usize = 256 * 1024;
 /// A file is known again by its length and so much of each end. An RDB file ends in its checksum.
@@ -150,6 +153,7 @@ fn parts(path: &Path) -> Outcome<Vec<Part>> {
 pub(crate) struct Files<'a> {
     board: &'a Board,
     selection: &'a Selection,
+    routes: Arc<Routes>,
     shards: [Arc<Shard>; 1],
     parts: Vec<Part>,
     fingerprint: u64,
@@ -160,7 +164,12 @@ pub(crate) struct Files<'a> {
 }
 
 impl<'a> Files<'a> {
-    pub(crate) fn open(path: &Path, board: &'a Board, selection: &'a Selection) -> Outcome<Self> {
+    pub(crate) fn open(
+        path: &Path,
+        board: &'a Board,
+        selection: &'a Selection,
+        routes: Arc<Routes>,
+    ) -> Outcome<Self> {
         let (parts, mut hash) = (parts(path)?, Xxh3::new());
         if parts.iter().all(|part| part.end == 0) {
             return Err(failed(path, "it is empty"));
@@ -172,7 +181,16 @@ impl<'a> Files<'a> {
             }
         }
         let (shards, fingerprint) = ([Shard::new("")], hash.digest());
-        Ok(Self { board, selection, shards, parts, fingerprint, snapshot_bytes: 0, touched: None })
+        Ok(Self {
+            board,
+            selection,
+            routes,
+            shards,
+            parts,
+            fingerprint,
+            snapshot_bytes: 0,
+            touched: None,
+        })
     }
 
     fn begin(&self, what: &'static str) {
@@ -189,6 +207,20 @@ impl<'a> Files<'a> {
         sink::snapshot(&mut input, [0, done], self.selection, sink)
             .map_err(|halt| halt.within(first.path.display()))?;
         Ok(input.get_ref().0.at - input.buffer().len() as u64)
+    }
+
+    /// Passes on the `meaning` of a command in the source's `db`, unless shards can't replay it.
+    fn routable(&self, (db, args): (u64, Args<'_>), meaning: Meaning) -> Outcome<Meaning> {
+        let sent = match &meaning {
+            Meaning::Same if self.routes.has_shards() => args,
+            Meaning::Instead(other) if self.routes.has_shards() => other.as_args(),
+            _ => return Ok(meaning),
+        };
+        if ["EVAL", "EVALSHA", "FCALL"].iter().any(|name| commands::is(args.at(0), name)) {
+            return Err(translation::unfollowable(args, "a script may name keys of any shard"));
+        }
+        self.routes.divide(self.selection.mapping.database(db).unwrap_or(0), sent)?;
+        Ok(meaning)
     }
 
     /// Looks at the commands of one file. Returns where the last whole one outside of a transaction
@@ -211,7 +243,8 @@ impl<'a> Files<'a> {
                 }
                 Err(error) => return Err(error.at(offset)),
             };
-            match commands::meaning(&command, db, Origin::Whole, self.selection) {
+            let meaning = commands::meaning(&command, db, Origin::Whole, self.selection);
+            match meaning.and_then(|meaning| self.routable((db, command.args), meaning)) {
                 Ok(Meaning::Select(selected)) => db = selected,
                 Ok(Meaning::Multi) => {
                     if let Some(open) = multi_at.replace(offset) {

@@ -13,20 +13,22 @@ use quorate_client::progress::say;
 
 use super::blocks::Blocks;
 use super::board::{Board, Shard, locked};
+use super::chains::{Chain, Chains};
 use super::compare::Comparison;
 use super::files::Files;
 use super::obstacles::{self, NO_REPLAY, RESTART};
 use super::options::{Options, Place};
 use super::pause;
-use super::record::Record;
+use super::record::{Position, Record};
 use super::replica::Replica;
 use super::report::{Copied, Report, mib};
+use super::routes::{Route, Routes};
 use super::scan::Scan;
 use super::sink::WAY_OUT;
 use super::source::Source;
 use super::spool;
 use super::survey::Survey;
-use super::target::{END, Status, Target};
+use super::target::{Status, Target};
 use super::users::Users;
 use super::writer::Writer;
 
@@ -34,6 +36,8 @@ use super::writer::Writer;
 const QUEUED_MAX: usize = 4;
 /// The most characters of a reason that the record keeps.
 const REASON_CHARS_MAX: usize = 500;
+/// Why an import can't go on once some shards let its keys expire.
+const ONLY_ITS_END: &str = "all keys are copied and compared, and only its end was interrupted";
 
 pub(crate) fn now_ms() -> u64 {
     quorate::env::real::env().clock.wall_ms()
@@ -76,17 +80,24 @@ fn open<'a>(
     options: &'a Options,
     board: &'a Arc<Board>,
     run: u64,
-    is_shared: bool,
+    (routes, is_shared): (&Arc<Routes>, bool),
 ) -> Outcome<Box<dyn Source + 'a>> {
     let source: Box<dyn Source> = match &options.source {
-        Place::Files(path) => Box::new(Files::open(path, board, &options.selection)?),
-        Place::Server(server) if options.scans => Box::new(Scan::open(server, options, board)?),
-        Place::Server(server) => {
-            Box::new(Replica::open(server, options, board, &spool_of(options, run), is_shared)?)
+        Place::Files(path) => {
+            Box::new(Files::open(path, board, &options.selection, Arc::clone(routes))?)
         }
+        Place::Server(server) if options.scans => Box::new(Scan::open(server, options, board)?),
+        Place::Server(server) => Box::new(Replica::open(
+            server,
+            options,
+            board,
+            &spool_of(options, run),
+            (routes, is_shared),
+        )?),
     };
     if let (Place::Server(server), true) = (&options.source, options.follows) {
-        pause::check_rights(server, options.compared_max > 0 || is_shared)?;
+        let copies_again = !options.scans && !source.holds_expiry();
+        pause::check_rights(server, options.compared_max > 0 || is_shared || copies_again)?;
     }
     Ok(source)
 }
@@ -98,7 +109,9 @@ fn keys(
     (target, users): (&mut Target, &Users),
     report: &mut Report,
 ) -> Outcome<()> {
+    target.find_routes()?;
     let (started, status, selection) = (Instant::now(), target.status()?, &options.selection);
+    let routes = target.routes();
     let resumed = status.record.clone().filter(|_| !options.restarts && !options.checks);
     let run = resumed.as_ref().map_or_else(random_step, |record| record.run);
     let is_shared = match resumed {
@@ -108,20 +121,23 @@ fn keys(
             obstacles::is_shared(options, target, &status)?
         }
     };
-    let (mut source, survey) = (open(options, board, run, is_shared)?, &mut report.survey);
+    let (mut source, survey) =
+        (open(options, board, run, (&routes, is_shared))?, &mut report.survey);
     let identity = source.identity() + &selection.identity();
     refuse(options, survey, obstacles::in_cluster(options, target, &status, &identity)?)?;
     let (mapping, merges) = (selection.mapping.clone(), selection.merges);
     let fresh = Record { run, source: identity, mapping, merges, ..Record::default() };
-    let (mut record, step) = (resumed.clone().unwrap_or(fresh), random_step());
+    let mut chains = None;
     if resumed.is_some() {
         say("going on with the unfinished import");
-        record = take_over(target, run, step, |_| ())?;
+        let root = Chain::take_over(target, routes.root(), run, |_| ())?;
         *locked(&board.run) = Some(run);
         *locked(&board.spool) = Some(spool_of(options, run));
-        source.prepare(&record, survey)?;
+        let chains = chains.insert(Chains::of(target, root, status.holds_expiry)?);
+        chains.complete_root(&routes, source.shards());
+        source.prepare(&chains.at(routes.root()).record, survey)?;
     } else {
-        prepare(options, (target, &status, is_shared), (&mut *source, &record), survey)?;
+        prepare(options, (target, &status, is_shared), (&mut *source, &fresh), survey)?;
     }
     report.skipped = selection.count.swap(0, SeqCst);
     report.free_bytes = judge_memory(target, survey, options, resumed.is_some())?;
@@ -133,23 +149,23 @@ fn keys(
         return Err(Halt::Failed(format!("this can't be imported; {WAY_OUT}:{problems}")));
     }
     users.write(target)?;
-    if resumed.is_none() {
-        begin(options, target, &status, (step, &record), source.holds_expiry())?;
-        *locked(&board.run) = Some(run);
-    }
-    let ((step, record), notes) = copy(options, board, &*source, target, (step, record))?;
+    let chains = match chains {
+        Some(chains) => chains,
+        None => begin((options, board), target, &status, fresh, source.holds_expiry())?,
+    };
+    let (chains, notes) = copy(options, board, &*source, target, chains)?;
     report.skipped = report.skipped.max(selection.count.load(SeqCst));
 
     let mut comparison = Comparison::new(target.another(), selection, options.compared_max);
     source.compare(survey, &mut comparison)?;
     let compared = comparison.finish(&mut survey.notes)?;
     let keys = target.sizes(&selection.mapping, None)?.values().sum();
-    target.step([step, step + 1], &record, false, &[END])?;
+    finish(target, chains)?;
     spool::remove(board);
     if keys == 0 && !selection.mapping.is_whole() {
         survey
             .notes
-            .push(format!("the source has no key for {}", record.mapping.flags().join(" ")));
+            .push(format!("the source has no key for {}", selection.mapping.flags().join(" ")));
     }
     survey.notes.extend(notes);
     report.copied = Some(Copied { keys, compared, took: started.elapsed() });
@@ -199,28 +215,6 @@ fn prepare(
     Ok(())
 }
 
-/// Makes `step` the last one of the import `run`, whose record `change` gets. Blocks that an
-/// earlier process has sent can't take effect after that.
-fn take_over(
-    target: &mut Target,
-    run: u64,
-    step: u64,
-    change: impl Fn(&mut Record),
-) -> Outcome<Record> {
-    // Each failed attempt means that one of those blocks has come first.
-    const ATTEMPTS: usize = 20;
-    for _ in 0..ATTEMPTS {
-        let status = target.status()?;
-        let Some(mut record) = status.record.filter(|record| record.run == run) else { break };
-        change(&mut record);
-        match target.step([status.step, step], &record, false, &[]) {
-            Err(halt) if halt == super::target::displaced() => {}
-            outcome => return outcome.map(|()| record),
-        }
-    }
-    Err(super::target::displaced())
-}
-
 /// Notes if the data seem not to fit; returns the free memory. Only a check counts that as a
 /// problem, because it is an estimate.
 fn judge_memory(
@@ -247,72 +241,102 @@ fn judge_memory(
 
 /// Ends the unfinished import if there is one, and stores the first step of this one.
 fn begin(
-    options: &Options,
+    (options, board): (&Options, &Board),
     target: &mut Target,
     status: &Status,
-    (step, record): (u64, &Record),
+    record: Record,
     holds_expiry: bool,
-) -> Outcome<()> {
+) -> Outcome<Chains> {
     if let Some(old) = &status.record {
         discard(target, old)?;
         spool::remove_dir(&spool_of(options, old.run));
     }
-    target.step([0, step], record, holds_expiry, &[])
+    let root = Chain::begin(target, &Route::default(), record, holds_expiry)?;
+    *locked(&board.run) = Some(root.record.run);
+    Chains::of(target, root, holds_expiry)
+}
+
+/// Ends an import that is complete.
+fn finish(target: &mut Target, mut chains: Chains) -> Outcome<()> {
+    let routes = target.routes();
+    if routes.has_shards() {
+        chains.at(routes.root()).record.spoiled = Some(ONLY_ITS_END.to_owned());
+        chains.step(target, routes.root(), &[])?;
+    }
+    chains.end(target, &[])
 }
 
 /// Ends the import `old`. Unless it was a merge, removes the keys in its place, and no others.
 fn discard(target: &mut Target, old: &Record) -> Outcome<()> {
-    let mut last = random_step();
+    let (routes, mapping) = (target.routes(), &old.mapping);
     // After a break in the middle, it must not go on without the keys that are gone.
     let why = || "a --restart has begun to remove its keys".to_owned();
-    let old = take_over(target, old.run, last, |record| record.spoiled = Some(why()))?;
-    let mut step = |target: &mut Target, commands: &[&[&[u8]]]| {
-        last += 1;
-        target.step([last - 1, last], &old, false, commands)
-    };
-    let mapping = &old.mapping;
+    let root = Chain::take_over(target, routes.root(), old.run, |it| it.spoiled = Some(why()))?;
+    let mut chains = Chains::of(target, root, false)?;
     if old.merges {
-        return step(target, &[END]);
+        return chains.end(target, &[]);
     } else if mapping.is_whole() {
-        return step(target, &[&[b"FLUSHALL"], &[b"FUNCTION", b"FLUSH"], END]);
+        routes.shards().try_for_each(|route| chains.step(target, route, &[&[b"FLUSHALL"]]))?;
+        return chains.end(target, &[&[b"FLUSHALL"], &[b"FUNCTION", b"FLUSH"]]);
     }
     for db in (0..DATABASES.into()).filter(|db| mapping.source_database(*db).is_some()) {
         let number = db.to_string();
         let select: &[&[u8]] = &[b"SELECT", number.as_bytes()];
         if mapping.has_whole_databases() {
-            step(target, &[select, &[b"FLUSHDB"]])?;
+            let mut all = routes.of_database(db);
+            all.try_for_each(|route| chains.step(target, route, &[select, &[b"FLUSHDB"]]))?;
             continue;
         }
         target.each_page(db, mapping, |target, keys| {
-            let words = [&b"UNLINK"[..]].into_iter().chain(keys.iter().map(Vec::as_slice));
-            step(target, &[select, &Vec::from_iter(words)]).map(|()| true)
+            for route in routes.of_database(db) {
+                let own = keys.iter().filter(|key| routes.of_key(db, key).at == route.at);
+                let words =
+                    Vec::from_iter([&b"UNLINK"[..]].into_iter().chain(own.map(Vec::as_slice)));
+                if words.len() > 1 {
+                    chains.step(target, route, &[select, &words])?;
+                }
+            }
+            Ok(true)
         })?;
     }
-    step(target, &[END])
+    chains.end(target, &[])
 }
 
-/// Copies all shards, and follows them until the cut-over. Returns the last step and its record,
-/// and the notes of the cut-over.
+/// Copies all shards of the source, and follows them until the cut-over. Returns the chains after
+/// that, and the notes of the cut-over.
 fn copy(
     options: &Options,
     board: &Arc<Board>,
     source: &dyn Source,
     target: &Target,
-    (step, record): (u64, Record),
-) -> Outcome<((u64, Record), Vec<String>)> {
-    let (sender, blocks) = sync_channel(QUEUED_MAX);
-    let shards = source.shards();
+    mut chains: Chains,
+) -> Outcome<(Chains, Vec<String>)> {
+    let (shards, routes) = (source.shards(), target.routes());
+    let (senders, queues): (Vec<_>, Vec<_>) =
+        chains.0.iter().map(|_| sync_channel(QUEUED_MAX)).unzip();
     std::thread::scope(|scope| {
         let start = |(at, shard): (usize, &Arc<Shard>)| {
-            let from = record.position(&shard.name).1;
-            let mut blocks = Blocks::new(sender.clone(), at, from);
+            let mut position =
+                |route| chains.at(route).record.position(&route.position_name(&shard.name)).1;
+            let from = position(routes.root());
+            let mut blocks = Blocks::new((Arc::clone(&routes), senders.clone()), at, from);
+            // Whatever else is copied may be written twice.
+            for route in routes.all().skip(1).filter(|_| source.holds_expiry()) {
+                if let Position::Commands { offset, .. } = position(route) {
+                    blocks.replayed.insert(route.at, offset);
+                }
+            }
             let work = move || source.copy(at, from, &mut blocks).and_then(|()| blocks.flush());
             scope.spawn(move || board.guard(work))
         };
         let readers: Vec<_> = shards.iter().enumerate().map(start).collect();
-        drop(sender);
-        let writer = Writer::new(target.another(), shards, record, step);
-        let writer = scope.spawn(move || board.guard(|| writer.run(&blocks)));
+        drop(senders);
+        let groups = [routes.root()].into_iter().chain(routes.shards());
+        let writers =
+            Vec::from_iter(groups.zip(chains.0).zip(queues).map(|((route, chain), queue)| {
+                let writer = Writer::new(target.another(), (&routes, route), shards, chain);
+                scope.spawn(move || board.guard(|| writer.run(&queue)))
+            }));
         let notes = board.guard(|| match options.follows {
             true => {
                 pause::await_cut_over(options, board, shards);
@@ -321,7 +345,8 @@ fn copy(
             false => Ok(Vec::new()),
         })?;
         readers.into_iter().try_for_each(|it| it.join().unwrap_or(Err(Halt::Elsewhere)))?;
-        Ok((writer.join().unwrap_or(Err(Halt::Elsewhere))?, notes))
+        let chains = writers.into_iter().map(|it| it.join().unwrap_or(Err(Halt::Elsewhere)));
+        Ok((Chains(chains.collect::<Outcome<_>>()?), notes))
     })
 }
 
@@ -355,7 +380,7 @@ pub(crate) fn give_up(options: &Options, board: &Board, halt: &Halt) -> String {
         spool::remove(board);
         let why: String = why.chars().take(REASON_CHARS_MAX).collect();
         let spoil = |target: &mut Target| {
-            take_over(target, run, random_step(), |record| record.spoiled = Some(why.clone()))
+            Chain::take_over(target, &Route::default(), run, |it| it.spoiled = Some(why.clone()))
         };
         if let Err(error) = target.as_mut().map_err(|halt| halt.clone()).and_then(spoil) {
             lines.push(format!(
@@ -365,7 +390,8 @@ pub(crate) fn give_up(options: &Options, board: &Board, halt: &Halt) -> String {
     }
     lines.push(way_on(options, halt));
     // One attempt: the cluster may be the reason for giving up.
-    let status = target.and_then(|mut target| super::target::status(target.connection()?));
+    let status = target
+        .and_then(|mut target| super::target::status(target.connection()?, &Route::default()));
     if status.map_or(options.follows, |status| status.holds_expiry) {
         lines.push(
             "No key expires in the cluster until it is finished, or given up with the Redis \

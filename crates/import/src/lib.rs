@@ -8,18 +8,20 @@
 //! ```
 //!
 //! Each block stores the [position](record) that it reaches, and runs only after the block before
-//! it. So an import goes on after any break, and applies nothing twice.
+//! it. So an import goes on after any break, and applies nothing twice. With shards, a block is
+//! divided among [routes], and each Raft group has one of the [chains] of steps.
 //!
 //! Sources have their own names and databases. Keys get those of the [mapping] on their way to a
 //! [sink], and commands in their [translation].
 //!
-//! Every link, every shard and the writer has a thread that blocks. The main thread draws the
+//! Every link, every shard and every writer has a thread that blocks. The main thread draws the
 //! progress, and ends the process at the first failure of any of them.
 
 mod again;
 pub mod backup;
 mod blocks;
 mod board;
+mod chains;
 mod changed;
 mod commands;
 mod compare;
@@ -41,6 +43,7 @@ mod refusals;
 mod replica;
 mod report;
 mod rewrite;
+mod routes;
 mod scan;
 mod servers;
 mod sink;

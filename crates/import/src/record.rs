@@ -36,6 +36,17 @@ impl Position {
         }
     }
 
+    /// Where a copy goes on of which only some parts have come so far.
+    pub(crate) fn beginning(self) -> Self {
+        match self {
+            Self::Snapshot { base, .. } | Self::Commands { offset: base, .. } => {
+                Self::Snapshot { base, items: 0 }
+            }
+            Self::Again => Self::Again,
+            Self::Start | Self::Scan { .. } | Self::Events { .. } => Self::Start,
+        }
+    }
+
     fn parts(self) -> (&'static str, u64, u64) {
         match self {
             Self::Start => ("start", 0, 0),

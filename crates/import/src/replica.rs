@@ -21,6 +21,7 @@ use super::link::Link;
 use super::options::Options;
 use super::pause::{self, Pause};
 use super::record::{Position, Record};
+use super::routes::Routes;
 use super::scan;
 use super::servers::Servers;
 use super::sink::{self, Sink};
@@ -34,8 +35,8 @@ pub(crate) struct Replica<'a> {
     options: &'a Options,
     board: &'a Arc<Board>,
     addr: String,
-    /// The cluster has other keys, so commands are not replayed.
-    is_shared: bool,
+    /// Commands are not replayed, and only name the keys that are copied again.
+    copies_again: bool,
     servers: Servers,
     shards: Vec<Arc<Shard>>,
     spools: Vec<Arc<Spool>>,
@@ -51,16 +52,19 @@ impl<'a> Replica<'a> {
         options: &'a Options,
         board: &'a Arc<Board>,
         spool_dir: &Path,
-        is_shared: bool,
+        (routes, is_shared): (&Routes, bool),
     ) -> Outcome<Self> {
         let servers = Servers::discover(server)?;
+        // Only Redis Cluster keeps the keys of each command in one slot. A prefix changes slots.
+        let keeps_slots = servers.is_cluster && options.selection.mapping.prefix.is_empty();
+        let copies_again = is_shared || (routes.has_shards() && !keeps_slots);
         let shards: Vec<_> = servers.shards.iter().map(|(name, _)| Shard::new(name)).collect();
         let spool = |at: usize| Spool::open(spool_dir.join(at.to_string())).map(Arc::new);
         Ok(Self {
             options,
             board,
             addr: server.addr.clone(),
-            is_shared,
+            copies_again,
             spools: (0..shards.len()).map(spool).collect::<Outcome<_>>()?,
             servers,
             shards,
@@ -162,7 +166,7 @@ impl<'a> Replica<'a> {
             std::fs::remove_file(&part.path).map_err(|error| failed(&part.path, error))?;
         }
         let (mut inexact, selection) = (Inexact::default(), &self.options.selection);
-        let server = self.servers.firsts().nth(at).filter(|_| self.is_shared);
+        let server = self.servers.firsts().nth(at).filter(|_| self.copies_again);
         let dumps = server.map(|server| Dumps::open(server, selection)).transpose()?;
         let mut changed = dumps.map(|dumps| Changed::new(dumps, selection));
         loop {
@@ -226,7 +230,7 @@ impl Source for Replica<'_> {
     }
 
     fn holds_expiry(&self) -> bool {
-        self.options.follows && !self.is_shared
+        self.options.follows && !self.copies_again
     }
 
     fn copy(&self, at: usize, from: Position, blocks: &mut Blocks) -> Outcome<()> {

@@ -2,6 +2,7 @@
 //! progress as stored there.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use quorate::address::Address;
 use quorate_api::limits::DATABASES;
@@ -16,6 +17,7 @@ use super::board::Retries;
 use super::dumps;
 use super::mapping::Mapping;
 use super::record::Record;
+use super::routes::{Route, Routes};
 
 /// Keys that the cluster looks through at once. If all have the greatest length, one command can
 /// still name them.
@@ -32,7 +34,7 @@ pub(crate) struct Status {
 }
 
 /// The cluster, with the patience of an import: it outlasts an election.
-pub(crate) struct Target(Cluster);
+pub(crate) struct Target(Cluster, Arc<Routes>);
 
 fn greet(connection: &mut Connection) -> Outcome<Vec<String>> {
     // The node's default may be to read what is old.
@@ -42,22 +44,46 @@ fn greet(connection: &mut Connection) -> Outcome<Vec<String>> {
             connection.addr
         )));
     }
-    Ok(others(&connection.call(&["ROLE"])?))
+    let others = others(&connection.call(&["ROLE"])?);
+    if !others.is_empty() || connection.info("cluster")?.number("cluster_enabled") != Some(1) {
+        return Ok(others);
+    }
+    // With shards and --cluster-mode, each node is a master without replicas.
+    let slots = connection.call(&["CLUSTER", "SLOTS"])?;
+    Ok(items(&slots).iter().filter_map(|range| addr(items(items(range).get(2)?))).collect())
+}
+
+fn routes(connection: &mut Connection) -> Outcome<Routes> {
+    let info = connection.info("cluster")?;
+    let routes = info.get("shard_slots").map_or_else(|| Some(Routes::default()), Routes::of_shards);
+    routes.ok_or_else(|| connection.broken("it has no map of shards yet"))
 }
 
 impl Target {
     /// Connects to the first of `addrs` that answers.
     pub(crate) fn open(way_in: &Endpoint, addrs: &[String]) -> Outcome<Self> {
         let mut cluster = Cluster::greeted(way_in.clone(), addrs.to_vec(), greet);
-        match cluster.on_any(|_| true, |_| Ok(())) {
-            Ok(()) => Ok(Self(cluster)),
-            Err(why) => Err(Halt::Failed(format!("{why}; --addr names the cluster's nodes"))),
+        if let Err(why) = cluster.on_any(|_| true, |_| Ok(())) {
+            return Err(Halt::Failed(format!("{why}; --addr names the cluster's nodes")));
         }
+        Ok(Self(cluster, Arc::default()))
+    }
+
+    /// Learns the routes to the shards, if there are any.
+    pub(crate) fn find_routes(&mut self) -> Outcome<()> {
+        // Order matters: a node that loads its data or has no cluster can't tell of shards.
+        let found = self.retry(|it| it.call(&["IMPORT", "STATUS"]).and_then(|_| routes(it)))?;
+        self.1 = Arc::new(found);
+        Ok(())
     }
 
     /// The same nodes, for a connection of its own.
     pub(crate) fn another(&self) -> Self {
-        Self(self.0.another())
+        Self(self.0.another(), self.routes())
+    }
+
+    pub(crate) fn routes(&self) -> Arc<Routes> {
+        Arc::clone(&self.1)
     }
 
     pub(crate) fn connection(&mut self) -> Outcome<&mut Connection> {
@@ -145,13 +171,19 @@ impl Target {
         }
     }
 
+    /// The import, as the root or the only group has it.
     pub(crate) fn status(&mut self) -> Outcome<Status> {
-        self.retry(status)
+        self.status_at(&Route::default())
     }
 
-    /// Makes `step` the one after `previous`, together with `commands`.
+    pub(crate) fn status_at(&mut self, route: &Route) -> Outcome<Status> {
+        self.retry(|connection| status(connection, route))
+    }
+
+    /// Makes `step` the one after `previous` on `route`, together with `commands`.
     pub(crate) fn step(
         &mut self,
+        route: &Route,
         [previous, step]: [u64; 2],
         record: &Record,
         holds_expiry: bool,
@@ -160,28 +192,30 @@ impl Target {
         let ends = commands.contains(&END);
         let mut block = head([previous, step], record, holds_expiry);
         commands.iter().for_each(|words| put_command(&mut block, words));
-        put_command(&mut block, &["EXEC"]);
         self.retry(|connection| {
-            let Some(replies) = execute(connection, &block, commands.len())? else {
+            let Some(replies) = execute(connection, route, &block, commands.len())? else {
                 // An earlier attempt may have taken effect.
-                let wanted = if ends { 0 } else { step };
-                return if status(connection)?.step == wanted { Ok(()) } else { Err(displaced()) };
+                let is_done = status(connection, route)?.step == if ends { 0 } else { step };
+                return if is_done { Ok(()) } else { Err(displaced()) };
             };
             replies.iter().try_for_each(|reply| accepted(connection, reply))
         })
     }
 }
 
-/// Sends `block`: a [`head`], `count` commands, and EXEC. Returns the replies to the step and to
+/// Runs `block` on `route`: a [`head`] and `count` commands. Returns the replies to the step and to
 /// those commands, or `None` if the block has not run.
 pub(crate) fn execute(
     connection: &mut Connection,
+    route: &Route,
     block: &[u8],
     count: usize,
 ) -> Outcome<Option<Vec<Value>>> {
-    connection.send(block)?;
+    let mut block = block.to_vec();
+    route.put_exec(&mut block);
+    connection.send(&block)?;
     let mut reply = Value::Nil;
-    for _ in 0..count + 3 {
+    for _ in 0..count + route.added_commands() + 3 {
         reply = connection.answer()?;
         accepted(connection, &reply)?;
     }
@@ -217,8 +251,14 @@ pub(crate) fn head([previous, step]: [u64; 2], record: &Record, holds_expiry: bo
     head
 }
 
-pub(crate) fn status(connection: &mut Connection) -> Outcome<Status> {
-    let reply = connection.call(&["IMPORT", "STATUS"])?;
+pub(crate) fn status(connection: &mut Connection, route: &Route) -> Outcome<Status> {
+    let reply = if route.shard == 0 {
+        connection.call(&["IMPORT", "STATUS"])?
+    } else {
+        let block = [encoded(&["MULTI"]), encoded(&["IMPORT", "STATUS"])].concat();
+        let reply = execute(connection, route, &block, 0)?.and_then(|it| it.into_iter().next());
+        reply.ok_or_else(|| connection.broken("a transaction has not run"))?
+    };
     let why = match (&reply, items(&reply)) {
         (Value::Nil, _) => return Ok(Status::default()),
         (_, [Value::Int(step), Value::Bulk(record), Value::Int(holds)]) => {
@@ -234,12 +274,14 @@ pub(crate) fn status(connection: &mut Connection) -> Outcome<Status> {
     Err(Halt::Failed(why).within(&connection.addr))
 }
 
+/// The address of a host and a port.
+fn addr(words: &[Value]) -> Option<String> {
+    let (host, port) = (text(words.first()?)?, text(words.get(1)?)?.parse().ok()?);
+    (port != 0).then(|| Address { host, port }.to_string())
+}
+
 /// The other members that a reply of ROLE names: the followers, or the leader.
 fn others(role: &Value) -> Vec<String> {
-    let addr = |words: &[Value]| {
-        let (host, port) = (text(words.first()?)?, text(words.get(1)?)?.parse().ok()?);
-        (port != 0).then(|| Address { host, port }.to_string())
-    };
     match items(role) {
         [_, _, Value::Array(followers)] => followers.iter().map(items).filter_map(addr).collect(),
         [_, leader @ ..] => addr(leader).into_iter().collect(),

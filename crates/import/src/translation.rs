@@ -106,9 +106,15 @@ fn part_of(db: u64, args: Args<'_>, selection: &Selection) -> Option<OwnedArgs> 
     } else if !is_any(&LISTS_OF_KEYS) {
         return None;
     }
+    with_keys(args, |at| !is_left_out(&at))
+}
+
+/// One of [`LISTS_OF_KEYS`], with only the keys whose places `is_kept`.
+pub(crate) fn with_keys(args: Args<'_>, is_kept: impl Fn(usize) -> bool) -> Option<OwnedArgs> {
+    let is_any = |names: &[&str]| names.iter().any(|name| is(args.at(0), name));
     let keys = Vec::from_iter(command::lookup(args.at(0))?.key_positions(args));
     let width = if is_any(&["DEL", "UNLINK"]) { 1 } else { 2 };
-    let kept = Vec::from_iter(keys.iter().copied().filter(|at| !is_left_out(at)));
+    let kept = Vec::from_iter(keys.iter().copied().filter(|at| is_kept(*at)));
     let count = kept.len().to_string();
     let head = [args.at(0)].into_iter().chain(is_any(&["MSETEX"]).then_some(count.as_bytes()));
     let rest = kept.iter().flat_map(|at| *at..at + width).chain(keys.last()? + width..args.len());

@@ -1,4 +1,4 @@
-//! Sends blocks to the cluster, several at a time, and again after a break.
+//! Sends blocks to one Raft group of the cluster, several at a time, and again after a break.
 //!
 //! A block is kept until it is known to be applied. After any failure the cluster's last step says
 //! which ones were. Sending the others again is safe even if their first copies still arrive.
@@ -13,7 +13,9 @@ use quorate_resp::Value;
 
 use super::blocks::Block;
 use super::board::{Retries, Shard, locked};
+use super::chains::Chain;
 use super::record::Record;
+use super::routes::{Route, Routes};
 use super::target::{self, Target};
 
 /// Blocks that may be unanswered: enough to keep the log and the state machine busy at once.
@@ -22,6 +24,9 @@ const FLYING_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 pub(crate) struct Writer<'a> {
     target: Target,
+    routes: &'a Routes,
+    /// The first route to its group.
+    route: &'a Route,
     shards: &'a [Arc<Shard>],
     /// As the last block in `flying` leaves it.
     record: Record,
@@ -34,22 +39,29 @@ pub(crate) struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    pub(crate) fn new(target: Target, shards: &'a [Arc<Shard>], record: Record, step: u64) -> Self {
-        Self { target, shards, record, step, flying: VecDeque::new(), sent: 0 }
+    pub(crate) fn new(
+        target: Target,
+        (routes, route): (&'a Routes, &'a Route),
+        shards: &'a [Arc<Shard>],
+        Chain { step, record }: Chain,
+    ) -> Self {
+        Self { target, routes, route, shards, record, step, flying: VecDeque::new(), sent: 0 }
     }
 
     /// Writes all of `blocks`; returns the last step and its record.
-    pub(crate) fn run(mut self, blocks: &Receiver<Block>) -> Outcome<(u64, Record)> {
+    pub(crate) fn run(mut self, blocks: &Receiver<Block>) -> Outcome<Chain> {
         let mut retries = Retries::default();
         loop {
             if self.flying.is_empty() {
-                let Ok(block) = blocks.recv() else { return Ok((self.step, self.record)) };
-                self.take(block);
+                let Ok(block) = blocks.recv() else {
+                    return Ok(Chain { step: self.step, record: self.record });
+                };
+                self.take(block)?;
             }
             while self.has_space()
                 && let Ok(block) = blocks.try_recv()
             {
-                self.take(block);
+                self.take(block)?;
             }
             let step = self.step;
             if let Err(halt) = self.advance() {
@@ -69,13 +81,18 @@ impl<'a> Writer<'a> {
         self.flying.len() < FLYING_MAX && bytes < FLYING_BYTES_MAX
     }
 
-    fn take(&mut self, block: Block) {
-        if let Some(shard) = self.shards.get(block.shard) {
+    fn take(&mut self, block: Block) -> Outcome<()> {
+        // Order matters: an import goes on from the root's position.
+        block.follows.iter().try_for_each(|part| part.recv().map_err(|_| Halt::Elsewhere))?;
+        if let Some((shard, route)) =
+            self.shards.get(block.shard).zip(self.routes.all().nth(block.route))
+        {
             let id = locked(&shard.id).clone();
-            self.record.shards.insert(shard.name.clone(), (id, block.position));
+            self.record.shards.insert(route.position_name(&shard.name), (id, block.position));
         }
         let previous = self.step + self.flying.len() as u64;
         self.flying.push_back((target::head([previous, previous + 1], &self.record, false), block));
+        Ok(())
     }
 
     /// Sends what was not sent, and waits for the oldest block.
@@ -97,14 +114,19 @@ impl<'a> Writer<'a> {
     fn applied(&mut self) {
         let Some((_, block)) = self.flying.pop_front() else { return };
         self.step += 1;
-        if let Some((shard, reached)) = self.shards.get(block.shard).zip(block.position.reached()) {
+        if let Some(root) = block.precedes {
+            // If nobody listens, the import has failed elsewhere.
+            root.send(()).unwrap_or_default();
+        } else if let Some((shard, reached)) =
+            self.shards.get(block.shard).zip(block.position.reached())
+        {
             shard.apply(reached);
         }
     }
 
     /// Asks which blocks were applied although their answers are lost.
     fn catch_up(&mut self) -> Outcome<()> {
-        let applied = self.target.status()?.step.checked_sub(self.step);
+        let applied = self.target.status_at(self.route)?.step.checked_sub(self.step);
         let applied = applied.filter(|count| *count <= self.flying.len() as u64);
         (0..applied.ok_or_else(target::displaced)?).for_each(|_| self.applied());
         Ok(())

@@ -33,6 +33,7 @@ pub struct RdbFile {
     expired_ms: u64,
     /// How many versioned keys are left out, because the format has no form for them.
     left_out: u64,
+    has_libraries: bool,
     stage: Stage,
     /// The database of `keys`, and the record with which its next batch begins, if there is one.
     db: u8,
@@ -89,6 +90,7 @@ impl Keyspace {
             timestamp_ms: self.timestamp_ms(),
             expired_ms: self.store.system.databases.get().expiry_clock(self.timestamp_ms()),
             left_out: if is_functions_only { 0 } else { self.versioned().keys },
+            has_libraries: true,
             stage: Stage::Head(target),
             db: if is_functions_only { DATABASES } else { 0 },
             from: (!is_functions_only).then(Vec::new),
@@ -99,6 +101,12 @@ impl Keyspace {
 }
 
 impl RdbFile {
+    /// The file of a shard, whose libraries are copies of the root's.
+    #[must_use]
+    pub fn without_libraries(self) -> Self {
+        Self { has_libraries: false, ..self }
+    }
+
     /// The next bytes, about `enough` of them or fewer; `None` after the last.
     ///
     /// # Errors
@@ -144,7 +152,9 @@ impl RdbFile {
         if self.left_out > 0 {
             writer.aux(Export::LEFT_OUT, &self.left_out.to_string());
         }
-        StoredCode(&*self.view).libraries()?.iter().for_each(|code| writer.library(code));
+        if self.has_libraries {
+            StoredCode(&*self.view).libraries()?.iter().for_each(|code| writer.library(code));
+        }
         Ok(writer)
     }
 

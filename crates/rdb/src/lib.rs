@@ -31,4 +31,4 @@ pub use piece::{
 pub use quorate_api::backup::Target;
 pub use read::{Dump, Item, Reader};
 pub use rebuild::Rebuild;
-pub use write::{GroupPart, NoForm, Outline, Writer, dump};
+pub use write::{GroupPart, Joiner, NoForm, Outline, Writer, dump};

@@ -1,6 +1,7 @@
 //! From pieces to bytes. Values get their plain forms, which all servers with the type read.
 
 mod file;
+mod joiner;
 pub(crate) mod listpack;
 mod stream;
 mod value;
@@ -8,6 +9,7 @@ mod value;
 use quorate_api::backup::Target;
 
 pub use file::Writer;
+pub use joiner::Joiner;
 pub use stream::GroupPart;
 pub use value::Outline;
 

@@ -13,6 +13,7 @@ mod alarms;
 mod bodies;
 mod copies;
 mod exchange;
+mod export;
 mod gathering;
 mod group;
 mod layout;
@@ -134,7 +135,8 @@ impl Api for Router {
     }
 
     fn export(&self, export: Export, consistency: Consistency) -> Backing {
-        self.machine.root().export(export, consistency)
+        let machine = (self.shared.env.clone(), self.machine.clone());
+        Box::pin(export::export(machine, export, consistency))
     }
 
     fn free(&self, garbage: Box<dyn Send>) {

@@ -14,16 +14,16 @@ use crate::patience::{LONG, until};
 use crate::{quorate, tool};
 
 /// A server that ends with its owner.
-struct Etcd {
+pub(crate) struct Etcd {
     child: Child,
     dir: TempDir,
-    addr: String,
+    pub(crate) addr: String,
     /// etcdctl's flags for it.
     way_in: Vec<String>,
 }
 
 impl Etcd {
-    fn start(scheme: &str, flags: &[&str], way_in: &[&str]) -> Option<Self> {
+    pub(crate) fn start(scheme: &str, flags: &[&str], way_in: &[&str]) -> Option<Self> {
         if !tool::is_there(&["etcd", "--version"]) || !tool::is_there(&["etcdctl", "version"]) {
             return None;
         }
@@ -54,12 +54,12 @@ impl Etcd {
         ["etcdctl"].into_iter().chain(way_in).chain(words.iter().copied()).collect()
     }
 
-    fn ask(&self, words: &[&str], input: &str) -> String {
+    pub(crate) fn ask(&self, words: &[&str], input: &str) -> String {
         tool::output_of(&self.command(words), input, LONG)
     }
 
     /// The id of a new lease, in hexadecimal.
-    fn grant(&self, ttl: &str) -> String {
+    pub(crate) fn grant(&self, ttl: &str) -> String {
         self.ask(&["lease", "grant", ttl], "").split(' ').nth(1).unwrap().to_owned()
     }
 }
@@ -71,7 +71,7 @@ impl Drop for Etcd {
 }
 
 /// The revision and all keys, as etcdctl shows them.
-fn contents(addr: &str) -> (Value, Value) {
+pub(crate) fn contents(addr: &str) -> (Value, Value) {
     let words = ["get", "", "--prefix", "--write-out", "json", "--command-timeout", "60s"];
     let output = Command::new("etcdctl").args(["--endpoints", addr]).args(words).output().unwrap();
     assert!(output.status.success(), "{}", output.stderr.escape_ascii());

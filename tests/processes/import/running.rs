@@ -28,6 +28,16 @@ pub(super) const WRITES: &str = "INCR count; RPUSH queue x; APPEND log x; INCRBY
 
 /// Runs `work` while `redis` is written.
 fn while_written<T>(redis: &Redis, work: impl FnOnce() -> T) -> T {
+    let write = || {
+        redis.offer(WRITES);
+        // Paces the writes by the server's timer.
+        redis.tell("BLPOP nothing 0.01");
+    };
+    while_doing(write, work)
+}
+
+/// Runs `work`, and `write` again and again beside it.
+pub(crate) fn while_doing<T>(write: impl Fn() + Sync, work: impl FnOnce() -> T) -> T {
     struct Done<'a>(&'a AtomicBool);
     impl Drop for Done<'_> {
         fn drop(&mut self) {
@@ -38,9 +48,7 @@ fn while_written<T>(redis: &Redis, work: impl FnOnce() -> T) -> T {
     std::thread::scope(|scope| {
         scope.spawn(|| {
             while !is_done.load(Ordering::SeqCst) {
-                redis.offer(WRITES);
-                // Paces the writes by the server's timer.
-                redis.tell("BLPOP nothing 0.01");
+                write();
             }
         });
         let _done = Done(&is_done);
@@ -55,10 +63,10 @@ fn is_paused(redis: &Redis) -> bool {
 }
 
 /// Waits until the cluster has a write that the source makes now.
-fn await_mark(redis: &Redis, cluster: &Cluster) {
-    let mark: i64 = redis.ask("INCR mark");
+pub(crate) fn await_mark(redis: &Redis, cluster: &Cluster, key: &str) {
+    let mark: i64 = redis.ask(&format!("INCR {key}"));
     until("a new write to arrive", LONG, || {
-        let found: Option<i64> = cluster.ask(cluster.running()[0], &["GET", "mark"]);
+        let found: Option<i64> = cluster.ask(cluster.running()[0], &["GET", key]);
         if found == Some(mark) { Ok(()) } else { Err(format!("{found:?} instead of {mark}")) }
     });
 }
@@ -74,9 +82,9 @@ fn each_server_is_followed_through_the_death_of_the_leader_the_link_and_the_impo
         let import = while_written(&redis, || {
             let import = Import::through(&cluster, leader, &args).caught_up();
             cluster.kill(&[leader]);
-            await_mark(&redis, &cluster);
+            await_mark(&redis, &cluster, "mark");
             redis.tell("CLIENT KILL TYPE replica");
-            await_mark(&redis, &cluster);
+            await_mark(&redis, &cluster, "mark");
             Import::start(&cluster, &args).fails_with(&["another process is running this import"]);
             drop(import);
             let dump: Vec<u8> = redis.ask("DUMP list");
@@ -113,7 +121,7 @@ fn a_key_or_a_field_whose_renewal_is_late_does_not_expire_before_the_cut_over() 
         _ => Err("it is there".to_owned()),
     });
     import.signal(Signal::CONT);
-    await_mark(&redis, &cluster);
+    await_mark(&redis, &cluster, "mark");
     assert_eq!(cluster.ask::<i64>(0, &["EXISTS", "lock", "late"]), 2);
     import.cut_over().succeeds();
     assert_eq!(cluster.ask::<i64>(0, &["EXISTS", "late"]), 0);
@@ -207,19 +215,25 @@ fn a_replica_with_tls_and_a_user_is_followed_and_its_primary_is_paused() {
     assert_equal(&[&primary.addr], cluster.addr(0));
 }
 
-#[test]
-fn a_redis_cluster_is_followed_until_one_of_its_shards_is_flushed() {
-    let Some(program) = servers::newest() else { return };
-    let shards = ["0 8000", "8001 16383"].map(|slots| {
+/// Two servers of a Redis Cluster, each with half of the slots.
+pub(crate) fn redis_cluster(program: &str) -> [Redis; 2] {
+    let [(first, _), (second, bus)] = ["0 8000", "8001 16383"].map(|slots| {
         let bus = servers::free_port();
-        let shard = Redis::start(&program, &["--cluster-enabled", "yes", "--cluster-port", &bus]);
+        let shard = Redis::start(program, &["--cluster-enabled", "yes", "--cluster-port", &bus]);
         shard.tell(&format!("CLUSTER ADDSLOTSRANGE {slots}"));
         (shard, bus)
     });
-    let [(first, _), (second, bus)] = &shards;
     first.tell(&format!("CLUSTER MEET 127.0.0.1 {} {bus}", second.port));
     first.await_info("CLUSTER INFO", "cluster_state:ok");
     second.await_info("CLUSTER INFO", "cluster_state:ok");
+    [first, second]
+}
+
+#[test]
+fn a_redis_cluster_is_followed_until_one_of_its_shards_is_flushed() {
+    let Some(program) = servers::newest() else { return };
+    let shards = redis_cluster(&program);
+    let [first, second] = &shards;
     // Each takes the keys of its own slots.
     let writes = Vec::from_iter((0..200).map(|n| format!("RPUSH list:{n} x"))).join(";");
     let write = || [first, second].map(|shard| shard.offer(&writes));
@@ -241,7 +255,7 @@ fn a_redis_cluster_is_followed_until_one_of_its_shards_is_flushed() {
     assert!(is_paused(first) && is_paused(second));
     assert_equal(&sources, cluster.addr(0));
 
-    shards.iter().for_each(|(shard, _)| shard.tell("CLIENT UNPAUSE"));
+    shards.iter().for_each(|shard| shard.tell("CLIENT UNPAUSE"));
     let beside =
         [first.url.as_str(), "--follow", "--db", "0:2", "--match", "*:1*", "--add-prefix", "p:"];
     let import = Import::start(&cluster, &beside).caught_up();
@@ -278,7 +292,7 @@ fn a_server_that_allows_little_more_than_scan_and_dump_is_copied_and_followed() 
     let import = Import::start(&cluster, &args).caught_up();
     redis.tell("INCR number; DEL set; RENAME hash renamed; XADD stream * f v; SELECT 2; SET k v");
     // These have no events.
-    await_mark(&redis, &cluster);
+    await_mark(&redis, &cluster, "mark");
     redis.tell("XREADGROUP GROUP workers bob STREAMS stream >; XACK stream workers 3-1");
     import.cut_over().succeeds();
     assert_equal(&[&redis.addr], cluster.addr(0));
@@ -356,7 +370,7 @@ fn a_failover_of_the_source_does_not_choose_the_import() {
     let (primary, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
     let import = Import::start(&cluster, &[&primary.url, "--follow"]).caught_up();
     let replica = replica_of(&primary, &program, &[]);
-    await_mark(&primary, &cluster);
+    await_mark(&primary, &cluster, "mark");
     // Until then only the import could have the last write.
     replica.tell("CLIENT PAUSE 2000 WRITE");
     primary.tell("SET k 1; FAILOVER");
@@ -372,7 +386,7 @@ fn a_cut_over_outlives_its_terminal() {
     let Some(program) = servers::newest() else { return };
     let (redis, mut cluster) = (Redis::start(&program, &[]), Cluster::of(1));
     let import = Import::start(&cluster, &[&redis.url, "--follow"]).caught_up();
-    await_mark(&redis, &cluster);
+    await_mark(&redis, &cluster, "mark");
     // So that it can't end before the signal.
     cluster.pause(0);
     let import = import.cut_over();

@@ -36,7 +36,7 @@ pub(super) fn wait_until_all_lead(cluster: &Cluster) {
 }
 
 #[track_caller]
-fn alone(flags: &[&str]) -> Cluster {
+pub(super) fn alone(flags: &[&str]) -> Cluster {
     let mut cluster = Cluster::empty(&[]);
     cluster.add_with_flags(JoinMode::Bootstrap, flags);
     wait_for_members(&cluster, "n1");
@@ -244,11 +244,8 @@ fn another_number_of_shards_is_refused_with_the_reason() {
 }
 
 #[test]
-fn tools_that_would_treat_only_one_raft_group_refuse() {
+fn the_library_opens_no_directory_of_a_cluster_with_shards() {
     let mut cluster = alone(&["--shards", "2"]);
-    let (addr, file) = (cluster.addr(0).to_owned(), cluster.dir().join("file"));
-    let said = refused(&["export", file.to_str().unwrap(), "--addr", &addr]);
-    assert!(said.contains("has shards") && !file.exists(), "{said}");
     assert!(cluster.terminate(0).success());
     let root = cluster.recipe(0).data_dir.clone();
     for dir in [root.clone(), root.join("shards/1")] {

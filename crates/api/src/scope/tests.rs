@@ -105,4 +105,11 @@ fn a_transaction_has_one_scope_with_its_watched_keys() {
     assert_eq!(scope(&[], &[(0, "GET a"), (1, "GET a")]), Err(text(two_databases())));
     assert!(scope(&[], &[(0, "GET a"), (0, "VKV.PUT a 1")]).unwrap_err().contains("versioned"));
     assert!(scope(&[], &[(0, "FLUSHDB")]).unwrap_err().contains("FLUSHDB works on all shards"));
+
+    let block = |lines: &[(u8, &str)]| scope(&[], &[&[(0, "IMPORT.STEP 1 2 p")], lines].concat());
+    let from_b_to_a = Ok(Scope::Slots { first: 3300, last: 15_495 });
+    assert_eq!(block(&[(0, "MSET c 1 a 1"), (0, "FLUSHDB"), (0, "GET b")]), from_b_to_a);
+    assert_eq!(block(&[(0, "IMPORT.END"), (1, "GET a")]), Ok(Scope::Databases));
+    assert_eq!(block(&[(0, "IMPORT.END")]), Ok(Scope::Root));
+    assert_eq!(block(&[(0, "GET a"), (1, "GET a")]), Err(text(two_databases())));
 }

@@ -4,8 +4,8 @@
 //! renamed. Blocks are steps of an import, so none is applied twice.
 
 use std::mem::take;
+use std::sync::Arc;
 
-use quorate_api::limits::DATABASES;
 use quorate_client::halt::{Halt, Outcome, key_name};
 use quorate_client::redis::connection::{Connection, encoded, put_command};
 use quorate_rdb::{Fill, Key, Kind, Piece, Rebuild};
@@ -14,8 +14,10 @@ use quorate_resp::Value;
 use super::{Clock, Mode};
 use crate::blocks::{ARGS_TARGET, BYTES_TARGET};
 use crate::board::OUTAGE_MAX;
+use crate::chains::{Chain, Chains};
 use crate::job::random_step;
 use crate::record::Record;
+use crate::routes::{OWN_PREFIX, Route, Routes};
 use crate::sink::{Pieces, Sink};
 use crate::survey::Findings;
 use crate::target::{self, END, Target};
@@ -28,8 +30,8 @@ const SMALL_BYTES_MAX: usize = BYTES_TARGET / 2;
 /// The temporary key expires so long after its last piece, in case this process is killed.
 const ABANDONED_AFTER_MS: u64 = OUTAGE_MAX.as_secs() * 1000;
 
-fn temporary_name(run: u64) -> Vec<u8> {
-    format!("quorate-import:{run:016x}").into_bytes()
+fn temporary_name(run: u64, route: &Route) -> Vec<u8> {
+    format!("{OWN_PREFIX}{run:016x}{}", route.tag).into_bytes()
 }
 
 /// Encoded commands.
@@ -93,7 +95,8 @@ pub(super) fn earlier_run(target: &mut Target) -> Outcome<Option<u64>> {
 /// Fails for a user whose patterns leave out the temporary keys. Such a one could write some keys,
 /// but never end the import, which would then keep those of other sources from beginning.
 pub(super) fn check_rights(target: &mut Target) -> Outcome<()> {
-    target.retry(|connection| match connection.call(&[b"EXISTS", temporary_name(0).as_slice()])? {
+    let name = temporary_name(0, &Route::default());
+    target.retry(|connection| match connection.call(&[b"EXISTS", name.as_slice()])? {
         Value::Error(why) if why.starts_with("NOPERM") => Err(Halt::Failed(format!(
             "{why}: an import also writes keys named quorate-import:*, so its user needs +@all ~*"
         ))),
@@ -101,21 +104,25 @@ pub(super) fn check_rights(target: &mut Target) -> Outcome<()> {
     })
 }
 
-/// Ends the import `run` if the cluster has it, and removes its temporary key. Blocks that are
-/// still on their way can't run after that.
-fn end(connection: &mut Connection, run: u64) -> Outcome<()> {
-    let status = target::status(connection)?;
-    let Some(record) = status.record.filter(|record| record.run == run) else { return Ok(()) };
-    let mut commands = Commands::default();
-    for db in 0..DATABASES {
-        commands.put(&[b"SELECT", db.to_string().as_bytes()]);
-        commands.put(&[b"DEL", &temporary_name(run)]);
+/// Ends the import `run` wherever the cluster has it, and removes its temporary keys. Blocks that
+/// are still on their way can't run after that.
+fn end(connection: &mut Connection, routes: &Routes, run: u64) -> Outcome<()> {
+    for route in routes.all().rev() {
+        let status = target::status(connection, route)?;
+        let Some(record) = status.record.filter(|record| record.run == run) else { continue };
+        let mut commands = Commands::default();
+        for db in route.databases.clone() {
+            commands.put(&[b"SELECT", db.to_string().as_bytes()]);
+            commands.put(&[b"DEL", &temporary_name(run, route)]);
+        }
+        if routes.is_first(route) {
+            commands.put(END);
+        }
+        let head = target::head([status.step, random_step()], &record, false);
+        target::execute(connection, route, &[head, commands.bytes].concat(), commands.count)?
+            .ok_or_else(|| connection.broken("a block of the import has come late"))?;
     }
-    commands.put(END);
-    let head = target::head([status.step, random_step()], &record, false);
-    let block = [head, commands.bytes, encoded(&["EXEC"])].concat();
-    let replies = target::execute(connection, &block, commands.count)?;
-    replies.map(drop).ok_or_else(|| connection.broken("a block of the import has come late"))
+    Ok(())
 }
 
 /// True if `key` exists. The next block then runs only if nothing changes or removes it.
@@ -137,10 +144,9 @@ pub(super) struct Restoring {
     target: Target,
     clock: Clock,
     replaces: bool,
-    record: Record,
-    /// The last step that is applied.
-    step: u64,
-    temporary: Vec<u8>,
+    routes: Arc<Routes>,
+    chains: Chains,
+    run: u64,
     /// The database of the keys that are being written.
     db: u64,
     waiting: Vec<Whole>,
@@ -155,20 +161,21 @@ pub(super) struct Restoring {
 
 impl Restoring {
     pub(super) fn begin(mut target: Target, clock: Clock, mode: Mode) -> Outcome<Self> {
+        let routes = target.routes();
         if let Some(run) = earlier_run(&mut target)? {
-            target.retry(|connection| end(connection, run))?;
+            target.retry(|connection| end(connection, &routes, run))?;
         }
-        let (run, step) = (random_step(), random_step());
+        let run = random_step();
         // With `merges`, the --restart of another import removes no key.
         let record = Record { run, source: SOURCE.to_owned(), merges: true, ..Record::default() };
-        target.step([0, step], &record, false, &[])?;
+        let root = Chain::begin(&mut target, routes.root(), record, false)?;
         Ok(Self {
+            chains: Chains::of(&mut target, root, false)?,
             target,
             clock,
             replaces: mode == Mode::Merge,
-            record,
-            step,
-            temporary: temporary_name(run),
+            routes,
+            run,
             db: 0,
             waiting: Vec::new(),
             waiting_size: [0, 0],
@@ -180,7 +187,7 @@ impl Restoring {
 
     pub(super) fn finish(&mut self) -> Outcome<()> {
         self.flush()?;
-        self.target.retry(|connection| end(connection, self.record.run))
+        self.target.retry(|connection| end(connection, &self.routes, self.run))
     }
 
     /// Leaves the cluster in order after `halt`, and adds to it what the operator must know.
@@ -190,28 +197,38 @@ impl Restoring {
             self.restored
         );
         // One attempt: the cluster may be the reason for giving up.
-        if let Err(why) = self.target.connection().and_then(|it| end(it, self.record.run)) {
-            let (key, time) = (String::from_utf8_lossy(&self.temporary), OUTAGE_MAX.as_secs());
+        if let Err(why) = self.target.connection().and_then(|it| end(it, &self.routes, self.run)) {
+            let name = temporary_name(self.run, self.routes.root());
+            let (key, time) = (String::from_utf8_lossy(&name), OUTAGE_MAX.as_secs());
             text += &format!("\nIf the key {key} is left, it expires within {time} s: {why}");
         }
         Halt::Failed(text)
     }
 
-    /// Runs `commands` as the next step. Returns their replies, or none if those were lost.
-    /// `growing` is the key for which they need the temporary one, as the last step has left it.
-    fn run(&mut self, commands: &Commands, growing: Option<&Key>) -> Outcome<Vec<Value>> {
-        let (previous, db, temporary) = (self.step, self.db.to_string(), &self.temporary);
-        let head = target::head([previous, previous + 1], &self.record, false);
-        let (select, exec) = (encoded(&["SELECT", &db]), encoded(&["EXEC"]));
-        let block = [head.as_slice(), &select, &commands.bytes, &exec].concat();
+    /// Runs `commands` as the next step on `route`. Returns their replies, or none if those were
+    /// lost. `growing` is the key for which they need the temporary one, as the last step has left
+    /// it.
+    fn run(
+        &mut self,
+        route: &Route,
+        commands: &Commands,
+        growing: Option<&Key>,
+    ) -> Outcome<Vec<Value>> {
+        let (db, temporary) = (self.db.to_string(), temporary_name(self.run, route));
+        let Chain { step, record } = self.chains.at(route);
+        let previous = *step;
+        let head = target::head([previous, previous + 1], record, false);
+        let block = [head.as_slice(), &encoded(&["SELECT", &db]), &commands.bytes].concat();
         let replies = self.target.retry(|connection| {
-            let is_lost = growing.is_some() && !watch(connection, &db, temporary)?;
+            let is_lost = growing.is_some() && !watch(connection, &db, &temporary)?;
             if is_lost {
                 connection.demand(&["UNWATCH"])?;
-            } else if let Some(replies) = target::execute(connection, &block, commands.count + 1)? {
+            } else if let Some(replies) =
+                target::execute(connection, route, &block, commands.count + 1)?
+            {
                 return Ok(Vec::from_iter(replies.into_iter().skip(2)));
             }
-            match (target::status(connection)?.step, growing) {
+            match (target::status(connection, route)?.step, growing) {
                 (step, _) if step == previous + 1 => Ok(Vec::new()),
                 (step, Some(key)) if step == previous => Err(Halt::Failed(format!(
                     "{}: its temporary key was flushed, evicted or changed, or has expired",
@@ -220,7 +237,7 @@ impl Restoring {
                 _ => Err(target::displaced()),
             }
         })?;
-        self.step += 1;
+        *step += 1;
         let refusal = replies.iter().find_map(|reply| match reply {
             Value::Error(why) if !why.ends_with("no such key") => Some(why),
             _ => None,
@@ -262,24 +279,35 @@ impl Restoring {
         let waiting = take(&mut self.waiting);
         self.waiting_size = [0, 0];
         let wanted = self.wanted(&Vec::from_iter(waiting.iter().map(|key| key.name.as_slice())))?;
-        let (mut block, mut deciding) = (Commands::default(), Vec::new());
+        let routes = Arc::clone(&self.routes);
+        let mut blocks = Vec::from_iter(routes.all().map(|_| (Commands::default(), Vec::new())));
         for (key, _) in waiting.into_iter().zip(wanted).filter(|(_, is_wanted)| *is_wanted) {
+            let block = blocks.get_mut(routes.of_key(self.db, &key.name).at);
+            let (block, deciding) = block.expect("each route has a block");
             deciding.push((key.name, block.count + key.deciding));
             block.append(key.commands);
         }
-        if !deciding.is_empty() {
-            let replies = self.run(&block, None)?;
-            deciding.into_iter().for_each(|(name, at)| self.count(&name, replies.get(at)));
+        for (route, (block, deciding)) in routes.all().zip(blocks) {
+            if !deciding.is_empty() {
+                let replies = self.run(route, &block, None)?;
+                deciding.into_iter().for_each(|(name, at)| self.count(&name, replies.get(at)));
+            }
         }
         Ok(())
+    }
+
+    /// The name under which `key` grows.
+    fn temporary(&self, key: &Key) -> Vec<u8> {
+        temporary_name(self.run, self.routes.of_key(key.db, &key.name))
     }
 
     /// Gives the temporary key the name of `key`. Returns the place of the deciding command.
     fn put_rename(&self, commands: &mut Commands, key: &Key) -> usize {
         let (rename, deciding) =
             (if self.replaces { "RENAME" } else { "RENAMENX" }, commands.count);
-        commands.put(&[rename.as_bytes(), &self.temporary, &key.name]);
-        commands.put(&[b"DEL", &self.temporary]);
+        let temporary = self.temporary(key);
+        commands.put(&[rename.as_bytes(), &temporary, &key.name]);
+        commands.put(&[b"DEL", &temporary]);
         deciding
     }
 
@@ -287,7 +315,7 @@ impl Restoring {
         // Only SET can be told to leave a key alone.
         let is_renamed = !self.replaces && key.kind != Kind::String;
         let option = (!self.replaces && !is_renamed).then_some(b"NX".as_slice());
-        let name = if is_renamed { &self.temporary } else { &key.name };
+        let name = if is_renamed { &self.temporary(key) } else { &key.name };
         let (mut rebuild, mut commands) =
             (Rebuild::new(name, key.deadline_ms), Commands::default());
         pieces
@@ -307,27 +335,29 @@ impl Restoring {
         if self.wanted(&[&key.name])? == [false] {
             return Ok(());
         }
+        let (routes, temporary) = (Arc::clone(&self.routes), self.temporary(key));
+        let route = routes.of_key(key.db, &key.name);
         let (mut block, mut growing) = (Commands::default(), None);
         while let Some(piece) = pieces()? {
             let is_first = growing.is_none() && block.count == 0;
             let rebuild = if is_first { Rebuild::new } else { Rebuild::onto };
             let deadline_ms = Some(self.clock.now_ms() + ABANDONED_AFTER_MS);
             let mut more = Commands::default();
-            more.put_piece((key, &piece), &mut rebuild(&self.temporary, deadline_ms), None)?;
+            more.put_piece((key, &piece), &mut rebuild(&temporary, deadline_ms), None)?;
             if !fits([block.args, block.bytes.len()], &more) {
-                self.run(&take(&mut block), growing.replace(key))?;
+                self.run(route, &take(&mut block), growing.replace(key))?;
             }
             block.append(more);
         }
-        self.run(&block, growing)?;
+        self.run(route, &block, growing)?;
         // A block of its own: it must not run if a piece was refused.
         let mut last = Commands::default();
         match key.deadline_ms {
-            Some(ms) => last.put(&[b"PEXPIREAT", &self.temporary, ms.to_string().as_bytes()]),
-            None => last.put(&[b"PERSIST", &self.temporary]),
+            Some(ms) => last.put(&[b"PEXPIREAT", &temporary, ms.to_string().as_bytes()]),
+            None => last.put(&[b"PERSIST", &temporary]),
         }
         let deciding = self.put_rename(&mut last, key);
-        let replies = self.run(&last, Some(key))?;
+        let replies = self.run(route, &last, Some(key))?;
         self.count(&key.name, replies.get(deciding));
         Ok(())
     }

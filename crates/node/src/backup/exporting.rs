@@ -64,11 +64,6 @@ pub(crate) async fn export(
     export: Export,
     consistency: Consistency,
 ) -> Result<Backup, Error> {
-    if node.driver.borrow().local.identity.has_shards() {
-        return Err(Error::not_applied(
-            "this cluster has shards, and this version can't export those",
-        ));
-    }
     barrier(&node, consistency).await?;
     let (index, exporting) = {
         let driver = node.driver.borrow();
@@ -78,6 +73,7 @@ pub(crate) async fn export(
         }
         let replica = &driver.replica;
         let (file, _counted) = (replica.keyspace().rdb_file(export), Arc::clone(&driver.exports));
+        let file = if driver.local.is_shard() { file.without_libraries() } else { file };
         (replica.applied().0, Exporting { file, stage: Stage::Writing, _counted })
     };
     Ok(stream(node, index, exporting, None))

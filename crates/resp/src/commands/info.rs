@@ -335,6 +335,11 @@ fn errorstats(facts: &Facts<'_>, lines: &mut Lines) {
 
 fn cluster(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("cluster_enabled", u8::from(facts.session.server.is_cluster_mode));
+    // `quorate import` divides its keys by this.
+    let slots = Vec::from_iter(facts.status.shards.iter().map(|shard| shard.slots.to_string()));
+    if !slots.is_empty() {
+        lines.put("shard_slots", slots.join(" "));
+    }
 }
 
 fn sentinel(facts: &Facts<'_>, lines: &mut Lines) {

@@ -27,7 +27,7 @@ pub(super) struct Part {
 
 /// How the replies of the parts become one.
 pub(super) enum Merge {
-    /// They are all the same.
+    /// The last one stands for all.
     Any,
     Sum,
     /// Lists of 0 and 1, of which the lowest counts at each position.
@@ -80,8 +80,8 @@ pub(super) fn by_shards(layout: &Layout, call: &Call<'_>, rng: &dyn Rng) -> (Vec
         Id::Keys => (all.collect(), Merge::Concatenate),
         Id::KvList => (all.collect(), Merge::Page(Listing::of(call.args))),
         Id::Flushdb | Id::Flushall => (all.collect(), Merge::Any),
-        // Scripts without keys run in the root.
-        Id::ScriptLoad | Id::ScriptFlush => (with_root.collect(), Merge::Any),
+        // Scripts without keys run in the root, and it has the record of an import.
+        Id::ScriptLoad | Id::ScriptFlush | Id::ImportEnd => (with_root.collect(), Merge::Any),
         Id::ScriptExists => (with_root.collect(), Merge::Lowest),
         Id::Randomkey => {
             let spec = command::spec(Id::Dbsize);

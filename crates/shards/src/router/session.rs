@@ -13,7 +13,7 @@ use std::time::Duration;
 use quorate_api::acl::AclVersion;
 use quorate_api::audit::Sender;
 use quorate_api::command::{self, Family};
-use quorate_api::scope::{Need, Scope, changes_shared};
+use quorate_api::scope::{Need, Scope, changes_shared, several_slots};
 use quorate_api::shards::ShardId;
 use quorate_api::tracking::{Invalidations, Tracker};
 use quorate_api::{
@@ -153,7 +153,17 @@ impl RoutedSession {
     }
 
     fn route_transaction(&mut self, mut transaction: Transaction) -> Result<Owed, Otherwise> {
-        let target @ (shard, _) = self.enter(Scope::of_transaction(&transaction)?)?;
+        let scope = Scope::of_transaction(&transaction)?;
+        // Only a block of an import has several slots.
+        if let Scope::Slots { first, last } = scope
+            && first != last
+        {
+            let layout = self.sessions.shared.layout()?;
+            if layout.stretch_of(first) != layout.stretch_of(last) {
+                return Err(several_slots().into());
+            }
+        }
+        let target @ (shard, _) = self.enter(scope)?;
         let (mut loaded, mut is_change) = (Vec::new(), false);
         for call in &mut transaction.calls {
             is_change |= changes_shared(call.spec.id);

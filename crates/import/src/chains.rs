@@ -1,0 +1,156 @@
+//! The chain of steps that an import has in each Raft group of the cluster.
+//!
+//! The root's record is the import's. Its position is stored only after the shards have everything
+//! before it, so an import goes on from there. A shard may be further, and its own record tells.
+//!
+//! Order matters: the root's chain begins first and ends last. So no shard holds expiry back unless
+//! `IMPORT STATUS` shows an import.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use quorate_client::halt::{Halt, Outcome};
+
+use super::board::Shard;
+use super::job::random_step;
+use super::record::{Position, Record};
+use super::routes::{Route, Routes};
+use super::target::{END, Target, displaced};
+
+/// The last step that is applied in one group, and its record.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Chain {
+    pub(crate) step: u64,
+    pub(crate) record: Record,
+}
+
+impl Chain {
+    /// Stores the first step in the group of `route`.
+    pub(crate) fn begin(
+        target: &mut Target,
+        route: &Route,
+        record: Record,
+        holds_expiry: bool,
+    ) -> Outcome<Self> {
+        let step = random_step();
+        target.step(route, [0, step], &record, holds_expiry, &[])?;
+        Ok(Self { step, record })
+    }
+
+    /// Adds a step to the import `run`, whose record `change` gets. Blocks that an earlier process
+    /// has sent can't take effect after that.
+    pub(crate) fn take_over(
+        target: &mut Target,
+        route: &Route,
+        run: u64,
+        change: impl Fn(&mut Record),
+    ) -> Outcome<Self> {
+        // Each failed attempt means that one of those blocks has come first.
+        const ATTEMPTS: usize = 20;
+        let step = random_step();
+        for _ in 0..ATTEMPTS {
+            let status = target.status_at(route)?;
+            let Some(mut record) = status.record.filter(|record| record.run == run) else { break };
+            change(&mut record);
+            match target.step(route, [status.step, step], &record, false, &[]) {
+                Err(halt) if halt == displaced() => {}
+                outcome => return outcome.map(|()| Self { step, record }),
+            }
+        }
+        Err(displaced())
+    }
+}
+
+/// The chain of the root or the only group, and then those of the shards.
+#[derive(Debug)]
+pub(crate) struct Chains(pub(crate) Vec<Chain>);
+
+impl Chains {
+    /// Takes over the shards' chains that belong to `root`, and begins the others.
+    pub(crate) fn of(target: &mut Target, root: Chain, holds_expiry: bool) -> Outcome<Self> {
+        let (routes, record) = (target.routes(), root.record.clone());
+        let mut chains = vec![root];
+        for route in routes.shards() {
+            let status = target.status_at(route)?;
+            if status.record.is_some_and(|known| known.run == record.run) {
+                chains.push(Chain::take_over(target, route, record.run, |_| ())?);
+                continue;
+            } else if !record.shards.is_empty() && record.spoiled.is_none() {
+                return Err(Halt::Spoiled(format!(
+                    "IMPORT END has ended it in shard {}",
+                    route.shard
+                )));
+            } else if status.step != 0 {
+                // An IMPORT END has reached the root, and not this shard.
+                target.step(route, [status.step, random_step()], &record, false, &[END])?;
+            }
+            let record = Record { shards: BTreeMap::new(), ..record.clone() };
+            chains.push(Chain::begin(target, route, record, holds_expiry)?);
+        }
+        Ok(Self(chains))
+    }
+
+    pub(crate) fn at(&mut self, route: &Route) -> &mut Chain {
+        self.0.get_mut(route.shard).expect("each group has a chain")
+    }
+
+    /// Adds to the root's record what only the shards may know about the `source`: which snapshot
+    /// or process the first keys were of, and that the cut-over was copying keys again.
+    pub(crate) fn complete_root(&mut self, routes: &Routes, source: &[Arc<Shard>]) {
+        for (route, of) in routes.all().skip(1).flat_map(|it| source.iter().map(move |of| (it, of)))
+        {
+            let known = self.at(route).record.shards.get(&route.position_name(&of.name)).cloned();
+            let Some((id, position)) = known else { continue };
+            let of_root = &mut self.at(routes.root()).record.shards;
+            if position == Position::Again || !of_root.contains_key(&of.name) {
+                of_root.insert(of.name.clone(), (id, position.beginning()));
+            }
+        }
+    }
+
+    /// Runs `commands` as the next step on `route`.
+    pub(crate) fn step(
+        &mut self,
+        target: &mut Target,
+        route: &Route,
+        commands: &[&[&[u8]]],
+    ) -> Outcome<()> {
+        let Chain { step, record } = self.at(route);
+        *step += 1;
+        target.step(route, [*step - 1, *step], record, false, commands)
+    }
+
+    /// Ends the import. The root runs `commands` together with that.
+    pub(crate) fn end(mut self, target: &mut Target, commands: &[&[&[u8]]]) -> Outcome<()> {
+        let routes = target.routes();
+        routes.shards().try_for_each(|route| self.step(target, route, &[END]))?;
+        self.step(target, routes.root(), &[commands, &[END]].concat())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_root_learns_from_a_shard_that_is_ahead_only_what_it_must_not_do_again() {
+        let routes = Routes::of_shards("0-16383").unwrap();
+        let (commands, snapshot) = (Position::Commands { offset: 9, db: 1 }, |items| {
+            Position::Snapshot { base: 9, items }
+        });
+        for (of_root, of_shard, expected) in [
+            (None, snapshot(5), snapshot(0)),
+            (None, commands, snapshot(0)),
+            (None, Position::Scan { db: 0, cursor: 7 }, Position::Start),
+            (Some(snapshot(2)), commands, snapshot(2)),
+            (Some(commands), Position::Again, Position::Again),
+        ] {
+            let (mut chains, route) = (Chains(vec![Chain::default(); 2]), routes.of_key(1, b"k"));
+            let with_id = |position| ("id".to_owned(), position);
+            chains.0[0].record.shards.extend(of_root.map(|it| ("a".to_owned(), with_id(it))));
+            chains.0[1].record.shards.insert(route.position_name("a"), with_id(of_shard));
+            chains.complete_root(&routes, &[Shard::new("a"), Shard::new("b")]);
+            assert_eq!(chains.0[0].record.shards, [("a".to_owned(), with_id(expected))].into());
+        }
+    }
+}

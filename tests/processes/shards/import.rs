@@ -1,0 +1,162 @@
+//! `quorate import` into a cluster with shards, and `quorate export` out of it.
+
+use rustix::process::Signal;
+
+use super::machines::alone;
+use super::three_machines;
+use crate::cluster::{Cluster, ENGINES};
+use crate::export::{file, loaded};
+use crate::import::etcd::{Etcd, contents};
+use crate::import::running::{await_mark, redis_cluster, while_doing};
+use crate::import::servers::{self, Redis, assert_equal, text};
+use crate::import::{Import, assert_finished};
+use crate::patience::{LONG, until};
+use crate::quorate;
+use crate::redis_differential::reference::Reference;
+
+/// A key of each shard.
+const KEYS: [&str; 4] = ["b", "c", "d", "a"];
+
+fn with_shards(flags: &[&str]) -> Cluster {
+    alone(&[&["--shards", "4"], flags].concat())
+}
+
+/// Asserts that no shard has an import, and that each lets keys expire.
+#[track_caller]
+fn assert_finished_in_all_shards(cluster: &Cluster) {
+    assert_finished(cluster);
+    let node = cluster.running()[0];
+    for key in KEYS.map(|key| format!("{{{key}}}brief")) {
+        cluster.tell(node, &["SET", &key, "v", "PXAT", "1"]);
+        assert_eq!(cluster.ask::<u64>(node, &["EXISTS", &key]), 0);
+    }
+}
+
+#[test]
+fn files_and_servers_arrive_in_all_shards_and_an_export_brings_them_back() {
+    let (Some(newest), Some(valkey)) = (servers::newest(), Reference::Valkey.program()) else {
+        return;
+    };
+    for (engine, (program, target)) in
+        ENGINES.into_iter().zip([(newest, "any"), (valkey, "valkey")])
+    {
+        let (cluster, redis) = (with_shards(engine), Redis::start(&program, &[]));
+        let (addr, import) = (cluster.addr(0), |args: &[&str]| Import::start(&cluster, args));
+        redis.fill();
+        redis.eval("for n = 1, 5000 do redis.call('SET', n, n) end");
+        redis.tell("ACL SETUSER app on nopass ~* +get");
+        let rdb = redis.save();
+        import(&[&rdb, "--check"]).succeeds();
+        assert_eq!(cluster.ask::<u64>(0, &["DBSIZE"]), 0);
+        import(&[if target == "any" { &rdb } else { &redis.url }]).succeeds();
+        assert_equal(&[&redis.addr], addr);
+        assert_eq!(KEYS.map(|key| cluster.ask::<u64>(0, &["FCALL", "one", "1", key])), [1; 4]);
+
+        // Only one shard has a field with a TTL, which decides the version of the whole file.
+        let said =
+            quorate::json(&["export", &file(&cluster, "all"), "--for", target, "--addr", addr]);
+        assert_eq!(said["libraries"], 1);
+        let back = loaded(&program, &cluster, "all");
+        assert_equal(&[&back.addr], addr);
+        assert_eq!(back.ask::<i64>("FCALL one 0"), 1);
+        let old = file(&cluster, "old");
+        let said = quorate::refused(&["export", &old, "--for", "redis-7", "--addr", addr]);
+        assert!(said.contains("key \"timed\" of database 0 has fields with a TTL"), "{said}");
+
+        import(&[&rdb]).fails_with(&["the cluster has", "--merge"]);
+        cluster.tell(0, &["SET", "text", "changed"]);
+        import(&[&redis.url, "--scan", "--merge", "--match", "t*", "--users"]).succeeds();
+        assert_eq!(cluster.ask::<String>(0, &["GET", "text"]), "hello");
+        assert_eq!(cluster.ask::<Vec<String>>(0, &["ACL", "USERS"]), ["app", "default"]);
+        assert_finished_in_all_shards(&cluster);
+    }
+}
+
+#[test]
+fn an_append_only_file_goes_on_after_one_shard_was_full_and_runs_no_command_twice() {
+    let Some(program) = servers::old() else { return };
+    let cluster = with_shards(&["--max-memory", "8mb"]);
+    let redis = Redis::start(&program, &["--appendonly", "yes", "--appendfsync", "always"]);
+    redis.tell("MSET a 1 b 1 c 1; FLUSHALL; MSET a 1 b 1 c 1 e 1; DEL e b");
+    // The other shards take their parts of the block that shard 3 refuses.
+    for _ in 0..100 {
+        redis.eval(
+            "redis.call('RPUSH', 'd', string.rep('x', 100000))
+            for _, key in ipairs({'a', 'b', 'c'}) do redis.call('INCR', key) end
+            redis.call('SELECT', 1) redis.call('INCR', 'b') redis.call('COPY', 'b', 'a', 'REPLACE')",
+        );
+    }
+    let (aof, addr) = (text(&redis.path("appendonlydir")), cluster.addr(0));
+    // What has filled the cluster is removed by the next one, in each of the three ways.
+    let places = [&["--add-prefix", "p:"][..], &["--db", "0"], &[], &[]];
+    for (place, source) in places.into_iter().zip([&redis.save(), &aof, &aof, &aof]) {
+        let args = [&[source.as_str(), "--restart"], place].concat();
+        Import::start(&cluster, &args).fails_with(&["config set max-memory", "the same command"]);
+    }
+    cluster.tell(0, &["CONFIG", "SET", "maxmemory", "1gb"]);
+    until("the shards know the new limit", LONG, || {
+        let ended = quorate::run(&["import", &aof, "--addr", addr]);
+        assert!(ended.err.contains("going on"), "{ended:?}");
+        if ended.code == Some(0) { Ok(()) } else { Err(ended.err) }
+    });
+    assert_equal(&[&redis.addr], addr);
+    assert_finished_in_all_shards(&cluster);
+
+    cluster.tell(0, &["FLUSHALL"]);
+    redis.tell("RENAME a e");
+    Import::start(&cluster, &[&aof]).fails_with(&["\"RENAME\"", "with shards", "an RDB file"]);
+    assert_eq!(cluster.ask::<u64>(0, &["DBSIZE"]), 0);
+}
+
+#[test]
+fn a_redis_cluster_is_followed_through_the_death_of_a_machine_and_of_the_import() {
+    let Some(program) = servers::newest() else { return };
+    let [first, second] = redis_cluster(&program);
+    let mut cluster = three_machines(&["--cluster-mode", "true"]);
+    // Each server takes the keys of its own slots.
+    let writes = Vec::from_iter((0..20).map(|n| format!("INCR n:{n}; RPUSH list:{n} x"))).join(";");
+    let write = || {
+        first.offer(&writes);
+        second.offer(&writes);
+        first.tell("BLPOP b 0.02");
+    };
+    let arrives = |cluster: &Cluster| {
+        [(&first, "{b}mark"), (&second, "{a}mark")]
+            .map(|(server, key)| await_mark(server, cluster, key))
+    };
+    let args = [first.url.as_str(), "--follow"];
+    write();
+    let import = while_doing(write, || {
+        let import = Import::through(&cluster, 0, &args).caught_up();
+        cluster.kill(&[0]);
+        arrives(&cluster);
+        drop(import);
+        Import::start(&cluster, &args).caught_up()
+    });
+    import.signal(Signal::STOP);
+    second.tell("MULTI; SET a mine PX 1; PERSIST a; SET {a}clock 1 PX 1; EXEC");
+    until("the first deadline", LONG, || {
+        if second.ask::<u64>("EXISTS {a}clock") == 0 { Ok(()) } else { Err(String::new()) }
+    });
+    import.signal(Signal::CONT);
+    assert!(import.cut_over().succeeds().contains("going on"));
+    assert_equal(&[&first.addr, &second.addr], cluster.addr(1));
+    assert_finished_in_all_shards(&cluster);
+}
+
+#[test]
+fn a_server_that_mixes_slots_is_followed_and_etcd_arrives_beside_it() {
+    let Some(program) = servers::newest() else { return };
+    let (cluster, redis) = (with_shards(&[]), Redis::start(&program, &[]));
+    redis.tell("MSET a 1 b 2 c 3 d 4");
+    let import = Import::start(&cluster, &[&redis.url, "--follow"]).caught_up();
+    redis.tell("FLUSHALL; MSET a 5 e 6; RENAME a b; SADD s 1; SUNIONSTORE c s; MOVE s 3; INCR e");
+    import.cut_over().succeeds();
+    assert_equal(&[&redis.addr], cluster.addr(0));
+    assert_finished_in_all_shards(&cluster);
+
+    let Some(etcd) = Etcd::start("http", &[], &[]) else { return };
+    etcd.ask(&["put", "a", "v", "--lease", &etcd.grant("600")], "");
+    quorate::done(&["import", &format!("etcd://{}", etcd.addr), "--addr", cluster.addr(0)]);
+    assert_eq!(contents(cluster.addr(0)), contents(&etcd.addr));
+}
