@@ -1,6 +1,6 @@
 //! `quorate import`, from real servers and their files.
 
-mod backups;
+pub(crate) mod backups;
 pub(crate) mod etcd;
 mod files;
 mod mapped;

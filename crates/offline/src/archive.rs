@@ -129,6 +129,9 @@ impl Replay {
         // Only Valkey's form takes every value.
         let export = Export { target: Target::Valkey, is_functions_only: false };
         let mut file = self.keyspace().rdb_file(export);
+        if self.shard().is_some_and(|shard| shard != ShardId::ROOT) {
+            file = file.without_libraries();
+        }
         loop {
             match file.next_part(RDB_PART_BYTES) {
                 Ok(Some(part)) => out.write_all(&part)?,

@@ -22,7 +22,7 @@ use crate::tool::Killed;
 
 const MARK: &str = "hold-here";
 
-fn tell(cluster: &Cluster, lines: &str) {
+pub(crate) fn tell(cluster: &Cluster, lines: &str) {
     let mut connection = connect(cluster.addr(0)).unwrap();
     for line in lines.split([';', '\n']) {
         ask::<redis::Value>(&mut connection, line);
@@ -30,7 +30,7 @@ fn tell(cluster: &Cluster, lines: &str) {
 }
 
 /// Sends `command` with the `words` for each of the numbers up to `count`, a thousand at a time.
-fn add(cluster: &Cluster, command: &str, count: usize, words: impl Fn(usize) -> String) {
+pub(crate) fn add(cluster: &Cluster, command: &str, count: usize, words: impl Fn(usize) -> String) {
     for numbers in Vec::from_iter(1..=count).chunks(1000) {
         let words = Vec::from_iter(numbers.iter().map(|number| words(*number)));
         tell(cluster, &format!("{command} {}", words.join(" ")));
@@ -43,7 +43,7 @@ fn add_long_list(cluster: &Cluster) {
     add(cluster, "RPUSH long", 60_000, element);
 }
 
-fn backup(cluster: &Cluster, name: &str, flags: &[&str]) -> String {
+pub(crate) fn backup(cluster: &Cluster, name: &str, flags: &[&str]) -> String {
     let file = text(&cluster.dir().join(name));
     quorate::done(&[&["backup", "create", &file, "--addr", cluster.addr(0)], flags].concat());
     file
@@ -51,13 +51,13 @@ fn backup(cluster: &Cluster, name: &str, flags: &[&str]) -> String {
 
 /// Imports, and returns the report.
 #[track_caller]
-fn import(cluster: &Cluster, args: &[&str]) -> Value {
+pub(crate) fn import(cluster: &Cluster, args: &[&str]) -> Value {
     let said = Import::start(cluster, &[args, &["--output", "json"]].concat()).succeeds();
     assert_finished(cluster);
     serde_json::from_str(&said).expect(&said)
 }
 
-fn counts(report: &Value, names: &str) -> Value {
+pub(crate) fn counts(report: &Value, names: &str) -> Value {
     names.split(' ').map(|name| report[name].clone()).collect()
 }
 

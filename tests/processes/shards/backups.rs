@@ -206,6 +206,18 @@ fn a_flush_and_a_deletion_are_undone_in_all_shards_although_most_of_them_are_idl
         assert_eq!(values(&new, 0), expected, "{target:?}");
         wait_for_function(&new, 0, 1);
     }
+    let plain = Cluster::of(1);
+    let import = [
+        &["import", "--addr", plain.addr(0), "--spool-dir", plain.dir().to_str().unwrap()],
+        &source[..],
+    ];
+    for (flags, expected) in [
+        (&["--until", &deletion[1], "--merge", "--match", "b*,foo"][..], ["2", "2", "", ""]),
+        (&["--before", &flush[0], "--missing"], ["2", "2", "3", "3"]),
+    ] {
+        done(&[&import.concat(), flags].concat());
+        assert_eq!(values(&plain, 0), expected, "{flags:?}");
+    }
     for (target, words) in [
         (["--before", &deletion[0][2..]], "each has an entry"),
         (["--before", "5:9"], "there is no shard 5"),

@@ -1,11 +1,13 @@
 //! `quorate import` into a cluster with shards, and `quorate export` out of it.
 
 use rustix::process::Signal;
+use serde_json::json;
 
 use super::machines::alone;
 use super::three_machines;
 use crate::cluster::{Cluster, ENGINES};
 use crate::export::{file, loaded};
+use crate::import::backups::{self, add, backup, counts, tell};
 use crate::import::etcd::{Etcd, contents};
 use crate::import::running::{await_mark, redis_cluster, while_doing};
 use crate::import::servers::{self, Redis, assert_equal, text};
@@ -159,4 +161,36 @@ fn a_server_that_mixes_slots_is_followed_and_etcd_arrives_beside_it() {
     etcd.ask(&["put", "a", "v", "--lease", &etcd.grant("600")], "");
     quorate::done(&["import", &format!("etcd://{}", etcd.addr), "--addr", cluster.addr(0)]);
     assert_eq!(contents(cluster.addr(0)), contents(&etcd.addr));
+}
+
+#[test]
+fn a_cluster_moves_to_shards_and_to_another_number_of_them_as_the_manual_says() {
+    let mut old = Cluster::of(1);
+    tell(
+        &old,
+        "SET b 1 EX 9999; RPUSH c x; SADD d x; HSET a f v; VKV.PUT versioned v; ACL SETUSER app on
+        SELECT 15; ZADD a 1 x",
+    );
+    add(&old, "RPUSH large", 4500, |n| n.to_string());
+    let code = "#!lua name=mine\nredis.register_function('one', function() return 1 end)";
+    for (engine, shards) in ENGINES.into_iter().zip(["4", "3"]) {
+        old.tell(0, &["FUNCTION", "LOAD", "REPLACE", code]);
+        let (file, new) =
+            (backup(&old, "last", &[]), alone(&[&["--shards", shards], engine].concat()));
+        new.tell(0, &["SET", "c", "newer"]);
+        let missing = backups::import(&new, &[&file, "--missing"]);
+        assert_eq!(counts(&missing, "restored left_alone"), json!([5, 1]));
+        let notes = missing["notes"].to_string();
+        assert!(notes.contains("\"1 versioned keys") && notes.contains("\"1 libraries"), "{notes}");
+        let checked = backups::import(&new, &[&file, "--check"]);
+        assert_eq!(counts(&checked, "missing different equal"), json!([0, 1, 5]));
+        assert_eq!(backups::import(&new, &[&file, "--merge"])["restored"], 6);
+        assert_equal(&[old.addr(0)], new.addr(0));
+
+        let from = |scheme: &str| format!("{scheme}://{}", old.addr(0));
+        Import::start(&new, &[&from("redis"), "--only-users"]).succeeds();
+        Import::start(&new, &[&from("etcd")]).succeeds();
+        assert_eq!(new.ask::<Vec<String>>(0, &["ACL", "USERS"]), ["app", "default"]);
+        old = new;
+    }
 }

@@ -8,7 +8,7 @@ use crate::cluster::{Cluster, ENGINES, JoinMode};
 use crate::gate::Gate;
 use crate::http;
 use crate::patience::{LONG, until};
-use crate::quorate::{done, refused, run};
+use crate::quorate::{done, run};
 use crate::writer::Load;
 
 /// Ends the load, and checks that all it wrote is there, in all shards.

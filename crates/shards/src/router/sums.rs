@@ -59,6 +59,7 @@ fn add(sum: &mut Status, of: &Status) {
     // Most scripts are in every shard.
     sum.scripts = sum.scripts.max(of.scripts);
     sum.has_garbage |= of.has_garbage;
+    sum.holds_expiry |= of.holds_expiry;
     // All have the same disk, and an idle root does not notice that it is slow.
     sum.fsync_p99_us = sum.fsync_p99_us.max(of.fsync_p99_us);
     sum.disk_slow = sum.disk_slow.take().or_else(|| of.disk_slow.clone());

@@ -92,46 +92,46 @@ impl Read for Stoppable {
     }
 }
 
-/// The state whose keys are in an RDB file.
+/// The keys of a state, as an RDB file for each Raft group, one after the other.
 struct Written {
-    source: String,
-    header: Header,
-    /// Those that the file lacks.
+    file: fs::File,
+    /// Those that the files lack.
     versioned_keys: u64,
+    last_write_ms: u64,
 }
 
+impl Written {
+    fn add(&mut self, group: &Replay) -> io::Result<()> {
+        self.versioned_keys += group.write_rdb(&mut self.file)?;
+        self.last_write_ms = self.last_write_ms.max(group.header().timestamp_ms);
+        Ok(())
+    }
+}
+
+/// Returns the name of the source, and its header.
 fn write_backup(
     layers: &Layers,
     scratch: Scratch<'_>,
-    rdb: &mut fs::File,
-) -> Result<Written, Failure> {
+    written: &mut Written,
+) -> Result<(String, Header), Failure> {
     state::refuse(layers, &["cluster"], "it needs --before or --until; or name a file")?;
     let input = Input::of(layers, "source", Newest::OfOneCluster)?;
     // Only for its warning: --merge would replace keys with older values than the archive has.
     spans::end_beside(&input)?;
-    let mut versioned_keys = 0;
-    let mut take = |replay: &Replay| write_rdb(replay, rdb).map(|keys| versioned_keys = keys);
-    let header = state::visit_backup(&input, scratch, &mut take)?;
-    Ok(Written { source: input.name, header, versioned_keys })
+    let header = state::visit_backup(&input, scratch, &mut |group| written.add(group))?;
+    Ok((input.name, header))
 }
 
-fn write_rdb(replay: &Replay, rdb: &mut fs::File) -> io::Result<u64> {
-    if replay.shard().is_some() {
-        return Err(io::Error::other("the source has shards, and this version can't import those"));
-    }
-    replay.write_rdb(rdb)
-}
-
+/// The same for the state of an archive at `target`.
 fn write_replayed(
     layers: &Layers,
     target: Target,
     scratch: Scratch<'_>,
-    rdb: &mut fs::File,
-) -> Result<Written, Failure> {
-    let (destination, mut versioned_keys) = (state::destination(layers, "source")?, 0);
-    let mut take = |replay: &Replay| write_rdb(replay, rdb).map(|keys| versioned_keys = keys);
-    let built = state::visit(layers, &*destination, target, scratch, &mut take)?;
-    Ok(Written { source: destination.to_string(), header: built.header, versioned_keys })
+    written: &mut Written,
+) -> Result<(String, Header), Failure> {
+    let place = state::destination(layers, "source")?;
+    let built = state::visit(layers, &*place, target, scratch, &mut |group| written.add(group))?;
+    Ok((place.to_string(), built.header))
 }
 
 fn notes(versioned_keys: u64, tally: &Tally) -> Vec<String> {
@@ -157,21 +157,23 @@ pub(super) fn run(layers: &Layers, as_json: bool, out: &mut dyn Write) -> Result
         (state::target(layers)?, layers.require("spool-dir", path::resolve, "name one")?);
     let cluster = Receiver::open(&tool::way_in(layers)?, &tool::addrs(layers)?, mode)?;
     let scratch = Scratch { parent: Path::new(&parent), is_on_disk: true, handles_signals: true };
-    let mut rdb = state::unlinked_file(scratch.parent).map_err(|failure| {
+    let file = state::unlinked_file(scratch.parent).map_err(|failure| {
         Failure::other(format!("{failure}; --spool-dir names another directory for the keys"))
     })?;
-    let Written { source, header, versioned_keys } = match target {
-        Some(target) => write_replayed(layers, target, scratch, &mut rdb)?,
-        None => write_backup(layers, scratch, &mut rdb)?,
+    let mut written = Written { file, versioned_keys: 0, last_write_ms: 0 };
+    let (source, header) = match target {
+        Some(target) => write_replayed(layers, target, scratch, &mut written)?,
+        None => write_backup(layers, scratch, &mut written)?,
     };
-    rdb.rewind().map_err(|error| within(scratch.parent, &error))?;
-    let tally = cluster.take(&mut Stoppable(rdb, super::on_signals()?), &selection, mode)?;
+    let Written { mut file, versioned_keys, last_write_ms } = written;
+    file.rewind().map_err(|error| within(scratch.parent, &error))?;
+    let tally = cluster.take(&mut Stoppable(file, super::on_signals()?), &selection, mode)?;
     let notes = notes(versioned_keys, &tally);
     let mut facts = vec![
         ("source", Value::from(source)),
         ("cluster", header.cluster.to_string().into()),
         ("index", header.index.0.into()),
-        ("last_write_ms", header.timestamp_ms.into()),
+        ("last_write_ms", last_write_ms.into()),
     ];
     facts.extend(tally.facts(as_json));
     if as_json {
