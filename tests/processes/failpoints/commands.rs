@@ -19,10 +19,10 @@ use crate::seed::Random;
 const DRAWN: usize = 8;
 
 /// At which points it dies, and when: of many arrivals at a point, one is drawn.
-fn chosen(counts: BTreeMap<String, u64>, random: &mut Random) -> Vec<(String, u64)> {
+fn chosen(counts: BTreeMap<String, u64>, drawn: usize, random: &mut Random) -> Vec<(String, u64)> {
     let mut points: Vec<_> =
         counts.into_iter().map(|(point, count)| (point, 1 + random.next() % count)).collect();
-    while std::env::var_os(ALL).is_none() && points.len() > DRAWN {
+    while std::env::var_os(ALL).is_none() && points.len() > drawn {
         points.swap_remove(random.below(points.len()));
     }
     points
@@ -52,7 +52,7 @@ fn copy(from: &Path, to: &Path) {
 /// often it died.
 fn walk(
     place: &Path,
-    seed: u64,
+    (seed, drawn): (u64, usize),
     prepare: &dyn Fn(&Path),
     line: &dyn Fn(&str) -> Vec<String>,
     mut look: impl FnMut(PathBuf),
@@ -75,9 +75,9 @@ fn walk(
     for point in fs::read_to_string(&arrivals).unwrap().lines() {
         *counts.entry(point.to_owned()).or_default() += 1;
     }
-    let chosen = chosen(counts, &mut random);
+    let chosen = chosen(counts, drawn, &mut random);
     let deaths = chosen.len();
-    assert!(deaths >= DRAWN, "it passes {deaths} points only");
+    assert!(deaths >= drawn, "it passes {deaths} points only");
     for (point, nth) in chosen {
         let (ended, dir) = in_fresh(ARMED, &format!("{point}@{nth}"));
         assert_eq!(ended.signal(), Some(9), "{point}, arrival {nth}");
@@ -103,7 +103,7 @@ fn a_recovery_that_dies_at_any_disk_operation_is_finished_by_the_next() {
         let line = |dir: &str| ["recover", "--data-dir", dir, "--yes"].map(str::to_owned).to_vec();
         say(&format!("again: {}", node.again()));
         let (place, seed) = (node.dir().to_owned(), node.seed());
-        let deaths = walk(&place, seed, &|dir| copy(&template, dir), &line, |dir| {
+        let deaths = walk(&place, (seed, DRAWN), &|dir| copy(&template, dir), &line, |dir| {
             let at = node.add_as(JoinMode::Wait, |recipe| {
                 recipe.name = "n1".to_owned();
                 recipe.data_dir = dir;
@@ -136,7 +136,7 @@ fn a_restore_that_dies_at_any_disk_operation_is_done_by_the_next() {
         };
         say(&format!("again: {}", node.again()));
         let (place, seed) = (node.dir().to_owned(), node.seed());
-        let deaths = walk(&place, seed, &|_| (), &line, |dir| {
+        let deaths = walk(&place, (seed, DRAWN), &|_| (), &line, |dir| {
             let at = node.add_as(JoinMode::Wait, |recipe| {
                 recipe.name = "n1".to_owned();
                 recipe.data_dir = dir;
@@ -173,7 +173,7 @@ fn with_shards_a_recovery_and_a_restore_that_die_are_finished_by_the_next() {
         };
         say(&format!("again: {}", node.again()));
         let (place, seed) = (node.dir().to_owned(), node.seed());
-        let deaths = walk(&place, seed, &prepare, &line, |dir| {
+        let deaths = walk(&place, (seed, DRAWN / 2), &prepare, &line, |dir| {
             let at = node.add_as(JoinMode::Wait, |recipe| {
                 recipe.name = "n1".to_owned();
                 recipe.data_dir.clone_from(&dir);

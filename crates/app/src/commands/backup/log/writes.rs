@@ -167,7 +167,12 @@ impl Filter {
         let is_noise = logged.spec.is_upkeep()
             || matches!(
                 logged.spec.id,
-                Id::StageBegin | Id::StagePut | Id::StageDrop | Id::ScriptKeep | Id::ScriptUsed
+                Id::StageBegin
+                    | Id::StagePut
+                    | Id::StageDrop
+                    | Id::ScriptKeep
+                    | Id::ScriptUsed
+                    | Id::SharedCopy
             );
         let mut offer = |id, range: Option<&KeyRange>| {
             let write = Written { logged, spec: command::spec(id), range };
