@@ -7,7 +7,8 @@ use axum::extract::Request;
 use axum::http::Uri;
 use axum::response::Response;
 use axum::routing::get;
-use quorate_api::status::Role;
+use quorate_api::limits::VOTERS_MAX;
+use quorate_api::status::{Role, Wish};
 use quorate_api::{Consistency, Error, Status};
 
 use crate::answer;
@@ -102,13 +103,27 @@ async fn current(client: &Client, status: &Status) -> Check {
 
 /// Whether this node's members of all shards are ready. It names the first that is not.
 fn shards(status: &Status) -> Option<Check> {
+    let needs_votes = needs_votes(status);
     let failure = status.shards.iter().find_map(|shard| {
-        let failed = checks(&shard.member).into_iter().find(|check| !check.ok)?;
-        Some(format!("shard {}: {}", shard.shard, failed.detail))
+        let member = &shard.member;
+        let votes = member.members.iter().any(|it| it.node == member.node && it.voter);
+        let failed = checks(member).into_iter().find(|check| !check.ok).map(|check| check.detail);
+        let lacks_vote = || (needs_votes && !votes).then(|| "this node has no vote yet".to_owned());
+        Some(format!("shard {}: {}", shard.shard, failed.or_else(lacks_vote)?))
     });
     let (count, ok) = (status.shards.len(), failure.is_none());
     let detail = failure.unwrap_or_else(|| format!("all {count} are ready"));
     (count > 0 && !status.loading).then_some(Check { name: "shards", ok, detail })
+}
+
+/// True if this node votes in the root, or is about to. Until it does so in the shards, too, the
+/// next step of a rolling restart could cost one of them its majority.
+fn needs_votes(root: &Status) -> bool {
+    let has_space = root.members.iter().filter(|it| it.voter).count() < VOTERS_MAX;
+    let is_replaced = root.members.iter().any(|it| it.wish == Wish::Replaces(root.node));
+    let own = root.members.iter().find(|it| it.node == root.node);
+    !is_replaced
+        && own.is_none_or(|own| own.voter || (own.wish == Wish::Vote && !own.is_spare && has_space))
 }
 
 /// No node can accept writes.

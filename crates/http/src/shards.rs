@@ -41,6 +41,8 @@ pub(crate) struct Shard<'a> {
     term: u64,
     commit: u64,
     applied: u64,
+    /// Of a snapshot that this node is receiving.
+    arriving_bytes: Option<u64>,
     digest: String,
     keys: u64,
     memory_bytes: u64,
@@ -80,6 +82,7 @@ impl<'a> From<&'a ShardStatus> for Shard<'a> {
             term: member.term,
             commit: member.commit,
             applied: member.applied,
+            arriving_bytes: member.snapshot_arriving.map(|(bytes, _)| bytes),
             digest: format!("{:016x}", member.digest),
             keys: member.keys(),
             memory_bytes: member.engine_memory_bytes,

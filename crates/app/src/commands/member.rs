@@ -1,6 +1,7 @@
 //! `quorate member ...`: shows and changes the members, through any of them.
 
 pub(crate) mod policy;
+mod shards;
 
 use std::io::Write;
 use std::time::Duration;
@@ -30,6 +31,8 @@ const ANSWERED: Duration = Duration::from_secs(5);
 /// catch up.
 const STALLED: Duration = Duration::from_secs(60);
 
+const MEMBERS: &str = "GET /v1/cluster/members";
+
 /// The request that a command makes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Order {
@@ -51,6 +54,16 @@ enum Until {
     Follows(String),
     /// The member has the role of the one that it replaces: a learner stays a learner.
     Succeeds(String),
+    /// The member has no vote, which the root has taken when it answers.
+    Yields(String),
+}
+
+impl Until {
+    fn member(&self) -> &str {
+        let (Self::Votes(name) | Self::Follows(name) | Self::Succeeds(name) | Self::Yields(name)) =
+            self;
+        name
+    }
 }
 
 /// Runs the command of `table`.
@@ -93,7 +106,7 @@ pub(crate) fn run(
 
 /// The address at which the other members reach `member`.
 async fn peer_addr(env: &Env, server: &Server, member: &str) -> Result<String, Failure> {
-    let view = server.ask(env, "GET /v1/cluster/members", &Value::Null).await;
+    let view = server.ask(env, MEMBERS, &Value::Null).await;
     let view = view.map_err(Failure::unanswered)?;
     let unknown = || Failure::other(format!("no member has the name or address {member:?}"));
     let addr = find(&view, member).ok_or_else(unknown)?["peer_addr"].as_str();
@@ -152,7 +165,7 @@ fn order(layers: &Layers, at: Option<String>) -> Result<Option<Order>, Failure> 
             line: format!("POST {}{}", path("/demote"), force()?),
             body: Value::Null,
             done: format!("{member} is a learner"),
-            until: None,
+            until: force()?.is_empty().then(|| Until::Yields(member.clone())),
         },
         "remove" => Order {
             line: format!("DELETE {}{}", path(""), force()?),
@@ -185,12 +198,16 @@ async fn carry_out(
 ) -> Result<(), Failure> {
     let mut others = Vec::new();
     // Asked first, because the node at `server` may be the one that will be removed.
-    let before = view(env, server, &mut others).await;
+    let before = view(env, server, MEMBERS, &mut others).await;
+    let has_shards = order.until.is_some() && shards::are_there(env, server).await;
     server.ask(env, &order.line, &order.body).await.map_err(Failure::unanswered)?;
     let otherwise = match &order.until {
-        Some(until) => wait(env, server, others, until).await?,
-        None => None,
+        None | Some(Until::Yields(_)) => None,
+        Some(until) => wait(env, server, &mut others, until).await?,
     };
+    if let Some(until) = order.until.as_ref().filter(|_| has_shards) {
+        shards::wait(env, server, others, until.member()).await?;
+    }
     let done = otherwise.as_ref().unwrap_or(&order.done);
     let warning = losing_vote.and_then(|member| voters_left(&before, member));
     match (output, warning) {
@@ -229,18 +246,21 @@ fn find<'a>(view: &'a Value, member: &str) -> Option<&'a Value> {
     view["members"].as_array()?.iter().rfind(fits)
 }
 
-/// The members as the node at `server` sees them. If it does not answer, another member is asked;
-/// null if none answers. Each answer updates `others`, the addresses of the other members.
-async fn view(env: &Env, server: &Server, others: &mut Vec<String>) -> Value {
+/// The answer of the node at `server` to `line`. If it gives none, another member is asked; null if
+/// none answers. Each list of members updates `others`, their addresses.
+async fn view(env: &Env, server: &Server, line: &str, others: &mut Vec<String>) -> Value {
     let nodes = Nodes::new(std::iter::once(server.addr.clone()).chain(others.clone()).collect());
     let visit = async |addr: &str| {
         let server = Server { addr: addr.to_owned(), login: server.login.clone() };
-        let asked = server.ask(env, "GET /v1/cluster/members", &Value::Null);
+        let asked = server.ask(env, line, &Value::Null);
         let late = |_| Err("no answer in time".to_owned());
         tokio::time::timeout(ANSWERED, asked).await.unwrap_or_else(late).into()
     };
     let Ok(view) = nodes.on_any(visit).await else { return Value::Null };
-    *others = members(&view).filter_map(|it| it.get("addr")?.as_str().map(str::to_owned)).collect();
+    if line == MEMBERS {
+        *others =
+            members(&view).filter_map(|it| it.get("addr")?.as_str().map(str::to_owned)).collect();
+    }
     view
 }
 
@@ -249,15 +269,15 @@ async fn view(env: &Env, server: &Server, others: &mut Vec<String>) -> Value {
 async fn wait(
     env: &Env,
     server: &Server,
-    mut others: Vec<String>,
+    others: &mut Vec<String>,
     until: &Until,
 ) -> Result<Option<String>, Failure> {
-    let (Until::Votes(name) | Until::Follows(name) | Until::Succeeds(name)) = until;
+    let name = until.member();
     let (mut told, mut moved_at) = (Value::Null, env.clock.now());
     let mut progress = Progress::new();
     loop {
         // There may be no answer while leadership moves.
-        let view = view(env, server, &mut others).await;
+        let view = view(env, server, MEMBERS, others).await;
         let member = find(&view, name).cloned().unwrap_or_default();
         let (view, member) = (&view, &member);
         let (last, matched) = (view["last"].as_u64(), member["matched"].as_u64());
@@ -270,7 +290,7 @@ async fn wait(
             Until::Votes(_) | Until::Succeeds(_) => {
                 member["voter"] == true && member["replaces"].is_null()
             }
-            Until::Follows(_) => follows,
+            Until::Follows(_) | Until::Yields(_) => follows,
         };
         if done {
             return Ok(None);
@@ -308,13 +328,18 @@ async fn wait(
 
 /// The snapshot that a member is receiving, as it reports it.
 async fn arriving(env: &Env, server: &Server, member: &Value) -> Value {
+    let node = ask_member(env, server, member, "GET /v1/node").await;
+    node.pointer("/snapshot/arriving").cloned().unwrap_or_default()
+}
+
+/// The answer of `member` itself to `line`.
+async fn ask_member(env: &Env, server: &Server, member: &Value, line: &str) -> Value {
     let Some(addr) = member["addr"].as_str() else { return Value::Null };
     let server = Server { addr: addr.to_owned(), login: server.login.clone() };
-    let asked = tokio::time::timeout(PAUSE, server.ask(env, "GET /v1/node", &Value::Null)).await;
+    let asked = tokio::time::timeout(PAUSE, server.ask(env, line, &Value::Null)).await;
     // If it accepts only Redis clients at this address, or can't be reached from here, its progress
     // is not known.
-    let node = asked.ok().and_then(Result::ok).unwrap_or_default();
-    node.pointer("/snapshot/arriving").cloned().unwrap_or_default()
+    asked.ok().and_then(Result::ok).unwrap_or_default()
 }
 
 /// The members as `node` itself knows them, and what is wrong.
@@ -334,7 +359,7 @@ async fn list(
     output: Output,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    let asked = server.ask(env, "GET /v1/cluster/members", &Value::Null).await;
+    let asked = server.ask(env, MEMBERS, &Value::Null).await;
     // Without a leader it is important to see which members are missing. Then the node's own
     // knowledge is shown.
     let (mut view, trouble) = match asked {

@@ -58,6 +58,17 @@ fn a_node_is_not_ready_while_its_member_of_one_shard_is_not() {
 }
 
 #[test]
+fn a_voter_is_not_ready_before_it_votes_in_every_shard() {
+    let mut world = World::new();
+    let mut member = world.node.status.clone();
+    member.members.iter_mut().for_each(|it| it.voter = false);
+    let shard = ShardStatus { shard: ShardId(1), slots: Slots::default(), member: member.into() };
+    world.node.status.shards = vec![shard];
+    let problem = world.get("GET /readyz").problem(503, "not-ready");
+    assert!(problem["detail"].as_str().unwrap().contains("shard 1: this node has no vote"));
+}
+
+#[test]
 fn readyz_says_on_request_what_it_found() {
     let mut world = World::new();
     assert_eq!(world.get("GET /readyz").exact(), (200, "ok\n"));

@@ -1,0 +1,96 @@
+//! Waits until the shards have followed a change of the root's members. Whoever stopped a node
+//! before that could cost a shard its majority.
+
+use quorate_api::duration;
+use quorate_client::http::Server;
+use quorate_client::progress::Progress;
+use quorate_env::Env;
+use serde_json::{Value, json};
+
+use super::{MEMBERS, PAUSE, STALLED, ask_member, find, members, view};
+use crate::failure::Failure;
+
+const SHARDS: &str = "GET /v1/cluster/shards";
+
+fn shards(view: &Value) -> impl Iterator<Item = &Value> {
+    view["shards"].as_array().into_iter().flatten()
+}
+
+/// True if the cluster has shards. Earlier versions don't know the route.
+pub(super) async fn are_there(env: &Env, server: &Server) -> bool {
+    let listed = server.ask(env, SHARDS, &Value::Null).await;
+    listed.is_ok_and(|listed| shards(&listed).next().is_some())
+}
+
+/// True if `shard` has given `member` the role that it has in the root.
+fn has_followed(shard: &Value, member: &Value) -> bool {
+    let Some(row) = members(shard).find(|row| row["id"] == member["id"]) else {
+        // A node adds itself to the shards, so one that is down can't be waited for.
+        return member["voter"] != true && member["alive"] != true && shard["leader"].is_string();
+    };
+    // A voter that is not alive may be the one whose name the new node has taken.
+    row["voter"] == member["voter"] && (row["voter"] != true || row["alive"] == true)
+}
+
+/// Waits until `name` has in every shard the role that it has in the root.
+pub(super) async fn wait(
+    env: &Env,
+    server: &Server,
+    mut others: Vec<String>,
+    name: &str,
+) -> Result<(), Failure> {
+    let (mut told, mut moved_at, mut progress) = (Value::Null, env.clock.now(), Progress::new());
+    loop {
+        let root = view(env, server, MEMBERS, &mut others).await;
+        let member = find(&root, name).cloned().unwrap_or_default();
+        let listed = view(env, server, SHARDS, &mut others).await;
+        let lagging = shards(&listed).filter(|it| !has_followed(it, &member));
+        let (lagging, all) =
+            (Vec::from_iter(lagging.map(|it| &it["shard"])), shards(&listed).count());
+        if lagging.is_empty() && all > 0 && !member.is_null() {
+            return Ok(());
+        }
+        let done = all - lagging.len();
+        progress.show_with(|| format!("{name}: {done} of {all} shards have followed"));
+        // Only the member itself knows how far it has got with the data of a shard.
+        let own = ask_member(env, server, &member, SHARDS).await;
+        let own =
+            shards(&own).filter(|it| lagging.contains(&&it["shard"]) && it["role"] == "learner");
+        let far =
+            json!([done, Vec::from_iter(own.map(|it| [&it["applied"], &it["arriving_bytes"]]))]);
+        if far != told && all > 0 {
+            (told, moved_at) = (far, env.clock.now());
+        }
+        if env.clock.now().since(moved_at) > STALLED {
+            let known =
+                if all == 0 { "no member answers".to_owned() } else { format!("{done} of {all}") };
+            return Err(Failure::Other(format!(
+                "the change is made in the root, but not all shards have followed ({known}), and \
+                 nothing has moved for {}. They do when they have a majority and {name} has caught \
+                 up. Stop no node until `quorate shard list` shows that",
+                duration::rounded(STALLED)
+            )));
+        }
+        env.clock.sleep(PAUSE).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shard_has_followed_when_the_member_has_the_same_role_there() {
+        let row = |voter, alive| json!({ "id": "n4", "voter": voter, "alive": alive });
+        let shard = |rows: &[Value]| json!({ "leader": "n1", "members": rows });
+        let (voter, learner, lost) = (row(true, true), row(false, true), row(true, false));
+        assert!(has_followed(&shard(&[row(true, true)]), &voter));
+        assert!(has_followed(&shard(&[row(false, false)]), &learner));
+        assert!(has_followed(&shard(&[]), &row(false, false)));
+        for (rows, member) in [(vec![], &voter), (vec![], &learner), (vec![lost], &voter)] {
+            assert!(!has_followed(&shard(&rows), member), "{rows:?} {member}");
+        }
+        assert!(!has_followed(&shard(&[row(false, true)]), &voter));
+        assert!(!has_followed(&shard(&[row(true, true)]), &learner));
+    }
+}
