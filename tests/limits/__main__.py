@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from . import pages
-from .limit import FLOOR_SECONDS, MIB, Case, Limit, Missing, Refusal
+from .limit import DIVIDED, FLOOR_SECONDS, MIB, NEVER, ONLY, Case, Limit, Missing, Refusal
 from .nodes import Nodes
 from .stated import LIMITS
 from .trial import Trial, clear
@@ -60,10 +60,11 @@ def judge(nodes: Nodes, node: Any, protocol: str, limit: Limit, case: Case) -> s
     def is_in_proportion(large: float, small: float) -> bool:
         return large <= RATIO_MAX * max(small, FLOOR_SECONDS)
 
+    most = max(limit.size // (nodes.shards + 1), MIB) if case.shards == DIVIDED else limit.size
     if case.is_single:
-        cost(limit.size)
+        cost(most)
         return "holds"
-    size, rounds = limit.size - case.slack, list[tuple[float, float]]()
+    size, rounds = most - case.slack, list[tuple[float, float]]()
     while not rounds or not is_in_proportion(*rounds[-1]):
         assert len(rounds) < ROUNDS, "seconds at the limit and at half of it: " + ", ".join(f"{full:.2f} and {half:.2f}" for full, half in rounds)
         half = cost(size // 2)
@@ -72,11 +73,25 @@ def judge(nodes: Nodes, node: Any, protocol: str, limit: Limit, case: Case) -> s
             cost(size)
         rounds.append((cost(size), half))
     full, half = rounds[-1]
-    for beyond in [limit.size + case.step, *([limit.size * case.far] if case.far else [])]:
+    for beyond in [most + case.step, *([most * case.far] if case.far else [])]:
         allowed = full * beyond / size
         is_quick = any(is_in_proportion(cost(beyond, case.refusal), allowed) for _ in range(ROUNDS))
         assert is_quick, f"{beyond} costs more than {RATIO_MAX} times what the request at the limit would"
     return f"{half:.2f} s at half, {full:.2f} s at the limit"
+
+
+def judge_in_any_database(nodes: Nodes, node: Any, protocol: str, limit: Limit, case: Case) -> str:
+    """With shards, a case that mixes slots goes to database 1, as a program would."""
+    nodes.database = 0
+    if not (nodes.shards and case.shards == DIVIDED):
+        try:
+            return judge(nodes, node, protocol, limit, case)
+        except (AssertionError, Refusal) as error:
+            if not (nodes.shards and "CROSSSLOT" in str(error)):
+                raise
+        clear(nodes)
+    nodes.database = 1
+    return f"{judge(nodes, node, protocol, limit, case)}, in database 1"
 
 
 class Clusters(ExitStack):
@@ -93,7 +108,8 @@ class Clusters(ExitStack):
         if self.shared is None or self.shared[0] != kind:
             self.close()
             work = Path(self.enter_context(tempfile.TemporaryDirectory(prefix="quorate-limits-")))
-            self.shared = kind, self.enter_context(closing(Nodes(self.options.binary, work, ENGINES[engine], self.options.tick_ms, case.flags)))
+            nodes = Nodes(self.options.binary, work, ENGINES[engine], self.options.tick_ms, case.flags, self.options.shards)
+            self.shared = kind, self.enter_context(closing(nodes))
         return self.shared[1]
 
 
@@ -102,17 +118,17 @@ def run(limit: Limit, case: Case, engine: str, clusters: Clusters) -> int:
     name, started = f"{limit.name}/{case.request.__name__} ({engine})", time.monotonic()
     ways = [(protocol, role) for protocol in case.protocols if protocol in options.via.split(",")
             for role in (["follower"] if case.is_single else options.through.split(","))]
-    if not ways:
+    if not ways or case.shards == (NEVER if options.shards else ONLY):
         return 0
     print(name)
     way, nodes = "start", clusters.nodes(case, engine)
     try:
         if not nodes.all:
-            nodes.start()
+            nodes.start(is_steady=not case.is_single)
         nodes.longest_pause.value = 0
         for protocol, role in ways:
             way = f"{protocol} through the {role}"
-            print(f"  {way}: {judge(nodes, getattr(nodes, role), protocol, limit, case)}")
+            print(f"  {way}: {judge_in_any_database(nodes, getattr(nodes, role), protocol, limit, case)}")
     except Missing as missing:
         print(f"  skipped: {missing}")
         return SKIPPED
@@ -135,6 +151,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--short", action="store_true", help="the quick cases, for a debug binary, on members with different engines")
     parser.add_argument("--only", help="limits or cases, with commas between them")
     parser.add_argument("--engine", choices=list(ENGINES), help="default: memory and disk")
+    parser.add_argument("--shards", type=int, default=0, help="gives the nodes so many shards")
     parser.add_argument("--via", default="resp,http,grpc,json", help="protocols; json is etcd's gateway")
     parser.add_argument("--through", default="leader,follower", choices=["leader", "follower", "leader,follower"])
     parser.add_argument("--tick-ms", type=int, help=f"default: {TICK_MS}, as in a node. Raise it on a machine that has other work")

@@ -7,6 +7,8 @@ from typing import Any
 
 KIB, MIB = 1024, 1024 * 1024
 RESP, HTTP, GRPC, JSON = "resp", "http", "grpc", "json"
+# What a case does with `--shards`: the same; nothing; it runs only then; it fills one shard's part of the limit.
+SAME, NEVER, ONLY, DIVIDED = "same", "never", "only", "divided"
 # Less processor time than this is mostly ticks and noise.
 FLOOR_SECONDS = 0.05
 FIGURE = re.compile(r"(?<![\w.])(\d{1,3}(?:,\d{3})+|\d+)(?: (KiB|MiB))?(?!\w)")
@@ -49,6 +51,7 @@ class Case:
     is_single: bool
     # It is quick enough for a debug binary.
     is_short: bool
+    shards: str
 
 
 @dataclass
@@ -69,10 +72,10 @@ class Limit:
         return figures(self.figure)[0]
 
     def case(self, refusal: str | None, via: Sequence[str] = (), *, step: int = 1, slack: int = 0, far: int = 0, flags: Sequence[str] = (),
-             single: bool = False, short: bool = False) -> Callable[[Request], Request]:
+             single: bool = False, short: bool = False, shards: str = SAME) -> Callable[[Request], Request]:
         """Makes the function below a case of this limit, through all its protocols unless `via` names some."""
         def add(request: Request) -> Request:
-            self.cases.append(Case(request, via or self.protocols, refusal, step, slack, far, flags, single, short))
+            self.cases.append(Case(request, via or self.protocols, refusal, step, slack, far, flags, single, short, shards))
             return request
         return add
 

@@ -4,6 +4,7 @@ import json
 import multiprocessing
 import resource
 import time
+from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -42,24 +43,31 @@ def probe(link: Resp, pid: int, longest: Any) -> None:
 
 
 class Nodes:
-    def __init__(self, binary: str, work: Path, engines: Sequence[str], tick_ms: int, flags: Sequence[str]) -> None:
+    def __init__(self, binary: str, work: Path, engines: Sequence[str], tick_ms: int, flags: Sequence[str], shards: int) -> None:
         self.binary, self.work, self.all, self.probes = binary, work, list[Any](), list[Any]()
+        # The database of the trials.
+        self.shards, self.database = shards, 0
         self.has_password = WITH_PASSWORD[0] in flags
         (work / "password").write_text(PASSWORD)
         if WITH_TLS[0] in flags:
             cluster.certify(work, "node")
-        given = [f"--tick-ms={tick_ms}", "--max-memory=768mb", *(flag.format(work=work) for flag in flags)]
+        given = [f"--tick-ms={tick_ms}", "--max-memory=768mb", *([f"--shards={shards}"] if shards else []),
+                 *(flag.format(work=work) for flag in flags)]
         self.flags = dict(flag.split("=", 1) for flag in given)
         self.election_seconds = ELECTION_TICKS * int(self.flags["--tick-ms"]) / 1000
         self.engines, self.longest_pause = engines, multiprocessing.Value("d", 0)
 
-    def start(self) -> None:
+    def start(self, is_steady: bool) -> None:
+        """`is_steady`: the case keeps the members, so that no shard has a reason to change its leader."""
         # A node that is alone leads at once, however long its ticks are.
         self.leader = self.add("n1", f"--engine={self.engines[0]}", "--bootstrap=true").ready(DEADLINE_SECONDS)
         for name, engine in zip(("n2", "n3"), self.engines[1:], strict=True):
             self.add(name, f"--engine={engine}", f"--join={self.leader.addr}")
         kit.until("three voters", lambda: sum(member["voter"] for member in self.members()) == 3, DEADLINE_SECONDS)
         self.follower, self.links = self.all[1], [self.resp(node.ready(DEADLINE_SECONDS)) for node in self.all]
+        self.is_steady = is_steady and self.shards > 0
+        if self.is_steady:
+            kit.until("the leads are spread", self.are_leads_spread, DEADLINE_SECONDS)
         self.settle()
         self.first_terms = self.terms()
         for node in self.all:
@@ -97,13 +105,23 @@ class Nodes:
         lines = self.links[self.all.index(node)].ask("INFO").decode().split()
         return next(int(line.split(":")[1]) for line in lines if line.startswith(f"{name}:"))
 
+    def of_shards(self, field: str) -> list[Any]:
+        return [shard[field] for shard in self.get(self.leader, "/v1/cluster/shards")["shards"]]
+
+    def are_leads_spread(self) -> bool:
+        leads = Counter(self.of_shards("leader"))
+        return None not in leads and max(leads.values()) - min(leads[node.name] for node in self.all) <= 1
+
     def terms(self) -> list[int]:
-        return [self.info(node, "term") for node in self.all[:3]]
+        return [self.info(node, "term") for node in self.all[:3]] + (self.of_shards("term") if self.is_steady else [])
 
     def settle(self) -> None:
         """A node answers a write when it has applied it, and so all that came before."""
         for link in self.links:
             kit.until("a write is answered", lambda: link("DEL", "settle") == 0, DEADLINE_SECONDS)
+            if self.shards:
+                kit.until("all shards and the root answer", lambda: not any(
+                    isinstance(link(*read), kit.ReplyError) for read in (["DBSIZE"], ["VKV.RANGE", "settle"])), DEADLINE_SECONDS)
 
     def seconds(self) -> float:
         """The processor time of all threads of all nodes. The number is that of the process' clock, as clock_getcpuclockid makes it."""

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from . import stated
-from .limit import HTTP, KIB, MIB, RESP, Refusal
+from .limit import HTTP, KIB, MIB, NEVER, RESP, Refusal
 from .trial import Trial, chunks, names, pieces, until
 from .wire import Command, Resp, checked
 
@@ -110,7 +110,7 @@ def a_transaction_of_increments(t: Trial, size: int) -> None:
     assert transact(t, [["INCR", f"n{at % 64}"] for at in range(size)])[-1] == -(-size // 64)
 
 
-@stated.TRANSACTION.case("a transaction has at most")
+@stated.TRANSACTION.case("a transaction has at most", shards=NEVER)
 def a_transaction_of_many_kinds(t: Trial, size: int) -> None:
     kinds = ["SET s# v EX 1000", "RPUSH l #", "HSET h # v", "ZADD z 1 #", "LPOP l", "XADD x * f #", "GET s0", "PING", "SELECT 0", "PUBLISH c #",
              "RENAME z z", "APPEND a v", "VKV.PUT # v"]
@@ -234,6 +234,6 @@ def first_stream(reply: list[list[list[object]]]) -> Sequence[object]:
     return reply[0][1] if len(reply) == 1 else reply[1]
 
 
-@stated.IMPORT_POSITION.case("a position has at most", short=True)
+@stated.IMPORT_POSITION.case("a position has at most", short=True, shards=NEVER)
 def the_position_of_an_import(t: Trial, size: int) -> None:
     assert t.run([["IMPORT", "STEP", 0, 1, b"p" * size], ["IMPORT", "STATUS"], ["IMPORT", "END"]])[1][1] == b"p" * size

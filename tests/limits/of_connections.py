@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 
 from . import stated
-from .limit import GRPC, HTTP, KIB, MIB, RESP, Missing
+from .limit import GRPC, HTTP, KIB, MIB, NEVER, ONLY, RESP, Missing
 from .trial import Trial, names, pieces, until
 from .wire import Command, Resp, checked, fields, framed, message, readable
 
@@ -163,19 +163,24 @@ def large_write(part: int) -> Command:
     return ["SET", "k", b"v" * (part - 32)]
 
 
-@stated.QUEUED.case("too many commands wait", slack=MIB, step=4 * MIB, flags=[LONG_TICKS])
+@stated.QUEUED.case("too many commands wait", slack=MIB, step=4 * MIB, flags=[LONG_TICKS], shards=NEVER)
 def reads_that_wait(t: Trial, size: int) -> None:
     queue(t, size, lambda part: ["EXISTS", *names(32, part // 32 - 8)])
 
 
 # What a leader has proposed is no longer queued.
-@stated.QUEUED.case("too many commands wait", slack=MIB, step=96 * MIB, flags=[LONG_TICKS])
+@stated.QUEUED.case("too many commands wait", slack=MIB, step=96 * MIB, flags=[LONG_TICKS], shards=NEVER)
 def writes_that_wait(t: Trial, size: int) -> None:
     queue(t, size, large_write)
 
 
-@stated.QUEUED_WRITES.case("too many commands wait", slack=MIB, step=96 * MIB, flags=[LONG_TICKS, "--max-memory=64mb"])
+@stated.QUEUED_WRITES.case("too many commands wait", slack=MIB, step=96 * MIB, flags=[LONG_TICKS, "--max-memory=64mb"], shards=NEVER)
 def writes_that_wait_on_a_small_node(t: Trial, size: int) -> None:
+    queue(t, size, large_write)
+
+
+@stated.ROUTED.case("too many commands wait for shard", slack=MIB, step=4 * MIB, flags=[LONG_TICKS], shards=ONLY)
+def writes_that_wait_for_a_shard(t: Trial, size: int) -> None:
     queue(t, size, large_write)
 
 

@@ -7,7 +7,7 @@ from http.client import HTTPResponse
 
 from . import stated
 from .fronts import to_json
-from .limit import HTTP, MIB, Refusal
+from .limit import HTTP, MIB, NEVER, Refusal
 from .trial import Trial, chunks, names, pieces
 
 # A loaded machine may close a connection so much later.
@@ -29,14 +29,14 @@ def a_body_of_commands_with_escapes(t: Trial, size: int) -> None:
     assert json.loads(t.http().ask("POST", "/v1/commands", body))["replies"] == [{"status": "OK"}]
 
 
-@stated.REQUEST.case("413", [HTTP])
+@stated.REQUEST.case("413", [HTTP], shards=NEVER)
 def a_body_with_many_pairs(t: Trial, size: int) -> None:
     count = size // 80 - 1
     t.http().ask("POST", "/key", to_json({key.decode(): "v" * 66 for key in names(count)}).ljust(size))
     assert t.link.ask("DBSIZE") == count
 
 
-@stated.PAIRS.case("400.*pairs")
+@stated.PAIRS.case("400.*pairs", shards=NEVER)
 def many_pairs(t: Trial, size: int) -> None:
     t.http().ask("POST", "/key", to_json({key.decode(): "v" for key in names(size)}))
     assert t.link.ask("DBSIZE") == size

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from . import stated
-from .limit import KIB, MIB, RESP, Refusal
+from .limit import DIVIDED, KIB, MIB, NEVER, RESP, Refusal
 from .of_connections import need_files
 from .trial import Trial, chunks, names, pieces, until
 from .wire import Resp, checked, readable
@@ -88,7 +88,7 @@ def track(t: Trial, keys: Sequence[bytes], at_a_time: int) -> None:
     assert link.read() == [b"invalidate", [keys[0]]]
 
 
-@stated.TRACKED_KEYS.case(None, single=True, short=True)
+@stated.TRACKED_KEYS.case(None, single=True, short=True, shards=NEVER)
 def the_number_of_tracked_keys_is_a_setting(t: Trial, size: int) -> None:
     """The limit of bytes comes before the default."""
     assert int(t.ask("CONFIG", "GET", "tracking-table-max-keys")[1]) == size
@@ -99,12 +99,12 @@ def the_number_of_tracked_keys_is_a_setting(t: Trial, size: int) -> None:
     assert link.read()[0] == b"invalidate" and t.info("tracking_total_keys") == 1000
 
 
-@stated.TRACKED_BYTES.case("others are invalidated", step=TRACKED_BYTES + 16)
+@stated.TRACKED_BYTES.case("others are invalidated", step=TRACKED_BYTES + 16, shards=DIVIDED)
 def many_tracked_keys(t: Trial, size: int) -> None:
     track(t, names(size // (TRACKED_BYTES + 16), 16), 4096)
 
 
-@stated.TRACKED_BYTES.case("others are invalidated", step=64 * KIB)
+@stated.TRACKED_BYTES.case("others are invalidated", step=64 * KIB, shards=DIVIDED)
 def long_tracked_keys(t: Trial, size: int) -> None:
     track(t, names(size // (64 * KIB), 64 * KIB - TRACKED_BYTES), 16)
 
@@ -118,7 +118,7 @@ def broadcast(t: Trial, prefixes: Sequence[bytes]) -> Resp:
     return tracking(t, "BCAST", *(word for prefix in prefixes for word in (b"PREFIX", prefix)))
 
 
-@stated.PREFIXES.case("at most 1024 prefixes")
+@stated.PREFIXES.case("at most 1024 prefixes", shards=NEVER)
 def many_long_prefixes(t: Trial, size: int) -> None:
     """No prefix may begin with another, which invites comparing each with each."""
     prefixes = names(size, 15 * KIB)
@@ -127,7 +127,7 @@ def many_long_prefixes(t: Trial, size: int) -> None:
     assert link.read() == [b"invalidate", [prefixes[-1]]]
 
 
-@stated.PREFIX_BYTES.case("OVERLOADED", step=PREFIX_BYTES + 8)
+@stated.PREFIX_BYTES.case("OVERLOADED", step=PREFIX_BYTES + 8, shards=DIVIDED)
 def many_prefixes_of_a_node(t: Trial, size: int) -> None:
     prefixes = names(size // (PREFIX_BYTES + 8))
     links = [broadcast(t, some) for some in chunks(prefixes, stated.PREFIXES.size)]
@@ -152,7 +152,7 @@ def many_invalidations_for_a_client(t: Trial, size: int) -> None:
     invalidate(t, size, 1)
 
 
-@stated.INVALIDATIONS.case("everything is invalidated", slack=MIB)
+@stated.INVALIDATIONS.case("everything is invalidated", slack=MIB, shards=DIVIDED)
 def many_invalidations_for_all_clients(t: Trial, size: int) -> None:
     invalidate(t, size, 32)
 

@@ -155,6 +155,21 @@ STRANGER_ARGUMENT = limit("stranger-argument", "16 KiB", ONLY_RESP, "", stranger
 STRANGER_CALLS = limit("stranger-calls", "16", ONLY_GRPC, "ETCD_STRANGER_CALLS_MAX", stranger("etcd's"))
 STRANGER_REQUEST = limit("stranger-request", "8 KiB", ETCD, "ETCD_STRANGER_BYTES_MAX", stranger("etcd's"))
 
+# With shards
+
+ROUTER_TESTS, ROUTED_ROW = "crates/shards/src/router/tests.rs", "with shards: commands that wait for their shard"
+ROUTED = limit("routed", "128 MiB", ONLY_RESP, "", row(ROUTED_ROW))
+ROUTED_BEYOND = limit("routed-beside-a-full-shard", "128 MiB", ONLY_RESP, "", row(ROUTED_ROW),
+                      elsewhere=(f"{ROUTER_TESTS}::commands_for_a_member_that_stands_still_are_limited_and_other_shards_go_on",
+                                 "a client can't stop one shard alone"))
+ROUTED_ANSWERS = limit("routed-answers", "256 MiB", ONLY_RESP, "", row("with shards: large replies on their way from a shard", "1 MiB"),
+                       elsewhere=(f"{ROUTER_TESTS}::beyond_the_limit_on_untaken_answers_a_read_is_refused_but_no_write",
+                                  "a client can't choose how far the node reads ahead of it"))
+ROUTED_MESSAGES = limit("routed-messages", "64 MiB", ONLY_RESP, "",
+                        row("with shards: messages of scripts and keyspace events on their way to the root"),
+                        elsewhere=("crates/node/src/pubsub/of_root.rs::messages_for_which_the_way_to_the_root_has_no_space_are_counted_as_lost",
+                                   "a client can't keep the root from taking them"))
+
 # The cluster
 
 VOTERS = limit("voters", "7", ONLY_HTTP, "VOTERS_MAX", row("voters, members"))

@@ -63,7 +63,10 @@ class Trial(ExitStack):
         self.started = self.nodes.seconds()
 
     def resp(self, is_slow: bool = False) -> Resp:
-        return self.enter_context(closing(self.nodes.resp(self.node, is_slow)))
+        link = self.enter_context(closing(self.nodes.resp(self.node, is_slow)))
+        if self.nodes.database:
+            link.ask("SELECT", self.nodes.database)
+        return link
 
     def stranger(self) -> Resp:
         return self.enter_context(closing(Resp(self.node.port)))
@@ -87,6 +90,7 @@ class Trial(ExitStack):
         if self.protocol == RESP:
             return self.link.run(commands)
         body = {"commands": [[word.decode() if isinstance(word, bytes) else word for word in command] for command in commands], **options}
+        body |= {"db": self.nodes.database} if self.nodes.database else {}
         replies = as_resp(json.loads(self.http().ask("POST", "/v1/commands", to_json(body)))["replies"])
         return [checked(reply) for reply in replies]
 

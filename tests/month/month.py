@@ -29,7 +29,7 @@ def live(work: Path, binary: str, options: argparse.Namespace) -> None:
     from upkeep import Levels, Timers
 
     chance, started = random.Random(options.seed), time.monotonic()
-    nodes = Nodes(work, binary, options.max_memory * MIB)
+    nodes = Nodes(work, binary, options.max_memory * MIB, options.shards)
     levels, timers, cache = Levels(nodes), Timers(nodes), Cache(nodes, chance)
     jobs, subscribers, etcd = Jobs(nodes, chance), Subscribers(nodes, chance), etcd_users.EtcdUsers(nodes)
     weights = [chance.uniform(0.2, 1.8) for _ in range(options.jumps)]
@@ -81,7 +81,8 @@ def outside(options: argparse.Namespace) -> int:
     if not importlib.util.find_spec("rq"):
         raise Missing("Python's rq is not installed")
     etcd_users.require_programs()
-    words = [f"--days={options.days}", f"--jumps={options.jumps}", f"--max-memory={options.max_memory}", f"--seed={options.seed}"]
+    words = [f"--days={options.days}", f"--jumps={options.jumps}", f"--max-memory={options.max_memory}", f"--shards={options.shards}",
+             f"--seed={options.seed}"]
     print("tests/month/run", *words, flush=True)
     with tempfile.TemporaryDirectory(prefix="quorate-month-") as temporary:
         work = tempfile.mkdtemp(prefix="month-", dir=options.keep) if options.keep else temporary
@@ -97,6 +98,7 @@ def main() -> int:
     parser.add_argument("--days", type=int, default=31)
     parser.add_argument("--jumps", type=int, default=240, help=f"of the clocks in that time; at least {JUMPS_MIN}")
     parser.add_argument("--max-memory", type=int, default=128, metavar="MIB")
+    parser.add_argument("--shards", type=int, default=0, help="gives the nodes so many shards")
     parser.add_argument("--seed", type=int, default=int(os.environ.get("QUORATE_TEST_SEED", random.getrandbits(32))))
     parser.add_argument("--keep", metavar="DIR", help="keeps data and logs there")
     parser.add_argument("--inside", type=Path, help=argparse.SUPPRESS)

@@ -44,6 +44,7 @@ class Node(Process):
             *nodes.clock.prefix, nodes.binary, "serve", f"--id={name}", f"--listen=127.0.0.1:{self.port}", f"--data-dir={self.data}",
             "--bootstrap-expect=3", f"--peers={peers}", f"--password-file={work}/password", f"--cluster-secret-file={work}/secret",
             f"--engine={self.engine}", *(["--cache-size=16mb"] if self.engine == "disk" else []), f"--max-memory={nodes.max_memory // MIB}mb",
+            *([f"--shards={nodes.shards}"] if nodes.shards else []),
             "--max-memory-policy=volatile-lru", "--snapshot-log-size=64mb", f"--backup-to={nodes.backups}", f"--backup-keep={BACKUPS_KEPT}"])
 
     def metrics(self) -> dict[str, float]:
@@ -73,8 +74,8 @@ class Node(Process):
 
 
 class Nodes:
-    def __init__(self, work: Path, binary: str, max_memory: int) -> None:
-        self.work, self.binary, self.max_memory = work, binary, max_memory
+    def __init__(self, work: Path, binary: str, max_memory: int, shards: int) -> None:
+        self.work, self.binary, self.max_memory, self.shards = work, binary, max_memory, shards
         self.clock, self.backups = Clock(work), work / "backups"
         self.backups.mkdir()
         for name, text in [("password", PASSWORD), ("secret", "what all members know")]:

@@ -25,8 +25,8 @@ SEASONS: list[tuple[str, Callable[[random.Random], int]]] = [
 ]
 
 
-def connect(port: int) -> Any:
-    return redis.Redis("127.0.0.1", port, password=PASSWORD, socket_timeout=DEADLINE_SECONDS)
+def connect(port: int, database: int = 0) -> Any:
+    return redis.Redis("127.0.0.1", port, database, password=PASSWORD, socket_timeout=DEADLINE_SECONDS)
 
 
 def persist(what: str, action: Callable[[], T]) -> T:
@@ -50,9 +50,11 @@ class Jobs:
     def __init__(self, nodes: Nodes, chance: random.Random) -> None:
         self.chance, self.record, self.sent = chance, nodes.work / "jobs", 0
         self.record.touch()
-        self.queues = [rq.Queue(connection=connect(node.port)) for node in nodes.all]
+        # RQ mixes slots.
+        database = 1 if nodes.shards else 0
+        self.queues = [rq.Queue(connection=connect(node.port, database)) for node in nodes.all]
         self.workers = [Process(nodes.work, f"worker-{node.name}", ["env", f"PYTHONPATH={':'.join(sys.path)}", sys.executable, "-B", __file__,
-                                                                    str(node.port)]) for node in nodes.all]
+                                                                    str(node.port), str(database)]) for node in nodes.all]
 
     def work(self) -> None:
         # The workers that have waited longest get them, so each gets one.
@@ -149,4 +151,4 @@ class Cache:
 
 
 if __name__ == "__main__":
-    rq.SimpleWorker(["default"], connection=connect(int(sys.argv[1]))).work(logging_level="WARNING")
+    rq.SimpleWorker(["default"], connection=connect(*map(int, sys.argv[1:]))).work(logging_level="WARNING")

@@ -10,7 +10,9 @@ from redis_users import connect, persist
 
 # A full cache returns to so many times --max-memory above an empty node.
 RESIDENT_MAX = 1.3
-# By so much a level may rise: a factor, and an amount.
+# Besides that, each shard keeps its newest entries, and buffers for its log and links.
+SHARD_BYTES = 2 * MIB
+# By so much a level may rise: a factor, and an amount for each Raft group.
 SLACK = {"threads": (1.0, 2), "open files": (1.0, 4), "disk MiB": (1.25, 0), "memory MiB": (1.25, 0)}
 
 
@@ -74,7 +76,7 @@ class Levels:
     def check_cache(self) -> str:
         """The cache is full, and the memory of each node that holds it returns below the bound."""
         def share(node: Node) -> float:
-            return (node.resident() - self.empty[node.name]) / self.nodes.max_memory
+            return (node.resident() - self.empty[node.name] - self.nodes.shards * SHARD_BYTES) / self.nodes.max_memory
 
         def has_returned(node: Node) -> bool:
             if (found := share(node)) > RESIDENT_MAX:
@@ -84,7 +86,7 @@ class Levels:
         in_memory = [node for node in self.nodes.all if node.engine == "memory"]
         for node in in_memory:
             until(f"the memory of {node.name} has returned", lambda: has_returned(node))
-            assert node.metrics()["engine_memory_bytes"] > 0.8 * self.nodes.max_memory, "the cache is not full"
+            assert persist("INFO answers", connect(node.port).info)["used_memory"] > 0.8 * self.nodes.max_memory, "the cache is not full"
         return ", ".join(f"{node.name} {share(node):.2f}" for node in in_memory)
 
     def finish(self) -> None:
@@ -93,4 +95,4 @@ class Levels:
             early, late = max(values[:len(values) // 2]), min(values[-(len(values) // 4):])
             print(f"  {node} {name}: up to {early} in the first half, {late} to {max(values[-(len(values) // 4):])} in the last quarter")
             factor, amount = SLACK[name]
-            assert late <= early * factor + amount, f"{name} of {node} grows: {values}"
+            assert late <= early * factor + amount * (self.nodes.shards + 1), f"{name} of {node} grows: {values}"

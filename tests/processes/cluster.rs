@@ -72,6 +72,9 @@ const ENGINE_VARIABLE: &str = "QUORATE_TEST_ENGINE";
 pub(crate) const ON_DISK: &[&str] =
     &["--engine", "disk", "--cache-size", "1mb", "--snapshot-log-size", "32kb"];
 
+/// For tests that also run with shards.
+pub(crate) const SHARDS: &[&str] = &["--shards", "4"];
+
 /// Flags for each engine, for tests that run on both.
 pub(crate) const ENGINES: [&[&str]; 2] = [&[], ON_DISK];
 
@@ -464,6 +467,14 @@ impl Cluster {
             assert!(seen.windows(2).all(|two| two[0].1 == two[1].1), "states differ: {seen:?}");
             Ok(())
         });
+        if self.has_shards() {
+            crate::shards::wait_until_equal(self);
+        }
+    }
+
+    /// True if all nodes are given `--shards`.
+    pub(crate) fn has_shards(&self) -> bool {
+        self.flags.iter().any(|flag| flag == "--shards")
     }
 
     /// Sends a command to a node until it takes effect; only for commands that may do so twice.

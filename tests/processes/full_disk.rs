@@ -13,7 +13,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use crate::client::{Link, Outcome, connect};
-use crate::cluster::{Cluster, ENGINES, JoinMode};
+use crate::cluster::{Cluster, ENGINES, JoinMode, SHARDS};
 use crate::patience::{LONG, measured, say, until};
 use crate::sessions::Sessions;
 use crate::{alarms, http, tool};
@@ -25,6 +25,8 @@ const KEYS: usize = 4;
 const VALUE_BYTES: usize = 4 << 20;
 /// A volume on which the log alone, left to itself, would take all there is.
 const SMALL_DISK_BYTES: u64 = 160 << 20;
+/// What the manual asks for on top, for four shards.
+const SHARDS_DISK_BYTES: u64 = 4 * (32 << 20);
 /// What is written there, 1 MB each: a quarter of the volume, over and over.
 const SMALL_KEYS: usize = 40;
 /// A node waits 3 s before it gives up; the rest is for a busy machine.
@@ -364,22 +366,49 @@ fn a_volume_of_four_times_the_data_never_fills_and_a_full_one_recovers_when_data
     }
 }
 
+#[test]
+fn one_shard_may_have_all_data_of_a_small_volume_and_all_recover_from_a_full_one() {
+    if can_mount() {
+        ENGINES.iter().for_each(|flags| fills_and_recovers(1, &[*flags, SHARDS].concat()));
+    }
+}
+
+#[test]
+fn all_shards_go_on_while_the_disk_of_one_node_is_full() {
+    if !can_mount() {
+        return;
+    }
+    let cluster = cluster_with_a_small_disk(3, SHARDS);
+    let filler = Filler::at(cluster.on_disk(0, "filler"));
+    write_until(&cluster, 1, VALUE_BYTES / 4, |_| {
+        http::get(cluster.addr(0), "/readyz").is_ok_and(|ready| ready.text().contains("full"))
+    });
+    let keys = Vec::from_iter((0..16).map(|key| format!("large{key}")));
+    keys.iter().for_each(|key| cluster.tell(1, &["SET", key, "meanwhile"]));
+    drop(filler);
+    cluster.wait_until_ready();
+    cluster.wait_until_equal();
+    assert!(keys.iter().all(|key| cluster.ask::<String>(0, &["GET", key]) == "meanwhile"));
+}
+
+/// The keys that are written over and over have one slot, and those that fill the volume have many.
 fn fills_and_recovers(nodes: usize, flags: &[&str]) {
     let mut cluster = Cluster::empty(flags);
-    cluster.add_on_disk(JoinMode::Bootstrap, SMALL_DISK_BYTES);
+    let volume = SMALL_DISK_BYTES + if cluster.has_shards() { SHARDS_DISK_BYTES } else { 0 };
+    cluster.add_on_disk(JoinMode::Bootstrap, volume);
     for _ in 1..nodes {
-        cluster.add_on_disk(JoinMode::Join, SMALL_DISK_BYTES);
+        cluster.add_on_disk(JoinMode::Join, volume);
     }
     cluster.wait_for_voters(nodes);
     let value = "v".repeat(1_000_000);
     let mut link = Link::new(cluster.addr(0));
     for step in 0..5 * SMALL_KEYS {
-        let outcome = link.call::<String>(&["SET", &format!("k{}", step % SMALL_KEYS), &value]);
+        let outcome = link.call::<String>(&["SET", &format!("{{k}}{}", step % SMALL_KEYS), &value]);
         // A slow machine may have too much to do.
         let is_full = matches!(&outcome, Outcome::NotApplied(why) if why.contains("full"));
         assert!(!is_full, "{nodes} nodes, {flags:?}, write {step}: {outcome:?}");
     }
-    let refused = (0..SMALL_DISK_BYTES >> 20).find_map(|step| {
+    let refused = (0..volume >> 20).find_map(|step| {
         match link.call::<String>(&["SET", &format!("more{step}"), &value]) {
             Outcome::Done(_) => None,
             other => Some(other),

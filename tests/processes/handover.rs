@@ -8,7 +8,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use crate::client::{Link, Outcome};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, SHARDS};
 use crate::patience::{LONG, measured, say, until};
 use crate::quorate::done;
 
@@ -153,14 +153,23 @@ fn roll(cluster: &mut Cluster, crowd: &Crowd) {
 
 #[test]
 fn fifty_clients_do_not_notice_that_all_nodes_are_restarted_one_after_the_other() {
-    let mut cluster = Cluster::of(3);
-    let crowd = Crowd::start(&cluster, 50);
+    is_not_noticed(Cluster::of(3), 50);
+}
+
+#[test]
+fn clients_do_not_notice_a_rolling_restart_of_nodes_with_shards() {
+    is_not_noticed(Cluster::with_flags(3, SHARDS), 12);
+}
+
+#[track_caller]
+fn is_not_noticed(mut cluster: Cluster, clients: usize) {
+    let crowd = Crowd::start(&cluster, clients);
     crowd.go_on(500);
     let began = Instant::now();
     roll(&mut cluster, &crowd);
     let took = began.elapsed();
     let (met, written) = crowd.stop();
-    measured("rolling restart under 50 connections took", &took);
+    measured(&format!("rolling restart under {clients} connections took"), &took);
     measured("  requests done, retried of the leaving node's clients", &(met.done, met.retried));
     measured("  slowest request", &met.slowest);
     assert_eq!(met.errors, Vec::<String>::new());

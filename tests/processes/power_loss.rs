@@ -8,7 +8,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use crate::client::Link;
-use crate::cluster::{Cluster, JoinMode};
+use crate::cluster::{Cluster, JoinMode, SHARDS};
 use crate::image::Images;
 use crate::patience::{measured, say};
 use crate::seed::Random;
@@ -106,12 +106,25 @@ impl World {
 
 #[test]
 fn every_acknowledged_write_survives_power_loss_of_one_node_and_of_all_at_once() {
+    survives(SMALL_SNAPSHOTS, ROUNDS);
+}
+
+#[test]
+fn every_acknowledged_write_survives_power_loss_in_all_shards() {
+    let rounds = if std::env::var_os("QUORATE_TEST_ALL").is_some() { ROUNDS } else { 1 };
+    survives(&[SMALL_SNAPSHOTS, SHARDS].concat(), rounds);
+}
+
+#[track_caller]
+fn survives(flags: &[&str], rounds_max: usize) {
     // One of them loses what the others have written past the page cache.
-    let Some(mut world) = World::started_by(&[], 1, SMALL_SNAPSHOTS) else { return };
+    let Some(mut world) = World::started_by(&[], 1, flags) else { return };
     let started = Instant::now();
-    let load = Load::judged(&world.cluster, CLIENTS);
+    // The simulator's clients mix slots, and expect one order of all keys.
+    let start = if world.cluster.has_shards() { Load::start } else { Load::judged };
+    let load = start(&world.cluster, CLIENTS);
     let mut rounds = 0;
-    while rounds < ROUNDS && started.elapsed() < TIME_MAX {
+    while rounds < rounds_max && started.elapsed() < TIME_MAX {
         let victim = world.random.below(NODES);
         world.lose_power(&[victim], &load);
         // Half of the time the next failure meets a node that has just come back.

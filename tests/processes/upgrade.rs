@@ -1,7 +1,7 @@
 //! A rolling upgrade to a version that knows another cluster format, and mixtures that can't be.
 //! The other version is this one, told (in test builds alone) which formats it knows.
 
-use crate::cluster::{Cluster, JoinMode};
+use crate::cluster::{Cluster, JoinMode, SHARDS};
 use crate::patience::{LONG, until};
 use crate::writer::Load;
 
@@ -14,45 +14,75 @@ fn format(cluster: &Cluster, node: usize) -> u64 {
     cluster.status(node).unwrap().number("/format")
 }
 
+/// The first line in which any node says that `shard` writes the new format; 0 is the root. It
+/// begins with the time.
+fn raised(cluster: &Cluster, shard: usize) -> Option<String> {
+    let is_of_group = |line: &&str| match shard {
+        0 => !line.contains("shard="),
+        _ => line.contains(&format!("shard={shard}}}")),
+    };
+    let logs: String = (0..3).map(|node| cluster.log_text(node)).collect();
+    let lines = logs.lines().filter(|line| line.contains("the cluster writes format 5"));
+    lines.filter(is_of_group).min().map(str::to_owned)
+}
+
 #[test]
-fn a_rolling_upgrade_raises_the_format_when_the_last_member_knows_it_and_not_before() {
-    let mut cluster = Cluster::of(3);
-    let load = Load::start(&cluster, 3);
+fn each_shard_raises_its_format_after_the_root() {
+    let mut cluster = Cluster::with_flags(3, SHARDS);
+    upgrade(&mut cluster);
+    for shard in 1..=4 {
+        let line = until("the shard follows", LONG, || {
+            raised(&cluster, shard).ok_or_else(|| format!("not {shard}"))
+        });
+        assert!(raised(&cluster, 0).is_some_and(|of_root| of_root < line), "{line}");
+    }
+}
+
+/// Takes three nodes to format 5 under writes, with one step back on the way.
+#[track_caller]
+fn upgrade(cluster: &mut Cluster) {
+    let load = Load::start(cluster, 3);
     load.go_on(30);
     for node in [0, 1] {
-        knows(&mut cluster, node, "1-5");
+        knows(cluster, node, "1-5");
         assert_eq!(cluster.terminate(node).code(), Some(0));
         cluster.restart(node);
         cluster.wait_until_ready();
         load.go_on(30);
         assert_eq!(
-            (0..3).map(|node| format(&cluster, node)).max(),
+            (0..3).map(|node| format(cluster, node)).max(),
             Some(4),
             "one member knows only the old one"
         );
     }
     // So far there is a way back.
-    knows(&mut cluster, 1, "1-4");
+    knows(cluster, 1, "1-4");
     cluster.terminate(1);
     cluster.restart(1);
     cluster.wait_until_ready();
     load.go_on(30);
     for node in [1, 2] {
-        knows(&mut cluster, node, "1-5");
+        knows(cluster, node, "1-5");
         cluster.terminate(node);
         cluster.restart(node);
         cluster.wait_until_ready();
     }
     until("all write the new format", LONG, || {
-        let found: Vec<_> = (0..3).map(|node| format(&cluster, node)).collect();
+        let found: Vec<_> = (0..3).map(|node| format(cluster, node)).collect();
         if found == [5, 5, 5] { Ok(()) } else { Err(format!("{found:?}")) }
     });
     load.go_on(30);
     let ledger = load.stop();
     assert!(ledger.in_doubt.is_empty(), "an upgrade leaves no doubt: {:?}", ledger.in_doubt);
-    ledger.verify(&cluster);
+    ledger.verify(cluster);
+}
 
-    // From here on there is none: not for a member, and not for a node that comes in.
+#[test]
+fn a_rolling_upgrade_raises_the_format_when_the_last_member_knows_it_and_not_before() {
+    let mut cluster = Cluster::of(3);
+    upgrade(&mut cluster);
+
+    // Now there is no way back: not for a member, and not for a node that comes in.
     cluster.terminate(2);
     knows(&mut cluster, 2, "1-4");
     cluster.restart(2);

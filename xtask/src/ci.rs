@@ -141,6 +141,9 @@ const CLIPPY: [&str; 2] = [
 const ETCD_CLIENTS: &str = "tests/etcd/run --only etcdctl,random_requests";
 /// The short forms of `cargo xtask limits` and `cargo xtask month`.
 const LIMITS: &str = "tests/limits/run --short --tick-ms 100";
+const LIMITS_WITH_SHARDS: &str = "tests/limits/run --short --tick-ms 100 --shards 4 \
+     --through follower --via resp \
+     --only long_keys_of_each_type,an_inline_command,a_transaction_of_increments";
 const MONTH: &str = "tests/month/run --jumps 8 --max-memory 64";
 
 fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
@@ -187,7 +190,7 @@ fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
         ("xtask", tests(&["cargo test --quiet -p xtask"])?),
         ("build", Work::Commands(vec![optimized::build(&format!("{PROCESSES} {of_simulator}"))])),
         // It compares processor times, so it runs before the work in the background begins.
-        ("limits", Work::Tests(after_build(LIMITS))),
+        ("limits", Work::Tests([LIMITS, LIMITS_WITH_SHARDS].map(after_build).concat())),
         (WAITING, tests(&[&optimized::tests(PROCESSES)])?),
         ("stored", wants("zstd --version", "no zstd: apt install zstd", released("check_stored"))),
         (

@@ -56,9 +56,9 @@ cargo xtask <command>
   flushed-jobs [--engine E] [--jobs N] BullMQ under load and a FLUSHALL, which is undone in both ways; needs Node.js
   etcd [--only A,B] [--engine E]       etcdctl, Kubernetes, Patroni, Traefik and Python's clients, while nodes are killed
   etcd-suites FOLDER                   the test suites of etcd3 (npm) and aetcd, from FOLDER, on Quorate and on etcd
-  limits [--only A,B] [--engine E]     every stated limit, on three nodes, through each protocol; see `limits --help`
+  limits [--only A,B] [--shards N]     every stated limit, on three nodes, through each protocol; see `limits --help`
   life [--minutes M]                   what applications do all day, on a small volume, on both engines
-  month [--jumps N] [--seed S]         clients that log in once, while the clocks jump through a month; needs rq, etcdctl
+  month [--jumps N] [--shards N]       clients that log in once, while the clocks jump through a month; needs rq, etcdctl
   fuzz [--seconds S] [TARGET ...]      every fuzz target (or these) under libFuzzer; needs cargo-fuzz
   instructions [--record]              counts the instructions of the hot paths, and compares them with the baseline
   chart                                draws the chart of docs/reference/performance.md from its table

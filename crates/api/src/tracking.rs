@@ -30,7 +30,7 @@ pub const TRACKED_PREFIX_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Bytes of invalidations that may wait for one connection.
 const INVALIDATION_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The same for all connections of a node.
-const INVALIDATIONS_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub const INVALIDATIONS_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// What a client must drop from its cache.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -287,6 +287,8 @@ pub struct Group {
     unled_ticks: usize,
     /// The owner has more committed entries than it can apply, so no more are accepted.
     crowded: bool,
+    /// Its part of [`UNCOMMITTED_BYTES`]. Proposals wait beyond it.
+    uncommitted_max: usize,
     /// True when the log had no space for the last entry that was to be appended.
     starved: Cell<bool>,
     /// Ticks since this node was elected; 0 when it does not lead.
@@ -309,7 +311,7 @@ const APPEND_BYTES: u64 = 1024 * 1024;
 const APPENDS_IN_FLIGHT: usize = 64;
 /// The most bytes that may be proposed but not committed. Beyond it proposals are refused with
 /// [`ProposeError::Busy`].
-const UNCOMMITTED_BYTES: u64 = 256 * 1024 * 1024;
+const UNCOMMITTED_BYTES: usize = 256 * 1024 * 1024;
 /// The most bytes of entries handed out for applying at once, unless one entry has more. The owner
 /// sends no heartbeat while it applies them, and each few bytes may add an element.
 const COMMITTED_BYTES: u64 = 256 * 1024;
@@ -325,17 +327,18 @@ impl Group {
             Tail::new(start.group, SharedLog::clone(&log), hard_state, start.configuration.clone());
         tail.snapshot.clone_from(&start.snapshot);
         tail.load(start.applied.max(start.hard_state.commit))?;
+        let (share, appends) = (log.borrow().share(), APPENDS_IN_FLIGHT as u64);
         let config = raft::Config {
             id: start.node.0,
             election_tick: start.pace.election_ticks as usize,
             heartbeat_tick: start.pace.heartbeat_ticks as usize,
             applied: start.applied.0,
-            max_size_per_msg: APPEND_BYTES,
+            max_size_per_msg: share.of_u64(appends * APPEND_BYTES) / appends,
             max_inflight_msgs: APPENDS_IN_FLIGHT,
             check_quorum: true,
             pre_vote: true,
             skip_bcast_commit: true,
-            max_uncommitted_size: UNCOMMITTED_BYTES,
+            max_uncommitted_size: UNCOMMITTED_BYTES as u64,
             max_committed_size_per_ready: COMMITTED_BYTES,
             ..raft::Config::default()
         };
@@ -370,6 +373,7 @@ impl Group {
             starting: true,
             unled_ticks: whole_ticks(start.now.since(start.since), start.pace.tick),
             crowded: false,
+            uncommitted_max: share.of(UNCOMMITTED_BYTES),
             starved: Cell::new(false),
             led_ticks: 0,
             answered: Vec::new(),
@@ -579,7 +583,7 @@ impl Group {
     /// The reason.
     pub fn accepts(&self, bytes: usize) -> Result<(), ProposeError> {
         self.check_leading()?;
-        if self.is_crowded() {
+        if self.is_crowded() || self.raw.raft.uncommitted_size() > self.uncommitted_max {
             return Err(ProposeError::Busy);
         }
         let mut log = self.log.borrow_mut();

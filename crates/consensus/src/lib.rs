@@ -14,6 +14,7 @@ mod message;
 pub mod observer;
 pub mod peers;
 pub mod planted;
+mod share;
 pub mod snapshot;
 mod tail;
 pub mod untrusted;
@@ -25,4 +26,5 @@ pub use group::{
 };
 pub use id::{GroupId, Index, NodeId, Term};
 pub use lease::RATE_BOUND_PERCENT;
+pub use share::Share;
 pub use tail::{SharedLog, SnapshotMark};

@@ -268,6 +268,11 @@ impl Log {
         self.queue.usual_bytes()
     }
 
+    /// Its member's part of the limits of the process.
+    pub fn share(&self) -> crate::Share {
+        self.queue.share()
+    }
+
     /// The size of a segment when the log must stay as small as possible.
     pub fn least_bytes(&self) -> u64 {
         self.queue.least_bytes()
@@ -294,7 +299,8 @@ impl Log {
         self.queue.fits(bytes, self.groups.len() + 1)
     }
 
-    /// As [`Log::fits`]. If the entry does not fit, the next segment is made large enough for it.
+    /// As [`Log::fits`]. If the entry does not fit, the next segment is made large enough for it,
+    /// and for what has just been granted.
     pub fn make_space(&mut self, bytes: u64) -> bool {
         self.queue.make_space(bytes, self.groups.len() + 1)
     }

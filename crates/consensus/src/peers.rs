@@ -144,7 +144,7 @@ impl Peers {
                         addr: addr.clone(),
                         link_kind,
                     };
-                    let link = link::Link::new(to);
+                    let link = link::Link::new(to, self.inbox.share());
                     let parts = link::Parts {
                         env: self.env.clone(),
                         secret: self.secret.clone(),

@@ -85,6 +85,7 @@ impl Tail {
         configuration: Configuration,
     ) -> Self {
         let (index, term) = log.borrow().purged(group);
+        let share = log.borrow().share();
         Self {
             group,
             log,
@@ -92,7 +93,7 @@ impl Tail {
             bytes: 0,
             replay: Vec::new(),
             promotions: BTreeMap::new(),
-            bytes_max: TAIL_BYTES,
+            bytes_max: share.of(TAIL_BYTES),
             purged: (index.0, term.0),
             hard_state,
             configuration,
@@ -147,7 +148,8 @@ impl Tail {
     }
 
     fn read(&self, low: Index, high: Index) -> Result<Vec<Entry>, GroupError> {
-        let read = self.log.borrow().entries(self.group, low, high, PIECE_BYTES)?;
+        let log = self.log.borrow();
+        let read = log.entries(self.group, low, high, log.share().of_u64(PIECE_BYTES))?;
         Ok(read.iter().map(message::from_log).collect::<Result<_, _>>()?)
     }
 

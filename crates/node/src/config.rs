@@ -8,7 +8,7 @@ use std::sync::atomic::AtomicBool;
 use quorate_api::backup::Schedule;
 use quorate_api::{Consistency, EvictionPolicy};
 use quorate_consensus::peers::{Formats, Secret, Sharding};
-use quorate_consensus::{GroupId, Pace};
+use quorate_consensus::{GroupId, Pace, Share};
 use quorate_engine::{DiskFactory, DiskOptions, EngineFactory, EngineKind, MemoryFactory};
 
 use quorate_replica::Settings;
@@ -126,9 +126,9 @@ pub struct Config {
     /// Its part in a cluster with shards. Only the binary runs shards.
     #[doc(hidden)]
     pub sharding: Sharding,
-    /// How many nodes of this process share the volume: with shards, one more than those.
+    /// Its part of the limits of the process.
     #[doc(hidden)]
-    pub nodes_in_process: u16,
+    pub share: Share,
     /// Starts the members of its shards, in place of [`Node::start_async`](crate::Node).
     #[doc(hidden)]
     pub shard_starter: Option<Arc<dyn ShardStarter>>,
@@ -157,6 +157,7 @@ impl Config {
             consistency: self.consistency,
             pace: self.pace,
             max_memory_bytes: self.max_memory_bytes,
+            share: self.share,
             eviction_policy: self.eviction_policy,
             snapshot_log_bytes: self.snapshot_log_bytes,
             entries_kept: self.entries_kept,
@@ -166,10 +167,10 @@ impl Config {
         }
     }
 
-    /// Leaves this node its part of the volume and of the engine's caches, beside `shards` others.
+    /// Leaves this node its part of the limits of the process, beside `shards` others.
     pub(crate) fn divide(&mut self, shards: u16) {
-        self.nodes_in_process = shards + 1;
-        if let Some(part) = self.cellar.part(self.nodes_in_process) {
+        self.share = Share::with_shards(shards);
+        if let Some(part) = self.cellar.part(self.share.members()) {
             self.cellar = part;
         }
     }
@@ -232,7 +233,7 @@ impl Config {
             backups_on_data_volume: Arc::default(),
             io_threads: 0,
             sharding: Sharding::Unsupported,
-            nodes_in_process: 1,
+            share: Share::WHOLE,
             shard_starter: None,
         }
     }

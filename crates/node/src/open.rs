@@ -210,10 +210,10 @@ fn find(env: &Env, config: &Config, identity: &Identity) -> Result<DiskContents,
             if env.disk.list(&log).is_ok_and(|files| !files.is_empty()) { manifest } else { log };
         return Err(Damaged::Yes(format!("{} is gone", gone.display())));
     }
-    let (segment_bytes, logs) = (config.segment_bytes, config.nodes_in_process.into());
-    let settings = LogConfig { segment_bytes, logs, ..LogConfig::default() };
+    let (segment_bytes, share) = (config.segment_bytes, config.share);
+    let settings = LogConfig { segment_bytes, share, ..LogConfig::default() };
     let volume = volume::measure(&*env.disk, dir).map_err(|error| Damaged::Not(error.into()))?;
-    let volume = Measured { free: volume.free / logs, ..volume };
+    let volume = Measured { free: volume.free / u64::from(share.members()), ..volume };
     let settings = LogConfig {
         reserve_bytes: settings.reserve_bytes.min(config.segment_bytes / 8),
         ..settings
@@ -483,10 +483,10 @@ fn assemble(
         _lock: lock,
     };
     Ok(Driver {
+        inbox: Inbox::new(local.config.share),
         local,
         replica,
         volume: Volume::new(log, &*env.tasks, mailbox.sender()),
-        inbox: Inbox::default(),
         mailbox,
         backup_lane: None,
         backed_up_ms: None,

@@ -30,6 +30,7 @@ use crate::start_error::StartError;
 pub use crate::events::of_shards::ShardEvent;
 pub use crate::figures::Durations;
 pub use directories::{WITHOUT_SETTING, cluster_of_shard, directory_of};
+pub use quorate_consensus::Share;
 pub use quorate_consensus::peers::{Sharding, named_shard};
 pub use quorate_replica::Neighbours;
 pub use quorate_replica::shards::Layout;
@@ -39,9 +40,6 @@ pub const STILL_VOTES: &str = "still has a vote in a shard";
 
 /// The cluster format of a shard's first state. Its initial members may run different versions.
 const FIRST_FORMAT: u64 = 4;
-
-/// With a shorter log, a shard would make snapshots all the time.
-const SNAPSHOT_LOG_BYTES_MIN: u64 = 64 * 1024 * 1024;
 
 /// The start of a node.
 pub type Starting = Pin<Box<dyn Future<Output = Result<Node, StartError>>>>;
@@ -57,8 +55,6 @@ pub trait ShardStarter: std::fmt::Debug + Send + Sync {
 pub struct RootReport {
     /// `None` until the root has its state.
     pub layout: Option<Arc<Layout>>,
-    /// What its data take.
-    pub used_bytes: u64,
     /// The smallest memory limit of all machines.
     pub smallest_memory_bytes: u64,
     /// The names and peer addresses of the other machines.
@@ -69,6 +65,7 @@ pub struct RootReport {
     /// Why it serves no clients.
     closed: Option<String>,
     memory_bytes: u64,
+    format: u64,
     busy_reply_threshold: Duration,
     /// Its schedule of backups, and their record.
     backups: Option<(Schedule, History)>,
@@ -83,8 +80,6 @@ pub struct RootReport {
 pub struct ShardReport {
     /// Its status.
     pub status: Arc<Status>,
-    /// What its data take.
-    pub used_bytes: u64,
     /// The members that have a vote or are about to get one; `None` until it has its state.
     pub voters: Option<Vec<String>>,
     /// On the leader: the voters that are fit to take the lead now.
@@ -119,7 +114,6 @@ impl Node {
         let local = &self.driver.borrow().local;
         let (mut config, shards) = (local.config.clone(), local.identity.shards);
         config.divide(shards);
-        let log_bytes = config.snapshot_log_bytes;
         Config {
             data_dir: directory_of(&config.data_dir, shard),
             sharding: Sharding::Shard { shard: shard.0, root: local.identity.cluster },
@@ -130,8 +124,7 @@ impl Node {
             learner: true,
             zone: String::new(),
             replace_lost: true,
-            snapshot_log_bytes: (log_bytes / u64::from(shards))
-                .max(log_bytes.min(SNAPSHOT_LOG_BYTES_MIN)),
+            snapshot_log_bytes: config.share.of_u64(config.snapshot_log_bytes),
             ..config
         }
     }
@@ -149,12 +142,12 @@ impl Node {
         let reached = others.clone().filter(|(node, ..)| replica.is_reachable(*node));
         RootReport {
             layout: replica.layout().cloned(),
-            used_bytes: replica.keyspace().used_bytes(),
             smallest_memory_bytes: health.gossip.smallest_memory(replica.own_memory_limit()),
             seeds: reached.map(|(.., addr)| addr).collect(),
             others: others.map(|(node, _, addr)| (replica.name_of(node), addr)).collect(),
             closed: replica.why_closed_to_clients().map(str::to_owned),
             memory_bytes: replica.machine_memory_bytes(),
+            format: replica.format(),
             busy_reply_threshold: local.config.busy_reply_threshold,
             backups: local.config.backups.clone().map(|it| (it, local.backup_history(replica))),
             errands: health.archive.errands.clone(),
@@ -184,7 +177,6 @@ impl Node {
         };
         ShardReport {
             status,
-            used_bytes: replica.keyspace().used_bytes(),
             voters: replica.has_state().then(|| names(&votes)),
             successors: names(&is_fit),
             copied_revision: replica.keyspace().copied_revision(),
@@ -207,9 +199,11 @@ impl Node {
         Ok(self.with(|it| it.replica.applied().0))
     }
 
-    /// Tells a member what the others on its machine hold.
-    pub fn share_memory(&self, neighbours: Neighbours) {
-        self.driver.borrow_mut().replica.share_memory(neighbours);
+    /// From now on, this member shares the limits of its process with `neighbours`.
+    pub fn share_process(&self, neighbours: Neighbours) {
+        let Driver { local, replica, tracking, .. } = &mut *self.driver.borrow_mut();
+        tracking.keep_to(neighbours.share());
+        replica.share_process(neighbours, !local.is_shard());
     }
 
     /// Tells a root which of its members no shard needs. It removes no others.
@@ -229,6 +223,7 @@ impl Node {
         } else if !root.awaits_standby {
             replica.await_learners(false);
         }
+        membership.formats.of_root = Some(root.format);
         local.config.seeds.clone_from(&root.seeds);
         health.split.follow_root(replica, root.closed.as_deref());
         replica.set_busy_reply_threshold(root.busy_reply_threshold);

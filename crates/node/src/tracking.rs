@@ -16,7 +16,8 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use quorate_api::Error;
-use quorate_api::tracking::{Invalidation, Invalidations, TrackingFigures};
+use quorate_api::tracking::{Invalidation, Invalidations, TRACKED_BYTES_MAX, TrackingFigures};
+use quorate_consensus::Share;
 use quorate_consensus::planted::{self, Planted};
 use quorate_keyspace::{Change, KeyChange};
 use quorate_replica::Replica;
@@ -89,6 +90,12 @@ impl Tracking {
     /// Limits the keys in the table; 0 leaves only the limit on its memory.
     pub(crate) fn limit_keys(&mut self, keys_max: usize) {
         self.table.keys_max = keys_max;
+    }
+
+    /// Keeps to this part of the memory. The root and all shards have the same prefixes, so they
+    /// must have the same share: only the root can refuse a client.
+    pub(crate) fn keep_to(&mut self, share: Share) {
+        (self.table.bytes_max, self.prefixes.share) = (share.of(TRACKED_BYTES_MAX), share);
     }
 
     fn enter(&mut self, queue: Rc<Invalidations>) -> ClientId {
@@ -202,7 +209,7 @@ impl Tracking {
 
     fn clear_table(&mut self) {
         if self.table.keys() > 0 {
-            let empty = Table::new(self.table.keys_max);
+            let empty = Table::new(self.table.keys_max, self.table.bytes_max);
             self.garbage.push(std::mem::replace(&mut self.table, empty));
         }
     }

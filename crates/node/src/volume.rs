@@ -87,15 +87,12 @@ impl Volume {
         self.results.run(&*self.lane, move || Finished::Measured(measure(&*disk, &data_dir)));
     }
 
-    /// A measurement has ended. Each member on this machine gets an equal part of the free space.
+    /// A measurement has ended.
     pub(crate) fn measured(&mut self, replica: &mut Replica, measured: io::Result<Measured>) {
         self.is_asking = false;
         self.free_bytes = measured.as_ref().ok().map(|measured| measured.free);
         match measured {
-            Ok(Measured { free, used }) => {
-                let free = free / replica.members_on_machine();
-                replica.set_share_of_volume(Measured { free, used });
-            }
+            Ok(measured) => replica.volume_measured(measured),
             Err(error) => tracing::debug!(%error, "free disk space can't be measured"),
         }
     }

@@ -403,7 +403,8 @@ impl NewGroups<'_> {
         config: &Config,
         progress: Progress<'_>,
     ) -> Result<Verified, RestoreError> {
-        let (env, dir, logs) = (self.env, &config.data_dir, self.owners.groups());
+        let (env, dir) = (self.env, &config.data_dir);
+        let shards = u16::try_from(self.owners.groups() - 1).unwrap_or(u16::MAX);
         let (index, term) = (Index(self.first.index), Term(unpacker.header().term.0 + 1));
         // Its addresses are what it is started with: it says so as soon as it leads.
         let (name, instance) = (config.id.clone(), self.identity.instance);
@@ -427,7 +428,7 @@ impl NewGroups<'_> {
             }
         };
         passage.finish().map_err(failed)?;
-        fresh_log::write(env, &dir.join("log"), &mark, logs).await.map_err(failed)?;
+        fresh_log::write(env, &dir.join("log"), &mark, shards).await.map_err(failed)?;
         Ok(verified)
     }
 }

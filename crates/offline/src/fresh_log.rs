@@ -5,12 +5,12 @@ use std::future::poll_fn;
 use std::path::Path;
 
 use quorate_consensus::log::{HardState, Log, LogBatch, LogConfig};
-use quorate_consensus::{NodeId, SnapshotMark};
+use quorate_consensus::{NodeId, Share, SnapshotMark};
 use quorate_env::Env;
 use quorate_node::directory::GROUP;
 
 /// Writes an empty log to `dir` that goes on after `mark`; when this returns, it is on the disk.
-/// So many `logs` share the volume.
+/// Its cluster has so many `shards`.
 ///
 /// # Errors
 /// Why it is not, in words.
@@ -18,9 +18,9 @@ pub(crate) async fn write(
     env: &Env,
     dir: &Path,
     mark: &SnapshotMark,
-    logs: u64,
+    shards: u16,
 ) -> Result<(), String> {
-    let config = LogConfig { logs, ..LogConfig::default() };
+    let config = LogConfig { share: Share::with_shards(shards), ..LogConfig::default() };
     let (mut log, _) = Log::open(env, dir, config).map_err(|error| error.to_string())?;
     let batch = LogBatch {
         group: GROUP,

@@ -334,8 +334,7 @@ impl StoredState {
         let mut written = |bytes| tell(Step::Write { bytes });
         new_state::write(env, workshop, &*factory, mark.clone(), view, &mut written)
             .map_err(unusable)?;
-        let logs = u64::from(shards) + 1;
-        fresh_log::write(env, &workshop.join("log"), mark, logs).await.map_err(unusable)
+        fresh_log::write(env, &workshop.join("log"), mark, shards).await.map_err(unusable)
     }
 
     /// The addresses of the cluster that `cluster` has last taken over.

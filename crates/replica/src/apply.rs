@@ -23,12 +23,12 @@ use quorate_env::Mono;
 use crate::apply::addressees::Addressees;
 use crate::apply::error::ApplyError;
 use crate::apply::long_entries::{Returned, apply_on_lane};
-use crate::apply::machine::{Answers, ClusterState, HELD_BYTES_MAX, Machine, Owner, Told};
+use crate::apply::machine::{Answers, ClusterState, Machine, Owner, Told};
 use crate::apply::queue::{ApplyQueue, bytes_of};
 use crate::effects::{self, Changed, Effect, Stop};
 use crate::entry;
 use crate::entry::EntryCost;
-use crate::local::{Local, reserve};
+use crate::local::Local;
 use crate::observer::Applied;
 use crate::replica::Replica;
 
@@ -138,8 +138,7 @@ impl Replica {
             "the node may not know this entry's format"
         );
         let placed = self.writes.placed_in(self.local.node, entry.index, entry.term);
-        self.local.machine.held_bytes_max =
-            (reserve(self.settings.max_memory_bytes) / 2).min(HELD_BYTES_MAX);
+        self.local.machine.held_bytes_max = self.local.views_bytes_max;
         let mut is_long = false;
         if let Body::Normal(bytes) = &entry.body {
             let cost =
@@ -281,9 +280,10 @@ impl Replica {
         Ok(())
     }
 
-    /// After each entry and each snapshot: hands the changes to the blocked clients, and then to
-    /// the node. For `authors`, see [`Changed::authors`].
+    /// After each entry and each snapshot: tells the neighbours the new size, and hands the changes
+    /// to the blocked clients and then to the node. For `authors`, see [`Changed::authors`].
     fn spread_changes(&mut self, authors: Vec<(Range<u64>, u64)>) {
+        self.local.tell_neighbours();
         let mut changes = self.local.machine.keyspace_mut().take_changes();
         if changes.is_empty() {
             return;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate_env::Mono;
 
 use crate::local::Local;
+use crate::memory_share::MemoryShare;
 use crate::replica::Replica;
 
 /// The bytes that one tick copies.
@@ -46,7 +47,7 @@ impl Defragmentation {
         } else if now >= self.look_at && !on.keyspace().may_be_cold() {
             self.look_at = now + PAUSE_MIN;
             if let Some(usage) = on.env.tasks.usage() {
-                let others_bytes = on.memory_share.map_or(0, |share| share.neighbours.bytes());
+                let others_bytes = on.memory_share.as_ref().map_or(0, MemoryShare::others_memory);
                 let engine_bytes = on.keyspace().engine().stats().memory_bytes + others_bytes;
                 self.judge(usage.resident_bytes, engine_bytes, on.machine_memory_bytes());
             }

@@ -33,6 +33,7 @@ mod read;
 mod replica;
 mod reports;
 mod rights;
+mod scale;
 mod scripts;
 mod scrub;
 mod session;

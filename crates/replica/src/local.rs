@@ -18,7 +18,7 @@ use quorate_env::{Env, Mono};
 use quorate_keyspace::{Keyspace, Spent};
 
 use crate::apply::lag::{Cause, Lag, PATIENCE_TIMES};
-use crate::apply::machine::Machine;
+use crate::apply::machine::{HELD_BYTES_MAX, Machine};
 use crate::availability::Availability;
 use crate::effects::Effects;
 use crate::frames::Frame;
@@ -27,7 +27,7 @@ use crate::lanes::Lanes;
 use crate::links::{COMMITTED_FORMAT, Links};
 use crate::listeners::Listeners;
 use crate::members::Members;
-use crate::memory_share::MemoryShare;
+use crate::memory_share::{Level, MemoryShare};
 use crate::observer::Observer;
 use crate::session::{Pipeline, Waiter};
 use crate::settings::Settings;
@@ -69,6 +69,10 @@ pub struct Local {
     pub(crate) leavers: Leavers,
     /// The smallest memory limit of all members; with shards, this replica's share of it.
     pub(crate) memory_limit: u64,
+    /// How far the data may go beyond the limit of their [`Level`].
+    pub(crate) memory_reserve: u64,
+    /// The most old values that views of placed reads may keep.
+    pub(crate) views_bytes_max: u64,
     /// Only with shards.
     pub(crate) memory_share: Option<MemoryShare>,
     pub(crate) disk_share: DiskShare,
@@ -301,17 +305,12 @@ impl Local {
 
     /// The memory limit of the process.
     pub fn machine_memory_bytes(&self) -> u64 {
-        self.memory_share.map_or(self.settings.max_memory_bytes, |share| share.machine_bytes)
+        self.settings.max_memory_bytes
     }
 
     /// The smallest limit of all machines. With shards, `memory_limit` is only a share of it.
     pub fn smallest_memory_bytes(&self) -> u64 {
-        self.memory_share.map_or(self.memory_limit, |share| share.smallest_bytes)
-    }
-
-    /// How many members share this process, this one included.
-    pub fn members_on_machine(&self) -> u64 {
-        self.memory_share.map_or(0, |share| u64::from(share.neighbours.shards)) + 1
+        self.memory_share.as_ref().map_or(self.memory_limit, |share| share.smallest_bytes)
     }
 
     /// True if `node` is a member of a root, and a shard may still need its vote. Its process ends
@@ -462,7 +461,9 @@ impl Local {
 
     /// The memory that is left for a large result.
     pub(crate) fn spare_bytes(&self) -> u64 {
-        self.keyspace().spare_bytes(self.settings.max_memory_bytes)
+        let (keyspace, limit) = (self.keyspace(), self.settings.max_memory_bytes);
+        let Some(share) = &self.memory_share else { return keyspace.spare_bytes(limit) };
+        keyspace.spare_bytes(limit.saturating_sub(share.others_memory())).max(reserve(limit))
     }
 
     /// Asks for another entry that confirms removals.
@@ -473,9 +474,49 @@ impl Local {
 
 /// The limits of memory.
 impl Local {
+    /// Takes the smallest memory limit of all members.
+    pub(crate) fn take_smallest_limit(&mut self, smallest_bytes: u64) {
+        (self.memory_limit, self.memory_reserve) = (smallest_bytes, reserve(smallest_bytes));
+        let views_bytes = (reserve(self.settings.max_memory_bytes) / 2).min(HELD_BYTES_MAX);
+        self.views_bytes_max = self.settings.share.of_u64(views_bytes);
+        self.memory_share.iter_mut().for_each(|share| share.smallest_bytes = smallest_bytes);
+        self.tell_neighbours();
+    }
+
+    /// With shards: tells the other members of the process what this one holds, and takes the
+    /// limit that they leave it.
+    #[inline]
+    pub(crate) fn tell_neighbours(&mut self) {
+        let Some(share) = &mut self.memory_share else { return };
+        let keyspace = self.machine.keyspace();
+        share.tell(keyspace.used_bytes(), keyspace.engine().stats().memory_bytes);
+        let (evicts, whole) = (keyspace.eviction_policy().evicts(), reserve(share.smallest_bytes));
+        self.memory_limit = share.limit(evicts);
+        self.memory_reserve = if evicts { self.settings.share.of_u64(whole) } else { whole };
+    }
+
+    /// The data and their limit. With shards these are the machine's, unless each evicts alone.
+    #[inline]
+    pub(crate) fn level(&self) -> Level {
+        let keyspace = self.keyspace();
+        match &self.memory_share {
+            Some(share) if !keyspace.eviction_policy().evicts() => {
+                share.level(keyspace.used_bytes())
+            }
+            _ => Level::own(keyspace.used_bytes(), self.memory_limit),
+        }
+    }
+
     /// True when the data takes more than the member with the least memory may use.
     pub(crate) fn is_over_memory(&self) -> bool {
-        self.keyspace().used_bytes() > self.memory_limit
+        let Level { used, limit, .. } = self.level();
+        used > limit
+    }
+
+    /// The limit that a machine needs for this member to hold `own_bytes`.
+    pub fn machine_bytes_for(&self, own_bytes: u64) -> u64 {
+        let evicts = self.keyspace().eviction_policy().evicts();
+        self.memory_share.as_ref().map_or(own_bytes, |it| it.machine_bytes_for(own_bytes, evicts))
     }
 
     /// True if keys can be evicted, or the elements of the last ones are still being freed.
@@ -486,9 +527,13 @@ impl Local {
 
     /// True when views keep so many old values that this node is beyond its reserve.
     pub fn holds_too_much(&self) -> bool {
-        let (keyspace, limit) = (self.keyspace(), self.settings.max_memory_bytes);
-        keyspace.engine().stats().held_bytes > reserve(limit)
-            && keyspace.used_bytes() > keyspace.data_limit(limit).saturating_add(reserve(limit))
+        let (keyspace, own) = (self.keyspace(), self.settings.max_memory_bytes);
+        let (Level { used, limit, .. }, beyond) = match self.memory_share {
+            Some(_) => (self.level(), self.memory_reserve),
+            None => (Level::own(keyspace.used_bytes(), own), reserve(own)),
+        };
+        keyspace.engine().stats().held_bytes > self.settings.share.of_u64(reserve(own))
+            && used > keyspace.data_limit(limit).saturating_add(beyond)
     }
 }
 

@@ -1,105 +1,179 @@
-//! Divides a machine's memory limit between its members, if the cluster has shards.
+//! How the members of a process share its memory and its disk, if the cluster has shards
+//! (`docs/decisions/0073`).
 //!
-//! Members tell each other the limits of their machines, and each divides the smallest one itself.
-//! If they told their shares, a machine that is still empty, or has died, would hold a large shard
-//! down to its own small share.
+//! Each member counts its data on a common scale, after every entry and before that is answered. A
+//! follower does so, too, so the leader of a shard knows the size of all others, wherever they are
+//! led. It judges a request by that sum, as a node without shards does by its own data.
 
-use crate::replica::Replica;
+use quorate_consensus::Share;
+
+use crate::scale::{SharedLoad, SharedScale};
+use crate::snapshots::disk_share::Measured;
 
 /// With eviction, the root may grow by the free memory divided by this. It evicts nothing, so the
 /// shards make room as it grows.
 const ROOT_GROWTH_PART: u64 = 32;
-/// Shares change in steps of an equal part divided by this. A limit that moved with each write
-/// would never count as reached for long enough to raise an alarm.
+/// With eviction, limits change in steps of an equal part divided by this. Whenever one changes,
+/// writes stop waiting for eviction.
 const STEPS: u64 = 64;
+/// Two snapshots and the smallest log take twice the data, and this fraction of them on top.
+const LOG_PART: u64 = 4;
+/// This fraction of the volume is divided equally in any case, so that a member with
+/// little data still has a log.
+const EQUAL_PART: u64 = 4;
 
-/// The other members on this machine.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// What the members of a process count together. Each gets a clone.
+#[derive(Clone, Debug, Default)]
 pub struct Neighbours {
-    /// The number of shards.
-    pub shards: u16,
-    /// What the data of the other shards take.
-    pub shards_bytes: u64,
-    /// What the root's data take; `None` for the root itself.
-    pub root_bytes: Option<u64>,
+    shards: u16,
+    /// What counts against the memory limit.
+    data: SharedScale,
+    /// The root's part of that.
+    root_data: SharedScale,
+    /// The memory of the engines.
+    memory: SharedScale,
+    /// Logs, snapshots and the files of the engines.
+    files: SharedScale,
+    /// Large answers that connections have not taken.
+    pub(crate) untaken: SharedScale,
+    /// Blocked commands.
+    pub(crate) blocked: SharedScale,
+    /// The command that is being staged.
+    pub(crate) staged: SharedScale,
 }
 
 impl Neighbours {
-    /// What their data take together.
-    pub(crate) fn bytes(self) -> u64 {
-        self.shards_bytes + self.root_bytes.unwrap_or_default()
+    /// For a root and `shards` shards.
+    pub fn new(shards: u16) -> Self {
+        Self { shards, ..Self::default() }
     }
 
-    /// A part of `limit` that does not depend on the data.
-    pub(crate) fn equal_part(self, limit: u64) -> u64 {
-        if limit == u64::MAX { limit } else { limit / u64::from(self.shards.max(1)) }
-    }
-
-    /// The part of `limit` for a member that holds `own_bytes`.
-    fn share(self, limit: u64, own_bytes: u64, evicts: bool) -> u64 {
-        if limit == u64::MAX {
-            return limit;
-        }
-        let of_root = |held: u64| held + limit.saturating_sub(held) / ROOT_GROWTH_PART;
-        let members = u64::from(self.shards) + 1;
-        let share = match self.root_bytes {
-            None if evicts => of_root(own_bytes),
-            Some(held) if evicts => self.equal_part(limit.saturating_sub(of_root(held))),
-            _ => own_bytes + limit.saturating_sub(own_bytes + self.bytes()) / members,
-        };
-        let step = (limit / members / STEPS).max(1);
-        (share - share % step).max(1)
+    /// Each member's part of the limits that are divided.
+    pub fn share(&self) -> Share {
+        Share::with_shards(self.shards)
     }
 }
 
-/// What a member knows about the memory of its machine.
-#[derive(Clone, Copy, Debug)]
+/// The data that a limit applies to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Level {
+    pub(crate) used: u64,
+    pub(crate) limit: u64,
+    /// What this member's entries may add before it looks again.
+    pub(crate) free: u64,
+}
+
+impl Level {
+    /// That of a member which has `limit` for itself.
+    #[inline]
+    pub(crate) fn own(used: u64, limit: u64) -> Self {
+        Self { used, limit, free: limit.saturating_sub(used) }
+    }
+}
+
+/// One member's place among its neighbours.
+#[derive(Debug)]
 pub(crate) struct MemoryShare {
-    pub(crate) neighbours: Neighbours,
-    /// This machine's limit.
-    pub(crate) machine_bytes: u64,
-    /// The smallest limit of all machines.
+    neighbours: Neighbours,
+    data: SharedLoad,
+    /// `None` in a shard.
+    root_data: Option<SharedLoad>,
+    memory: SharedLoad,
+    files: SharedLoad,
+    /// The files of all members and the free space, at the last measurement.
+    volume_bytes: Option<u64>,
+    /// The smallest limit of all machines. They tell each other their whole limits: the share of
+    /// one that is still empty, or has died, would hold a large shard down.
     pub(crate) smallest_bytes: u64,
 }
 
-impl Replica {
-    /// From now on, this replica's memory limit is that of a machine with these other members.
-    pub fn share_memory(&mut self, neighbours: Neighbours) {
-        let machine_bytes = self.machine_memory_bytes();
-        let smallest_bytes = self.memory_share.map_or(self.memory_limit, |it| it.smallest_bytes);
-        self.local.memory_share = Some(MemoryShare { neighbours, machine_bytes, smallest_bytes });
-        self.take_smallest_limit(smallest_bytes);
+impl MemoryShare {
+    pub(crate) fn new(neighbours: Neighbours, is_root: bool, smallest_bytes: u64) -> Self {
+        let (data, memory) = (neighbours.data.put(0), neighbours.memory.put(0));
+        let root_data = is_root.then(|| neighbours.root_data.put(0));
+        let files = neighbours.files.put(0);
+        Self { neighbours, data, root_data, memory, files, volume_bytes: None, smallest_bytes }
     }
 
-    /// The limit that a machine needs for this member to hold `own_bytes`.
-    pub fn machine_bytes_for(&self, own_bytes: u64) -> u64 {
-        let Some(MemoryShare { neighbours, .. }) = self.memory_share else { return own_bytes };
-        match neighbours.root_bytes {
-            Some(of_root) if self.keyspace().eviction_policy().evicts() => {
-                of_root + own_bytes * u64::from(neighbours.shards)
-            }
-            _ => own_bytes + neighbours.bytes(),
+    pub(crate) fn is_root(&self) -> bool {
+        self.root_data.is_some()
+    }
+
+    /// Tells the neighbours what this member's data and its engine take.
+    pub(crate) fn tell(&mut self, used_bytes: u64, memory_bytes: u64) {
+        self.data.set(used_bytes);
+        self.root_data.iter_mut().for_each(|load| load.set(used_bytes));
+        self.memory.set(memory_bytes);
+    }
+
+    /// Tells them what its files take, while the volume has `free_bytes`.
+    pub(crate) fn tell_files(&mut self, bytes: u64, free_bytes: u64) {
+        self.files.set(bytes);
+        self.volume_bytes = Some(free_bytes.saturating_add(self.neighbours.files.bytes()));
+    }
+
+    /// What the data of the other members take.
+    pub(crate) fn others_data(&self) -> u64 {
+        self.data.others()
+    }
+
+    /// What their engines take.
+    pub(crate) fn others_memory(&self) -> u64 {
+        self.memory.others()
+    }
+
+    /// A shard's part of `limit`, whatever its data are.
+    pub(crate) fn equal_part(&self, limit: u64) -> u64 {
+        if limit == u64::MAX { limit } else { limit / u64::from(self.neighbours.shards.max(1)) }
+    }
+
+    fn members(&self) -> u64 {
+        self.neighbours.share().members().into()
+    }
+
+    /// The most that this member's data may take now.
+    pub(crate) fn limit(&self, evicts: bool) -> u64 {
+        let limit = self.smallest_bytes;
+        if limit == u64::MAX {
+            return limit;
+        }
+        if !evicts {
+            return limit.saturating_sub(self.others_data()).max(1);
+        }
+        let held = self.neighbours.root_data.bytes();
+        let of_root = held + limit.saturating_sub(held) / ROOT_GROWTH_PART;
+        let of_shard = self.equal_part(limit.saturating_sub(of_root));
+        let share = if self.is_root() { of_root } else { of_shard };
+        let step = (limit / self.members() / STEPS).max(1);
+        (share - share % step).max(1)
+    }
+
+    /// The limit that the machine needs for this member to hold `own_bytes`.
+    pub(crate) fn machine_bytes_for(&self, own_bytes: u64, evicts: bool) -> u64 {
+        if evicts && !self.is_root() {
+            self.neighbours.root_data.bytes() + own_bytes * u64::from(self.neighbours.shards)
+        } else {
+            own_bytes + self.others_data()
         }
     }
 
-    /// Takes the smallest memory limit of all members, or this replica's share of it.
-    pub(crate) fn take_smallest_limit(&mut self, smallest_bytes: u64) {
-        let Some(share) = self.memory_share else {
-            self.local.memory_limit = smallest_bytes;
-            return;
-        };
-        let MemoryShare { neighbours, machine_bytes, .. } = share;
-        let keyspace = self.keyspace();
-        let (used, evicts) = (keyspace.used_bytes(), keyspace.eviction_policy().evicts());
-        self.local.memory_share = Some(MemoryShare { smallest_bytes, ..share });
-        self.local.memory_limit = neighbours.share(smallest_bytes, used, evicts);
-        // Buffers and scripts are sized by this. On the disk engine, data takes no part of it.
-        let own = if self.keyspace().may_be_cold() {
-            0
-        } else {
-            neighbours.share(machine_bytes, used, evicts)
-        };
-        self.local.settings.max_memory_bytes = own.max(neighbours.equal_part(machine_bytes));
+    /// The level of the whole machine, for a member that holds `own_bytes`. All leaders may fill
+    /// the free memory at the same time, so each takes only its part of that at once.
+    pub(crate) fn level(&self, own_bytes: u64) -> Level {
+        let whole = Level::own(own_bytes + self.others_data(), self.smallest_bytes);
+        Level { free: whole.free.div_ceil(self.members()), ..whole }
+    }
+
+    /// This member's part of the volume: what its data need there, and an equal part of the rest.
+    /// `None` until the volume is measured.
+    pub(crate) fn volume(&self) -> Option<Measured> {
+        let (whole, own) = (self.volume_bytes?, self.data.bytes());
+        let all = own + self.others_data();
+        let needed = (2 * all + all / LOG_PART).min(whole - whole / EQUAL_PART);
+        let of_data = u128::from(needed) * u128::from(own) / u128::from(all.max(1));
+        let part = u64::try_from(of_data).unwrap_or(needed) + (whole - needed) / self.members();
+        let used = self.files.bytes().min(part);
+        Some(Measured { free: part - used, used })
     }
 }
 
@@ -110,36 +184,45 @@ mod tests {
     const MIB: u64 = 1 << 20;
     const LIMIT: u64 = 1000 * MIB;
 
-    /// The shares of the root and the shards, which hold `held`, in this order.
-    fn shares(held: [u64; 5], evicts: bool) -> [u64; 5] {
-        let held = held.map(|mib| mib * MIB);
-        std::array::from_fn(|member| {
-            let own = if member == 0 { 0 } else { held[member] };
-            let shards_bytes = held[1..].iter().sum::<u64>() - own;
-            let root_bytes = (member != 0).then_some(held[0]);
-            Neighbours { shards: 4, shards_bytes, root_bytes }.share(LIMIT, held[member], evicts)
-        })
+    /// What `ask` says, in MiB, about the root and four shards, which hold `held` MiB in this
+    /// order.
+    fn ask_all(held: [u64; 5], ask: impl Fn(&MemoryShare, u64) -> u64) -> [u64; 5] {
+        let neighbours = Neighbours::new(4);
+        let members: [_; 5] = std::array::from_fn(|at| {
+            let mut member = MemoryShare::new(neighbours.clone(), at == 0, LIMIT);
+            member.tell(held[at] * MIB, 0);
+            member.tell_files(0, LIMIT);
+            member
+        });
+        std::array::from_fn(|at| ask(&members[at], held[at] * MIB) / MIB)
     }
 
     #[test]
-    fn a_member_gets_what_it_holds_and_an_equal_part_of_the_rest() {
-        assert_eq!(shares([0; 5], false), [200 * MIB; 5]);
-        assert_eq!(shares([0, 875, 0, 0, 0], false), [25, 900, 25, 25, 25].map(|it| it * MIB));
-        let full = shares([100, 300, 300, 300, 0], false);
-        assert_eq!(full, [100 * MIB, 300 * MIB, 300 * MIB, 300 * MIB, 1]);
+    fn a_member_may_take_all_that_the_others_leave_but_only_its_part_at_once() {
+        let held = [100, 700, 100, 0, 0];
+        assert_eq!(ask_all(held, |it, _| it.limit(false)), [200, 800, 200, 100, 100]);
+        assert_eq!(ask_all(held, |it, own| it.level(own).used), [900; 5]);
+        assert_eq!(ask_all(held, |it, own| it.level(own).free), [20; 5]);
+        assert_eq!(ask_all([100, 300, 300, 300, 1], |it, own| it.level(own).free), [0; 5]);
     }
 
     #[test]
     fn with_eviction_the_shards_get_equal_parts_of_what_the_root_leaves() {
-        let [root, shards @ ..] = shares([200, 700, 0, 0, 0], true);
-        assert_eq!(root, 225 * MIB);
-        assert_eq!(shards, [775 * MIB / 4; 4]);
+        assert_eq!(ask_all([200, 700, 0, 0, 0], |it, _| it.limit(true)), [225, 193, 193, 193, 193]);
     }
 
     #[test]
     fn no_limit_stays_none() {
-        let neighbours = Neighbours { shards: 4, shards_bytes: MIB, root_bytes: Some(MIB) };
-        assert_eq!(neighbours.share(u64::MAX, MIB, false), u64::MAX);
-        assert_eq!(neighbours.equal_part(u64::MAX), u64::MAX);
+        let member = MemoryShare::new(Neighbours::new(4), false, u64::MAX);
+        assert_eq!([member.limit(false), member.limit(true)], [u64::MAX; 2]);
+        assert_eq!(member.equal_part(u64::MAX), u64::MAX);
+    }
+
+    #[test]
+    fn a_large_shard_has_the_disk_space_for_its_snapshot_and_a_small_one_still_has_some() {
+        let parts = |held| ask_all(held, |it, _| it.volume().unwrap().bytes());
+        assert_eq!(parts([0; 5]), [200; 5]);
+        assert_eq!(parts([0, 200, 0, 0, 0]), [110, 560, 110, 110, 110]);
+        assert_eq!(parts([0, 400, 200, 0, 0]), [50, 550, 300, 50, 50]);
     }
 }

@@ -169,6 +169,8 @@ impl Replica {
             epoch: 0,
             leavers: Leavers::default(),
             memory_limit: 0,
+            memory_reserve: 0,
+            views_bytes_max: 0,
             memory_share: None,
             disk_share: DiskShare::new(start.volume, engine.stats().disk_bytes, now),
             log,
@@ -190,7 +192,7 @@ impl Replica {
         Self {
             writes: Writes::default(),
             reads: Reads::default(),
-            apply_queue: ApplyQueue::default(),
+            apply_queue: ApplyQueue::new(local.settings.share),
             scripts: Scripts::default(),
             staging: Staging::default(),
             tickets: Tickets::default(),

@@ -22,6 +22,7 @@ use quorate_script::{Interpreter, Limits};
 
 use crate::propose::trying::Trying;
 use crate::scripts::node::Shared;
+use crate::settings::Settings;
 
 pub(crate) use self::node::is_read_only;
 
@@ -39,11 +40,14 @@ pub(crate) struct Scripts {
     pub(crate) time_us: Cell<u64>,
 }
 
-/// The limits of a script on a node that has `max_memory_bytes` for its data. Up to three run at a
-/// time, and each must be able to pass the largest value on, which takes a copy of it.
-pub(crate) fn limits(max_memory_bytes: u64) -> Limits {
-    let share = usize::try_from(max_memory_bytes / 8).unwrap_or(usize::MAX);
-    Limits { memory_bytes: share.clamp(3 * VALUE_BYTES_MAX, Limits::default().memory_bytes) }
+/// The limits of a script on a member. Up to three run there at a time, and each must be able to
+/// pass the largest value on, which takes a copy of it.
+#[inline]
+pub(crate) fn limits(Settings { max_memory_bytes, share, .. }: &Settings) -> Limits {
+    let (whole, most) =
+        (usize::try_from(max_memory_bytes / 8).unwrap_or(usize::MAX), Limits::default());
+    let memory_bytes = share.of(whole).clamp(3 * VALUE_BYTES_MAX, most.memory_bytes);
+    Limits { memory_bytes, kept_bytes: share.of(most.kept_bytes) }
 }
 
 /// The VM in `place` with these limits. It is made if there is none yet.

@@ -28,6 +28,7 @@ use self::read_order::ReadOrder;
 pub(crate) use self::read_order::Retracted;
 use self::senders::Senders;
 use crate::entry::Conditions;
+use crate::scale::{SharedLoad, SharedScale};
 
 /// A command that waits for the session's earlier ones, encoded as a part.
 #[derive(Debug)]
@@ -68,16 +69,6 @@ impl Scale {
         self.0.get()
     }
 
-    /// Why there is no space for an answer of this size. An answer that is too large by itself is
-    /// left for the protocol to refuse, because a retry would not help.
-    fn refusal(&self, bytes: usize) -> Option<Error> {
-        let reason =
-            "answers that clients have not taken fill the memory which this node has for them";
-        let held = self.bytes();
-        (held > 0 && held + bytes > UNREAD_BYTES_MAX)
-            .then(|| Error::Overloaded { reason: reason.into() })
-    }
-
     /// Adds `bytes` until the load is dropped. A connection may end at any time.
     pub(crate) fn put(&self, bytes: usize) -> Load {
         self.0.set(self.0.get() + bytes);
@@ -87,7 +78,7 @@ impl Scale {
 
 /// Bytes that are counted on a [`Scale`].
 #[derive(Debug)]
-pub struct Load {
+pub(crate) struct Load {
     scale: Scale,
     bytes: usize,
 }
@@ -133,7 +124,16 @@ impl CommandKind {
 }
 
 /// An answer, and its counted bytes.
-pub(crate) type Weighed = (Answer, Option<Load>);
+pub(crate) type Weighed = (Answer, Option<SharedLoad>);
+
+/// Why there is no space on `scale` for an answer of this size. An answer that is too large by
+/// itself is left for the protocol to refuse, because a retry would not help.
+fn refusal_on(scale: &SharedScale, bytes: usize) -> Option<Error> {
+    let reason = "answers that clients have not taken fill the memory which this node has for them";
+    let held = scale.bytes();
+    (held > 0 && held + bytes as u64 > UNREAD_BYTES_MAX as u64)
+        .then(|| Error::Overloaded { reason: reason.into() })
+}
 
 /// Smaller answers are not worth weighing.
 const WEIGHED_BYTES_MIN: usize = 4 * 1024;
@@ -155,7 +155,7 @@ struct State {
     /// Answers from number `base` on; `None` if it is not there yet.
     answers: VecDeque<Option<Weighed>>,
     /// Counts answers until the connection takes them, if set.
-    scale: Option<Scale>,
+    scale: Option<SharedScale>,
     owned: Owned,
     /// True while there may be unfinished writes that make values anew.
     remakes: bool,
@@ -209,7 +209,7 @@ pub(crate) enum Turn {
 impl Pipeline {
     /// Creates a pipeline that counts its `owned` answers on `scale`, so that a client which reads
     /// slowly can't fill the memory.
-    pub(crate) fn weighing(scale: Scale, owned: Owned) -> Self {
+    pub(crate) fn weighing(scale: SharedScale, owned: Owned) -> Self {
         Self(Rc::new(RefCell::new(State { scale: Some(scale), owned, ..State::default() })))
     }
 
@@ -446,16 +446,16 @@ impl State {
             return (answer, None);
         }
         if !waiter.kind.is_write()
-            && let Some(refusal) = scale.refusal(bytes)
+            && let Some(refusal) = refusal_on(scale, bytes)
         {
             return (Err(refusal), None);
         }
-        let load = scale.put(bytes);
+        let load = scale.put(bytes as u64);
         (answer, Some(load))
     }
 
     /// The scale for an answer that owns its memory.
-    fn scale_of(&self, reply: &Reply) -> Option<&Scale> {
+    fn scale_of(&self, reply: &Reply) -> Option<&SharedScale> {
         let is_list = matches!(reply, Reply::Array(_) | Reply::Map(_) | Reply::Set(_));
         let is_owned = is_list || self.owned == Owned::All || self.remakes;
         self.scale.as_ref().filter(|_| is_owned)
@@ -601,7 +601,7 @@ impl Waiter {
         if state.is_abandoned {
             return Some(Error::not_applied("its session has ended"));
         }
-        state.scale_of(reply)?.refusal(self.weight_of(reply))
+        refusal_on(state.scale_of(reply)?, self.weight_of(reply))
     }
 
     /// The highest index at which an answer to its session was true.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_api::{Consistency, EvictionPolicy};
-use quorate_consensus::Pace;
+use quorate_consensus::{Pace, Share};
 use quorate_engine::EngineFactory;
 
 /// What a node tells its replica at the start.
@@ -19,9 +19,11 @@ pub struct Settings {
     pub consistency: Consistency,
     /// How the group keeps time.
     pub pace: Pace,
-    /// Writes that grow the data are refused when the engine holds more. This is the share of
-    /// this replica.
+    /// Writes that grow the data are refused when the engine holds more. With shards, this is the
+    /// limit of the whole process.
     pub max_memory_bytes: u64,
+    /// Its part of the other limits of the process.
+    pub share: Share,
     /// Which keys are evicted beyond the memory limit. It takes effect when this replica leads.
     pub eviction_policy: EvictionPolicy,
     /// A snapshot is made when the log since the last one is larger than both this size and the

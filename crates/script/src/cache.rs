@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 /// The most entries in a cache. Applications have some dozens of scripts.
 const ENTRIES_MAX: usize = 500;
 /// The most memory for the keys and code in a cache, however high the memory limit of scripts is.
-const BYTES_MAX: usize = 16 * 1024 * 1024;
+pub(crate) const BYTES_MAX: usize = 16 * 1024 * 1024;
 
 struct Entry<T> {
     value: T,

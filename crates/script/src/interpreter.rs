@@ -31,11 +31,20 @@ pub struct Limits {
     /// The memory of a script: its data, the arguments of its calls and its reply. Compiled scripts
     /// that are kept take up to a quarter of it, and libraries up to an eighth.
     pub memory_bytes: usize,
+    /// The most for the kept scripts, and for the libraries, however much memory a script has.
+    pub kept_bytes: usize,
+}
+
+impl Limits {
+    /// The limits for scripts of this much memory.
+    pub const fn of_memory(memory_bytes: usize) -> Self {
+        Self { memory_bytes, kept_bytes: crate::cache::BYTES_MAX }
+    }
 }
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { memory_bytes: 256 * 1024 * 1024 }
+        Self::of_memory(256 * 1024 * 1024)
     }
 }
 
@@ -80,20 +89,20 @@ impl Interpreter {
     #[allow(clippy::expect_used, reason = "said above")]
     pub fn new(limits: Limits) -> Self {
         let vm = Vm::open().expect("the sandbox is ours");
-        let mut interpreter = Self { limits, vm };
+        let mut interpreter = Self { limits: Limits::default(), vm };
         interpreter.set_limits(limits);
         interpreter
     }
 
     /// Changes the limits for the scripts to come. It costs nothing if they stay the same.
     pub fn set_limits(&mut self, limits: Limits) {
-        self.limits = limits;
+        let kept_before = std::mem::replace(&mut self.limits, limits).kept_bytes;
         let Vm { lua, scripts, libraries, run, .. } = &mut self.vm;
         // For mlua, 0 means no limit.
         let bytes = limits.memory_bytes.max(1);
-        if run.meter.limit_bytes.replace(bytes) != bytes {
-            scripts.fit(bytes / 4);
-            libraries.fit(bytes / 8);
+        if run.meter.limit_bytes.replace(bytes) != bytes || kept_before != limits.kept_bytes {
+            scripts.fit(limits.kept_bytes.min(bytes / 4));
+            libraries.fit(limits.kept_bytes.min(bytes / 8));
             lua.expire_registry_values();
             if lua.used_memory() > bytes / 2 {
                 run.meter.shrink(lua);

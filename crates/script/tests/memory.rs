@@ -12,7 +12,7 @@ use quorate_script::{Halt, Interpreter, Limits};
 use support::{Keys, show};
 
 const MIB: usize = 1024 * 1024;
-const LIMITS: Limits = Limits { memory_bytes: 8 * MIB };
+const LIMITS: Limits = Limits::of_memory(8 * MIB);
 
 fn run(machine: &mut Interpreter, script: &str) -> String {
     match machine.run(script.as_bytes(), &[], &[], &mut Keys::default()) {
@@ -73,7 +73,7 @@ fn nothing_is_copied_before_the_limit_is_checked() {
 
 #[test]
 fn arguments_and_the_code_count() {
-    let mut machine = Interpreter::new(Limits { memory_bytes: MIB });
+    let mut machine = Interpreter::new(Limits::of_memory(MIB));
     let args = [vec![b'x'; MIB].into()];
     let ran = machine.run(b"return 1", &[], &args, &mut Keys::default());
     assert!(matches!(ran, Err(Halt::Exceeded(_))), "{ran:?}");
@@ -86,7 +86,7 @@ fn arguments_and_the_code_count() {
 
 #[test]
 fn garbage_and_kept_scripts_leave_a_script_its_memory() {
-    let mut machine = Interpreter::new(Limits { memory_bytes: 2 * MIB });
+    let mut machine = Interpreter::new(Limits::of_memory(2 * MIB));
     for number in 0..200 {
         let body = format!("local n = {number} {}", "n = n + 1 ".repeat(1000));
         machine.check(body.as_bytes()).unwrap();

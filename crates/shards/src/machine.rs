@@ -24,7 +24,7 @@ use tokio::sync::{mpsc, watch};
 
 use self::backups::Ends;
 use self::rounds::Rounds;
-use crate::member::Member;
+use crate::member::{Member, SharedLanes};
 
 /// How long another machine may take to say which shard it wants.
 const HELLO_TIME: Duration = Duration::from_secs(3);
@@ -64,7 +64,10 @@ impl Machine {
     /// majority to vote.
     pub fn start(env: &Env, root: Node, shards: u16) -> Self {
         let (news, woken) = mpsc::channel(1);
-        let start = |shard| Member::start(env, root.config_of_shard(ShardId(shard)), news.clone());
+        let lanes = SharedLanes::default();
+        let start = |shard| {
+            Member::start(env, root.config_of_shard(ShardId(shard)), lanes.clone(), news.clone())
+        };
         let members = (1..=shards).map(start).collect();
         let machine = Self(Rc::new(Parts {
             env: env.clone(),

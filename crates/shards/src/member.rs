@@ -16,6 +16,7 @@ use quorate_node::{Config, Node};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use self::tasks::ShardTasks;
+pub(crate) use self::tasks::SharedLanes;
 
 /// How often a member reports to its machine.
 pub(crate) const REPORT_EVERY: Duration = Duration::from_millis(200);
@@ -56,7 +57,12 @@ struct Reporter {
 impl Member {
     /// Starts the thread, which loads the data. The member sends on `news` when it has done so,
     /// when its leader changes, and when it ends.
-    pub(crate) fn start(env: &Env, config: Config, news: mpsc::Sender<()>) -> Self {
+    pub(crate) fn start(
+        env: &Env,
+        config: Config,
+        lanes: SharedLanes,
+        news: mpsc::Sender<()>,
+    ) -> Self {
         let shard = ShardId(config.sharding.shard());
         let (id, engine) = (config.id.clone(), config.cellar.kind().name());
         let status = Status { id, engine, role: Role::Waiting, loading: true, ..Status::default() };
@@ -64,7 +70,7 @@ impl Member {
         let (told, state) = watch::channel(State { report, ..State::default() });
         let (reporter, (jobs, waiting)) =
             (Reporter { state: told, news }, mpsc::unbounded_channel());
-        let tasks = Arc::new(ShardTasks::new(Arc::clone(&env.tasks), shard));
+        let tasks = Arc::new(ShardTasks::new(Arc::clone(&env.tasks), lanes, shard));
         let (span, theirs) = (tasks.span(), reporter.clone());
         let own = Env { tasks, ..env.clone() };
         let main = move || -> Task {

@@ -42,6 +42,7 @@ use quorate_api::{
 };
 use quorate_env::Env;
 use quorate_node::backup::Reader;
+use quorate_node::shards::Share;
 
 use self::relay::Relay;
 use self::session::RoutedSession;
@@ -70,13 +71,13 @@ impl Router {
             _ if asked.is_loading() => Err(Error::loading()),
             map => map.ok_or_else(|| Error::not_applied("this machine has no map of shards yet")),
         };
-        let hub = root.offer_hub();
+        let (hub, share) = (root.offer_hub(), Share::with_shards(root.shards().unwrap_or(0)));
         let (shared, ends) = Shared::start(env, Rc::new(root), machine.members().len(), map);
         for (member, end) in machine.members().iter().zip(ends) {
             let hub = hub.clone();
             member.spawn(move |env, node| {
                 node.use_hub(hub);
-                Box::pin(Relay::new(env, Box::new(node), end).run())
+                Box::pin(Relay::new(env, Box::new(node), end).keep_to(share).run())
             });
             env.tasks.spawn(Box::pin(copies::keep_current(Rc::downgrade(&shared), member.clone())));
         }

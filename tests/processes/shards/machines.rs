@@ -197,25 +197,71 @@ fn the_members_of_shards_encrypt_what_they_send() {
     assert!(gate.has_heard(b"QUORATE") && !gate.has_heard(b"what nobody else must know"));
 }
 
+/// True if `words` are carried out, and false if they are refused for lack of memory.
+fn is_taken(addr: &str, words: &[&str]) -> bool {
+    let mut connection = crate::client::connect(addr).unwrap();
+    let outcome = crate::client::command(words).exec(&mut connection);
+    outcome.inspect_err(|error| assert_eq!(error.code(), Some("OOM"), "{error}")).is_ok()
+}
+
 #[test]
 fn one_shard_may_fill_the_memory_of_the_machine_and_all_together_no_more() {
     let cluster = alone(&["--shards", "4", "--max-memory", "40mb"]);
-    let value = "x".repeat(200_000);
-    let mut written = 0;
-    let is_taken = |key: String| {
-        let mut connection = crate::client::connect(cluster.addr(0)).unwrap();
-        let outcome = crate::client::command(&["SET", &key, &value]).exec(&mut connection);
-        outcome.inspect_err(|error| assert_eq!(error.code(), Some("OOM"), "{error}")).is_ok()
+    // With its key, the allocator rounds this up to 256 KiB. So the limit holds nearly 160.
+    let (addr, bytes) = (cluster.addr(0), 260_000);
+    let script = format!(
+        "for i = 1, 120 do redis.call('SET', '{{one}}' .. i, string.rep('x', {bytes})) end"
+    );
+    assert!(
+        is_taken(addr, &["EVAL", &script, "1", "{one}"]),
+        "one request may take three quarters"
+    );
+    let value = "x".repeat(bytes);
+    let fill = |client| {
+        (0..40).filter(|key| is_taken(addr, &["SET", &format!("{client}:{key}"), &value])).count()
     };
-    until("one shard holds three quarters of the limit", LONG, || {
-        written += usize::from(is_taken(format!("{{one}}{written}")));
-        if written >= 140 { Ok(()) } else { Err(format!("it has {written} values")) }
+    let written: usize = std::thread::scope(|scope| {
+        let clients = [0, 1, 2, 3].map(|client| scope.spawn(move || fill(client)));
+        clients.into_iter().map(|client| client.join().unwrap()).sum()
     });
-    written += (0..200).filter(|number| is_taken(format!("key:{number}"))).count();
-    // The limit holds 209. Members hear of each other's data a little later, so fast writes exceed
-    // it. If each had the whole limit, all 340 would be taken.
-    assert!((150..=270).contains(&written), "{written} values of 200 kB");
+    // Each client may have begun one write below the limit.
+    assert!((159..=163).contains(&(120 + written)), "{written} more values");
     cluster.wait_for_log(0, "the data has reached the lowest max-memory, 40 MiB");
+    cluster.tell(0, &["DEL", "{one}1", "{one}2", "{one}3", "{one}4", "{one}5", "{one}6"]);
+    assert!(is_taken(addr, &["SET", "foo", "1"]) && is_taken(addr, &["SET", "bar", "1"]));
+}
+
+#[test]
+fn with_eviction_a_value_that_would_displace_its_whole_shard_is_refused_with_the_reason() {
+    let cluster = alone(&["--shards", "4", "--max-memory", "40mb"]);
+    cluster.tell(0, &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
+    cluster.tell(0, &["SET", "{one}fits", &"x".repeat(6 << 20)]);
+    let mut connection = crate::client::connect(cluster.addr(0)).unwrap();
+    let large = crate::client::command(&["SET", "{one}large", &"x".repeat(16 << 20)]);
+    let error = large.exec(&mut connection).unwrap_err().to_string();
+    assert!(error.contains("that each shard has of 'maxmemory'"), "{error}");
+    assert_eq!(cluster.ask::<usize>(0, &["STRLEN", "{one}fits"]), 6 << 20);
+}
+
+#[test]
+fn a_change_of_votes_is_done_and_a_node_is_ready_only_when_all_shards_have_followed() {
+    let mut cluster = alone(&["--shards", "4"]);
+    let votes = |cluster: &Cluster, node, name: &str| {
+        let has_vote = |row: &serde_json::Value| row["id"] == name && row["voter"] == true;
+        let listed = shards(cluster, node).unwrap();
+        listed.iter().filter(|it| it["members"].as_array().unwrap().iter().any(has_vote)).count()
+    };
+    let second = cluster.add(JoinMode::Wait);
+    cluster.wait_for_log(second, "listening on");
+    for (command, member, expected) in
+        [("add", cluster.addr(second), 4), ("demote", "n2", 0), ("promote", "n2", 4)]
+    {
+        done(&["member", command, member, "--addr", cluster.addr(0)]);
+        assert_eq!(votes(&cluster, 0, "n2"), expected, "{command}");
+    }
+    let third = cluster.add(JoinMode::Join);
+    cluster.wait_until_ready();
+    assert_eq!(votes(&cluster, third, "n3"), 4);
 }
 
 #[test]
@@ -256,11 +302,12 @@ fn the_library_opens_no_directory_of_a_cluster_with_shards() {
 
 #[test]
 fn the_most_shards_run_on_few_threads_and_one_more_is_refused() {
-    let mut cluster = Cluster::empty(&["--shards", "64"]);
-    cluster.add(JoinMode::Bootstrap);
-    wait_for_members(&cluster, "n1");
+    let mut cluster = alone(&["--shards", "64", "--engine", "disk", "--snapshot-log-size", "32kb"]);
+    // So much makes most shards flush, and a script of this length leaves the loop.
+    let script = "for i = 1, 5e5 do end return redis.call('SET', KEYS[1], string.rep('x', 50000))";
+    (0..64).for_each(|key| cluster.tell(0, &["EVAL", script, "1", &key.to_string()]));
     let threads = fs::read_dir(format!("/proc/{}/task", cluster.process(0).id())).unwrap().count();
-    assert!(threads < 64 * 10, "{threads} threads");
+    assert!(threads < 3 * 64 + 110, "{threads} threads");
     let ended = run(&["serve", "--shards", "65", "--print-config"]);
     assert!(ended.code == Some(2) && ended.err.contains("64"), "{ended:?}");
 }

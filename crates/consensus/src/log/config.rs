@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::error::LogError;
+use crate::Share;
 
 /// The largest segment: an offset always fits into 32 bits.
 pub const SEGMENT_BYTES_MAX: u64 = 1 << 30;
@@ -18,8 +19,8 @@ pub struct LogConfig {
     /// begins with a smaller one. A log that must stay small has smaller ones, too, except for
     /// batches that need one of this size: see [`super::Log::keep_within`].)
     pub segment_bytes: u64,
-    /// How many logs like this one share the volume. Each usually has so much smaller segments.
-    pub logs: u64,
+    /// Its part of the process. Its segments usually have that part of their size.
+    pub share: Share,
     /// The part of the allocated space that new proposals leave free. So on a full disk there is
     /// still space for votes, terms, commit indexes and purge points. In a small segment it is an
     /// eighth.
@@ -32,7 +33,7 @@ impl Default for LogConfig {
     fn default() -> Self {
         Self {
             segment_bytes: 64 * 1024 * 1024,
-            logs: 1,
+            share: Share::WHOLE,
             reserve_bytes: 4 * 1024 * 1024,
             retry_after: Duration::from_secs(1),
         }

@@ -367,7 +367,7 @@ impl Recovery<'_> {
             let rounded = bytes.next_multiple_of(ROUND_BYTES);
             u32::try_from(rounded).map_err(|_| LogError::Config("too large".into()))
         };
-        let larger = size(need + self.config.segment_bytes / FIRST_PART)?;
+        let larger = size(need + self.config.share.of_u64(self.config.segment_bytes) / FIRST_PART)?;
         if let Some(segment) = self.files.create(larger)? {
             return Ok(Some(segment));
         }

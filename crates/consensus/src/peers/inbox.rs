@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 
 use super::{FrameKind, LinkKind};
-use crate::NodeId;
+use crate::{NodeId, Share};
 
 /// When more bytes than this wait, connections are not read.
 const WAITING_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -54,6 +54,9 @@ struct State {
     /// For each link that reaches us: the run of its node, and the number of its newest connection.
     newest: BTreeMap<(NodeId, LinkKind), (u64, u64)>,
     connections: u64,
+    share: Share,
+    bytes_max: usize,
+    snapshot_bytes_max: usize,
 }
 
 /// One of the connections that a node has opened for a link.
@@ -65,8 +68,14 @@ pub(super) struct Source {
 }
 
 /// A queue between the connections and their owner, on one thread.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct Inbox(Rc<RefCell<State>>);
+
+impl Default for Inbox {
+    fn default() -> Self {
+        Self::new(Share::WHOLE)
+    }
+}
 
 impl std::fmt::Debug for Inbox {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -75,6 +84,22 @@ impl std::fmt::Debug for Inbox {
 }
 
 impl Inbox {
+    /// An empty one, for a member with this part of its process.
+    pub fn new(share: Share) -> Self {
+        let (bytes_max, snapshot_bytes_max) =
+            (share.of(WAITING_BYTES_MAX), share.of(SNAPSHOT_BYTES_MAX));
+        Self(Rc::new(RefCell::new(State {
+            share,
+            bytes_max,
+            snapshot_bytes_max,
+            ..State::default()
+        })))
+    }
+
+    pub(super) fn share(&self) -> Share {
+        self.0.borrow().share
+    }
+
     /// Adds an event and wakes the owner.
     pub(super) fn push(&self, event: Event) {
         let mut state = self.0.borrow_mut();
@@ -111,8 +136,8 @@ impl Inbox {
     pub(super) fn poll_space(&self, freight: Freight, cx: &mut Context<'_>) -> Poll<()> {
         let mut state = self.0.borrow_mut();
         let snapshots = freight == Freight::Snapshots;
-        if state.bytes <= WAITING_BYTES_MAX
-            && !(snapshots && state.snapshot_bytes > SNAPSHOT_BYTES_MAX)
+        if state.bytes <= state.bytes_max
+            && !(snapshots && state.snapshot_bytes > state.snapshot_bytes_max)
         {
             return Poll::Ready(());
         }
@@ -155,7 +180,7 @@ impl Inbox {
 
 impl State {
     fn wake_writers(&mut self) {
-        if self.bytes <= WAITING_BYTES_MAX {
+        if self.bytes <= self.bytes_max {
             self.writers.drain(..).for_each(Waker::wake);
         }
     }

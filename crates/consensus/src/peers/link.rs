@@ -17,7 +17,7 @@ use super::dial::{DialError, dial};
 use super::frame::TURN_BYTES_MAX;
 use super::outbox::Outbox;
 use super::{Admission, Event, FrameKind, Hello, Inbox, LinkKind, Purpose, Secret, Welcome};
-use crate::NodeId;
+use crate::{NodeId, Share};
 
 /// The most bytes that may be queued for a peer. Further frames are dropped, and Raft repeats them.
 const QUEUE_BYTES_MAX: usize = 256 * 1024 * 1024;
@@ -46,16 +46,20 @@ pub(super) struct Parts {
 pub(super) struct Link {
     to: Target,
     queue: RefCell<Outbox>,
+    /// The limit for Raft's messages. Nobody repeats the other frames, which have the limits of
+    /// their senders.
+    raft_bytes_max: usize,
     pub(super) up: Cell<bool>,
     closed: Cell<bool>,
     waker: RefCell<Option<Waker>>,
 }
 
 impl Link {
-    pub(super) fn new(to: Target) -> Rc<Self> {
+    pub(super) fn new(to: Target, share: Share) -> Rc<Self> {
         Rc::new(Self {
             to,
             queue: RefCell::default(),
+            raft_bytes_max: share.of(QUEUE_BYTES_MAX),
             up: Cell::new(false),
             closed: Cell::new(false),
             waker: RefCell::default(),
@@ -92,7 +96,9 @@ impl Link {
         tail: Option<&Bytes>,
     ) -> bool {
         let mut queue = self.queue.borrow_mut();
-        if !self.up.get() || queue.bytes() > QUEUE_BYTES_MAX {
+        let is_full = queue.bytes() > self.raft_bytes_max
+            && (kind == FrameKind::Raft || queue.bytes() > QUEUE_BYTES_MAX);
+        if !self.up.get() || is_full {
             return false;
         }
         let queued = queue.push(kind, write, tail);

@@ -35,6 +35,8 @@ impl Default for DiskOptions {
 const FLUSH_BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// Smaller overlays cost more in rewritten tables than they save in memory.
 const FLUSH_BYTES_MIN: u64 = 8 * 1024 * 1024;
+/// The same for one of many engines in a process, each of which has as much less data.
+const PART_FLUSH_BYTES_MIN: u64 = 1024 * 1024;
 /// Smaller tables would make too many files.
 const TABLE_BYTES_MIN: u64 = 1024 * 1024;
 const HELD_BYTES_MIN: u64 = 1024 * 1024;
@@ -250,6 +252,9 @@ impl EngineFactory for DiskFactory {
         let cache_bytes = self.options.cache_bytes / u64::from(parts) * u64::from(self.parts);
         let files = self.files_max.load(Ordering::Relaxed) * usize::from(self.parts);
         let files_max = AtomicUsize::new((files / usize::from(parts)).clamp(FILES_MIN, FILES_MAX));
-        Some(Arc::new(Self { files_max, parts, ..Self::new(DiskOptions::with_cache(cache_bytes)) }))
+        let whole = DiskOptions::with_cache(cache_bytes * u64::from(parts));
+        let flush_bytes = (whole.flush_bytes / u64::from(parts)).max(PART_FLUSH_BYTES_MIN);
+        let options = DiskOptions { cache_bytes, flush_bytes };
+        Some(Arc::new(Self { files_max, parts, ..Self::new(options) }))
     }
 }

@@ -62,7 +62,12 @@ fn a_voter_is_not_ready_before_it_votes_in_every_shard() {
     let mut world = World::new();
     let mut member = world.node.status.clone();
     member.members.iter_mut().for_each(|it| it.voter = false);
-    let shard = ShardStatus { shard: ShardId(1), slots: Slots::default(), member: member.into() };
+    let shard = ShardStatus {
+        shard: ShardId(1),
+        slots: Slots::default(),
+        member: member.into(),
+        lacks_copy: false,
+    };
     world.node.status.shards = vec![shard];
     let problem = world.get("GET /readyz").problem(503, "not-ready");
     assert!(problem["detail"].as_str().unwrap().contains("shard 1: this node has no vote"));

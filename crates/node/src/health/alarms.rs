@@ -187,7 +187,9 @@ impl Alarms {
             (look(local, replica, isolation, backup.as_ref()), AlarmKinds::default());
         let archive = backup.and_then(|backup| backup.archive).unwrap_or_default();
         // If it were held, the alarm would say that the new limit is reached.
-        if std::mem::replace(&mut self.memory_limit, replica.memory_limit()) < self.memory_limit {
+        if std::mem::replace(&mut self.memory_limit, replica.smallest_memory_bytes())
+            < self.memory_limit
+        {
             self.kinds.entry(AlarmKind::MemoryFull).or_default().0 = Debounce::default();
         }
         self.raised.clear();

@@ -12,16 +12,21 @@ use crate::local::LocalNode;
 
 /// The formats that each member supports, as it said in the handshake.
 #[derive(Debug, Default)]
-pub(crate) struct MemberFormats(BTreeMap<NodeId, Formats>);
+pub(crate) struct MemberFormats {
+    of_members: BTreeMap<NodeId, Formats>,
+    /// In a shard: the root's format, beyond which it does not go. Otherwise the root could admit
+    /// or keep a machine that a shard then refuses.
+    pub(crate) of_root: Option<u64>,
+}
 
 impl MemberFormats {
     pub(crate) fn get(&self, node: NodeId) -> Option<Formats> {
-        self.0.get(&node).copied()
+        self.of_members.get(&node).copied()
     }
 
     /// Remembers the formats from a member's handshake.
     pub(crate) fn note_formats(&mut self, info: &NodeInfo) {
-        self.0.insert(info.node, info.formats);
+        self.of_members.insert(info.node, info.formats);
     }
 
     /// The change to the next format, if all members are reachable and support it. There is no way
@@ -34,7 +39,8 @@ impl MemberFormats {
             Some(formats) => replica.is_reachable(node) && formats.contains(format),
             None => false,
         };
-        replica.members().iter().all(|(node, _)| knows(node)).then(|| {
+        let is_allowed = self.of_root.is_none_or(|of_root| format <= of_root);
+        (is_allowed && replica.members().iter().all(|(node, _)| knows(node))).then(|| {
             // This node has a vote already, so only the note has an effect.
             let steps = vec![MemberChange::Promote(own)];
             Change { steps, context: Note::Format(format).encode() }

@@ -104,3 +104,18 @@ impl Node {
         self.with(|driver| driver.channels.0.borrow_mut().root = Some(root));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::pubsub::tests::message;
+
+    #[test]
+    fn messages_for_which_the_way_to_the_root_has_no_space_are_counted_as_lost() {
+        let (hub, payload) =
+            (RootHub::default(), bytes::Bytes::from(vec![0; MESSAGE_BYTES_MAX / 4 - 1024]));
+        (0..5).for_each(|_| hub.pass_on(message("c", payload.clone()), Origin::Here));
+        let shared = hub.lock();
+        assert_eq!((shared.messages.len(), shared.lost), (4, 1));
+    }
+}

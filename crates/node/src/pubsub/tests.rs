@@ -29,7 +29,7 @@ fn channel(name: &str) -> Topic {
     topic(TopicKind::Channel, name)
 }
 
-fn message(name: &str, payload: impl Into<Bytes>) -> Message {
+pub(super) fn message(name: &str, payload: impl Into<Bytes>) -> Message {
     Message { topic: channel(name), payload: payload.into() }
 }
 

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use quorate_api::Error;
 use quorate_api::tracking::{Invalidation, TRACKED_PREFIX_BYTES_MAX};
+use quorate_consensus::Share;
 
 use super::{ClientId, Steps, TooMuch};
 
@@ -25,6 +26,7 @@ pub(super) struct Prefixes {
     /// How many prefixes have each length. A key is looked up once for each length.
     lengths: BTreeMap<usize, usize>,
     bytes: usize,
+    pub(super) share: Share,
 }
 
 fn weight(prefixes: &[Bytes]) -> usize {
@@ -38,7 +40,7 @@ impl Prefixes {
 
     /// Adds all of `prefixes`, or none.
     pub(super) fn add(&mut self, id: ClientId, prefixes: &[Bytes]) -> Result<(), Error> {
-        if self.bytes + weight(prefixes) > TRACKED_PREFIX_BYTES_MAX {
+        if self.bytes + weight(prefixes) > self.share.of(TRACKED_PREFIX_BYTES_MAX) {
             let reason =
                 "the clients of this node track too many prefixes; use fewer, shorter ones";
             return Err(Error::Overloaded { reason: reason.into() });

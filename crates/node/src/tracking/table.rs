@@ -27,17 +27,25 @@ pub(super) struct Table {
     hand: Bytes,
     /// The most keys in the table. With 0, only memory limits them.
     pub(super) keys_max: usize,
+    pub(super) bytes_max: usize,
 }
 
 impl Default for Table {
     fn default() -> Self {
-        Self::new(TRACKED_KEYS_DEFAULT)
+        Self::new(TRACKED_KEYS_DEFAULT, TRACKED_BYTES_MAX)
     }
 }
 
 impl Table {
-    pub(super) fn new(keys_max: usize) -> Self {
-        Self { readers: BTreeMap::new(), items: 0, name_bytes: 0, hand: Bytes::new(), keys_max }
+    pub(super) fn new(keys_max: usize, bytes_max: usize) -> Self {
+        Self {
+            readers: BTreeMap::new(),
+            items: 0,
+            name_bytes: 0,
+            hand: Bytes::new(),
+            keys_max,
+            bytes_max,
+        }
     }
 
     pub(super) fn keys(&self) -> usize {
@@ -58,7 +66,7 @@ impl Table {
     pub(super) fn is_over_limit(&self, allowed: Size) -> bool {
         let Size { keys, bytes } = self.size();
         (self.keys_max > 0 && keys > self.keys_max.max(allowed.keys))
-            || bytes > TRACKED_BYTES_MAX.max(allowed.bytes)
+            || bytes > self.bytes_max.max(allowed.bytes)
     }
 
     /// Adds a reader of `key`. Before a full list grows, readers that fail `is_there` are removed.

@@ -1,7 +1,6 @@
 //! The table and the prefixes at their limits. Whole nodes are tested in the simulator.
 
 use quorate_api::limits::KEY_BYTES_MAX;
-use quorate_api::tracking::TRACKED_BYTES_MAX;
 
 use super::*;
 

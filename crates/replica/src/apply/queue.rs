@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use quorate_consensus::{Body, Committed, Index};
+use quorate_consensus::{Body, Committed, Index, Share};
 use quorate_env::Mono;
 
 use crate::apply::machine::{Owner, Told};
@@ -46,6 +46,8 @@ pub(crate) struct ApplyQueue {
     pub(super) on_lane: Option<Committed>,
     pub(super) entries: VecDeque<WaitingEntry>,
     pub(super) bytes: usize,
+    /// Its part of [`BYTES_MAX`].
+    bytes_max: usize,
     /// Proposals whose keys are being fetched.
     pub(super) early: BTreeMap<Index, ReadSet>,
     /// The group accepts no more entries.
@@ -58,6 +60,10 @@ pub(crate) struct ApplyQueue {
 }
 
 impl ApplyQueue {
+    pub(crate) fn new(share: Share) -> Self {
+        Self { bytes_max: share.of(BYTES_MAX), ..Self::default() }
+    }
+
     /// The entries, in order.
     pub(crate) fn unapplied(&self) -> impl DoubleEndedIterator<Item = &Committed> {
         self.on_lane.iter().chain(self.entries.iter().map(|waiting| &waiting.entry))
@@ -132,7 +138,7 @@ impl ApplyQueue {
     /// pause, which could cost a leader its lead, because a crowded member refuses them. Entries
     /// that only wait for their records are limited by [`BYTES_FORCED`] instead.
     pub(super) fn is_replay_ahead(&self, commit: Index) -> bool {
-        self.bytes > BYTES_MAX
+        self.bytes > self.bytes_max
             && (self.is_busy() || self.next_read_set().is_none())
             && self.unapplied().next_back().is_some_and(|last| last.index < commit)
     }
@@ -150,7 +156,7 @@ impl ApplyQueue {
                 "the engine takes no writes: what it has in memory does not get to the disk"
             );
         }
-        let crowded = full || self.bytes > BYTES_MAX;
+        let crowded = full || self.bytes > self.bytes_max;
         if crowded != std::mem::replace(&mut self.crowded, crowded) {
             tracing::debug!(crowded, full, "the engine takes no more writes, or does again");
         }

@@ -13,7 +13,8 @@ use quorate_env::Mono;
 use quorate_keyspace::{Keyspace, Sizes};
 
 use crate::entry::{EntryCost, Parts, Work};
-use crate::local::{Local, RESERVE_BYTES_MIN, reserve};
+use crate::local::{Local, RESERVE_BYTES_MIN};
+use crate::memory_share::Level;
 use crate::propose::carried::Carried;
 use crate::tickets::queue::Attempts;
 use crate::write::batch::Writes;
@@ -37,6 +38,8 @@ pub(crate) struct FreeSpace {
     pub(crate) evictable: u64,
     /// What this node can hold while it tries or applies the entry.
     pub(crate) memory: u64,
+    /// A shard's part of the limit, if it evicts. More in one request would be evicted at once.
+    pub(crate) part: Option<u64>,
     /// The error text for writes beyond the limit.
     pub(crate) why: &'static str,
 }
@@ -140,38 +143,44 @@ impl Bounds {
 impl DataLimit {
     /// On each tick: compares what the data take with the limits.
     pub(crate) fn watch(&mut self, on: &Local) {
-        let used = on.keyspace().used_bytes();
-        self.is_exceeded = used > on.memory_limit;
-        self.note(used, on.memory_limit, on.is_disk_full());
+        let level = on.level();
+        self.is_exceeded = level.used > level.limit;
+        self.note(on, level);
     }
 
-    fn note(&mut self, used: u64, limit: u64, is_disk_full: bool) {
+    fn note(&mut self, on: &Local, Level { used, limit, .. }: Level) {
         // If one entry has just filled the reserve, the reserve still begins at the limit.
         // Otherwise a second one would open beyond it.
-        let is_in_reserve = self.memory.is_none() && used <= limit.saturating_add(reserve(limit));
+        let is_in_reserve =
+            self.memory.is_none() && used <= limit.saturating_add(on.memory_reserve);
         self.memory =
             (used > limit).then(|| if is_in_reserve { limit } else { lowest(self.memory, used) });
-        self.disk = is_disk_full.then(|| lowest(self.disk, used));
+        self.disk = on.is_disk_full().then(|| lowest(self.disk, used));
     }
 
     /// What the next entry may take. `evicts`: eviction lets the next entry grow the data.
     pub(crate) fn free_space(&mut self, on: &Local, writes: &Writes, evicts: bool) -> FreeSpace {
-        let (limit, used) = (on.memory_limit, on.keyspace().used_bytes());
+        let (level @ Level { used, limit, free }, reserve) = (on.level(), on.memory_reserve);
         // Update this now: until the next tick, each entry would otherwise get a new reserve.
-        self.note(used, limit, on.is_disk_full());
-        let taken = used.saturating_add(writes.proposed_bytes());
-        let ceiling = self.memory.unwrap_or(0).max(limit).saturating_add(reserve(limit));
+        self.note(on, level);
+        let proposed = writes.proposed_bytes();
+        let taken = used.saturating_add(proposed);
+        let ceiling = self.memory.unwrap_or(0).max(limit).saturating_add(reserve);
+        let has_part = on.memory_share.as_ref().is_some_and(|it| {
+            !it.is_root() && limit < u64::MAX && on.keyspace().eviction_policy().evicts()
+        });
         let mut space = FreeSpace {
-            below_limit: limit.saturating_sub(taken),
+            below_limit: free.saturating_sub(proposed),
             below_ceiling: ceiling.saturating_sub(taken),
             memory: on.spare_bytes().max(TRIAL_BYTES_MIN),
             evictable: 0,
+            part: has_part.then_some(limit),
             why: OVER_MEMORY,
         };
         // Eviction takes back what the entry adds, and the next one waits for that if necessary.
         if evicts && on.can_free_memory() {
-            space.below_limit = space.below_limit.max(reserve(limit) / 2);
-            space.below_ceiling = space.below_ceiling.max(reserve(limit));
+            space.below_limit = space.below_limit.max(reserve / 2);
+            space.below_ceiling = space.below_ceiling.max(reserve);
             space.evictable = (limit / 2).min(quorate_api::limits::VALUE_BYTES_MAX as u64);
         }
         if let Some(low) = self.disk {
@@ -185,7 +194,7 @@ impl DataLimit {
     /// On each tick: the leader sizes the system's tables for the memory limit.
     pub(crate) fn size_tables(&mut self, on: &Local, writes: &mut Writes) {
         // A share moves with the data of other shards, and a table that shrinks loses records.
-        let steady = on.memory_share.map(|it| it.neighbours.equal_part(it.smallest_bytes));
+        let steady = on.memory_share.as_ref().map(|it| it.equal_part(it.smallest_bytes));
         if let Some(bytes) = on.keyspace().limit_to_store(steady.unwrap_or(on.memory_limit)) {
             writes.push_setting(
                 on,

@@ -134,7 +134,7 @@ impl Scripts {
             self.try_elsewhere(on, taken, plan);
             return None;
         }
-        let limits = limits(on.settings.max_memory_bytes);
+        let limits = limits(&on.settings);
         let node = ScriptNode::of(on, &self.shared);
         let (format, Local { env, machine, .. }) = (on.format(), &mut *on);
         let time_us = env.clock.wall_us().max(self.time_us.get());
@@ -193,8 +193,7 @@ impl Scripts {
         let time_us = self.time_us.get() + 1;
         // Reserve one microsecond for each script, so that no two get the same time.
         self.time_us.set(time_us + count as u64);
-        let (node, limits) =
-            (ScriptNode::of(on, &self.shared), limits(on.settings.max_memory_bytes));
+        let (node, limits) = (ScriptNode::of(on, &self.shared), limits(&on.settings));
         let (clock, catalog) = (Arc::clone(&on.env.clock), on.machine.catalog().clone());
         on.jobs.run(&*on.lanes.scripts, move || {
             let Plan { bytes, space, known, clients } = plan;

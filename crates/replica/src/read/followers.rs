@@ -7,7 +7,7 @@ use std::task::Waker;
 
 use quorate_keyspace::{Change, DbKey, Keyspace};
 
-use crate::session::Load;
+use crate::scale::SharedLoad;
 
 /// Wakes a blocked read when a stream has changed, or for another reason to check.
 #[derive(Debug, Default)]
@@ -29,7 +29,7 @@ impl Bell {
 pub(super) struct Follower {
     pub(super) keys: Vec<DbKey>,
     pub(super) bell: Rc<Bell>,
-    pub(super) _load: Load,
+    pub(super) _load: SharedLoad,
 }
 
 /// The reads of this node that follow streams.

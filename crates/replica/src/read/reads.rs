@@ -16,7 +16,8 @@ use crate::read::deferred::DeferredReads;
 use crate::read::forwarded_reads::ForwardedReads;
 use crate::read::overtaking::Overtaking;
 use crate::read::window::Window;
-use crate::session::{Scale, Views, Waiter};
+use crate::scale::SharedScale;
+use crate::session::{Views, Waiter};
 
 /// Reads, encoded as parts, with those who wait for the answers.
 #[derive(Debug, Default)]
@@ -131,7 +132,7 @@ pub(crate) struct Reads {
     pub(crate) rounds: u64,
     pub(crate) served: u64,
     /// Counts the memory of answers that connections have not taken yet.
-    pub(crate) untaken: Scale,
+    pub(crate) untaken: SharedScale,
     pub(crate) views: Views,
     /// Reused memory of the reader of parts.
     pub(crate) spans: Vec<quorate_api::Span>,

@@ -14,6 +14,7 @@ use quorate_env::Mono;
 use super::Replica;
 use crate::effects::Stop;
 use crate::links::Transport;
+use crate::memory_share::{MemoryShare, Neighbours};
 use crate::observer::Observer;
 use crate::session::{Owned, Pipeline};
 use crate::snapshots::disk_share::Measured;
@@ -110,7 +111,7 @@ impl Replica {
 
     /// Sets what gossip has reported: the smallest memory limit, and the members with full disks.
     pub fn set_cluster_limits(&mut self, memory_limit: u64, full_disks: BTreeSet<NodeId>) {
-        self.take_smallest_limit(memory_limit);
+        self.local.take_smallest_limit(memory_limit);
         self.local.disk_share.full_members = full_disks;
     }
 
@@ -195,10 +196,18 @@ impl Replica {
 
     /// Changes this node's own limit.
     pub fn limit_memory(&mut self, bytes: u64) {
-        match &mut self.local.memory_share {
-            Some(share) => share.machine_bytes = bytes,
-            None => self.local.settings.max_memory_bytes = bytes,
-        }
+        self.local.settings.max_memory_bytes = bytes;
+    }
+
+    /// From now on, this replica shares the limits of its process with `neighbours`.
+    pub fn share_process(&mut self, neighbours: Neighbours, is_root: bool) {
+        self.reads.untaken = neighbours.untaken.clone();
+        self.tickets.clients.scale = neighbours.blocked.clone();
+        self.staging.staged = neighbours.staged.clone();
+        let (smallest_bytes, on) = (self.local.smallest_memory_bytes(), &mut self.local);
+        on.settings.share = neighbours.share();
+        on.memory_share = Some(MemoryShare::new(neighbours, is_root, smallest_bytes));
+        on.take_smallest_limit(smallest_bytes);
     }
 
     /// Records that the wall clock, which shows `wall_ms` at `now`, is right according to
@@ -233,10 +242,13 @@ impl Replica {
         self.limit.watch(&self.local);
     }
 
-    /// The node has measured the volume, and gives `share` of it to this replica.
-    pub fn set_share_of_volume(&mut self, share: Measured) {
+    /// The node has measured the volume.
+    pub fn volume_measured(&mut self, measured: Measured) {
         let (engine_bytes, now) = (self.keyspace().engine().stats().disk_bytes, self.now());
-        self.local.disk_share.note(share, engine_bytes, now);
+        match &mut self.local.memory_share {
+            Some(share) => share.tell_files(measured.used + engine_bytes, measured.free),
+            None => self.local.disk_share.note(measured, engine_bytes, now),
+        }
     }
 
     /// Keeps the log after the entry `archived`, as far as there is space. `None`: there is no

@@ -50,7 +50,7 @@ impl Scripts {
         let user = on.keyspace().users().of_acl_version(acl_version).cloned();
         ScriptRead {
             node: ScriptNode::of(on, &self.shared),
-            limits: limits(on.settings.max_memory_bytes),
+            limits: limits(&on.settings),
             context: ScriptContext {
                 db: 0,
                 time_us,

@@ -83,7 +83,7 @@ fn what_is_held_weighs_until_it_is_released_or_its_session_ends() {
 
 #[test]
 fn answers_that_nobody_takes_are_bounded_where_they_have_memory_of_their_own() {
-    let scale = Scale::default();
+    let scale = SharedScale::default();
     let pipelines = [(); 2].map(|()| Pipeline::weighing(scale.clone(), Owned::All));
     // Shared, so that the test itself costs little.
     let value = bytes::Bytes::from(vec![0; UNREAD_BYTES_MAX / 3 - 1024]);
@@ -111,7 +111,7 @@ fn answers_that_nobody_takes_are_bounded_where_they_have_memory_of_their_own() {
 
 #[test]
 fn a_client_with_large_answers_to_take_is_behind_with_what_it_asked_for_later() {
-    let pipeline = Pipeline::weighing(Scale::default(), Owned::Remade);
+    let pipeline = Pipeline::weighing(SharedScale::default(), Owned::Remade);
     let reads = [(); 4].map(|()| go(&pipeline, READ));
     let [first, second, third, last] = reads;
     let list = Ok(Reply::Array(vec![Reply::Nil; WEIGHED_BYTES_MIN]));
@@ -128,7 +128,7 @@ fn a_client_with_large_answers_to_take_is_behind_with_what_it_asked_for_later() 
 
 #[test]
 fn answers_between_writes_that_make_a_value_anew_are_bounded_in_memory_too() {
-    let scale = Scale::default();
+    let scale = SharedScale::default();
     let pipeline = Pipeline::weighing(scale.clone(), Owned::Remade);
     let value = || Ok(Reply::Bulk(vec![0; UNREAD_BYTES_MAX / 3].into()));
     drop(go(&pipeline, READ).answer(value(), 1));

@@ -20,6 +20,7 @@ use quorate_env::Mono;
 
 use crate::effects::Stop;
 use crate::local::{Local, reserve};
+use crate::memory_share::MemoryShare;
 
 /// After a failure (a full disk) the next attempt waits.
 pub(super) const RETRY: Duration = Duration::from_secs(5);
@@ -232,6 +233,10 @@ pub(super) fn snapshot_bytes(stats: &EngineStats) -> u64 {
 impl Local {
     /// Divides the volume anew. `state` gets the engine's figures, the volume and the smallest log.
     pub(super) fn divide_volume(&mut self, state: impl FnOnce(&EngineStats, u64, u64) -> State) {
+        // A shard's part grows with its data, which may double before the next measurement.
+        if let Some(part) = self.memory_share.as_ref().and_then(MemoryShare::volume) {
+            self.disk_share.note(part, 0, self.now());
+        }
         let (volume, now) = (self.disk_share.volume.bytes(), self.now());
         let stats = self.keyspace().engine().stats();
         let division =
@@ -303,7 +308,8 @@ impl Local {
 
     /// The most bytes of log that are kept for a member or the archive, and the most entries.
     pub fn log_kept_max(&self) -> (u64, u64) {
-        let entries = reserve(self.settings.max_memory_bytes) / INDEX_BYTES;
+        let entries =
+            self.settings.share.of_u64(reserve(self.settings.max_memory_bytes)) / INDEX_BYTES;
         (self.disk_share.log_bytes() / 4 * KEPT_QUARTERS, entries)
     }
 

@@ -21,6 +21,7 @@ use crate::effects::Stop;
 use crate::frames::Frame;
 use crate::jobs::Job;
 use crate::local::{Local, reserve};
+use crate::memory_share::MemoryShare;
 use crate::snapshots::receiving::landing::NotTaken;
 use crate::snapshots::{Durability, REPORTS_FORMAT};
 
@@ -265,7 +266,8 @@ fn report(on: &Local, (to, transfer): (NodeId, u64), refusal: String) {
 /// state to. With more, the process would probably be killed again and again, and nobody would
 /// learn why.
 fn memory_max(on: &Local) -> u64 {
-    memory_max_at(on.own_memory_limit().max(on.keyspace().used_bytes()))
+    let others = on.memory_share.as_ref().map_or(0, MemoryShare::others_data);
+    memory_max_at(on.own_memory_limit().saturating_sub(others).max(on.keyspace().used_bytes()))
 }
 
 /// Version 0.3 does not round the sizes of values up, so a state that fits the limit there may take

@@ -196,7 +196,7 @@ impl SnapshotSender {
             source: Arc::new(Mutex::new(source)),
             reading: false,
             is_all_read: false,
-            window: Window::default(),
+            window: Window::new(on.settings.share),
             asks_at: None,
             resumed_from: 0,
             progressed_at: now,

@@ -3,22 +3,32 @@
 
 use std::collections::VecDeque;
 
+use quorate_consensus::Share;
+use quorate_consensus::snapshot::PIECE_BYTES;
+
 use super::source::ReadPiece;
 
 /// Enough for the queue of a link and the socket buffers at both ends, with Linux' usual limits.
 const PIECES_MAX: usize = 64;
+/// For the windows of all members of a process towards one other machine.
+const ALL_BYTES_MAX: usize = 4 * PIECES_MAX * PIECE_BYTES;
 
-#[derive(Default)]
 pub(super) struct Window {
     pieces: VecDeque<ReadPiece>,
     /// How many of them were sent.
     sent: usize,
+    pieces_max: usize,
 }
 
 impl Window {
+    pub(super) fn new(share: Share) -> Self {
+        let pieces_max = PIECES_MAX.min(share.of(ALL_BYTES_MAX) / PIECE_BYTES);
+        Self { pieces: VecDeque::new(), sent: 0, pieces_max }
+    }
+
     /// Adds the piece after the last one.
     pub(super) fn push(&mut self, piece: ReadPiece) {
-        if self.pieces.len() >= PIECES_MAX && self.sent > 0 {
+        if self.pieces.len() >= self.pieces_max && self.sent > 0 {
             self.pieces.pop_front();
             self.sent -= 1;
         }
@@ -57,7 +67,7 @@ mod tests {
 
     #[test]
     fn it_goes_back_only_to_the_start_of_a_piece_that_it_still_has() {
-        let mut window = Window::default();
+        let mut window = Window::new(Share::WHOLE);
         for offset in (0..200).step_by(2) {
             window.push(ReadPiece { offset, bytes: "ab".into(), total_bytes: u64::MAX });
             assert_eq!(window.take_unsent().map(|piece| piece.offset), Some(offset));

@@ -8,7 +8,8 @@ use quorate_consensus::{Index, NodeId};
 use quorate_env::Mono;
 
 use crate::read::followers::Followers;
-use crate::session::{Load, Scale, Waiter};
+use crate::scale::{SharedLoad, SharedScale};
+use crate::session::Waiter;
 use crate::tickets::message::TicketEpoch;
 
 /// The limit for the bytes of one node's blocked commands. The leader keeps those of all nodes.
@@ -66,7 +67,7 @@ struct Client {
     /// The ticket was sent to a leader, so there may be attempts for it.
     is_told: bool,
     ending: Option<Ending>,
-    _load: Load,
+    _load: SharedLoad,
 }
 
 /// The blocked command of a client.
@@ -90,7 +91,7 @@ pub(crate) struct Clients {
     /// Blocked reads of streams. They remove nothing, so they need no tickets.
     pub(crate) followers: Followers,
     asked_at: Option<Mono>,
-    scale: Scale,
+    pub(crate) scale: SharedScale,
 }
 
 impl Clients {
@@ -99,9 +100,9 @@ impl Clients {
         self.all.is_empty()
     }
 
-    /// Counts the memory of one more blocked command, until the returned `Load` is dropped.
-    pub(crate) fn put(&self, bytes: usize, keys: usize) -> Load {
-        self.scale.put(weight(bytes, keys))
+    /// Counts the memory of one more blocked command, until the returned load is dropped.
+    pub(crate) fn put(&self, bytes: usize, keys: usize) -> SharedLoad {
+        self.scale.put(weight(bytes, keys) as u64)
     }
 
     /// Why a command of this many bytes, with this many keys, may not wait.
@@ -112,7 +113,7 @@ impl Clients {
             return Some(Ok(Reply::err(text)));
         }
         let reason = "commands that wait fill the memory which this node has for them";
-        let is_full = self.scale.bytes() + bytes > BYTES_MAX;
+        let is_full = self.scale.bytes() + bytes as u64 > BYTES_MAX as u64;
         is_full.then(|| Err(Error::Overloaded { reason: reason.into() }))
     }
 

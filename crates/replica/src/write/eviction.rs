@@ -20,7 +20,7 @@ use quorate_keyspace::{Usage, Victims};
 use crate::entry;
 use crate::frames::Frame;
 use crate::jobs::Job;
-use crate::local::{Local, reserve};
+use crate::local::Local;
 use crate::write::batch::Writes;
 use crate::write::cleaning::CleanupPace;
 use crate::write::own::{own_rights, put_own};
@@ -193,7 +193,7 @@ impl Eviction {
     /// True while writes that grow the data should wait for eviction. If eviction makes no
     /// progress, they stop waiting and are refused as they would be without eviction.
     fn is_behind(&mut self, on: &Local, writes: &Writes, live_bytes: u64) -> bool {
-        let (limit, reserve, now) = (on.memory_limit, reserve(on.memory_limit), on.now());
+        let (limit, reserve, now) = (on.memory_limit, on.memory_reserve, on.now());
         // Evicted values stay in memory while a snapshot is made of an older state.
         let held = on.keyspace().engine().stats().held_bytes.saturating_sub(reserve);
         let taken = live_bytes.saturating_add(held).saturating_add(writes.proposed_bytes());

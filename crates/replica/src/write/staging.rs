@@ -6,7 +6,7 @@
 //! ```
 //!
 //! The client's node sends the steps through a session of its own, like any other client. So they
-//! reach whichever member leads. It stages one command at a time, because a plan is large.
+//! reach whichever member leads. A process stages one command at a time: a plan is large.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -24,6 +24,7 @@ use crate::effects::Stop;
 use crate::entry::{self, Conditions, Part, Parts};
 use crate::jobs::Job;
 use crate::local::Local;
+use crate::scale::{SharedLoad, SharedScale};
 use crate::session::{Load, Pipeline, Waiter};
 use crate::write::batch::Writes;
 use crate::write::own::write_in;
@@ -62,6 +63,7 @@ struct Build {
     session: Pipeline,
     attempts: u32,
     cancelled: Arc<AtomicBool>,
+    _alone: SharedLoad,
 }
 
 #[derive(Default)]
@@ -72,6 +74,8 @@ pub(crate) struct Staging {
     measured: u64,
     waiting: VecDeque<Request>,
     build: Option<Box<Build>>,
+    /// Not empty while any member of the process has a build.
+    pub(crate) staged: SharedScale,
 }
 
 /// True for a write that must be staged, or whose sources must be read from the disk to decide
@@ -172,9 +176,20 @@ impl Staging {
                     return;
                 };
                 self.step_answered(on, writes, build, answer);
-            } else if let Some(request) = self.waiting.pop_front() {
+            } else {
+                // If another member has a build, the turn of the next tick tries again.
+                let Some(alone) = self.staged.put_alone() else { return };
+                let Some(request) = self.waiting.pop_front() else { return };
                 let (step, session, cancelled) = (Step::Begin, Pipeline::default(), Arc::default());
-                let build = Build { request, step, object: None, session, attempts: 0, cancelled };
+                let build = Build {
+                    request,
+                    step,
+                    object: None,
+                    session,
+                    attempts: 0,
+                    cancelled,
+                    _alone: alone,
+                };
                 self.send_step(on, writes, Box::new(build));
             }
             // The commands behind an answered one may go on.

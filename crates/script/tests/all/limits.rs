@@ -230,7 +230,7 @@ fn functions_that_c_would_not_end_answer_at_once() {
 
 #[test]
 fn a_script_that_wants_too_much_memory_hears_of_it_and_the_next_one_runs() {
-    let mut machine = Interpreter::new(Limits { memory_bytes: 8 * 1024 * 1024 });
+    let mut machine = Interpreter::new(Limits::of_memory(8 * 1024 * 1024));
     for script in [
         "local s = 'x' while true do s = s .. s end",
         "local t = {} while true do t[#t + 1] = {} end",
@@ -286,7 +286,7 @@ fn what_a_script_logs_reaches_the_host() {
 
 #[test]
 fn a_reply_for_which_a_script_has_no_memory_is_refused_and_small_ones_never_add_up() {
-    let mut machine = Interpreter::new(Limits { memory_bytes: 8 * 1024 * 1024 });
+    let mut machine = Interpreter::new(Limits::of_memory(8 * 1024 * 1024));
     let mut run = |script: &str| run(&mut machine, script, &mut Keys::default()).unwrap();
     let said = run("return #redis.call('lrange', 'large', '0', '-1')");
     assert!(said.contains("not enough memory"), "{said}");

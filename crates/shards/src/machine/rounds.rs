@@ -42,10 +42,20 @@ pub(super) struct Rounds {
 impl Rounds {
     /// Gives each member its first job.
     pub(super) fn begin(machine: Machine) -> Self {
+        let (root, members) = (machine.root(), machine.members());
+        let neighbours = Neighbours::new(u16::try_from(members.len()).unwrap_or(u16::MAX));
+        let of_root = root.root_report();
+        for member in members {
+            let (neighbours, of_root) = (neighbours.clone(), of_root.clone());
+            member.spawn(move |_, node| {
+                node.share_process(neighbours);
+                node.follow_root(&of_root);
+                Box::pin(async {})
+            });
+        }
+        root.share_process(neighbours);
         let (reachable, release, uncopied) = Default::default();
-        let rounds = Self { machine, leaders: Vec::new(), reachable, release, uncopied };
-        rounds.tell_members(&rounds.reports(), |_| true);
-        rounds
+        Self { machine, leaders: Vec::new(), reachable, release, uncopied }
     }
 
     pub(super) async fn run(mut self, mut news: mpsc::Receiver<()>) {
@@ -73,7 +83,7 @@ impl Rounds {
         if reports.iter().all(|report| !report.status.loading) {
             parts.is_loading.set(false);
         }
-        self.tell_members(&reports, Member::is_open);
+        self.tell_members();
         if parts.is_draining.get() {
             return;
         }
@@ -104,17 +114,11 @@ impl Rounds {
         *parts.lack_copy.borrow_mut() = late.map(|((shard, _), _)| *shard).collect();
     }
 
-    fn tell_members(&self, reports: &[Arc<ShardReport>], is_told: fn(&Member) -> bool) {
-        let (root, members) = (self.machine.root(), self.machine.members());
-        let shards = u16::try_from(members.len()).unwrap_or(u16::MAX);
-        let shards_bytes = reports.iter().map(|report| report.used_bytes).sum();
-        root.share_memory(Neighbours { shards, shards_bytes, root_bytes: None });
-        let of_root = Arc::new(root.root_report());
-        for (member, report) in members.iter().zip(reports).filter(|(member, _)| is_told(member)) {
-            let (of_root, shards_bytes) = (Arc::clone(&of_root), shards_bytes - report.used_bytes);
+    fn tell_members(&self) {
+        let of_root = Arc::new(self.machine.root().root_report());
+        for member in self.machine.members().iter().filter(|member| member.is_open()) {
+            let of_root = Arc::clone(&of_root);
             member.spawn(move |_, node| {
-                let root_bytes = Some(of_root.used_bytes);
-                node.share_memory(Neighbours { shards, shards_bytes, root_bytes });
                 node.follow_root(&of_root);
                 Box::pin(async {})
             });

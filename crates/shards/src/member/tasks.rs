@@ -1,9 +1,10 @@
-//! The tasks and lanes of a shard's member. Their log lines name the shard, and a lane gets its
-//! thread with its first job: most lanes of most members never have one.
+//! The tasks and lanes of a shard's member. Their log lines name the shard. A lane gets its thread
+//! with its first job, and many shards share a few threads of each kind (`docs/decisions/0073`).
 
 use std::cell::OnceCell;
+use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::Waker;
 
 use quorate_api::shards::ShardId;
@@ -11,34 +12,83 @@ use quorate_env::tasks::{Job, Task};
 use quorate_env::{Lane, Tasks, Usage};
 use tracing::{Instrument as _, Span};
 
+/// How many lanes called `name` all shards have together.
+///
+/// Invariant: a job on a shared lane waits for no client, and for no job that has not begun.
+fn lanes_max(name: &str) -> u16 {
+    match name {
+        // Writes wait for the log, a backup waits for its reader, and a start soon ends.
+        "log" | "log-files" | "backup" | "start" => u16::MAX,
+        // One job may take all memory that is free.
+        "long-reads" | "staging" => 1,
+        // One job may take a hundred megabytes.
+        "scripts" | "script-reads" | "long-entries" => 4,
+        _ => 8,
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Kind {
+    Normal,
+    Background,
+    Gathering,
+}
+
+type OpenLane = Mutex<Box<dyn Lane>>;
+/// A lane's name and kind, and which one of those it is.
+type Place = (String, Kind, u16);
+
+/// The lanes of all shards of a process.
+#[derive(Clone, Default)]
+pub(crate) struct SharedLanes(Arc<Mutex<BTreeMap<Place, Weak<OpenLane>>>>);
+
+#[derive(Clone)]
 pub(super) struct ShardTasks {
     machine: Arc<dyn Tasks>,
+    lanes: SharedLanes,
+    shard: ShardId,
     span: Span,
 }
 
-type Open = fn(&dyn Tasks, &str) -> Box<dyn Lane>;
-
 struct LateLane {
-    machine: Arc<dyn Tasks>,
-    span: Span,
-    name: String,
-    open: Open,
-    lane: OnceCell<Box<dyn Lane>>,
+    tasks: ShardTasks,
+    place: Place,
+    lane: OnceCell<Arc<OpenLane>>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl ShardTasks {
-    pub(super) fn new(machine: Arc<dyn Tasks>, shard: ShardId) -> Self {
+    pub(super) fn new(machine: Arc<dyn Tasks>, lanes: SharedLanes, shard: ShardId) -> Self {
         // At the level of errors, so that the lines of every level have it.
-        Self { machine, span: tracing::error_span!(parent: None, "shard", shard = shard.0) }
+        let span = tracing::error_span!(parent: None, "shard", shard = shard.0);
+        Self { machine, lanes, shard, span }
     }
 
     pub(super) fn span(&self) -> Span {
         self.span.clone()
     }
 
-    fn late(&self, name: &str, open: Open) -> Box<dyn Lane> {
-        let (machine, span, name) = (Arc::clone(&self.machine), self.span(), name.to_owned());
-        Box::new(LateLane { machine, span, name, open, lane: OnceCell::new() })
+    /// A shard always gets the same lane, which keeps its jobs in order.
+    fn late(&self, name: &str, kind: Kind) -> Box<dyn Lane> {
+        let place = (name.to_owned(), kind, self.shard.0 % lanes_max(name));
+        Box::new(LateLane { tasks: self.clone(), place, lane: OnceCell::new() })
+    }
+
+    fn open(&self, place: &Place) -> Arc<OpenLane> {
+        let mut lanes = lock(&self.lanes.0);
+        lanes.get(place).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let (name, kind, _) = place;
+            let lane = Arc::new(Mutex::new(match kind {
+                Kind::Normal => self.machine.lane(name),
+                Kind::Background => self.machine.background_lane(name),
+                Kind::Gathering => self.machine.gathering_lane(name),
+            }));
+            lanes.insert(place.clone(), Arc::downgrade(&lane));
+            lane
+        })
     }
 }
 
@@ -56,15 +106,15 @@ impl Tasks for ShardTasks {
     }
 
     fn lane(&self, name: &str) -> Box<dyn Lane> {
-        self.late(name, |tasks, name| tasks.lane(name))
+        self.late(name, Kind::Normal)
     }
 
     fn background_lane(&self, name: &str) -> Box<dyn Lane> {
-        self.late(name, |tasks, name| tasks.background_lane(name))
+        self.late(name, Kind::Background)
     }
 
     fn gathering_lane(&self, name: &str) -> Box<dyn Lane> {
-        self.late(name, |tasks, name| tasks.gathering_lane(name))
+        self.late(name, Kind::Gathering)
     }
 
     fn usage(&self) -> Option<Usage> {
@@ -73,14 +123,14 @@ impl Tasks for ShardTasks {
 }
 
 impl LateLane {
-    fn lane(&self) -> &dyn Lane {
-        &**self.lane.get_or_init(|| (self.open)(&*self.machine, &self.name))
+    fn lane(&self) -> MutexGuard<'_, Box<dyn Lane>> {
+        lock(self.lane.get_or_init(|| self.tasks.open(&self.place)))
     }
 }
 
 impl Lane for LateLane {
     fn submit(&self, job: Job) {
-        let span = self.span.clone();
+        let span = self.tasks.span();
         self.lane().submit(Box::new(move || span.in_scope(job)));
     }
 

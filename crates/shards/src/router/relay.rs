@@ -12,10 +12,11 @@ use std::time::Duration;
 
 use quorate_api::limits::{OUTPUT_BYTES_PAUSE, UNREAD_BYTES_FREE, UNREAD_BYTES_MAX};
 use quorate_api::scope::{Scope, ScopedSession};
-use quorate_api::tracking::{Invalidation, Invalidations, Tracker};
+use quorate_api::tracking::{INVALIDATIONS_BYTES_MAX, Invalidation, Invalidations, Tracker};
 use quorate_api::{Answer, Args, Call, Error, Transaction};
 use quorate_env::Env;
 use quorate_keyspace::reply_size::bytes_of;
+use quorate_node::shards::Share;
 
 use super::exchange::{
     Answered, Batch, Caller, Event, Exchange, Other, Request, SessionId, Signal, Waiting,
@@ -40,7 +41,7 @@ pub(super) struct Relay {
     /// The places of the clients that may have something to tell.
     due: Vec<usize>,
     events: Vec<(SessionId, Event)>,
-    /// The bytes of the invalidations that wait on this thread.
+    /// The bytes of the invalidations that wait on this thread, and the other members' parts.
     invalidation_bytes: Rc<Cell<usize>>,
     unanswered_bytes: Rc<Cell<usize>>,
     /// As of the last report.
@@ -91,6 +92,13 @@ impl Relay {
             unanswered_bytes,
             has_leader: true,
         }
+    }
+
+    /// Keeps the invalidations that wait on this thread to the member's part of their limit.
+    pub(super) fn keep_to(self, share: Share) -> Self {
+        let of_others = INVALIDATIONS_BYTES_MAX - share.of(INVALIDATIONS_BYTES_MAX);
+        self.invalidation_bytes.set(of_others);
+        self
     }
 
     pub(super) async fn run(mut self) {

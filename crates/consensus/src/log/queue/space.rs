@@ -2,6 +2,7 @@
 //! may have another one.
 
 use super::{WriteQueue, WriterState};
+use crate::Share;
 use crate::log::ballast;
 use crate::log::draft::Progress;
 use crate::log::encoder::END_BYTES;
@@ -37,12 +38,14 @@ impl WriteQueue {
         self.bytes_max = bytes;
     }
 
+    pub(in crate::log) fn share(&self) -> Share {
+        self.config.share
+    }
+
     pub(in crate::log) fn usual_bytes(&self) -> u64 {
-        let of_many = if self.config.logs > 1 {
-            self.config.segment_bytes / self.config.logs
-        } else {
-            u64::MAX
-        };
+        let share = self.config.share;
+        let of_many =
+            if share == Share::WHOLE { u64::MAX } else { share.of_u64(self.config.segment_bytes) };
         let part = of_many.min(self.bytes_max / PARTS) / ROUND_BYTES * ROUND_BYTES;
         part.clamp(self.least_bytes(), self.config.segment_bytes)
     }
@@ -104,9 +107,11 @@ impl WriteQueue {
     }
 
     pub(in crate::log) fn grant(&mut self, bytes: u64, groups: usize) -> bool {
-        let granted = self.make_space(bytes, groups);
+        let granted = self.fits(bytes, groups);
         if granted {
             self.granted += record_bytes(bytes);
+        } else {
+            self.want(record_bytes(bytes));
         }
         granted
     }
@@ -114,7 +119,9 @@ impl WriteQueue {
     pub(in crate::log) fn make_space(&mut self, bytes: u64, groups: usize) -> bool {
         let fits = self.fits(bytes, groups);
         if !fits {
-            self.want(record_bytes(bytes));
+            // The caller gets the same grant before each attempt. In a segment for the entry alone
+            // it would never fit.
+            self.want((self.granted + record_bytes(bytes)).min(self.batch_bytes_max(groups)));
         }
         fits
     }

@@ -92,6 +92,17 @@ fn a_batch_that_no_small_segment_holds_gets_one_of_its_own() {
 }
 
 #[test]
+fn an_entry_gets_space_even_if_each_attempt_follows_a_grant() {
+    let (mut log, _) = world().open().unwrap();
+    log.keep_within(0);
+    let attempt = |_| {
+        drain(&mut log);
+        log.has_space(8_000) && log.make_space(20_000)
+    };
+    assert!((0..5).any(attempt));
+}
+
+#[test]
 fn a_spare_that_is_too_small_for_one_batch_stays_where_there_is_no_space_for_a_larger_one() {
     let world = world();
     let (mut log, _) = world.open().unwrap();

@@ -100,7 +100,8 @@ fn a_large_entry_is_checked_sent_and_received_in_pieces_and_never_copied() {
         let beat = || Beat::new(&env(), Duration::from_hours(1));
         let entry = Bytes::from(b"0123456789a".repeat(ENTRY_BYTES / 11));
         let (addr, link_kind) = (String::new(), LinkKind::Bulk);
-        let link = link::Link::new(link::Target { node: NodeId(2), instance: 1, addr, link_kind });
+        let to = link::Target { node: NodeId(2), instance: 1, addr, link_kind };
+        let link = link::Link::new(to, crate::Share::WHOLE);
         link.up.set(true);
         for tail in [Bytes::from_static(b"before"), entry.clone(), Bytes::from_static(b"after")] {
             assert!(link.push(FrameKind::Raft, |out| out.push(b'>'), Some(&tail)));

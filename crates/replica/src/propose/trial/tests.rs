@@ -56,7 +56,7 @@ struct Play {
 impl Default for Play {
     fn default() -> Self {
         let state = || State::open(Box::new(MemoryEngine::new())).unwrap();
-        let lua = Interpreter::new(crate::scripts::limits(u64::MAX));
+        let lua = Interpreter::new(quorate_script::Limits::default());
         Self {
             leader: state(),
             follower: state(),
@@ -69,6 +69,7 @@ impl Default for Play {
             is_given_up: AtomicBool::new(false),
             space: FreeSpace {
                 evictable: 0,
+                part: None,
                 below_limit: u64::MAX,
                 below_ceiling: u64::MAX,
                 memory: u64::MAX,

@@ -132,6 +132,7 @@ fn settings() -> Settings {
         consistency: Consistency::Linearizable,
         pace: Pace::default(),
         max_memory_bytes: u64::MAX,
+        share: quorate_consensus::Share::WHOLE,
         snapshot_log_bytes: 256 << 20,
         entries_kept: 1024,
         scrub_every: Duration::from_secs(86_400),

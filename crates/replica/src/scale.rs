@@ -1,0 +1,73 @@
+//! Counts bytes that all members of a process hold together.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// A sum of [`SharedLoad`]s, on any threads. A clone is the same scale.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SharedScale(Arc<AtomicU64>);
+
+impl SharedScale {
+    pub(crate) fn bytes(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    /// Adds `bytes` until the load is dropped.
+    pub(crate) fn put(&self, bytes: u64) -> SharedLoad {
+        self.0.fetch_add(bytes, Ordering::Relaxed);
+        SharedLoad { scale: self.clone(), bytes }
+    }
+
+    /// Puts a load on the scale only if it is empty.
+    pub(crate) fn put_alone(&self) -> Option<SharedLoad> {
+        let was_empty = self.0.compare_exchange(0, 1, Ordering::Relaxed, Ordering::Relaxed).is_ok();
+        was_empty.then(|| SharedLoad { scale: self.clone(), bytes: 1 })
+    }
+}
+
+/// Bytes that are counted on a shared scale.
+#[derive(Debug)]
+pub struct SharedLoad {
+    scale: SharedScale,
+    bytes: u64,
+}
+
+impl SharedLoad {
+    pub(crate) fn set(&mut self, bytes: u64) {
+        // The sum wraps, too, so this subtracts if the load shrinks.
+        let more = bytes.wrapping_sub(std::mem::replace(&mut self.bytes, bytes));
+        self.scale.0.fetch_add(more, Ordering::Relaxed);
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// All other loads on its scale.
+    pub(crate) fn others(&self) -> u64 {
+        self.scale.bytes() - self.bytes
+    }
+}
+
+impl Drop for SharedLoad {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_load_counts_in_its_present_size_until_it_is_dropped() {
+        let scale = SharedScale::default();
+        let (mut one, other) = (scale.put(10), scale.put(5));
+        one.set(3);
+        assert_eq!((scale.bytes(), one.others(), other.others()), (8, 5, 3));
+        assert!(scale.put_alone().is_none());
+        drop((one, other));
+        let alone = scale.put_alone();
+        assert!(alone.is_some() && scale.put_alone().is_none());
+    }
+}
