@@ -10,6 +10,13 @@ use crate::reply::{ErrorCode, ReplyError};
 /// The bytes that each library and each function count towards the limit, besides their texts.
 pub const OVERHEAD_BYTES: usize = 256;
 
+/// The error for deleting a library that does not exist.
+pub const NOT_FOUND: &str = "Library not found";
+
+/// Takes the place of a [`Policy`] on the way to the leader, in a cluster with shards: as
+/// [`Policy::Append`], but it is no error if all libraries are there with the same code.
+pub const REPEAT: &[u8] = b"REPEAT";
+
 /// A library whose top level has run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Library {

@@ -50,7 +50,8 @@ fn greet(connection: &mut Connection) -> Outcome<Vec<String>> {
     }
     // With shards and --cluster-mode, each node is a master without replicas.
     let slots = connection.call(&["CLUSTER", "SLOTS"])?;
-    Ok(items(&slots).iter().filter_map(|range| addr(items(items(range).get(2)?))).collect())
+    let nodes = items(&slots).iter().flat_map(|range| items(range).iter().skip(2));
+    Ok(nodes.filter_map(|node| addr(items(node))).collect())
 }
 
 fn routes(connection: &mut Connection) -> Outcome<Routes> {

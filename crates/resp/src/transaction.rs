@@ -54,10 +54,12 @@ impl Multi {
         self.queued.iter().map(|queued| (queued.spec, queued.args.as_args()))
     }
 
-    /// True if a message is in it.
-    pub(crate) fn publishes(&self) -> bool {
-        let is_message = |id| matches!(id, CommandId::Publish | CommandId::Spublish);
-        self.queued.iter().any(|queued| is_message(queued.spec.id))
+    /// True if it has a command that would not wait for earlier ones by itself: a message, or a
+    /// change of functions, which passes the commands that are still in a shard.
+    pub(crate) fn could_overtake(&self) -> bool {
+        let could =
+            |id| matches!(id, CommandId::Publish | CommandId::Spublish | CommandId::Function);
+        self.queued.iter().any(|queued| could(queued.spec.id))
     }
 
     /// Bytes held.

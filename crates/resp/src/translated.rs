@@ -9,7 +9,7 @@ mod lcs;
 mod restore;
 mod script;
 
-use quorate_api::functions::Running;
+use quorate_api::functions::{NOT_FOUND, Running};
 use quorate_api::{Args, CommandId, OwnedArgs, Reply, Spec};
 
 use crate::words::is;
@@ -32,6 +32,8 @@ pub(crate) enum Finish {
     Dump,
     Restore,
     FunctionDump,
+    /// A library that is gone already is no error.
+    FunctionGone,
     /// With the function that was running when it was asked.
     FunctionStats(Option<Box<Running>>),
     /// It is passed on unchanged.
@@ -86,7 +88,11 @@ impl Finish {
     pub(crate) fn is_work(&self) -> bool {
         match self {
             Self::Lcs(_) | Self::Dump | Self::FunctionDump => true,
-            Self::Restore | Self::Plain | Self::NotRestored(_) | Self::FunctionStats(_) => false,
+            Self::Restore
+            | Self::Plain
+            | Self::NotRestored(_)
+            | Self::FunctionGone
+            | Self::FunctionStats(_) => false,
         }
     }
 
@@ -98,6 +104,7 @@ impl Finish {
     /// The reply to the client.
     pub(crate) fn reply(&self, reply: Reply, budget: &mut LcsBudget) -> Reply {
         match (self, reply) {
+            (Self::FunctionGone, reply) if reply == Reply::err(NOT_FOUND) => Reply::Ok,
             (_, Reply::Error(error)) => Reply::Error(error),
             (Self::Lcs(lcs), reply) => lcs.reply(&reply, budget),
             (Self::FunctionDump, reply) => function::dumped(reply),
@@ -106,7 +113,7 @@ impl Finish {
             (Self::Restore, Reply::Nil) | (Self::NotRestored(_), Reply::Int(1)) => {
                 restore::busy_key()
             }
-            (Self::Restore | Self::Plain, reply) => reply,
+            (Self::Restore | Self::Plain | Self::FunctionGone, reply) => reply,
             (Self::NotRestored(why), _) => why.clone(),
         }
     }

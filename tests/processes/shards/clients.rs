@@ -201,17 +201,51 @@ fn waits_end_with_their_clients_and_with_the_majority(mut cluster: Cluster) {
     assert!(waiting.recv_response().is_err_and(|error| !error.is_timeout()));
 }
 
-/// The address of the master of each range of slots, as `node` tells it.
-fn masters(cluster: &Cluster, node: usize) -> Result<Vec<String>, String> {
-    type Range = (u16, u16, (String, u16, String, Value));
-    match Link::new(cluster.addr(node)).call::<Vec<Range>>(&["CLUSTER", "SLOTS"]) {
+/// The addresses of each range of slots, as `node` tells them. The master's is the first.
+fn servers(cluster: &Cluster, node: usize) -> Result<Vec<Vec<String>>, String> {
+    let addr = |value: &Value| {
+        let Value::Array(fields) = value else { panic!("{value:?}") };
+        let [Value::BulkString(host), Value::Int(port), ..] = &**fields else {
+            panic!("{fields:?}")
+        };
+        format!("{}:{port}", host.escape_ascii())
+    };
+    let size = |range: &Vec<Value>| {
+        let [Value::Int(first), Value::Int(last), ..] = **range else { panic!("{range:?}") };
+        last - first + 1
+    };
+    match Link::new(cluster.addr(node)).call::<Vec<Vec<Value>>>(&["CLUSTER", "SLOTS"]) {
         Outcome::Done(ranges) => {
-            let slots: u16 = ranges.iter().map(|(first, last, _)| last - first + 1).sum();
-            assert_eq!(slots, quorate_api::slot::SLOTS);
-            Ok(ranges.iter().map(|(.., (host, port, ..))| format!("{host}:{port}")).collect())
+            assert_eq!(ranges.iter().map(size).sum::<i64>(), i64::from(quorate_api::slot::SLOTS));
+            Ok(ranges.iter().map(|range| range.iter().skip(2).map(addr).collect()).collect())
         }
         other => Err(format!("{other:?}")),
     }
+}
+
+fn masters(cluster: &Cluster, node: usize) -> Result<Vec<String>, String> {
+    Ok(servers(cluster, node)?.into_iter().map(|mut addrs| addrs.remove(0)).collect())
+}
+
+#[test]
+fn clients_of_cluster_know_machines_that_lead_nothing_and_may_send_functions_to_each() {
+    let cluster = Cluster::with_flags(3, &["--shards", "2", "--cluster-mode", "true"]);
+    until("the slots name all machines", LONG, || {
+        let named = BTreeSet::from_iter(servers(&cluster, 0)?.concat());
+        if named.len() == 3 { Ok(()) } else { Err(format!("{named:?}")) }
+    });
+    let library = "#!lua name=lib\nredis.register_function('one', function() return 1 end)";
+    for node in 0..3 {
+        assert_eq!(cluster.ask::<String>(node, &["FUNCTION", "LOAD", library]), "lib");
+    }
+    until("other code does not replace the library", LONG, || {
+        let load = command(&["FUNCTION", "LOAD", &library.replace('1', "2")]);
+        let error = connect(cluster.addr(0)).and_then(|mut it| load.exec(&mut it)).unwrap_err();
+        if error.to_string().contains("already exists") { Ok(()) } else { Err(error.to_string()) }
+    });
+    assert_eq!(cluster.ask::<i64>(0, &["FCALL", "one", "1", "a"]), 1);
+    (0..3).for_each(|node| cluster.tell(node, &["FUNCTION", "DELETE", "lib"]));
+    assert_eq!(cluster.ask::<Vec<Value>>(0, &["FUNCTION", "LIST"]), []);
 }
 
 #[test]

@@ -291,7 +291,7 @@ fn remove(store: &mut Store, library: &[u8], counts: &mut Counts) -> Result<bool
 pub(crate) fn delete(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let (library, mut counts) = (args.at(1), counts(on.store.engine())?);
     if library.len() > FUNCTION_NAME_BYTES_MAX || !remove(on.store, library, &mut counts)? {
-        return Ok(Reply::err("Library not found"));
+        return Ok(Reply::err(functions::NOT_FOUND));
     }
     put_counts(on.store, counts)?;
     Ok(Reply::Ok)

@@ -2,8 +2,6 @@
 //!
 //! Every node knows the subscribers of all. So only the master may count them for such a client.
 
-use quorate_api::topology::Group;
-
 use crate::commands::role::host_and_port;
 use crate::session::Session;
 
@@ -20,9 +18,15 @@ impl Session {
             return is_readonly;
         }
         // Glide sends no READONLY unless it reads from replicas.
-        let follows = |group: &Group| !group.leader.is_myself;
         (is_readonly || library.starts_with("Glide") && self.has_neighbour_called(GLIDE_CLUSTER))
-            && self.server.api.topology().own_group().is_some_and(follows)
+            && self.is_other_master_first()
+    }
+
+    /// True if CLUSTER SLOTS begins with another node. redis-py asks only that one.
+    fn is_other_master_first(&self) -> bool {
+        let topology = self.server.api.topology();
+        let first = topology.masters.iter().find(|master| !master.slots.is_empty());
+        topology.own_group().is_some() && first.is_some_and(|master| !master.member.is_myself)
     }
 
     /// True if a connection of this name comes from the same host.

@@ -46,7 +46,7 @@ impl Session {
         } else if topology.masters.is_empty() {
             crate::error::no_topology()
         } else if asks("SLOTS") {
-            Reply::Array(masters.flat_map(slots).collect())
+            slots(&topology.masters)
         } else if asks("SHARDS") {
             Reply::Array(masters.map(shard).collect())
         } else if asks("NODES") {
@@ -110,18 +110,24 @@ fn info(topology: &Topology) -> Reply {
     text(format!("cluster_state:{state}\r\n{}", lines.concat()))
 }
 
-/// The entries of CLUSTER SLOTS. They must have all members that can serve, because some clients
-/// forget the addresses that they began with.
-fn slots(master: &Master) -> impl Iterator<Item = Reply> {
+/// CLUSTER SLOTS. It must have all members that can serve, because some clients forget the
+/// addresses that they began with. A master without slots has no entry, so it stands there as a
+/// replica of the first one.
+fn slots(masters: &[Master]) -> Reply {
     let node = |member: &Member| {
         let (host, port) = host_and_port(&member.addr);
         Reply::Array(vec![bulk(host), port_number(port), bulk(&member.id), Reply::Map(Vec::new())])
     };
-    master.slots.iter().map(move |slots| {
-        let replicas = master.replicas.iter().filter(|member| member.has_data_to_offer());
-        let nodes = std::iter::once(&master.member).chain(replicas).map(node);
-        Reply::Array(range(slots).into_iter().chain(nodes).collect())
-    })
+    let (mut idle, leading): (Vec<_>, Vec<_>) = masters.iter().partition(|it| it.slots.is_empty());
+    let mut entries = Vec::new();
+    for master in leading {
+        let replicas = master.replicas.iter().chain(idle.drain(..).map(|it| &it.member));
+        let replicas = replicas.filter(|member| member.has_data_to_offer());
+        let nodes = Vec::from_iter(std::iter::once(&master.member).chain(replicas).map(node));
+        let entry = |slots| Reply::Array(range(slots).into_iter().chain(nodes.clone()).collect());
+        entries.extend(master.slots.iter().map(entry));
+    }
+    Reply::Array(entries)
 }
 
 fn range(slots: &RangeInclusive<u16>) -> [Reply; 2] {

@@ -158,9 +158,9 @@ impl Session {
     fn carry_out(&mut self, spec: &'static Spec, of: Counted, args: Args<'_>) -> Flow {
         match spec.id {
             Id::Multi => self.multi(),
-            // Order matters: its messages must follow the effects of earlier commands.
+            // Order matters: its messages and functions must follow earlier commands.
             Id::Exec
-                if self.multi.as_ref().is_some_and(Multi::publishes)
+                if self.multi.as_ref().is_some_and(Multi::could_overtake)
                     && !self.replies.all_answered() =>
             {
                 return Flow::Later;
@@ -189,13 +189,20 @@ impl Session {
             Id::Debug => return self.debug(args),
             Id::Sentinel | Id::Cluster if self.must_ask_elsewhere(spec, args) => self.ending = true,
             Id::Cluster if self.asks_for_keys(args) => self.ask_for_keys(of, args),
-            Id::Acl => self.acl(of, args),
             Id::Script | Id::Function if is(args.at(1), "KILL") => return self.kill_script(),
             Id::Function if is(args.at(1), "STATS") => {
                 let running = self.server.api.running_function();
                 let stats = translated::function::stats(running, self.access.reads_all_keys());
                 self.submit_translation(spec, of, args, stats);
             }
+            // Order matters: a change goes through the root, and could reach a shard before this
+            // connection's earlier commands have run there.
+            Id::Acl | Id::Function | Id::Config
+                if !self.replies.all_answered() && self.has_shards() =>
+            {
+                return Flow::Later;
+            }
+            Id::Acl => self.acl(of, args),
             Id::Config if config::sets_shared(args) => self.set_shared(of, args),
             Id::Flushdb | Id::Flushall | Id::Swapdb if self.watches.has_absent() => {
                 self.flush_watched(spec, of, args);
@@ -272,18 +279,27 @@ impl Session {
         args: Args<'_>,
         translation: Translation,
     ) {
-        let Translation { spec: asked, args: asked_args, finish } = translation;
+        let is_copied = changes_shared(translation.spec.id) && self.has_shards();
+        let Translation { spec: asked, args: asked_args, finish } =
+            if is_copied && self.server.is_cluster_mode {
+                translated::function::repeatable(translation)
+            } else {
+                translation
+            };
         let read = self.track_read(spec, args);
         self.submit(asked, asked_args.as_args());
         let (due, muted) = (due(spec, args), self.muted);
         // One at a time, because making the reply keeps the node's thread busy, or because the next
         // command may call a function that the shards have yet to copy.
-        let is_copied = changes_shared(asked.id) && !self.server.api.status().shards.is_empty();
         if finish.is_work() || is_copied {
             self.blocked = Blocked::Answers;
         }
         self.replies.await_other(Awaited::Translated { of, finish, due, muted });
         self.await_tracked(read);
+    }
+
+    fn has_shards(&self) -> bool {
+        !self.server.api.status().shards.is_empty()
     }
 
     /// The format that the cluster writes.

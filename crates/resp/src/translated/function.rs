@@ -32,6 +32,21 @@ fn ask(id: CommandId, words: &[&[u8]]) -> Translation {
     Translation { spec, args, finish: Finish::Plain }
 }
 
+/// Makes a change succeed that has been made already. Clients of Cluster send it to every master,
+/// and with shards several of these have the same libraries.
+pub(crate) fn repeatable(translation: Translation) -> Translation {
+    let args = translation.args.as_args();
+    match translation.spec.id {
+        id @ (CommandId::FunctionLoad | CommandId::FunctionRestore)
+            if args.at(1) == Policy::Append.word() =>
+        {
+            ask(id, &Vec::from_iter([functions::REPEAT].into_iter().chain(args.iter_from(2))))
+        }
+        CommandId::FunctionDelete => Translation { finish: Finish::FunctionGone, ..translation },
+        _ => translation,
+    }
+}
+
 fn too_many_arguments(args: Args<'_>) -> Reply {
     let name = shown(args.at(1));
     Reply::err(format!(

@@ -1,5 +1,7 @@
 //! The commands of a trial that need Lua: calls of scripts and functions, and what loads them.
 
+use std::collections::BTreeSet;
+
 use quorate_api::functions::{self, Library, Policy};
 use quorate_api::limits::LIBRARIES_BYTES_MAX;
 use quorate_api::{Args, CommandId, Reply, ReplyError, Spec, command};
@@ -127,7 +129,14 @@ impl<'c, 't> Run<'_, '_, 'c, 't> {
     /// FUNCTION.LOAD and FUNCTION.RESTORE: `policy [code ...]`. The entry gets each library with
     /// the functions that it has registered here.
     fn add_libraries(&mut self, db: u8, spec: &Spec, args: Args<'_>) -> Result<Reply, Halted> {
-        let policy = Policy::from_word(args.at(1)).ok_or_else(Reply::syntax)?;
+        let policy = if args.at(1) == functions::REPEAT {
+            let stored = self.calls.borrow().keyspace.code().libraries()?;
+            let stored = BTreeSet::from_iter(stored.iter().map(|code| &**code));
+            let is_repeated = args.iter_from(2).all(|code| stored.contains(code));
+            if is_repeated { Policy::Replace } else { Policy::Append }
+        } else {
+            Policy::from_word(args.at(1)).ok_or_else(Reply::syntax)?
+        };
         // One caller for all libraries, so that they share one budget.
         let mut caller = self.caller(self.surroundings(db, spec));
         let (mut libraries, mut bytes) = (Vec::new(), 0);
