@@ -22,6 +22,7 @@ pub mod format;
 pub mod frames;
 mod jobs;
 mod lanes;
+mod line;
 mod links;
 mod listeners;
 mod local;

@@ -7,6 +7,7 @@
 
 use quorate_consensus::Share;
 
+use crate::line::Line;
 use crate::scale::{SharedLoad, SharedScale};
 use crate::snapshots::disk_share::Measured;
 
@@ -38,8 +39,8 @@ pub struct Neighbours {
     pub(crate) untaken: SharedScale,
     /// Blocked commands.
     pub(crate) blocked: SharedScale,
-    /// The command that is being staged.
-    pub(crate) staged: SharedScale,
+    /// The commands that are to be staged.
+    pub(crate) staged: Line,
 }
 
 impl Neighbours {

@@ -17,12 +17,6 @@ impl SharedScale {
         self.0.fetch_add(bytes, Ordering::Relaxed);
         SharedLoad { scale: self.clone(), bytes }
     }
-
-    /// Puts a load on the scale only if it is empty.
-    pub(crate) fn put_alone(&self) -> Option<SharedLoad> {
-        let was_empty = self.0.compare_exchange(0, 1, Ordering::Relaxed, Ordering::Relaxed).is_ok();
-        was_empty.then(|| SharedLoad { scale: self.clone(), bytes: 1 })
-    }
 }
 
 /// Bytes that are counted on a shared scale.
@@ -65,9 +59,7 @@ mod tests {
         let (mut one, other) = (scale.put(10), scale.put(5));
         one.set(3);
         assert_eq!((scale.bytes(), one.others(), other.others()), (8, 5, 3));
-        assert!(scale.put_alone().is_none());
         drop((one, other));
-        let alone = scale.put_alone();
-        assert!(alone.is_some() && scale.put_alone().is_none());
+        assert_eq!(scale.bytes(), 0);
     }
 }

@@ -23,8 +23,8 @@ use crate::apply::lag::PATIENCE_TIMES;
 use crate::effects::Stop;
 use crate::entry::{self, Conditions, Part, Parts};
 use crate::jobs::Job;
+use crate::line::{Line, Place};
 use crate::local::Local;
-use crate::scale::{SharedLoad, SharedScale};
 use crate::session::{Load, Pipeline, Waiter};
 use crate::write::batch::Writes;
 use crate::write::own::write_in;
@@ -63,7 +63,7 @@ struct Build {
     session: Pipeline,
     attempts: u32,
     cancelled: Arc<AtomicBool>,
-    _alone: SharedLoad,
+    _first: Place,
 }
 
 #[derive(Default)]
@@ -72,10 +72,11 @@ pub(crate) struct Staging {
     measuring: BTreeMap<u64, Request>,
     /// The last of those numbers.
     measured: u64,
-    waiting: VecDeque<Request>,
+    waiting: VecDeque<(Place, Request)>,
     build: Option<Box<Build>>,
-    /// Not empty while any member of the process has a build.
-    pub(crate) staged: SharedScale,
+    /// Has the build and the waiting commands of all members of the process, so that a shard with
+    /// many can't keep another one waiting.
+    pub(crate) staged: Line,
 }
 
 /// True for a write that must be staged, or whose sources must be read from the disk to decide
@@ -161,7 +162,7 @@ impl Staging {
 
     fn route(&mut self, on: &mut Local, writes: &mut Writes, request: Request) {
         if stores_much(on.keyspace(), request.db, request.spec, request.args.as_args()) {
-            self.waiting.push_back(request);
+            self.waiting.push_back((self.staged.join(), request));
         } else {
             request.push(on, writes);
         }
@@ -177,9 +178,9 @@ impl Staging {
                 };
                 self.step_answered(on, writes, build, answer);
             } else {
-                // If another member has a build, the turn of the next tick tries again.
-                let Some(alone) = self.staged.put_alone() else { return };
-                let Some(request) = self.waiting.pop_front() else { return };
+                // If another member is first, the turn of the next tick tries again.
+                let next = self.waiting.pop_front_if(|(place, _)| place.is_first());
+                let Some((first, request)) = next else { return };
                 let (step, session, cancelled) = (Step::Begin, Pipeline::default(), Arc::default());
                 let build = Build {
                     request,
@@ -188,7 +189,7 @@ impl Staging {
                     session,
                     attempts: 0,
                     cancelled,
-                    _alone: alone,
+                    _first: first,
                 };
                 self.send_step(on, writes, Box::new(build));
             }
@@ -324,8 +325,8 @@ impl Staging {
         // in turn.
         let (now, is_leaderless) = (on.now(), on.is_leaderless());
         let patience = on.settings.patience.saturating_mul(PATIENCE_TIMES);
-        let is_over = |request: &mut Request| is_leaderless || now.since(request.since) > patience;
-        while let Some(request) = self.waiting.pop_front_if(is_over) {
+        let is_over = |request: &Request| is_leaderless || now.since(request.since) > patience;
+        while let Some((_, request)) = self.waiting.pop_front_if(|(_, request)| is_over(request)) {
             request.push(on, writes);
         }
     }
@@ -338,7 +339,7 @@ impl Staging {
             on.answer(build.request.waiter, Err(error.clone()));
         }
         let measuring = std::mem::take(&mut self.measuring).into_values();
-        for request in measuring.chain(std::mem::take(&mut self.waiting)) {
+        for request in measuring.chain(self.waiting.drain(..).map(|(_, request)| request)) {
             on.answer(request.waiter, Err(stopped.clone()));
         }
     }

@@ -1,0 +1,60 @@
+//! Orders work of which all members of a process do one piece at a time.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The numbers of the [`Place`]s that exist, on any threads. A clone is the same line.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Line(Arc<Mutex<BTreeSet<u64>>>);
+
+impl Line {
+    fn lock(&self) -> MutexGuard<'_, BTreeSet<u64>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Takes a place behind all others.
+    pub(crate) fn join(&self) -> Place {
+        let mut numbers = self.lock();
+        let number = numbers.last().map_or(0, |last| last + 1);
+        numbers.insert(number);
+        Place { line: self.clone(), number }
+    }
+}
+
+/// A place in a line, until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Place {
+    line: Line,
+    number: u64,
+}
+
+impl Place {
+    /// Once this is true, it stays so.
+    pub(crate) fn is_first(&self) -> bool {
+        self.line.lock().first() == Some(&self.number)
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.line.lock().remove(&self.number);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_who_comes_again_is_behind_those_who_wait_and_nobody_waits_for_one_who_has_left() {
+        let line = Line::default();
+        let (busy, leaving, waiting) = (line.join(), line.join(), line.join());
+        drop(leaving);
+        assert!(busy.is_first() && !waiting.is_first());
+        drop(busy);
+        let again = line.join();
+        assert!(waiting.is_first() && !again.is_first());
+        drop(waiting);
+        assert!(again.is_first());
+    }
+}
