@@ -267,7 +267,12 @@ fn report(on: &Local, (to, transfer): (NodeId, u64), refusal: String) {
 /// learn why.
 fn memory_max(on: &Local) -> u64 {
     let others = on.memory_share.as_ref().map_or(0, MemoryShare::others_data);
-    memory_max_at(on.own_memory_limit().saturating_sub(others).max(on.keyspace().used_bytes()))
+    memory_max_beside(others, on.own_memory_limit(), on.keyspace().used_bytes())
+}
+
+/// The reserve is that of the whole process. The `others` alone may have reached its `limit`.
+fn memory_max_beside(others: u64, limit: u64, own: u64) -> u64 {
+    memory_max_at(limit).saturating_sub(others).max(memory_max_at(own))
 }
 
 /// Version 0.3 does not round the sizes of values up, so a state that fits the limit there may take
@@ -301,5 +306,12 @@ mod tests {
         assert!(memory_max_at(limit) > limit / 4096 * 5120);
         assert!(memory_max_at(limit) < limit / 2 * 3);
         assert_eq!(memory_max_at(u64::MAX), u64::MAX);
+    }
+
+    #[test]
+    fn the_last_shard_of_a_full_machine_is_taken_but_not_a_second_limit() {
+        let limit: u64 = 8 << 30;
+        let shard = (limit + reserve(limit)) / 16;
+        assert!((shard..limit / 2).contains(&memory_max_beside(15 * shard, limit, 0)));
     }
 }
