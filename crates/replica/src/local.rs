@@ -491,6 +491,9 @@ impl Local {
         let keyspace = self.machine.keyspace();
         share.tell(keyspace.used_bytes(), keyspace.engine().stats().memory_bytes);
         let (evicts, whole) = (keyspace.eviction_policy().evicts(), reserve(share.smallest_bytes));
+        if evicts {
+            share.tell_eviction(keyspace.can_evict() || keyspace.has_garbage());
+        }
         self.memory_limit = share.limit(evicts);
         self.memory_reserve = if evicts { self.settings.share.of_u64(whole) } else { whole };
     }

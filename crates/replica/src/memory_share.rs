@@ -31,6 +31,8 @@ pub struct Neighbours {
     data: SharedScale,
     /// The root's part of that.
     root_data: SharedScale,
+    /// With eviction: the part of the shards that have nothing to evict.
+    unevictable: SharedScale,
     /// The memory of the engines.
     memory: SharedScale,
     /// Logs, snapshots and the files of the engines.
@@ -79,6 +81,7 @@ pub(crate) struct MemoryShare {
     data: SharedLoad,
     /// `None` in a shard.
     root_data: Option<SharedLoad>,
+    unevictable: SharedLoad,
     memory: SharedLoad,
     files: SharedLoad,
     /// The files of all members and the free space, at the last measurement.
@@ -92,8 +95,17 @@ impl MemoryShare {
     pub(crate) fn new(neighbours: Neighbours, is_root: bool, smallest_bytes: u64) -> Self {
         let (data, memory) = (neighbours.data.put(0), neighbours.memory.put(0));
         let root_data = is_root.then(|| neighbours.root_data.put(0));
-        let files = neighbours.files.put(0);
-        Self { neighbours, data, root_data, memory, files, volume_bytes: None, smallest_bytes }
+        let (unevictable, files) = (neighbours.unevictable.put(0), neighbours.files.put(0));
+        Self {
+            neighbours,
+            data,
+            root_data,
+            unevictable,
+            memory,
+            files,
+            volume_bytes: None,
+            smallest_bytes,
+        }
     }
 
     pub(crate) fn is_root(&self) -> bool {
@@ -105,6 +117,11 @@ impl MemoryShare {
         self.data.set(used_bytes);
         self.root_data.iter_mut().for_each(|load| load.set(used_bytes));
         self.memory.set(memory_bytes);
+    }
+
+    /// With eviction: tells them whether eviction can make those data smaller.
+    pub(crate) fn tell_eviction(&mut self, can_evict: bool) {
+        self.unevictable.set(if can_evict || self.is_root() { 0 } else { self.data.bytes() });
     }
 
     /// Tells them what its files take, while the volume has `free_bytes`.
@@ -144,9 +161,12 @@ impl MemoryShare {
         let held = self.neighbours.root_data.bytes();
         let of_root = held + limit.saturating_sub(held) / ROOT_GROWTH_PART;
         let of_shard = self.equal_part(limit.saturating_sub(of_root));
-        let share = if self.is_root() { of_root } else { of_shard };
         let step = (limit / self.members() / STEPS).max(1);
-        (share - share % step).max(1)
+        if !self.is_root() {
+            return (of_shard - of_shard % step).max(1);
+        }
+        // A shard that has nothing to evict makes no room for the root.
+        (of_root - of_root % step).min(limit.saturating_sub(self.unevictable.others())).max(1)
     }
 
     /// The limit that the machine needs for this member to hold `own_bytes`.
@@ -210,6 +230,20 @@ mod tests {
     #[test]
     fn with_eviction_the_shards_get_equal_parts_of_what_the_root_leaves() {
         assert_eq!(ask_all([200, 700, 0, 0, 0], |it, _| it.limit(true)), [225, 193, 193, 193, 193]);
+    }
+
+    #[test]
+    fn with_eviction_the_root_grows_only_into_what_the_shards_can_give_up() {
+        let neighbours = Neighbours::new(1);
+        let [mut root, mut shard] =
+            [true, false].map(|is_root| MemoryShare::new(neighbours.clone(), is_root, LIMIT));
+        root.tell(100 * MIB, 0);
+        root.tell_eviction(false);
+        shard.tell(900 * MIB, 0);
+        for (can_evict, expected) in [(false, 100), (true, 125)] {
+            shard.tell_eviction(can_evict);
+            assert_eq!(root.limit(true) / MIB, expected);
+        }
     }
 
     #[test]
