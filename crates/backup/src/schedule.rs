@@ -455,13 +455,14 @@ const BLOCKS_WRITES: &str = "the values that were overwritten meanwhile take the
                              memory limit: use a faster destination, or raise the limit";
 
 /// True if a leader refuses writes because of the old values that a frozen state keeps. On a
-/// follower, the node itself ends such a backup.
+/// follower, the node itself ends such a backup. With shards the figures are the machine's: the old
+/// values of a shard that it follows also block one that it leads.
 fn blocks_writes(status: &Status) -> bool {
-    let is_blocked = status.role == Role::Leader
+    let leads_shard = status.shards.iter().any(|shard| shard.member.role == Role::Leader);
+    (status.role == Role::Leader || leads_shard)
         && status.engine == "memory"
         && status.engine_memory_bytes > status.max_memory_bytes
-        && status.engine_held_bytes > status.max_memory_bytes / 16;
-    is_blocked || status.shards.iter().any(|shard| blocks_writes(&shard.member))
+        && status.engine_held_bytes > status.max_memory_bytes / 16
 }
 
 /// The archive of each group on this machine, that of the root first.
@@ -471,4 +472,25 @@ fn archives<'a>(
 ) -> impl Iterator<Item = Option<&'a ArchiveStatus>> {
     let shards = status.shards.iter().map(|shard| shard.member.backup.as_ref()?.archive.as_ref());
     [root.archive.as_ref()].into_iter().chain(shards)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_api::shards::{ShardId, ShardStatus, Slots};
+
+    use super::*;
+
+    #[test]
+    fn the_old_values_of_other_shards_block_the_writes_of_one_that_the_machine_leads() {
+        let is_blocked = |role| {
+            let (member, slots) =
+                (Arc::new(Status { role, ..Status::default() }), Slots::default());
+            let shards = vec![ShardStatus { shard: ShardId(1), slots, member, lacks_copy: false }];
+            let mut sum = Status { role: Role::Follower, shards, ..Status::default() };
+            (sum.engine, sum.max_memory_bytes) = ("memory", 48);
+            (sum.engine_memory_bytes, sum.engine_held_bytes) = (51, 10);
+            blocks_writes(&sum)
+        };
+        assert!(is_blocked(Role::Leader) && !is_blocked(Role::Follower));
+    }
 }
