@@ -4,6 +4,9 @@
 use std::fs;
 use std::path::Path;
 
+use quorate_api::shards::ShardId;
+use quorate_consensus::peers::ClusterId;
+use quorate_node::shards::cluster_of_shard;
 use serde_json::Value;
 
 use super::{three_machines, wait_for_members, wait_until_equal};
@@ -257,6 +260,40 @@ fn retention_leaves_each_shard_the_entries_after_the_oldest_backup_and_a_shutdow
     let has_all = |shard: &Value| shard["backups"] == oldest;
     assert!(verified["shards"].as_array().unwrap().iter().all(has_all), "{verified}");
     assert_eq!(values(&restored(&[place, "--until", "end"], &[]), 0), ["3"; 4]);
+}
+
+#[test]
+fn backups_are_replayed_in_the_order_of_each_shard_and_a_flush_that_one_lacks_gets_a_warning() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = dir.path().to_str().unwrap();
+    let every = ["--backup-every", "999999d", "--archive-every", "1s"];
+    let mut cluster =
+        Cluster::empty(&[&["--shards", "4", "--backup-to", place], &every[..]].concat());
+    cluster.add(JoinMode::Bootstrap);
+    wait_for_members(&cluster, "n1");
+    wait_until_archived(&cluster, 0);
+    let [first, _] = ["1", "2"].map(|value| {
+        set_all(&cluster, 0, value);
+        json(&["backup", "create", place, "--addr", cluster.addr(0)])["file"].take()
+    });
+    cluster.tell(0, &["FLUSHALL"]);
+    wait_until_archived(&cluster, 0);
+    cluster.kill(&[0]);
+
+    // The root is idle, so only the times in their names order the two.
+    let first = Path::new(first.as_str().unwrap());
+    let mut words = Vec::from_iter(first.file_name().unwrap().to_str().unwrap().split('-'));
+    words[2] = "20990101T000000Z";
+    fs::rename(first, dir.path().join(words.join("-"))).unwrap();
+    let verified = json(&["backup", "verify", place, "--replay"]);
+
+    let root = ClusterId(u64::from_str_radix(verified["cluster"].as_str().unwrap(), 16).unwrap());
+    let of_shard = format!("archive-{}-", cluster_of_shard(root, ShardId(4)));
+    let lost = names(dir.path()).into_iter().filter(|name| name.starts_with(&of_shard));
+    lost.for_each(|name| fs::remove_file(dir.path().join(name)).unwrap());
+    let [flush, _] = &log(&[place], &["--command", "flushall"])[0];
+    let said = not_restored(&[place, "--before", flush]);
+    assert!(said.contains("shard 4 has no flush within 10 s"), "{said}");
 }
 
 #[test]

@@ -94,5 +94,10 @@ pub fn groups(destination: &dyn Destination, cluster: &str) -> Result<Vec<Group>
             group.backups.push((Name { index, cluster, ..*name }, file.clone()));
         }
     }
+    // Of two backups that overlap, or with a stale one, a shard may have the later state in the one
+    // that the root has first.
+    for group in &mut groups {
+        group.backups.sort_by_key(|(name, _)| name.index);
+    }
     Ok(groups)
 }

@@ -124,6 +124,13 @@ fn around(
     for (group, its) in groups.iter().zip((0..).map(ShardId)) {
         let kind = divided.filter(|_| its != shard && its != ShardId::ROOT);
         let part = kind.map(|kind| nearest(destination, group, kind, at_ms)).transpose()?.flatten();
+        if kind == Some(Divided::Flush) && part.is_none() {
+            tracing::warn!(
+                "warning: shard {its} has no flush within {} s of this one, and stops at this \
+                 one's time. If `backup log` shows an earlier flush of it, that is not undone",
+                FLUSH_APART_MS / 1000
+            );
+        }
         targets.push(match part {
             _ if its == shard => Target::Before(index),
             Some(part) if kind == Some(Divided::Flush) || part.at_ms == at_ms => {
