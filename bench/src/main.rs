@@ -25,6 +25,7 @@ mod redis_benchmark;
 mod resp;
 mod round;
 mod sample;
+mod shards;
 mod stalls;
 mod table;
 mod target;
@@ -43,6 +44,7 @@ fn main() -> ExitCode {
         Some("engines") => Some(engines::run(std::env::args().skip(2))),
         Some("import") => Some(import::run(std::env::args().skip(2))),
         Some("life") => Some(life::run(std::env::args().skip(2))),
+        Some("shards") => Some(shards::run(std::env::args().skip(2))),
         Some("threads") => Some(threads::run(std::env::args().skip(2))),
         Some("stalls") => Some(stalls::run(std::env::args().skip(2))),
         Some("versioned") => Some(versioned::run(std::env::args().skip(2))),

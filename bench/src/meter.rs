@@ -37,7 +37,23 @@ pub(crate) fn read(pid: u32) -> Result<Reading, Fault> {
 impl Reading {
     /// The CPU time of the first thread of process `pid` since `earlier`.
     pub(crate) fn of_main_thread_since(&self, earlier: &Self, pid: u32) -> Duration {
-        let time = |it: &Self| it.threads.get(&pid.to_string()).copied().unwrap_or_default();
+        self.of_thread_since(earlier, &pid.to_string())
+    }
+
+    /// The same of the busiest thread that is named `<kind>-<number>`.
+    pub(crate) fn of_busiest_since(&self, earlier: &Self, pid: u32, kind: &str) -> Duration {
+        let is_of_kind = |thread: &&String| {
+            let name = fs::read_to_string(format!("/proc/{pid}/task/{thread}/comm"));
+            let name = name.unwrap_or_default();
+            let parts = name.trim_end().split_once('-');
+            parts.is_some_and(|(first, number)| first == kind && number.parse::<u32>().is_ok())
+        };
+        let threads = self.threads.keys().filter(is_of_kind);
+        threads.map(|thread| self.of_thread_since(earlier, thread)).max().unwrap_or_default()
+    }
+
+    fn of_thread_since(&self, earlier: &Self, thread: &str) -> Duration {
+        let time = |it: &Self| it.threads.get(thread).copied().unwrap_or_default();
         time(self).saturating_sub(time(earlier))
     }
 

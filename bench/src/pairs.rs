@@ -20,7 +20,7 @@ const NAMES: [&str; 4] =
 
 pub(crate) struct Options {
     pub(crate) requests: u64,
-    runs: u32,
+    pub(crate) runs: u32,
     quorate: PathBuf,
     pub(crate) dir: Option<PathBuf>,
 }
@@ -60,7 +60,7 @@ pub(crate) struct Case<'a> {
     pub(crate) after: &'a dyn Fn(&[Node]) -> Result<(), Fault>,
 }
 
-fn leader(nodes: &[Node]) -> Result<&Node, Fault> {
+pub(crate) fn leader(nodes: &[Node]) -> Result<&Node, Fault> {
     nodes.iter().find(|node| quorate::is_leader(node.port)).ok_or_else(|| Fault::new("no leader"))
 }
 

@@ -197,3 +197,17 @@ fn nodes_are_measured_with_and_without_an_io_thread_and_an_archive() {
         assert!(said.contains("| CPU us of the leader's loop | "), "{said}");
     }
 }
+
+#[test]
+fn the_threads_of_shards_are_found_and_measured() {
+    if !is_there("redis-benchmark") {
+        eprintln!("skipped: there is no redis-benchmark");
+        return;
+    }
+    let quorate = quorate().display().to_string();
+    let output = bench(&["shards", "--requests", "2000", "--runs", "1", "--quorate", &quorate]);
+    let said = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{said}\n{}", String::from_utf8_lossy(&output.stderr));
+    let row = said.lines().find(|line| line.starts_with("| 8 |")).expect("a row");
+    assert!(!row.contains(" 0.00 "), "{said}");
+}
