@@ -111,7 +111,8 @@ def long_tracked_keys(t: Trial, size: int) -> None:
 
 @stated.TRACKED_READ.case("everything is invalidated", short=True)
 def a_tracked_read_of_many_keys(t: Trial, size: int) -> None:
-    track(t, names(size), size)
+    """The keys have one slot, or shards would each get a part of the read."""
+    track(t, [b"{a}" + name for name in names(size)], size)
 
 
 def broadcast(t: Trial, prefixes: Sequence[bytes]) -> Resp:

@@ -107,8 +107,10 @@ fn is_ready(port: u16) -> bool {
     http::get(port, "/readyz").is_ok_and(|(status, _)| status == 200)
 }
 
+/// The voters of each Raft group, on average.
 fn voters(port: u16) -> usize {
-    http::get(port, "/v1/cluster").map_or(0, |(_, body)| body.matches("\"voter\":true").count())
+    let Ok((_, body)) = http::get(port, "/v1/cluster") else { return 0 };
+    body.matches("\"voter\":true").count() / (1 + body.matches("\"shard\":").count())
 }
 
 pub(crate) fn is_leader(port: u16) -> bool {
