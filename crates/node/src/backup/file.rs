@@ -2,9 +2,8 @@
 //!
 //! ```text
 //! "QUORBKUP" | format u32 | header length u32 | header crc32c u32 | header
-//! { length u32 | raw length u32 | crc32c u32 of the bytes, salted by the block's number | zstd
-//! frame } ... 0 u32 | crc32c u32 of the trailer | blocks u64 | raw bytes u64 | xxh3-64 of all raw
-//! bytes u64
+//! { length u32 | raw length u32 | crc32c u32 of the bytes, salted by the block's number | zstd frame } ...
+//! 0 u32 | crc32c u32 of the trailer | blocks u64 | raw bytes u64 | xxh3-64 of all raw bytes u64
 //! ```
 //!
 //! Numbers outside of the header are little endian. The header is varints: kind, cluster, group,
