@@ -355,7 +355,7 @@ impl Replica {
         // Freeing a large state takes long: not on this thread.
         self.local.lanes.snapshot_make.submit(Box::new(move || drop(old)));
         // The waiting entries are part of the new state, and the log starts anew after it.
-        self.apply_queue = ApplyQueue::default();
+        self.apply_queue = ApplyQueue::new(self.local.settings.share);
         // If the dropped queue was full, the group must accept appends again.
         self.apply_queue.judge_crowd(&mut self.local);
         self.durability.state_replaced(&self.local);

@@ -40,7 +40,6 @@ pub(super) struct WaitingEntry {
     pub(super) read_set: Option<ReadSet>,
 }
 
-#[derive(Default)]
 pub(crate) struct ApplyQueue {
     /// The entry that is applied on the lane. It comes before all that wait.
     pub(super) on_lane: Option<Committed>,
@@ -61,7 +60,17 @@ pub(crate) struct ApplyQueue {
 
 impl ApplyQueue {
     pub(crate) fn new(share: Share) -> Self {
-        Self { bytes_max: share.of(BYTES_MAX), ..Self::default() }
+        Self {
+            on_lane: None,
+            entries: VecDeque::new(),
+            bytes: 0,
+            bytes_max: share.of(BYTES_MAX),
+            early: BTreeMap::new(),
+            crowded: false,
+            no_space_since: None,
+            stall_is_told: false,
+            answers: Vec::new(),
+        }
     }
 
     /// The entries, in order.
