@@ -8,11 +8,11 @@ use std::path::Path;
 
 use libfuzzer_sys::fuzz_target;
 use quorate_consensus::log::{Log, LogBatch, LogConfig, LogEntry};
-use quorate_consensus::{GroupId, Index, Term};
+use quorate_consensus::{GroupId, Index, Share, Term};
 
 const CONFIG: LogConfig = LogConfig {
     segment_bytes: 16 * 1024,
-    logs: 1,
+    share: Share::WHOLE,
     reserve_bytes: 1024,
     retry_after: std::time::Duration::from_secs(1),
 };
