@@ -13,7 +13,8 @@ use super::host::{HostId, Life};
 use super::lock::lock;
 use super::rng::Chance;
 
-/// Tasks that were woken, by host.
+/// Tasks that were woken, by host. They are sorted, because the order of waking does not follow from
+/// the seed: tokio's `watch` wakes its receivers in a random one.
 #[derive(Default)]
 pub(crate) struct Ready {
     hosts: BTreeMap<HostId, Vec<u64>>,
@@ -34,7 +35,12 @@ impl Ready {
             }
             index -= tasks.len();
         }
-        Some(self.hosts.get_mut(&host?)?.swap_remove(index))
+        Some(self.hosts.get_mut(&host?)?.remove(index))
+    }
+
+    fn add(&mut self, host: HostId, task: u64) {
+        let tasks = self.hosts.entry(host).or_default();
+        tasks.insert(tasks.partition_point(|other| *other < task), task);
     }
 }
 
@@ -52,7 +58,7 @@ impl Wake for TaskWaker {
 
     fn wake_by_ref(self: &Arc<Self>) {
         if !self.queued.swap(true, Ordering::Relaxed) {
-            lock(&self.ready).hosts.entry(self.host).or_default().push(self.task);
+            lock(&self.ready).add(self.host, self.task);
         }
     }
 }
@@ -143,4 +149,19 @@ pub(crate) fn panic_message(payload: &(dyn Any + Send)) -> String {
     let text = payload.downcast_ref::<&str>().map(|text| (*text).to_owned());
     text.or_else(|| payload.downcast_ref::<String>().cloned())
         .unwrap_or_else(|| "a panic without a message".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_order_in_which_tasks_run_does_not_depend_on_that_of_their_waking() {
+        let run = |woken: [u64; 5]| {
+            let (mut ready, mut chance) = (Ready::default(), Chance::new(7, "executor"));
+            woken.into_iter().for_each(|task| ready.add(HostId(1), task));
+            woken.map(|_| ready.pick(|_| true, &mut chance).unwrap())
+        };
+        assert_eq!(run([1, 2, 3, 4, 5]), run([4, 1, 5, 3, 2]));
+    }
 }
