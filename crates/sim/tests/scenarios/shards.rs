@@ -64,7 +64,11 @@ fn remove_through_a_stale_shard() -> Sim {
     assert_eq!(Vec::from_iter(voters), ["n1", "n3"]);
     sim.group = ShardId::ROOT;
     sim.say_at(&format!("n2:{OPERATOR_PORT}"), &["LEAVE", "n3"]);
-    watch_for(&mut sim, 3);
+    // The shard would follow a removal within milliseconds.
+    for _ in 0..3000 {
+        sim.run_for(Duration::from_millis(1));
+        sim.cluster.watch().look();
+    }
     sim.world.wire().heal_all();
     watch_for(&mut sim, 7);
     sim
