@@ -13,8 +13,8 @@ use super::host::{HostId, Life};
 use super::lock::lock;
 use super::rng::Chance;
 
-/// Tasks that were woken, by host. They are sorted, because the order of waking does not follow from
-/// the seed: tokio's `watch` wakes its receivers in a random one.
+/// Tasks that were woken, by host. They are sorted, because the order of waking does not follow
+/// from the seed: tokio's `watch` wakes its receivers in a random one.
 #[derive(Default)]
 pub(crate) struct Ready {
     hosts: BTreeMap<HostId, Vec<u64>>,
