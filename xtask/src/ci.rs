@@ -4,6 +4,7 @@
 use std::env;
 use std::error::Error;
 use std::fs;
+use std::mem;
 use std::path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
@@ -123,7 +124,7 @@ const WAITING: &str = "processes";
 /// builds, so no step beside them may need that.
 const IN_THE_BACKGROUND: [&str; 5] = ["clippy", "fuzz", "doc", "sim-tests", "sim"];
 /// How many lines about failures a step adds below the table, and how long each may be.
-const FAILURES_MAX: usize = 8;
+const FAILURES_MAX: usize = 24;
 const FAILURE_CHARS_MAX: usize = 400;
 /// The tests beside the code. Tests of whole nodes are left out, because they wait for elections
 /// and disks.
@@ -333,9 +334,12 @@ fn run_step(step: Step, tally: &mut Tally) -> Report {
     println!("\n=== {}", step.name);
     let start = Instant::now();
     let (mut tests, mut failures, mut time) = (Tally::default(), Vec::new(), None);
+    let mut after_panic = false;
     let mut see = |line: &str| {
         tests.count(line);
-        if line.contains("FAILED") && failures.len() < FAILURES_MAX {
+        // The reason is in the line after the place. A long log may be cut, but not at its end.
+        let is_reason = mem::replace(&mut after_panic, line.contains(" panicked at "));
+        if (line.contains("FAILED") || after_panic || is_reason) && failures.len() < FAILURES_MAX {
             failures.push(line.trim().chars().take(FAILURE_CHARS_MAX).collect());
         }
     };
@@ -559,6 +563,14 @@ mod tests {
         let report = run_step(steps.remove(1), &mut tally);
         assert_eq!(tally, Tally { passed: 2, failed: 1 });
         assert!(table(&[report]).contains("; false\n  test a ... FAILED\n"));
+    }
+
+    #[test]
+    fn place_and_reason_of_a_panic_stand_below_the_table() {
+        let script = "echo before; echo 'a panicked at a.rs:1'; echo reason; echo after; false";
+        let work = Work::Tests(vec![CommandLine::of(&["sh", "-c", script])]);
+        let report = run_step(step("test", work), &mut Tally::default());
+        assert_eq!(report.failures, ["a panicked at a.rs:1", "reason"]);
     }
 
     #[test]
