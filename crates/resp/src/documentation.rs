@@ -118,7 +118,7 @@ A command costs what Redis documents, also in a script, with these exceptions:
 use any key, ask for the time and use random numbers. Differences from Redis:
 
 - A script keeps other writes waiting, but no reads. After the leader's `busy-reply-threshold` (5 seconds), writes and `EXEC` are answered with
-  `BUSY`; `PING`, reads and queueing in `MULTI` go on. `SCRIPT KILL`, sent to any node, always ends a script,
+  `BUSY`, except those that reached the leader together with the script; `PING`, reads and queueing in `MULTI` go on. `SCRIPT KILL`, sent to any node, always ends a script,
   and nothing of it has taken effect: there is no `UNKILLABLE`.
 - A script that ends with an error of its own keeps what it had written before, as in Redis. One that ends for lack of [memory in Lua](memory.md#what-takes-memory)
   changes nothing.

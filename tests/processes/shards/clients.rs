@@ -1,6 +1,7 @@
 //! What clients see of a cluster with four shards.
 
 use std::collections::BTreeSet;
+use std::sync::mpsc::{self, TryRecvError};
 
 use redis::Value;
 
@@ -144,20 +145,26 @@ fn a_script_in_one_shard_holds_up_no_other_counts_subscribers_and_can_be_killed(
     }
     let mut connection = connect(cluster.addr(0)).unwrap();
     connection.set_read_timeout(None).unwrap();
+    let (ending, is_ending) = mpsc::channel::<()>();
     let endless = std::thread::spawn(move || {
         let script = command(&["EVAL", "while true do end", "1", "d"]);
-        let mut errors = std::iter::repeat_with(|| script.exec(&mut connection).unwrap_err());
+        let errors = std::iter::repeat_with(|| script.exec(&mut connection).unwrap_err());
+        // A change of the leader or a limit may end the script before the test has seen enough.
+        let mut errors = errors.skip_while(|_| is_ending.try_recv() == Err(TryRecvError::Empty));
         let is_early = |code: &str| matches!(code, "TRYAGAIN" | "CLUSTERDOWN" | "OVERLOADED");
         errors.find(|error| !error.code().is_some_and(is_early)).unwrap().to_string()
     });
-    let mut connection = connect(cluster.addr(1)).unwrap();
-    connection.set_read_timeout(Some(LONG)).unwrap();
-    let mut send =
-        |words: &[&str]| command(words).exec(&mut connection).map_err(|it| it.to_string());
+    // A write in the script's own entry waits for its end, and would hold up its connection.
+    let send = |commands: &[&[&str]]| {
+        let mut connection = connect(cluster.addr(1)).unwrap();
+        connection.set_read_timeout(Some(LONG / 2)).unwrap();
+        let sent = commands.iter().try_for_each(|words| command(words).exec(&mut connection));
+        sent.map_err(|error| error.to_string())
+    };
     // If the lead of its shard moves, the script begins again, and writes get through in between.
     let mut round = 0;
     until("one shard is busy, and lacks a change", 2 * LONG, || {
-        let mut refuses = |words: &[&str], text| match send(words) {
+        let refuses = |words: &[&str], text| match send(&[words]) {
             Err(error) if error.contains(text) => Ok(()),
             other => Err(format!("{words:?}: {other:?}")),
         };
@@ -167,11 +174,11 @@ fn a_script_in_one_shard_holds_up_no_other_counts_subscribers_and_can_be_killed(
         let change = ["ACL", "SETUSER", "app", "on", "nopass", "~d", "+@all", &format!("~{round}")];
         refuses(&change, "shard 3 does not have it")
     });
+    drop(ending);
     until("the script is killed, and its shard knows the user", LONG, || {
         let killing =
             connect(cluster.addr(2)).and_then(|mut it| command(&["SCRIPT", "KILL"]).exec(&mut it));
-        send(&["AUTH", "app", "any"])?;
-        send(&["SET", "d", "1"])?;
+        send(&[&["AUTH", "app", "any"], &["SET", "d", "1"]])?;
         if endless.is_finished() { Ok(()) } else { Err(format!("{killing:?}")) }
     });
     let error = endless.join().unwrap();
