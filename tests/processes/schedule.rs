@@ -71,6 +71,17 @@ fn only_has(dir: &Path, count: usize, others: &[&str]) {
     });
 }
 
+/// Waits until `source` lists one backup, with so many `keys`. A server lists a file for as long as
+/// its disk takes to remove it.
+#[track_caller]
+fn only_lists(source: &[&str], keys: u64) {
+    until("one backup is listed, with its keys", LONG, || {
+        let listed = quorate::json(&[&["backup", "list"], source].concat());
+        let is_so = listed["backups"][0]["keys"] == keys && listed["backups"][1].is_null();
+        if is_so { Ok(()) } else { Err(listed.to_string()) }
+    });
+}
+
 /// Writes values that can't be compressed.
 fn fill(cluster: &Cluster, node: usize, megabytes: u64) {
     let (mut connection, mut state) = (connect(cluster.addr(node)).unwrap(), cluster.seed() | 1);
@@ -332,8 +343,7 @@ fn when_the_maker_is_killed_another_member_aborts_its_upload_and_makes_the_backu
 
     let (endpoint, credentials) = (&open.endpoint, &server.credentials());
     let source = [PREFIX, "--s3-endpoint", endpoint, "--s3-credentials-file", credentials];
-    let listed = quorate::json(&[&["backup", "list"], &source[..]].concat());
-    assert_eq!(listed["backups"][0]["keys"], 36, "the start of a large file tells: {listed}");
+    only_lists(&source, 36);
     assert!(contents(&restored(&source, ON_DISK), 0) == contents(&cluster, other));
 }
 

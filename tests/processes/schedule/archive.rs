@@ -115,11 +115,14 @@ fn in_s3_a_flush_is_undone_although_the_uploader_was_killed_before_its_file_had_
     undo_a_flush(&mut cluster, &[&[PREFIX], &s3[..]].concat(), ON_DISK, |cluster, node| {
         // The request that copies a file to its name.
         proxy.hold(".qar?");
-        until("an upload stalls", LONG, || proxy.held().ok_or("none".to_owned()));
+        until("an upload stalls before its file has a name", LONG, || {
+            let names = names(&server.objects());
+            let has_file = names.iter().any(|name| name.ends_with(".partial"));
+            proxy.held().filter(|_| has_file).ok_or(format!("{names:?}"))
+        });
         cluster.kill(&[node]);
         proxy.let_go();
     });
-    assert!(names(&server.objects()).iter().any(|name| name.ends_with(".partial")));
 }
 
 #[test]

@@ -9,7 +9,7 @@ use rustix::process::Signal;
 
 use super::archive::{self, archived};
 use super::s3::{PREFIX, Server};
-use super::{contents, fill, names, only_has, restored, shown};
+use super::{contents, fill, names, only_has, only_lists, restored, shown};
 use crate::backup::{quorate as binary, quorate_with};
 use crate::cluster::{Cluster, ENGINES, JoinMode};
 use crate::import::servers::text;
@@ -179,8 +179,7 @@ fn in_s3_backups_of_several_parts_are_encrypted_counted_removed_and_imported() {
     let last = shown(&cluster, 0, "a backup", |it| it["last"].is_object())["last"].take();
     only_has(&server.objects(), 1, &[]);
     assert!(is_encrypted(&server.objects().join(last["name"].as_str().unwrap())));
-    let listed = quorate::json(&[&["backup", "list", PREFIX], &s3[..]].concat());
-    assert_eq!(listed["backups"][0]["keys"], 36, "{listed}");
+    only_lists(&[&[PREFIX], &s3[..]].concat(), 36);
     let expected = contents(&cluster, 0);
     cluster.tell(0, &["FLUSHALL"]);
     let way = ["--addr", cluster.addr(0), "--spool-dir", dir.path().to_str().unwrap()];

@@ -15,10 +15,12 @@ use crate::writer::Load;
 #[track_caller]
 fn prove(load: Load, cluster: &Cluster) {
     load.go_on(60);
+    until("the load has reached every shard", LONG, || {
+        let listed = shards(cluster, cluster.running()[0])?;
+        if listed.iter().all(|it| it["keys"] != 0) { Ok(()) } else { Err(format!("{listed:?}")) }
+    });
     load.prove(cluster);
     wait_until_equal(cluster);
-    let listed = shards(cluster, cluster.running()[0]).unwrap();
-    assert!(listed.iter().all(|shard| shard["keys"] != 0), "{listed:?}");
 }
 
 /// How many shards `node` leads.
