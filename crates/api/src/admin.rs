@@ -43,6 +43,9 @@ pub enum AdminRequest {
     },
     /// Set the policy by which the leader gives and moves votes, or remove it.
     SetPolicy(Option<crate::MemberPolicy>),
+    /// Replace the root's record of the shards by this one, which must be its next version. Only
+    /// machines ask for this.
+    SetLayout(bytes::Bytes),
     /// Return one entry of the log, as text.
     ReadLog {
         /// Its index.

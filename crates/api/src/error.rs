@@ -41,6 +41,9 @@ const BUSY: &str = "a script takes long, and writes wait for its end; SCRIPT KIL
 /// Why a node executes nothing right after its start.
 const LOADING: &str = "this node is reading its data back";
 
+/// Why a member refuses a request for data that it has given up, or has never had.
+const MOVED: &str = "this member does not serve these keys: retry, and see `quorate shard list`";
+
 /// Why writes are refused while the leader's disk is full.
 pub const DISK_FULL: &str = "the disk of the leader is full, or too small for more data; \
     delete data, or free space on it: writes then resume by themselves";
@@ -77,6 +80,17 @@ impl Error {
     /// True for [`Error::busy`].
     pub fn is_busy(&self) -> bool {
         matches!(self, Self::NotApplied { reason, .. } if reason == BUSY)
+    }
+
+    /// Not applied: another shard has the keys, or the member is leaving its shard. The router
+    /// repeats such a request where the keys are.
+    pub fn moved() -> Self {
+        Self::not_applied(MOVED)
+    }
+
+    /// True for [`Error::moved`].
+    pub fn is_moved(&self) -> bool {
+        matches!(self, Self::NotApplied { reason, .. } if reason == MOVED)
     }
 
     /// Not applied, without a hint.

@@ -102,6 +102,19 @@ impl Slots {
         &self.0
     }
 
+    /// Those of the slots for which `is_kept` is true.
+    #[must_use]
+    pub fn filter(&self, is_kept: impl Fn(u16) -> bool) -> Self {
+        let kept = Vec::from_iter(self.0.iter().cloned().flatten().filter(|slot| is_kept(*slot)));
+        let runs = kept.chunk_by(|one, next| one + 1 == *next);
+        Self(runs.filter_map(|run| Some(*run.first()?..=*run.last()?)).collect())
+    }
+
+    /// All slots.
+    pub fn all() -> Self {
+        Self(Vec::from([0..=SLOTS - 1]))
+    }
+
     /// How many slots there are.
     pub fn count(&self) -> usize {
         self.0.iter().map(ExactSizeIterator::len).sum()
@@ -115,8 +128,25 @@ impl fmt::Display for Slots {
     }
 }
 
+/// A split that is planned or under way.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Split {
+    /// Tells it from all other splits of the cluster, also from one that was cancelled. It grows.
+    pub number: u64,
+    /// The group that gives slots up. The root gives all slots, and the databases 1 to 15.
+    pub parent: ShardId,
+    /// The new shard, which gets the next number.
+    pub child: ShardId,
+    /// Its slots.
+    pub slots: Slots,
+    /// The names of the machines that will be its voters.
+    pub machines: Vec<String>,
+}
+
 /// The shard of each slot. It only routes: a shard's own record decides what it serves.
-#[derive(Clone, PartialEq, Eq)]
+///
+/// Before the first split it has no shards, and the root has all keys.
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct ShardMap {
     /// The slots of shard 1 come first.
     shards: Vec<Slots>,
@@ -130,8 +160,12 @@ impl fmt::Debug for ShardMap {
 }
 
 impl ShardMap {
-    /// The map of shards with these slots. `None` unless each slot is in exactly one of them.
+    /// The map of shards with these slots. `None` unless each slot is in exactly one of them, or
+    /// there are no shards.
     pub fn new(shards: Vec<Slots>) -> Option<Self> {
+        if shards.is_empty() {
+            return Some(Self::default());
+        }
         if shards.len() > SHARDS_MAX {
             return None;
         }
@@ -156,10 +190,24 @@ impl ShardMap {
         Self::new((0..count).map(slots).collect()).expect("a number of shards within the limit")
     }
 
-    /// The shard that has `slot`.
+    /// The map after `split`. `None` unless its child is the next shard, and its parent has its
+    /// slots and, if it is a shard, others.
+    pub fn after(&self, split: &Split) -> Option<Self> {
+        let Split { parent, child, slots, .. } = split;
+        let mut shards = self.shards.clone();
+        if let Some(at) = usize::from(parent.0).checked_sub(1) {
+            let left = shards.get_mut(at)?;
+            *left = left.filter(|slot| !slots.contains(slot));
+        }
+        shards.push(slots.clone());
+        let is_next = usize::from(child.0) == shards.len();
+        Self::new(shards).filter(|map| is_next && map.shards.iter().all(|it| it.count() > 0))
+    }
+
+    /// The group that has `slot`.
     #[inline]
     pub fn shard_of(&self, slot: u16) -> ShardId {
-        self.by_slot.get(usize::from(slot)).copied().unwrap_or(ShardId::FIRST)
+        self.by_slot.get(usize::from(slot)).copied().unwrap_or(ShardId::ROOT)
     }
 
     /// All shards, in order.
@@ -211,6 +259,25 @@ mod tests {
             }
         }
         assert_eq!(ShardMap::even(4).slots(ShardId(2)).unwrap().to_string(), "4096-8191");
+    }
+
+    #[test]
+    fn a_split_takes_some_slots_of_its_parent_or_all_of_the_root() {
+        let after = |map: &ShardMap, parent, child, ranges: &[(u16, u16)]| {
+            let (parent, child, slots) = (ShardId(parent), ShardId(child), slots(ranges)?);
+            map.after(&Split { number: 1, parent, child, slots, machines: Vec::new() })
+        };
+        let (none, all) = (ShardMap::default(), [(0, SLOTS - 1)]);
+        assert_eq!((none.shard_of(7), after(&none, 0, 1, &[(0, 9)])), (ShardId::ROOT, None));
+        let one = after(&none, 0, 1, &all).unwrap();
+        assert_eq!(after(&one, 1, 2, &[(8192, SLOTS - 1)]), Some(ShardMap::even(2)));
+        let two = after(&one, 1, 2, &[(5, 5)]).unwrap();
+        assert_eq!(two.slots(ShardId::FIRST).unwrap().to_string(), "0-4,6-16383");
+        let wrong =
+            [(1, 3, (4, 5)), (2, 3, (5, 5)), (1, 4, (0, 0)), (0, 3, (0, 0)), (3, 3, (0, 0))];
+        for (parent, child, range) in wrong {
+            assert_eq!(after(&two, parent, child, &[range]), None, "{parent} {child} {range:?}");
+        }
     }
 
     #[test]

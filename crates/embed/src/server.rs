@@ -566,7 +566,7 @@ fn follow_shards(fronts: &Fronts) -> Task {
         // Those from before this node had a cluster are tracked by the root, which has no keys.
         resp.dismiss_caches();
         capacity.make_for_shards(machine.members().len());
-        let mut changes = machine.leader_changes();
+        let mut changes = machine.changes();
         while changes.changed().await.is_ok() {
             resp.topology_changed();
         }

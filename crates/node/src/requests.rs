@@ -1,6 +1,7 @@
 //! Administrative requests: a follower forwards them, and the leader carries them out.
 
 pub(crate) mod codec;
+mod layout;
 mod policy;
 mod script_kill;
 mod transfers;
@@ -179,6 +180,7 @@ impl Requests {
                 return self.transfers.transfer(replica, &health.gossip, healing, to, asker);
             }
             AdminRequest::SetPolicy(policy) => policy::set_policy(replica, policy),
+            AdminRequest::SetLayout(bytes) => layout::set_layout(replica, bytes),
             AdminRequest::KillScript if replica.kill_script() => {
                 Action::Answer(Ok(AdminReply::Done))
             }

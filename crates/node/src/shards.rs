@@ -10,7 +10,7 @@ use std::time::Duration;
 use quorate_api::backup::archive::Errand;
 use quorate_api::backup::{History, Schedule};
 use quorate_api::shards::ShardId;
-use quorate_api::{Api as _, Consistency, Error, Status};
+use quorate_api::{AdminReply, AdminRequest, Api as _, Consistency, Error, Status};
 use quorate_consensus::NodeId;
 use quorate_env::Env;
 use quorate_replica::Stop;
@@ -39,7 +39,7 @@ pub use quorate_replica::shards::Layout;
 pub const STILL_VOTES: &str = "still has a vote in a shard";
 
 /// The cluster format of a shard's first state. Its initial members may run different versions.
-const FIRST_FORMAT: u64 = 4;
+pub(crate) const FIRST_FORMAT: u64 = 4;
 
 /// The start of a node.
 pub type Starting = Pin<Box<dyn Future<Output = Result<Node, StartError>>>>;
@@ -132,6 +132,22 @@ impl Node {
     /// What a root knows about its shards; `None` until it has its state.
     pub fn layout(&self) -> Option<Arc<Layout>> {
         self.driver.borrow().replica.layout().cloned()
+    }
+
+    /// Makes `layout`, a changed copy of the root's, its next version. It is not applied if another
+    /// change has come first. [`Node::topology_changes`] signals each version.
+    ///
+    /// # Errors
+    /// As for a change of members.
+    pub async fn set_layout(&self, layout: Layout) -> Result<AdminReply, Error> {
+        let next = Layout { version: layout.version + 1, ..layout };
+        self.administer(AdminRequest::SetLayout(next.encode())).await
+    }
+
+    /// Resolves when this root has shards, or its first split has begun. That may be never.
+    pub async fn gets_shards(&self) {
+        let mut assumed = self.driver.borrow().local.assumed.subscribe();
+        while self.shards().unwrap_or(0) == 0 && assumed.changed().await.is_ok() {}
     }
 
     /// The report of a root.

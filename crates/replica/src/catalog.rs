@@ -102,10 +102,18 @@ impl Catalog {
     ) -> Result<(), EngineError> {
         self.members.apply(note);
         self.save_members(keyspace)?;
-        if let Note::Format(format) = note {
-            self.raise_format(keyspace, *format)?;
+        match note {
+            Note::Format(format) => self.raise_format(keyspace, *format),
+            Note::Layout(layout) if self.is_next(layout) => {
+                self.set_shards(keyspace, ShardRecord::Root(Arc::clone(layout)))
+            }
+            _ => Ok(()),
         }
-        Ok(())
+    }
+
+    /// True if `layout` was made from the present one. Any other would undo a change.
+    pub fn is_next(&self, layout: &Layout) -> bool {
+        self.ownership().is_none() && layout.version == self.layout().map_or(0, |it| it.version) + 1
     }
 
     /// Keeps only `node`, and returns its new number.

@@ -61,6 +61,11 @@ fn change(change: &Change, name: impl Fn(NodeId) -> String) -> Option<String> {
         Note::Policy(Some(policy), _) => said.push(format!("the policy is: {policy}")),
         Note::Policy(None, _) => said.push("there is no policy".to_owned()),
         Note::Reason(_, reason) | Note::Forgotten(_, reason) => said.push(reason),
+        Note::Layout(layout) => said.push(format!(
+            "the map of shards has version {} and {} shards",
+            layout.version,
+            layout.map.count()
+        )),
         Note::None => {}
     }
     Some(said.join("; "))

@@ -327,6 +327,11 @@ impl Local {
         self.machine.catalog().layout()
     }
 
+    /// The members, the format and the record of shards.
+    pub fn catalog(&self) -> &crate::catalog::Catalog {
+        self.machine.catalog()
+    }
+
     /// How long the log's writes take.
     pub fn log_delay(&self) -> Duration {
         self.log.borrow().delay()

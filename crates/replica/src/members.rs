@@ -7,6 +7,7 @@
 pub mod policy;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_api::MemberPolicy;
@@ -14,6 +15,7 @@ use quorate_consensus::NodeId;
 use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
 
 use self::policy::{put_policy, read_policy};
+use crate::shards::Layout;
 
 /// The record's name in the system space.
 pub(crate) const RECORD: &[u8] = b"members";
@@ -77,6 +79,8 @@ pub enum Note {
     Reason(NodeId, String),
     /// The policy has removed a member, for this reason. Its name may be used again.
     Forgotten(NodeId, String),
+    /// What the root knows about its shards from here on, if this is the next version.
+    Layout(Arc<Layout>),
     /// Nothing but the voters has changed.
     None,
 }
@@ -154,6 +158,7 @@ impl Note {
             Self::Policy(..) => (9, &[], None),
             Self::Reason(node, _) => (10, &[node.0], None),
             Self::Forgotten(node, _) => (11, &[node.0], None),
+            Self::Layout(_) => (12, &[], None),
         };
         let mut out = vec![tag];
         numbers.iter().for_each(|number| put_varint(&mut out, *number));
@@ -167,6 +172,7 @@ impl Note {
                 put_varint(&mut out, learners.len() as u64);
                 learners.iter().for_each(|node| put_varint(&mut out, node.0));
             }
+            Self::Layout(layout) => put_bytes(&mut out, &layout.encode()),
             _ => {}
         }
         out.into()
@@ -196,6 +202,7 @@ impl Note {
             ),
             10 => Self::Reason(node(reader)?, reader.text()?),
             11 => Self::Forgotten(node(reader)?, reader.text()?),
+            12 => Self::Layout(Layout::decode(reader.bytes()?)?),
             other => return Err(DecodeError::Tag(other.into())),
         };
         reader.end()?;
@@ -310,7 +317,7 @@ impl Members {
                 self.apply(&Note::Gone(*node));
                 self.free_name(*node);
             }
-            Note::Format(_) | Note::Reason(..) | Note::None => {}
+            Note::Format(_) | Note::Reason(..) | Note::Layout(_) | Note::None => {}
         }
     }
 

@@ -34,8 +34,7 @@ fn check_scope(catalog: &Catalog, scope: Scope) -> Result<(), Error> {
             owner.slots.ranges().iter().any(|it| it.contains(&first) && it.contains(&last))
         }
     };
-    let reason = "the shard that the map names does not own these keys: see `quorate shard list`";
-    if is_owned { Ok(()) } else { Err(Error::not_applied(reason)) }
+    if is_owned { Ok(()) } else { Err(Error::moved()) }
 }
 
 /// The error for a part whose rights have changed.

@@ -1,10 +1,10 @@
 //! The system record that makes a group the root or a shard (`docs/decisions/0070`). It is in the
-//! group's first state.
+//! group's first state, or comes with a split.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_api::shards::{ShardId, ShardMap, Slots};
+use quorate_api::shards::{ShardId, ShardMap, Slots, Split};
 use quorate_consensus::NodeId;
 use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
 
@@ -17,12 +17,67 @@ const ROOT: u8 = 1;
 const SHARD: u8 = 2;
 
 /// What the root knows about its shards.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Layout {
+    /// Each change adds 1. A root without the record counts as 0.
+    pub version: u64,
     /// The shard of each slot.
     pub map: Arc<ShardMap>,
-    /// The machines that have bootstrapped the root. They bootstrap each shard, too.
+    /// The machines that have bootstrapped the root with shards. They bootstrap those, too.
     pub initial_members: Vec<(NodeId, Member)>,
+    /// Splits go on until there are so many shards.
+    pub wanted_shards: u16,
+    /// The one split that is under way. The map is that from before it.
+    pub split: Option<Split>,
+    /// The names of the machines that should vote in each shard, shard 1 first. While it is empty,
+    /// every machine has every shard, and votes as in the root.
+    pub placement: Vec<Vec<String>>,
+}
+
+impl Layout {
+    /// Its bytes, in the record and in the entry that changes it.
+    pub fn encode(&self) -> Bytes {
+        let mut out = vec![ROOT];
+        put_varint(&mut out, self.version);
+        put_varint(&mut out, self.map.count().into());
+        self.map.iter().for_each(|(_, slots)| put_slots(&mut out, slots));
+        put_varint(&mut out, self.initial_members.len() as u64);
+        for (node, member) in &self.initial_members {
+            put_varint(&mut out, node.0);
+            put_bytes(&mut out, member.name.as_bytes());
+            put_varint(&mut out, member.instance);
+        }
+        put_varint(&mut out, self.wanted_shards.into());
+        out.push(self.split.is_some().into());
+        self.split.iter().for_each(|split| put_split(&mut out, split));
+        put_varint(&mut out, self.placement.len() as u64);
+        self.placement.iter().for_each(|names| put_names(&mut out, names));
+        out.into()
+    }
+
+    /// Reads what [`Layout::encode`] wrote.
+    ///
+    /// # Errors
+    /// The bytes are no layout.
+    pub fn decode(bytes: Bytes) -> Result<Arc<Self>, DecodeError> {
+        match ShardRecord::decode(bytes)? {
+            ShardRecord::Root(layout) => Ok(layout),
+            ShardRecord::Shard(_) => Err(DecodeError::Tag(SHARD.into())),
+        }
+    }
+
+    fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
+        let version = reader.varint()?;
+        let shards = (0..reader.count(1)?).map(|_| read_slots(reader));
+        let map = ShardMap::new(shards.collect::<Result<_, _>>()?).ok_or(DecodeError::Range)?;
+        let members = (0..reader.count(3)?).map(|_| read_member(reader));
+        let initial_members = members.collect::<Result<_, _>>()?;
+        let wanted_shards = read_u16(reader)?;
+        let split = reader.bool()?.then(|| read_split(reader)).transpose()?;
+        let placement = (0..reader.count(1)?).map(|_| read_names(reader));
+        let placement = placement.collect::<Result<_, _>>()?;
+        Ok(Self { version, map: map.into(), initial_members, wanted_shards, split, placement })
+    }
 }
 
 /// What a shard may serve.
@@ -57,43 +112,30 @@ impl ShardRecord {
             )
         });
         let map = Arc::new(ShardMap::even(shards));
-        Self::Root(Arc::new(Layout { map, initial_members: bare.collect() }))
+        Self::Root(Arc::new(Layout {
+            version: 1,
+            map,
+            initial_members: bare.collect(),
+            ..Layout::default()
+        }))
     }
 
     pub(crate) fn encode(&self) -> Bytes {
-        let mut out = Vec::new();
         match self {
-            Self::Root(layout) => {
-                out.push(ROOT);
-                put_varint(&mut out, layout.map.count().into());
-                layout.map.iter().for_each(|(_, slots)| put_slots(&mut out, slots));
-                put_varint(&mut out, layout.initial_members.len() as u64);
-                for (node, member) in &layout.initial_members {
-                    put_varint(&mut out, node.0);
-                    put_bytes(&mut out, member.name.as_bytes());
-                    put_varint(&mut out, member.instance);
-                }
-            }
+            Self::Root(layout) => layout.encode(),
             Self::Shard(Ownership { shard, slots }) => {
-                out.push(SHARD);
+                let mut out = vec![SHARD];
                 put_varint(&mut out, shard.0.into());
                 put_slots(&mut out, slots);
+                out.into()
             }
         }
-        out.into()
     }
 
     pub(crate) fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
         let reader = &mut Reader::new(bytes);
         let record = match reader.u8()? {
-            ROOT => {
-                let shards = (0..reader.count(1)?).map(|_| read_slots(reader));
-                let map = ShardMap::new(shards.collect::<Result<_, _>>()?);
-                let map = Arc::new(map.ok_or(DecodeError::Range)?);
-                let members = (0..reader.count(3)?).map(|_| read_member(reader));
-                let initial_members = members.collect::<Result<_, _>>()?;
-                Self::Root(Arc::new(Layout { map, initial_members }))
-            }
+            ROOT => Self::Root(Arc::new(Layout::read(reader)?)),
             SHARD => {
                 let shard = ShardId(read_u16(reader)?);
                 Self::Shard(Ownership { shard, slots: read_slots(reader)? })
@@ -111,6 +153,31 @@ fn put_slots(out: &mut Vec<u8>, slots: &Slots) {
         put_varint(out, (*range.start()).into());
         put_varint(out, (*range.end()).into());
     }
+}
+
+fn put_names(out: &mut Vec<u8>, names: &[String]) {
+    put_varint(out, names.len() as u64);
+    names.iter().for_each(|name| put_bytes(out, name.as_bytes()));
+}
+
+fn put_split(out: &mut Vec<u8>, Split { number, parent, child, slots, machines }: &Split) {
+    [*number, parent.0.into(), child.0.into()].into_iter().for_each(|it| put_varint(out, it));
+    put_slots(out, slots);
+    put_names(out, machines);
+}
+
+fn read_names(reader: &mut Reader) -> Result<Vec<String>, DecodeError> {
+    (0..reader.count(1)?).map(|_| reader.text()).collect()
+}
+
+fn read_split(reader: &mut Reader) -> Result<Split, DecodeError> {
+    Ok(Split {
+        number: reader.varint()?,
+        parent: ShardId(read_u16(reader)?),
+        child: ShardId(read_u16(reader)?),
+        slots: read_slots(reader)?,
+        machines: read_names(reader)?,
+    })
 }
 
 fn read_u16(reader: &mut Reader) -> Result<u16, DecodeError> {
@@ -138,7 +205,7 @@ mod tests {
         let root = ShardRecord::of_root(2, &[(NodeId(1), member)]);
         let slots = ShardMap::even(2).slots(ShardId(2)).unwrap().clone();
         let shard = ShardRecord::Shard(Ownership { shard: ShardId(2), slots });
-        let of_root = b"\x01\x02\x01\x00\xff\x3f\x01\x80\x40\xff\x7f\x01\x01\x01a\x07";
+        let of_root = b"\x01\x01\x02\x01\x00\xff\x3f\x01\x80\x40\xff\x7f\x01\x01\x01a\x07\0\0\0";
         for (record, bytes) in [(root, &of_root[..]), (shard, b"\x02\x02\x01\x80\x40\xff\x7f")] {
             assert_eq!(record.encode(), bytes);
             assert_eq!(ShardRecord::decode(record.encode()), Ok(record));

@@ -9,17 +9,18 @@ mod rounds;
 mod votes;
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_api::api::Administering;
-use quorate_api::shards::{ShardId, ShardMap, ShardStatus};
+use quorate_api::shards::{ShardId, ShardStatus};
 use quorate_api::versioned::first;
 use quorate_api::{AdminRequest, Api as _, Error, Status};
 use quorate_env::{Env, Mono, Stream};
-use quorate_node::Node;
-use quorate_node::shards::named_shard;
+use quorate_node::shards::{Layout, Neighbours, named_shard};
+use quorate_node::{Config, Node};
 use tokio::sync::{mpsc, watch};
 
 use self::backups::Ends;
@@ -36,7 +37,11 @@ pub struct Machine(Rc<Parts>);
 struct Parts {
     env: Env,
     root: Node,
-    members: Vec<Member>,
+    members: RefCell<BTreeMap<ShardId, Member>>,
+    lanes: SharedLanes,
+    neighbours: Neighbours,
+    /// Wakes the rounds.
+    news: mpsc::Sender<()>,
     /// True until all members of the shards have loaded their data.
     is_loading: Cell<bool>,
     /// True from the moment at which the process begins to shut down.
@@ -47,7 +52,7 @@ struct Parts {
     lack_copy: RefCell<Vec<ShardId>>,
     /// No lead is handed over before this.
     next_transfer: Cell<Mono>,
-    leaders: watch::Sender<()>,
+    changes: watch::Sender<()>,
     ends: RefCell<Ends>,
     /// Why a member had to stop.
     end: watch::Sender<Option<String>>,
@@ -55,7 +60,7 @@ struct Parts {
 
 impl std::fmt::Debug for Machine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Machine({} shards)", self.0.members.len())
+        write!(f, "Machine({} shards)", self.0.members.borrow().len())
     }
 }
 
@@ -64,25 +69,28 @@ impl Machine {
     /// majority to vote.
     pub fn start(env: &Env, root: Node, shards: u16) -> Self {
         let (news, woken) = mpsc::channel(1);
-        let lanes = SharedLanes::default();
-        let start = |shard| {
-            Member::start(env, root.config_of_shard(ShardId(shard)), lanes.clone(), news.clone())
-        };
-        let members = (1..=shards).map(start).collect();
+        let neighbours = Neighbours::new(shards);
+        root.share_process(neighbours.clone());
         let machine = Self(Rc::new(Parts {
             env: env.clone(),
             root,
-            members,
+            members: RefCell::default(),
+            lanes: SharedLanes::default(),
+            neighbours,
+            news,
             is_loading: Cell::new(true),
             is_draining: Cell::new(false),
             changing: RefCell::default(),
             lack_copy: RefCell::default(),
             next_transfer: Cell::default(),
-            leaders: watch::Sender::new(()),
+            changes: watch::Sender::new(()),
             ends: RefCell::default(),
             end: watch::Sender::new(None),
         }));
-        env.tasks.spawn(Box::pin(Rounds::begin(machine.clone()).run(woken)));
+        for shard in (1..=shards).map(ShardId) {
+            machine.start_member(shard, machine.root().config_of_shard(shard));
+        }
+        env.tasks.spawn(Box::pin(Rounds::new(machine.clone()).run(woken)));
         env.tasks.spawn(Box::pin(machine.clone().keep_ends()));
         env.tasks.spawn(Box::pin(events::pass_on(machine.clone())));
         machine
@@ -93,14 +101,32 @@ impl Machine {
         &self.0.root
     }
 
-    /// The members of the shards, that of shard 1 first.
-    pub fn members(&self) -> &[Member] {
-        &self.0.members
+    /// The members that it has now, in the order of their shards.
+    pub fn members(&self) -> Vec<Member> {
+        self.0.members.borrow().values().cloned().collect()
     }
 
-    /// The map of the shards; `None` until the root has its state.
-    pub fn map(&self) -> Option<Arc<ShardMap>> {
-        self.root().layout().map(|layout| Arc::clone(&layout.map))
+    /// Its member of `shard`, if it has one.
+    pub fn member(&self, shard: ShardId) -> Option<Member> {
+        self.0.members.borrow().get(&shard).cloned()
+    }
+
+    /// The map of the shards, and the split under way; `None` until the root has them.
+    pub fn layout(&self) -> Option<Arc<Layout>> {
+        self.root().layout()
+    }
+
+    fn start_member(&self, shard: ShardId, config: Config) {
+        let Parts { env, root, members, lanes, neighbours, news, changes, .. } = &*self.0;
+        let member = Member::start(env, shard, config, lanes.clone(), news.clone());
+        let (neighbours, of_root) = (neighbours.clone(), root.root_report());
+        member.spawn(move |_, node| {
+            node.share_process(neighbours);
+            node.follow_root(&of_root);
+            Box::pin(async {})
+        });
+        members.borrow_mut().insert(shard, member);
+        changes.send_replace(());
     }
 
     /// True while any member loads its data.
@@ -131,7 +157,7 @@ impl Machine {
                 Box::pin(removal::remove(self.clone(), member, caution))
             }
             AdminRequest::ListShardLog { shard, before, limit }
-                if let Some(member) = self.members().iter().find(|it| it.shard() == shard) =>
+                if let Some(member) = self.member(shard) =>
             {
                 let request = AdminRequest::ListLog { before, limit };
                 let asking = member.is_open().then(|| member.ask(|node| node.administer(request)));
@@ -144,9 +170,10 @@ impl Machine {
         }
     }
 
-    /// Signals when a shard has got another leader, or has lost it.
-    pub fn leader_changes(&self) -> watch::Receiver<()> {
-        self.0.leaders.subscribe()
+    /// Signals when the layout has changed, a member has come or gone, or a shard has got another
+    /// leader or has lost it.
+    pub fn changes(&self) -> watch::Receiver<()> {
+        self.0.changes.subscribe()
     }
 
     /// As [`Node::serve_peer`], for the member that the connection names.
@@ -157,7 +184,7 @@ impl Machine {
         };
         let (shard, mut stream) = first(async { named_shard(stream).await.ok() }, late).await?;
         // The root refuses a connection for a shard that does not exist.
-        let Some(member) = self.members().iter().find(|it| it.shard().0 == shard) else {
+        let Some(member) = self.member(ShardId(shard)) else {
             return self.root().serve_peer(stream).await;
         };
         // The other machine dials again until the member has loaded its data.
@@ -186,7 +213,7 @@ impl Machine {
     }
 
     async fn drain_members(&self) {
-        let open = self.members().iter().filter(|member| member.is_open());
+        let open = self.members().into_iter().filter(|member| member.is_open());
         let draining =
             Vec::from_iter(open.map(|it| it.ask(|node| async move { node.drain().await })));
         self.root().drain().await;

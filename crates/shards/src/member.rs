@@ -59,11 +59,11 @@ impl Member {
     /// when its leader changes, and when it ends.
     pub(crate) fn start(
         env: &Env,
+        shard: ShardId,
         config: Config,
         lanes: SharedLanes,
         news: mpsc::Sender<()>,
     ) -> Self {
-        let shard = ShardId(config.sharding.shard());
         let (id, engine) = (config.id.clone(), config.cellar.kind().name());
         let status = Status { id, engine, role: Role::Waiting, loading: true, ..Status::default() };
         let report = Arc::new(ShardReport { status: Arc::new(status), ..ShardReport::default() });

@@ -67,7 +67,7 @@ impl Router {
     /// Starts its tasks, on this thread and on those of the members.
     pub fn start(env: &Env, machine: Machine) -> Rc<dyn Api> {
         let (root, asked) = (machine.root().clone(), machine.clone());
-        let map = move || match asked.map() {
+        let map = move || match asked.layout().map(|layout| std::sync::Arc::clone(&layout.map)) {
             _ if asked.is_loading() => Err(Error::loading()),
             map => map.ok_or_else(|| Error::not_applied("this machine has no map of shards yet")),
         };

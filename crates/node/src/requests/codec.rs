@@ -54,6 +54,10 @@ pub(crate) fn encode_request(request: &AdminRequest) -> Bytes {
             out.push(7);
             put_policy(&mut out, policy.as_ref());
         }
+        AdminRequest::SetLayout(layout) => {
+            out.push(8);
+            put_bytes(&mut out, layout);
+        }
         // These are carried out by the node that was asked, and never sent.
         AdminRequest::Join { .. }
         | AdminRequest::Events { .. }
@@ -79,6 +83,7 @@ pub(crate) fn decode_request(bytes: Bytes) -> Option<AdminRequest> {
         3 => AdminRequest::ClusterStatus,
         6 => AdminRequest::KillScript,
         7 => AdminRequest::SetPolicy(read_policy(&mut reader).ok()?),
+        8 => AdminRequest::SetLayout(reader.bytes().ok()?),
         4 => AdminRequest::Promote { member: reader.text().ok()? },
         5 => AdminRequest::Demote {
             member: reader.text().ok()?,
@@ -277,6 +282,7 @@ mod tests {
             AdminRequest::ClusterStatus,
             AdminRequest::KillScript,
             AdminRequest::SetPolicy(None),
+            AdminRequest::SetLayout(Bytes::from_static(b"layout")),
             AdminRequest::SetPolicy(Some(quorate_api::MemberPolicy::default())),
         ] {
             assert_eq!(decode_request(encode_request(&request)), Some(request));

@@ -10,7 +10,7 @@ const COLLECTED_FOR: Duration = Duration::from_secs(1);
 pub(super) async fn pass_on(machine: Machine) {
     loop {
         machine.0.env.clock.sleep(COLLECTED_FOR).await;
-        let open = machine.members().iter().filter(|member| member.is_open());
+        let open = machine.members().into_iter().filter(|member| member.is_open());
         let asked =
             open.map(|it| (it.shard(), it.ask(|node| async move { node.take_shard_events() })));
         let mut happened = Vec::new();

@@ -11,7 +11,7 @@ use quorate_api::versioned::first;
 use quorate_api::{AdminReply, AdminRequest, Api as _, Status};
 use quorate_env::Mono;
 use quorate_node::planted::{self, Planted};
-use quorate_node::shards::{Neighbours, ShardReport};
+use quorate_node::shards::ShardReport;
 use tokio::sync::mpsc;
 
 use super::release::Release;
@@ -30,8 +30,8 @@ const COPY_TIME: Duration = Duration::from_secs(3);
 
 pub(super) struct Rounds {
     machine: Machine,
-    /// The number of each shard's leader at the last round.
-    leaders: Vec<u64>,
+    /// The version of the layout and the number of each shard's leader, at the last round.
+    told: (u64, Vec<u64>),
     /// Since when the root reaches each machine.
     reachable: BTreeMap<String, Mono>,
     release: Release,
@@ -40,31 +40,21 @@ pub(super) struct Rounds {
 }
 
 impl Rounds {
-    /// Gives each member its first job.
-    pub(super) fn begin(machine: Machine) -> Self {
-        let (root, members) = (machine.root(), machine.members());
-        let neighbours = Neighbours::new(u16::try_from(members.len()).unwrap_or(u16::MAX));
-        let of_root = root.root_report();
-        for member in members {
-            let (neighbours, of_root) = (neighbours.clone(), of_root.clone());
-            member.spawn(move |_, node| {
-                node.share_process(neighbours);
-                node.follow_root(&of_root);
-                Box::pin(async {})
-            });
-        }
-        root.share_process(neighbours);
+    pub(super) fn new(machine: Machine) -> Self {
         let (reachable, release, uncopied) = Default::default();
-        Self { machine, leaders: Vec::new(), reachable, release, uncopied }
+        Self { machine, told: (0, Vec::new()), reachable, release, uncopied }
     }
 
     pub(super) async fn run(mut self, mut news: mpsc::Receiver<()>) {
+        let mut of_root = self.machine.root().topology_changes();
         loop {
             let woken = async {
                 if news.recv().await.is_none() {
                     std::future::pending::<()>().await;
                 }
             };
+            // The machine has the root, and so the sender.
+            let woken = first(woken, async { drop(of_root.changed().await) });
             first(self.machine.0.env.clock.sleep(REPORT_EVERY), woken).await;
             self.round();
         }
@@ -77,8 +67,9 @@ impl Rounds {
     fn round(&mut self) {
         let (reports, parts) = (self.reports(), &self.machine.0);
         let leaders = Vec::from_iter(reports.iter().map(|report| report.status.leader));
-        if std::mem::replace(&mut self.leaders, leaders) != self.leaders {
-            parts.leaders.send_replace(());
+        let version = self.machine.layout().map_or(0, |layout| layout.version);
+        if std::mem::replace(&mut self.told, (version, leaders)) != self.told {
+            parts.changes.send_replace(());
         }
         if reports.iter().all(|report| !report.status.loading) {
             parts.is_loading.set(false);
@@ -88,7 +79,7 @@ impl Rounds {
             return;
         }
         let end = |member: &Member| Some(format!("shard {}: {}", member.shard(), member.end()?));
-        if let Some(why) = parts.members.iter().find_map(end) {
+        if let Some(why) = self.machine.members().iter().find_map(end) {
             parts.end.send_replace(Some(why));
             return;
         }
@@ -105,7 +96,7 @@ impl Rounds {
     fn watch_copies(&mut self, reports: &[Arc<ShardReport>]) {
         let parts = &self.machine.0;
         let (now, due) = (parts.env.clock.now(), parts.root.shared_revision());
-        let all = parts.members.iter().zip(reports);
+        let all = self.machine.members().into_iter().zip(reports);
         let behind =
             all.filter(|(_, it)| it.status.role == Role::Leader && it.copied_revision < due);
         let behind = behind.map(|(member, report)| (member.shard(), report.copied_revision));

@@ -25,7 +25,7 @@ pub(super) async fn export(
     if machine.is_loading() {
         return Err(Error::loading());
     }
-    let members = machine.members().iter().filter(|_| !export.is_functions_only);
+    let members = machine.members().into_iter().filter(|_| !export.is_functions_only);
     let asked =
         members.map(|it| (it.shard(), it.ask(move |node| node.export(export, consistency))));
     let asked = Vec::from_iter(asked);

@@ -43,7 +43,7 @@ fn a_request_for_data_that_the_shard_does_not_own_is_not_applied_and_not_remembe
         answers.extend(ask(&mut world, &[(foreign, "INCR a"), read, (foreign, script)]));
         for answer in answers {
             let Err(Error::NotApplied { reason, .. }) = answer else { panic!("{answer:?}") };
-            assert!(reason.contains("does not own"), "{reason}");
+            assert!(reason.contains("does not serve these keys"), "{reason}");
         }
     }
     let of_a = Scope::of_key(0, b"a");
