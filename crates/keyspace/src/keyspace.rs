@@ -9,6 +9,7 @@ pub(crate) mod dry_run;
 mod eviction;
 mod fetching;
 mod figures;
+mod foreign;
 pub(crate) mod frozen;
 mod limits;
 mod listeners;
@@ -375,8 +376,8 @@ impl Keyspace {
     }
 
     /// Removes up to `expire_max` keys that have expired at the entry's timestamp, up to
-    /// `clear_max` records of flushed databases and deleted collections, and outdated idempotency
-    /// records and tombstones.
+    /// `clear_max` records of flushed databases, deleted collections and foreign keys, and outdated
+    /// idempotency records and tombstones.
     ///
     /// # Errors
     /// The engine failed: the replica must stop.

@@ -3,6 +3,7 @@
 pub(crate) mod codec;
 pub(crate) mod copies;
 pub(crate) mod database;
+pub(crate) mod foreign;
 pub(crate) mod housekeeping;
 pub(crate) mod record;
 pub mod reply_codec;

@@ -2,6 +2,7 @@
 
 pub(crate) mod blocking;
 pub(crate) mod expect;
+mod halves;
 pub(crate) mod memory_bound;
 pub(crate) mod repeated;
 pub(crate) mod staging;

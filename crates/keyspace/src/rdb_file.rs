@@ -163,7 +163,7 @@ impl RdbFile {
         self.view.visit(all.as_slice(), &all.end(), &mut |index, _| {
             // The keys of a flushed database stay until housekeeping has come to them.
             found = space::parts_of_expiry(index)
-                .map(|(_, physical, _)| self.databases.logical(physical).is_some());
+                .map(|(_, physical, key)| self.databases.of_own(physical, key).is_some());
             if matches!(found, Ok(false)) {
                 ControlFlow::Continue(())
             } else {
@@ -237,8 +237,9 @@ impl RdbFile {
         }
         for (key, value) in found {
             let record = Record::decode(Found::Given(value))?;
-            if !record.expired_at(self.expired_ms) {
-                self.keys.push_back((space::user_key_of_meta(&key)?.to_vec(), record));
+            let key = space::user_key_of_meta(&key)?;
+            if !record.expired_at(self.expired_ms) && !self.databases.is_foreign(self.db, key) {
+                self.keys.push_back((key.to_vec(), record));
             }
         }
         Ok(true)

@@ -3,6 +3,7 @@
 
 pub(crate) mod chance;
 pub(crate) mod changes;
+mod clearing;
 pub(crate) mod digest;
 pub(crate) mod event;
 pub(crate) mod eviction;
@@ -395,7 +396,7 @@ impl Store {
             self.system.eviction.note_new(place.physical, place.key);
             let index = space::slot(place.physical, slot::position(place.key), place.key);
             self.put_copy(index.as_slice(), b"")?;
-            self.system.databases.change().row_mut(place.db).keys += 1;
+            self.system.databases.change().count(place.db, place.key, index.as_slice(), 1);
             *self.index_changes.get_mut() += 1;
         }
         self.move_expiry(place, old.and_then(Brief::expire_ms), new.expire_ms())?;
@@ -418,7 +419,7 @@ impl Store {
         tombstone: u64,
     ) -> Result<(), EngineError> {
         self.changes.key(place.db, place.key, KeyChange::Removed);
-        self.take_away(place, old, elements, tombstone)
+        self.take_away(place, old, elements, Some(tombstone))
     }
 
     fn take_away(
@@ -426,11 +427,11 @@ impl Store {
         place: &Place<'_>,
         old: &Brief,
         elements: Elements,
-        tombstone: u64,
+        tombstone: Option<u64>,
     ) -> Result<(), EngineError> {
         let index = space::slot(place.physical, slot::position(place.key), place.key);
         self.delete(index.as_slice())?;
-        self.system.databases.change().row_mut(place.db).keys -= 1;
+        self.system.databases.change().count(place.db, place.key, index.as_slice(), -1);
         self.system.eviction.note_gone(place.physical, place.key);
         *self.index_changes.get_mut() += 1;
         self.move_expiry(place, old.expire_ms(), None)?;
@@ -438,7 +439,9 @@ impl Store {
         if let Some(object) = old.object().filter(|_| elements == Elements::Drop) {
             self.abandon(object)?;
         }
-        tombstones::bury(self, place.db, place.key, tombstone)?;
+        if let Some(revision) = tombstone {
+            tombstones::bury(self, place.db, place.key, revision)?;
+        }
         self.delete(place.meta.as_slice())
     }
 
@@ -454,7 +457,7 @@ impl Store {
         self.expired += 1;
         self.changes.key(place.db, place.key, KeyChange::Expired);
         self.notify(place.db, place.key, Event::EXPIRED);
-        self.take_away(place, old, Elements::Drop, revision)
+        self.take_away(place, old, Elements::Drop, Some(revision))
     }
 
     fn move_expiry(
@@ -467,13 +470,14 @@ impl Store {
             return Ok(());
         }
         if let Some(expire_ms) = before {
-            self.delete(space::expiry(expire_ms, place.physical, place.key).as_slice())?;
-            self.system.databases.change().row_mut(place.db).expiring -= 1;
+            let index = space::expiry(expire_ms, place.physical, place.key);
+            self.delete(index.as_slice())?;
+            self.system.databases.change().count(place.db, place.key, index.as_slice(), -1);
         }
         if let Some(expire_ms) = after {
             let index = space::expiry(expire_ms, place.physical, place.key);
             self.put_copy(index.as_slice(), b"")?;
-            self.system.databases.change().row_mut(place.db).expiring += 1;
+            self.system.databases.change().count(place.db, place.key, index.as_slice(), 1);
         }
         Ok(())
     }
@@ -541,10 +545,16 @@ impl Store {
         }
     }
 
-    /// Empties `db` in O(1); the records are left to housekeeping.
+    /// Empties `db` in O(1); the records are left to housekeeping. Its foreign keys go, too: a
+    /// flush is meant for all shards, so they must not come back with their slots.
     pub(crate) fn flush(&mut self, db: u8, revision: u64) -> Result<(), EngineError> {
         self.changes.any_key(Change::Flush { revision, db });
-        let keys = self.system.databases.get().row(db).keys;
+        self.discard(db, revision)
+    }
+
+    /// As [`Store::flush`], but tells no listener.
+    pub(crate) fn discard(&mut self, db: u8, revision: u64) -> Result<(), EngineError> {
+        let keys = self.system.databases.get().whole(db).keys;
         if keys == 0 {
             return Ok(());
         }

@@ -2,6 +2,7 @@
 
 pub(crate) mod backups;
 pub(crate) mod eviction;
+pub(crate) mod foreign;
 pub mod functions;
 pub(crate) mod housekeep;
 pub(crate) mod import;

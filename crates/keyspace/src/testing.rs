@@ -10,6 +10,7 @@ use quorate_engine::{Engine, Found, Reader};
 
 use crate::context::budget::Budget;
 use crate::keyspace::{Keyspace, Read};
+use crate::layout::foreign::Tally;
 use crate::layout::record::Record;
 use crate::layout::revision::Moment;
 use crate::layout::{slot, space, system_space};
@@ -332,19 +333,26 @@ pub(crate) fn audit(keyspace: &Keyspace) {
     let databases = engine.get(system_space::databases_key().as_slice()).unwrap().unwrap();
     let databases = crate::layout::database::Databases::decode(&databases).unwrap();
     let (mut slots, mut expiries) = (BTreeSet::new(), BTreeSet::new());
-    let mut counts: BTreeMap<u32, (u64, u64)> = BTreeMap::new();
+    let mut counts: BTreeMap<(u32, bool), Tally> = BTreeMap::new();
+    let mut counted = databases.counts.clone();
+    counted.iter_mut().flat_map(|it| &mut it.parts).for_each(|it| it.1 = Tally::default());
     for (meta, value) in records(engine, &[space::META]) {
         let physical = u32::from_be_bytes(meta[1..5].try_into().unwrap());
         let key = space::user_key_of_meta(&meta).unwrap();
         let record = Record::decode(Found::Given(value)).unwrap();
-        let count = counts.entry(physical).or_default();
-        count.0 += 1;
-        slots.insert(space::slot(physical, slot::position(key), key).as_slice().to_vec());
+        let db = databases.logical(physical);
+        let is_foreign = db.is_some_and(|db| databases.is_foreign(db, key));
+        let mut count = |indexes: &mut BTreeSet<Vec<u8>>, index: &[u8]| {
+            counts.entry((physical, is_foreign)).or_default().count(index, 1);
+            counted.iter_mut().filter(|_| db == Some(0)).for_each(|it| it.count(key, index, 1));
+            indexes.insert(index.to_vec());
+        };
+        count(&mut slots, space::slot(physical, slot::position(key), key).as_slice());
         if let Some(expire_ms) = record.expire_ms() {
-            count.1 += 1;
-            expiries.insert(space::expiry(expire_ms, physical, key).as_slice().to_vec());
+            count(&mut expiries, space::expiry(expire_ms, physical, key).as_slice());
         }
     }
+    assert_eq!(databases.counts, counted, "the counts of slots");
     let keys_of = |prefix| records(engine, &[prefix]).into_keys().collect::<BTreeSet<_>>();
     assert_eq!(keys_of(space::SLOT), slots, "the slot index");
     // For a flushed database, the entries of the expiry index may already be removed.
@@ -356,10 +364,12 @@ pub(crate) fn audit(keyspace: &Keyspace) {
         (indexed.into_iter().filter(live).collect(), expiries.into_iter().filter(live).collect());
     assert_eq!(indexed, expiries, "the expiry index");
     for (db, row) in databases.rows() {
-        let (keys, expiring) = counts.remove(&row.physical).unwrap_or_default();
+        let [Tally { keys, expiring }, foreign] =
+            [false, true].map(|it| counts.remove(&(row.physical, it)).unwrap_or_default());
+        assert_eq!(databases.foreign_tally(db), foreign, "the foreign keys of database {db}");
         assert_eq!((row.keys, row.expiring), (keys, expiring), "the counts of database {db}");
     }
-    for physical in counts.into_keys() {
+    for (physical, _) in counts.into_keys() {
         let garbage = engine.get(system_space::garbage_key(physical).as_slice()).unwrap();
         assert!(garbage.is_some(), "records of {physical} that nobody will clear");
     }

@@ -31,6 +31,8 @@ use crate::context::reading::Reading;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::versioned_state::State;
 
+const FOREIGN: &str = "the versioned keys are in the root";
+
 impl From<Refusal> for Stop {
     fn from(refusal: Refusal) -> Self {
         Self::Answer(refusal.into())
@@ -62,6 +64,9 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
         }
         _ => return None,
     };
+    if on.store.system.databases.get().has_foreign_versioned() {
+        return Some(Ok(Reply::err(FOREIGN)));
+    }
     if on.store.system.versioned.is_importing && !matches!(id, Id::VkvImport | Id::VkvImportEnd) {
         return Some(Err(Refusal::Importing.into()));
     }
@@ -89,6 +94,9 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> 
         Id::VkvHistory => &|view| history::oldest(view, args),
         _ => return None,
     };
+    if on.databases.has_foreign_versioned() {
+        return Some(Ok(Reply::err(FOREIGN)));
+    }
     Some(State::load(on.reader).map_err(Stop::from).and_then(|state| {
         if state.is_importing {
             return Err(Refusal::Importing.into());

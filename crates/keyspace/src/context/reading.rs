@@ -1,6 +1,7 @@
 //! The context of a read command: one state, at one time.
 
 use std::cell::Cell;
+use std::ops::{ControlFlow, Range};
 
 use quorate_api::glob::Pattern;
 use quorate_api::{Args, Kind, Reply};
@@ -92,6 +93,34 @@ impl<'a> Reading<'a> {
     /// The row of the database that is read.
     pub(crate) fn row(&self) -> &Database {
         self.databases.row(self.db)
+    }
+
+    /// False for a foreign key. Only commands that find keys by themselves have to ask.
+    #[inline]
+    pub(crate) fn owns(&self, key: &[u8]) -> bool {
+        !self.databases.is_foreign(self.db, key)
+    }
+
+    /// Visits the slot index at `positions`, without foreign keys. `visitor` gets the length of
+    /// each record's key, the position and the user's key.
+    pub(crate) fn visit_slots(
+        &self,
+        positions: Range<u64>,
+        mut visitor: impl FnMut(usize, u64, &[u8]) -> Result<ControlFlow<()>, EngineError>,
+    ) -> Result<(), EngineError> {
+        let (physical, mut flow) = (self.row().physical, Ok(ControlFlow::Continue(())));
+        for own in self.databases.own_positions(self.db, positions) {
+            let [from, to] = [own.start, own.end].map(|it| space::slot(physical, it, b""));
+            self.reader.visit(from.as_slice(), to.as_slice(), &mut |index, _| {
+                let parts = space::parts_of_slot(index);
+                flow = parts.and_then(|(position, key)| visitor(index.len(), position, key));
+                *flow.as_ref().unwrap_or(&ControlFlow::Break(()))
+            })?;
+            if !matches!(flow, Ok(ControlFlow::Continue(()))) {
+                break;
+            }
+        }
+        flow.map(drop)
     }
 
     /// Call this at the `nth` key of `args`. Every few keys, it hints to the engine which keys come

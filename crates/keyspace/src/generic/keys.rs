@@ -56,7 +56,10 @@ pub(crate) fn keys(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     on.reader.visit(prefix.as_slice(), &prefix.end(), &mut |meta, value| {
         let mut take = || {
             let key = space::user_key_of_meta(meta)?;
-            if (all || on.matches(&pattern, key)?) && on.visible(&Record::decode(value.lend())?) {
+            if on.owns(key)
+                && (all || on.matches(&pattern, key)?)
+                && on.visible(&Record::decode(value.lend())?)
+            {
                 on.budgeted.keep(key.len())?;
                 found.push(on.copies.uncounted_reply(key));
             }

@@ -136,7 +136,7 @@ impl Page<'_> {
         let record = Record::decode(value.lend())?;
         let matches = self.pattern.as_ref().map_or(Ok(true), |it| self.on.matches(it, key))?;
         let has_kind = self.kind.is_none_or(|it| it == record.head().kind.name().as_bytes());
-        self.is_last_listed = matches && has_kind && self.on.visible(&record);
+        self.is_last_listed = matches && has_kind && self.on.owns(key) && self.on.visible(&record);
         let prefix = self.rolled_up(key).filter(|_| self.is_last_listed);
         let name = prefix.unwrap_or(key);
         name.clone_into(&mut self.last);

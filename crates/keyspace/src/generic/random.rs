@@ -126,26 +126,17 @@ impl Draw<'_, '_> {
 
     /// Visits at most `most` keys in `span`.
     fn visit(&mut self, span: Span, most: u64) -> Result<KeySample, EngineError> {
-        let (physical, reader) = (self.on.row().physical, self.on.reader);
-        let [from, to] = [span.from, span.to].map(|position| space::slot(physical, position, b""));
-        let (mut met, mut failed) = (KeySample::default(), None);
-        reader.visit(from.as_slice(), to.as_slice(), &mut |index, _| {
-            let (position, key) = match space::parts_of_slot(index) {
-                Ok(parts) => parts,
-                Err(error) => {
-                    failed = Some(error);
-                    return ControlFlow::Break(());
-                }
-            };
+        let (on, mut met) = (self.on, KeySample::default());
+        on.visit_slots(span.from..span.to, |_, position, key| {
             met.count += 1;
             met.last = position;
             if self.below(met.count) == 0 {
                 met.one.clear();
                 met.one.extend_from_slice(key);
             }
-            if met.count < most { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            Ok(if met.count < most { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
         })?;
-        failed.map_or(Ok(met), Err)
+        Ok(met)
     }
 
     /// A key in `span`, which has too many keys to count. It takes one of the next keys after a
@@ -217,15 +208,17 @@ impl Draw<'_, '_> {
     /// The first key in `span` that has not expired.
     fn first_visible(&self, span: Span) -> Result<Option<Vec<u8>>, EngineError> {
         let (on, physical) = (self.on, self.on.row().physical);
-        let mut from = space::slot(physical, span.from, b"").as_slice().to_vec();
-        let to = space::slot(physical, span.to, b"");
-        while let Some((mut index, _)) = on.reader.first(&from, to.as_slice())? {
-            let (_, key) = space::parts_of_slot(&index)?;
-            if on.peek(key)?.is_some() {
-                return Ok(Some(key.to_vec()));
+        for own in on.databases.own_positions(on.db, span.from..span.to) {
+            let mut from = space::slot(physical, own.start, b"").as_slice().to_vec();
+            let to = space::slot(physical, own.end, b"");
+            while let Some((mut index, _)) = on.reader.first(&from, to.as_slice())? {
+                let (_, key) = space::parts_of_slot(&index)?;
+                if on.peek(key)?.is_some() {
+                    return Ok(Some(key.to_vec()));
+                }
+                index.push(0);
+                from = index;
             }
-            index.push(0);
-            from = index;
         }
         Ok(None)
     }

@@ -19,7 +19,7 @@ use quorate_engine::EngineError;
 use crate::context::reading::Reading;
 use crate::context::stop::Outcome;
 use crate::layout::slot::{HASH_BITS, POSITION_BITS, SLOTS};
-use crate::layout::{space, system_space};
+use crate::layout::system_space;
 use crate::types::scan::{Options, cursor};
 
 /// The lowest bits of a cursor, which are zero, so that a double can represent the others exactly.
@@ -98,27 +98,16 @@ pub(super) fn page(
     if on.row().keys == 0 {
         return Ok((Vec::new(), 0));
     }
-    let physical = on.row().physical;
-    let start = space::slot(physical, from, b"");
-    let end = space::slot_prefix(physical).end();
     let (mut keys, mut last, mut next) = (Vec::new(), from, 0);
-    let mut failed = None;
-    on.reader.visit(start.as_slice(), &end, &mut |index, _| {
-        let parts = on.budgeted.keep(index.len()).and_then(|()| space::parts_of_slot(index));
-        let (position, key) = match parts {
-            Ok(parts) => parts,
-            Err(error) => {
-                failed = Some(error);
-                return ControlFlow::Break(());
-            }
-        };
+    on.visit_slots(from..u64::MAX, |bytes, position, key| {
+        on.budgeted.keep(bytes)?;
         if keys.len() >= count && position >> fine_bits != last >> fine_bits {
             next = ((last >> fine_bits) + 1) << fine_bits;
-            return ControlFlow::Break(());
+            return Ok(ControlFlow::Break(()));
         }
         last = position;
         keys.push(key.to_vec());
-        ControlFlow::Continue(())
+        Ok(ControlFlow::Continue(()))
     })?;
-    failed.map_or(Ok((keys, next)), Err)
+    Ok((keys, next))
 }

@@ -12,20 +12,25 @@ const UNCOUNTED_BYTES_ON_DISK: u64 = 128 * 1024 * 1024;
 const SYSTEM_BYTES_MIN: u64 = 256;
 
 impl Keyspace {
-    /// Estimates the share of `bytes` that flushed databases take, assuming keys of average size.
-    fn part_of_flushed(&self, bytes: u64) -> u64 {
-        let flushed = self.flushed_keys();
+    /// Estimates the share of `bytes` that flushed databases take, and foreign keys if they are
+    /// being removed or `with_foreign` is set. It assumes keys of average size.
+    fn part_of_flushed(&self, bytes: u64, with_foreign: bool) -> u64 {
+        let databases = self.store.system.databases.get();
+        let foreign = databases.foreign.as_ref().map_or(0, |foreign| foreign.keys());
+        let goes = if with_foreign || databases.is_removing() { foreign } else { 0 };
+        let flushed = self.flushed_keys() + goes;
         if flushed == 0 {
             return 0;
         }
-        let all = flushed + self.databases().iter().map(|row| row.keys).sum::<u64>();
+        let own = databases.rows().map(|(_, row)| row.keys).sum::<u64>();
+        let all = self.flushed_keys() + foreign + own;
         let bytes = bytes.saturating_sub(SYSTEM_BYTES_MIN);
         let part = u128::from(bytes) * u128::from(flushed) / u128::from(all);
         u64::try_from(part).unwrap_or(bytes)
     }
 
     /// The bytes that the data hold, and how many of those are about to be freed.
-    fn held_and_waiting(&self) -> (u64, u64) {
+    fn held_and_waiting(&self, with_foreign: bool) -> (u64, u64) {
         let stats = self.engine().stats();
         // On disk, count the size of the data instead of the cache: a member that keeps everything
         // in memory must be able to apply whatever this one admits.
@@ -34,24 +39,31 @@ impl Keyspace {
         } else {
             (stats.memory_bytes, stats.waiting_bytes)
         };
-        (held, freed + self.part_of_flushed(held - freed))
+        (held, freed + self.part_of_flushed(held - freed, with_foreign))
     }
 
     /// Bytes that are about to be freed. They do not count against the limit.
     pub fn waiting_bytes(&self) -> u64 {
-        self.held_and_waiting().1
+        self.held_and_waiting(false).1
     }
 
     /// What counts against the memory limit.
     pub fn used_bytes(&self) -> u64 {
-        let (held, waiting) = self.held_and_waiting();
+        let (held, waiting) = self.held_and_waiting(false);
+        held.saturating_sub(waiting)
+    }
+
+    /// As [`Keyspace::used_bytes`], without the foreign keys that have to stay for now. No key must
+    /// be evicted to make room for those.
+    pub fn own_bytes(&self) -> u64 {
+        let (held, waiting) = self.held_and_waiting(true);
         held.saturating_sub(waiting)
     }
 
     /// The memory that evicting all keys would free. `None` if memory is only a cache: files shrink
     /// long after keys were deleted.
     pub fn evictable_bytes(&self) -> Option<u64> {
-        let live = || self.used_bytes().saturating_sub(self.engine().stats().held_bytes);
+        let live = || self.own_bytes().saturating_sub(self.engine().stats().held_bytes);
         (!self.may_be_cold()).then(live)
     }
 

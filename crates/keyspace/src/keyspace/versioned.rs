@@ -40,7 +40,8 @@ impl Keyspace {
     /// The counters of the versioned keys; reads nothing.
     #[inline]
     pub fn versioned(&self) -> VersionedFigures {
-        let state = &self.store.system.versioned;
+        let is_foreign = self.store.system.databases.get().has_foreign_versioned();
+        let state = if is_foreign { &State::UNUSED } else { &self.store.system.versioned };
         VersionedFigures {
             revision: state.revision,
             compacted: state.compacted.max(0),

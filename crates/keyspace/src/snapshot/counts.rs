@@ -29,8 +29,11 @@ impl KeyCounts {
                 let damaged = || EngineError::Damage("the record of the databases".to_owned());
                 let databases = Databases::decode(record.value).ok_or_else(damaged)?;
                 counts.keys = databases.rows().map(|(_, row)| row.keys).sum();
+                counts.versioned_keys = databases.has_foreign_versioned().then_some(0);
             } else if record.key == versioned.as_slice() {
-                counts.versioned_keys = Some(State::decode(record.value)?.keys.cast_unsigned());
+                counts
+                    .versioned_keys
+                    .get_or_insert(State::decode(record.value)?.keys.cast_unsigned());
             } else if record.key > versioned.as_slice() {
                 counts.versioned_keys.get_or_insert(0);
             }

@@ -11,7 +11,7 @@ use crate::layout::space::KeyBuf;
 use crate::layout::{slot, space, system_space};
 use crate::store::{Store, first_keys};
 use crate::store::{once, tombstones};
-use crate::system::staging;
+use crate::system::{foreign, staging};
 use crate::types::hash::expiry;
 use crate::versioned;
 
@@ -29,7 +29,8 @@ pub struct Housekept {
     /// Expired keys and fields of hashes that were removed, and entries of the expiry index without
     /// a key.
     pub expired: usize,
-    /// Records of flushed databases, deleted collections and compacted history that were removed.
+    /// Removed records of flushed databases, deleted collections, compacted history and foreign
+    /// keys.
     pub cleared: usize,
     /// Idempotency records that were removed.
     pub forgotten: usize,
@@ -60,7 +61,8 @@ pub(crate) fn expire(store: &mut Store, now_ms: u64, budget: usize) -> Result<us
         else {
             return Err(EngineError::Damage("the expiry index names a key without it".to_owned()));
         };
-        store.remove_expired(&place, &brief, revision)?;
+        store
+            .quietly_if_foreign(db, key, |store| store.remove_expired(&place, &brief, revision))?;
     }
     Ok(due.len())
 }
@@ -85,7 +87,7 @@ pub(crate) fn clear(store: &mut Store, budget: usize) -> Result<usize, EngineErr
     while let Some((key, _)) = store.first_of(&system_space::orphan_prefix())? {
         let (object, part) = system_space::parts_of_orphan_key(&key)?;
         let elements = space::sub(object, part);
-        cleared += clear_elements(store, &elements, budget - cleared)?;
+        cleared += store.delete_first(&elements, budget - cleared)?;
         if cleared >= budget {
             return Ok(cleared);
         }
@@ -94,23 +96,6 @@ pub(crate) fn clear(store: &mut Store, budget: usize) -> Result<usize, EngineErr
     }
     store.look_for_garbage()?;
     Ok(cleared)
-}
-
-/// Removes up to `budget` records whose keys begin with `prefix`; returns their number.
-fn clear_elements(store: &mut Store, prefix: &KeyBuf, budget: usize) -> Result<usize, EngineError> {
-    // The keys share one buffer: an allocation for each would cost as much as removing it.
-    let (mut keys, mut ends) = (Vec::new(), Vec::new());
-    if budget > 0 {
-        store.engine().visit(prefix.as_slice(), &prefix.end(), &mut |key, _| {
-            keys.extend_from_slice(key);
-            ends.push(keys.len());
-            if ends.len() < budget { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        })?;
-    }
-    let starts = [0].into_iter().chain(ends.iter().copied());
-    let keys: Vec<_> = starts.zip(&ends).filter_map(|(start, end)| keys.get(start..*end)).collect();
-    store.delete_all(&keys)?;
-    Ok(keys.len())
 }
 
 /// Removes up to `budget` keys of a flushed database with their index entries; returns their
@@ -214,6 +199,7 @@ pub(crate) fn run(
     staging::drop_forsaken(store, now_ms)?;
     let cleared = clear(store, clear_max)?;
     let cleared = cleared + versioned::clean(store, clear_max.saturating_sub(cleared))?;
+    let cleared = cleared + foreign::housekeep(store, revision, clear_max.saturating_sub(cleared))?;
     let forgotten = once::evict(store, now_ms, ONCE_EVICTED_MAX)?;
     sweep(store, now_ms, revision)?;
     Ok(Housekept { expired: expired + fields, cleared, forgotten, more: due(store, now_ms)? })
@@ -250,6 +236,7 @@ pub(crate) fn due(store: &Store, now_ms: u64) -> Result<bool, EngineError> {
     let floor_due = now_ms.saturating_sub(memory.checkpoint_ms) >= TOMBSTONE_WINDOW_MS;
     Ok(store.system.garbage
         || store.system.versioned.is_cleaning()
+        || store.system.databases.get().has_split_work()
         || memory.sweep.is_some()
         || expiry_due(store, store.system.databases.get().expiry_clock(now_ms))?
         || once::due(store, now_ms)?

@@ -186,8 +186,12 @@ impl CleanupPace {
             return Ok(());
         }
         let (now_ms, now) = (on.now_ms(), on.now());
-        // After a compaction, the disk engine must not wait until a lane is asked again.
-        let due = if on.keyspace().versioned().is_cleaning || is_scrub_due(on, now_ms) {
+        // After a compaction or in a split, the disk engine must not wait until a lane is asked.
+        let keyspace = on.keyspace();
+        let due = if keyspace.versioned().is_cleaning
+            || keyspace.has_split_work()
+            || is_scrub_due(on, now_ms)
+        {
             Ok(true)
         } else {
             on.keyspace().try_housekeeping_due(now_ms)

@@ -108,7 +108,7 @@ impl Eviction {
         // Until a member has told its size, this node's own is good enough to make writes wait.
         let held = || on.keyspace().engine().stats().held_bytes;
         let bytes =
-            live.map_or_else(|| on.keyspace().used_bytes().saturating_sub(held()), |it| it.bytes);
+            live.map_or_else(|| on.keyspace().own_bytes().saturating_sub(held()), |it| it.bytes);
         let work = writes.next_work();
         Some(self.is_behind(on, writes, bytes) && (work.grows || work.scripts > 0))
     }
@@ -162,8 +162,9 @@ impl Eviction {
             _ => return,
         }
         // The elements of an evicted collection are freed later. Evicting more before that would
-        // evict many times as much as necessary.
-        if on.keyspace().has_garbage() || cleanup.have_left_some() {
+        // evict many times as much as necessary. The work of a split takes too long to wait for.
+        let is_freeing = cleanup.have_left_some() && !on.keyspace().has_split_work();
+        if on.keyspace().has_garbage() || is_freeing {
             self.freed_until = applied.next();
             cleanup.is_due |= live.bytes > on.memory_limit && !cleanup.are_on();
             return;

@@ -136,7 +136,7 @@ impl<'a, 'r> Candidates<'a, 'r> {
 
     fn add(&mut self, db: u8, key: &[u8]) {
         let number = self.chance.below(u64::MAX);
-        if number < self.bound {
+        if number < self.bound && !self.on.databases.is_foreign(db, key) {
             self.keys.push((number, db, key.to_vec()));
             self.bytes += key.len();
         }
@@ -163,10 +163,10 @@ pub(super) fn next_to_expire(on: &Reading<'_>, count: u64) -> Result<Drawn, Engi
     Ok(keys)
 }
 
-/// The key of a record of the expiry index; `None` if its database was flushed.
+/// The key of a record of the expiry index; `None` if it is flushed or foreign.
 fn of_expiry<'k>(on: &Reading<'_>, index: &'k [u8]) -> Result<Option<(u8, &'k [u8])>, EngineError> {
     let (_, physical, key) = space::parts_of_expiry(index)?;
-    Ok(on.databases.logical(physical).map(|db| (db, key)))
+    Ok(on.databases.of_own(physical, key).map(|db| (db, key)))
 }
 
 /// Visits the records of an index, until `visitor` fails.

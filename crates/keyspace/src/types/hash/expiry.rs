@@ -188,28 +188,36 @@ pub(crate) fn remove_due(
             removed += 1;
             continue;
         };
-        let copies = &Copies::default();
-        let mut on = Applying { store, copies, db, revision, now_ms, name: "", seed: 0 };
-        let wrong = |_: Stop| damaged("index of hashes with fields that expire");
-        let mut hash = Editing::open(&mut on, key, Kind::Hash).map_err(wrong)?;
-        // If the hash is empty here, the key itself had expired: opening it has removed the key and
-        // its index entry.
-        if let Some(Spread { object, .. }) = hash.spread() {
-            let until = by_time(object, now_ms.saturating_add(1));
-            let from = by_time(object, 0);
-            let due = first_keys(on.store, from.as_slice(), until.as_slice(), budget - removed)?;
-            for entry in &due {
-                let field = field_of_entry(entry)?;
-                on.store.delete(entry)?;
-                on.store.delete(time_key(object, field).as_slice())?;
-                hash.remove(&mut on, field)?;
-                hash.note_expired_field();
-            }
-            removed += due.len();
-            note_first(&on, &mut hash, object)?;
-        }
-        hash.close(&mut on)?;
+        removed += store.quietly_if_foreign(db, key, |store| {
+            let copies = &Copies::default();
+            let mut on = Applying { store, copies, db, revision, now_ms, name: "", seed: 0 };
+            remove_due_of(&mut on, key, budget - removed)
+        })?;
     }
+    Ok(removed)
+}
+
+/// Removes up to `budget` expired fields of the hash `key`; returns their number.
+fn remove_due_of(on: &mut Applying<'_>, key: &[u8], budget: usize) -> Result<usize, EngineError> {
+    let wrong = |_: Stop| damaged("index of hashes with fields that expire");
+    let (mut hash, mut removed) = (Editing::open(on, key, Kind::Hash).map_err(wrong)?, 0);
+    // If the hash is empty here, the key itself had expired: opening it has removed the key and its
+    // index entry.
+    if let Some(Spread { object, .. }) = hash.spread() {
+        let until = by_time(object, on.now_ms.saturating_add(1));
+        let from = by_time(object, 0);
+        let due = first_keys(on.store, from.as_slice(), until.as_slice(), budget)?;
+        for entry in &due {
+            let field = field_of_entry(entry)?;
+            on.store.delete(entry)?;
+            on.store.delete(time_key(object, field).as_slice())?;
+            hash.remove(on, field)?;
+            hash.note_expired_field();
+        }
+        removed = due.len();
+        note_first(on, &mut hash, object)?;
+    }
+    hash.close(on)?;
     Ok(removed)
 }
 

@@ -1,0 +1,73 @@
+//! The steps of a split: how a keyspace comes to have only its [own keys](crate::system::foreign).
+
+use quorate_api::shards::Slots;
+use quorate_engine::EngineError;
+
+use super::Keyspace;
+use crate::system::foreign;
+
+impl Keyspace {
+    /// Prepares [`Keyspace::keep_only`]: housekeeping counts the keys in each of `parts`, which
+    /// must not overlap. Writes then keep these counts right, until [`Keyspace::remove_foreign`] or
+    /// a call with other parts. A call without parts ends the counting.
+    ///
+    /// # Panics
+    /// Outside of an entry.
+    pub fn count_slots(&mut self, parts: &[Slots]) {
+        self.entry();
+        foreign::count_slots(&mut self.store, parts);
+    }
+
+    /// True until housekeeping has counted what [`Keyspace::count_slots`] has asked for.
+    pub fn is_counting(&self) -> bool {
+        self.store.system.databases.get().is_counting()
+    }
+
+    /// Makes the keys of database 0 outside of `slots` foreign, and likewise the databases 1 to 15
+    /// and the versioned keys unless they are kept. Foreign keys are not counted, listed or evicted,
+    /// and cause no events. The caller must refuse commands that name them.
+    ///
+    /// They stay until [`Keyspace::remove_foreign`], so a later call may name other things. Only
+    /// the alarms, roles and the record of backups go at once, unless `versioned` is true.
+    ///
+    /// The time is constant if `slots` are none, all, or some of the parts that were counted.
+    /// Otherwise this counts the keys, which reads the indexes of the whole database.
+    ///
+    /// # Errors
+    /// The engine failed: the replica must stop.
+    ///
+    /// # Panics
+    /// Outside of an entry.
+    pub fn keep_only(
+        &mut self,
+        slots: &Slots,
+        databases: bool,
+        versioned: bool,
+    ) -> Result<(), EngineError> {
+        self.entry();
+        foreign::keep_only(&mut self.store, slots, (databases, versioned))
+    }
+
+    /// Lets housekeeping remove what is foreign now. A later [`Keyspace::keep_only`] stops that.
+    ///
+    /// # Errors
+    /// The engine failed: the replica must stop.
+    ///
+    /// # Panics
+    /// Outside of an entry.
+    pub fn remove_foreign(&mut self) -> Result<(), EngineError> {
+        self.entry();
+        foreign::release(&mut self.store)
+    }
+
+    /// True while foreign keys are left. The elements of their collections, and whole databases,
+    /// may outlast that as [garbage](Keyspace::has_garbage).
+    pub fn has_foreign(&self) -> bool {
+        self.store.system.databases.get().foreign.as_ref().is_some_and(|it| !it.is_empty())
+    }
+
+    /// True while housekeeping has slots to count or foreign keys to remove.
+    pub fn has_split_work(&self) -> bool {
+        self.store.system.databases.get().has_split_work()
+    }
+}

@@ -1,0 +1,56 @@
+//! Finds the slots that have half of a shard's data, from a few keys of each slot.
+
+use std::ops::ControlFlow;
+
+use quorate_api::shards::Slots;
+use quorate_engine::EngineError;
+
+use crate::context::reading::Reading;
+use crate::generic::memory;
+use crate::keyspace::frozen::Frozen;
+use crate::layout::slot::HASH_BITS;
+
+/// So many keys of a slot are counted. They are spread evenly by their hashes, so the last of them
+/// tells the number of the others to within about an eighth.
+const COUNTED_MAX: u64 = 64;
+/// So many of them are measured. Each may cost a read of the disk.
+const MEASURED_MAX: usize = 8;
+
+impl Frozen {
+    /// The highest of `slots` that together have about half of their bytes: neither none nor all
+    /// of them. `None` if there are fewer than two slots. It may miss a few very large keys that
+    /// share their slots with many small ones.
+    ///
+    /// # Errors
+    /// The engine failed.
+    pub fn upper_half(&self, slots: &Slots) -> Result<Option<Slots>, EngineError> {
+        let (mut starts, mut sum) = (Vec::new(), 0);
+        for slot in slots.ranges().iter().cloned().flatten() {
+            starts.push((slot, sum));
+            // The extra byte divides empty slots evenly.
+            sum += 1 + self.look(0, |on| bytes_of_slot(on, slot))?;
+        }
+        let middle = starts.into_iter().skip(1).min_by_key(|(_, below)| (2 * below).abs_diff(sum));
+        Ok(middle.map(|(first, _)| slots.filter(|slot| slot >= first)))
+    }
+}
+
+fn bytes_of_slot(on: &Reading<'_>, slot: u16) -> Result<u128, EngineError> {
+    let [first, end] = [0, 1].map(|more| (u64::from(slot) + more) << HASH_BITS);
+    let (mut measured, mut count, mut last) = (Vec::new(), 0, first);
+    on.visit_slots(first..end, |_, position, key| {
+        (count, last) = (count + 1, position);
+        measured.extend((measured.len() < MEASURED_MAX).then(|| key.to_vec()));
+        Ok(if count < COUNTED_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+    })?;
+    let passed = u128::from(last - first).max(1);
+    let keys = u128::from(count);
+    let keys = if count < COUNTED_MAX { keys } else { ((keys - 1) << HASH_BITS) / passed };
+    let mut bytes = 0;
+    for key in &measured {
+        if let Some(record) = on.peek(key)? {
+            bytes += memory::bytes_of(on, key, &record, memory::SAMPLES)?;
+        }
+    }
+    Ok(keys * u128::from(bytes) / measured.len().max(1) as u128)
+}
