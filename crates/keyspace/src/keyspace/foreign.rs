@@ -24,8 +24,8 @@ impl Keyspace {
     }
 
     /// Makes the keys of database 0 outside of `slots` foreign, and likewise the databases 1 to 15
-    /// and the versioned keys unless they are kept. Foreign keys are not counted, listed or evicted,
-    /// and cause no events. The caller must refuse commands that name them.
+    /// and the versioned keys unless they are kept. Foreign keys are not counted, listed or
+    /// evicted, and cause no events. The caller must refuse commands that name them.
     ///
     /// They stay until [`Keyspace::remove_foreign`], so a later call may name other things. Only
     /// the alarms, roles and the record of backups go at once, unless `versioned` is true.

@@ -24,7 +24,7 @@ const HAS_COUNTS: u8 = 4;
 pub(crate) struct Database {
     /// The physical database with its records.
     pub(crate) physical: u32,
-    /// How many keys it has, expired ones included until they are removed, and without foreign ones.
+    /// How many keys it has, without foreign ones. Expired ones count until they are removed.
     pub(crate) keys: u64,
     /// How many of them have an expiry.
     pub(crate) expiring: u64,

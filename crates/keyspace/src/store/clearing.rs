@@ -31,7 +31,7 @@ impl Store {
         Ok(keys.len())
     }
 
-    /// Removes the foreign key `old`. No watch in this group can name it, so it leaves no tombstone.
+    /// Removes the foreign key `old`. No watch can name it here, so it leaves no tombstone.
     pub(crate) fn remove_foreign(
         &mut self,
         place: &Place<'_>,

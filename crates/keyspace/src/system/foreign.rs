@@ -102,7 +102,7 @@ fn tally_of(store: &Store, slots: &Slots) -> Result<Tally, EngineError> {
     Ok(counts.sum(slots).expect("these slots were counted"))
 }
 
-/// See [`crate::Keyspace::keep_only`].
+/// Divides the counts of all databases into own and foreign keys, and stops their removal.
 pub(crate) fn keep_only(
     store: &mut Store,
     slots: &Slots,
@@ -152,7 +152,7 @@ fn drop_records_of_root(store: &mut Store) -> Result<(), EngineError> {
     Ok(())
 }
 
-/// See [`crate::Keyspace::remove_foreign`].
+/// Lets housekeeping remove the foreign keys. Nothing can be taken back after this.
 pub(crate) fn release(store: &mut Store) -> Result<(), EngineError> {
     let databases = store.system.databases.change();
     databases.counts = None;
