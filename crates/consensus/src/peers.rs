@@ -9,6 +9,7 @@
 
 mod beat;
 mod cluster_id;
+mod connection;
 mod dial;
 mod encrypted;
 mod frame;
@@ -34,6 +35,7 @@ use quorate_env::{Env, Stream};
 use crate::{NodeId, Pace};
 
 pub use cluster_id::ClusterId;
+pub use connection::Connection;
 pub use dial::{DialError, Dialled, all_addrs, dial};
 pub use frame::{FRAME_BYTES_MAX, FrameKind};
 pub use handshake::{Hello, Purpose, WIRE_FORMAT, Welcome};
@@ -79,6 +81,12 @@ pub trait Admission {
     fn listens_to(&self, info: &NodeInfo) -> bool;
     /// An accepted process, known by its `info`, begins or stops sending to us on one connection.
     fn speaks(&self, info: &NodeInfo, begins: bool);
+    /// How many beats may be left out, plus one, on the links to and from `node`. The smaller
+    /// number of both ends counts.
+    fn stretch(&self, node: NodeId) -> u32 {
+        let _ = node;
+        1
+    }
     /// What a peer has said about itself when it accepted our connection.
     ///
     /// # Errors
@@ -195,18 +203,23 @@ impl Peers {
     }
 
     /// Serves a connection that a peer has opened, until it ends. One that passes on a request of a
-    /// client is returned instead.
-    pub async fn serve(&self, stream: Box<dyn Stream>) -> Option<Box<dyn Stream>> {
+    /// client, or is for a shard, is returned instead.
+    pub async fn serve(&self, stream: Box<dyn Stream>) -> Option<(Hello, Box<dyn Stream>)> {
         let Self { env, secret, admission, inbox, beat_every, .. } = self;
         accept(env, secret, &**admission, inbox, *beat_every, stream).await
     }
 
-    /// Opens a connection to the member `to`, for a request of a client.
+    /// Opens a connection to the member `to`, for [`Purpose::Relay`] or [`Purpose::Shard`].
     ///
     /// # Errors
     /// Why there is none, for people.
-    pub async fn relay(&self, to: NodeId, addr: &str) -> Result<Box<dyn Stream>, String> {
-        let hello = Hello { to, ..Hello::to_anyone(self.admission.info(), Purpose::Relay) };
+    pub async fn open(
+        &self,
+        to: NodeId,
+        addr: &str,
+        purpose: Purpose,
+    ) -> Result<Box<dyn Stream>, String> {
+        let hello = Hello { to, ..Hello::to_anyone(self.admission.info(), purpose) };
         match dial(&self.env, &self.secret, addr, hello).await {
             Ok(dialled) => Ok(dialled.stream),
             // This is how versions up to 0.3.0 refuse a purpose that they don't know.

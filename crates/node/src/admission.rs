@@ -43,6 +43,10 @@ impl Admission for PeerAdmission {
                     if let Some(verdict) = answer_of_take_over(driver, &hello) {
                         return verdict;
                     }
+                    // The links of its earlier process may have died silently, and keep it out.
+                    if driver.membership.processes.has_successor(&hello.info) {
+                        driver.health.stretch.doubt(hello.info.node, driver.local.now());
+                    }
                     driver.health.split.was_called(&driver.local, &driver.replica, &hello.info);
                     let decision = driver.membership.admit(
                         &driver.local,
@@ -78,6 +82,10 @@ impl Admission for PeerAdmission {
         if let Some(driver) = self.0.upgrade() {
             driver.borrow_mut().membership.processes.count_connection(info, begins);
         }
+    }
+
+    fn stretch(&self, node: NodeId) -> u32 {
+        self.0.upgrade().map_or(1, |driver| driver.borrow().health.stretch.of(node))
     }
 
     fn met(&self, info: &NodeInfo, wall_ms: u64) -> Result<(), String> {

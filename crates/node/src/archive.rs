@@ -31,6 +31,7 @@ use tokio::sync::{Notify, mpsc};
 
 use self::marks::Marks;
 use self::report::{Activity, Progress, Report};
+use crate::health::stretch::Stretch;
 use crate::local::LocalNode;
 
 /// The first cluster format whose members know the reports.
@@ -85,6 +86,7 @@ pub(crate) struct Archive {
     pub(crate) errands: Option<mpsc::Sender<Errand>>,
     /// The last report that was sent.
     told: Option<(Mono, Activity)>,
+    told_bytes: Bytes,
     /// The node is about to end, and has applied up to this entry.
     ends_at: Option<Index>,
     counts: ArchiveCounts,
@@ -141,11 +143,13 @@ impl Archive {
         self.known.progress.reach.map_or(0, |reach| reach.end.index)
     }
 
-    pub(crate) fn on_tick(&mut self, local: &LocalNode, replica: &mut Replica) {
+    pub(crate) fn on_tick(&mut self, local: &LocalNode, replica: &mut Replica, stretch: &Stretch) {
         let Some(setting) = self.setting.filter(|_| replica.group().is_some()) else { return };
         replica.keep_for_archive(Some(Index(self.archived())));
         let (replica, now, known) = (&*replica, replica.now(), &mut self.known);
-        known.heard.retain(|node, (at, _)| now.since(*at) < FRESH && replica.is_reachable(*node));
+        known.heard.retain(|node, (at, _)| {
+            now.since(*at) < FRESH * stretch.of(*node) && replica.is_reachable(*node)
+        });
         known.marks.note(replica, Index(known.progress.settled));
         let is_lost = self.lost(replica).is_some();
         self.known.lost_since = is_lost.then(|| self.known.lost_since.unwrap_or(now));
@@ -153,7 +157,7 @@ impl Archive {
             self.moved_at = Some(now);
             self.turn.notify_one();
         }
-        self.tell(setting.place, replica);
+        self.tell(setting.place, replica, stretch);
     }
 
     /// The next entries of the archive, if neither this member nor any that it hears has them.
@@ -189,7 +193,7 @@ impl Archive {
     }
 
     /// Sends this member's report, once a second and when it begins or ends an attempt.
-    fn tell(&mut self, place: u64, replica: &Replica) {
+    fn tell(&mut self, place: u64, replica: &Replica, stretch: &Stretch) {
         let (now, activity) = (replica.now(), self.activity(replica));
         let is_told = |(at, told): (Mono, _)| told == activity && now.since(at) < TOLD_EVERY;
         if self.told.is_some_and(is_told) || replica.format() < FORMAT {
@@ -198,9 +202,12 @@ impl Archive {
         self.told = Some((now, activity));
         let (progress, failure) = (self.known.progress, self.failure(now).map(str::to_owned));
         let report = Report { place, progress, log_after: log_after(replica), activity, failure };
-        let frame = Frame::Archive { report: report.encode() };
+        let is_news = std::mem::replace(&mut self.told_bytes, report.encode()) != self.told_bytes;
+        let frame = Frame::Archive { report: self.told_bytes.clone() };
         for (node, _) in replica.members().iter().filter(|(node, _)| *node != replica.node()) {
-            replica.send_frame(node, LinkKind::Control, &frame);
+            if is_news || stretch.is_due(node, now) {
+                replica.send_frame(node, LinkKind::Control, &frame);
+            }
         }
     }
 

@@ -7,6 +7,7 @@ pub(crate) mod gossip;
 pub(crate) mod isolation;
 pub(crate) mod round_trips;
 pub(crate) mod split;
+pub(crate) mod stretch;
 
 use crate::archive::Archive;
 use crate::health::alarms::Alarms;
@@ -16,6 +17,7 @@ use crate::health::gossip::Gossip;
 use crate::health::isolation::Isolation;
 use crate::health::round_trips::RoundTrips;
 use crate::health::split::Split;
+use crate::health::stretch::Stretch;
 
 #[derive(Debug, Default)]
 pub(crate) struct Health {
@@ -27,4 +29,5 @@ pub(crate) struct Health {
     pub(crate) isolation: Isolation,
     pub(crate) round_trips: RoundTrips,
     pub(crate) split: Split,
+    pub(crate) stretch: Stretch,
 }

@@ -152,7 +152,8 @@ impl Node {
     /// Serves a connection whose first bytes are a peer's. One on which a member passes on an HTTP
     /// request is returned instead.
     pub async fn serve_peer(&self, stream: Box<dyn Stream>) -> Option<Box<dyn Stream>> {
-        self.peers.serve(stream).await
+        let (hello, stream) = self.peers.serve(stream).await?;
+        (hello.purpose == Purpose::Relay).then_some(stream)
     }
 
     /// Opens a connection on which an HTTP request can be passed on to the member `name`.
@@ -160,13 +161,21 @@ impl Node {
     /// # Errors
     /// Why there is none, for people.
     pub async fn relay_to(&self, name: &str) -> Result<Box<dyn Stream>, String> {
+        self.dial_member(name, Purpose::Relay).await
+    }
+
+    pub(crate) async fn dial_member(
+        &self,
+        name: &str,
+        purpose: Purpose,
+    ) -> Result<Box<dyn Stream>, String> {
         let found = self.with(|Driver { replica, membership, .. }| {
             let node = replica.members().find(name)?;
             Some((node, membership.addresses.peer_addr(replica, node)?))
         });
         let (node, addr) =
             found.filter(|(_, addr)| !addr.is_empty()).ok_or("its address is not known")?;
-        self.peers.relay(node, &addr).await
+        self.peers.open(node, &addr, purpose).await
     }
 
     /// Prepares for the end: hands leadership over, then waits for writes that are under way, and

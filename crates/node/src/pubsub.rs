@@ -5,6 +5,7 @@ pub(crate) mod channels;
 mod delivery;
 mod directory;
 mod hub;
+pub(crate) mod kept_events;
 mod key_events;
 mod losses;
 mod mailbox;
@@ -25,7 +26,6 @@ use quorate_consensus::peers::LinkKind;
 use quorate_replica::Replica;
 use quorate_replica::frames::{Frame, put_topic};
 
-use self::delivery::Origin;
 use self::hub::News;
 use self::losses::Losses;
 use crate::local::LocalNode;
@@ -70,7 +70,7 @@ impl Hub {
     /// Hands a message of a script of this node to all subscribers.
     pub(crate) fn broadcast(&self, replica: &Replica, formats: &MemberFormats, message: Message) {
         if let Some(root) = &self.0.borrow().root {
-            return root.pass_on(message, Origin::Here);
+            return root.pass_on(message);
         }
         let told = self.send(message, &spread(replica, formats));
         if matches!(told, Told::Now(Err(_))) {

@@ -2,6 +2,7 @@
 //! `shards` runs the members of a machine, and passes on what each must know of the others.
 
 pub(crate) mod directories;
+pub mod links;
 
 use std::pin::Pin;
 use std::sync::Arc;

@@ -300,7 +300,8 @@ impl Replica {
             _ => wants_all,
         });
         if !changes.is_empty() {
-            self.local.effects.push(Effect::Changed(Box::new(Changed { changes, authors })));
+            let changed = Changed { index: self.applied(), changes, authors };
+            self.local.effects.push(Effect::Changed(Box::new(changed)));
         }
     }
 

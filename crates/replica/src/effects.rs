@@ -65,6 +65,8 @@ pub struct Flushed {
 /// What an entry or a snapshot has done to keys.
 #[derive(Debug, Default)]
 pub struct Changed {
+    /// The entry.
+    pub index: Index,
     /// The changes, in their order.
     pub changes: Vec<Change>,
     /// The revisions of commands whose sessions [sign their writes](crate::Pipeline::sign_writes),

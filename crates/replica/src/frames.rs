@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use quorate_api::{Message, Topic, TopicKind};
 use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
-use quorate_consensus::{GroupId, Index, Term};
+use quorate_consensus::{GroupId, Index, NodeId, Term};
 
 use crate::tickets::message::TicketMessage;
 
@@ -87,6 +87,8 @@ pub enum Frame {
     Zone { zone: String },
     /// From the leader: an operator has chosen who leads, so the policy must leave that alone.
     LeaderChosen,
+    /// With shards, from the leader to those without a vote: it can't reach this member.
+    Missed { node: NodeId },
 }
 
 /// Why a forwarded batch was not proposed.
@@ -196,6 +198,7 @@ impl Frame {
             Self::Archive { .. } => head(50, &[]),
             Self::Zone { .. } => head(52, &[]),
             Self::LeaderChosen => head(53, &[]),
+            Self::Missed { node } => head(60, &[node.0]),
         }
         self.encode_tail(out);
     }
@@ -286,6 +289,7 @@ impl Frame {
             50 => Self::Archive { report: reader.rest() },
             52 => Self::Zone { zone: reader.text()? },
             53 => Self::LeaderChosen,
+            60 => Self::Missed { node: NodeId(reader.varint()?) },
             other => return Err(DecodeError::Tag(other.into())),
         };
         Ok((group, frame))
@@ -358,6 +362,7 @@ mod tests {
             Frame::Behind { text: String::new() },
             Frame::Zone { zone: "a".to_owned() },
             Frame::LeaderChosen,
+            Frame::Missed { node: NodeId(300) },
             Frame::TransferAsk { transfer: 1 << 60 },
             Frame::TransferAt { transfer: 1 << 60, offset: 1 << 40 },
             Frame::TimestampRequest { timestamp_ms: 1 << 40 },

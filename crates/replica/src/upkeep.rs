@@ -192,6 +192,7 @@ impl Replica {
             | Frame::Archive { .. }
             | Frame::Zone { .. }
             | Frame::LeaderChosen
+            | Frame::Missed { .. }
             | Frame::AdminAsk { .. }
             | Frame::AdminAnswer { .. }
             | Frame::Publish { .. }

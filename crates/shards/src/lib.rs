@@ -5,6 +5,7 @@
 //! The [`Machine`] starts them beside the root's node, and keeps them in step with it. The
 //! [`Router`] takes that node's place for the front-ends. Without shards, none of this exists.
 
+mod fields;
 mod machine;
 mod member;
 mod router;
@@ -12,3 +13,12 @@ mod router;
 pub use machine::Machine;
 pub use member::Member;
 pub use router::Router;
+
+/// For fuzzers: gives bytes from another machine to every decoder of this crate. None may panic,
+/// or allocate much more than it was given.
+pub fn decode_everything(bytes: &[u8]) {
+    let bytes = bytes::Bytes::copy_from_slice(bytes);
+    machine::requests::codec::decode_everything(&bytes);
+    router::remote::up::decode_everything(&bytes);
+    router::remote::down::decode_everything(&bytes);
+}

@@ -1,10 +1,14 @@
 //! The members of one process: the root's node, and the member of each shard.
 
 mod backups;
+mod candidates;
+pub(crate) mod connections;
 mod events;
+mod key_events;
 mod leads;
 mod release;
 mod removal;
+pub(crate) mod requests;
 mod rounds;
 mod votes;
 
@@ -17,13 +21,14 @@ use std::time::Duration;
 use quorate_api::api::Administering;
 use quorate_api::shards::{ShardId, ShardStatus};
 use quorate_api::versioned::first;
-use quorate_api::{AdminRequest, Api as _, Error, Status};
+use quorate_api::{AdminRequest, Api as _, Status};
 use quorate_env::{Env, Mono, Stream};
 use quorate_node::shards::{Layout, Neighbours, named_shard};
 use quorate_node::{Config, Node};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 
 use self::backups::Ends;
+use self::connections::Connections;
 use self::rounds::Rounds;
 use crate::member::{Member, SharedLanes};
 
@@ -54,6 +59,9 @@ struct Parts {
     next_transfer: Cell<Mono>,
     changes: watch::Sender<()>,
     ends: RefCell<Ends>,
+    connections: Connections,
+    /// Limits the requests to shards on other machines.
+    asking: Semaphore,
     /// Why a member had to stop.
     end: watch::Sender<Option<String>>,
 }
@@ -85,6 +93,8 @@ impl Machine {
             next_transfer: Cell::default(),
             changes: watch::Sender::new(()),
             ends: RefCell::default(),
+            connections: Connections::default(),
+            asking: Semaphore::new(requests::ASKED_MAX),
             end: watch::Sender::new(None),
         }));
         for shard in (1..=shards).map(ShardId) {
@@ -93,6 +103,7 @@ impl Machine {
         env.tasks.spawn(Box::pin(Rounds::new(machine.clone()).run(woken)));
         env.tasks.spawn(Box::pin(machine.clone().keep_ends()));
         env.tasks.spawn(Box::pin(events::pass_on(machine.clone())));
+        env.tasks.spawn(Box::pin(key_events::read_all(machine.clone())));
         machine
     }
 
@@ -120,8 +131,11 @@ impl Machine {
         let Parts { env, root, members, lanes, neighbours, news, changes, .. } = &*self.0;
         let member = Member::start(env, shard, config, lanes.clone(), news.clone());
         let (neighbours, of_root) = (neighbours.clone(), root.root_report());
+        let hub = root.offer_hub();
+        self.connections().note_member(shard);
         member.spawn(move |_, node| {
             node.share_process(neighbours);
+            node.use_hub(hub);
             node.follow_root(&of_root);
             Box::pin(async {})
         });
@@ -157,14 +171,10 @@ impl Machine {
                 Box::pin(removal::remove(self.clone(), member, caution))
             }
             AdminRequest::ListShardLog { shard, before, limit }
-                if let Some(member) = self.member(shard) =>
+                if self.layout().is_some_and(|layout| layout.map.slots(shard).is_some()) =>
             {
-                let request = AdminRequest::ListLog { before, limit };
-                let asking = member.is_open().then(|| member.ask(|node| node.administer(request)));
-                Box::pin(async {
-                    let answer = asking.ok_or_else(Error::loading)?.await;
-                    answer.unwrap_or_else(|| Err(Error::not_applied("the node stopped")))
-                })
+                let (machine, request) = (self.clone(), AdminRequest::ListLog { before, limit });
+                Box::pin(async move { machine.ask_shard(shard, request).await })
             }
             request => self.root().administer(request),
         }
@@ -185,7 +195,11 @@ impl Machine {
         let (shard, mut stream) = first(async { named_shard(stream).await.ok() }, late).await?;
         // The root refuses a connection for a shard that does not exist.
         let Some(member) = self.member(ShardId(shard)) else {
-            return self.root().serve_peer(stream).await;
+            let began = self.0.env.clock.now();
+            let (stream, visitor) = self.root().serve_machine(stream).await?;
+            let Some(visitor) = visitor else { return Some(stream) };
+            self.serve_visitor(visitor, stream, began).await;
+            return None;
         };
         // The other machine dials again until the member has loaded its data.
         if member.is_open() {
@@ -209,7 +223,7 @@ impl Machine {
     /// As [`Node::drain`], for all members at once.
     pub async fn drain(&self) {
         self.0.is_draining.set(true);
-        self.with_last_ends(self.drain_members()).await;
+        self.with_last_ends(self.end_links(self.drain_members())).await;
     }
 
     async fn drain_members(&self) {

@@ -110,6 +110,12 @@ impl Member {
         async { answer.await.ok() }
     }
 
+    /// True if it is a member of its own shard, and has a state.
+    pub fn serves(&self) -> bool {
+        let state = self.state.borrow();
+        state.is_open && state.report.voters.is_some()
+    }
+
     /// Its status at its last report.
     pub fn status(&self) -> Arc<Status> {
         Arc::clone(&self.state.borrow().report.status)

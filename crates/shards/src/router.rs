@@ -21,6 +21,7 @@ mod links;
 mod listing;
 mod planted;
 mod relay;
+pub(crate) mod remote;
 mod session;
 mod sessions;
 mod shared;
@@ -71,12 +72,10 @@ impl Router {
             _ if asked.is_loading() => Err(Error::loading()),
             map => map.ok_or_else(|| Error::not_applied("this machine has no map of shards yet")),
         };
-        let (hub, share) = (root.offer_hub(), Share::with_shards(root.shards().unwrap_or(0)));
+        let share = Share::with_shards(root.shards().unwrap_or(0));
         let (shared, ends) = Shared::start(env, Rc::new(root), machine.members().len(), map);
         for (member, end) in machine.members().iter().zip(ends) {
-            let hub = hub.clone();
             member.spawn(move |env, node| {
-                node.use_hub(hub);
                 Box::pin(Relay::new(env, Box::new(node), end).keep_to(share).run())
             });
             env.tasks.spawn(Box::pin(copies::keep_current(Rc::downgrade(&shared), member.clone())));
@@ -120,7 +119,7 @@ impl Api for Router {
     fn administer(&self, request: AdminRequest) -> Administering {
         match request {
             AdminRequest::Wait { index, replicas, timeout_ms } => {
-                admin::wait(&self.machine, index, replicas, timeout_ms)
+                admin::wait(&self.shared.env, &self.machine, index, replicas, timeout_ms)
             }
             AdminRequest::KillScript => admin::kill_script(&self.machine),
             request => self.machine.administer(request),

@@ -5,6 +5,9 @@
 //! else. It gives up a connection on which nothing has arrived for [`SILENT_BEATS_MAX`] beats. Time
 //! is counted in beats, not read from a clock: a process that was stopped for a while must not
 //! blame the others for it.
+//!
+//! With shards, each end may announce a *stretch*. Both times are multiplied by the smaller one of
+//! the two, so either end can go back to the usual pace alone.
 
 use std::io;
 use std::task::{Context, Poll};
@@ -12,8 +15,6 @@ use std::time::Duration;
 
 use quorate_env::Env;
 use quorate_env::clock::Sleep;
-
-use super::frame;
 
 /// After this many beats without anything received, a connection is given up. A busy machine may be
 /// late by a beat or two.
@@ -26,18 +27,35 @@ pub(super) struct Beat {
     timer: Sleep,
     silent: u32,
     spoken: bool,
+    /// Beats since this end has sent something.
+    quiet: u32,
+    /// What this end and the other one have announced.
+    stretches: (u8, u8),
 }
 
 impl Beat {
     /// For a new connection; `every` is the same on both ends.
     pub(super) fn new(env: &Env, every: Duration) -> Self {
         let timer = env.clock.sleep(every);
-        Self { env: env.clone(), every, timer, silent: 0, spoken: false }
+        Self {
+            env: env.clone(),
+            every,
+            timer,
+            silent: 0,
+            spoken: false,
+            quiet: 0,
+            stretches: (1, 1),
+        }
     }
 
     /// Notes that something has arrived.
     pub(super) fn heard(&mut self) {
         self.silent = 0;
+    }
+
+    /// Notes the other end's stretch; 0 if it has announced none.
+    pub(super) fn told(&mut self, stretch: u8) {
+        self.stretches.1 = stretch.max(1);
     }
 
     /// Notes that something was sent.
@@ -50,71 +68,38 @@ impl Beat {
         self.env.tasks.wake_later(cx.waker());
     }
 
-    /// Ready when it is time to send a beat.
+    /// Ready when it is time to send a beat; with the `wanted` stretch if that has to be announced.
     ///
     /// Must: be polled after reading, so that data which have arrived count before the time that
     /// has passed.
     ///
     /// # Errors
     /// The other end has been silent for too long.
-    pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    pub(super) fn poll(
+        &mut self,
+        cx: &mut Context<'_>,
+        wanted: &dyn Fn() -> u32,
+    ) -> Poll<io::Result<Option<u8>>> {
         while self.timer.as_mut().poll(cx).is_ready() {
             self.timer = self.env.clock.sleep(self.every);
+            let wanted = u8::try_from(wanted().max(1)).unwrap_or(u8::MAX);
+            if std::mem::replace(&mut self.stretches.0, wanted) != wanted {
+                // The other end has been right to be silent until now.
+                self.silent = 0;
+                return Poll::Ready(Ok(Some(wanted)));
+            }
+            let stretch = u32::from(self.stretches.0.min(self.stretches.1));
             self.silent += 1;
-            if self.silent >= SILENT_BEATS_MAX {
+            if self.silent >= SILENT_BEATS_MAX * stretch {
                 let text = "nothing arrives from the other side any more";
                 return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, text)));
             }
-            if !std::mem::take(&mut self.spoken) {
-                return Poll::Ready(Ok(()));
+            self.quiet = if std::mem::take(&mut self.spoken) { 0 } else { self.quiet + 1 };
+            if self.quiet >= stretch {
+                self.quiet = 0;
+                return Poll::Ready(Ok(None));
             }
         }
         Poll::Pending
-    }
-}
-
-/// Reads what an acceptor sends: beats and nothing else.
-pub(super) struct Beats {
-    one: Vec<u8>,
-    heard: usize,
-}
-
-impl Beats {
-    pub(super) fn new() -> Self {
-        let mut one = Vec::new();
-        frame::put_beat(&mut one);
-        Self { one, heard: 0 }
-    }
-
-    /// Checks the bytes that have arrived.
-    ///
-    /// # Errors
-    /// Something other than a beat was sent.
-    pub(super) fn take(&mut self, bytes: &[u8]) -> io::Result<()> {
-        for byte in bytes {
-            if self.one.get(self.heard % self.one.len().max(1)) != Some(byte) {
-                let text = "the accepting side sent something unexpected";
-                return Err(io::Error::new(io::ErrorKind::InvalidData, text));
-            }
-            self.heard = (self.heard + 1) % self.one.len();
-        }
-        Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn beats_are_known_however_they_are_cut_and_nothing_else_is() {
-        let mut wire = Vec::new();
-        (0..3).for_each(|_| frame::put_beat(&mut wire));
-        for step in 1..wire.len() {
-            let mut beats = Beats::new();
-            assert!(wire.chunks(step).all(|piece| beats.take(piece).is_ok()));
-        }
-        wire.push(9);
-        assert!(Beats::new().take(&wire).is_err());
     }
 }

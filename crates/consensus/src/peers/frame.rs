@@ -15,7 +15,7 @@ pub(super) const HEADER_BYTES: usize = 9;
 /// turn. Heartbeats must not wait until a large entry has passed.
 pub(super) const TURN_BYTES_MAX: usize = 2 * 1024 * 1024;
 
-/// The tag of an empty frame, which only says that its sender is still there.
+/// The tag of a frame that says that its sender is still there. It is empty, or has a new stretch.
 const BEAT: u8 = 5;
 
 /// What a frame contains.
@@ -56,11 +56,13 @@ pub(super) fn header(kind: FrameKind, payload_bytes: usize, sum: u32) -> [u8; HE
     [l0, l1, l2, l3, s0, s1, s2, s3, kind.tag()]
 }
 
-/// Appends a beat.
-pub(super) fn put_beat(out: &mut Vec<u8>) {
-    out.extend_from_slice(&[0; 4]);
-    out.extend_from_slice(&crc32c::crc32c(&[BEAT]).to_le_bytes());
+/// Appends a beat, which may announce its sender's new [stretch](super::beat).
+pub(super) fn put_beat(out: &mut Vec<u8>, stretch: Option<u8>) {
+    let sum = crc32c::crc32c_append(crc32c::crc32c(&[BEAT]), stretch.as_slice());
+    out.extend_from_slice(&u32::from(stretch.is_some()).to_le_bytes());
+    out.extend_from_slice(&sum.to_le_bytes());
     out.push(BEAT);
+    out.extend(stretch);
 }
 
 /// Finds the frames of one connection. It checks their bytes as they arrive, so the end of a large
@@ -70,6 +72,8 @@ pub(super) struct Deframer {
     /// How many bytes of the first frame, from its kind on, are in `sum`.
     checked: usize,
     sum: u32,
+    /// What the last beat with a stretch has announced; 0 before that.
+    pub(super) stretch: u8,
 }
 
 impl Deframer {
@@ -85,7 +89,7 @@ impl Deframer {
         while let Some((tag, payload)) = self.take_any(buffer)? {
             match FrameKind::from_tag(tag) {
                 Some(kind) => return Ok(Some((kind, payload))),
-                None if tag == BEAT && payload.is_empty() => {}
+                None if tag == BEAT => self.stretch = *payload.first().unwrap_or(&self.stretch),
                 None => tracing::debug!(tag, "a frame of an unknown kind"),
             }
         }
@@ -108,7 +112,8 @@ impl Deframer {
             buffer.reserve(whole - buffer.len());
             return Ok(None);
         }
-        if std::mem::take(self).sum != u32::from_le_bytes([s0, s1, s2, s3]) {
+        self.checked = 0;
+        if std::mem::take(&mut self.sum) != u32::from_le_bytes([s0, s1, s2, s3]) {
             return Err(DecodeError::Range);
         }
         let mut frame = buffer.split_to(whole).freeze();
@@ -146,14 +151,15 @@ mod tests {
     #[test]
     fn beats_between_frames_are_left_out() {
         let mut out = Vec::new();
-        put_beat(&mut out);
-        put_beat(&mut out);
+        put_beat(&mut out, None);
+        put_beat(&mut out, Some(27));
         assert!(put(&mut out, FrameKind::Node, |out| out.extend_from_slice(b"hi")));
-        put_beat(&mut out);
+        put_beat(&mut out, None);
         let mut buffer = BytesMut::from(&out[..]);
         let hi = (FrameKind::Node, Bytes::from_static(b"hi"));
-        assert_eq!(take(&mut buffer), Ok(Some(hi)));
-        assert_eq!(take(&mut buffer), Ok(None));
+        let mut deframer = Deframer::default();
+        assert_eq!(deframer.take(&mut buffer), Ok(Some(hi)));
+        assert_eq!((deframer.take(&mut buffer), deframer.stretch), (Ok(None), 27));
         assert!(buffer.is_empty());
     }
 

@@ -57,6 +57,9 @@ pub enum Purpose {
         /// The cluster that has taken its place.
         by: ClusterId,
     },
+    /// Between roots: to reach the machine's member of this shard. After the verdict the connection
+    /// belongs to the caller.
+    Shard(u16),
 }
 
 impl Purpose {
@@ -72,6 +75,10 @@ impl Purpose {
                 put_varint(out, old.0);
                 put_varint(out, by.0);
             }
+            Self::Shard(shard) => {
+                out.push(7);
+                put_varint(out, shard.into());
+            }
         }
     }
 
@@ -86,6 +93,7 @@ impl Purpose {
                 old: ClusterId(reader.varint()?),
                 by: ClusterId(reader.varint()?),
             },
+            7 => Self::Shard(reader.varint()?.try_into().map_err(|_| DecodeError::Range)?),
             tag => return Err(DecodeError::Tag(tag.into())),
         })
     }

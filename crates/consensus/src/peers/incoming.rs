@@ -29,7 +29,7 @@ const READ_BYTES: usize = 64 * 1024;
 const READ_BYTES_MAX: usize = 1024 * 1024;
 
 /// Serves one connection until it ends. Each end sends something every `beat_every`. A connection
-/// for [`Purpose::Relay`] is returned after its handshake instead.
+/// for [`Purpose::Relay`] or [`Purpose::Shard`] is returned after its handshake instead.
 pub async fn accept(
     env: &Env,
     secret: &Secret,
@@ -37,7 +37,7 @@ pub async fn accept(
     inbox: &Inbox,
     beat_every: Duration,
     stream: Box<dyn Stream>,
-) -> Option<Box<dyn Stream>> {
+) -> Option<(Hello, Box<dyn Stream>)> {
     let addr = stream.peer_addr();
     let shaken = within(env, HANDSHAKE_TIME, shake(env, secret, admission, stream)).await;
     let shaken = shaken.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()));
@@ -61,7 +61,7 @@ pub async fn accept(
             }
         }
         Purpose::Probe | Purpose::TakenOver { .. } => {}
-        Purpose::Relay => return Some(stream),
+        Purpose::Relay | Purpose::Shard(_) => return Some((hello, stream)),
     }
     None
 }
@@ -105,7 +105,7 @@ async fn shake(
             admission.admit(hello.clone()).await
         }
         Purpose::Probe => Ok(()),
-        Purpose::Relay => admit_relay(admission, &hello),
+        Purpose::Relay | Purpose::Shard(_) => admit_relay(admission, &hello),
         // The result follows when the entry is committed.
         Purpose::Join => return Ok(Some((hello, stream))),
     };
@@ -180,7 +180,8 @@ pub(super) async fn read_frames(
                 Err(error) => return Err(io::Error::new(io::ErrorKind::InvalidData, error)),
             }
         }
-        if poll_fn(|cx| incoming.poll(inbox, cx)).await? == 0 {
+        incoming.beat.told(deframer.stretch);
+        if poll_fn(|cx| incoming.poll(inbox, &|| admission.stretch(from), cx)).await? == 0 {
             return Ok(());
         }
         if !admission.listens_to(&hello.info) {
@@ -227,7 +228,12 @@ struct Incoming {
 
 impl Incoming {
     /// Reads into the buffer; 0 means that the connection has ended.
-    fn poll(&mut self, inbox: &Inbox, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+    fn poll(
+        &mut self,
+        inbox: &Inbox,
+        stretch: &dyn Fn() -> u32,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<usize>> {
         if inbox.poll_space(self.freight, cx).is_pending() {
             // We do not read at the moment, so the silence is not the other side's fault.
             self.beat.heard();
@@ -239,11 +245,11 @@ impl Incoming {
             return Poll::Ready(Ok(read));
         }
         self.turn_bytes = 0;
-        while let Poll::Ready(due) = self.beat.poll(cx) {
-            due?;
+        while let Poll::Ready(due) = self.beat.poll(cx, stretch) {
+            let news = due?;
             // If an earlier beat is still unsent, that one is enough.
-            if self.unsent.is_empty() {
-                frame::put_beat(&mut self.unsent);
+            if self.unsent.is_empty() || news.is_some() {
+                frame::put_beat(&mut self.unsent, news);
             }
         }
         self.send(cx)?;

@@ -8,13 +8,13 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use quorate_env::{Env, Stream};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::beat::{Beat, Beats};
+use super::beat::Beat;
 use super::dial::{DialError, dial};
-use super::frame::TURN_BYTES_MAX;
+use super::frame::{Deframer, TURN_BYTES_MAX};
 use super::outbox::Outbox;
 use super::{Admission, Event, FrameKind, Hello, Inbox, LinkKind, Purpose, Secret, Welcome};
 use crate::{NodeId, Share};
@@ -119,7 +119,9 @@ pub(super) async fn run(link: Rc<Link>, parts: Parts) {
                 last_error.clear();
                 link.up.set(true);
                 parts.inbox.push(Event::Up(link.to.node, link.to.link_kind));
-                let ended = pump(&link, stream, Beat::new(&parts.env, parts.beat_every)).await;
+                let beat = Beat::new(&parts.env, parts.beat_every);
+                let stretch = || parts.admission.stretch(link.to.node);
+                let ended = pump(&link, stream, beat, &stretch).await;
                 link.up.set(false);
                 // These frames will never reach the peer, so they must not take memory while it is
                 // away.
@@ -184,18 +186,23 @@ async fn dial_once(link: &Link, parts: &Parts) -> Result<Box<dyn Stream>, DialEr
 
 /// Sends queued frames until the connection breaks. Everything that has gathered goes into one
 /// write.
-pub(super) async fn pump(link: &Link, stream: Box<dyn Stream>, beat: Beat) -> io::Result<()> {
-    let mut pump = Pump { stream, beat, beats: Beats::new(), sending: Outbox::default() };
+pub(super) async fn pump(
+    link: &Link,
+    stream: Box<dyn Stream>,
+    beat: Beat,
+    stretch: &dyn Fn() -> u32,
+) -> io::Result<()> {
+    let (beats, deframer, sending) = Default::default();
+    let mut pump = Pump { stream, beat, beats, deframer, sending };
     poll_fn(|cx| {
         if link.closed.get() {
             return Poll::Ready(Ok(()));
         }
         pump.listen(cx)?;
-        while let Poll::Ready(due) = pump.beat.poll(cx) {
-            due?;
-            let mut queue = link.queue.borrow_mut();
-            if pump.is_idle() && queue.bytes() == 0 {
-                queue.push_beat();
+        while let Poll::Ready(due) = pump.beat.poll(cx, stretch) {
+            let (news, mut queue) = (due?, link.queue.borrow_mut());
+            if news.is_some() || (pump.is_idle() && queue.bytes() == 0) {
+                queue.push_beat(news);
             }
         }
         let mut turn_bytes = TURN_BYTES_MAX;
@@ -215,7 +222,9 @@ pub(super) async fn pump(link: &Link, stream: Box<dyn Stream>, beat: Beat) -> io
 struct Pump {
     stream: Box<dyn Stream>,
     beat: Beat,
-    beats: Beats,
+    /// The beginning of the acceptor's next beat.
+    beats: BytesMut,
+    deframer: Deframer,
     sending: Outbox,
 }
 
@@ -233,11 +242,16 @@ impl Pump {
                 Poll::Ready(Ok(())) if buffer.filled().is_empty() => {
                     return Err(io::ErrorKind::ConnectionReset.into());
                 }
-                Poll::Ready(Ok(())) => self.beats.take(buffer.filled())?,
+                Poll::Ready(Ok(())) => self.beats.extend_from_slice(buffer.filled()),
                 Poll::Ready(Err(error)) => return Err(error),
                 Poll::Pending => return Ok(()),
             }
+            if self.deframer.take(&mut self.beats) != Ok(None) || self.beats.len() > heard.len() {
+                let text = "the accepting side sent something unexpected";
+                return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+            }
             self.beat.heard();
+            self.beat.told(self.deframer.stretch);
         }
     }
 

@@ -86,9 +86,9 @@ impl Outbox {
         self.parts.extend(payload.into_iter().flatten());
     }
 
-    /// Adds a beat.
-    pub(super) fn push_beat(&mut self) {
-        frame::put_beat(&mut self.last);
+    /// Adds a beat, see [`frame::put_beat`].
+    pub(super) fn push_beat(&mut self, stretch: Option<u8>) {
+        frame::put_beat(&mut self.last, stretch);
     }
 
     /// If a large frame is next, adds up to `bytes_max` to its checksum. Returns how many.

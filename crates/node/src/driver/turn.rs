@@ -112,8 +112,14 @@ impl Driver {
             self.health.isolation.members_changed();
         }
         self.health.split.update_replica(&self.local, &mut self.replica);
-        self.health.isolation.on_tick(&self.replica, self.local.config.pace);
+        self.health.stretch.on_tick(&self.local, &self.replica);
+        self.health.isolation.on_tick(&self.replica, self.local.config.pace, &self.health.stretch);
         self.channels.on_tick(&self.replica);
+        if self.local.is_shard() {
+            let is_behind =
+                self.health.isolation.catching_up.has(&self.replica, self.replica.node());
+            self.channels.age_key_events(self.local.now(), !is_behind);
+        }
         if self.channels.has_subscribers() && !self.replica.keyspace().key_events().is_empty() {
             self.replica.ask_for_commits();
         }
@@ -131,13 +137,16 @@ impl Driver {
         self.registration.on_tick(&self.local);
         self.replica.tick_state()?;
         self.volume.on_tick(&self.local, &self.replica);
-        self.health.round_trips.on_tick(&self.replica);
-        let Health { alarms, archive, gossip, isolation, .. } = &mut self.health;
-        archive.on_tick(&self.local, &mut self.replica);
+        self.health.round_trips.on_tick(&self.replica, &self.health.stretch);
+        let Health { alarms, archive, gossip, isolation, stretch, .. } = &mut self.health;
+        archive.on_tick(&self.local, &mut self.replica, stretch);
         alarms.on_tick(&self.local, &self.replica, gossip, isolation, archive);
-        self.health.gossip.exchange(&self.local, &mut self.replica, |replica| {
-            self.health.disk.worst_disk_delay(replica)
-        });
+        self.health.gossip.exchange(
+            &self.local,
+            &mut self.replica,
+            &self.health.stretch,
+            |replica| self.health.disk.worst_disk_delay(replica),
+        );
         self.handle_effects()
     }
 
@@ -190,6 +199,7 @@ impl Driver {
             }
             Effect::Installed(installed) => {
                 let (before, mark) = *installed;
+                self.channels.skip_key_events(mark.index);
                 self.health.isolation.members_changed();
                 self.membership.snapshot_changed_members(
                     &mut self.local,
@@ -215,7 +225,7 @@ impl Driver {
             }
             Effect::Changed(changed) => {
                 let told = self.replica.keyspace().key_events();
-                self.channels.tell_key_events(&changed.changes, told);
+                self.channels.tell_key_events(&changed, told, self.local.now());
                 self.tracking.changed(&changed);
             }
             Effect::Flushed(flushed) => self.events.tell_of_flush(&self.local, *flushed),

@@ -16,6 +16,7 @@ use quorate_replica::divergence::FRESH;
 use quorate_replica::frames::Frame;
 use quorate_replica::{Replica, Witness};
 
+use super::stretch::Stretch;
 use crate::local::LocalNode;
 
 /// A disk that takes longer for a write is too slow to lead. Clients begin to notice this delay,
@@ -100,6 +101,8 @@ pub(crate) struct Gossip {
     clocks: Clocks,
     /// The alarms that this node has raised.
     alarms: AlarmKinds,
+    /// The memory limit and the alarms in its last report.
+    told: (u64, AlarmKinds),
 }
 
 impl Gossip {
@@ -191,6 +194,7 @@ impl Gossip {
         &mut self,
         local: &LocalNode,
         replica: &mut Replica,
+        stretch: &Stretch,
         disk_delay: impl FnOnce(&Replica) -> Duration,
     ) {
         let now = replica.now();
@@ -218,8 +222,13 @@ impl Gossip {
         let unlisted = self.heard.extract_if(.., |node, _| !members.contains(node));
         let unlisted: Vec<_> = unlisted.map(|(node, _)| node).collect();
         self.update_replica(replica);
+        // An alarm counts only while its report is fresh.
+        let facts = (replica.own_memory_limit(), self.alarms);
+        let is_for_all = std::mem::replace(&mut self.told, facts) != facts || self.alarms.0 != 0;
         for node in members.into_iter().chain(unlisted).filter(|node| *node != replica.node()) {
-            replica.send_frame(node, LinkKind::Control, &report);
+            if is_for_all || stretch.is_due(node, now) {
+                replica.send_frame(node, LinkKind::Control, &report);
+            }
         }
         if self.clocks == Clocks::Far && leads {
             self.hand_over(replica);

@@ -5,6 +5,7 @@ use quorate_consensus::{NodeId, Pace};
 use quorate_replica::Replica;
 use tokio::sync::watch;
 
+use super::stretch::Stretch;
 use crate::topology::catching_up::CatchingUp;
 
 /// A node is cut off after this many election timeouts without a leader. A change of leaders with a
@@ -71,13 +72,13 @@ impl Isolation {
     }
 
     /// On each tick.
-    pub(crate) fn on_tick(&mut self, replica: &Replica, pace: Pace) {
+    pub(crate) fn on_tick(&mut self, replica: &Replica, pace: Pace, stretch: &Stretch) {
         self.ticks = self.ticks.wrapping_add(1);
         self.observe(replica);
         if self.is_cut_off {
             self.catching_up.doubt_itself();
         }
-        if self.catching_up.on_tick(replica, pace.election_ticks) && !self.is_cut_off {
+        if self.catching_up.on_tick(replica, pace.election_ticks, stretch) && !self.is_cut_off {
             self.changes.send_replace(());
         }
         let ticks = |timeouts| pace.election_ticks.saturating_mul(timeouts);

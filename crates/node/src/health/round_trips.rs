@@ -11,6 +11,8 @@ use quorate_env::Mono;
 use quorate_replica::Replica;
 use quorate_replica::frames::Frame;
 
+use super::stretch::Stretch;
+
 const PERIOD: Duration = Duration::from_secs(1);
 /// The cluster format from which pings are sent. Members of earlier releases would log each ping as
 /// a malformed frame.
@@ -24,7 +26,7 @@ pub(crate) struct RoundTrips {
 
 impl RoundTrips {
     /// On each tick.
-    pub(crate) fn on_tick(&mut self, replica: &Replica) {
+    pub(crate) fn on_tick(&mut self, replica: &Replica, stretch: &Stretch) {
         let now = replica.now();
         if now < self.next || replica.format() < PING_FORMAT {
             return;
@@ -36,7 +38,9 @@ impl RoundTrips {
         let ping = Frame::Ping { sent_ns: u64::try_from(now.0.as_nanos()).unwrap_or(u64::MAX) };
         for node in others {
             self.by_member.entry(node).or_default();
-            replica.send_frame(node, LinkKind::Control, &ping);
+            if stretch.is_due(node, now) {
+                replica.send_frame(node, LinkKind::Control, &ping);
+            }
         }
     }
 

@@ -255,9 +255,6 @@ impl Hub {
     /// Queues a message for this node's subscribers only, or drops it if the queue is full.
     pub(super) fn arrive(&self, message: Message) {
         let mut state = self.0.borrow_mut();
-        if let Some(root) = &state.root {
-            return root.pass_on(message, Origin::Elsewhere);
-        }
         if !state.arrived.has_space(&message) {
             return state.losses.add(None);
         }

@@ -15,6 +15,8 @@ use quorate_replica::{Inquirer, Listeners};
 
 use super::delivery::Queue;
 use super::directory::Directory;
+use super::kept_events::KeptEvents;
+use super::key_events::Demand;
 use super::losses::Losses;
 use super::mailbox::{SubscriberQueue, UnreadBytes};
 use super::of_root::RootHub;
@@ -69,6 +71,9 @@ pub(super) struct State {
     pub(super) offered: Option<RootHub>,
     /// In a shard: the hub that has its subscribers.
     pub(super) root: Option<RootHub>,
+    /// In a shard: its latest keyspace events.
+    pub(super) kept: KeptEvents,
+    pub(super) demand: Demand,
     /// Wakes the node's loop.
     waker: Option<Waker>,
 }
@@ -101,6 +106,7 @@ impl State {
         let count = audience.len();
         if count == 1 {
             *self.counts.of(topic.kind) += 1;
+            self.demand.count(topic, true);
         }
         self.subscription_bytes += cost(topic);
         self.change(topic, count);
@@ -136,6 +142,7 @@ impl State {
         if count == 0 {
             self.audiences.remove(topic);
             *self.counts.of(topic.kind) -= 1;
+            self.demand.count(topic, false);
         }
         self.subscription_bytes -= cost(topic);
         self.change(topic, count);
@@ -201,10 +208,10 @@ impl Hub {
         Box::new(Listener { hub: self.clone(), number, mailbox, topics: BTreeSet::new() })
     }
 
-    /// True when this node has a subscriber.
+    /// True when this node has a subscriber, or a machine reads its keyspace events.
     pub(crate) fn has_subscribers(&self) -> bool {
-        let State { root, mailboxes, .. } = &*self.0.borrow();
-        !mailboxes.is_empty() || root.as_ref().is_some_and(|root| root.lock().has_subscribers)
+        let State { kept, mailboxes, .. } = &*self.0.borrow();
+        !mailboxes.is_empty() || kept.has_readers()
     }
 
     pub(super) fn counts(&self) -> TopicCounts {

@@ -1,7 +1,9 @@
 //! With shards, all subscribers of a machine are in the root's hub. The members of the shards pass
-//! their keyspace notifications and the messages of their scripts on to it.
+//! the messages of their scripts on to it. Only the member that has run a script has those, so the
+//! root sends them to all machines.
 
 use std::collections::VecDeque;
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
@@ -9,9 +11,11 @@ use quorate_api::Message;
 use quorate_api::channels::Told;
 use quorate_api::limits::MESSAGE_BYTES_MAX;
 
-use super::delivery::{Origin, Spread};
+use super::delivery::Spread;
 use super::directory::Directory;
 use super::hub::Hub;
+use super::kept_events::KeptEvents;
+use crate::driver::Driver;
 use crate::node::Node;
 
 /// The most messages that the root takes over in one turn.
@@ -25,8 +29,9 @@ pub struct RootHub(Arc<Mutex<Shared>>);
 pub(super) struct Shared {
     /// The subscriptions as of the root's last turn.
     pub(super) directory: Directory,
-    pub(super) has_subscribers: bool,
-    messages: VecDeque<(Message, Origin)>,
+    /// The bytes of the keyspace events that all members keep.
+    kept_bytes: Arc<AtomicUsize>,
+    messages: VecDeque<Message>,
     bytes: usize,
     /// Messages that found no space.
     lost: usize,
@@ -39,14 +44,14 @@ impl RootHub {
     }
 
     /// Queues a message for the root, or drops it if the queue is full.
-    pub(super) fn pass_on(&self, message: Message, origin: Origin) {
+    pub(super) fn pass_on(&self, message: Message) {
         let mut shared = self.lock();
         if shared.bytes > 0 && shared.bytes + message.weight() > MESSAGE_BYTES_MAX {
             shared.lost += 1;
             return;
         }
         shared.bytes += message.weight();
-        shared.messages.push_back((message, origin));
+        shared.messages.push_back(message);
         let waker = shared.waker.take();
         drop(shared);
         waker.into_iter().for_each(Waker::wake);
@@ -65,10 +70,10 @@ impl Hub {
     #[inline(never)]
     fn exchange(&self, offered: &RootHub, spread: Spread<'_>, waker: &Waker) -> bool {
         let mut shared = offered.lock();
-        (shared.directory, shared.has_subscribers) = (self.directory(), self.has_subscribers());
+        shared.directory = self.directory();
         let count = shared.messages.len().min(TURN_MESSAGES);
         let taken = Vec::from_iter(shared.messages.drain(..count));
-        shared.bytes -= taken.iter().map(|(message, _)| message.weight()).sum::<usize>();
+        shared.bytes -= taken.iter().map(Message::weight).sum::<usize>();
         let (lost, has_more) = (std::mem::take(&mut shared.lost), !shared.messages.is_empty());
         if !has_more {
             shared.messages.shrink_to(TURN_MESSAGES);
@@ -76,14 +81,9 @@ impl Hub {
         }
         drop(shared);
         (0..lost).for_each(|_| self.lose(None));
-        for (message, origin) in taken {
-            match origin {
-                Origin::Elsewhere => self.arrive(message),
-                Origin::Here => {
-                    if let Told::Now(Err(_)) = self.send(message, spread) {
-                        self.lose(None);
-                    }
-                }
+        for message in taken {
+            if let Told::Now(Err(_)) = self.send(message, spread) {
+                self.lose(None);
             }
         }
         has_more
@@ -101,7 +101,12 @@ impl Node {
 
     /// In a shard: from now on its subscribers are those of `root`.
     pub fn use_hub(&self, root: RootHub) {
-        self.with(|driver| driver.channels.0.borrow_mut().root = Some(root));
+        let Driver { local, replica, channels, .. } = &*self.driver.borrow();
+        let mut kept = KeptEvents::new(Arc::clone(&root.lock().kept_bytes), local.config.share);
+        // The entries that were in the log at the start give no events.
+        kept.skip_to(replica.group().map(|group| group.last().0).unwrap_or_default());
+        let state = &mut *channels.0.borrow_mut();
+        (state.root, state.kept) = (Some(root), kept);
     }
 }
 
@@ -114,7 +119,7 @@ mod tests {
     fn messages_for_which_the_way_to_the_root_has_no_space_are_counted_as_lost() {
         let (hub, payload) =
             (RootHub::default(), bytes::Bytes::from(vec![0; MESSAGE_BYTES_MAX / 4 - 1024]));
-        (0..5).for_each(|_| hub.pass_on(message("c", payload.clone()), Origin::Here));
+        (0..5).for_each(|_| hub.pass_on(message("c", payload.clone())));
         let shared = hub.lock();
         assert_eq!((shared.messages.len(), shared.lost), (4, 1));
     }

@@ -27,7 +27,7 @@ fn read_caution(reader: &mut Reader) -> Result<Caution, DecodeError> {
 }
 
 /// The bytes of a request.
-pub(crate) fn encode_request(request: &AdminRequest) -> Bytes {
+pub fn encode_request(request: &AdminRequest) -> Bytes {
     let mut out = Vec::new();
     match request {
         AdminRequest::Leave { member, caution } => {
@@ -72,7 +72,7 @@ pub(crate) fn encode_request(request: &AdminRequest) -> Bytes {
 }
 
 /// Reads a request; `None` if it is malformed.
-pub(crate) fn decode_request(bytes: Bytes) -> Option<AdminRequest> {
+pub fn decode_request(bytes: Bytes) -> Option<AdminRequest> {
     let mut reader = Reader::new(bytes);
     let request = match reader.u8().ok()? {
         1 => AdminRequest::Leave {
@@ -95,7 +95,7 @@ pub(crate) fn decode_request(bytes: Bytes) -> Option<AdminRequest> {
 }
 
 /// The bytes of an answer.
-pub(crate) fn encode_outcome(outcome: &Outcome) -> Bytes {
+pub fn encode_outcome(outcome: &Result<AdminReply, Error>) -> Bytes {
     let mut out = Vec::new();
     match outcome {
         Ok(AdminReply::Done) => out.push(1),
@@ -121,7 +121,7 @@ pub(crate) fn encode_outcome(outcome: &Outcome) -> Bytes {
 }
 
 /// Reads an answer; one that can't be read leaves the outcome unknown.
-pub(crate) fn decode_outcome(bytes: Bytes) -> Outcome {
+pub fn decode_outcome(bytes: Bytes) -> Result<AdminReply, Error> {
     read_outcome(bytes).unwrap_or_else(|_| Err(Error::unknown("the leader's answer can't be read")))
 }
 

@@ -11,6 +11,8 @@ use quorate_consensus::{Index, NodeId};
 use quorate_replica::Replica;
 use quorate_replica::frames::Frame;
 
+use crate::health::stretch::Stretch;
+
 /// A member has caught up when it applies an entry within so many election timeouts.
 const NEAR_TIMEOUTS: u32 = 3;
 /// A member has fallen behind when it takes this many election timeouts. The gap to `NEAR_TIMEOUTS`
@@ -97,7 +99,12 @@ impl CatchingUp {
     }
 
     /// On each tick. Returns true if the set of members that have caught up has changed.
-    pub(crate) fn on_tick(&mut self, replica: &Replica, timeout_ticks: u32) -> bool {
+    pub(crate) fn on_tick(
+        &mut self,
+        replica: &Replica,
+        timeout_ticks: u32,
+        stretch: &Stretch,
+    ) -> bool {
         self.timeout_ticks = timeout_ticks;
         let members = || replica.members().iter().map(|(node, _)| node);
         self.others.retain(|node, _| replica.members().get(*node).is_some());
@@ -106,7 +113,7 @@ impl CatchingUp {
         self.judge_itself(replica, committed);
         if let Some(index) = committed.filter(|_| replica.format() >= ASK_FORMAT) {
             for node in members().filter(|it| *it != replica.node() && replica.is_reachable(*it)) {
-                self.ask(replica, node, index);
+                self.ask(replica, node, index, stretch.of(node));
             }
         }
         let current = Vec::from_iter(members().filter(|node| !self.has(replica, *node)));
@@ -143,10 +150,10 @@ impl CatchingUp {
         }
     }
 
-    /// Names an entry once in an election timeout at most, and none while nothing is committed.
-    fn ask(&mut self, replica: &Replica, node: NodeId, index: Index) {
+    /// Names an entry once in `timeouts` election timeouts at most, and none while nothing is committed.
+    fn ask(&mut self, replica: &Replica, node: NodeId, index: Index, timeouts: u32) {
         let probe = self.others.entry(node).or_default();
-        let is_due = probe.ticks >= self.timeout_ticks && index > probe.index;
+        let is_due = probe.ticks / timeouts >= self.timeout_ticks && index > probe.index;
         if !probe.is_awaited && (is_due || !probe.is_current) {
             probe.begin(index);
         }

@@ -63,7 +63,7 @@ fn a_gap_a_snapshot_and_too_much_work_invalidate_everything() {
         let mut tracking = Tracking::default();
         let (id, queue) = enter(&mut tracking);
         tracking.read(id, &[b"a"]);
-        tracking.changed(&Changed { changes, authors: Vec::new() });
+        tracking.changed(&Changed { changes, ..Changed::default() });
         assert_eq!((heard(&queue), tracking.figures().keys), ("all".to_owned(), 0));
     }
 }

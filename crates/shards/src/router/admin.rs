@@ -1,60 +1,76 @@
 //! WAIT and SCRIPT KILL, which ask every group.
 
+use std::future::poll_fn;
+use std::task::Poll;
+use std::time::Duration;
+
 use quorate_api::api::Administering;
-use quorate_api::versioned::first;
+use quorate_api::shards::ShardId;
 use quorate_api::{AdminReply, AdminRequest, Api, Error};
-use quorate_node::Node;
-use tokio::sync::oneshot;
+use quorate_env::Env;
 
 use crate::Machine;
 
 type Outcome = Result<AdminReply, Error>;
 
-/// Asks the root for `of_root`, and all members at the same time for what `of_member` makes.
-/// Dropping the result ends all of the requests.
-fn ask_all<F>(
-    machine: &Machine,
-    of_root: AdminRequest,
-    of_member: F,
-) -> impl Future<Output = Vec<Outcome>> + use<F>
-where
-    F: FnOnce(&Node) -> AdminRequest + Copy + Send + 'static,
-{
-    let mut answers = Vec::new();
-    for member in machine.members() {
-        let (mut asker, answer) = oneshot::channel();
-        answers.push(answer);
-        member.spawn(move |_, node| {
-            Box::pin(async move {
-                let asking = async { Some(node.administer(of_member(&node)).await) };
-                let given_up = async {
-                    asker.closed().await;
-                    None
-                };
-                if let Some(outcome) = first(asking, given_up).await {
-                    drop(asker.send(outcome));
-                }
-            })
-        });
-    }
-    let of_root = machine.root().administer(of_root);
-    async move {
-        let mut outcomes = vec![of_root.await];
-        for answer in answers {
-            outcomes.push(answer.await.unwrap_or_else(|_| Err(Error::unknown("the node stopped"))));
-        }
-        outcomes
-    }
+/// A shard is asked to wait this long at a time, so that other requests get its connection's place.
+const WAIT_STEP: Duration = Duration::from_secs(1);
+
+/// The outcomes of requests that run at the same time, as they arrive.
+async fn all(mut requests: Vec<Administering>) -> Vec<Outcome> {
+    let mut outcomes = Vec::new();
+    poll_fn(|cx| {
+        requests.retain_mut(|it| it.as_mut().poll(cx).map(|it| outcomes.push(it)).is_pending());
+        if requests.is_empty() { Poll::Ready(()) } else { Poll::Pending }
+    })
+    .await;
+    outcomes
 }
 
-/// The fewest replicas that any group has. `index` is the root's. A shard waits for all that its
-/// member has applied, which includes every write that was answered on this machine.
-pub(super) fn wait(machine: &Machine, index: u64, replicas: u64, timeout_ms: u64) -> Administering {
-    let up_to = move |index| AdminRequest::Wait { index, replicas, timeout_ms };
-    let outcomes = ask_all(machine, up_to(index), move |node| up_to(node.status().applied));
+/// The shards of the map.
+fn shards(machine: &Machine) -> impl Iterator<Item = ShardId> + use<> {
+    (1..=machine.layout().map_or(0, |layout| layout.map.count())).map(ShardId)
+}
+
+/// The fewest replicas that any group has. `index` is the root's. A shard waits for all that the
+/// member which is asked has applied, and that a link has answered. That includes every write that
+/// was answered on this machine.
+pub(super) fn wait(
+    env: &Env,
+    machine: &Machine,
+    index: u64,
+    replicas: u64,
+    timeout_ms: u64,
+) -> Administering {
+    let deadline = (timeout_ms > 0).then(|| env.clock.now() + Duration::from_millis(timeout_ms));
+    let mut requests =
+        vec![machine.root().administer(AdminRequest::Wait { index, replicas, timeout_ms })];
+    for (shard, index) in machine.connections().used() {
+        // The learner of a split belongs to no shard yet.
+        if index == 1 && !shards(machine).any(|it| it == shard) {
+            continue;
+        }
+        let (env, machine) = (env.clone(), machine.clone());
+        requests.push(Box::pin(async move {
+            loop {
+                let began = env.clock.now();
+                let step = deadline.map_or(WAIT_STEP, |it| it.since(began).min(WAIT_STEP));
+                let timeout_ms = u64::try_from(step.as_millis()).unwrap_or_default() + 1;
+                let reply = machine
+                    .ask_shard(shard, AdminRequest::Wait { index, replicas, timeout_ms })
+                    .await?;
+                // A member that has stopped answers at once.
+                let has_waited = step == WAIT_STEP && env.clock.now().since(began) > step / 2;
+                if !(has_waited && matches!(reply, AdminReply::Replicas(count) if count < replicas))
+                {
+                    return Ok(reply);
+                }
+            }
+        }));
+    }
     Box::pin(async move {
         let mut fewest = u64::MAX;
-        for outcome in outcomes.await {
+        for outcome in all(requests).await {
             match outcome? {
                 AdminReply::Replicas(count) => fewest = fewest.min(count),
                 other => return Ok(other),
@@ -66,9 +82,15 @@ pub(super) fn wait(machine: &Machine, index: u64, replicas: u64, timeout_ms: u64
 
 /// Done if any group has ended a script. Otherwise a group that can't tell goes before the refusal.
 pub(super) fn kill_script(machine: &Machine) -> Administering {
-    let outcomes = ask_all(machine, AdminRequest::KillScript, |_| AdminRequest::KillScript);
+    let mut requests = vec![machine.root().administer(AdminRequest::KillScript)];
+    for shard in shards(machine) {
+        let machine = machine.clone();
+        requests.push(Box::pin(
+            async move { machine.ask_shard(shard, AdminRequest::KillScript).await },
+        ));
+    }
     let rank = |outcome: &Outcome| (*outcome != Ok(AdminReply::Done), outcome.is_ok());
-    Box::pin(
-        async move { outcomes.await.into_iter().min_by_key(rank).expect("the root has answered") },
-    )
+    Box::pin(async move {
+        all(requests).await.into_iter().min_by_key(rank).expect("the root has answered")
+    })
 }

@@ -10,8 +10,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_api::acl::AclVersion;
 use quorate_api::audit::Sender;
+use quorate_api::limits::UNREAD_BYTES_MAX;
 use quorate_api::scope::Scope;
-use quorate_api::{Answer, Args, Consistency, OwnedArgs, OwnedCall, Span, Spec, Transaction};
+use quorate_api::{
+    Answer, Args, Consistency, Error, OwnedArgs, OwnedCall, Span, Spec, Transaction,
+};
 
 use super::group::Report;
 
@@ -144,6 +147,8 @@ pub(super) struct State {
     pub(super) report: Report,
     /// The member's thread has ended.
     pub(super) is_over: bool,
+    /// The relay has to refuse new requests, and to end blocked ones.
+    pub(super) is_retiring: bool,
     pub(super) relay: Option<Waker>,
     pub(super) router: Option<Waker>,
 }
@@ -158,10 +163,29 @@ impl Exchange {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Checks that there is space for the answer to a read. One that is too large by itself is left
+    /// for the protocol to refuse.
+    pub(super) fn check_space(&self, bytes: usize) -> Result<(), Error> {
+        let untaken = self.untaken_bytes.load(Ordering::Relaxed);
+        if untaken == 0 || untaken + bytes <= UNREAD_BYTES_MAX {
+            return Ok(());
+        }
+        let reason = "answers that clients have not taken fill the memory which this node has for \
+                      them";
+        Err(Error::Overloaded { reason: reason.into() })
+    }
+
     /// Changes the state, and wakes the task that `change` returns once the lock is free.
     pub(super) fn change(&self, change: impl FnOnce(&mut State) -> Option<Waker>) {
         let waker = change(&mut self.lock());
         waker.into_iter().for_each(Waker::wake);
+    }
+}
+
+/// The end of a link does not keep its exchange, and notices here that the router has dropped it.
+impl Drop for Exchange {
+    fn drop(&mut self) {
+        self.change(|state| state.relay.take());
     }
 }
 
@@ -196,7 +220,14 @@ impl Signal {
     pub(super) fn put(self: &Arc<Self>, bytes: usize) -> Load {
         self.untaken_bytes.fetch_add(bytes, Ordering::SeqCst);
         self.exchange.untaken_bytes.fetch_add(bytes, Ordering::Relaxed);
-        Load { signal: Arc::clone(self), bytes }
+        Load { signal: Arc::clone(self), bytes, is_of_read: false, is_on_machine: true }
+    }
+
+    /// Counts `bytes`, and puts `index` among the woken ones when the load is dropped.
+    pub(super) fn until_dropped(exchange: &Arc<Exchange>, index: usize, bytes: usize) -> Load {
+        let signal = Self::new(exchange, index);
+        signal.is_paused.store(true, Ordering::SeqCst);
+        signal.put(bytes)
     }
 }
 
@@ -217,13 +248,25 @@ impl Wake for Signal {
 #[derive(Debug)]
 pub(super) struct Load {
     signal: Arc<Signal>,
-    bytes: usize,
+    pub(super) bytes: usize,
+    /// Its answer may be refused if the client's machine has no space for it.
+    pub(super) is_of_read: bool,
+    is_on_machine: bool,
+}
+
+impl Load {
+    /// From now on the bytes count only for their session.
+    pub(super) fn leave_machine(&mut self) {
+        if std::mem::take(&mut self.is_on_machine) {
+            self.signal.exchange.untaken_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+        }
+    }
 }
 
 impl Drop for Load {
     fn drop(&mut self) {
-        let Self { signal, bytes } = self;
-        signal.exchange.untaken_bytes.fetch_sub(*bytes, Ordering::Relaxed);
+        self.leave_machine();
+        let Self { signal, bytes, .. } = self;
         signal.untaken_bytes.fetch_sub(*bytes, Ordering::SeqCst);
         if signal.is_paused.swap(false, Ordering::SeqCst) {
             signal.wake_by_ref();

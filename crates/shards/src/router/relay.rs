@@ -10,10 +10,10 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use quorate_api::limits::{OUTPUT_BYTES_PAUSE, UNREAD_BYTES_FREE, UNREAD_BYTES_MAX};
+use quorate_api::limits::{OUTPUT_BYTES_PAUSE, UNREAD_BYTES_FREE};
 use quorate_api::scope::{Scope, ScopedSession};
 use quorate_api::tracking::{INVALIDATIONS_BYTES_MAX, Invalidation, Invalidations, Tracker};
-use quorate_api::{Answer, Args, Call, Error, Transaction};
+use quorate_api::{Answer, Args, Call, Transaction};
 use quorate_env::Env;
 use quorate_keyspace::reply_size::bytes_of;
 use quorate_node::shards::Share;
@@ -366,14 +366,12 @@ impl Client {
         if bytes < WEIGHED_BYTES_MIN {
             return Answered { answer, took, load: None };
         }
-        // An answer that is too large by itself is left for the protocol to refuse.
-        let untaken = exchange.untaken_bytes.load(Ordering::Relaxed);
-        if is_write || untaken == 0 || untaken + bytes <= UNREAD_BYTES_MAX {
-            return Answered { answer, took, load: Some(self.signal.put(bytes)) };
+        if !is_write && let Err(error) = exchange.check_space(bytes) {
+            member.free(Box::new(answer));
+            return Answered { answer: Err(error), took, load: None };
         }
-        member.free(Box::new(answer));
-        let reason = "answers that clients have not taken fill the memory which this node has for \
-                      them";
-        Answered { answer: Err(Error::Overloaded { reason: reason.into() }), took, load: None }
+        let mut load = self.signal.put(bytes);
+        load.is_of_read = !is_write;
+        Answered { answer, took, load: Some(load) }
     }
 }

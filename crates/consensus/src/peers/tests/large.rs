@@ -107,7 +107,7 @@ fn a_large_entry_is_checked_sent_and_received_in_pieces_and_never_copied() {
             assert!(link.push(FrameKind::Raft, |out| out.push(b'>'), Some(&tail)));
         }
         let sender = Fast::default();
-        let sent = sender.turns(link::pump(&link, Box::new(sender.clone()), beat()));
+        let sent = sender.turns(link::pump(&link, Box::new(sender.clone()), beat(), &|| 1));
         assert!(sent[..TURNS].iter().all(|bytes| *bytes < 100), "checking takes turns: {sent:?}");
         assert!(sent.iter().all(|bytes| *bytes <= TURN_BYTES_MAX), "{sent:?}");
         assert_eq!(sender.moved_in_place(&entry), entry.len());

@@ -1,0 +1,192 @@
+//! A connection on which both ends send messages of any size: that of a machine to a shard of which
+//! it has no member (`docs/decisions/0076`). A message travels in frames, `more u8 | part`.
+
+use std::collections::VecDeque;
+use std::io;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use quorate_env::{Env, Stream};
+use tokio::io::{AsyncReadExt as _, AsyncWrite as _};
+
+use super::beat::Beat;
+use super::frame::{Deframer, FrameKind, TURN_BYTES_MAX};
+use super::outbox::Outbox;
+
+/// The most bytes of a message in one frame.
+const PART_BYTES: usize = 256 * 1024;
+/// How much is read at once. A machine may have thousands of these connections.
+const READ_BYTES: usize = 16 * 1024;
+
+/// One end. Its owner calls [`receive`](Self::receive), [`is_beat_due`](Self::is_beat_due) and
+/// [`flush`](Self::flush), in this order, whenever its task is woken.
+pub struct Connection {
+    env: Env,
+    stream: Box<dyn Stream>,
+    beat_every: Duration,
+    /// `None` while both ends may be silent.
+    beat: Option<Beat>,
+    waiting: VecDeque<Bytes>,
+    sending: Outbox,
+    buffer: BytesMut,
+    deframer: Deframer,
+    /// The parts of the message that is arriving, and their bytes.
+    parts: (Vec<Bytes>, usize),
+    message_bytes_max: usize,
+    /// All that has arrived is read.
+    is_listening: bool,
+    /// What was read and written since it has let other tasks go first.
+    turn_bytes: usize,
+}
+
+impl std::fmt::Debug for Connection {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Connection({})", self.stream.peer_addr())
+    }
+}
+
+fn invalid(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, why)
+}
+
+impl Connection {
+    /// For a stream whose handshake is done. A message beyond `message_bytes_max` ends it.
+    pub fn new(
+        env: &Env,
+        stream: Box<dyn Stream>,
+        beat_every: Duration,
+        message_bytes_max: usize,
+    ) -> Self {
+        Self {
+            env: env.clone(),
+            stream,
+            beat_every,
+            beat: Some(Beat::new(env, beat_every)),
+            waiting: VecDeque::new(),
+            sending: Outbox::default(),
+            buffer: BytesMut::new(),
+            deframer: Deframer::default(),
+            parts: (Vec::new(), 0),
+            message_bytes_max,
+            is_listening: false,
+            turn_bytes: 0,
+        }
+    }
+
+    /// Queues a message. An empty one is a beat, which the other end's owner does not see.
+    pub fn send(&mut self, message: impl Into<Bytes>) {
+        self.waiting.push_back(message.into());
+    }
+
+    /// From now on it neither asks for beats nor misses them.
+    pub fn rest(&mut self) {
+        self.beat = None;
+    }
+
+    /// Ends the rest.
+    pub fn wake(&mut self) {
+        self.beat = Some(Beat::new(&self.env, self.beat_every));
+    }
+
+    /// The parts of the next message, if it is there. Joining those of a large one takes long.
+    ///
+    /// # Errors
+    /// The connection is closed or broken, or its bytes can't be trusted.
+    pub fn receive(&mut self, cx: &mut Context<'_>) -> io::Result<Option<Vec<Bytes>>> {
+        self.is_listening = false;
+        loop {
+            while let Some((_, mut part)) = self.deframer.take(&mut self.buffer).map_err(invalid)? {
+                let has_more = part.try_get_u8().map_err(invalid)? != 0;
+                self.parts.1 += part.len();
+                if self.parts.1 > self.message_bytes_max {
+                    return Err(invalid("a message is too large"));
+                }
+                self.parts.0.extend((!part.is_empty()).then_some(part));
+                if !has_more && self.parts.1 > 0 {
+                    return Ok(Some(std::mem::take(&mut self.parts).0));
+                }
+            }
+            if self.is_turn_over(cx) {
+                return Ok(None);
+            }
+            if self.buffer.capacity() == self.buffer.len() {
+                self.buffer.reserve(READ_BYTES);
+            }
+            let mut space = (&mut self.buffer).limit(TURN_BYTES_MAX);
+            let Poll::Ready(read) = pin!(self.stream.read_buf(&mut space)).poll(cx)? else {
+                self.is_listening = true;
+                return Ok(None);
+            };
+            if read == 0 {
+                return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "it was closed"));
+            }
+            self.turn_bytes += read;
+            self.beat.iter_mut().for_each(Beat::heard);
+        }
+    }
+
+    /// True if the owner has to send something, because it has not for a while.
+    ///
+    /// # Errors
+    /// The other end has been silent for too long.
+    pub fn is_beat_due(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
+        let Some(beat) = &mut self.beat else { return Ok(false) };
+        if !self.is_listening {
+            // The owner takes no messages at the moment, so the silence is not the other's fault.
+            beat.heard();
+        }
+        let mut is_due = false;
+        while beat.poll(cx, &|| 1)?.is_ready() {
+            is_due = true;
+        }
+        Ok(is_due && self.waiting.is_empty() && self.sending.bytes() == 0)
+    }
+
+    /// Writes what is queued, small messages together. True when nothing is left.
+    ///
+    /// # Errors
+    /// The connection is broken.
+    pub fn flush(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
+        while self.sending.bytes() > 0 || self.frame_some() {
+            if self.is_turn_over(cx) {
+                return Ok(false);
+            }
+            let writing = Pin::new(&mut self.stream).poll_write(cx, self.sending.chunk());
+            let Poll::Ready(written) = writing? else { return Ok(false) };
+            if written == 0 {
+                return Err(io::ErrorKind::WriteZero.into());
+            }
+            self.sending.advance(written);
+            self.turn_bytes += written;
+            self.beat.iter_mut().for_each(Beat::spoke);
+        }
+        // An encrypted stream may still hold bytes that it has accepted.
+        Ok(Pin::new(&mut self.stream).poll_flush(cx)?.is_ready())
+    }
+
+    /// Puts the next parts into the empty outbox. False if there are none.
+    fn frame_some(&mut self) -> bool {
+        while self.sending.bytes() < PART_BYTES
+            && let Some(mut rest) = self.waiting.pop_front()
+        {
+            let part = rest.split_to(rest.len().min(PART_BYTES));
+            let has_more = !rest.is_empty();
+            self.sending.push(FrameKind::Node, |out| out.push(has_more.into()), Some(&part));
+            if has_more {
+                self.waiting.push_front(rest);
+            }
+        }
+        self.sending.bytes() > 0
+    }
+
+    fn is_turn_over(&mut self, cx: &Context<'_>) -> bool {
+        let is_over = self.turn_bytes >= TURN_BYTES_MAX;
+        if is_over {
+            self.turn_bytes = 0;
+            self.env.tasks.wake_later(cx.waker());
+        }
+        is_over
+    }
+}

@@ -1,0 +1,55 @@
+//! Lists, options and times in the messages between machines.
+
+use std::time::Duration;
+
+use quorate_node::shards::links::{DecodeError, Reader, put_varint};
+
+pub(crate) fn put_list<I>(out: &mut Vec<u8>, items: I, mut put: impl FnMut(&mut Vec<u8>, I::Item))
+where
+    I: IntoIterator<IntoIter: ExactSizeIterator>,
+{
+    let items = items.into_iter();
+    put_varint(out, items.len() as u64);
+    items.for_each(|item| put(out, item));
+}
+
+/// No memory is reserved for the count: each item must really be there.
+pub(crate) fn read_list<T>(
+    reader: &mut Reader,
+    mut read: impl FnMut(&mut Reader) -> Result<T, DecodeError>,
+) -> Result<Vec<T>, DecodeError> {
+    (0..reader.count(1)?).map(|_| read(reader)).collect()
+}
+
+pub(crate) fn put_option<T>(out: &mut Vec<u8>, item: Option<T>, put: impl FnMut(&mut Vec<u8>, T)) {
+    put_list(out, item, put);
+}
+
+pub(crate) fn read_option<T>(
+    reader: &mut Reader,
+    read: impl FnOnce(&mut Reader) -> Result<T, DecodeError>,
+) -> Result<Option<T>, DecodeError> {
+    reader.bool()?.then(|| read(reader)).transpose()
+}
+
+/// In microseconds.
+pub(crate) fn put_time(out: &mut Vec<u8>, time: Duration) {
+    put_varint(out, u64::try_from(time.as_micros()).unwrap_or(u64::MAX));
+}
+
+pub(crate) fn read_time(reader: &mut Reader) -> Result<Duration, DecodeError> {
+    reader.varint().map(Duration::from_micros)
+}
+
+pub(crate) fn read_size<T: TryFrom<u64>>(reader: &mut Reader) -> Result<T, DecodeError> {
+    T::try_from(reader.varint()?).map_err(|_| DecodeError::Range)
+}
+
+/// A text that is one of `words`. One of a later version is `unknown`.
+pub(crate) fn read_word(
+    reader: &mut Reader,
+    words: &[&'static str],
+) -> Result<&'static str, DecodeError> {
+    let text = reader.bytes()?;
+    Ok(words.iter().copied().find(|word| word.as_bytes() == text).unwrap_or("unknown"))
+}

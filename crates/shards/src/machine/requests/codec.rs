@@ -1,0 +1,206 @@
+//! The bytes of requests to shards, and of their pieces. `docs/internals/format.md` draws them.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_api::log::{Command, Entry, Excerpt};
+use quorate_api::{AdminReply, AdminRequest, Error};
+use quorate_env::Mono;
+use quorate_node::shards::links::{
+    DecodeError, Position, Reader, Start, decode_outcome, decode_request, encode_outcome,
+    encode_request, failure, put_bytes, put_varint,
+};
+
+use super::{Item, ShardRequest};
+use crate::fields::{
+    put_list, put_option, put_time, read_list, read_option, read_size, read_time, read_word,
+};
+
+// A link for commands has the tag 1.
+const OF_LEADER: u8 = 2;
+const WAIT: u8 = 3;
+const LIST_LOG: u8 = 4;
+const KEY_EVENTS: u8 = 5;
+
+const PIECE: u8 = 1;
+const END: u8 = 2;
+
+const KINDS: &[&str] = &["command", "configuration", "empty"];
+
+fn tagged(tag: u8, numbers: &[u64]) -> Vec<u8> {
+    let mut out = vec![tag];
+    numbers.iter().for_each(|number| put_varint(&mut out, *number));
+    out
+}
+
+impl ShardRequest {
+    /// A time travels as its distance from `now`.
+    pub(in crate::machine) fn encode(&self, now: Mono) -> Vec<u8> {
+        match *self {
+            Self::Admin(AdminRequest::Wait { index, replicas, timeout_ms }) => {
+                tagged(WAIT, &[index, replicas, timeout_ms])
+            }
+            Self::Admin(AdminRequest::ListLog { before, limit }) => {
+                tagged(LIST_LOG, &[before, limit])
+            }
+            Self::Admin(ref request) => [&[OF_LEADER][..], &encode_request(request)].concat(),
+            Self::KeyEvents(Start { after, since, is_exact }) => {
+                let mut out = tagged(KEY_EVENTS, &[after.index, after.chunk, is_exact.into()]);
+                put_option(&mut out, since, |out, since| put_time(out, now.since(since)));
+                out
+            }
+        }
+    }
+
+    /// `began` is a moment before the request was encoded, so a time is never later than meant.
+    pub(in crate::machine) fn decode(bytes: Bytes, began: Mono) -> Result<Self, DecodeError> {
+        let reader = &mut Reader::new(bytes);
+        let request = match reader.u8()? {
+            OF_LEADER => Self::Admin(decode_request(reader.rest()).ok_or(DecodeError::Range)?),
+            WAIT => Self::Admin(AdminRequest::Wait {
+                index: reader.varint()?,
+                replicas: reader.varint()?,
+                timeout_ms: reader.varint()?,
+            }),
+            LIST_LOG => Self::Admin(AdminRequest::ListLog {
+                before: reader.varint()?,
+                limit: reader.varint()?,
+            }),
+            KEY_EVENTS => Self::KeyEvents(Start {
+                after: Position { index: reader.varint()?, chunk: reader.varint()? },
+                is_exact: reader.bool()?,
+                since: read_option(reader, read_time)?
+                    .map(|ago: Duration| Mono(began.0.saturating_sub(ago))),
+            }),
+            tag => return Err(DecodeError::Tag(tag.into())),
+        };
+        reader.end().map(|()| request)
+    }
+}
+
+fn unreadable(error: DecodeError) -> Error {
+    Error::unknown(format!("the answer of the shard can't be read: {error}"))
+}
+
+pub(super) fn encode_item(item: &Item) -> Vec<u8> {
+    let mut out = Vec::new();
+    match item {
+        Ok(Some(piece)) => out = [&[PIECE][..], piece].concat(),
+        Ok(None) => out.push(END),
+        Err(error) => failure::encode(error, &mut out),
+    }
+    out
+}
+
+pub(super) fn decode_item(bytes: Bytes) -> Item {
+    let reader = &mut Reader::new(bytes);
+    match reader.u8().map_err(unreadable)? {
+        PIECE => Ok(Some(reader.rest())),
+        END => Ok(None),
+        tag => Err(failure::decode(tag, reader).map_err(unreadable)?),
+    }
+}
+
+pub(super) fn encode_reply(reply: AdminReply) -> Bytes {
+    match reply {
+        AdminReply::Replicas(count) => tagged(WAIT, &[count]).into(),
+        AdminReply::Log(Excerpt { first, last, commit, entries }) => {
+            let mut out = tagged(LIST_LOG, &[first, last, commit]);
+            put_list(&mut out, &entries, put_entry);
+            out.into()
+        }
+        reply => [&[OF_LEADER][..], &encode_outcome(&Ok(reply))].concat().into(),
+    }
+}
+
+pub(super) fn decode_reply(bytes: Bytes) -> Result<AdminReply, Error> {
+    let reader = &mut Reader::new(bytes);
+    match reader.u8().map_err(unreadable)? {
+        OF_LEADER => decode_outcome(reader.rest()),
+        WAIT => reader.varint().map(AdminReply::Replicas).map_err(unreadable),
+        LIST_LOG => read_excerpt(reader).map(AdminReply::Log).map_err(unreadable),
+        tag => Err(unreadable(DecodeError::Tag(tag.into()))),
+    }
+}
+
+fn put_entry(out: &mut Vec<u8>, entry: &Entry) {
+    for number in [entry.index, entry.term, entry.bytes as u64, entry.more as u64] {
+        put_varint(out, number);
+    }
+    put_bytes(out, entry.kind.as_bytes());
+    put_option(out, entry.at_ms, put_varint);
+    put_option(out, entry.text.as_deref().map(str::as_bytes), put_bytes);
+    put_list(out, &entry.commands, |out, command| {
+        out.extend([command.db, command.is_cut.into()]);
+        put_list(out, &command.args, |out, arg| put_bytes(out, arg));
+    });
+}
+
+fn read_excerpt(reader: &mut Reader) -> Result<Excerpt, DecodeError> {
+    let command = |reader: &mut Reader| {
+        Ok(Command {
+            db: reader.u8()?,
+            is_cut: reader.bool()?,
+            args: read_list(reader, Reader::bytes)?,
+        })
+    };
+    let entry = |reader: &mut Reader| {
+        Ok(Entry {
+            index: reader.varint()?,
+            term: reader.varint()?,
+            bytes: read_size(reader)?,
+            more: read_size(reader)?,
+            kind: read_word(reader, KINDS)?,
+            at_ms: read_option(reader, Reader::varint)?,
+            text: read_option(reader, Reader::text)?,
+            commands: read_list(reader, command)?,
+        })
+    };
+    let (first, last, commit) = (reader.varint()?, reader.varint()?, reader.varint()?);
+    Ok(Excerpt { first, last, commit, entries: read_list(reader, entry)? })
+}
+
+/// Gives `bytes` to each decoder of this file.
+pub(crate) fn decode_everything(bytes: &Bytes) {
+    drop(ShardRequest::decode(bytes.clone(), Mono::default()));
+    drop((decode_item(bytes.clone()), decode_reply(bytes.clone())));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_come_back_and_a_time_is_never_later_than_meant() {
+        let at = |seconds| Mono(Duration::from_secs(seconds));
+        let after = Position { index: 9, chunk: u64::MAX };
+        let events = |since| ShardRequest::KeyEvents(Start { after, since, is_exact: true });
+        let wait = AdminRequest::Wait { index: 7, replicas: 2, timeout_ms: 1000 };
+        assert_eq!(ShardRequest::Admin(wait.clone()).encode(at(0)), b"\x03\x07\x02\xe8\x07");
+        let log = AdminRequest::ListLog { before: 5, limit: 3 };
+        let admin = [wait, log, AdminRequest::KillScript, AdminRequest::ClusterStatus];
+        for request in admin.map(ShardRequest::Admin).into_iter().chain([events(None)]) {
+            assert_eq!(ShardRequest::decode(request.encode(at(0)).into(), at(0)), Ok(request));
+        }
+        let bytes = Bytes::from(events(Some(at(10))).encode(at(13)));
+        assert_eq!(ShardRequest::decode(bytes.clone(), at(100)), Ok(events(Some(at(97)))));
+        assert_eq!(ShardRequest::decode(bytes, at(1)), Ok(events(Some(at(0)))));
+    }
+
+    #[test]
+    fn pieces_and_replies_come_back() {
+        for item in [Ok(Some(Bytes::new())), Ok(Some("x".into())), Ok(None), Err(Error::moved())] {
+            assert_eq!(decode_item(encode_item(&item).into()), item);
+        }
+        let commands = vec![Command { db: 3, args: vec!["SET".into(), "k".into()], is_cut: true }];
+        let (at_ms, text) = (Some(77), Some("text".to_owned()));
+        let entry =
+            Entry { index: 4, term: 2, kind: "command", at_ms, bytes: 9, commands, more: 1, text };
+        let log = AdminReply::Log(Excerpt { first: 1, last: 5, commit: 4, entries: vec![entry] });
+        for reply in [log, AdminReply::Replicas(2), AdminReply::Done] {
+            let bytes = encode_reply(reply.clone());
+            assert_eq!(decode_reply(bytes.clone()), Ok(reply));
+            assert!((0..bytes.len()).all(|len| decode_reply(bytes.slice(..len)).is_err()));
+        }
+    }
+}
