@@ -106,6 +106,11 @@ pub fn changes_shared(id: Id) -> bool {
         )
 }
 
+/// True for a command that uses keys of the databases, among those that no scope may fit.
+pub fn reaches_keys(spec: &Spec) -> bool {
+    spec.keys != Keys::NONE || matches!(spec.id, Id::Swapdb | Id::StagePublish)
+}
+
 /// True for a command that makes its transaction a block of an import.
 fn is_of_import(id: Id) -> bool {
     matches!(id, Id::ImportStep | Id::ImportStatus)

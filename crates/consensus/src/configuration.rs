@@ -89,26 +89,24 @@ impl Configuration {
     }
 
     /// The configuration after `change`, as raft computes it: several steps begin a joint
-    /// configuration, no steps end it.
+    /// configuration, no steps end it. A fork keeps only its own members.
     #[must_use]
     pub fn after(&self, change: &Change) -> Self {
-        let mut next = self.clone();
+        let mut next = if change.is_fork() { Self::default() } else { self.clone() };
         if change.steps.is_empty() {
             next.voters_outgoing.clear();
             next.learners.append(&mut next.learners_next);
         }
-        if change.steps.len() > 1 {
+        if change.steps.len() > 1 && !change.is_fork() {
             next.voters_outgoing.clone_from(&self.voters);
         }
         for step in &change.steps {
-            let (MemberChange::AddLearner(node)
-            | MemberChange::Promote(node)
-            | MemberChange::Remove(node)) = *step;
+            let (_, node) = step.tag();
             for list in [&mut next.voters, &mut next.learners, &mut next.learners_next] {
                 list.retain(|member| *member != node);
             }
             match step {
-                MemberChange::Promote(_) => next.voters.push(node),
+                MemberChange::Promote(_) | MemberChange::Fork(_) => next.voters.push(node),
                 // It still has a vote in the outgoing half.
                 MemberChange::AddLearner(_) if next.voters_outgoing.contains(&node) => {
                     next.learners_next.push(node);
@@ -157,6 +155,9 @@ pub enum MemberChange {
     Promote(NodeId),
     /// Remove a member.
     Remove(NodeId),
+    /// A learner is a voter of the group that forks off here. Such a change has no other steps, and
+    /// is in the log of that group only.
+    Fork(NodeId),
 }
 
 impl MemberChange {
@@ -165,6 +166,7 @@ impl MemberChange {
             Self::AddLearner(node) => (1, node),
             Self::Promote(node) => (2, node),
             Self::Remove(node) => (3, node),
+            Self::Fork(node) => (4, node),
         }
     }
 }
@@ -180,6 +182,11 @@ pub struct Change {
 }
 
 impl Change {
+    /// True for the first entry of a group that has forked off another one.
+    pub fn is_fork(&self) -> bool {
+        matches!(self.steps.first(), Some(MemberChange::Fork(_)))
+    }
+
     /// The bytes of a configuration entry: counted steps (tag, node), then the context.
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = Vec::new();
@@ -204,6 +211,7 @@ impl Change {
                 1 => MemberChange::AddLearner(node),
                 2 => MemberChange::Promote(node),
                 3 => MemberChange::Remove(node),
+                4 => MemberChange::Fork(node),
                 other => return Err(DecodeError::Tag(other.into())),
             });
         }
@@ -224,7 +232,9 @@ impl Change {
             let mut single = ConfChangeSingle::default();
             let (kind, node) = match *step {
                 MemberChange::AddLearner(node) => (ConfChangeType::AddLearnerNode, node),
-                MemberChange::Promote(node) => (ConfChangeType::AddNode, node),
+                MemberChange::Promote(node) | MemberChange::Fork(node) => {
+                    (ConfChangeType::AddNode, node)
+                }
                 MemberChange::Remove(node) => (ConfChangeType::RemoveNode, node),
             };
             single.set_change_type(kind);

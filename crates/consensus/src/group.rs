@@ -14,6 +14,7 @@ mod blocking;
 mod commits;
 mod compaction;
 mod followers;
+mod fork;
 mod guard;
 mod members;
 mod reads;
@@ -296,6 +297,8 @@ pub struct Group {
     /// The members that answered in the election timeout before this one.
     answered: Vec<NodeId>,
     followers: followers::Followers,
+    /// Only in the learner of a split.
+    fork: Option<Box<fork::AwaitedFork>>,
     observer: Option<Rc<dyn GroupObserver>>,
 }
 
@@ -378,6 +381,7 @@ impl Group {
             led_ticks: 0,
             answered: Vec::new(),
             followers: followers::Followers::default(),
+            fork: None,
             observer: None,
         };
         group.redraw_timeout();
@@ -502,6 +506,14 @@ impl Group {
         }
         if message.from != from.0 || message.to != self.node.0 {
             return Err(crate::codec::DecodeError::Range);
+        }
+        // An answer to the parent would give it the child's term.
+        if fork::is_fork_between(message.term, self.raw.raft.term) {
+            return Ok(());
+        }
+        if self.fork.is_some() {
+            let Some(taken) = self.before_fork(message) else { return Ok(()) };
+            message = taken;
         }
         let early = message.get_msg_type() == MessageType::MsgTimeoutNow && self.is_loading();
         let let_in = !early && self.guard.lets_in(&message, self.raw.raft.state, now);

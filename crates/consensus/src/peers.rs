@@ -70,6 +70,10 @@ pub(crate) fn decode_frames(buffer: &mut bytes::BytesMut) -> usize {
 pub trait Admission {
     /// This node's info at present.
     fn info(&self) -> NodeInfo;
+    /// What it says when it calls this member. That differs only across a split.
+    fn info_for(&self, _: NodeId) -> NodeInfo {
+        self.info()
+    }
     /// Decides whether the peer behind `hello`, which has proved that it knows the secret, may send
     /// us messages. Otherwise returns the reason, for the peer's log. If this node waits to be
     /// added, this may make it the member that the peer names; the future resolves when that is

@@ -158,6 +158,14 @@ bugs! {
     SetsChangePlaces,
     /// A divided write of which a part is refused counts as not applied.
     PartIsNotApplied,
+    /// A read overtakes a change of members, and so a split.
+    ReadOvertakesSplit,
+    /// The learners of a split take one more entry of the parent before they fork.
+    ForkOneEntryLate,
+    /// The parent takes its slots back when the child takes long to begin.
+    SlotsBackAfterTimeout,
+    /// The parent removes the child's keys before the split has ended.
+    RemovalBeforeSplitEnds,
 }
 
 thread_local! {

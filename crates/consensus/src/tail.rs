@@ -302,7 +302,7 @@ fn promoted_by(entry: &Entry) -> Vec<NodeId> {
     }
     let steps = Change::decode(entry.context.clone()).map_or_else(|_| Vec::new(), |it| it.steps);
     let promoted = steps.into_iter().filter_map(|step| match step {
-        MemberChange::Promote(node) => Some(node),
+        MemberChange::Promote(node) | MemberChange::Fork(node) => Some(node),
         MemberChange::AddLearner(_) | MemberChange::Remove(_) => None,
     });
     promoted.collect()

@@ -129,7 +129,9 @@ impl Member {
     pub(crate) async fn with_shards(&self) -> &Machine {
         self.started().await;
         if let Some(node) = self.node() {
-            node.knows_shards().await;
+            node.gets_shards().await;
+            self.settled();
+            return self.0.machine.get_or_init(|| Machine::start(&self.0.env, node.clone(), 1));
         }
         match self.machine() {
             Some(machine) => machine,

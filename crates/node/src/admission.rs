@@ -14,6 +14,7 @@ use crate::driver::Driver;
 use crate::health::gossip::HealthReport;
 use crate::membership::formats::check_format;
 use crate::membership::handshake::Decision;
+use crate::membership::splits::is_unknown_learner;
 use crate::outcome::{
     ANOTHER_MEMBER, ENDING, IN_NO_CLUSTER, NOT_THAT_NODE, Outcome, REMOVED, parse_refusal, refused,
 };
@@ -31,6 +32,12 @@ impl Admission for PeerAdmission {
                 driver.local.info(&driver.replica)
             })
             .unwrap_or_default()
+    }
+
+    fn info_for(&self, to: NodeId) -> NodeInfo {
+        let Some(driver) = self.0.upgrade() else { return NodeInfo::default() };
+        let Driver { local, replica, membership, .. } = &*driver.borrow();
+        membership.info_for(local, replica, to)
     }
 
     fn admit(&self, hello: Hello) -> Pin<Box<dyn Future<Output = Result<(), String>>>> {
@@ -72,6 +79,7 @@ impl Admission for PeerAdmission {
         self.0.upgrade().is_some_and(|driver| {
             let driver = driver.borrow();
             !driver.membership.is_gone(&driver.replica, info.node)
+                && !is_unknown_learner(&driver.replica, info)
                 && !driver.membership.processes.has_successor(info)
                 && driver.local.identity.taken_over_by.is_none()
                 && !driver.local.of_root.is_taken_over
@@ -95,6 +103,9 @@ impl Admission for PeerAdmission {
         driver.membership.check_log(&mut driver.replica, info)?;
         check_format(&driver.replica, info).map_err(|why| format!("{}: {why}", info.name))?;
         driver.membership.reported(&mut driver.replica, info);
+        if driver.replica.is_across(info.node) {
+            return Ok(());
+        }
         let now = driver.local.boottime();
         let told = HealthReport {
             wall_ms,
@@ -109,6 +120,9 @@ impl Admission for PeerAdmission {
     fn turned_away(&self, by: NodeId, reason: &str) {
         let Some(driver) = self.0.upgrade() else { return };
         let driver = &mut *driver.borrow_mut();
+        if driver.replica.is_across(by) || driver.replica.is_forking() {
+            return;
+        }
         let is_another_node = reason == NOT_THAT_NODE || reason.starts_with(ANOTHER_MEMBER);
         let trouble = match driver.replica.members().get(by).filter(|_| is_another_node) {
             Some(member) => {
@@ -172,7 +186,7 @@ pub(crate) async fn add_member(driver: &Rc<RefCell<Driver>>, info: NodeInfo) -> 
     let (asker, answer) = oneshot::channel();
     let elsewhere = {
         let driver = &mut *driver.borrow_mut();
-        if driver.replica.group().is_none() {
+        if driver.replica.group().is_none() || driver.replica.is_forking() {
             return refused(IN_NO_CLUSTER);
         }
         if let Some(reason) = take_over::refusal(&driver.local, &driver.replica, info.cluster) {

@@ -14,6 +14,7 @@ use quorate_engine::{DiskFactory, DiskOptions, EngineFactory, EngineKind, Memory
 use quorate_replica::Settings;
 use quorate_replica::format::FORMATS;
 
+use crate::identity::SplitOrigin;
 use crate::shards::ShardStarter;
 
 /// The only group so far. A replica is given its group, and does not know this constant.
@@ -126,6 +127,9 @@ pub struct Config {
     /// Its part in a cluster with shards. Only the binary runs shards.
     #[doc(hidden)]
     pub sharding: Sharding,
+    /// The split whose learner it is, if its directory is new.
+    #[doc(hidden)]
+    pub origin: Option<SplitOrigin>,
     /// Its part of the limits of the process.
     #[doc(hidden)]
     pub share: Share,
@@ -233,6 +237,7 @@ impl Config {
             backups_on_data_volume: Arc::default(),
             io_threads: 0,
             sharding: Sharding::Unsupported,
+            origin: None,
             share: Share::WHOLE,
             shard_starter: None,
         }

@@ -4,11 +4,12 @@
 //! `"QUORNODE" | format u8 | crc32c u32 LE of the rest | cluster | node | name | instance |
 //! lost number | peers | pledge | engine`, and `removed` where the node was removed, and
 //! `removed | new cluster` where its cluster was taken over, and
-//! `removed | new cluster | shards | shard` with shards
+//! `removed | new cluster | shards | shard | split | parent` with shards
 
 use std::io;
 use std::path::Path;
 
+use quorate_api::shards::ShardId;
 use quorate_consensus::NodeId;
 use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
 use quorate_consensus::peers::ClusterId;
@@ -59,11 +60,22 @@ pub struct Identity {
     pub shards: u16,
     /// In a shard's directory: which shard it is. 0: none.
     pub shard: u16,
+    /// In a shard's directory: the split for whose learner it was made.
+    pub origin: Option<SplitOrigin>,
     /// Whether it was removed from the cluster. Its log may not say so, and after a restart there
     /// may be no member left to tell it.
     pub removed: bool,
     /// The cluster that has taken the place of this node's. The node then never serves again.
     pub taken_over_by: Option<ClusterId>,
+}
+
+/// The split for whose learner a directory was made.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SplitOrigin {
+    /// Its number.
+    pub split: u64,
+    /// The group that is split.
+    pub parent: ShardId,
 }
 
 /// Why a data directory can't be used. Nothing in it was touched.
@@ -188,6 +200,8 @@ impl Identity {
             put_varint(&mut body, self.taken_over_by.unwrap_or_default().0);
             put_varint(&mut body, self.shards.into());
             put_varint(&mut body, self.shard.into());
+            let SplitOrigin { split, parent } = self.origin.unwrap_or_default();
+            [split, parent.0.into()].into_iter().for_each(|it| put_varint(&mut body, it));
             out.push(FORMAT);
         } else if let Some(cluster) = self.taken_over_by {
             body.push(self.removed.into());
@@ -237,6 +251,7 @@ impl Identity {
             engine: EngineKind::Memory,
             shards: 0,
             shard: 0,
+            origin: None,
             removed: false,
             taken_over_by: None,
         };
@@ -258,8 +273,11 @@ impl Identity {
             identity.taken_over_by = Some(ClusterId(reader.varint()?)).filter(|it| it.0 != 0);
         }
         if format == FORMAT {
-            let mut number = || u16::try_from(reader.varint()?).map_err(|_| DecodeError::Range);
-            (identity.shards, identity.shard) = (number()?, number()?);
+            let small = |number| u16::try_from(number).map_err(|_| DecodeError::Range);
+            (identity.shards, identity.shard) =
+                (small(reader.varint()?)?, small(reader.varint()?)?);
+            let (split, parent) = (reader.varint()?, ShardId(small(reader.varint()?)?));
+            identity.origin = (split != 0).then_some(SplitOrigin { split, parent });
         }
         reader.end()?;
         Ok(identity)
@@ -394,6 +412,7 @@ mod tests {
             engine: EngineKind::Memory,
             shards: 0,
             shard: 0,
+            origin: None,
             removed: false,
             taken_over_by: None,
         };
@@ -416,8 +435,12 @@ mod tests {
         assert_eq!(Identity::decode(bytes), Ok(taken_over));
         let root = Identity { shards: 4, ..identity.clone() };
         let bytes = root.encode();
-        assert_eq!((bytes[8], &bytes[25..]), (5, &[7, 1, 0, 0, 4, 0][..]));
+        assert_eq!((bytes[8], &bytes[25..]), (5, &[7, 1, 0, 0, 4, 0, 0, 0][..]));
         assert_eq!(Identity::decode(bytes), Ok(root));
+        let origin = Some(SplitOrigin { split: 9, parent: ShardId(1) });
+        let learner = Identity { shard: 2, origin, ..identity.clone() };
+        assert_eq!(learner.encode()[29..], [0, 2, 9, 1]);
+        assert_eq!(Identity::decode(learner.encode()), Ok(learner));
         let first = [5, 2, 2, b'n', b'2', 9, 8, 1, 3, b'a', b':', b'1'];
         let sum = crc32c::crc32c(&first).to_le_bytes();
         let bytes = [&b"QUORNODE\x01"[..], &sum, &first].concat();

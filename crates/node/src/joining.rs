@@ -24,6 +24,9 @@ const SEEK_PAUSE_MAX: Duration = Duration::from_secs(8);
 
 /// Asks the node at `addr` to add this one. A node that has missed its removal learns of it here.
 pub(crate) async fn ask_to_be_added(node: &Node, addr: &str) -> Result<(), DialError> {
+    if let Some(info) = node.with(|it| it.local.info_for_parent(&it.replica)) {
+        return ask_as(node, addr, info).await;
+    }
     let mut asked = node.peers.ask(addr, Purpose::Join).await.map(drop);
     if matches!(&asked, Err(DialError::Refused(reason)) if reason.starts_with(NAME_IS_TAKEN))
         && node.with(|driver| driver.local.config.replace_lost)
@@ -46,11 +49,13 @@ pub(crate) async fn ask_to_be_added(node: &Node, addr: &str) -> Result<(), DialE
 /// Asks for the place of the member that has this node's name. This is never the first request,
 /// because a leader of an earlier version would refuse it even if the name is new.
 async fn ask_for_own_place(node: &Node, addr: &str) -> Result<(), DialError> {
-    let (env, secret, info) = node.with(|Driver { local, replica, .. }| {
-        (local.env.clone(), local.config.secret.clone(), local.info(replica))
-    });
-    let hello = Hello::to_anyone(NodeInfo { replaces: OF_ITS_NAME, ..info }, Purpose::Join);
-    dial(&env, &secret, addr, hello).await.map(drop)
+    let info = node.with(|it| it.local.info(&it.replica));
+    ask_as(node, addr, NodeInfo { replaces: OF_ITS_NAME, ..info }).await
+}
+
+async fn ask_as(node: &Node, addr: &str, info: NodeInfo) -> Result<(), DialError> {
+    let (env, secret) = node.with(|it| (it.local.env.clone(), it.local.config.secret.clone()));
+    dial(&env, &secret, addr, Hello::to_anyone(info, Purpose::Join)).await.map(drop)
 }
 
 /// Asks until a member has added this node.
@@ -124,7 +129,8 @@ pub(crate) async fn seek(node: Node) {
                 || health.split.needs_a_look(replica)
                 || (replica.group().is_some() && may_be_split)
         });
-        if !has_reason {
+        // The learner of a split hears from its root where the machines are.
+        if !has_reason || node.with(|driver| driver.replica.is_forking()) {
             pause = SEEK_PAUSE_MIN;
             continue;
         }

@@ -8,6 +8,7 @@ pub(crate) mod healing;
 pub(crate) mod joins;
 mod policy;
 mod processes;
+pub(crate) mod splits;
 pub(crate) mod votes;
 mod zones;
 
@@ -165,6 +166,13 @@ impl Membership {
         events: &mut Events,
         before: &ClusterState,
     ) -> Result<(), Stop> {
+        // The members of a parent are not this learner's to report, or to tell of their removal.
+        if before.members.is_forking(replica.node()) {
+            self.addresses.link_members(replica);
+            registration.remember_peers(local, replica);
+            return local.stop_unless_format_known(replica);
+        }
+        registration.follow_layout(local, replica);
         self.note_departure(replica, &before.configuration);
         if before.members.policy() != replica.members().policy() {
             self.healing.policy_changed();
@@ -188,9 +196,10 @@ impl Membership {
         term: Term,
     ) {
         // A new member has no earlier table, so it reports no changes.
-        if !before.members.is_empty() {
+        if !before.members.is_empty() && !before.members.is_forking(replica.node()) {
             events.tell_of_change(local, replica, before);
         }
+        registration.follow_layout(local, replica);
         self.doubt_departures(replica, term);
         self.addresses.link_members(replica);
         registration.remember_peers(local, replica);
@@ -279,6 +288,7 @@ impl Membership {
                 .or_else(|| self.addresses.new_address(local, replica))
                 .or_else(|| self.formats.next_format(local, replica))
                 .or_else(|| self.zones.next_change(replica))
+                .or_else(|| splits::left_over(replica))
         };
         let Some(change) = change else { return };
         if let Err(error) = replica.change_members(&change) {

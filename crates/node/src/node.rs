@@ -348,7 +348,7 @@ impl Api for Node {
         let read = OwnedCall::new(["REVISIONS", ""]).expect("a command of the table");
         session.submit(read.as_call());
         Box::pin(async move {
-            poll_fn(|cx| session.poll_answer(cx)).await?;
+            backup::passed(&poll_fn(|cx| session.poll_answer(cx)).await)?;
             // A follower with a full disk lets the leader answer its reads, so it may still be
             // behind.
             if member.status().applied < session.seen_index() {

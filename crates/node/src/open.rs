@@ -8,6 +8,7 @@ use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use quorate_api::shards::ShardId;
 use quorate_consensus::log::{Log, LogConfig, LogError, Recovered};
 use quorate_consensus::peers::Inbox;
 use quorate_consensus::snapshot::{SnapshotError, SnapshotReader, SnapshotStore};
@@ -181,6 +182,8 @@ pub(crate) fn build(
     let Opened { config, identity, lock, found, store, verdict, since, resident_bytes } = opened;
     let mut driver = assemble(env, config, (identity, lock), found, store, verdict)?;
     driver.local.started_at = since;
+    let Identity { origin, shard, .. } = driver.local.identity;
+    driver.replica.fork_into(origin.map(|_| ShardId(shard)));
     driver.replica.set_resident_bytes_at_start(resident_bytes);
     if let Some(why) = format::mismatch(driver.replica.format(), driver.local.config.formats) {
         return Err(StartError::Format(why));
@@ -190,6 +193,7 @@ pub(crate) fn build(
     }
     driver.membership.doubt_departures(&driver.replica, driver.replica.found_term());
     enter(&mut driver.local, &mut driver.replica, &mut driver.membership.addresses)?;
+    driver.registration.follow_layout(&mut driver.local, &driver.replica);
     driver.replica.await_learners(true);
     driver.health.split.begin(&driver.local, &mut driver.replica);
     Ok(driver)

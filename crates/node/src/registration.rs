@@ -8,7 +8,7 @@ use std::io;
 use std::time::Duration;
 
 use quorate_consensus::NodeId;
-use quorate_consensus::peers::{ClusterId, Hello};
+use quorate_consensus::peers::{ClusterId, Hello, Sharding};
 use quorate_env::{Lane, Mono, Tasks};
 use quorate_replica::divergence::Verdict;
 use quorate_replica::{Replica, Stop};
@@ -87,7 +87,7 @@ impl Registration {
         self.callers.push(caller);
         if !under_way {
             let mut identity = local.identity.clone();
-            identity.cluster = hello.info.cluster;
+            identity.cluster = local.cluster_when_added(&hello.info);
             identity.node = hello.to;
             identity.shards = shards;
             identity.lost_node = NodeId(0);
@@ -106,6 +106,17 @@ impl Registration {
         if peers != local.identity.peers {
             local.identity.peers = peers;
             self.save(local, local.identity.clone());
+        }
+    }
+
+    /// Makes this process a machine, once its root has planned the first split. The split makes the
+    /// directory of its shard.
+    pub(crate) fn follow_layout(&self, local: &mut LocalNode, replica: &Replica) {
+        let is_new = replica.layout().is_some() && !local.identity.has_shards();
+        if is_new && local.identity.node.0 != 0 && local.config.sharding != Sharding::Unsupported {
+            local.identity.shards = 1;
+            self.save(local, local.identity.clone());
+            local.assumed.send_replace(());
         }
     }
 

@@ -3,6 +3,7 @@
 
 pub(crate) mod directories;
 pub mod links;
+mod splits;
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -34,7 +35,9 @@ pub use directories::{WITHOUT_SETTING, cluster_of_shard, directory_of};
 pub use quorate_consensus::Share;
 pub use quorate_consensus::peers::{Sharding, named_shard};
 pub use quorate_replica::Neighbours;
-pub use quorate_replica::shards::Layout;
+pub use quorate_replica::shards::{Layout, SplitWish};
+pub use quorate_replica::split::Stage;
+pub use splits::{LearnerReport, SplitReport};
 
 /// The end of the answer to a removal that has to wait for the shards.
 pub const STILL_VOTES: &str = "still has a vote in a shard";
@@ -87,6 +90,12 @@ pub struct ShardReport {
     pub successors: Vec<String>,
     /// The root's revision up to which it has copied every change.
     pub copied_revision: u64,
+    /// It is a member of its own shard, and has a state. The learner of a split is not yet.
+    pub serves: bool,
+    /// The number of the split for which its directory was made, if any.
+    pub origin: Option<u64>,
+    /// The last split that its shard has had a part in.
+    pub split: Option<SplitReport>,
 }
 
 impl Node {
@@ -176,7 +185,7 @@ impl Node {
     /// The report of the member of a shard.
     pub fn shard_report(&self) -> ShardReport {
         let status = Arc::new(self.status());
-        let Driver { replica, health, .. } = &*self.driver.borrow();
+        let Driver { local, replica, health, .. } = &*self.driver.borrow();
         let names = |fits: &dyn Fn(NodeId, DesiredRole) -> bool| {
             let fitting =
                 replica.members().iter().filter(|(node, it)| fits(*node, it.desired_role));
@@ -197,6 +206,9 @@ impl Node {
             voters: replica.has_state().then(|| names(&votes)),
             successors: names(&is_fit),
             copied_revision: replica.keyspace().copied_revision(),
+            serves: replica.has_state(),
+            origin: local.identity.origin.map(|origin| origin.split),
+            split: self.split_report(),
         }
     }
 
@@ -248,6 +260,7 @@ impl Node {
             replica.limit_memory(root.memory_bytes);
             health.gossip.update_replica(replica);
         }
+        splits::follow_root(driver, root);
         if let Err(stop) = bootstrap_shard(driver, root) {
             driver.stop(stop.0);
             driver.replica.wake();

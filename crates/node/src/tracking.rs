@@ -201,7 +201,7 @@ impl Tracking {
         self.turn = Turn::default();
     }
 
-    fn invalidate_all(&mut self) {
+    pub(crate) fn invalidate_all(&mut self) {
         self.clients.values().for_each(|client| client.queue.push(Invalidation::All));
         self.turn.has_invalidated_all = true;
         self.clear_table();

@@ -77,7 +77,7 @@ impl Node {
 fn replicas_with(replica: &Replica, index: Index) -> Option<u64> {
     let progress = replica.group()?.progress();
     let own = replica.node();
-    let others = progress.iter().filter(|member| member.node != own);
+    let others = progress.iter().filter(|it| it.node != own && !replica.is_across(it.node));
     let count = others.filter(|member| member.matched >= index).count() as u64;
     (!progress.is_empty()).then_some(count)
 }

@@ -276,8 +276,7 @@ impl Replica {
             observer.applied(own, applied, self.keyspace());
         }
         self.scrub.begin_if_due(&self.local, before_ms);
-        self.hand_back(entry, before, !was_leading && self.is_leading());
-        Ok(())
+        self.hand_back(entry, before, !was_leading && self.is_leading())
     }
 
     /// After each entry and each snapshot: tells the neighbours the new size, and hands the changes
@@ -326,7 +325,15 @@ impl Replica {
     }
 
     /// Hands an entry back to the node, if the node needs it.
-    fn hand_back(&mut self, entry: &Committed, before: Option<ClusterState>, leads: bool) {
+    fn hand_back(
+        &mut self,
+        entry: &Committed,
+        before: Option<ClusterState>,
+        leads: bool,
+    ) -> Result<(), Stop> {
+        if before.is_some() || planted::is(Planted::ForkOneEntryLate) {
+            self.follow_split(self.has_just_split())?;
+        }
         if before.is_some() {
             // A new voter asks for no votes until it knows that it is one.
             self.local.tell_commit_to_all(entry.index);
@@ -338,6 +345,7 @@ impl Replica {
             let applied = effects::Applied { entry: entry.clone(), before, leads };
             self.local.effects.pause_for(Effect::Applied(Box::new(applied)));
         }
+        Ok(())
     }
 
     /// Raft has accepted the snapshot: switches to its state, at once and whole.
@@ -363,6 +371,7 @@ impl Replica {
         self.local.start_engine_work();
         self.writes.skipped_by_snapshot(&mut self.local);
         self.tickets.snapshot_installed(&mut self.local);
+        self.follow_split(self.catalog().split().is_some())?;
         self.spread_changes(Vec::new());
         self.local.effects.pause_for(Effect::Installed(Box::new((before, mark.clone()))));
         Ok(())

@@ -83,6 +83,6 @@ impl Replica {
             group.observe(Rc::<dyn Observer>::clone(observer));
             observer.stood(self.local.node, self.local.machine.keyspace());
         }
-        Ok(())
+        self.await_fork()
     }
 }

@@ -4,6 +4,8 @@
 //! It is stored in system records, so it changes atomically with the entry that changes it, and it
 //! travels in snapshots.
 
+mod splits;
+
 use std::sync::Arc;
 
 use quorate_api::shards::ShardMap;
@@ -15,12 +17,14 @@ use crate::apply::error::ApplyError;
 use crate::format;
 use crate::members::{self, Members, Note};
 use crate::shards::{self, Layout, Ownership, ShardRecord};
+use crate::split::{self, SplitRecord};
 use crate::taken_over::{self, TakenOver};
 
 /// The members table, the cluster format, and the clusters that were taken over.
 #[derive(Clone, Debug)]
 pub struct Catalog {
     shards: Option<ShardRecord>,
+    split: Option<Arc<SplitRecord>>,
     members: Members,
     format: u64,
     taken_over: TakenOver,
@@ -31,11 +35,13 @@ impl Catalog {
     pub(crate) fn load(keyspace: &Keyspace) -> Result<Self, ApplyError> {
         let wrong = |name: &'static str| move |error| ApplyError::Record(name, error);
         let shards = keyspace.system_get(shards::RECORD)?.map(ShardRecord::decode).transpose();
+        let split = keyspace.system_get(split::RECORD)?.map(SplitRecord::decode).transpose();
         let members = keyspace.system_get(members::RECORD)?.map(Members::decode).transpose();
         let format = keyspace.system_get(format::RECORD)?.map(format::decode).transpose();
         let old = keyspace.system_get(taken_over::RECORD)?.map(TakenOver::decode).transpose();
         Ok(Self {
             shards: shards.map_err(wrong("shards"))?,
+            split: split.map_err(wrong("split"))?.map(Arc::new),
             members: members.map_err(wrong("members"))?.unwrap_or_default(),
             format: format.map_err(wrong("format"))?.unwrap_or(1),
             taken_over: old.map_err(wrong("taken-over"))?.unwrap_or_default(),
@@ -100,6 +106,9 @@ impl Catalog {
         keyspace: &mut Keyspace,
         note: &Note,
     ) -> Result<(), EngineError> {
+        if let Note::OfSplit(step) = note {
+            self.take_step(keyspace, step)?;
+        }
         self.members.apply(note);
         self.save_members(keyspace)?;
         match note {

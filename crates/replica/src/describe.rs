@@ -42,6 +42,7 @@ fn change(change: &Change, name: impl Fn(NodeId) -> String) -> Option<String> {
             MemberChange::AddLearner(node) => format!("{} has no vote", name(*node)),
             MemberChange::Promote(node) => format!("{} has a vote", name(*node)),
             MemberChange::Remove(node) => format!("{} leaves", name(*node)),
+            MemberChange::Fork(node) => format!("{} forks", name(*node)),
         })
         .collect();
     if change.steps.is_empty() {
@@ -66,6 +67,7 @@ fn change(change: &Change, name: impl Fn(NodeId) -> String) -> Option<String> {
             layout.version,
             layout.map.count()
         )),
+        Note::OfSplit(step) => said.push(step.describe()),
         Note::None => {}
     }
     Some(said.join("; "))

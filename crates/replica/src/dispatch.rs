@@ -222,7 +222,7 @@ impl Replica {
         if let Some(reason) = &self.availability.stopped {
             return Some(Error::Stopped { reason: reason.clone().into() });
         }
-        if self.group.is_none() {
+        if self.group.is_none() || self.is_forking() {
             return Some(self.no_leader());
         }
         if let Some(why) = &self.availability.closed_to_clients {

@@ -10,6 +10,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 use quorate_api::Error;
+use quorate_api::shards::ShardId;
 use quorate_consensus::peers::{ClusterId, LinkKind};
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{Configuration, Group, GroupId, GroupRole, Index, NodeId, SharedLog, Term};
@@ -65,6 +66,8 @@ pub struct Local {
     /// A random number, chosen at start. Request numbers begin here, so that none repeats after a
     /// restart. It also identifies this process in handshakes.
     pub(crate) epoch: u64,
+    /// In the learner of a split, until it has forked: the shard that it becomes a member of.
+    pub(crate) forks_into: Option<ShardId>,
     /// The state of removed members.
     pub(crate) leavers: Leavers,
     /// The smallest memory limit of all members; with shards, this replica's share of it.
@@ -178,13 +181,27 @@ impl Local {
     }
 
     /// False until this node has applied all that it had before its start, and all that was written
-    /// before it became a member. Until then, keys of any age may be missing.
+    /// before it became a member. Until then, keys of any age may be missing. The learner of a
+    /// split has no state of its own before it has forked.
     pub fn has_state(&self) -> bool {
         let (applied, members) = (self.applied(), self.configuration());
         // The first entry is the empty state that a cluster begins with.
         applied > Index(1)
+            && self.forks_into.is_none()
             && self.group.as_ref().is_some_and(|group| applied >= group.committed_at_start())
             && (members.is_voter(self.node) || members.learners.contains(&self.node))
+    }
+
+    /// True while this is the learner of a split, and its state is still the parent's.
+    pub fn is_forking(&self) -> bool {
+        self.forks_into.is_some()
+    }
+
+    /// True if only one of this member and `node` is the learner of a split. Only entries and
+    /// snapshots pass between the two.
+    #[inline]
+    pub fn is_across(&self, node: NodeId) -> bool {
+        self.members().is_forking(node) != self.is_forking()
     }
 
     /// True when our control link to `node` is up.
@@ -195,7 +212,8 @@ impl Local {
     /// On a leader: all members get the entry at `index` and its commit without a heartbeat.
     pub(crate) fn tell_commit_to_all(&mut self, index: Index) {
         if self.is_elected() {
-            for node in self.others().collect::<Vec<_>>() {
+            let forking = self.members().forking().map(|(node, _)| node);
+            for node in self.others().chain(forking).collect::<Vec<_>>() {
                 self.links.owe_commit(node, index);
             }
         }
@@ -215,6 +233,8 @@ impl Local {
     pub fn no_leader(&self) -> Error {
         let reason: Cow<'static, str> = if self.is_waiting() {
             format!("this node is in no cluster yet: {}", self.waits_for()).into()
+        } else if self.forks_into.is_some() {
+            "this shard has not been split off yet".into()
         } else if self.other_leader().is_some_and(|it| self.is_reachable(it)) && !self.has_state() {
             "this node is still catching up with the leader".into()
         } else if self.leader().is_some() {
@@ -249,7 +269,13 @@ impl Local {
 
     /// What operators call `node`. Before its first snapshot, a new member knows only numbers.
     pub fn name_of(&self, node: NodeId) -> String {
-        self.members().get(node).map_or_else(|| format!("number {node}"), |it| it.name.clone())
+        match self.members().get(node) {
+            Some(row) if self.members().is_forking(node) => {
+                format!("the new shard on {}", row.name)
+            }
+            Some(row) => row.name.clone(),
+            None => format!("number {node}"),
+        }
     }
 
     /// The cluster format in force.
@@ -345,9 +371,15 @@ impl Local {
         Error::NotApplied { reason: reason.into(), hint: self.leader_addr() }
     }
 
-    /// Sends a frame of ours; false when the link is down.
+    /// Sends a frame of ours; false when the link is down, or is not for such frames.
     pub fn send_frame(&self, to: NodeId, link: LinkKind, frame: &Frame) -> bool {
-        self.links.send_frame(to, link, frame)
+        let is_of_catching_up = || {
+            matches!(
+                frame,
+                Frame::UsersAsk { .. } | Frame::UsersHave { .. } | Frame::Transfer { .. }
+            ) || matches!(frame, Frame::TransferAsk { .. } | Frame::TransferAt { .. })
+        };
+        (!self.is_across(to) || is_of_catching_up()) && self.links.send_frame(to, link, frame)
     }
 
     /// Frees a large value on a lane.

@@ -16,6 +16,7 @@ use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
 
 use self::policy::{put_policy, read_policy};
 use crate::shards::Layout;
+use crate::split::{self, Step};
 
 /// The record's name in the system space.
 pub(crate) const RECORD: &[u8] = b"members";
@@ -28,6 +29,8 @@ const FORMAT: u8 = 2;
 /// Written only while there is a zone or a policy, so that members of earlier releases come to the
 /// same bytes.
 const FORMAT_WITH_POLICY: u8 = 3;
+/// Written once the group has had a part in a split.
+const FORMAT_WITH_SPLIT: u8 = 4;
 /// Rows without a desired role, as they were written first.
 const FORMAT_WITHOUT_DESIRED_ROLE: u8 = 1;
 
@@ -81,6 +84,8 @@ pub enum Note {
     Forgotten(NodeId, String),
     /// What the root knows about its shards from here on, if this is the next version.
     Layout(Arc<Layout>),
+    /// A step of a split.
+    OfSplit(Step),
     /// Nothing but the voters has changed.
     None,
 }
@@ -94,9 +99,14 @@ pub struct Members {
     /// Of the present members that have one.
     zones: BTreeMap<NodeId, String>,
     policy: Option<MemberPolicy>,
+    /// The learners of a split. They are no machines, so only links and Raft know them.
+    forking: BTreeMap<NodeId, Member>,
+    /// No new member gets a number up to this one. Those who leave in a split don't count as gone,
+    /// or they would be told to stop.
+    highest_in_split: NodeId,
 }
 
-fn put_member(out: &mut Vec<u8>, member: &Member) {
+pub(crate) fn put_member(out: &mut Vec<u8>, member: &Member) {
     put_bytes(out, member.name.as_bytes());
     put_varint(out, member.instance);
     put_bytes(out, member.peer_addr.as_bytes());
@@ -108,6 +118,14 @@ fn put_member(out: &mut Vec<u8>, member: &Member) {
             out.push(2);
             put_varint(out, node.0);
         }
+    }
+}
+
+fn put_rows(out: &mut Vec<u8>, rows: &BTreeMap<NodeId, Member>) {
+    put_varint(out, rows.len() as u64);
+    for (node, member) in rows {
+        put_varint(out, node.0);
+        put_member(out, member);
     }
 }
 
@@ -123,7 +141,7 @@ fn read_texts(reader: &mut Reader) -> Result<BTreeMap<NodeId, String>, DecodeErr
     (0..reader.count(2)?).map(|_| Ok((NodeId(reader.varint()?), reader.text()?))).collect()
 }
 
-fn read_member(reader: &mut Reader) -> Result<Member, DecodeError> {
+pub(crate) fn read_member(reader: &mut Reader) -> Result<Member, DecodeError> {
     let member = read_member_without_desired_role(reader)?;
     let desired_role = match reader.u8()? {
         0 => DesiredRole::Vote,
@@ -159,6 +177,7 @@ impl Note {
             Self::Reason(node, _) => (10, &[node.0], None),
             Self::Forgotten(node, _) => (11, &[node.0], None),
             Self::Layout(_) => (12, &[], None),
+            Self::OfSplit(_) => (split::NOTE, &[], None),
         };
         let mut out = vec![tag];
         numbers.iter().for_each(|number| put_varint(&mut out, *number));
@@ -173,6 +192,7 @@ impl Note {
                 learners.iter().for_each(|node| put_varint(&mut out, node.0));
             }
             Self::Layout(layout) => put_bytes(&mut out, &layout.encode()),
+            Self::OfSplit(step) => step.put(&mut out),
             _ => {}
         }
         out.into()
@@ -203,6 +223,7 @@ impl Note {
             10 => Self::Reason(node(reader)?, reader.text()?),
             11 => Self::Forgotten(node(reader)?, reader.text()?),
             12 => Self::Layout(Layout::decode(reader.bytes()?)?),
+            split::NOTE => Self::OfSplit(Step::read(reader)?),
             other => return Err(DecodeError::Tag(other.into())),
         };
         reader.end()?;
@@ -216,9 +237,32 @@ impl Members {
         self.present.iter().map(|(node, member)| (*node, member))
     }
 
-    /// A present member.
+    /// A present member, or the learner of a split.
     pub fn get(&self, node: NodeId) -> Option<&Member> {
-        self.present.get(&node)
+        self.present.get(&node).or_else(|| self.forking.get(&node))
+    }
+
+    /// The learners of a split, by number.
+    pub fn forking(&self) -> impl Iterator<Item = (NodeId, &Member)> {
+        self.forking.iter().map(|(node, member)| (*node, member))
+    }
+
+    /// True when `node` is one of them.
+    #[inline]
+    pub fn is_forking(&self, node: NodeId) -> bool {
+        !self.forking.is_empty() && self.forking.contains_key(&node)
+    }
+
+    pub(crate) fn add_forking(&mut self, node: NodeId, member: Member) {
+        self.highest_in_split = self.highest_in_split.max(node);
+        self.forking.insert(node, member);
+    }
+
+    /// Becomes the table of the child: the learners of the split are its voters.
+    pub(crate) fn fork(&mut self) {
+        let vote = |row: &Member| Member { desired_role: DesiredRole::Vote, ..row.clone() };
+        let present = self.forking().map(|(node, row)| (node, vote(row))).collect();
+        *self = Self { present, highest_in_split: self.highest(), ..Self::default() };
     }
 
     /// The zone of a member; empty if it has none.
@@ -271,21 +315,27 @@ impl Members {
 
     /// A number that was never given.
     pub fn next_node(&self) -> NodeId {
-        let highest = self.present.keys().chain(self.gone.keys()).max();
-        NodeId(highest.map_or(1, |node| node.0 + 1))
+        NodeId(self.highest().0 + 1)
+    }
+
+    fn highest(&self) -> NodeId {
+        self.present.keys().chain(self.gone.keys()).copied().fold(self.highest_in_split, Ord::max)
     }
 
     /// Does what a configuration entry says.
     pub fn apply(&mut self, note: &Note) {
         match note {
             Note::Put(node, member) => {
-                self.present.insert(*node, member.clone());
+                let rows =
+                    if self.is_forking(*node) { &mut self.forking } else { &mut self.present };
+                rows.insert(*node, member.clone());
             }
             Note::Gone(node) => {
                 if let Some(member) = self.present.remove(node) {
                     self.gone.insert(*node, member.name);
                 }
                 self.zones.remove(node);
+                self.forking.remove(node);
             }
             Note::Replace(old, new, member) => {
                 self.present.remove(old);
@@ -317,7 +367,11 @@ impl Members {
                 self.apply(&Note::Gone(*node));
                 self.free_name(*node);
             }
-            Note::Format(_) | Note::Reason(..) | Note::Layout(_) | Note::None => {}
+            Note::Format(_)
+            | Note::Reason(..)
+            | Note::Layout(_)
+            | Note::OfSplit(_)
+            | Note::None => {}
         }
     }
 
@@ -351,17 +405,21 @@ impl Members {
 
     /// The record in the system space.
     pub fn encode(&self) -> Bytes {
-        let has_policy = self.policy.is_some() || !self.zones.is_empty();
-        let mut out = vec![if has_policy { FORMAT_WITH_POLICY } else { FORMAT }];
-        put_varint(&mut out, self.present.len() as u64);
-        for (node, member) in &self.present {
-            put_varint(&mut out, node.0);
-            put_member(&mut out, member);
-        }
+        let format = match self.policy.is_some() || !self.zones.is_empty() {
+            _ if self.highest_in_split.0 != 0 => FORMAT_WITH_SPLIT,
+            true => FORMAT_WITH_POLICY,
+            false => FORMAT,
+        };
+        let mut out = vec![format];
+        put_rows(&mut out, &self.present);
         put_texts(&mut out, &self.gone);
-        if has_policy {
+        if format >= FORMAT_WITH_POLICY {
             put_texts(&mut out, &self.zones);
             put_policy(&mut out, self.policy.as_ref());
+        }
+        if format == FORMAT_WITH_SPLIT {
+            put_rows(&mut out, &self.forking);
+            put_varint(&mut out, self.highest_in_split.0);
         }
         out.into()
     }
@@ -371,19 +429,24 @@ impl Members {
         let mut reader = Reader::new(bytes);
         let format = reader.u8()?;
         let read_row = match format {
-            FORMAT | FORMAT_WITH_POLICY => read_member,
+            FORMAT | FORMAT_WITH_POLICY | FORMAT_WITH_SPLIT => read_member,
             FORMAT_WITHOUT_DESIRED_ROLE => read_member_without_desired_role,
             other => return Err(DecodeError::Tag(other.into())),
         };
-        let mut members = Self::default();
-        for _ in 0..reader.count(5)? {
-            let node = NodeId(reader.varint()?);
-            members.present.insert(node, read_row(&mut reader)?);
-        }
+        let read_rows = |reader: &mut Reader| -> Result<BTreeMap<_, _>, DecodeError> {
+            (0..reader.count(5)?)
+                .map(|_| Ok((NodeId(reader.varint()?), read_row(reader)?)))
+                .collect()
+        };
+        let mut members = Self { present: read_rows(&mut reader)?, ..Self::default() };
         members.gone = read_texts(&mut reader)?;
-        if format == FORMAT_WITH_POLICY {
+        if format >= FORMAT_WITH_POLICY {
             members.zones = read_texts(&mut reader)?;
             members.policy = read_policy(&mut reader)?;
+        }
+        if format == FORMAT_WITH_SPLIT {
+            members.forking = read_rows(&mut reader)?;
+            members.highest_in_split = NodeId(reader.varint()?);
         }
         reader.end()?;
         Ok(members)
@@ -452,6 +515,23 @@ mod tests {
         assert!(!members.name_was_used("a") && !members.name_was_used("c"));
         assert_eq!(members.next_node(), NodeId(5));
         assert!(members.has_left(NodeId(2)));
+    }
+
+    #[test]
+    fn the_learner_of_a_split_is_no_machine_and_its_number_is_not_given_again() {
+        let mut parent = Members::default();
+        parent.apply(&Note::Put(NodeId(1), member("a")));
+        parent.add_forking(NodeId(2), member("a"));
+        let row = [1, b'a', 7, 1, b'p', 1, b'c', 0];
+        assert_eq!(parent.encode(), [&[4, 1, 1][..], &row, &[0, 0, 0, 1, 2], &row, &[2]].concat());
+        assert_eq!(Members::decode(parent.encode()), Ok(parent.clone()));
+        let mut child = parent.clone();
+        child.fork();
+        parent.apply(&Note::Gone(NodeId(2)));
+        for (table, own) in [(parent, 1), (child, 2)] {
+            assert_eq!((table.find("a"), table.len()), (Some(NodeId(own)), 1));
+            assert_eq!((table.next_node(), table.has_leavers()), (NodeId(3), false));
+        }
     }
 
     fn policy() -> MemberPolicy {

@@ -1,5 +1,6 @@
 //! Hooks through which the simulator checks a node, and the demo watches one. `serve` sets none.
 
+use quorate_api::shards::ShardId;
 use quorate_consensus::observer::GroupObserver;
 use quorate_consensus::{Index, NodeId, Term};
 use quorate_keyspace::{Keyspace, Spent};
@@ -27,6 +28,8 @@ pub trait Observer: GroupObserver {
     fn leased(&self, node: NodeId);
     /// `node` has applied an entry.
     fn applied(&self, node: NodeId, entry: Applied, state: &Keyspace);
+    /// `node`, the learner of a split, forks from this state of its parent.
+    fn forks(&self, _: NodeId, _parent: ShardId, _: &Keyspace) {}
     /// `node` has ended a turn of its loop, in which it has done this work.
     fn turned(&self, node: NodeId, spent: Spent);
 }

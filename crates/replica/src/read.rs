@@ -93,7 +93,7 @@ impl Reads {
             let part = parts.next().map_err(|error| Stop(format!("a read of ours: {error}")))?;
             let Some(part) = part else { break };
             let (keyspace, has_scripts) = (on.keyspace(), part.has_scripts());
-            if let Err(error) = rights::check(keyspace, on.machine.catalog(), parts.conditions())
+            if let Err(error) = rights::check(keyspace, on.machine.catalog(), &parts, &part)
                 && !planted::is(Planted::MisroutedReadAnswered)
             {
                 self.served += 1;

@@ -12,6 +12,7 @@
 mod messages;
 mod requests;
 
+use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::rc::Rc;
 
@@ -84,6 +85,8 @@ pub struct Replica {
     pub(crate) told_to: Index,
     /// The node wants to know of entries from this one on.
     pub(crate) awaited: Option<Index>,
+    /// The learners of a split that have yet to say that they have applied these entries.
+    pub(crate) awaited_learners: BTreeMap<NodeId, Index>,
     /// How many sessions of clients are open.
     pub(crate) clients: usize,
     /// As of the last tick, the voters that this node reaches are no quorum without it.
@@ -167,6 +170,7 @@ impl Replica {
             cluster,
             name,
             epoch: 0,
+            forks_into: None,
             leavers: Leavers::default(),
             memory_limit: 0,
             memory_reserve: 0,
@@ -212,6 +216,7 @@ impl Replica {
             out: Output::default(),
             told_to,
             awaited: None,
+            awaited_learners: BTreeMap::new(),
             clients: 0,
             is_needed_for_quorum: true,
             found_state: (start.hard_state, start.doubt),

@@ -2,12 +2,12 @@
 //! router chooses its group; this catches commands for which either no longer holds.
 
 use quorate_api::Error;
-use quorate_api::scope::Scope;
+use quorate_api::scope::{Need, Scope, reaches_keys};
 use quorate_api::shards::ShardId;
 use quorate_keyspace::Keyspace;
 
 use crate::catalog::Catalog;
-use crate::entry::Conditions;
+use crate::entry::{Command, Part, Parts};
 
 /// Refuses a part that was checked under rights which no user has in this state, or that needs
 /// data which this group does not own.
@@ -15,12 +15,43 @@ use crate::entry::Conditions;
 pub(crate) fn check(
     keyspace: &Keyspace,
     catalog: &Catalog,
-    conditions: Conditions,
+    parts: &Parts<'_>,
+    part: &Part,
 ) -> Result<(), Error> {
-    if !keyspace.users().uphold(conditions.acl_version) {
+    if !keyspace.users().uphold(parts.conditions().acl_version) {
         return Err(changed());
     }
-    conditions.scope.map_or(Ok(()), |scope| check_scope(catalog, scope))
+    check_ownership(catalog, parts, part)
+}
+
+/// The second half of [`check`].
+#[inline]
+pub(crate) fn check_ownership(
+    catalog: &Catalog,
+    parts: &Parts<'_>,
+    part: &Part,
+) -> Result<(), Error> {
+    match parts.conditions().scope {
+        Some(scope) => check_scope(catalog, scope),
+        None if catalog.split().is_none() => Ok(()),
+        None => check_without_scope(catalog, parts, part),
+    }
+}
+
+/// A request has no scope if its machine had no router yet, or if the node has sent it itself.
+#[inline(never)]
+fn check_without_scope(catalog: &Catalog, parts: &Parts<'_>, part: &Part) -> Result<(), Error> {
+    let uses_keys = |it: &Command| match Need::of(it.db, it.spec, parts.args(it)) {
+        Ok(need) => need != Need::One(Scope::Root),
+        Err(_) => reaches_keys(it.spec),
+    };
+    // The entry does not say what a script has read. So a trial refuses the same, before it runs.
+    let may_use_keys = || match part {
+        Part::Tried { .. } => true,
+        Part::Transaction { watches, .. } if !watches.is_empty() => true,
+        _ => part.is_tried() || part.commands().iter().any(uses_keys),
+    };
+    if catalog.has_given_all_keys() && may_use_keys() { Err(Error::moved()) } else { Ok(()) }
 }
 
 /// The refusal is no reply, because the idempotency table would keep that.
@@ -28,7 +59,7 @@ pub(crate) fn check(
 fn check_scope(catalog: &Catalog, scope: Scope) -> Result<(), Error> {
     let is_owned = match (scope, catalog.ownership()) {
         (Scope::Root, _) => catalog.shard_map().is_some(),
-        (_, None) => false,
+        (_, None) => catalog.has_all_keys(),
         (Scope::Databases, Some(owner)) => owner.shard == ShardId::FIRST,
         (Scope::Slots { first, last }, Some(owner)) => {
             owner.slots.ranges().iter().any(|it| it.contains(&first) && it.contains(&last))

@@ -29,9 +29,26 @@ pub struct Layout {
     pub wanted_shards: u16,
     /// The one split that is under way. The map is that from before it.
     pub split: Option<Split>,
+    /// What an operator wants of that split.
+    pub wish: SplitWish,
+    /// The numbers of the splits that have made shards. A member that any other split has made is
+    /// left over, even if a later one has given its shard's number to another child.
+    pub made_by: Vec<u64>,
     /// The names of the machines that should vote in each shard, shard 1 first. While it is empty,
     /// every machine has every shard, and votes as in the root.
     pub placement: Vec<Vec<String>>,
+}
+
+/// What is to become of a split.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SplitWish {
+    /// It goes on to its end.
+    #[default]
+    GoOn = 1,
+    /// It is cancelled, unless the parent has given the slots up.
+    Cancel = 2,
+    /// Its child is lost, and the parent takes the slots back.
+    Adopt = 3,
 }
 
 impl Layout {
@@ -48,8 +65,10 @@ impl Layout {
             put_varint(&mut out, member.instance);
         }
         put_varint(&mut out, self.wanted_shards.into());
-        out.push(self.split.is_some().into());
+        out.push(if self.split.is_some() { self.wish as u8 } else { 0 });
         self.split.iter().for_each(|split| put_split(&mut out, split));
+        put_varint(&mut out, self.made_by.len() as u64);
+        self.made_by.iter().for_each(|number| put_varint(&mut out, *number));
         put_varint(&mut out, self.placement.len() as u64);
         self.placement.iter().for_each(|names| put_names(&mut out, names));
         out.into()
@@ -73,10 +92,26 @@ impl Layout {
         let members = (0..reader.count(3)?).map(|_| read_member(reader));
         let initial_members = members.collect::<Result<_, _>>()?;
         let wanted_shards = read_u16(reader)?;
-        let split = reader.bool()?.then(|| read_split(reader)).transpose()?;
+        let (wish, split) = match reader.u8()? {
+            0 => (SplitWish::GoOn, None),
+            1 => (SplitWish::GoOn, Some(read_split(reader)?)),
+            2 => (SplitWish::Cancel, Some(read_split(reader)?)),
+            3 => (SplitWish::Adopt, Some(read_split(reader)?)),
+            other => return Err(DecodeError::Tag(other.into())),
+        };
+        let made_by = (0..reader.count(1)?).map(|_| reader.varint()).collect::<Result<_, _>>()?;
         let placement = (0..reader.count(1)?).map(|_| read_names(reader));
         let placement = placement.collect::<Result<_, _>>()?;
-        Ok(Self { version, map: map.into(), initial_members, wanted_shards, split, placement })
+        Ok(Self {
+            version,
+            map: map.into(),
+            initial_members,
+            wanted_shards,
+            split,
+            wish,
+            made_by,
+            placement,
+        })
     }
 }
 
@@ -160,7 +195,10 @@ fn put_names(out: &mut Vec<u8>, names: &[String]) {
     names.iter().for_each(|name| put_bytes(out, name.as_bytes()));
 }
 
-fn put_split(out: &mut Vec<u8>, Split { number, parent, child, slots, machines }: &Split) {
+pub(crate) fn put_split(
+    out: &mut Vec<u8>,
+    Split { number, parent, child, slots, machines }: &Split,
+) {
     [*number, parent.0.into(), child.0.into()].into_iter().for_each(|it| put_varint(out, it));
     put_slots(out, slots);
     put_names(out, machines);
@@ -170,7 +208,7 @@ fn read_names(reader: &mut Reader) -> Result<Vec<String>, DecodeError> {
     (0..reader.count(1)?).map(|_| reader.text()).collect()
 }
 
-fn read_split(reader: &mut Reader) -> Result<Split, DecodeError> {
+pub(crate) fn read_split(reader: &mut Reader) -> Result<Split, DecodeError> {
     Ok(Split {
         number: reader.varint()?,
         parent: ShardId(read_u16(reader)?),
@@ -205,7 +243,7 @@ mod tests {
         let root = ShardRecord::of_root(2, &[(NodeId(1), member)]);
         let slots = ShardMap::even(2).slots(ShardId(2)).unwrap().clone();
         let shard = ShardRecord::Shard(Ownership { shard: ShardId(2), slots });
-        let of_root = b"\x01\x01\x02\x01\x00\xff\x3f\x01\x80\x40\xff\x7f\x01\x01\x01a\x07\0\0\0";
+        let of_root = b"\x01\x01\x02\x01\x00\xff\x3f\x01\x80\x40\xff\x7f\x01\x01\x01a\x07\0\0\0\0";
         for (record, bytes) in [(root, &of_root[..]), (shard, b"\x02\x02\x01\x80\x40\xff\x7f")] {
             assert_eq!(record.encode(), bytes);
             assert_eq!(ShardRecord::decode(record.encode()), Ok(record));

@@ -38,9 +38,10 @@ use self::message::{TicketEpoch, TicketMessage};
 use self::queue::Queue;
 use crate::apply::machine::is_nothing;
 use crate::availability::shutting_down;
-use crate::entry;
+use crate::entry::{self, Part};
 use crate::frames::Frame;
 use crate::local::Local;
+use crate::rights;
 use crate::session::{Pipeline, Waiter};
 
 /// How long a node waits for a leader to confirm the end of a wait. It is long, because an element
@@ -251,6 +252,19 @@ impl Tickets {
         self.clients.followers.ring_all();
     }
 
+    /// Ends the waits for keys that this group has given up. Blocked reads notice it themselves.
+    pub(crate) fn end_foreign_waits(&mut self, on: &mut Local) {
+        let is_foreign = |part: &[u8]| {
+            entry::check_waiting(part).is_ok_and(|(parts, command)| {
+                rights::check_ownership(on.catalog(), &parts, &Part::Command(command)).is_err()
+            })
+        };
+        for ticket in self.clients.with_command(is_foreign) {
+            self.end_wait(on, ticket, End::Moved);
+        }
+        self.clients.followers.ring_all();
+    }
+
     /// Ends a client's wait. If an attempt may be under way, the client is released only once its
     /// outcome is known, and gets any element that it found.
     fn end_wait(&mut self, on: &mut Local, ticket: u64, how: End) {
@@ -285,6 +299,7 @@ impl Tickets {
         match self.clients.ending(ticket) {
             Some(End::TimeOut) => self.settle_wait(on, ticket, Ok(Reply::NilArray)),
             Some(End::Stopping) => self.settle_wait(on, ticket, Err(shutting_down())),
+            Some(End::Moved) => self.settle_wait(on, ticket, Err(Error::moved())),
             // The client has gone, so its waiter is dropped without an answer.
             Some(End::Left) => drop(self.clients.leave(ticket)),
             None => {}

@@ -10,6 +10,7 @@ mod release;
 mod removal;
 pub(crate) mod requests;
 mod rounds;
+mod splits;
 mod votes;
 
 use std::cell::{Cell, RefCell};
@@ -97,13 +98,18 @@ impl Machine {
             asking: Semaphore::new(requests::ASKED_MAX),
             end: watch::Sender::new(None),
         }));
-        for shard in (1..=shards).map(ShardId) {
+        let dir = machine.root().config_of_shard(ShardId::FIRST).data_dir;
+        let exists = |shard: u16| env.disk.exists(&dir.with_file_name(shard.to_string()));
+        let is_due =
+            |shard: &u16| (shards > 1 && *shard <= shards) || exists(*shard).unwrap_or(true);
+        for shard in (1..=64).filter(is_due).map(ShardId) {
             machine.start_member(shard, machine.root().config_of_shard(shard));
         }
         env.tasks.spawn(Box::pin(Rounds::new(machine.clone()).run(woken)));
         env.tasks.spawn(Box::pin(machine.clone().keep_ends()));
         env.tasks.spawn(Box::pin(events::pass_on(machine.clone())));
         env.tasks.spawn(Box::pin(key_events::read_all(machine.clone())));
+        env.tasks.spawn(Box::pin(splits::run(machine.clone())));
         machine
     }
 
@@ -125,6 +131,11 @@ impl Machine {
     /// The map of the shards, and the split under way; `None` until the root has them.
     pub fn layout(&self) -> Option<Arc<Layout>> {
         self.root().layout()
+    }
+
+    async fn stop_member(&self, shard: ShardId) {
+        let Some(member) = self.0.members.borrow_mut().remove(&shard) else { return };
+        member.ask(|node| async move { node.close() }).await;
     }
 
     fn start_member(&self, shard: ShardId, config: Config) {

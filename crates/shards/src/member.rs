@@ -112,8 +112,7 @@ impl Member {
 
     /// True if it is a member of its own shard, and has a state.
     pub fn serves(&self) -> bool {
-        let state = self.state.borrow();
-        state.is_open && state.report.voters.is_some()
+        self.state.borrow().report.serves
     }
 
     /// Its status at its last report.
@@ -156,8 +155,10 @@ impl Reporter {
         let mut changes = node.topology_changes();
         loop {
             let report = Arc::new(node.shard_report());
-            let facts = |status: &Status| (status.loading, status.leader, status.role);
-            let (now, before) = (facts(&report.status), facts(&self.state.borrow().report.status));
+            let facts = |ShardReport { status, serves, .. }: &ShardReport| {
+                (status.loading, status.leader, status.role, *serves)
+            };
+            let (now, before) = (facts(&report), facts(&self.state.borrow().report));
             let pause = if report.status.loading { LOADING_REPORT_EVERY } else { REPORT_EVERY };
             let durations = Mutex::new(node.durations());
             self.state.send_modify(|state| {

@@ -99,7 +99,8 @@ fn config(spec: &NodeSpec) -> Config {
 /// Runs until the node stops for good; then the process ends.
 async fn live(spec: NodeSpec, mut config: Config, started: Rc<Started>) {
     let env = spec.env.clone();
-    let process = (spec.shards > 0).then(|| Process::begin(spec.host, &spec.watch, &mut config));
+    let may_have_shards = config.sharding != Sharding::Unsupported;
+    let process = may_have_shards.then(|| Process::begin(spec.host, &spec.watch, &mut config));
     let observer: Rc<dyn Observer> = Rc::new(match process {
         Some(_) => Seat::of_group(spec.host, ShardId::ROOT, &spec.watch),
         None => Seat::new(spec.host, &spec.watch),

@@ -164,7 +164,12 @@ impl Watch {
     }
 
     fn statuses(&self) -> Vec<(ShardId, Status)> {
-        self.members().into_iter().map(|(_, group, node)| (group, node.status())).collect()
+        // The learner of a split has the table of its parent, and no row in it.
+        let has_own_table = |(_, it): &(ShardId, Status)| {
+            it.members.is_empty() || it.members.iter().any(|row| row.node == it.node)
+        };
+        let all = self.members().into_iter().map(|(_, group, node)| (group, node.status()));
+        all.filter(|it| it.0 == ShardId::ROOT || has_own_table(it)).collect()
     }
 
     /// With shards: looks at the map and at the tables of members. Must be called a few times a
@@ -230,7 +235,13 @@ impl Seat {
             }
             (checks.newest, checks.copied) = (state.applied(), Some(Copied::of(state)));
             let map = self.watch.map.borrow();
-            ownership::check(map.as_deref().filter(|_| looks_at_keys)?, group, state)
+            // A shard that is not in the map yet may have the state of its parent.
+            let is_in = |map: &&ShardMap| group == ShardId::ROOT || map.slots(group).is_some();
+            ownership::check(
+                map.as_deref().filter(|map| looks_at_keys && is_in(map))?,
+                group,
+                state,
+            )
         });
     }
 }
@@ -263,6 +274,12 @@ impl Observer for Seat {
         });
         self.check(|checks| checks.machines.stood(node, Index(state.applied()), held));
         self.check_newest(state, true);
+    }
+
+    fn forks(&self, node: NodeId, parent: ShardId, state: &Keyspace) {
+        let held = State { digest: state.digest(), content: content(state) };
+        let of_parent = Self::of_group(self.host, parent, &self.watch);
+        of_parent.check(|checks| checks.machines.stood(node, Index(state.applied()), held));
     }
 
     fn leased(&self, _: NodeId) {

@@ -69,6 +69,10 @@ const ELSEWHERE: &[Planted] = &[
     Planted::RemovalOnStaleShard,
     Planted::RemovalOnStaleRoot,
     Planted::LeaderCopiesNothing,
+    Planted::ReadOvertakesSplit,
+    Planted::ForkOneEntryLate,
+    Planted::SlotsBackAfterTimeout,
+    Planted::RemovalBeforeSplitEnds,
 ];
 
 /// In `beyond`, clocks are worse than leases allow. Even there, all reads without a lease must be

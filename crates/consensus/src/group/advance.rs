@@ -6,7 +6,7 @@ use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use raft::{Ready, StateRole};
 
 use super::{Body, Committed, ENTRY_OVERHEAD, Group, HeldMessages, Outgoing, Output};
-use crate::configuration::{Change, Configuration};
+use crate::configuration::{Change, Configuration, MemberChange};
 use crate::log::{Done, HardState, Log, LogBatch, LogEntry, Ticket};
 use crate::observer::{Appended, GroupObserver, Moment};
 use crate::planted::{self, Planted};
@@ -259,8 +259,11 @@ impl Group {
         }
         let damaged = |error| LogFailed(format!("entry {}: {error}", entry.index));
         let change = Change::decode(Bytes::copy_from_slice(&entry.context)).map_err(damaged)?;
+        if change.is_fork() {
+            return Ok(Body::Change { configuration: self.apply_fork(&change), change });
+        }
         if change.steps.len() > 1 && planted::is(Planted::MembersWithoutJoint) {
-            return Ok(self.jump(change));
+            return Ok(Body::Change { configuration: self.jump(&change.steps), change });
         }
         let state = match self.raw.apply_conf_change(&change.to_raft()) {
             Ok(state) => state,
@@ -288,16 +291,16 @@ impl Group {
 
     /// Goes through the steps one by one, but all at one entry: from the old members directly to
     /// the new ones.
-    fn jump(&mut self, change: Change) -> Body {
+    pub(super) fn jump(&mut self, steps: &[MemberChange]) -> Configuration {
         let mut configuration = self.raw.store().configuration().clone();
-        for step in &change.steps {
+        for step in steps {
             let single = Change { steps: vec![*step], context: Bytes::new() };
             if let Ok(state) = self.raw.apply_conf_change(&single.to_raft()) {
                 configuration = Configuration::from_raft(&state);
             }
         }
         self.raw.mut_store().set_configuration(configuration.clone());
-        Body::Change { change, configuration }
+        configuration
     }
 
     fn note_role(&mut self, out: &mut Output) {
@@ -367,10 +370,10 @@ impl Group {
 
     /// All other members that may have a vote by what our log says. `None` until everything is
     /// applied that was known to be committed: before that, the configuration is older than the
-    /// votes that count.
+    /// votes that count. So it is before a fork.
     fn possible_voters(&self) -> Option<Vec<NodeId>> {
         let applied = self.raw.raft.raft_log.applied;
-        if applied < self.commit_at_start.0 {
+        if applied < self.commit_at_start.0 || self.fork.is_some() {
             return None;
         }
         let configuration = self.raw.store().configuration();

@@ -158,7 +158,7 @@ async fn dial_once(link: &Link, parts: &Parts) -> Result<Box<dyn Stream>, DialEr
         LinkKind::Control => Purpose::Control,
         LinkKind::Bulk => Purpose::Bulk,
     };
-    let info = parts.admission.info();
+    let info = parts.admission.info_for(link.to.node);
     let hello = Hello { purpose, info, to: link.to.node, to_instance: link.to.instance };
     let dialled =
         dial(&parts.env, &parts.secret, &link.to.addr, hello).await.inspect_err(|error| {

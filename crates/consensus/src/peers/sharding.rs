@@ -30,15 +30,35 @@ pub enum Sharding {
         /// The cluster of the root. A member that joins knows no other id.
         root: ClusterId,
     },
+    /// It is the learner of a split, and calls a member of the parent. To its other learners it is
+    /// a member of the child already.
+    Split {
+        /// The shard that is split; 0: the root.
+        parent: u16,
+        /// The cluster of the root.
+        root: ClusterId,
+        /// The number of the split.
+        number: u64,
+    },
 }
 
 const ROOT: u8 = 1;
 const SHARD: u8 = 2;
+const SPLIT: u8 = 3;
 
 impl Sharding {
     /// The shard; 0 for every other node.
     pub fn shard(self) -> u16 {
-        if let Self::Shard { shard, .. } = self { shard } else { 0 }
+        if let Self::Shard { shard, .. } = self.called() { shard } else { 0 }
+    }
+
+    /// The learner of a split counts as a member of the group that it calls.
+    fn called(self) -> Self {
+        match self {
+            Self::Split { parent: 0, .. } => Self::None,
+            Self::Split { parent, root, .. } => Self::Shard { shard: parent, root },
+            other => other,
+        }
     }
 
     /// The number of shards of a root; 0 for every other node.
@@ -59,6 +79,10 @@ impl Sharding {
                 put_varint(out, shard.into());
                 put_varint(out, root.0);
             }
+            Self::Split { parent, root, number } => {
+                out.push(SPLIT);
+                [parent.into(), root.0, number].into_iter().for_each(|it| put_varint(out, it));
+            }
         }
     }
 
@@ -70,6 +94,11 @@ impl Sharding {
         Ok(match reader.u8() {
             Ok(ROOT) => Self::Root { shards: number(reader)? },
             Ok(SHARD) => Self::Shard { shard: number(reader)?, root: ClusterId(reader.varint()?) },
+            Ok(SPLIT) => Self::Split {
+                parent: u16::try_from(reader.varint()?).map_err(|_| DecodeError::Range)?,
+                root: ClusterId(reader.varint()?),
+                number: reader.varint()?,
+            },
             Ok(_) | Err(_) => Self::None,
         })
     }
@@ -77,13 +106,14 @@ impl Sharding {
     /// Why this node must not go on with a handshake with `other`. The dialler checks this before
     /// its proof: an earlier release would take the member of a shard for a node that joins.
     pub(super) fn mismatch(self, other: Self) -> Option<String> {
-        match (self, other) {
+        let (own, other) = (self.called(), other.called());
+        match (own, other) {
             (Self::Unsupported, Self::Root { .. }) => Some(
                 "the cluster has shards, and a node inside of a program can't run them: use \
                  `quorate serve`"
                     .to_owned(),
             ),
-            (Self::Shard { .. }, _) | (_, Self::Shard { .. }) if self != other => {
+            (Self::Shard { .. }, _) | (_, Self::Shard { .. }) if own != other => {
                 let shard = self.shard().max(other.shard());
                 Some(format!("only one of the two machines is in this cluster's shard {shard}"))
             }
@@ -121,7 +151,8 @@ mod tests {
     #[test]
     fn its_bytes_are_fixed_and_come_back() {
         let cases = [(Sharding::None, &[][..]), (ROOT_OF_4, &[1, 4]), (shard(3, 9), &[2, 3, 9])];
-        for (sharding, bytes) in cases {
+        let split = Sharding::Split { parent: 0, root: ClusterId(9), number: 5 };
+        for (sharding, bytes) in cases.into_iter().chain([(split, &[3, 0, 9, 5][..])]) {
             let mut out = Vec::new();
             sharding.put(&mut out);
             assert_eq!(out, bytes);

@@ -9,7 +9,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_api::{Api as _, Backup, Consistency, Error, OwnedCall};
+use quorate_api::{Answer, Api as _, Backup, Consistency, Error, OwnedCall};
 use quorate_engine::{EngineError, View};
 use quorate_env::tasks::Job;
 use quorate_keyspace::snapshot::Export;
@@ -194,7 +194,7 @@ pub(crate) async fn barrier(node: &Node, consistency: Consistency) -> Result<(),
     let call = OwnedCall::new(["DBSIZE"]).ok_or_else(|| Error::not_applied("no such command"))?;
     let mut session = node.open();
     session.submit(OwnedCall { consistency, ..call }.as_call());
-    poll_fn(|cx| session.poll_answer(cx)).await?;
+    passed(&poll_fn(|cx| session.poll_answer(cx)).await)?;
     let driver = node.driver.borrow();
     if let Some(reason) = driver.replica.stopped() {
         return Err(Error::Stopped { reason: reason.to_owned().into() });
@@ -204,6 +204,12 @@ pub(crate) async fn barrier(node: &Node, consistency: Consistency) -> Result<(),
         return Err(driver.replica.no_space("its state lacks recent writes"));
     }
     Ok(())
+}
+
+/// Whether the read with this answer has passed the barrier. A root without Redis keys refuses it
+/// only after that.
+pub(crate) fn passed(answer: &Answer) -> Result<(), Error> {
+    answer.as_ref().err().filter(|error| !error.is_moved()).cloned().map_or(Ok(()), Err)
 }
 
 pub(super) async fn pump<P: Pieces>(

@@ -185,6 +185,9 @@ impl Driver {
                 if let Some(before) = before {
                     self.events.tell_of_step(&self.local, &before.members, &entry);
                     self.health.isolation.members_changed();
+                    if self.replica.has_just_split() {
+                        self.tracking.invalidate_all();
+                    }
                     self.membership.members_changed(
                         &mut self.local,
                         &mut self.replica,
@@ -223,6 +226,8 @@ impl Driver {
                 self.events.tell_of_leader(&self.local, &self.replica);
                 self.health.isolation.observe(&self.replica);
             }
+            // The parent's member on this machine tells of them.
+            Effect::Changed(_) | Effect::Flushed(_) if self.replica.is_forking() => {}
             Effect::Changed(changed) => {
                 let told = self.replica.keyspace().key_events();
                 self.channels.tell_key_events(&changed, told, self.local.now());

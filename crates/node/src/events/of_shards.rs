@@ -90,6 +90,9 @@ impl Node {
     /// applied again after a start are left out, or the audit log would get their flushes twice.
     pub fn take_shard_events(&self) -> Vec<ShardEvent> {
         let Driver { replica, events, .. } = &mut *self.driver.borrow_mut();
+        if replica.is_forking() {
+            events.for_root = ForRoot::default();
+        }
         let replayed = replica.group().map_or(0, |group| group.committed_at_start().0);
         let ForRoot { waiting, has_leader_changed } = &mut events.for_root;
         // A new member learns the names with its first snapshot.

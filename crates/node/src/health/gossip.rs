@@ -254,7 +254,10 @@ impl Gossip {
         // Reports from before this machine slept must count as old.
         let (now, wall_ms) = (local.boottime(), local.env.clock.wall_ms());
         let Some(group) = replica.group() else { return };
-        let voters = group.configuration().voters;
+        let voters = match replica.is_forking() {
+            true => replica.members().forking().map(|(node, _)| node).collect(),
+            false => group.configuration().voters,
+        };
         let (clocks, witness) = self.judge(local.identity.node, &voters, now, wall_ms);
         replica.set_may_lead(clocks.may_lead());
         // If only a voter that may not lead had the last entries, nobody could succeed this leader.

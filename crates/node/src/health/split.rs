@@ -70,7 +70,7 @@ pub(crate) struct Split {
 /// say so although another node leads.
 fn is_alone(replica: &Replica) -> bool {
     let (members, own) = (replica.members(), replica.node());
-    members.len() == 1 && members.get(own).is_some() && replica.leader().is_none_or(|it| it == own)
+    members.iter().map(|(node, _)| node).eq([own]) && replica.leader().is_none_or(|it| it == own)
 }
 
 impl Split {
@@ -100,7 +100,7 @@ impl Split {
     /// this node is alone.
     pub(crate) fn was_called(&mut self, local: &LocalNode, replica: &Replica, info: &NodeInfo) {
         let (own, addr) = (local.identity.cluster, &info.peer_addr);
-        if info.cluster.0 == 0 || info.cluster == own {
+        if info.cluster.0 == 0 || info.cluster == own || local.is_parent(info) {
             self.callers.remove(addr);
             return;
         }

@@ -1,6 +1,6 @@
 //! The addresses of the other members, from the table, from handshakes and from probes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use quorate_api::limits::MEMBERS_MAX;
@@ -28,6 +28,8 @@ pub(super) fn member_of(info: &NodeInfo, desired_role: DesiredRole) -> Member {
 pub(crate) struct AddressBook {
     /// Members that have connected but are not in our table yet: instance and address.
     unlisted: BTreeMap<NodeId, (u64, String)>,
+    /// In the learner of a split: those of them that are in its parent.
+    pub(super) of_parent: BTreeSet<NodeId>,
     /// Members whose addresses have changed, as they say in the handshake.
     moved: BTreeMap<NodeId, NodeInfo>,
     /// Members that were found elsewhere: the address in the table, and the real one.
@@ -71,9 +73,11 @@ impl AddressBook {
         }
     }
 
-    /// All other members: number, instance, address.
+    /// All other members, with the learners of a split: number, instance, address.
     fn other_members(&self, replica: &Replica) -> Vec<(NodeId, u64, String)> {
-        self.others_in(replica, replica.members())
+        let forking = replica.members().forking().filter(|(node, _)| *node != replica.node());
+        let forking = forking.map(|(node, row)| (node, row.instance, self.place(node, row)));
+        self.others_in(replica, replica.members()).into_iter().chain(forking).collect()
     }
 
     /// The other members in `members`.
@@ -172,6 +176,10 @@ impl AddressBook {
             members.get(*node).is_some_and(|member| member.peer_addr == *stored)
         });
         self.unlisted.retain(|node, _| members.get(*node).is_none() && !is_gone(*node));
+        if !replica.is_forking() {
+            let of_parent = std::mem::take(&mut self.of_parent);
+            self.unlisted.retain(|node, _| !of_parent.contains(node));
+        }
         let mut others = self.other_members(replica);
         let met = self.unlisted.iter();
         others.extend(met.map(|(node, (instance, addr))| (*node, *instance, addr.clone())));
@@ -223,8 +231,10 @@ impl AddressBook {
 
     /// Links to a member that is not in our table yet. The table may be behind, and that member
     /// needs answers too.
-    pub(crate) fn note_unlisted(&mut self, replica: &Replica, info: &NodeInfo) {
+    pub(crate) fn note_unlisted(&mut self, local: &LocalNode, replica: &Replica, info: &NodeInfo) {
         if replica.members().get(info.node).is_none() {
+            self.of_parent.remove(&info.node);
+            self.of_parent.extend(local.is_parent(info).then_some(info.node));
             let met = (info.instance, info.peer_addr.clone());
             self.unlisted.insert(info.node, met);
             self.link_members(replica);

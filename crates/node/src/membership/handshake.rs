@@ -6,6 +6,7 @@ use quorate_replica::Replica;
 use crate::local::LocalNode;
 use crate::membership::Membership;
 use crate::membership::formats::check_format;
+use crate::membership::splits::check_caller;
 use crate::outcome::{ANOTHER_MEMBER, REMOVED};
 use crate::registration::{Registered, Registration};
 
@@ -31,7 +32,9 @@ impl Membership {
         if info.cluster.0 == 0 || info.node.0 == 0 {
             return Err("the caller is in no cluster; it must join first".to_owned());
         }
-        if local.identity.cluster.0 != 0 && local.identity.cluster != info.cluster {
+        check_caller(local, replica, info)?;
+        let is_ours = local.identity.cluster == info.cluster || local.is_parent(info);
+        if local.identity.cluster.0 != 0 && !is_ours {
             return Err(format!(
                 "this node belongs to cluster {}, the caller to {}: one of them has the wrong \
                  address",
@@ -49,6 +52,10 @@ impl Membership {
         if hello.to != replica.node() {
             return Err(format!("{ANOTHER_MEMBER} {}, not {}", replica.node(), hello.to));
         }
+        // The children of two plans for one shard have one cluster, and may have the same numbers.
+        if local.is_shard() && hello.to_instance != local.identity.instance {
+            return Err(format!("{ANOTHER_MEMBER} {} with another directory", replica.node()));
+        }
         let member = replica.members().get(info.node);
         if member.is_some_and(|member| member.instance != info.instance) {
             let name = replica.name_of(info.node);
@@ -59,7 +66,7 @@ impl Membership {
         check_format(replica, info)?;
         self.reported(replica, info);
         self.addresses.found(local, replica, info);
-        self.addresses.note_unlisted(replica, info);
+        self.addresses.note_unlisted(local, replica, info);
         Ok(Decision::In)
     }
 

@@ -2,7 +2,7 @@
 
 use quorate_api::limits::MEMBERS_MAX;
 use quorate_api::{AdminReply, Error, duration};
-use quorate_consensus::peers::NodeInfo;
+use quorate_consensus::peers::{NodeInfo, Sharding};
 use quorate_consensus::{Change, MemberChange, NodeId};
 use quorate_replica::Replica;
 use quorate_replica::members::{DesiredRole, Member, Note};
@@ -31,6 +31,9 @@ impl Membership {
     ) {
         if let Err(why) = check_origin(local, replica, info) {
             return give(asker, refused(why));
+        }
+        if let Sharding::Split { number, .. } = info.sharding {
+            return self.add_learner_of_split(replica, (info, number), asker);
         }
         let members = replica.members();
         let namesake = members.by_name(&info.name);

@@ -69,7 +69,7 @@ pub(crate) fn fit(
 ) -> Result<(), StartError> {
     let (shard, is_new) = (config.sharding.shard(), identity.cluster.0 == 0);
     if is_new && identity.shard == 0 && shard != 0 {
-        identity.shard = shard;
+        (identity.shard, identity.origin) = (shard, config.origin);
         if planted::is(Planted::LostShardKeepsInstance) {
             identity.instance = instance_of_root(disk, &config.data_dir).unwrap_or_default();
         }

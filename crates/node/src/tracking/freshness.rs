@@ -11,6 +11,8 @@ use quorate_api::OwnedCall;
 use quorate_env::Mono;
 use quorate_replica::{Pipeline, Replica};
 
+use crate::backup::passed;
+
 /// A proof lasts for so many election timeouts, so that caches survive a change of leader.
 const PROOF_TIMEOUTS: u32 = 3;
 /// So many reads are made in one election timeout.
@@ -38,7 +40,8 @@ impl Freshness {
         let (now, timeout) = (replica.boottime(), replica.election_timeout());
         let answer = self.session.poll_weighed(&mut Context::from_waker(Waker::noop()));
         // A follower with a full disk lets the leader answer its reads, which proves nothing here.
-        if matches!(answer, Poll::Ready((Ok(_), _))) && self.session.seen() <= replica.applied().0 {
+        let has_passed = matches!(answer, Poll::Ready((answer, _)) if passed(&answer).is_ok());
+        if has_passed && self.session.seen() <= replica.applied().0 {
             self.proven_at = self.asked_at;
         }
         if self.session.outstanding() == 0

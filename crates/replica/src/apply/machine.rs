@@ -7,7 +7,9 @@ use bytes::Bytes;
 use quorate_api::command::Flags;
 use quorate_api::{Answer, CommandId, Error, Reply};
 use quorate_consensus::planted::{self, Planted};
-use quorate_consensus::{Body, Committed, Configuration, Index, NodeId, Term};
+use quorate_consensus::{
+    Body, Change, Committed, Configuration, Index, MemberChange, NodeId, Term,
+};
 use quorate_engine::{Background, Engine, EngineError};
 use quorate_keyspace::{Budget, Flush, Keyspace, Moment, Read, blocked_on};
 
@@ -15,12 +17,13 @@ use crate::apply::carry;
 use crate::apply::error::ApplyError;
 use crate::apply::queue::bytes_of;
 use crate::catalog::Catalog;
-use crate::entry::{Command, Conditions, Part, Parts};
+use crate::entry::{Command, Part, Parts};
 use crate::members::{self, Members, Note};
 use crate::propose::carried::CARRIED_FORMAT;
 use crate::read::outcome::outcome_of;
 use crate::rights;
 use crate::shards::ShardRecord;
+use crate::split::{Stage, Step};
 use crate::taken_over::TakenOver;
 use crate::write::placed::{Interposed, PlacedView, Visit};
 
@@ -316,6 +319,17 @@ impl Machine {
         Ok(())
     }
 
+    /// FORK: the entry whose [replay](Machine::replay) turns the parent's state into the child's.
+    /// `None` unless SPLIT is the last entry that is applied. `term` is its term.
+    pub fn fork_entry(&self, term: Term) -> Option<Committed> {
+        let Stage::Made { at, .. } = self.catalog.split()?.stage else { return None };
+        let at = if planted::is(Planted::ForkOneEntryLate) { at.next() } else { at };
+        let steps = self.catalog.members().forking().map(|(node, _)| MemberChange::Fork(node));
+        let change = Change { steps: steps.collect(), context: Note::OfSplit(Step::Fork).encode() };
+        let body = Body::Change { configuration: self.configuration.after(&change), change };
+        (at == self.applied()).then(|| Committed { index: at.next(), term: term.of_fork(), body })
+    }
+
     fn save_configuration(&mut self) -> Result<(), EngineError> {
         let configuration = self.configuration.encode();
         self.keyspace.system_put(members::CONFIGURATION, configuration.into())
@@ -458,7 +472,7 @@ impl Machine {
                     continue;
                 }
                 Part::Attempt { ticket, command } => {
-                    let answer = match self.check(parts.conditions()) {
+                    let answer = match self.check(&parts, &part) {
                         Ok(()) => Ok(self.attempt(&parts, &command)?),
                         Err(error) => Err(error),
                     };
@@ -468,7 +482,7 @@ impl Machine {
                 // Check rights first, because a user without them must not get a stored reply
                 // either.
                 Part::Command(_) | Part::Transaction { .. } | Part::Tried { .. }
-                    if let Err(error) = self.check(parts.conditions()) =>
+                    if let Err(error) = self.check(&parts, &part) =>
                 {
                     name = None;
                     answers(owner, Told::Answer(Err(error)));
@@ -496,11 +510,11 @@ impl Machine {
     }
 
     #[inline]
-    fn check(&self, conditions: Conditions) -> Result<(), Error> {
+    fn check(&self, parts: &Parts<'_>, part: &Part) -> Result<(), Error> {
         if planted::is(Planted::MisroutedWriteApplied) {
             return Ok(());
         }
-        rights::check(&self.keyspace, &self.catalog, conditions)
+        rights::check(&self.keyspace, &self.catalog, parts, part)
     }
 
     /// Tells what the last part has done: its flushes, and its revisions from position `first` on.
@@ -551,7 +565,7 @@ impl Machine {
         answers: Answers<'_>,
     ) -> Result<(), ApplyError> {
         while let Some(part) = reads.next()? {
-            if let Err(error) = self.check(reads.conditions()) {
+            if let Err(error) = self.check(reads.parts(), &part) {
                 answers(owner, Told::Answer(Err(error)));
                 continue;
             }
@@ -560,7 +574,7 @@ impl Machine {
                 continue;
             }
             let look = |command: &Command| {
-                let args = reads.args(command);
+                let args = reads.parts().args(command);
                 self.keyspace.look(command.db, command.spec, args).map(Read::Reply)
             };
             match outcome_of(&part, &Budget::of_an_entry(), look)? {

@@ -296,7 +296,7 @@ impl Run<'_, '_, '_, '_> {
         let is_settled = {
             let keyspace = &*self.calls.borrow().keyspace;
             let stored = |(client, sequence, print)| keyspace.once_before(client, sequence, print);
-            rights::check(keyspace, self.inputs.catalog, parts.conditions()).is_err()
+            rights::check(keyspace, self.inputs.catalog, parts, part).is_err()
                 || name.map(stored).transpose()?.flatten().is_some()
         };
         if !is_settled && let Some(refusal) = self.admit((parts, part), work)? {

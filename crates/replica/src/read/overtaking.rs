@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{Body, Committed, Index};
 use quorate_engine::EngineError;
 use quorate_keyspace::{Frozen, depends_only_on_its_keys, written_keys};
@@ -47,7 +48,7 @@ impl WriteSet {
                 || match &entry.body {
                     Body::Empty => false,
                     Body::Normal(bytes) => !self.add_entry(bytes, state, &mut keys)?,
-                    Body::Change { .. } => true,
+                    Body::Change { .. } => !planted::is(Planted::ReadOvertakesSplit),
                 };
             if self.is_closed {
                 break;

@@ -103,8 +103,8 @@ impl CatchingUp {
             reasons.extend(member.reason(on, node, sender, durability).map(|why| (node, why)));
         }
         let awaited = self.members.values().filter(|member| member.is_awaited);
-        let kept = awaited.map(|member| member.needs_after).filter(|index| on.can_keep(*index));
-        on.disk_share.kept_after = kept.min();
+        let needed = awaited.map(|member| member.needs_after).chain(on.kept_for_split());
+        on.disk_share.kept_after = needed.filter(|index| on.can_keep(*index)).min();
         if on.is_elected() {
             self.tell(on, &reasons);
         }

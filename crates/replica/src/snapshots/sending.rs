@@ -175,6 +175,11 @@ impl SnapshotSender {
                 return;
             }
         };
+        if !on.may_send_state(to, mark.index) {
+            let why = "it needs entries from before a split, and the leader has only a later \
+                       state. The other members of the new shard can bring it up to date";
+            return self.give_up(on, to, why.to_owned());
+        }
         self.begun += 1;
         let transfer = on.epoch.wrapping_add(self.begun);
         tracing::info!(

@@ -48,6 +48,8 @@ pub(super) enum End {
     Left,
     /// The node is shutting down.
     Stopping,
+    /// Another shard has its keys.
+    Moved,
 }
 
 /// The end of a wait, to be confirmed by the leader.
@@ -142,6 +144,15 @@ impl Clients {
     /// All tickets, the oldest first.
     pub(super) fn all(&self) -> Vec<u64> {
         self.all.keys().copied().collect()
+    }
+
+    /// The tickets whose command `fits`.
+    pub(super) fn with_command(&self, fits: impl Fn(&[u8]) -> bool) -> Vec<u64> {
+        self.all
+            .iter()
+            .filter(|(_, client)| fits(&client.part))
+            .map(|(ticket, _)| *ticket)
+            .collect()
     }
 
     /// The tickets that were sent to a leader.

@@ -26,7 +26,7 @@ use quorate_keyspace::{Frozen, Keyspace, leaves_keys_known};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::apply::machine::Owner;
-use crate::entry::{self, Command, Conditions, EntryCost, EntryError, Part, Parts, Work};
+use crate::entry::{self, Command, EntryCost, EntryError, Part, Parts, Work};
 
 /// The position of a read in its batch.
 #[derive(Clone, Copy, Debug)]
@@ -141,7 +141,7 @@ impl<'a> Visit<'a> {
         self.writes += 1;
     }
 
-    /// The next read that is placed at the current position. [`Visit::args`] finds its arguments
+    /// The next read that is placed at the current position. [`Visit::parts`] finds its arguments
     /// until the next call.
     pub(crate) fn next(&mut self) -> Result<Option<Part>, EntryError> {
         let Some((places, parts)) = &mut self.current else { return Ok(None) };
@@ -162,14 +162,10 @@ impl<'a> Visit<'a> {
         Some(Box::new(PlacedView { view: keyspace.freeze_within()?, part: part.to_vec() }))
     }
 
-    /// Those of the read that `next` last returned.
-    pub(crate) fn conditions(&self) -> Conditions {
-        self.current.as_ref().map_or(Conditions::NONE, |(_, parts)| parts.conditions())
-    }
-
-    pub(crate) fn args(&self, command: &Command) -> Args<'_> {
-        let Some((_, parts)) = &self.current else { unreachable!("a command of no read") };
-        parts.args(command)
+    /// The reader of the read that `next` last returned.
+    pub(crate) fn parts(&self) -> &Parts<'a> {
+        let Some((_, parts)) = &self.current else { unreachable!("no read was returned") };
+        parts
     }
 }
 

@@ -15,7 +15,8 @@ pub fn check(map: &ShardMap, group: ShardId, state: &Keyspace) -> Option<Violati
     let wrong = |what: String| {
         Some(Violation::new("ownership", format!("at {} it has {what}", state.applied())))
     };
-    if let Some(other) = state.databases().iter().find(|it| it.db != 0 && group != ShardId::FIRST) {
+    let has_databases = group == ShardId::FIRST || map.count() == 0;
+    if let Some(other) = state.databases().iter().find(|it| it.db != 0 && !has_databases) {
         return wrong(format!("keys in database {}", other.db));
     }
     let (frozen, all) = (state.freeze(), OwnedCall::new(["KEYS", "*"]).expect("a command"));

@@ -41,6 +41,7 @@ mod sim;
 mod slow_disk;
 mod snapshots;
 mod spare;
+mod splits;
 mod staging;
 mod succession;
 mod take_over;

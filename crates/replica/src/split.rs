@@ -1,0 +1,230 @@
+//! The steps of a split in the log of its parent, and the system record that they leave
+//! (`docs/decisions/0074`).
+//!
+//! ```text
+//!   the parent    Begin ─► Join ... ─┬─► Split ─┬─► End
+//!                                    └─► Cancel ├─► Adopt
+//!   its learners                                └─► Fork
+//! ```
+
+use bytes::Bytes;
+use quorate_api::shards::Split;
+use quorate_consensus::codec::{DecodeError, Reader, put_varint};
+use quorate_consensus::{Index, NodeId};
+
+use crate::members::{Member, put_member, read_member};
+use crate::shards::{put_split, read_split};
+
+/// The record's name in the system space.
+pub(crate) const RECORD: &[u8] = b"split";
+
+/// The tag of a [`Step`] among the notes of changes.
+pub(crate) const NOTE: u8 = 13;
+const SPLIT: u8 = 3;
+/// How the note of SPLIT begins.
+pub(crate) const SPLIT_NOTE: &[u8] = &[NOTE, SPLIT];
+
+/// One step. Each is the note of a change of members, so a leader proposes it only when it has
+/// applied the step before.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// The machines of this plan may add their learners.
+    Begin(Split),
+    /// One of them does.
+    Join(NodeId, Member),
+    /// SPLIT: the parent serves the child's slots no more.
+    Split {
+        /// All learners had the entries up to this one.
+        kept_after: Index,
+    },
+    /// FORK, in the child's log: its learners are the voters of a shard.
+    Fork,
+    /// The root's map has the child, so the parent needs its keys no more.
+    End,
+    /// There will be no SPLIT.
+    Cancel,
+    /// An operator has given the child up, and the parent serves its slots again.
+    Adopt,
+}
+
+/// How far a split has got.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// The learners join, and catch up.
+    Joining,
+    /// The parent has given the slots up, and keeps what a late learner needs.
+    Made {
+        /// The index of SPLIT.
+        at: Index,
+        /// The log is kept after this entry, which all learners had, for those that are late.
+        kept_after: Index,
+    },
+    /// The child is in the map.
+    Ended,
+    /// The parent has all its slots, after a cancellation or an adoption.
+    Cancelled,
+    /// This group is the child.
+    Forked {
+        /// The index of FORK.
+        at: Index,
+    },
+}
+
+/// The last split that a group has had a part in.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SplitRecord {
+    /// Its plan.
+    pub plan: Split,
+    /// How far it has got.
+    pub stage: Stage,
+}
+
+impl Step {
+    /// The stage after this step at `index`; `None` if it can't follow `before`, and has no effect.
+    pub(crate) fn after(&self, before: Option<Stage>, index: Index) -> Option<Stage> {
+        Some(match (self, before) {
+            (Self::Begin(_), before) if !before.is_some_and(Stage::is_open) => Stage::Joining,
+            (Self::Join(..), Some(Stage::Joining)) => Stage::Joining,
+            (Self::Split { kept_after }, Some(Stage::Joining)) => {
+                Stage::Made { at: index, kept_after: *kept_after }
+            }
+            (Self::Cancel, Some(Stage::Joining)) | (Self::Adopt, Some(Stage::Made { .. })) => {
+                Stage::Cancelled
+            }
+            (Self::End, Some(Stage::Made { .. })) => Stage::Ended,
+            (Self::Fork, Some(Stage::Made { .. })) => Stage::Forked { at: index },
+            _ => return None,
+        })
+    }
+
+    pub(crate) fn put(&self, out: &mut Vec<u8>) {
+        match self {
+            Self::Begin(plan) => {
+                out.push(1);
+                put_split(out, plan);
+            }
+            Self::Join(node, member) => {
+                out.push(2);
+                put_varint(out, node.0);
+                put_member(out, member);
+            }
+            Self::Split { kept_after } => {
+                out.push(SPLIT);
+                put_varint(out, kept_after.0);
+            }
+            Self::Fork => out.push(4),
+            Self::End => out.push(5),
+            Self::Cancel => out.push(6),
+            Self::Adopt => out.push(7),
+        }
+    }
+
+    pub(crate) fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
+        Ok(match reader.u8()? {
+            1 => Self::Begin(read_split(reader)?),
+            2 => Self::Join(NodeId(reader.varint()?), read_member(reader)?),
+            SPLIT => Self::Split { kept_after: Index(reader.varint()?) },
+            4 => Self::Fork,
+            5 => Self::End,
+            6 => Self::Cancel,
+            7 => Self::Adopt,
+            other => return Err(DecodeError::Tag(other.into())),
+        })
+    }
+
+    /// What it does, for an operator.
+    pub fn describe(&self) -> String {
+        match self {
+            Self::Begin(Split { child, slots, .. }) => {
+                format!("the split of slots {slots} into shard {child} begins")
+            }
+            Self::Join(node, Member { name, .. }) => {
+                format!("number {node} is the learner of {name} for the split")
+            }
+            Self::Split { .. } => "the slots of the split are served here no more".to_owned(),
+            Self::Fork => "the learners of the split go on as its new shard".to_owned(),
+            Self::End => "the split has ended".to_owned(),
+            Self::Cancel => "the split is cancelled".to_owned(),
+            Self::Adopt => "the slots of the split are served here again".to_owned(),
+        }
+    }
+}
+
+impl Stage {
+    /// True while the parent has another step to take.
+    pub fn is_open(self) -> bool {
+        matches!(self, Self::Joining | Self::Made { .. })
+    }
+}
+
+impl SplitRecord {
+    pub(crate) fn encode(&self) -> Bytes {
+        let (tag, indexes): (u8, &[Index]) = match self.stage {
+            Stage::Joining => (1, &[]),
+            Stage::Made { at, kept_after } => (2, &[at, kept_after]),
+            Stage::Ended => (3, &[]),
+            Stage::Cancelled => (4, &[]),
+            Stage::Forked { at } => (5, &[at]),
+        };
+        let mut out = vec![tag];
+        indexes.iter().for_each(|index| put_varint(&mut out, index.0));
+        put_split(&mut out, &self.plan);
+        out.into()
+    }
+
+    pub(crate) fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
+        let reader = &mut Reader::new(bytes);
+        let index = |reader: &mut Reader| reader.varint().map(Index);
+        let stage = match reader.u8()? {
+            1 => Stage::Joining,
+            2 => Stage::Made { at: index(reader)?, kept_after: index(reader)? },
+            3 => Stage::Ended,
+            4 => Stage::Cancelled,
+            5 => Stage::Forked { at: index(reader)? },
+            other => return Err(DecodeError::Tag(other.into())),
+        };
+        let record = Self { plan: read_split(reader)?, stage };
+        reader.end()?;
+        Ok(record)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_api::shards::{ShardId, Slots};
+
+    use super::*;
+    use crate::members::Note;
+
+    #[test]
+    fn the_bytes_of_the_steps_and_of_the_record_are_fixed_and_come_back() {
+        let (slots, machines) = (Slots::new(vec![5..=6]).unwrap(), vec!["a".to_owned()]);
+        let plan = Split { number: 9, parent: ShardId(1), child: ShardId(2), slots, machines };
+        let of_plan = [9, 1, 2, 1, 5, 6, 1, 1, b'a'];
+        let learner = Member { name: "a".to_owned(), instance: 7, ..Member::default() };
+        for (step, bytes) in [
+            (Step::Begin(plan.clone()), [&[13, 1][..], &of_plan].concat()),
+            (Step::Join(NodeId(4), learner), vec![13, 2, 4, 1, b'a', 7, 0, 0, 0]),
+            (Step::Split { kept_after: Index(8) }, vec![13, 3, 8]),
+            (Step::Fork, vec![13, 4]),
+            (Step::End, vec![13, 5]),
+            (Step::Cancel, vec![13, 6]),
+            (Step::Adopt, vec![13, 7]),
+        ] {
+            let note = Note::OfSplit(step);
+            assert_eq!(note.encode(), bytes);
+            assert_eq!(Note::decode(note.encode()), Ok(note));
+        }
+        for (stage, bytes) in [
+            (Stage::Joining, &[1][..]),
+            (Stage::Made { at: Index(9), kept_after: Index(8) }, &[2, 9, 8]),
+            (Stage::Ended, &[3]),
+            (Stage::Cancelled, &[4]),
+            (Stage::Forked { at: Index(10) }, &[5, 10]),
+        ] {
+            let record = SplitRecord { plan: plan.clone(), stage };
+            assert_eq!(record.encode(), [bytes, &of_plan].concat());
+            assert_eq!(SplitRecord::decode(record.encode()), Ok(record));
+        }
+    }
+}

@@ -1,0 +1,311 @@
+//! Splits, from their plan to their end. The members are asked without a router, so that each
+//! answer shows what one group owns.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use quorate_api::scope::{Scope, ScopedSession};
+use quorate_api::shards::{ShardId, Slots, Split};
+use quorate_api::slot::slot;
+use quorate_api::{AdminReply, Answer, Api as _, Error, OwnedCall, Reply};
+use quorate_engine::EngineKind;
+use quorate_node::Node;
+use quorate_node::shards::{Layout, Sharding, SplitWish, Stage};
+use quorate_sim::world::Kill;
+
+use crate::sim::{LONG, Sim, ok};
+
+const ROOT: ShardId = ShardId::ROOT;
+const FIRST: ShardId = ShardId::FIRST;
+const SECOND: ShardId = ShardId(2);
+const ENGINES: [EngineKind; 2] = [EngineKind::Memory, EngineKind::Disk];
+const KEYS: usize = 40;
+/// A key that the second shard gets, and one that the first keeps.
+const MOVES: &str = "k0";
+const STAYS: &str = "k2";
+/// Much less than an fsync or a round trip.
+const MOMENT: Duration = Duration::from_micros(100);
+
+fn keys() -> impl Iterator<Item = String> {
+    (0..KEYS).map(|number| format!("k{number}"))
+}
+
+/// Machines with 0 or 1 shards, and keys in two databases.
+fn with_keys(seed: u64, machines: u64, engine: EngineKind, shards: u16) -> Sim {
+    let mut sim = Sim::with(
+        seed,
+        machines,
+        move |spec| (spec.engine, spec.shards) = (engine, shards),
+        |_, config| {
+            if config.sharding == Sharding::Unsupported {
+                config.sharding = Sharding::None;
+            }
+        },
+        |_| (),
+    );
+    let names = Vec::from_iter(keys());
+    let mut sets = Vec::from_iter(names.iter().map(|key| vec!["SET", key, key]));
+    sets.extend([vec!["SELECT", "3"], vec!["SET", "other", "v"]]);
+    let answers = sim.ask_all(1, &Vec::from_iter(sets.iter().map(Vec::as_slice)));
+    assert!(answers.iter().all(|(reply, _)| *reply == ok()), "{answers:?}");
+    sim
+}
+
+#[track_caller]
+fn wait<T>(sim: &mut Sim, work: impl Future<Output = T>) -> T {
+    let (mut work, limit) = (pin!(work), sim.world.now() + LONG);
+    loop {
+        if let Poll::Ready(done) = work.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+            return done;
+        }
+        assert!(sim.world.now() < limit, "no answer within {LONG:?}");
+        sim.run_for(MOMENT);
+    }
+}
+
+/// As [`Sim::until`], but it stops right at the moment.
+#[track_caller]
+fn right_when(sim: &mut Sim, what: &str, done: impl Fn(&Sim) -> bool) {
+    let limit = sim.world.now() + LONG;
+    while !done(sim) {
+        assert!(sim.world.now() < limit, "{what}: not within {LONG:?}");
+        sim.run_for(MOMENT);
+    }
+}
+
+fn members(sim: &Sim, group: ShardId) -> Vec<Node> {
+    let all = sim.cluster.watch().members().into_iter().filter(|(_, of, _)| *of == group);
+    all.map(|(.., node)| node).filter(|node| node.status().stopped.is_none()).collect()
+}
+
+fn stages(sim: &Sim, group: ShardId) -> Vec<Stage> {
+    let all = sim.cluster.watch().members().into_iter().filter(|(_, of, _)| *of == group);
+    all.filter_map(|(.., node)| Some(node.split_report()?.stage)).collect()
+}
+
+fn is_made(sim: &Sim, parent: ShardId) -> bool {
+    stages(sim, parent).iter().any(|stage| matches!(stage, Stage::Made { .. }))
+}
+
+fn layout(sim: &Sim) -> Layout {
+    let known = members(sim, ROOT).into_iter().filter_map(|root| root.layout());
+    known.max_by_key(|layout| layout.version).as_deref().cloned().unwrap_or_default()
+}
+
+fn change_layout(sim: &mut Sim, change: impl Fn(&mut Layout)) {
+    sim.until("the root has a leader", |sim| sim.leader().is_some());
+    let (root, mut next) = (sim.node(sim.leader().unwrap()), layout(sim));
+    change(&mut next);
+    assert_eq!(wait(sim, root.set_layout(next)), Ok(AdminReply::Done));
+}
+
+/// Plans the first split, or the one that gives the upper half of the slots to a second shard.
+fn plan(sim: &mut Sim, parent: ShardId) {
+    let machines = Vec::from_iter((1..=sim.cluster.hosts().len()).map(|it| format!("n{it}")));
+    let slots = Slots::all().filter(|slot| parent == ROOT || slot >= 8192);
+    let split = Split { number: 0, parent, child: ShardId(parent.0 + 1), slots, machines };
+    change_layout(sim, |layout| layout.split = Some(split.clone()));
+}
+
+fn submit(node: &Node, words: &[&str]) -> Box<dyn ScopedSession> {
+    let mut session = node.open_scoped();
+    session.act_in(Scope::of_key(0, words[1].as_bytes()));
+    session.submit(OwnedCall::new(words.iter().copied()).unwrap().as_call());
+    session
+}
+
+#[track_caller]
+fn answer(sim: &mut Sim, mut session: Box<dyn ScopedSession>) -> Answer {
+    wait(sim, poll_fn(|cx| session.poll_answer(cx)))
+}
+
+#[track_caller]
+fn ask(sim: &mut Sim, group: ShardId, words: &[&str]) -> Answer {
+    let session = submit(&members(sim, group)[0], words);
+    answer(sim, session)
+}
+
+/// Lets all that runs come to rest with so many shards, and checks that each key is in its own.
+#[track_caller]
+fn comes_to_rest_with(sim: &mut Sim, shards: u16) {
+    let groups = || (0..=shards).map(ShardId);
+    sim.until("the split has ended", |sim| {
+        let (layout, running) = (layout(sim), members(sim, ROOT).len());
+        let is_clean = |node: &Node| {
+            let is_over =
+                node.split_report().is_none_or(|it| !it.stage.is_open() && !it.has_foreign);
+            is_over && node.shard_report().serves && node.status().leader != 0
+        };
+        let has_all =
+            |group| members(sim, group).iter().filter(|it| is_clean(it)).count() == running;
+        layout.split.is_none() && layout.map.count() == shards && groups().all(has_all)
+    });
+    let map = layout(sim).map;
+    for (key, group) in keys().flat_map(|key| groups().map(move |group| (key.clone(), group))) {
+        let is_own = map.shard_of(slot(key.as_bytes())) == group;
+        let expected =
+            if is_own { Ok(Reply::Bulk(key.clone().into())) } else { Err(Error::moved()) };
+        assert_eq!(ask(sim, group, &["GET", &key]), expected, "{key} in {group}");
+    }
+    for group in groups() {
+        let own = keys().filter(|key| map.shard_of(slot(key.as_bytes())) == group).count();
+        let others = u64::from(group.0 == shards.min(1));
+        let status = members(sim, group)[0].status();
+        let held: u64 = status.databases.iter().map(|(_, keys, _)| keys).sum();
+        assert_eq!(held, own as u64 + others, "the keys of {group}");
+        assert_eq!(status.members.len(), sim.cluster.hosts().len(), "the members of {group}");
+    }
+    sim.cluster.watch().look();
+    assert!(sim.cluster.watch().violations().is_empty(), "{:#?}", sim.cluster.watch().violations());
+}
+
+#[test]
+fn a_cluster_without_shards_gets_one_and_then_two() {
+    for (engine, machines) in ENGINES.into_iter().flat_map(|engine| [(engine, 3), (engine, 1)]) {
+        let mut sim = with_keys(1, machines, engine, 0);
+        for parent in [ROOT, FIRST] {
+            let child = ShardId(parent.0 + 1);
+            plan(&mut sim, parent);
+            right_when(&mut sim, "SPLIT", |sim| is_made(sim, parent));
+            let (made, children) = (sim.world.now(), members(&sim, child));
+            let has_begun = |node: &Node| node.split_report().is_some_and(|it| it.has_begun);
+            right_when(&mut sim, "the first commit", |_| children.iter().any(has_begun));
+            let waited = sim.world.now() - made;
+            assert!(waited < Duration::from_millis(30), "less than a tick: {waited:?}");
+            comes_to_rest_with(&mut sim, child.0);
+        }
+        let mut without_scope = sim.node(1).open();
+        for words in [&["SET", "k", "v"][..], &["DBSIZE"], &["EVAL", "return 1", "0"]] {
+            without_scope.submit(OwnedCall::new(words.iter().copied()).unwrap().as_call());
+            let answer = wait(&mut sim, poll_fn(|cx| without_scope.poll_answer(cx)));
+            assert_eq!(answer, Err(Error::moved()), "{words:?}");
+        }
+        let root = sim.node(1);
+        assert_eq!(wait(&mut sim, root.catch_up()), Ok(()));
+    }
+}
+
+#[test]
+fn only_the_commands_that_wait_for_keys_of_the_child_end_at_a_split() {
+    let mut sim = with_keys(2, 3, EngineKind::Memory, 1);
+    let [moves, stays] = [MOVES, STAYS].map(|key| format!("{{{key}}}list"));
+    assert!(slot(moves.as_bytes()) >= 8192 && slot(stays.as_bytes()) < 8192);
+    let (mut ending, parents) = (Vec::new(), members(&sim, FIRST));
+    for node in &parents {
+        ending.push(submit(node, &["BLPOP", &moves, "0"]));
+        let mut reading = node.open_scoped();
+        reading.act_in(Scope::of_key(0, moves.as_bytes()));
+        let read = OwnedCall::new(["XREAD", "BLOCK", "0", "STREAMS", &moves, "0"]).unwrap();
+        reading.submit(read.as_call());
+        ending.push(reading);
+    }
+    let staying = submit(&parents[1], &["BLPOP", &stays, "0"]);
+    sim.run_for(Duration::from_millis(100));
+    for session in &mut ending {
+        assert!(session.poll_answer(&mut Context::from_waker(Waker::noop())).is_pending());
+    }
+    plan(&mut sim, FIRST);
+    for session in ending {
+        assert_eq!(answer(&mut sim, session), Err(Error::moved()));
+    }
+    assert_eq!(ask(&mut sim, FIRST, &["RPUSH", &stays, "job"]), Ok(Reply::Int(1)));
+    assert!(matches!(answer(&mut sim, staying), Ok(Reply::Array(_))));
+    comes_to_rest_with(&mut sim, 2);
+}
+
+#[test]
+fn a_split_ends_whenever_the_power_of_all_machines_fails() {
+    let rounds = if std::env::var_os("QUORATE_TEST_ALL").is_some() { 200 } else { 12 };
+    for seed in 0..rounds {
+        println!("seed {seed}");
+        let (engine, parent) = (ENGINES[seed % 2], [ROOT, FIRST][seed / 2 % 2]);
+        let mut sim = with_keys(seed as u64, 3, engine, parent.0);
+        plan(&mut sim, parent);
+        keep_writing(&mut sim, parent, seed);
+        (1..=3).for_each(|number| sim.stop(number, Kill::Power));
+        (1..=3).for_each(|number| sim.start(number));
+        comes_to_rest_with(&mut sim, parent.0 + 1);
+    }
+}
+
+/// Lets the parent's log grow until a moment that `seed` chooses: while the learners join, or
+/// between SPLIT and the child's first commit.
+fn keep_writing(sim: &mut Sim, parent: ShardId, seed: usize) {
+    let (node, limit) = (members(sim, parent).remove(0), sim.world.now() + LONG);
+    let is_early = seed % 12 < 3;
+    let (mut session, mut left) = (submit(&node, &["SET", STAYS, STAYS]), seed * 7 % 60);
+    loop {
+        assert!(sim.world.now() < limit, "no SPLIT within {LONG:?}");
+        sim.run_for(if is_early { MOMENT * 40 } else { MOMENT });
+        if session.poll_answer(&mut Context::from_waker(Waker::noop())).is_ready() {
+            session = submit(&node, &["SET", STAYS, STAYS]);
+        }
+        let has_split = || stages(sim, parent).iter().any(|stage| *stage != Stage::Joining);
+        if is_early || has_split() {
+            let Some(fewer) = left.checked_sub(1) else { return };
+            left = fewer;
+        }
+    }
+}
+
+#[test]
+fn a_machine_that_dies_at_the_split_does_not_block_the_child_and_forks_later() {
+    for (dead, engine) in [(1, EngineKind::Memory), (2, EngineKind::Disk), (3, EngineKind::Memory)]
+    {
+        let mut sim = with_keys(dead, 3, engine, 1);
+        plan(&mut sim, FIRST);
+        right_when(&mut sim, "SPLIT", |sim| is_made(sim, FIRST));
+        sim.stop(dead, Kill::Power);
+        comes_to_rest_with(&mut sim, 2);
+        sim.start(dead);
+        sim.stop(dead % 3 + 1, Kill::Power);
+        sim.run_for(Duration::from_secs(3));
+        comes_to_rest_with(&mut sim, 2);
+        assert_eq!(ask(&mut sim, SECOND, &["SET", MOVES, "new"]), Ok(Reply::Ok));
+    }
+}
+
+#[test]
+#[ignore = "a member that is stopped does not lose its directory yet"]
+fn a_plan_is_cancelled_and_the_next_one_has_the_same_child() {
+    for parent in [ROOT, FIRST] {
+        let mut sim = with_keys(3, 3, EngineKind::Memory, parent.0);
+        sim.stop(3, Kill::Power);
+        plan(&mut sim, parent);
+        let child = ShardId(parent.0 + 1);
+        let learners =
+            |sim: &Sim| members(sim, child).into_iter().filter(|it| it.status().applied > 0);
+        sim.until("two learners", |sim| learners(sim).count() == 2);
+        sim.run_for(Duration::from_secs(1));
+        assert!(!is_made(&sim, parent), "a learner is missing");
+        // It still has its learner of this plan when it hears of the next.
+        sim.stop(2, Kill::Power);
+        sim.start(3);
+        sim.run_for(Duration::from_secs(3));
+        change_layout(&mut sim, |layout| layout.wish = SplitWish::Cancel);
+        comes_to_rest_with(&mut sim, parent.0);
+        plan(&mut sim, parent);
+        sim.start(2);
+        sim.until("all run", |sim| members(sim, ROOT).len() == 3);
+        comes_to_rest_with(&mut sim, child.0);
+    }
+}
+
+#[test]
+fn the_parent_adopts_the_slots_of_a_child_that_cannot_begin() {
+    for engine in ENGINES {
+        let mut sim = with_keys(4, 3, engine, 1);
+        plan(&mut sim, FIRST);
+        right_when(&mut sim, "SPLIT", |sim| is_made(sim, FIRST));
+        for (one, other) in (1..=3).flat_map(|one| (1..=3).map(move |other| (one, other))) {
+            sim.world.wire().cut_for(Some(SECOND.0), sim.host(one), sim.host(other));
+        }
+        sim.run_for(Duration::from_secs(10));
+        assert_eq!(ask(&mut sim, FIRST, &["GET", MOVES]), Err(Error::moved()), "no timeout");
+        assert_eq!(ask(&mut sim, FIRST, &["SET", STAYS, STAYS]), Ok(Reply::Ok));
+        change_layout(&mut sim, |layout| layout.wish = SplitWish::Adopt);
+        comes_to_rest_with(&mut sim, 1);
+    }
+}
