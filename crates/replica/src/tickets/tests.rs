@@ -44,7 +44,7 @@ impl Play {
         let mut parts = entry::Parts::bare(&attempts.parts, Vec::new());
         let parts = std::iter::from_fn(|| parts.next().unwrap());
         let ticket = |part| match part {
-            entry::Part::Attempt { ticket, .. } => ticket,
+            Part::Attempt { ticket, .. } => ticket,
             other => panic!("{other:?}"),
         };
         parts.map(ticket).collect()
