@@ -4,6 +4,9 @@
 //! those of Redis Cluster, and do not depend on the map: what works with two shards works with any
 //! number.
 
+mod refused;
+
+pub use self::refused::{CrossSlot, may_refuse, refuses, refuses_together};
 use crate::command::{Family, Keys};
 use crate::limits::DATABASES;
 use crate::slot::{SLOTS, slot, tagged_slot};
@@ -111,6 +114,12 @@ pub fn reaches_keys(spec: &Spec) -> bool {
     spec.keys != Keys::NONE || matches!(spec.id, Id::Swapdb | Id::StagePublish)
 }
 
+/// True for a command that the router divides if its keys are in several slots.
+#[inline]
+pub fn is_divided(id: Id) -> bool {
+    matches!(id, Id::Mget | Id::Exists | Id::Touch | Id::Del | Id::Unlink)
+}
+
 /// True for a command that makes its transaction a block of an import.
 fn is_of_import(id: Id) -> bool {
     matches!(id, Id::ImportStep | Id::ImportStatus)
@@ -154,8 +163,17 @@ impl Scope {
         if calls.clone().any(|call| is_of_import(call.spec.id)) {
             return Self::of_import(transaction);
         }
-        let calls = calls.map(|call| Self::of_part(call.db, call.spec, call.args.as_args()));
-        let watches = transaction.watches.iter().map(|it| Ok(Some(Self::of_key(it.db, &it.key))));
+        let calls = calls.map(|call| (call.db, call.spec, call.args.as_args()));
+        Self::of_all(calls, &transaction.watches)
+    }
+
+    #[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
+    fn of_all<'a>(
+        calls: impl Iterator<Item = (u8, &'static Spec, Args<'a>)>,
+        watches: &[Watch],
+    ) -> Result<Self, Reply> {
+        let calls = calls.map(|(db, spec, args)| Self::of_part(db, spec, args));
+        let watches = watches.iter().map(|it| Ok(Some(Self::of_key(it.db, &it.key))));
         let mut found = None;
         for scope in calls.chain(watches).filter_map(Result::transpose) {
             let scope = scope?;

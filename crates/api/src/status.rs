@@ -285,6 +285,9 @@ pub struct Status {
     pub scripts: u64,
     /// What the scripts that ran on this node have called.
     pub script_calls: Vec<ScriptCalls>,
+    /// Without shards: the requests that they would refuse. The count is this node's, the names are
+    /// those of all members.
+    pub cross_slot: crate::scope::CrossSlot,
     /// Milliseconds since the node started.
     pub uptime_ms: u64,
     /// Elections this node has won since start.

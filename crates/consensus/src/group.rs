@@ -54,6 +54,11 @@ pub struct Pace {
     pub heartbeat_ticks: u32,
 }
 
+/// The size of an append, so that all those in flight fit into `share`.
+fn append_bytes(share: crate::Share) -> u64 {
+    share.of_u64(APPENDS_IN_FLIGHT as u64 * APPEND_BYTES) / APPENDS_IN_FLIGHT as u64
+}
+
 impl Default for Pace {
     /// After a crash of the leader, an election begins within 360 to 720 ms, so that writes resume
     /// within a second.
@@ -330,13 +335,13 @@ impl Group {
             Tail::new(start.group, SharedLog::clone(&log), hard_state, start.configuration.clone());
         tail.snapshot.clone_from(&start.snapshot);
         tail.load(start.applied.max(start.hard_state.commit))?;
-        let (share, appends) = (log.borrow().share(), APPENDS_IN_FLIGHT as u64);
+        let share = log.borrow().share();
         let config = raft::Config {
             id: start.node.0,
             election_tick: start.pace.election_ticks as usize,
             heartbeat_tick: start.pace.heartbeat_ticks as usize,
             applied: start.applied.0,
-            max_size_per_msg: share.of_u64(appends * APPEND_BYTES) / appends,
+            max_size_per_msg: append_bytes(share),
             max_inflight_msgs: APPENDS_IN_FLIGHT,
             check_quorum: true,
             pre_vote: true,
@@ -554,6 +559,12 @@ impl Group {
     fn is_crowded(&self) -> bool {
         let log = &self.raw.raft.raft_log;
         self.crowded || (log.applied < log.committed && self.raw.store().is_overfull(log.applied))
+    }
+
+    /// Keeps the entries in memory and on their way to another part of the process.
+    pub fn keep_to(&mut self, share: crate::Share) {
+        self.raw.raft.max_msg_size = append_bytes(share);
+        self.raw.mut_store().keep_to(share);
     }
 
     /// Tells whether the owner has more committed entries than it can apply now. Appends are then

@@ -273,6 +273,11 @@ impl Log {
         self.queue.share()
     }
 
+    /// Changes that part, for the segments to come.
+    pub fn keep_to(&mut self, share: crate::Share) {
+        self.queue.keep_to(share);
+    }
+
     /// The size of a segment when the log must stay as small as possible.
     pub fn least_bytes(&self) -> u64 {
         self.queue.least_bytes()

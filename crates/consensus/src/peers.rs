@@ -135,6 +135,11 @@ impl Peers {
         Rc::new(Self { env, secret, admission, inbox, beat_every, links: RefCell::default() })
     }
 
+    /// Keeps the queues of the present links to this part of the process. New ones get the inbox's.
+    pub fn keep_to(&self, share: crate::Share) {
+        self.links.borrow().values().for_each(|link| link.keep_to(share));
+    }
+
     /// Keeps links to exactly these members (number, instance, address). This node must not be
     /// among them.
     pub fn keep(&self, members: &[(NodeId, u64, String)]) {

@@ -3,7 +3,8 @@
 /// With less than this, one ordinary entry would fill a queue.
 const BYTES_MIN: usize = 1024 * 1024;
 
-/// One of the equal parts of a process's limits. With shards, each member has one.
+/// One of the equal parts of a process's limits. With shards, each member has one, and gets
+/// another when members come or go.
 ///
 /// It is for limits at which work waits or is repeated, and which let one item of any size pass.
 /// Where a client would be refused, the members count together instead.

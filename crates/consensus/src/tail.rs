@@ -78,6 +78,10 @@ pub(crate) struct Tail {
 }
 
 impl Tail {
+    pub(crate) fn keep_to(&mut self, share: crate::Share) {
+        self.bytes_max = share.of(TAIL_BYTES);
+    }
+
     pub(crate) fn new(
         group: GroupId,
         log: SharedLog,

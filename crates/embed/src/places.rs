@@ -150,6 +150,8 @@ pub(crate) struct Capacity {
     engine_files: usize,
     /// The number of shards, and of Redis clients, for which the limits were set.
     shards: Cell<usize>,
+    /// The fewest shards that the process has had since it is a machine.
+    fewest_shards: Cell<Option<usize>>,
     clients: Cell<usize>,
     /// The places for all connections.
     pub(crate) all: Rc<Places>,
@@ -172,6 +174,7 @@ impl Capacity {
             net: Arc::clone(&env.net),
             engine_files,
             shards: Cell::new(0),
+            fewest_shards: Cell::new(None),
             clients: Cell::new(0),
             all: Places::new(usize::MAX),
             members: Places::new(MEMBER_LINKS_MAX),
@@ -195,7 +198,10 @@ impl Capacity {
         self.clients.set(clients);
         // The engines of shards divide the files of tables, but each has its own for its work.
         let of_shard = OWN_FILES.0 + self.engine_files.min(OWN_FILES.0);
-        let kept = self.engine_files + self.shards.get() * of_shard;
+        // An engine keeps the part with which it was opened, so later ones come on top.
+        let later = self.fewest_shards.get().unwrap_or(0)..self.shards.get();
+        let of_later: usize = later.map(|before| self.engine_files / (before + 2)).sum();
+        let kept = self.engine_files + self.shards.get() * of_shard + of_later;
         let most = clients.saturating_add(OTHERS_MAX);
         let wanted = most.saturating_add(OWN_FILES.1 + kept);
         let files = self.net.files_max(if raise { wanted } else { 0 });
@@ -204,8 +210,13 @@ impl Capacity {
         clients.min(most)
     }
 
-    /// Keeps files and places for the members of `shards` shards, too.
+    /// Keeps files and places for the members of `shards` shards, too. Connections beyond a lower
+    /// limit stay open.
     pub(crate) fn make_for_shards(&self, shards: usize) {
+        let fewest = self.fewest_shards.get().unwrap_or(shards).min(shards);
+        if self.fewest_shards.replace(Some(fewest)).is_some() && shards == self.shards.get() {
+            return;
+        }
         let (before, wanted) = (self.all.most.get(), self.clients.get());
         self.shards.set(shards);
         self.members.most.set((shards + 1) * MEMBER_LINKS_MAX);
@@ -242,6 +253,15 @@ mod tests {
         let _place = capacity.take(start + CROWDED_TIME).unwrap();
         assert!(matches!(silent.poll(&mut cx), Poll::Ready(None)));
         assert!(capacity.take(start + 9 * CROWDED_TIME).is_none());
+    }
+
+    #[test]
+    fn the_places_for_members_follow_the_shards_of_the_machine() {
+        let capacity = Capacity::new(&quorate_env::real::env(), 0);
+        for shards in [0, 3, 1] {
+            capacity.make_for_shards(shards);
+            assert_eq!(capacity.members.most.get(), (shards + 1) * MEMBER_LINKS_MAX);
+        }
     }
 
     #[test]

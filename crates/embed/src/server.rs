@@ -568,6 +568,7 @@ fn follow_shards(fronts: &Fronts) -> Task {
         capacity.make_for_shards(machine.members().len());
         let mut changes = machine.changes();
         while changes.changed().await.is_ok() {
+            capacity.make_for_shards(machine.members().len());
             resp.topology_changed();
         }
     })

@@ -110,6 +110,12 @@ pub trait Background {
         let _ = is_short;
     }
 
+    /// Keeps the caches to one of `parts` equal parts of those that the process has. Call it
+    /// between batches.
+    fn keep_to(&mut self, parts: u16) {
+        let _ = parts;
+    }
+
     /// Call this about once a second with the free bytes on the disk. Deleted and overwritten data
     /// then free their space even when there are hardly any writes.
     fn tidy(&mut self, free_bytes: u64) {

@@ -100,7 +100,12 @@ fn weight(overlay: &EngineStats) -> u64 {
 pub struct DiskEngine {
     resident: Resident,
     base: Arc<Base>,
+    /// Its part of `whole`, which it shares with the other `parts` of the process.
     options: DiskOptions,
+    whole: DiskOptions,
+    parts: u16,
+    /// Caches of another size, for another thread to free.
+    replaced: Vec<(RecordCache, Marks)>,
     /// The memory of dropped overlays that is still to be freed. Each queue stays here as long as a
     /// view may add to it.
     garbage: Vec<Reclaim>,
@@ -140,7 +145,8 @@ impl fmt::Debug for DiskEngine {
 }
 
 impl DiskEngine {
-    fn new(base: Base, meta: Meta, options: DiskOptions) -> Self {
+    fn new(base: Base, meta: Meta, whole: DiskOptions, parts: u16) -> Self {
+        let options = whole.part(parts);
         let note = base.home().note();
         let figures = base.figures();
         Self {
@@ -156,6 +162,9 @@ impl DiskEngine {
             },
             base: Arc::new(base),
             options,
+            whole,
+            parts,
+            replaced: Vec::new(),
             garbage: Vec::new(),
             applied: meta.applied,
             durable: meta.applied,
@@ -517,7 +526,7 @@ impl Engine for DiskEngine {
                 + self.resident.cache.bytes()
                 + self.resident.ranges.bytes()
                 + self.resident.marks.bytes()
-                + self.base.cached_bytes(),
+                + self.base.cached_bytes(self.parts),
             waiting_bytes: if views == 0 { garbage } else { 0 },
             held_bytes: if views == 0 {
                 0
@@ -677,6 +686,10 @@ impl Background for DiskEngine {
     fn save_space(&mut self, is_short: bool) {
         self.wanted.compaction |= is_short && !self.space.is_short;
         self.space.is_short = is_short;
+    }
+
+    fn keep_to(&mut self, parts: u16) {
+        self.resize(parts);
     }
 
     fn tidy(&mut self, free_bytes: u64) {

@@ -133,6 +133,9 @@ pub struct Config {
     /// Its part of the limits of the process.
     #[doc(hidden)]
     pub share: Share,
+    /// Counts the member of a shard among those of its process, until the last clone is dropped.
+    #[doc(hidden)]
+    pub counted: Option<Arc<quorate_replica::SharedLoad>>,
     /// Starts the members of its shards, in place of [`Node::start_async`](crate::Node).
     #[doc(hidden)]
     pub shard_starter: Option<Arc<dyn ShardStarter>>,
@@ -163,12 +166,18 @@ impl Config {
             max_memory_bytes: self.max_memory_bytes,
             share: self.share,
             eviction_policy: self.eviction_policy,
-            snapshot_log_bytes: self.snapshot_log_bytes,
+            snapshot_log_bytes: self.own_snapshot_log_bytes(),
             entries_kept: self.entries_kept,
             scrub_every: self.scrub_every,
             patience: self.patience,
             busy_reply_threshold: self.busy_reply_threshold,
         }
+    }
+
+    /// A shard has only its part of [`Config::snapshot_log_bytes`].
+    pub(crate) fn own_snapshot_log_bytes(&self) -> u64 {
+        let share = if self.sharding.shard() == 0 { Share::WHOLE } else { self.share };
+        share.of_u64(self.snapshot_log_bytes)
     }
 
     /// Leaves this node its part of the limits of the process, beside `shards` others.
@@ -239,6 +248,7 @@ impl Config {
             sharding: Sharding::Unsupported,
             origin: None,
             share: Share::WHOLE,
+            counted: None,
             shard_starter: None,
         }
     }

@@ -5,6 +5,7 @@ pub(crate) mod disk;
 pub(crate) mod failure_detector;
 pub(crate) mod gossip;
 pub(crate) mod isolation;
+pub(crate) mod machines;
 pub(crate) mod round_trips;
 pub(crate) mod split;
 pub(crate) mod stretch;

@@ -2,6 +2,7 @@
 //! `shards` runs the members of a machine, and passes on what each must know of the others.
 
 pub(crate) mod directories;
+mod limits;
 pub mod links;
 mod splits;
 
@@ -31,6 +32,7 @@ use crate::start_error::StartError;
 
 pub use crate::events::of_shards::ShardEvent;
 pub use crate::figures::Durations;
+pub use crate::health::machines::Obstacles;
 pub use directories::{WITHOUT_SETTING, cluster_of_shard, directory_of};
 pub use quorate_consensus::Share;
 pub use quorate_consensus::peers::{Sharding, named_shard};
@@ -59,7 +61,7 @@ pub trait ShardStarter: std::fmt::Debug + Send + Sync {
 pub struct RootReport {
     /// `None` until the root has its state.
     pub layout: Option<Arc<Layout>>,
-    /// The smallest memory limit of all machines.
+    /// The memory limit for this machine's sum: the smallest of all, while they have all shards.
     pub smallest_memory_bytes: u64,
     /// The names and peer addresses of the other machines.
     others: Vec<(String, String)>,
@@ -119,12 +121,18 @@ impl Node {
         self.driver.borrow().replica.no_leader()
     }
 
-    /// The settings for the member of `shard` on the machine of this root.
+    /// The settings for the member of `shard` on the machine of this root. The other members leave
+    /// it a part of the process's limits while they exist, so also while it loads its data.
     pub fn config_of_shard(&self, shard: ShardId) -> Config {
-        let local = &self.driver.borrow().local;
-        let (mut config, shards) = (local.config.clone(), local.identity.shards);
-        config.divide(shards);
+        let Driver { local, replica, .. } = &*self.driver.borrow();
+        let counted = replica.neighbours().map(|it| Arc::new(it.count_member()));
+        let now = replica.neighbours().map_or(1, |it| it.share().members());
+        // More may be about to start: at the start of the process, or when it has just joined.
+        let all = replica.layout().filter(|it| it.placement.is_empty()).map(|it| it.map.count());
+        let mut config = local.config.clone();
+        config.divide((now.max(config.share.members()) - 1).max(all.unwrap_or(0)));
         Config {
+            counted,
             data_dir: directory_of(&config.data_dir, shard),
             sharding: Sharding::Shard { shard: shard.0, root: local.identity.cluster },
             // It looks for the members of the root, see `follow_root`.
@@ -134,7 +142,6 @@ impl Node {
             learner: true,
             zone: String::new(),
             replace_lost: true,
-            snapshot_log_bytes: config.share.of_u64(config.snapshot_log_bytes),
             ..config
         }
     }
@@ -168,7 +175,10 @@ impl Node {
         let reached = others.clone().filter(|(node, ..)| replica.is_reachable(*node));
         RootReport {
             layout: replica.layout().cloned(),
-            smallest_memory_bytes: health.gossip.smallest_memory(replica.own_memory_limit()),
+            smallest_memory_bytes: match replica.layout() {
+                Some(layout) if !layout.placement.is_empty() => replica.own_memory_limit(),
+                _ => health.gossip.smallest_memory(replica.own_memory_limit()),
+            },
             seeds: reached.map(|(.., addr)| addr).collect(),
             others: others.map(|(node, _, addr)| (replica.name_of(node), addr)).collect(),
             closed: replica.why_closed_to_clients().map(str::to_owned),
@@ -226,13 +236,6 @@ impl Node {
     pub async fn read_index(&self) -> Result<u64, Error> {
         barrier(self, Consistency::Linearizable).await?;
         Ok(self.with(|it| it.replica.applied().0))
-    }
-
-    /// From now on, this member shares the limits of its process with `neighbours`.
-    pub fn share_process(&self, neighbours: Neighbours) {
-        let Driver { local, replica, tracking, .. } = &mut *self.driver.borrow_mut();
-        tracking.keep_to(neighbours.share());
-        replica.share_process(neighbours, !local.is_shard());
     }
 
     /// Tells a root which of its members no shard needs. It removes no others.

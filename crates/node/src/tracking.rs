@@ -92,10 +92,11 @@ impl Tracking {
         self.table.keys_max = keys_max;
     }
 
-    /// Keeps to this part of the memory. The root and all shards have the same prefixes, so they
-    /// must have the same share: only the root can refuse a client.
-    pub(crate) fn keep_to(&mut self, share: Share) {
-        (self.table.bytes_max, self.prefixes.share) = (share.of(TRACKED_BYTES_MAX), share);
+    /// Keeps to this part of the memory. Only the root can refuse a client, so a shard takes all
+    /// prefixes that a root has taken, perhaps when its part was larger.
+    pub(crate) fn keep_to(&mut self, share: Share, is_shard: bool) {
+        self.table.bytes_max = share.of(TRACKED_BYTES_MAX);
+        self.prefixes.share = if is_shard { Share::WHOLE } else { share };
     }
 
     fn enter(&mut self, queue: Rc<Invalidations>) -> ClientId {

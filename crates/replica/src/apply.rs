@@ -144,6 +144,9 @@ impl Replica {
             let cost =
                 placed.iter().map(|(_, reads)| reads.cost).fold(entry::cost(bytes), Ord::max);
             is_long = entry::is_long(bytes);
+            if entry.index <= self.told_to && !is_long {
+                self.judge_slots_of_entry(bytes);
+            }
             if !is_long && cost != EntryCost::Short && !planted::is(Planted::NoBudget) {
                 // No client may hear of an entry that is rolled back: its answers would come twice.
                 let mut answers = std::mem::take(&mut self.apply_queue.answers);

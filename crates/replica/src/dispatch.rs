@@ -37,6 +37,9 @@ impl Replica {
         if let Some(refusal) = self.refusal(call.db, call.spec, call.args) {
             return pipeline.refuse(refusal);
         }
+        if quorate_api::scope::may_refuse(call.spec) {
+            self.judge_slots(call);
+        }
         let kind = if call.spec.asked_for(call.args).is_write() {
             self.local.count_arguments(call.args.len());
             let is_staged = staging::may_be_staged(self.local.machine.keyspace_mut(), call);
@@ -92,6 +95,7 @@ impl Replica {
         if let Some(refusal) = self.transaction_refusal(transaction) {
             return pipeline.refuse(refusal);
         }
+        self.judge_slots_of(transaction);
         if kind.is_write() {
             self.local.count_arguments(args + transaction.watches.len());
         }

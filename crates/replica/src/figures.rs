@@ -164,6 +164,7 @@ impl Replica {
         // If the record is not in memory, the figure is not worth waiting for the disk.
         status.scripts = keyspace.code().script_count().unwrap_or_default();
         status.script_calls = self.scripts.shared.counts.all();
+        status.cross_slot = self.cross_slot();
         status.script_reruns = self.scripts.on_lane + self.reads.deferred.with_scripts;
         status.keyspace_hits = counters.hits;
         status.keyspace_misses = counters.misses;

@@ -38,6 +38,8 @@ pub enum Frame {
         lagging: bool,
         disk_delay_ms: u64,
         alarms: u64,
+        /// About the sender's machine; encoded by the node.
+        more: Bytes,
     },
     /// An administrative request for the leader, encoded by the node.
     AdminAsk { number: u64, request: Bytes },
@@ -166,6 +168,7 @@ impl Frame {
                 lagging,
                 disk_delay_ms,
                 alarms,
+                ..
             } => {
                 let ((index, digest), lagging) = (checkpoint.unwrap_or_default(), lagging.into());
                 head(
@@ -210,6 +213,7 @@ impl Frame {
             | Self::ReadPass { part: rest, .. }
             | Self::ReadPassed { answer: rest, .. }
             | Self::Archive { report: rest }
+            | Self::Health { more: rest, .. }
             | Self::Subscriptions { counts: rest, .. } => out.extend_from_slice(rest),
             Self::AdminAsk { request: bytes, .. }
             | Self::AdminAnswer { answer: bytes, .. }
@@ -307,6 +311,7 @@ fn read_health(reader: &mut Reader) -> Result<Frame, DecodeError> {
         disk_delay_ms: reader.varint()?,
         // Earlier versions do not send the alarms.
         alarms: if reader.left() == 0 { 0 } else { reader.varint()? },
+        more: reader.rest(),
     })
 }
 
@@ -380,6 +385,7 @@ mod tests {
                 lagging: false,
                 disk_delay_ms: 0,
                 alarms: 0,
+                more: Bytes::new(),
             },
             Frame::Health {
                 wall_ms: 5,
@@ -388,6 +394,7 @@ mod tests {
                 lagging: true,
                 disk_delay_ms: 1 << 20,
                 alarms: 1 << 10,
+                more: Bytes::from_static(b"more"),
             },
             Frame::AdminAsk { number: 2, request: Bytes::from_static(b"r") },
             Frame::AdminAnswer { number: 2, answer: Bytes::from_static(b"a") },
@@ -422,21 +429,22 @@ mod tests {
     }
 
     #[test]
-    fn what_a_later_version_adds_to_health_gossip_is_left_out() {
-        let health = Frame::Health {
+    fn what_a_later_version_adds_to_health_gossip_is_left_to_the_node() {
+        let health = |more| Frame::Health {
             wall_ms: 5,
             checkpoint: Some((Index(64), 7)),
             max_memory_bytes: 1,
             lagging: true,
             disk_delay_ms: 9,
             alarms: 0,
+            more: Bytes::from_static(more),
         };
         let mut out = Vec::new();
-        health.encode(GroupId(1), &mut out);
+        health(b"").encode(GroupId(1), &mut out);
         let without_alarms = Bytes::copy_from_slice(out.strip_suffix(&[0]).unwrap());
-        assert_eq!(Frame::decode(without_alarms), Ok((GroupId(1), health.clone())));
+        assert_eq!(Frame::decode(without_alarms), Ok((GroupId(1), health(b""))));
         out.extend_from_slice(b"\x01\xff and more");
-        assert_eq!(Frame::decode(out.into()), Ok((GroupId(1), health)));
+        assert_eq!(Frame::decode(out.into()), Ok((GroupId(1), health(b"\x01\xff and more"))));
         let unknown = Frame::decode(Bytes::from_static(b"\xc8\x01to come"));
         assert_eq!(unknown, Err(DecodeError::Tag(200)));
     }

@@ -28,7 +28,7 @@ use crate::lanes::Lanes;
 use crate::links::{COMMITTED_FORMAT, Links};
 use crate::listeners::Listeners;
 use crate::members::Members;
-use crate::memory_share::{Level, MemoryShare};
+use crate::memory_share::{Level, MachineLoad, MemoryShare, Neighbours};
 use crate::observer::Observer;
 use crate::session::{Pipeline, Waiter};
 use crate::settings::Settings;
@@ -516,7 +516,10 @@ impl Local {
         (self.memory_limit, self.memory_reserve) = (smallest_bytes, reserve(smallest_bytes));
         let views_bytes = (reserve(self.settings.max_memory_bytes) / 2).min(HELD_BYTES_MAX);
         self.views_bytes_max = self.settings.share.of_u64(views_bytes);
-        self.memory_share.iter_mut().for_each(|share| share.smallest_bytes = smallest_bytes);
+        let own_bytes = self.own_memory_limit();
+        if let Some(share) = &mut self.memory_share {
+            (share.smallest_bytes, share.machine_bytes) = (smallest_bytes, own_bytes);
+        }
         self.tell_neighbours();
     }
 
@@ -526,16 +529,51 @@ impl Local {
     pub(crate) fn tell_neighbours(&mut self) {
         let Some(share) = &mut self.memory_share else { return };
         let keyspace = self.machine.keyspace();
-        share.tell(keyspace.used_bytes(), keyspace.engine().stats().memory_bytes);
+        let used_bytes = keyspace.used_bytes();
+        let own_bytes = if keyspace.has_foreign() { keyspace.own_bytes() } else { used_bytes };
+        share.tell([used_bytes, own_bytes], keyspace.engine().stats().memory_bytes);
         let (evicts, whole) = (keyspace.eviction_policy().evicts(), reserve(share.smallest_bytes));
         if evicts {
-            share.tell_eviction(keyspace.can_evict() || keyspace.has_garbage());
+            share.tell_eviction(keyspace.can_evict(), keyspace.has_garbage());
         }
         self.memory_limit = share.limit(evicts);
         self.memory_reserve = if evicts { self.settings.share.of_u64(whole) } else { whole };
     }
 
-    /// The data and their limit. With shards these are the machine's, unless each evicts alone.
+    /// The other members of its process, if it has shards.
+    pub fn neighbours(&self) -> Option<&Neighbours> {
+        self.memory_share.as_ref().map(|share| &share.neighbours)
+    }
+
+    /// True until it has received its first state.
+    fn is_empty(&self) -> bool {
+        self.applied() <= Index(1)
+    }
+
+    /// A first snapshot will take at least its own size of memory. A later one replaces a state.
+    pub(crate) fn count_arriving(&mut self, bytes: u64) {
+        let counts = self.is_empty() && !self.keyspace().may_be_cold();
+        self.memory_share
+            .iter_mut()
+            .for_each(|it| it.arriving_bytes = if counts { bytes } else { 0 });
+    }
+
+    /// With shards: what the leader must know of this machine. A member that is still being fetched
+    /// tells nothing, because a shard must not refuse writes for a machine that it may never fit.
+    pub fn machine_load(&self) -> Option<MachineLoad> {
+        self.memory_share.as_ref().filter(|_| !self.is_empty()).map(MemoryShare::load)
+    }
+
+    /// True if a leader that knows `told` would judge writes wrongly.
+    pub fn has_load_changed(&self, told: Option<MachineLoad>) -> bool {
+        let (keyspace, load) = (self.keyspace(), self.machine_load());
+        let (told, evicts) =
+            (told.unwrap_or(MachineLoad::unknown(u64::MAX)), keyspace.eviction_policy().evicts());
+        load.is_some_and(|load| load.differs(told, keyspace.used_bytes(), evicts))
+    }
+
+    /// The data and their limit. With shards these are those of the fullest machine, unless each
+    /// shard evicts alone.
     #[inline]
     pub(crate) fn level(&self) -> Level {
         let keyspace = self.keyspace();
@@ -543,7 +581,7 @@ impl Local {
             Some(share) if !keyspace.eviction_policy().evicts() => {
                 share.level(keyspace.used_bytes())
             }
-            _ => Level::own(keyspace.used_bytes(), self.memory_limit),
+            _ => Level::own(keyspace.own_bytes(), self.memory_limit),
         }
     }
 

@@ -45,6 +45,7 @@ impl Replica {
         if !self.tickets.clients.followers.is_empty() {
             on.ask_for_commits();
         }
+        on.count_arriving(self.receiver.arriving.map_or(0, |(bytes, _)| bytes));
         on.tell_neighbours();
         self.limit.watch(on);
         self.limit.size_tables(on, writes);

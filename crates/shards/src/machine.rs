@@ -78,7 +78,7 @@ impl Machine {
     /// majority to vote.
     pub fn start(env: &Env, root: Node, shards: u16) -> Self {
         let (news, woken) = mpsc::channel(1);
-        let neighbours = Neighbours::new(shards);
+        let neighbours = Neighbours::default();
         root.share_process(neighbours.clone());
         let machine = Self(Rc::new(Parts {
             env: env.clone(),

@@ -233,6 +233,11 @@ fn traffic(figures: &mut Figures, status: &Status) {
         "Reads that did not find their key.",
         status.keyspace_misses,
     );
+    figures.counter(
+        "cross_slot_requests_total",
+        "In a cluster without shards: requests that shards would refuse, estimated.",
+        status.cross_slot.count,
+    );
 }
 
 /// Without a schedule, the figures of backups have no values, so that no alert fires.

@@ -86,14 +86,17 @@ impl std::fmt::Debug for Inbox {
 impl Inbox {
     /// An empty one, for a member with this part of its process.
     pub fn new(share: Share) -> Self {
-        let (bytes_max, snapshot_bytes_max) =
-            (share.of(WAITING_BYTES_MAX), share.of(SNAPSHOT_BYTES_MAX));
-        Self(Rc::new(RefCell::new(State {
-            share,
-            bytes_max,
-            snapshot_bytes_max,
-            ..State::default()
-        })))
+        let inbox = Self(Rc::default());
+        inbox.keep_to(share);
+        inbox
+    }
+
+    /// Keeps to another part of the process.
+    pub fn keep_to(&self, share: Share) {
+        let mut state = self.0.borrow_mut();
+        (state.share, state.bytes_max) = (share, share.of(WAITING_BYTES_MAX));
+        state.snapshot_bytes_max = share.of(SNAPSHOT_BYTES_MAX);
+        state.wake_writers();
     }
 
     pub(super) fn share(&self) -> Share {

@@ -48,7 +48,7 @@ pub(super) struct Link {
     queue: RefCell<Outbox>,
     /// The limit for Raft's messages. Nobody repeats the other frames, which have the limits of
     /// their senders.
-    raft_bytes_max: usize,
+    raft_bytes_max: Cell<usize>,
     pub(super) up: Cell<bool>,
     closed: Cell<bool>,
     waker: RefCell<Option<Waker>>,
@@ -59,11 +59,15 @@ impl Link {
         Rc::new(Self {
             to,
             queue: RefCell::default(),
-            raft_bytes_max: share.of(QUEUE_BYTES_MAX),
+            raft_bytes_max: Cell::new(share.of(QUEUE_BYTES_MAX)),
             up: Cell::new(false),
             closed: Cell::new(false),
             waker: RefCell::default(),
         })
+    }
+
+    pub(super) fn keep_to(&self, share: Share) {
+        self.raft_bytes_max.set(share.of(QUEUE_BYTES_MAX));
     }
 
     pub(super) fn addr(&self) -> String {
@@ -96,7 +100,7 @@ impl Link {
         tail: Option<&Bytes>,
     ) -> bool {
         let mut queue = self.queue.borrow_mut();
-        let is_full = queue.bytes() > self.raft_bytes_max
+        let is_full = queue.bytes() > self.raft_bytes_max.get()
             && (kind == FrameKind::Raft || queue.bytes() > QUEUE_BYTES_MAX);
         if !self.up.get() || is_full {
             return false;

@@ -88,7 +88,7 @@ pub(super) struct Base {
     visible: SequenceNumberCounter,
     cache: Arc<Cache>,
     /// Memory for the filters of all levels but the first.
-    filter_bytes_max: u64,
+    filter_bytes_max: AtomicU64,
     /// How many files may stay open.
     files_max: usize,
     waste: Mutex<Waste>,
@@ -167,7 +167,7 @@ impl Base {
             seqno: SequenceNumberCounter::new(1),
             visible: SequenceNumberCounter::new(1),
             cache: Arc::clone(cache),
-            filter_bytes_max,
+            filter_bytes_max: AtomicU64::new(filter_bytes_max),
             files_max,
             waste: Mutex::default(),
             checked: Mutex::default(),
@@ -266,8 +266,13 @@ impl Base {
 
     /// A fresh tree beside this one.
     pub(super) fn successor(&self) -> Result<Self, EngineError> {
-        Ok(Self::open(self.home.successor()?, &self.cache, self.filter_bytes_max, self.files_max)?
-            .0)
+        Ok(Self::open(
+            self.home.successor()?,
+            &self.cache,
+            self.filter_bytes_max(),
+            self.files_max,
+        )?
+        .0)
     }
 
     /// The directory of this tree.
@@ -298,7 +303,7 @@ impl Base {
         // newer one.
         let mut replaced = self.replaced();
         let before = self.tables();
-        let tables = Arc::new(Tables::of(tree, before.as_deref(), self.filter_bytes_max));
+        let tables = Arc::new(Tables::of(tree, before.as_deref(), self.filter_bytes_max()));
         drop(before);
         let mut current = self.tables.write().unwrap_or_else(PoisonError::into_inner);
         replaced.extend(current.replace(tables));
@@ -550,9 +555,19 @@ impl Base {
         merged
     }
 
-    /// Bytes of blocks, filters and lists of parts in memory.
-    pub(super) fn cached_bytes(&self) -> u64 {
-        self.cache.size() + self.tables().map_or(0, |tables| tables.memory_bytes())
+    fn filter_bytes_max(&self) -> u64 {
+        self.filter_bytes_max.load(Ordering::Relaxed)
+    }
+
+    /// Changes the memory for filters, from the next change of the tables on.
+    pub(super) fn limit_filters(&self, bytes: u64) {
+        self.filter_bytes_max.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Bytes of blocks, filters and lists of parts in memory. So many `engines` share the blocks.
+    pub(super) fn cached_bytes(&self, engines: u16) -> u64 {
+        self.cache.size() / u64::from(engines)
+            + self.tables().map_or(0, |tables| tables.memory_bytes())
     }
 
     /// The tree's size. Reads the directory, so not for a thread that must not wait.

@@ -50,6 +50,15 @@ impl DiskOptions {
         Self { cache_bytes, flush_bytes }
     }
 
+    /// Those of one of `parts` engines in a process.
+    pub(super) fn part(self, parts: u16) -> Self {
+        let (parts, least) = (u64::from(parts.max(1)), self.flush_bytes.min(PART_FLUSH_BYTES_MIN));
+        Self {
+            cache_bytes: self.cache_bytes / parts,
+            flush_bytes: (self.flush_bytes / parts).max(least),
+        }
+    }
+
     /// The target size of a table. A table is synced in one go, so it should not be much larger
     /// than what a flush writes. But larger tables make the second level larger (this size times
     /// the number of runs merged into it), so that the level below is rewritten less often.
@@ -103,6 +112,7 @@ type Opened = Result<Option<DiskEngine>, EngineError>;
 
 /// Creates disk engines.
 pub struct DiskFactory {
+    /// Those of the whole process, as is the block cache, whose size can't change.
     options: DiskOptions,
     blocks: Arc<Cache>,
     /// How many files of one tree stay open.
@@ -137,6 +147,7 @@ impl DiskFactory {
     pub(super) fn opener(&self) -> Opener {
         Opener {
             options: self.options,
+            parts: self.parts,
             blocks: Arc::clone(&self.blocks),
             files_max: self.files_max.load(Ordering::Relaxed),
         }
@@ -150,15 +161,16 @@ impl DiskFactory {
 /// Opens states, on any thread.
 pub(super) struct Opener {
     options: DiskOptions,
+    parts: u16,
     blocks: Arc<Cache>,
     files_max: usize,
 }
 
 impl Opener {
     pub(super) fn open_at(&self, home: Home) -> Result<DiskEngine, EngineError> {
-        let (base, meta) =
-            Base::open(home, &self.blocks, self.options.filter_bytes(), self.files_max)?;
-        Ok(DiskEngine::new(base, meta, self.options))
+        let filter_bytes = self.options.part(self.parts).filter_bytes();
+        let (base, meta) = Base::open(home, &self.blocks, filter_bytes, self.files_max)?;
+        Ok(DiskEngine::new(base, meta, self.options, self.parts))
     }
 
     /// The newest complete state in `dir`. Everything else there is removed.
@@ -249,12 +261,9 @@ impl EngineFactory for DiskFactory {
     }
 
     fn part(&self, parts: u16) -> Option<Arc<dyn EngineFactory>> {
-        let cache_bytes = self.options.cache_bytes / u64::from(parts) * u64::from(self.parts);
         let files = self.files_max.load(Ordering::Relaxed) * usize::from(self.parts);
         let files_max = AtomicUsize::new((files / usize::from(parts)).clamp(FILES_MIN, FILES_MAX));
-        let whole = DiskOptions::with_cache(cache_bytes * u64::from(parts));
-        let flush_bytes = (whole.flush_bytes / u64::from(parts)).max(PART_FLUSH_BYTES_MIN);
-        let options = DiskOptions { cache_bytes, flush_bytes };
-        Some(Arc::new(Self { files_max, parts, ..Self::new(options) }))
+        let (options, blocks) = (self.options, Arc::clone(&self.blocks));
+        Some(Arc::new(Self { options, blocks, files_max, parts, ahead: Mutex::default() }))
     }
 }

@@ -161,6 +161,13 @@ impl RangeCache {
         *self = Self { grouping, last, loading, dropped, ..Self::new(self.bytes_max) };
     }
 
+    /// Gives the cache another size. Loads that were planned for the old one might never fit.
+    pub(super) fn resize(&mut self, bytes_max: u64) {
+        self.bytes_max = bytes_max;
+        (self.missed, self.due) = Default::default();
+        self.make_space();
+    }
+
     pub(super) fn grouping(&self) -> Option<Grouping> {
         self.grouping
     }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use super::DiskEngine;
 use super::base::{Changes, Compacted, Compaction, Figures, RUNS_BEHIND};
+use super::cache::RecordCache;
 use super::errors::is_full;
+use super::marks::Marks;
 use super::ranges::Loaded;
 use super::waste::Pace;
 use super::wire::Meta;
@@ -74,6 +76,9 @@ const PURGE_RECORDS: u64 = 16 * 1024;
 /// After this many calls of `tidy` without a flush of a full overlay, the engine is at rest and
 /// merges tables even for a small gain. It looks for such a gain at this interval, too.
 const QUIET: u32 = 10;
+
+/// A cache keeps its size while that differs from its part by at most the part divided by this.
+const TOLERATED_PART: u64 = 8;
 
 /// Whether the disk has space.
 #[derive(Debug, Default)]
@@ -188,8 +193,30 @@ impl DiskEngine {
         Some(Work::new(WorkKind::Flush, move || garbage.finish()))
     }
 
-    /// Frees or loads ranges of the cache.
+    /// The tables of records and marks have fixed sizes, so they begin anew, and are empty. A cache
+    /// that is nearly right is worth more than that.
+    pub(super) fn resize(&mut self, parts: u16) {
+        assert!(!self.in_batch, "the marks have the changes of an open batch");
+        let (new, old) = (self.whole.part(parts), self.options.cache_bytes);
+        self.parts = parts.max(1);
+        if new.cache_bytes.abs_diff(old) <= new.cache_bytes / TOLERATED_PART {
+            return;
+        }
+        self.options = new;
+        let resident = &mut self.resident;
+        let cache =
+            std::mem::replace(&mut resident.cache, RecordCache::new(new.record_cache_bytes()));
+        let marks = std::mem::replace(&mut resident.marks, Marks::new(new.marks_bytes()));
+        self.replaced.push((cache, marks));
+        resident.ranges.resize(new.range_cache_bytes());
+        self.base.limit_filters(new.filter_bytes());
+    }
+
+    /// Frees caches, or loads ranges.
     fn range_work(&mut self) -> Option<Work> {
+        if let Some(caches) = self.replaced.pop() {
+            return Some(Work::new(WorkKind::Flush, move || drop(caches)));
+        }
         if let Some(dropped) = self.resident.ranges.take_dropped() {
             return Some(Work::new(WorkKind::Flush, move || drop(dropped)));
         }

@@ -78,7 +78,11 @@ impl Driver {
                 lagging,
                 disk_delay_ms,
                 alarms,
+                more,
             } => {
+                if let Err(error) = self.health.gossip.machines.hear(&self.replica, from, more) {
+                    tracing::warn!(from = from.0, %error, "malformed end of a health report");
+                }
                 let told =
                     HealthReport { wall_ms, max_memory_bytes, lagging, disk_delay_ms, alarms };
                 self.health.gossip.heard(from, told, self.local.boottime());

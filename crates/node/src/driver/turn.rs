@@ -98,6 +98,7 @@ impl Driver {
     fn tick(&mut self) -> Result<(), Stop> {
         self.health.gossip.check_clock(&self.local, &mut self.replica);
         self.replica.tick_commands()?;
+        self.follow_neighbours();
         self.registration.leave_when_removed(&self.local)?;
         let addresses = &self.membership.addresses;
         self.take_over.on_tick(&self.local, &mut self.replica, addresses, &self.registration)?;

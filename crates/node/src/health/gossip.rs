@@ -10,13 +10,14 @@ use std::time::Duration;
 
 use quorate_api::alarm::{AlarmKind, AlarmKinds};
 use quorate_consensus::peers::LinkKind;
-use quorate_consensus::{GroupRole, NodeId};
+use quorate_consensus::{GroupRole, Index, NodeId};
 use quorate_env::Mono;
 use quorate_replica::divergence::FRESH;
 use quorate_replica::frames::Frame;
-use quorate_replica::{Replica, Witness};
+use quorate_replica::{MachineLoad, Replica, Witness};
 
 use super::stretch::Stretch;
+use crate::health::machines::Machines;
 use crate::local::LocalNode;
 
 /// A disk that takes longer for a write is too slow to lead. Clients begin to notice this delay,
@@ -25,6 +26,9 @@ pub(crate) const SLOW: Duration = Duration::from_millis(500);
 
 /// The delay that is reported for a full disk.
 pub(crate) const NO_SPACE: Duration = Duration::from_secs(3600);
+
+/// With shards, machines count as equally full if they differ by their limit divided by this.
+const ALIKE_PART: u64 = 16;
 
 const PERIOD: Duration = Duration::from_secs(1);
 /// How far a wall clock may be from the majority's for its node to lead.
@@ -103,6 +107,9 @@ pub(crate) struct Gossip {
     alarms: AlarmKinds,
     /// The memory limit and the alarms in its last report.
     told: (u64, AlarmKinds),
+    /// The delay of the disk in its last report.
+    disk_delay_ms: u64,
+    pub(crate) machines: Machines,
 }
 
 impl Gossip {
@@ -156,13 +163,27 @@ impl Gossip {
         self.heard.values().map(|heard| heard.told.max_memory_bytes).min().unwrap_or(own).min(own)
     }
 
-    /// The members whose memory limit is the smallest.
-    pub(crate) fn with_smallest_memory(&self, replica: &Replica) -> Vec<NodeId> {
-        let own = replica.own_memory_limit();
-        let smallest = self.smallest_memory(own);
-        let others = self.heard.iter().map(|(node, heard)| (*node, heard.told.max_memory_bytes));
-        let all = others.chain([(replica.node(), own)]);
-        all.filter(|(_, bytes)| *bytes == smallest).map(|(node, _)| node).collect()
+    /// The machines of the other members, with their loads as of `now`, or only with their limits.
+    fn loads(&self, now: Option<Mono>) -> impl Iterator<Item = (NodeId, MachineLoad)> {
+        self.heard.iter().map(move |(node, heard)| {
+            let load = now.and_then(|now| self.machines.load(*node, now));
+            (*node, load.unwrap_or(MachineLoad::unknown(heard.told.max_memory_bytes)))
+        })
+    }
+
+    /// The members that have the least room for data. Without shards, that is their limit.
+    pub(crate) fn fullest(&self, replica: &Replica) -> Vec<(NodeId, MachineLoad)> {
+        let own =
+            replica.machine_load().unwrap_or(MachineLoad::unknown(replica.own_memory_limit()));
+        let mut all =
+            Vec::from_iter(self.loads(Some(replica.boottime())).chain([(replica.node(), own)]));
+        let evicts = replica.keyspace().eviction_policy().evicts();
+        let least =
+            all.iter().map(|(_, load)| *load).min_by_key(|load| load.room(evicts)).unwrap_or(own);
+        let is_exact = evicts || replica.neighbours().is_none();
+        let alike = if is_exact { 0 } else { least.limit_bytes / ALIKE_PART };
+        all.retain(|(_, load)| load.room(evicts) <= least.room(evicts) + i128::from(alike));
+        all
     }
 
     /// True when `node` has reported that its clock makes it a bad leader.
@@ -207,15 +228,11 @@ impl Gossip {
         // other machines would hand leads back to it, to spread them.
         let least = if local.is_shard() && replica.is_ending() { SLOW } else { Duration::ZERO };
         let disk_delay = disk_delay(replica).max(least);
-        let report = Frame::Health {
-            wall_ms: local.env.clock.wall_ms(),
-            checkpoint: replica.checkpoint_to_tell(),
-            max_memory_bytes: replica.own_memory_limit(),
-            lagging: !self.clocks.may_lead(),
-            disk_delay_ms: u64::try_from(disk_delay.as_millis()).unwrap_or(u64::MAX),
-            alarms: self.alarms.0,
-        };
+        self.disk_delay_ms = u64::try_from(disk_delay.as_millis()).unwrap_or(u64::MAX);
+        let checkpoint = replica.checkpoint_to_tell();
+        let report = self.report(local, replica, checkpoint);
         let members = configuration.members();
+        self.machines.keep(&members);
         // Also report to senders that are not in our configuration. A node that is new or behind
         // learns of them only from a leader, and they can't ask for votes without knowing its
         // clock.
@@ -235,6 +252,33 @@ impl Gossip {
         }
         replica.tell_finding();
         replica.judge_state();
+    }
+
+    fn report(
+        &mut self,
+        local: &LocalNode,
+        replica: &Replica,
+        checkpoint: Option<(Index, u64)>,
+    ) -> Frame {
+        Frame::Health {
+            wall_ms: local.env.clock.wall_ms(),
+            checkpoint,
+            max_memory_bytes: replica.own_memory_limit(),
+            lagging: !self.clocks.may_lead(),
+            disk_delay_ms: self.disk_delay_ms,
+            alarms: self.alarms.0,
+            more: self.machines.tell(local, replica),
+        }
+    }
+
+    /// With shards, on each tick: tells the leader at once if this machine's load has changed much.
+    pub(crate) fn follow_loads(&mut self, local: &LocalNode, replica: &mut Replica) {
+        self.update_replica(replica);
+        if let Some(leader) = replica.leader().filter(|leader| *leader != replica.node())
+            && self.machines.has_news(replica)
+        {
+            replica.send_frame(leader, LinkKind::Control, &self.report(local, replica, None));
+        }
     }
 
     /// Changes this node's memory limit, from the next command on.
@@ -325,6 +369,9 @@ impl Gossip {
     /// Gives the replica the smallest memory limit, and the members whose disks are full.
     pub(crate) fn update_replica(&self, replica: &mut Replica) {
         let memory_limit = self.smallest_memory(replica.own_memory_limit());
+        // A follower hears of the loads too late to refuse a write by them.
+        let now = replica.is_elected().then(|| replica.boottime());
+        replica.set_other_machines(self.loads(now).map(|(_, load)| load));
         replica.set_cluster_limits(memory_limit, self.slower_than(NO_SPACE));
     }
 

@@ -75,7 +75,10 @@ pub(crate) fn fit(
         }
         identity.save(disk, &config.data_dir)?;
     }
-    let shards = identity.shards.max(config.sharding.shards());
+    // Only the first parts depend on this. They follow the members that really run.
+    let had = || disk.list(&config.data_dir.join("shards")).map_or(0, |all| all.len());
+    let had = (identity.shards != 0).then(|| u16::try_from(had()).unwrap_or(u16::MAX));
+    let shards = had.unwrap_or(config.sharding.shards());
     if shards != 0 {
         config.divide(shards);
     }

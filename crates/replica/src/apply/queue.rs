@@ -73,6 +73,10 @@ impl ApplyQueue {
         }
     }
 
+    pub(crate) fn keep_to(&mut self, share: Share) {
+        self.bytes_max = share.of(BYTES_MAX);
+    }
+
     /// The entries, in order.
     pub(crate) fn unapplied(&self) -> impl DoubleEndedIterator<Item = &Committed> {
         self.on_lane.iter().chain(self.entries.iter().map(|waiting| &waiting.entry))

@@ -14,7 +14,7 @@ use quorate_keyspace::{Keyspace, Sizes};
 
 use crate::entry::{EntryCost, Parts, Work};
 use crate::local::{Local, RESERVE_BYTES_MIN};
-use crate::memory_share::Level;
+use crate::memory_share::{Level, MemoryShare};
 use crate::propose::carried::Carried;
 use crate::tickets::queue::Attempts;
 use crate::write::batch::Writes;
@@ -194,7 +194,7 @@ impl DataLimit {
     /// On each tick: the leader sizes the system's tables for the memory limit.
     pub(crate) fn size_tables(&mut self, on: &Local, writes: &mut Writes) {
         // A share moves with the data of other shards, and a table that shrinks loses records.
-        let steady = on.memory_share.as_ref().map(|it| it.equal_part(it.smallest_bytes));
+        let steady = on.memory_share.as_ref().map(MemoryShare::steady_part);
         if let Some(bytes) = on.keyspace().limit_to_store(steady.unwrap_or(on.memory_limit)) {
             writes.push_setting(
                 on,

@@ -8,13 +8,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_api::acl::Roster;
 use quorate_consensus::peers::ClusterId;
-use quorate_consensus::{Body, Change, Group, Index, NodeId, ProposeError, Term};
+use quorate_consensus::{Body, Change, Group, Index, NodeId, ProposeError, Share, Term};
 use quorate_env::Mono;
 
 use super::Replica;
 use crate::effects::Stop;
 use crate::links::Transport;
-use crate::memory_share::{MemoryShare, Neighbours};
+use crate::memory_share::{MachineLoad, MemoryShare, Neighbours};
 use crate::observer::Observer;
 use crate::session::{Owned, Pipeline};
 use crate::snapshots::disk_share::Measured;
@@ -205,9 +205,26 @@ impl Replica {
         self.tickets.clients.scale = neighbours.blocked.clone();
         self.staging.staged = neighbours.staged.clone();
         let (smallest_bytes, on) = (self.local.smallest_memory_bytes(), &mut self.local);
-        on.settings.share = neighbours.share();
         on.memory_share = Some(MemoryShare::new(neighbours, is_root, smallest_bytes));
         on.take_smallest_limit(smallest_bytes);
+    }
+
+    /// Keeps to another part of the limits of the process.
+    pub fn keep_to(&mut self, share: Share, snapshot_log_bytes: u64) {
+        let on = &mut self.local;
+        (on.settings.share, on.settings.snapshot_log_bytes) = (share, snapshot_log_bytes);
+        on.log.borrow_mut().keep_to(share);
+        on.group.iter_mut().for_each(|group| group.keep_to(share));
+        self.apply_queue.keep_to(share);
+        on.take_smallest_limit(on.smallest_memory_bytes());
+    }
+
+    /// With shards: sets the loads of the machines of the other members. They count from the next
+    /// [`Replica::set_cluster_limits`] on.
+    pub fn set_other_machines(&mut self, loads: impl Iterator<Item = MachineLoad>) {
+        if let Some(share) = &mut self.local.memory_share {
+            share.hear(loads);
+        }
     }
 
     /// Records that the wall clock, which shows `wall_ms` at `now`, is right according to

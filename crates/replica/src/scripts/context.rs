@@ -84,9 +84,9 @@ impl ScriptContext {
     pub(crate) fn call(&mut self, words: &[Bytes], node: &ScriptNode) -> Called {
         match self.find(words) {
             Err(refusal) => Called::Answered(refusal),
-            Ok(spec) if spec.is_read() => Called::Command(spec),
-            Ok(spec) if spec.is_write() => {
-                self.full = None;
+            Ok(spec) if spec.is_read() || spec.is_write() => {
+                self.full = self.full.filter(|_| spec.is_read());
+                node.judge_call(self.db, spec, words);
                 Called::Command(spec)
             }
             Ok(spec) if publishes(spec) => {

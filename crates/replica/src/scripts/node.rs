@@ -7,11 +7,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use quorate_api::channels::Inquiry;
+use quorate_api::scope::{Need, Scope};
 use quorate_api::status::{REDIS_VERSION, ScriptCalls};
-use quorate_api::{Args, Reply, Spec, command};
+use quorate_api::{Args, OwnedArgs, Reply, Spec, command};
 use quorate_keyspace::Keyspace;
 use quorate_script::{CompiledLibraries, Flags, Halt, QUESTION_STEPS};
 
+use crate::cross_slot::{CrossSlots, name_of_script};
 use crate::listeners::{Inquirer, Listeners};
 use crate::local::Local;
 use crate::scripts::code::{Code, Wanted};
@@ -22,6 +24,7 @@ use crate::scripts::running_functions::RunningFunctions;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Shared {
     pub(crate) counts: CallCounts,
+    pub(crate) cross_slots: CrossSlots,
     pub(crate) libraries: CompiledLibraries,
     pub(crate) running: RunningFunctions,
     pub(crate) lane_lua: LaneLua,
@@ -62,6 +65,10 @@ pub(crate) struct ScriptNode {
     /// The calls of the present run of a trial or a read. They are added to the shared counts only
     /// at its end, so that a run which starts again is not counted twice.
     calls: RefCell<Vec<ScriptCalls>>,
+    /// Without shards, while a script is judged and has not left it: the scope that it would have.
+    scope: Cell<Option<Scope>>,
+    /// Like `calls`: the scripts that shards would refuse, for how many they stand, and their time.
+    refused: RefCell<Vec<(String, u64, u64)>>,
     pub(crate) shared: Shared,
 }
 
@@ -94,7 +101,38 @@ impl ScriptNode {
             max_bytes: u64::MAX,
             policy: quorate_api::EvictionPolicy::NoEviction,
             calls: RefCell::new(Vec::with_capacity(16)),
+            scope: Cell::new(None),
+            refused: RefCell::default(),
             shared,
+        }
+    }
+
+    /// Before a script runs without shards. If it is to be [judged](crate::cross_slot), returns for
+    /// how many runs it stands; [`ScriptNode::end_judging`] must then follow.
+    #[inline]
+    pub(crate) fn begin_judging(&self, db: u8, spec: &Spec, args: Args<'_>) -> Option<u64> {
+        let count = self.shared.cross_slots.sample_script(args.at(1))?;
+        self.scope.set(match Need::of(db, spec, args) {
+            Ok(Need::One(scope)) => Some(scope),
+            Ok(Need::Nothing) => Some(Scope::Root),
+            _ => None,
+        });
+        Some(count)
+    }
+
+    /// The script that runs calls a command on data.
+    #[inline]
+    pub(crate) fn judge_call(&self, db: u8, spec: &Spec, words: &[Bytes]) {
+        if let Some(scope) = self.scope.get()
+            && scope.admit_call(db, spec, OwnedArgs::new(words).as_args()).is_err()
+        {
+            self.scope.set(None);
+        }
+    }
+
+    pub(crate) fn end_judging(&self, spec: &Spec, args: Args<'_>, count: u64, time_us: u64) {
+        if self.scope.take().is_none() {
+            self.refused.borrow_mut().push((name_of_script(spec, args), count, time_us / 1000));
         }
     }
 
@@ -153,6 +191,9 @@ impl ScriptNode {
 
     /// Ends the present run of a trial or a read. Its calls count only if it `has_result`.
     pub(crate) fn end_run(&self, has_result: bool) {
+        for (name, count, at_ms) in self.refused.take().into_iter().filter(|_| has_result) {
+            self.shared.cross_slots.requests().note(&name, count, at_ms);
+        }
         for noted in self.calls.borrow_mut().drain(..).filter(|_| has_result) {
             if let Some([calls, failed]) = self.shared.counts.0.get(noted.command as usize) {
                 calls.fetch_add(noted.calls, Ordering::Relaxed);

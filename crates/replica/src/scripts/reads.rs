@@ -136,10 +136,13 @@ impl ScriptRead {
             state.on_loop.map(|(keyspace, since)| (keyspace, ScriptBudget::new(keyspace, since)));
         let (node, killed, seed) = (&self.node, self.killed.as_deref(), self.seed);
         self.seed = seed.wrapping_add(1);
+        let (Command { db, spec, .. }, time_us) = (command, around.time_us);
+        let judged = around.scope.is_none().then(|| node.begin_judging(*db, spec, args)).flatten();
         let caller = Caller { state, node, around, budget, killed, seed, why: None };
         let lua = limited(lua, self.limits);
         let library = |function: &_| state.code.library_of(function);
         let (ran, caller) = lua.session(|lua| code.run(lua, invocation, library, (node, caller)));
+        judged.into_iter().for_each(|count| node.end_judging(spec, args, count, time_us));
         ran.map(Read::Reply)
             .or_else(|halt| caller.why.unwrap_or_else(|| reply_to(halt).map(Read::Reply)))
     }

@@ -90,6 +90,7 @@ impl Flushes {
         if self.tidied_at.is_none_or(|at| now.since(at) >= TIDIED_EVERY) {
             self.tidied_at = Some(now);
             if let Some(background) = on.machine.background() {
+                background.keep_to(on.settings.share.members());
                 background.tidy(on.disk_share.free_bytes());
             }
             on.start_engine_work();

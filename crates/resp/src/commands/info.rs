@@ -261,6 +261,12 @@ fn stats(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("evicted_keys", counts.evicted);
     lines.put("keyspace_hits", counts.hits);
     lines.put("keyspace_misses", counts.misses);
+    let cross_slot = &facts.status.cross_slot;
+    if !cross_slot.names.is_empty() {
+        lines.put("cross_slot_requests", cross_slot.count);
+        lines.put("cross_slot_last_time", cross_slot.last_ms / 1000);
+        lines.put("cross_slot_names", cross_slot.names.join(";"));
+    }
     let topics = facts.session.server.channels().counts();
     lines.put("pubsub_channels", topics.channels);
     lines.put("pubsub_patterns", topics.patterns);

@@ -45,7 +45,7 @@ pub(super) enum Merge {
 /// Divides a command whose keys are in several slots, or refuses it.
 pub(super) fn by_keys(layout: &Layout, call: &Call<'_>) -> Result<(Vec<Part>, Merge), Reply> {
     let &Call { spec, args, .. } = call;
-    if !matches!(spec.id, Id::Mget | Id::Exists | Id::Touch | Id::Del | Id::Unlink) {
+    if !quorate_api::scope::is_divided(spec.id) {
         return Err(several_slots());
     }
     // If only one shard refused the command, the others would still execute it.

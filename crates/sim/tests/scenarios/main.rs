@@ -25,6 +25,7 @@ mod lanes;
 mod leaderless;
 mod links;
 mod long;
+mod machines;
 mod memory;
 mod older_disk;
 mod overtaking;

@@ -42,6 +42,10 @@ impl WriteQueue {
         self.config.share
     }
 
+    pub(in crate::log) fn keep_to(&mut self, share: Share) {
+        self.config.share = share;
+    }
+
     pub(in crate::log) fn usual_bytes(&self) -> u64 {
         let share = self.config.share;
         let of_many =

@@ -212,3 +212,28 @@ fn records_that_were_never_flushed_are_absent_in_the_batch_that_deletes_them() {
     let is_absent = |key: &&Vec<u8>| matches!(engine.replaced(key).unwrap(), Replaced::Absent);
     assert_eq!(keys.iter().filter(is_absent).count(), keys.len());
 }
+
+#[test]
+fn the_caches_follow_the_engines_part_of_its_process() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut engine = fresh(dir.path(), DiskOptions { cache_bytes: 4 << 20, flush_bytes: 4 << 20 });
+    let keys = Vec::from_iter((0..4000_u32).map(u32::to_be_bytes));
+    keys.iter().for_each(|key| engine.put_copy(key, &[7; 200]).unwrap());
+    engine.write(1).unwrap();
+    engine.seal(b"").unwrap();
+    let mut cached = |parts| {
+        let background = engine.background_mut().unwrap();
+        background.keep_to(parts);
+        std::iter::from_fn(|| background.take_work()).for_each(crate::Work::run);
+        background.settle().unwrap();
+        let kept = keys.iter().filter(|key| engine.resident().get(*key).is_ok()).count();
+        let mut view = engine.view();
+        keys.iter().for_each(|key| assert_eq!(*view.get(key).unwrap().unwrap(), [7; 200]));
+        engine.background_mut().unwrap().admit(view.take_fetched());
+        (kept, keys.iter().filter(|key| engine.resident().get(*key).is_ok()).count())
+    };
+    assert!(matches!(cached(1), (_, 3000..)));
+    assert!(matches!(cached(10), (0, 200..400)));
+    assert!(matches!(cached(11), (200..400, 200..400)), "nearly the same size");
+    assert!(matches!(cached(1), (0, 3000..)));
+}

@@ -21,8 +21,9 @@ pub(super) fn alarm(
     let history =
         || History::of(&local.identity.cluster.to_string(), replica.keyspace().backups().1);
     let failure = if kind == AlarmKind::BackupFailed { history().failure } else { None };
+    let fullest = || Vec::from_iter(gossip.fullest(replica).into_iter().map(|(node, _)| node));
     let members = match kind {
-        AlarmKind::MemoryFull => names(replica, &gossip.with_smallest_memory(replica)),
+        AlarmKind::MemoryFull => names(replica, &fullest()),
         AlarmKind::BackupFailed => Vec::from_iter(failure.as_ref().map(|it| it.by.clone())),
         AlarmKind::Importing
         | AlarmKind::RaisedByHand
@@ -37,10 +38,10 @@ pub(super) fn alarm(
             format!("the last attempt, by {}, reports: {}", failure.by, failure.reason),
             TRIED_AGAIN.to_owned(),
         ),
-        None => cause_and_advice(kind, &members, (local, replica), archive),
+        None => cause_and_advice(kind, &members, (local, replica, gossip), archive),
     };
     if kind == AlarmKind::MemoryFull {
-        let mut silent = gossip.with_smallest_memory(replica);
+        let mut silent = fullest();
         silent.retain(|node| *node != replica.node() && !replica.is_reachable(*node));
         let silent = names(replica, &silent);
         if let Some(first) = silent.first() {
@@ -81,7 +82,7 @@ fn names(replica: &Replica, nodes: &[NodeId]) -> Vec<String> {
 fn cause_and_advice(
     kind: AlarmKind,
     members: &[String],
-    (local, replica): (&LocalNode, &Replica),
+    (local, replica, gossip): (&LocalNode, &Replica, &Gossip),
     archive: &ArchiveStatus,
 ) -> (String, String) {
     let who = &members.join(", ");
@@ -101,7 +102,7 @@ fn cause_and_advice(
                 format!("do what `quorate status --addr {addr}` says"),
             )
         }
-        AlarmKind::MemoryFull => memory_full(who, local, replica),
+        AlarmKind::MemoryFull => memory_full(who, (local, replica, gossip)),
         AlarmKind::DiskFull => (
             format!("the disk of {who} is full, or too small for more data"),
             format!("free space on the volume of {who}, enlarge it, or delete data"),
@@ -176,7 +177,10 @@ fn archive_gap(archive: &ArchiveStatus) -> (String, String) {
     }
 }
 
-fn memory_full(who: &str, local: &LocalNode, replica: &Replica) -> (String, String) {
+fn memory_full(
+    who: &str,
+    (local, replica, gossip): (&LocalNode, &Replica, &Gossip),
+) -> (String, String) {
     let policy = replica.keyspace().eviction_policy();
     let (eviction, or_else) = if !policy.evicts() {
         let or_else =
@@ -191,14 +195,19 @@ fn memory_full(who: &str, local: &LocalNode, replica: &Replica) -> (String, Stri
     // The memory of a disk engine is its cache, which says nothing about the data.
     let stats = (!local.config.keeps_on_disk()).then(|| replica.keyspace().engine().stats());
     // Advice that began with a shard's share would lower the limit.
-    let limit = replica.smallest_memory_bytes();
-    let needed = stats.map_or(0, |it| replica.machine_bytes_for(it.memory_bytes));
+    let (fullest, smallest) = (gossip.fullest(replica), replica.smallest_memory_bytes());
+    let limit = fullest.iter().map(|(_, load)| load.limit_bytes).min().unwrap_or(smallest);
+    let lowest = if limit == smallest { "the lowest " } else { "" };
+    let others = fullest.iter().map(|(_, load)| load.others_bytes).max().unwrap_or(0);
+    let needed = stats.map_or(0, |it| {
+        replica.machine_bytes_for(it.memory_bytes).max(it.memory_bytes.saturating_add(others))
+    });
     let raise = raising_memory(needed, limit);
     // Each shard evicts alone, so the machine may be far from its limit.
     let part = if local.is_shard() && policy.evicts() { "a shard's part of " } else { "" };
     let limit = size::rounded(limit);
     (
-        format!("the data has reached {part}the lowest max-memory, {limit} on {who}{eviction}"),
+        format!("the data has reached {part}{lowest}max-memory, {limit} on {who}{eviction}"),
         format!("delete keys, or run {raise} if the machines have that much memory{or_else}"),
     )
 }

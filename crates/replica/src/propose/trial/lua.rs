@@ -83,9 +83,12 @@ impl<'c, 't> Run<'_, '_, 'c, 't> {
         self.inputs.time_us.set(around.time_us + 1);
         around.heed(code.flags()?)?;
         let on_lane_us = self.inputs.loop_since.is_none().then_some(around.time_us);
-        let (calls, host) = (self.calls, (self.inputs.node, self.caller(around)));
+        let (node, time_us) = (self.inputs.node, around.time_us);
+        let judged = self.scope.is_none().then(|| node.begin_judging(db, spec, args)).flatten();
+        let (calls, host) = (self.calls, (node, self.caller(around)));
         let library = |function: &_| calls.borrow().keyspace.code().library_of(function);
         let (ran, mut caller) = code.run(self.lua, invocation.on_lane(on_lane_us), library, host);
+        judged.into_iter().for_each(|count| node.end_judging(spec, args, count, time_us));
         ran.map_err(|halt| why(halt, &mut caller))
     }
 

@@ -1,0 +1,94 @@
+//! Without shards: which requests would be refused with them.
+
+use super::{Need, Rule, Scope, is_divided, is_of_import, rule};
+use crate::command::Keys;
+use crate::{Args, CommandId as Id, Spec, Watch};
+
+/// Each member tells its names to all others once a second, so there are few, and they are short.
+const NAMES_MAX: usize = 8;
+const NAME_CHARS_MAX: usize = 64;
+
+/// The requests that shards would have refused.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CrossSlot {
+    /// How many there were. Beyond a few hundred of one kind, it is an estimate.
+    pub count: u64,
+    /// The time of the last one, in Unix milliseconds.
+    pub last_ms: u64,
+    /// The first few kinds: a command, `MULTI`, `script` and a SHA1, or `function` and a name.
+    pub names: Vec<String>,
+}
+
+impl CrossSlot {
+    /// The command by whose name transactions go.
+    pub const TRANSACTION: Id = Id::Multi;
+
+    /// Adds `count` requests of the kind `name`.
+    pub fn note(&mut self, name: &str, count: u64, at_ms: u64) {
+        (self.count, self.last_ms) = (self.count + count, self.last_ms.max(at_ms));
+        let name = || name.chars().filter(|it| !it.is_control()).take(NAME_CHARS_MAX);
+        if self.names.len() < NAMES_MAX && !self.names.iter().any(|known| known.chars().eq(name()))
+        {
+            self.names.push(name().collect());
+        }
+    }
+}
+
+/// False for a command that [`refuses`] lets pass with any arguments.
+#[inline]
+pub fn may_refuse(spec: &Spec) -> bool {
+    match spec.keys {
+        Keys { first, last, counted: 0, behind: None, stored: 0, .. } if first == last => {
+            matches!(spec.id, Id::Move | Id::Swapdb | Id::SortRo)
+        }
+        _ => !is_divided(spec.id),
+    }
+}
+
+/// Members send their own commands to their own group, with any keys.
+fn is_of_clients(spec: &Spec) -> bool {
+    !matches!(rule(spec), None | Some(Rule::Refused(_)))
+}
+
+/// True if shards would refuse this command outside of a transaction.
+pub fn refuses(db: u8, spec: &Spec, args: Args<'_>) -> bool {
+    let is_refused = || matches!(Need::of(db, spec, args), Ok(Need::SeveralSlots) | Err(_));
+    !is_divided(spec.id) && is_of_clients(spec) && is_refused()
+}
+
+/// True if they would refuse these commands as one transaction. An import makes other blocks for a
+/// cluster with shards.
+#[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
+pub fn refuses_together<'a>(
+    mut calls: impl Iterator<Item = (u8, &'static Spec, Args<'a>)> + Clone,
+    watches: &[Watch],
+) -> bool {
+    Scope::of_all(calls.clone().filter(|(_, spec, _)| is_of_clients(spec)), watches).is_err()
+        && !calls.any(|(_, spec, _)| is_of_import(spec.id))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{OwnedArgs, command};
+
+    #[test]
+    fn no_command_that_passes_unseen_is_ever_refused() {
+        for words in
+            [["a", "b", "c", "d", "e"], ["0", "1", "BY", "*", "b"], ["a", "BY", "*", "b", "c"]]
+        {
+            let args = OwnedArgs::new(["name"].iter().chain(&words));
+            for spec in command::all().filter(|spec| !may_refuse(spec)) {
+                assert!(!refuses(0, spec, args.as_args()), "{}", spec.name);
+            }
+        }
+    }
+
+    #[test]
+    fn names_are_few_short_and_harmless() {
+        let mut found = CrossSlot::default();
+        (0..20).for_each(|n| found.note(&format!("{}\r\n{}", n / 2, "x".repeat(99)), 2, 20 - n));
+        assert_eq!((found.count, found.last_ms, found.names.len()), (40, 20, NAMES_MAX));
+        assert_eq!(found.names[7], format!("7{}", "x".repeat(63)));
+    }
+}

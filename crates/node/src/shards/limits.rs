@@ -1,0 +1,60 @@
+//! How a node keeps to its part of a process whose members come and go (`docs/decisions/0073`), and
+//! what a split must know beforehand.
+
+use quorate_api::Error;
+use quorate_api::shards::Slots;
+use quorate_replica::Neighbours;
+use tokio::sync::oneshot;
+
+use crate::driver::Driver;
+use crate::health::machines::Obstacles;
+use crate::node::Node;
+
+impl Node {
+    /// From now on, this member shares the limits of its process with `neighbours`, until it is
+    /// dropped. The root must come first: it counts the others, see [`Node::config_of_shard`].
+    pub fn share_process(&self, neighbours: Neighbours) {
+        let Driver { local, replica, tracking, health, .. } = &mut *self.driver.borrow_mut();
+        tracking.keep_to(local.config.share, local.is_shard());
+        replica.share_process(neighbours, !local.is_shard());
+        health.gossip.update_replica(replica);
+    }
+
+    /// What speaks against the first split, as the members have told this node. Ask the leader,
+    /// which hears all of them.
+    pub fn obstacles_to_shards(&self) -> Obstacles {
+        let Driver { local, replica, health, .. } = &*self.driver.borrow();
+        health.gossip.machines.obstacles(local, replica)
+    }
+
+    /// The highest of `slots` that have about half of their data; `None` if they are fewer than
+    /// two. It reads a few keys of each slot, which takes seconds on a disk.
+    ///
+    /// # Errors
+    /// The data can't be read.
+    pub async fn upper_half(&self, slots: Slots) -> Result<Option<Slots>, Error> {
+        let (state, lane) =
+            self.with(|it| (it.replica.keyspace().freeze(), it.local.env.tasks.lane("halves")));
+        let (found, answer) = oneshot::channel();
+        // The caller may have gone.
+        lane.submit(Box::new(move || drop(found.send(state.upper_half(&slots)))));
+        let half = answer.await.map_err(|_| Error::not_applied("the node stopped"))?;
+        half.map_err(|error| Error::not_applied(format!("the data can't be read: {error}")))
+    }
+}
+
+impl Driver {
+    /// On each tick: follows the number of members in this process, and the loads of the machines.
+    pub(crate) fn follow_neighbours(&mut self) {
+        let Self { local, replica, membership, inbox, tracking, health, .. } = self;
+        let Some(share) = replica.neighbours().map(Neighbours::share) else { return };
+        if share != local.config.share {
+            local.config.share = share;
+            replica.keep_to(share, local.config.own_snapshot_log_bytes());
+            inbox.keep_to(share);
+            membership.addresses.peers.iter().for_each(|peers| peers.keep_to(share));
+            tracking.keep_to(share, local.is_shard());
+        }
+        health.gossip.follow_loads(local, replica);
+    }
+}

@@ -1,0 +1,178 @@
+//! In a cluster without shards: counts the requests that shards would refuse, so that the first
+//! split can warn of them (`docs/reference/shards.md`).
+//!
+//! The slot of a key costs as much as a short command. So a command that has often been refused,
+//! and a script that has often run, are judged only now and then, and count for those in between.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use quorate_api::scope::{self, CrossSlot};
+use quorate_api::{Args, Call, CommandId, Spec, Transaction, command};
+use quorate_script::sha1_hex;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::entry::{Part, Parts};
+use crate::replica::Replica;
+use crate::scripts::code::Wanted;
+
+/// So many of a kind are all judged, and then one in so many. A prime does not fall into step with
+/// a client's pattern.
+const ALL_JUDGED: u32 = 256;
+const JUDGED_EVERY: u32 = 31;
+/// Commands have the counter of their number. Scripts share as many others, by a hash.
+const KINDS: usize = 1024;
+/// Scripts that begin alike differ in their length, or in so many bytes at their end.
+const HASHED_BYTES: usize = 256;
+
+/// What a node has found. Lanes have clones.
+#[derive(Clone, Debug)]
+pub(crate) struct CrossSlots(Arc<Found>);
+
+#[derive(Debug)]
+struct Found {
+    seen: [AtomicU32; 2 * KINDS],
+    requests: Mutex<CrossSlot>,
+}
+
+impl Default for CrossSlots {
+    fn default() -> Self {
+        let seen = [const { AtomicU32::new(0) }; 2 * KINDS];
+        Self(Arc::new(Found { seen, requests: Mutex::default() }))
+    }
+}
+
+impl CrossSlots {
+    pub(crate) fn requests(&self) -> MutexGuard<'_, CrossSlot> {
+        self.0.requests.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn seen(&self, kind: usize) -> u32 {
+        self.0.seen.get(kind).map_or(0, |seen| seen.load(Ordering::Relaxed))
+    }
+
+    /// Counts one more of `kind`. If it is to be judged, returns for how many it stands.
+    fn sample(&self, kind: usize) -> Option<u64> {
+        let seen = self.0.seen.get(kind)?.fetch_add(1, Ordering::Relaxed);
+        if seen < ALL_JUDGED {
+            return Some(1);
+        }
+        seen.is_multiple_of(JUDGED_EVERY).then_some(JUDGED_EVERY.into())
+    }
+
+    /// As [`CrossSlots::sample`], for a run of the script or function `name`.
+    #[inline]
+    pub(crate) fn sample_script(&self, name: &[u8]) -> Option<u64> {
+        let end = name.get(name.len().saturating_sub(HASHED_BYTES)..).unwrap_or_default();
+        let hash = xxh3_64_with_seed(end, name.len() as u64) % KINDS as u64;
+        self.sample(KINDS + usize::try_from(hash).unwrap_or(0))
+    }
+
+    /// Judges a request that goes by the name of the command `id`. Only refused ones count as seen:
+    /// a rare transaction must be found among many good ones.
+    fn judge(&self, id: CommandId, is_refused: impl FnOnce() -> bool, at_ms: impl FnOnce() -> u64) {
+        let kind = id as usize % KINDS;
+        let count = if self.seen(kind) < ALL_JUDGED {
+            is_refused().then(|| self.sample(kind)).flatten()
+        } else {
+            self.sample(kind).filter(|_| is_refused())
+        };
+        if let Some(count) = count {
+            self.requests().note(command::spec(id).name, count, at_ms());
+        }
+    }
+}
+
+/// What people know a script or a function by.
+pub(crate) fn name_of_script(spec: &Spec, args: Args<'_>) -> String {
+    match Wanted::of(spec, args) {
+        Some(Wanted::Text(body)) => format!("script {}", sha1_hex(body).escape_ascii()),
+        Some(Wanted::Sha(sha)) => format!("script {}", sha.escape_ascii()).to_lowercase(),
+        _ => format!("function {}", args.at(1).escape_ascii()),
+    }
+}
+
+impl Replica {
+    /// True unless its group is a shard, or a root that has shards.
+    pub fn is_without_shards(&self) -> bool {
+        self.catalog().ownership().is_none() && self.layout().is_none_or(|it| it.map.count() == 0)
+    }
+
+    /// The requests that shards would refuse.
+    pub fn cross_slot(&self) -> CrossSlot {
+        self.scripts.shared.cross_slots.requests().clone()
+    }
+
+    /// Remembers the names that another member has found, so that they outlive its process.
+    pub fn hear_of_cross_slot(&self, told: &CrossSlot) {
+        let mut own = self.scripts.shared.cross_slots.requests();
+        told.names.iter().for_each(|name| own.note(name, 0, told.last_ms));
+    }
+
+    /// Scripts are judged when they run.
+    #[inline(never)]
+    pub(crate) fn judge_slots(&self, &Call { db, spec, args, .. }: &Call<'_>) {
+        if Wanted::of(spec, args).is_none() && self.is_without_shards() {
+            let (is_refused, now) = (|| scope::refuses(db, spec, args), || self.wall_ms());
+            self.scripts.shared.cross_slots.judge(spec.id, is_refused, now);
+        }
+    }
+
+    pub(crate) fn judge_slots_of(&self, Transaction { calls, watches, .. }: &Transaction) {
+        if self.is_without_shards() {
+            let calls = calls.iter().map(|call| (call.db, call.spec, call.args.as_args()));
+            let (is_refused, now) = (|| scope::refuses_together(calls, watches), || self.wall_ms());
+            self.scripts.shared.cross_slots.judge(CrossSlot::TRANSACTION, is_refused, now);
+        }
+    }
+
+    /// Judges an entry from before the start. Of a script, it has only the writes.
+    #[cold]
+    pub(crate) fn judge_slots_of_entry(&self, bytes: &[u8]) {
+        let entry = self.is_without_shards().then(|| Parts::of_entry(bytes, Vec::new()));
+        // Applying the entry reports what is wrong with it.
+        let Some(Ok((at_ms, _, mut parts))) = entry else { return };
+        while let Ok(Some(part)) = parts.next() {
+            let calls = part.commands().iter().map(|it| (it.db, it.spec, parts.args(it)));
+            let id = match &part {
+                Part::Command(one) if scope::may_refuse(one.spec) => one.spec.id,
+                Part::Transaction { .. } => CrossSlot::TRANSACTION,
+                Part::Tried { .. } => CommandId::Eval,
+                _ => continue,
+            };
+            let is_refused = || match &part {
+                Part::Command(one) => scope::refuses(one.db, one.spec, parts.args(one)),
+                Part::Transaction { watches, .. } => scope::refuses_together(calls, watches),
+                _ => scope::refuses_together(calls, &[]),
+            };
+            self.scripts.shared.cross_slots.judge(id, is_refused, || at_ms);
+        }
+    }
+
+    fn wall_ms(&self) -> u64 {
+        self.env.clock.wall_ms()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[test]
+    fn a_frequent_request_is_seldom_judged_and_a_rare_one_is_found_among_good_ones() {
+        let (found, judged) = (CrossSlots::default(), Cell::new(0));
+        for _ in 0..100_000 {
+            found.judge(CommandId::Mset, || judged.replace(judged.get() + 1) < u32::MAX, || 5);
+            found.judge(CrossSlot::TRANSACTION, || false, || 6);
+        }
+        assert!(judged.get() < 4000 && found.requests().count.abs_diff(100_000) < 100);
+        found.judge(CrossSlot::TRANSACTION, || true, || 7);
+        let CrossSlot { names, last_ms, .. } = found.requests().clone();
+        assert_eq!((names.join(" ").as_str(), last_ms), ("MSET MULTI", 7));
+
+        let sampled = (0..100_000).filter_map(|_| found.sample_script(b"frequent")).count();
+        assert!(sampled < 4000 && found.sample_script(b"rare") == Some(1));
+    }
+}

@@ -1,0 +1,174 @@
+//! The limits of a process whose members differ from those of other machines, and what speaks
+//! against the first shards.
+
+use std::time::Duration;
+
+use quorate_api::shards::ShardId;
+use quorate_engine::EngineKind;
+use quorate_node::Config;
+use quorate_node::shards::Sharding;
+use quorate_sim::cluster::NodeSpec;
+use quorate_sim::observe::Hashing;
+use quorate_sim::resp::Frame;
+use quorate_sim::world::Kill;
+
+use crate::memory::{LIMIT, is_oom, send};
+use crate::sim::{Sim, ok};
+
+/// Hash tags of the first and of the second of two shards.
+const TAGS: [&str; 2] = ["{b}", "{a}"];
+const VALUE_BYTES: u64 = 100_000;
+
+/// Three machines with two shards, and with these multiples of [`LIMIT`].
+fn with_limits(times: [u64; 3]) -> Sim {
+    let sim = Sim::of_three(1, EngineKind::Memory, 2, move |spec, config| {
+        config.max_memory_bytes = LIMIT * times[usize::try_from(spec.number - 1).unwrap()];
+        (config.segment_bytes, config.snapshot_log_bytes) = (16 << 20, 1 << 30);
+        config.scrub_every = Duration::from_secs(86_400);
+    });
+    sim.cluster.watch().set_hashing(Hashing::Never);
+    sim
+}
+
+fn write(sim: &mut Sim, number: u64, key: &str) -> Frame {
+    sim.ask(number, &["SETRANGE", key, &VALUE_BYTES.to_string(), "x"]).0
+}
+
+/// Writes through `number` until that is refused; returns how many bytes were taken.
+fn fill(sim: &mut Sim, number: u64, tags: &[&str]) -> u64 {
+    let mut keys = (0..400).map(|n| format!("{}{n}", tags[n % tags.len()]));
+    keys.position(|key| is_oom(&write(sim, number, &key))).unwrap() as u64 * VALUE_BYTES
+}
+
+#[test]
+fn a_leader_refuses_what_the_fullest_machine_has_no_room_for() {
+    let mut sim = with_limits([1, 1, 1]);
+    sim.group = ShardId(1);
+    let leader = sim.leader().unwrap();
+    // Its machine hears nothing of the second shard, and so stays nearly empty.
+    for other in sim.cluster.hosts() {
+        sim.world.wire().cut_for(Some(2), sim.host(leader), other);
+        sim.world.wire().cut_for(Some(2), other, sim.host(leader));
+    }
+    sim.run_for(Duration::from_secs(2));
+    let other = leader % 3 + 1;
+    assert!(fill(&mut sim, other, &TAGS[1..]) > LIMIT * 3 / 4);
+    sim.run_for(Duration::from_millis(200));
+    assert!(is_oom(&write(&mut sim, leader, TAGS[0])));
+    sim.until("the alarm names the full machines", |sim| {
+        let alarms = sim.status(leader).alarms;
+        alarms.iter().any(|it| it.members.len() == 2 && !it.members.contains(&format!("n{leader}")))
+    });
+
+    let keys = Vec::from_iter((0..20).map(|n| format!("{}{n}", TAGS[1])));
+    assert_eq!(send(&mut sim, other, [format!("DEL {}", keys.join(" "))]), [Frame::Int(20)]);
+    sim.run_for(Duration::from_millis(200));
+    assert!(matches!(write(&mut sim, leader, TAGS[0]), Frame::Int(_)));
+}
+
+#[test]
+fn a_small_machine_holds_the_shards_to_its_limit_but_not_long_after_it_has_died() {
+    let mut sim = with_limits([4, 4, 1]);
+    let taken = fill(&mut sim, 1, &TAGS);
+    assert!((LIMIT * 3 / 4..LIMIT * 5 / 4).contains(&taken), "{taken}");
+    sim.run_for(Duration::from_secs(1));
+    sim.stop(3, Kill::Power);
+    sim.run_for(Duration::from_secs(10));
+    assert!(is_oom(&write(&mut sim, 1, "more")), "it may only be restarting");
+    sim.run_for(Duration::from_secs(21));
+    assert!(matches!(write(&mut sim, 1, "more"), Frame::Int(_)));
+}
+
+#[test]
+fn the_parts_of_a_cache_follow_the_machine_that_has_the_most_members() {
+    let mut sim = with_limits([1, 1, 1]);
+    assert_eq!(sim.ask(1, &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]).0, ok());
+    (0..60).for_each(|n| assert!(!is_oom(&write(&mut sim, 1, &format!("{}{n}", TAGS[0])))));
+    sim.group = ShardId(1);
+    let leader = sim.leader().unwrap();
+    let holds = |sim: &Sim, parts: u64| {
+        let status = sim.status(leader);
+        let part = LIMIT * 7 / 8 / parts..=LIMIT / parts;
+        part.contains(&status.max_memory_bytes) && status.keys() * VALUE_BYTES <= *part.end()
+    };
+    sim.until("it has a half", |sim| holds(sim, 2));
+
+    // The settings of a member count for it, also while it loads its data.
+    let (follower, group) = (leader % 3 + 1, std::mem::take(&mut sim.group));
+    let more = [3, 4].map(|shard| sim.node(follower).config_of_shard(ShardId(shard)));
+    sim.group = group;
+    sim.until("it has a quarter", |sim| holds(sim, 4));
+    assert!(sim.status(leader).keys() * VALUE_BYTES > LIMIT / 6, "no more is evicted than needed");
+    let members = |sim: &Sim| [leader, follower].map(|it| sim.node(it).share().members());
+    assert_eq!(members(&sim), [3, 5]);
+    drop(more);
+    sim.until("it has a half again", |sim| holds(sim, 2) && members(sim) == [3, 3]);
+}
+
+/// Three nodes without shards. The third runs inside of a program.
+fn without_shards() -> Sim {
+    let adjust = |spec: &NodeSpec, config: &mut Config| {
+        config.sharding = if spec.number == 3 { Sharding::Unsupported } else { Sharding::None };
+    };
+    Sim::with(1, 3, |_| (), adjust, |_| ())
+}
+
+#[test]
+fn what_shards_would_refuse_is_counted_and_nothing_else() {
+    let mut sim = without_shards();
+    let mut counted = |lines: &str| {
+        let count = |sim: &Sim| sim.statuses().iter().map(|it| it.cross_slot.count).sum::<u64>();
+        let before = count(&sim);
+        send(&mut sim, 2, lines.split("; ").map(str::to_owned));
+        count(&sim) - before
+    };
+    let get = "redis.call('GET',ARGV[1])";
+    for allowed in [
+        "SET a 1; MGET a b; DEL a b; EXISTS a b; DBSIZE; FLUSHALL; VKV.PUT a 1",
+        "MSET {t}a 1 {t}b 2; RENAME {t}a {t}c; SORT {t}l BY {t}w*; BLPOP {t}l 0.01",
+        "WATCH {t}a; MULTI; INCR {t}b; DEL {t}c {t}d; EXEC",
+        "SELECT 1; MSET a 1 b 2; MOVE a 2; SWAPDB 1 2; MULTI; DBSIZE; GET b; EXEC; SELECT 0",
+        &format!("EVAL {get} 1 {{t}}a {{t}}b; EVAL_RO {get} 1 {{t}}a {{t}}b; EVAL return(1) 0"),
+    ] {
+        assert_eq!(counted(allowed), 0, "{allowed}");
+    }
+    for refused in [
+        "MSET a 1 b 2",
+        "SUNION s t",
+        "MOVE a 1",
+        "SORT_RO l BY w*",
+        "WATCH a; MULTI; INCR b; EXEC",
+        "MULTI; DEL a b; EXEC",
+        "MULTI; DBSIZE; EXEC",
+        "EVAL return(1) 2 a b",
+        &format!("EVAL {get} 1 a b"),
+        &format!("EVAL_RO {get} 0 b"),
+    ] {
+        assert_eq!(counted(refused), 1, "{refused}");
+    }
+    let Frame::Bulk(info) = sim.ask(2, &["INFO", "stats"]).0 else { panic!() };
+    assert!(info.contains("cross_slot_names:MSET;SUNION;MOVE;"));
+}
+
+#[test]
+fn the_leader_knows_the_obstacles_of_all_members_also_after_they_have_restarted() {
+    let mut sim = without_shards();
+    let obstacles = |sim: &Sim| sim.leader().map(|it| sim.node(it).obstacles_to_shards());
+    send(&mut sim, 2, ["SUNION s t", "SUNION s t", "MSET a 1 b 2"].map(str::to_owned));
+    sim.until("it has heard", |sim| {
+        obstacles(sim).is_some_and(|it| it.cross_slot.count == 3 && it.unheard.is_empty())
+    });
+    assert_eq!(obstacles(&sim).unwrap().embedded, ["n3"]);
+
+    // The others remember a read. A write is in the log, too.
+    sim.stop(2, Kill::Power);
+    sim.start(2);
+    let names =
+        |sim: &Sim| Vec::from_iter(sim.statuses().iter().map(|it| it.cross_slot.names.len()));
+    sim.until("it knows both again", |sim| names(sim) == [2; 3]);
+    (1..=3).for_each(|number| sim.stop(number, Kill::Power));
+    (1..=3).for_each(|number| sim.start(number));
+    sim.until("it knows the write", |sim| {
+        obstacles(sim).is_some_and(|it| it.cross_slot.names == ["MSET"])
+    });
+}
