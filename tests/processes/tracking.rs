@@ -115,7 +115,7 @@ fn a_node_without_a_majority_has_everything_dropped_and_lets_nothing_be_cached()
 }
 
 #[test]
-fn tracking_that_begins_before_the_cluster_goes_on_or_is_closed_if_that_has_shards() {
+fn tracking_that_begins_before_the_cluster_goes_on_also_if_that_has_shards() {
     for flags in [&[][..], &["--shards", "2"]] {
         let mut cluster = Cluster::empty(flags);
         let nodes = [(); 2].map(|()| cluster.plan(&[]));
@@ -133,13 +133,13 @@ fn tracking_that_begins_before_the_cluster_goes_on_or_is_closed_if_that_has_shar
         });
         cluster.restart(1);
         cluster.tell(1, &["SET", "k", "v"]);
-        if flags.is_empty() {
-            // A new member may first tell that anything has changed.
-            let mut heard = std::iter::repeat_with(|| client.receive());
-            assert_eq!(heard.find(|it| it != ">[invalidate nil]").unwrap(), ">[invalidate [k]]");
-        } else {
-            client.reader.read_to_end(&mut Vec::new()).unwrap();
-        }
+        // A member tracks before it answers. A new one may first tell that anything has changed.
+        client.send("GET k");
+        assert!(std::iter::repeat_with(|| client.receive()).any(|it| it == "v"));
+        cluster.tell(1, &["SET", "other", "v"]);
+        assert!(
+            std::iter::repeat_with(|| client.receive()).any(|it| it == ">[invalidate [other]]")
+        );
     }
 }
 

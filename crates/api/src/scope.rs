@@ -11,7 +11,8 @@ use crate::command::{Family, Keys};
 use crate::limits::DATABASES;
 use crate::slot::{SLOTS, slot, tagged_slot};
 use crate::{
-    Args, CommandId as Id, ErrorCode, Reply, ReplyError, Session, Spec, Transaction, Watch,
+    Args, CommandId as Id, ErrorCode, OwnedArgs, Reply, ReplyError, Session, Spec, Transaction,
+    Watch,
 };
 
 /// Data that one group must own as a whole to execute a request.
@@ -24,6 +25,12 @@ pub enum Scope {
         /// The highest.
         last: u16,
     },
+    /// All that a shard has, if it has exactly so many slots. A split changes that number, so a
+    /// request for all shards can neither miss a child nor reach its keys twice.
+    Shard {
+        /// The number of its slots.
+        slots: u16,
+    },
     /// The databases 1 to 15.
     Databases,
     /// What the root has: versioned keys, users, functions and settings.
@@ -34,6 +41,12 @@ pub enum Scope {
 pub trait ScopedSession: Session {
     /// Declares the scope of later submissions. They are refused unless the group owns it.
     fn act_in(&mut self, scope: Scope);
+    /// Later submissions have no scope, as at first.
+    fn forget_scope(&mut self);
+    /// While an XREAD is blocked: the ID after which it waits in each stream. None of them is `$`.
+    fn awaited_ids(&self) -> Option<OwnedArgs>;
+    /// Wakes the task that waits for the next answer.
+    fn wake(&mut self);
 }
 
 /// What a command needs.
@@ -256,7 +269,7 @@ impl Scope {
                 "With shards, versioned keys and FUNCTION can't be in one request with other keys",
             ),
             (Self::Databases, _) | (_, Self::Databases) => two_databases(),
-            (Self::Slots { .. }, Self::Slots { .. }) => several_slots(),
+            (Self::Slots { .. } | Self::Shard { .. }, _) => several_slots(),
         }
     }
 }

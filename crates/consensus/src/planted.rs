@@ -156,6 +156,8 @@ bugs! {
     AnswersOvertake,
     /// Two SETs of one session change places on the way to their shard.
     SetsChangePlaces,
+    /// A command that the router repeats passes an earlier one of its session and slot.
+    RepeatOvertakes,
     /// A divided write of which a part is refused counts as not applied.
     PartIsNotApplied,
     /// A read overtakes a change of members, and so a split.

@@ -1,9 +1,9 @@
 //! The member as the protocol servers see it. They start before the node has loaded its data, which
 //! may take minutes: supervisors and clients must be told that the node is starting. With shards,
-//! they get the router in place of the node.
+//! they get the router in place of the node, from the start or from the first split on.
 
-use std::cell::OnceCell;
-use std::rc::{Rc, Weak};
+use std::cell::{Cell, OnceCell};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -14,15 +14,16 @@ use quorate_api::audit::Sender;
 use quorate_api::backup::{Backing, Export};
 use quorate_api::channels::NoChannels;
 use quorate_api::status::Role;
-use quorate_api::tracking::{Invalidations, Tracker, TrackingFigures};
+use quorate_api::tracking::{Invalidations, TRACKED_KEYS_DEFAULT, Tracker, TrackingFigures};
 use quorate_api::versioned::watch::WatchStream;
 use quorate_api::{
     AdminRequest, Answer, Api, Call, Channels, Consistency, Error, Figures, Session, Status,
     Transaction,
 };
 use quorate_env::Env;
+use quorate_node::shards::Sharding;
 use quorate_node::{Config, Node};
-use quorate_shards::{Machine, Router};
+use quorate_shards::{Clients, Machine, Router};
 use tokio::sync::watch;
 
 use crate::listen::Fronts;
@@ -34,9 +35,15 @@ pub(crate) struct Member(Rc<State>);
 struct State {
     env: Env,
     node: OnceCell<Node>,
-    /// The node or the router, once it is known whether there are shards.
-    api: OnceCell<Rc<dyn Api>>,
-    machine: OnceCell<Machine>,
+    /// The sessions of a node that may get shards.
+    clients: OnceCell<Clients>,
+    may_get_shards: bool,
+    /// True once it is known whether there are shards.
+    is_settled: Cell<bool>,
+    /// The machine and its router, once there are.
+    routed: OnceCell<(Machine, Rc<dyn Api>)>,
+    /// The limit for a router that starts later.
+    tracked_keys_max: Cell<usize>,
     is_there: watch::Sender<bool>,
     /// What is known about the node before that.
     early: Status,
@@ -62,8 +69,11 @@ impl Member {
         Self(Rc::new(State {
             env: env.clone(),
             node,
-            api: OnceCell::new(),
-            machine: OnceCell::new(),
+            clients: OnceCell::new(),
+            may_get_shards: config.sharding != Sharding::Unsupported,
+            is_settled: Cell::new(false),
+            routed: OnceCell::new(),
+            tracked_keys_max: Cell::new(TRACKED_KEYS_DEFAULT),
             is_there,
             early,
             version: config.version,
@@ -73,8 +83,11 @@ impl Member {
 
     /// The node has loaded its data.
     pub(crate) fn starts(&self, node: Node) {
+        if self.0.may_get_shards {
+            self.0.clients.get_or_init(|| Clients::new(&self.0.env, node.clone()));
+        }
         assert!(self.0.node.set(node).is_ok(), "a member starts once");
-        self.settled();
+        self.settle();
         self.0.is_there.send_replace(true);
     }
 
@@ -95,43 +108,53 @@ impl Member {
         self.0.node.get()
     }
 
-    /// What serves clients from now on; `None` until it is known whether there are shards.
+    /// False until it is known whether there are shards.
     #[inline]
-    fn settled(&self) -> Option<&dyn Api> {
-        self.0.api.get().or_else(|| self.settle()).map(|api| &**api)
+    fn is_settled(&self) -> bool {
+        self.0.is_settled.get() || self.settle()
     }
 
+    /// Starts the machine and its router if the node has shards by now.
     #[cold]
-    fn settle(&self) -> Option<&Rc<dyn Api>> {
-        let (env, node) = (&self.0.env, self.node()?.clone());
-        let api = match node.shards()? {
-            0 => Rc::new(node),
-            shards => {
-                let machine = self.0.machine.get_or_init(|| Machine::start(env, node, shards));
-                Router::start(env, machine.clone())
-            }
+    fn settle(&self) -> bool {
+        let Some((node, shards)) = self.node().and_then(|it| Some((it, it.shards()?))) else {
+            return false;
         };
-        Some(self.0.api.get_or_init(|| api))
+        if let Some(clients) = self.0.clients.get().filter(|_| shards > 0) {
+            self.0.routed.get_or_init(|| {
+                let machine = Machine::start(&self.0.env, node.clone(), shards);
+                let router = Router::start(clients, machine.clone());
+                router.limit_tracking(self.0.tracked_keys_max.get());
+                (machine, router)
+            });
+        }
+        self.0.is_settled.set(true);
+        true
     }
 
-    /// As [`Member::settled`], or else the node that waits for a cluster.
+    /// The router, or else the node.
     #[inline]
     fn api(&self) -> Option<&dyn Api> {
-        self.settled().or_else(|| self.node().map(|node| node as _))
+        let routed = self.is_settled().then(|| self.0.routed.get()).flatten();
+        routed.map(|(_, router)| &**router).or_else(|| self.node().map(|node| node as _))
     }
 
-    /// The members of this process, if it is known to have shards.
+    /// `None` while the node loads its data.
+    fn open_session(&self) -> Option<Box<dyn Session>> {
+        self.0.clients.get().map(Clients::open).or_else(|| self.node().map(Api::open))
+    }
+
+    /// The members of this process, if it has shards.
     pub(crate) fn machine(&self) -> Option<&Machine> {
-        self.settled().and(self.0.machine.get())
+        self.settle();
+        self.0.routed.get().map(|(machine, _)| machine)
     }
 
-    /// Resolves when this process has shards, which may be never.
+    /// Resolves when this process has shards, or its first split has begun. That may be never.
     pub(crate) async fn with_shards(&self) -> &Machine {
         self.started().await;
         if let Some(node) = self.node() {
             node.gets_shards().await;
-            self.settled();
-            return self.0.machine.get_or_init(|| Machine::start(&self.0.env, node.clone(), 1));
         }
         match self.machine() {
             Some(machine) => machine,
@@ -148,8 +171,8 @@ impl Member {
 
 impl Api for Member {
     fn open(&self) -> Box<dyn Session> {
-        match self.settled() {
-            Some(api) => api.open(),
+        match self.is_settled().then(|| self.open_session()).flatten() {
+            Some(session) => session,
             None => Box::new(Early {
                 member: self.clone(),
                 refused: 0,
@@ -157,7 +180,6 @@ impl Api for Member {
                 consistency: None,
                 acl_version: None,
                 sender: None,
-                tracking: None,
                 session: None,
             }),
         }
@@ -210,6 +232,7 @@ impl Api for Member {
     }
 
     fn limit_tracking(&self, keys_max: usize) {
+        self.0.tracked_keys_max.set(keys_max);
         if let Some(api) = self.api() {
             api.limit_tracking(keys_max);
         }
@@ -268,38 +291,30 @@ struct Early {
     consistency: Option<Consistency>,
     acl_version: Option<AclVersion>,
     sender: Option<Sender>,
-    /// The node's session that has made a tracker in that time, and the queue of that tracker.
-    tracking: Option<(Box<dyn Session>, Weak<Invalidations>)>,
     session: Option<Box<dyn Session>>,
 }
 
 impl Early {
-    /// `None` while no request may be served.
-    fn open(&mut self) -> Option<Box<dyn Session>> {
-        let api = self.member.settled()?;
-        match self.tracking.take_if(|_| self.member.machine().is_none()) {
-            Some((session, _)) => Some(session),
-            // No shard would tell this tracker of a change. Its connection is being closed.
-            None if self.tracking.as_ref().is_some_and(|it| it.1.strong_count() > 0) => None,
-            None => Some(api.open()),
-        }
-    }
-
-    fn session(&mut self) -> Option<&mut Box<dyn Session>> {
+    /// `None` while the node loads its data.
+    fn opened(&mut self) -> Option<&mut Box<dyn Session>> {
         if self.session.is_none() {
-            self.session = self.open();
-            if let Some(node) = self.member.node().filter(|_| self.session.is_none()) {
-                self.why = node.why_it_waits();
-            }
-            if let Some(session) = &mut self.session {
-                session.set_consistency(self.consistency);
-                self.sender.take().into_iter().for_each(|sender| session.act_as(sender));
-                if let Some(acl_version) = self.acl_version {
-                    session.act_under(acl_version);
-                }
-            }
+            let session = self.session.insert(self.member.open_session()?);
+            session.set_consistency(self.consistency);
+            self.sender.take().into_iter().for_each(|sender| session.act_as(sender));
+            self.acl_version.into_iter().for_each(|acl_version| session.act_under(acl_version));
         }
         self.session.as_mut()
+    }
+
+    /// `None` while no request may be served: the root of a cluster with shards must get no key.
+    fn session(&mut self) -> Option<&mut Box<dyn Session>> {
+        if self.member.is_settled() {
+            return self.opened();
+        }
+        if let Some(node) = self.member.node() {
+            self.why = node.why_it_waits();
+        }
+        None
     }
 }
 
@@ -339,12 +354,7 @@ impl Session for Early {
     }
 
     fn track(&mut self, queue: Rc<Invalidations>) -> Result<Box<dyn Tracker>, Error> {
-        if let Some(session) = self.session() {
-            return session.track(queue);
-        }
-        let node = self.member.node().filter(|_| self.member.settled().is_none());
-        let session = node.ok_or_else(|| self.why.clone())?.open();
-        self.tracking.insert((session, Rc::downgrade(&queue))).0.track(queue)
+        self.opened().ok_or_else(Error::loading)?.track(queue)
     }
 
     fn act_as(&mut self, sender: Sender) {

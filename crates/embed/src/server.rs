@@ -563,8 +563,6 @@ fn follow_shards(fronts: &Fronts) -> Task {
     let Fronts { member, capacity, resp, .. } = fronts.clone();
     Box::pin(async move {
         let machine = member.with_shards().await;
-        // Those from before this node had a cluster are tracked by the root, which has no keys.
-        resp.dismiss_caches();
         capacity.make_for_shards(machine.members().len());
         let mut changes = machine.changes();
         while changes.changed().await.is_ok() {

@@ -9,7 +9,7 @@ use quorate_api::acl::AclVersion;
 use quorate_api::audit::Sender;
 use quorate_api::scope::{Scope, ScopedSession};
 use quorate_api::tracking::{Invalidations, Tracker};
-use quorate_api::{Answer, Call, Consistency, Error, Session, Transaction};
+use quorate_api::{Answer, Call, Consistency, Error, OwnedArgs, Session, Transaction};
 use quorate_replica::{Follow, Pipeline};
 
 use crate::driver::Driver;
@@ -113,6 +113,18 @@ impl ScopedSession for NodeSession {
     fn act_in(&mut self, scope: Scope) {
         self.pipeline.act_in(scope);
     }
+
+    fn forget_scope(&mut self) {
+        self.pipeline.forget_scope();
+    }
+
+    fn awaited_ids(&self) -> Option<OwnedArgs> {
+        self.follow.as_ref()?.awaited_ids()
+    }
+
+    fn wake(&mut self) {
+        self.pipeline.wake();
+    }
 }
 
 /// What a router needs besides [`quorate_api::Api`].
@@ -120,6 +132,16 @@ impl Node {
     /// Opens a session whose commands say what they need.
     pub fn open_scoped(&self) -> Box<dyn ScopedSession> {
         Box::new(NodeSession::open(&self.driver))
+    }
+
+    /// How long a command waits for a leader.
+    pub fn patience(&self) -> Duration {
+        self.with(|it| it.local.config.pace.outlasting_election(it.local.config.patience))
+    }
+
+    /// The consistency of reads for which no client has chosen one.
+    pub fn consistency(&self) -> Consistency {
+        self.with(|it| it.local.config.consistency)
     }
 
     /// In a root: nothing that the shards copy has changed after this revision.

@@ -110,12 +110,6 @@ impl Node {
         is_known.then_some(local.identity.shards)
     }
 
-    /// Resolves when [`Node::shards`] is known.
-    pub async fn knows_shards(&self) {
-        let mut assumed = self.driver.borrow().local.assumed.subscribe();
-        while self.shards().is_none() && assumed.changed().await.is_ok() {}
-    }
-
     /// The answer to every command while this node is in no cluster.
     pub fn why_it_waits(&self) -> Error {
         self.driver.borrow().replica.no_leader()

@@ -60,6 +60,7 @@ fn check_scope(catalog: &Catalog, scope: Scope) -> Result<(), Error> {
     let is_owned = match (scope, catalog.ownership()) {
         (Scope::Root, _) => catalog.shard_map().is_some(),
         (_, None) => catalog.has_all_keys(),
+        (Scope::Shard { slots }, Some(owner)) => owner.slots.count() == usize::from(slots),
         (Scope::Databases, Some(owner)) => owner.shard == ShardId::FIRST,
         (Scope::Slots { first, last }, Some(owner)) => {
             owner.slots.ranges().iter().any(|it| it.contains(&first) && it.contains(&last))

@@ -319,6 +319,17 @@ impl Pipeline {
         self.0.borrow_mut().scope = Some(scope);
     }
 
+    /// Its commands have no scope, from now on.
+    pub fn forget_scope(&self) {
+        self.0.borrow_mut().scope = None;
+    }
+
+    /// Wakes the task that waits for the next answer.
+    pub fn wake(&self) {
+        let waker = self.0.borrow_mut().waker.take();
+        waker.into_iter().for_each(Waker::wake);
+    }
+
     /// What must hold for its next command.
     pub(crate) fn conditions(&self) -> Conditions {
         let State { acl_version, scope, .. } = *self.0.borrow();

@@ -47,13 +47,6 @@ impl Server {
         }
     }
 
-    /// Closes the connections with CLIENT TRACKING, because they would not hear of changes. Their
-    /// clients then drop what they have cached.
-    pub fn dismiss_caches(&self) {
-        let all = self.registry.all();
-        all.iter().filter(|it| it.tracking.get().is_some()).for_each(|it| it.dismiss());
-    }
-
     /// A command of this connection has failed, or its message reaches only this node. The
     /// connection closes after the reply, so a client that has no other address still learns the
     /// cause.

@@ -12,7 +12,7 @@ mod router;
 
 pub use machine::Machine;
 pub use member::Member;
-pub use router::Router;
+pub use router::{Clients, Router};
 
 /// For fuzzers: gives bytes from another machine to every decoder of this crate. None may panic,
 /// or allocate much more than it was given.

@@ -32,6 +32,8 @@ pub struct Member {
     /// Each caller limits what it has waiting here.
     jobs: mpsc::UnboundedSender<Job>,
     state: watch::Receiver<State>,
+    /// True once it retires. Each of its relays has a receiver.
+    retirement: watch::Sender<bool>,
 }
 
 /// What a member has told its machine.
@@ -79,7 +81,7 @@ impl Member {
         if let Err(error) = env.tasks.spawn_thread(&format!("shard-{shard}"), Box::new(main)) {
             reporter.end(format!("its thread can't be started: {error}"));
         }
-        Self { shard, jobs, state }
+        Self { shard, jobs, state, retirement: watch::Sender::new(false) }
     }
 
     /// Its shard.
@@ -118,6 +120,25 @@ impl Member {
     /// Its status at its last report.
     pub fn status(&self) -> Arc<Status> {
         Arc::clone(&self.state.borrow().report.status)
+    }
+
+    /// Tells all routers, also those of other machines, to leave this member, and to take their
+    /// blocked commands along. Resolves when they have all their answers, or have not left within
+    /// half a minute. It serves no router again.
+    pub fn retire(&self) -> impl Future<Output = ()> + use<> {
+        let retirement = self.retirement.clone();
+        retirement.send_replace(true);
+        async move { retirement.closed().await }
+    }
+
+    /// True after [`Member::retire`].
+    pub fn is_retiring(&self) -> bool {
+        *self.retirement.borrow()
+    }
+
+    /// For a relay. [`Member::retire`] waits until it is dropped.
+    pub(crate) fn retirement(&self) -> watch::Receiver<bool> {
+        self.retirement.subscribe()
     }
 
     pub(crate) fn report(&self) -> Arc<ShardReport> {

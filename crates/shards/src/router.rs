@@ -2,33 +2,42 @@
 //! has its data (`docs/decisions/0071`).
 //!
 //! ```text
-//!   root's thread                                          a member's thread
-//!   session ── sessions ─┬─ the root's session
-//!                        └─ links ══ a batch per turn ══►  relay ── a session for each client
-//!                                 ◄══ answers ═══════════
+//!   root's thread                                         a member's thread, here or elsewhere
+//!   session ── client ── visits ─┬─ the root's session
+//!              (queue, repeats)  └─ way ══ a batch per turn ══►  relay ── a session for each client
+//!                                     ◄══ answers ═══════════
 //! ```
 
 mod admin;
 mod alarms;
+mod area;
+mod blocked;
 mod bodies;
+mod client;
 mod copies;
 mod exchange;
 mod export;
 mod gathering;
 mod group;
+mod groups;
+mod kept;
 mod layout;
 mod links;
 mod listing;
 mod planted;
+mod reach;
 mod relay;
 pub(crate) mod remote;
+mod repeats;
+mod routes;
 mod session;
-mod sessions;
 mod shared;
+mod submission;
 mod sums;
 #[cfg(test)]
 mod tests;
 mod tracker;
+mod visits;
 
 use std::rc::Rc;
 
@@ -36,16 +45,16 @@ use quorate_api::acl::{AclVersion, Roster};
 use quorate_api::api::{Administering, CatchingUp};
 use quorate_api::backup::{Backing, Export};
 use quorate_api::functions::Running;
-use quorate_api::tracking::{TRACKED_KEYS_DEFAULT, TrackingFigures};
+use quorate_api::tracking::TrackingFigures;
 use quorate_api::versioned::watch::WatchStream;
 use quorate_api::{
     AdminRequest, Api, Args, Channels, Consistency, Error, Figures, Session, Spec, Status, Topology,
 };
 use quorate_env::Env;
+use quorate_node::Node;
 use quorate_node::backup::Reader;
-use quorate_node::shards::Share;
 
-use self::relay::Relay;
+use self::reach::Host;
 use self::session::RoutedSession;
 use self::shared::Shared;
 use crate::Machine;
@@ -64,25 +73,40 @@ impl std::fmt::Debug for Router {
     }
 }
 
+/// The sessions of a root's clients. They use the root alone until a [`Router`] starts, and then
+/// pass to it with all that they have under way.
+pub struct Clients(Rc<Shared>);
+
+impl std::fmt::Debug for Clients {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Clients")
+    }
+}
+
+impl Clients {
+    /// It starts no task.
+    pub fn new(env: &Env, root: Node) -> Self {
+        Self(Shared::new(env, Rc::new(root)))
+    }
+
+    /// As [`Api::open`].
+    pub fn open(&self) -> Box<dyn Session> {
+        Box::new(RoutedSession::open(&self.0))
+    }
+}
+
 impl Router {
     /// Starts its tasks, on this thread and on those of the members.
-    pub fn start(env: &Env, machine: Machine) -> Rc<dyn Api> {
-        let (root, asked) = (machine.root().clone(), machine.clone());
-        let map = move || match asked.layout().map(|layout| std::sync::Arc::clone(&layout.map)) {
-            _ if asked.is_loading() => Err(Error::loading()),
-            map => map.ok_or_else(|| Error::not_applied("this machine has no map of shards yet")),
-        };
-        let share = Share::with_shards(root.shards().unwrap_or(0));
-        let (shared, ends) = Shared::start(env, Rc::new(root), machine.members().len(), map);
-        for (member, end) in machine.members().iter().zip(ends) {
-            member.spawn(move |env, node| {
-                Box::pin(Relay::new(env, Box::new(node), end).keep_to(share).run())
-            });
-            env.tasks.spawn(Box::pin(copies::keep_current(Rc::downgrade(&shared), member.clone())));
-        }
-        let router = Self { machine, shared, cores: env.tasks.usage().map(|usage| usage.cores) };
-        router.limit_tracking(TRACKED_KEYS_DEFAULT);
-        Rc::new(router)
+    pub fn start(clients: &Clients, machine: Machine) -> Rc<dyn Api> {
+        let (shared, env) = (Rc::clone(&clients.0), &clients.0.env);
+        shared.start(Rc::new(Host { env: env.clone(), machine: machine.clone() }));
+        env.tasks.spawn(Box::pin(copies::keep_all(Rc::downgrade(&shared), machine.clone())));
+        Rc::new(Self { machine, shared, cores: env.tasks.usage().map(|usage| usage.cores) })
+    }
+
+    /// Members that load don't keep a machine from serving, if it reaches others.
+    fn machine_status(&self) -> Status {
+        Status { loading: self.is_loading(), ..self.machine.status() }
     }
 }
 
@@ -92,7 +116,7 @@ impl Api for Router {
     }
 
     fn status(&self) -> Status {
-        sums::with_shards(self.machine.status())
+        sums::with_shards(self.machine_status())
     }
 
     fn figures(&self) -> Figures {
@@ -109,11 +133,11 @@ impl Api for Router {
     }
 
     fn topology(&self) -> Topology {
-        Topology::of(&self.machine.status())
+        Topology::of(&self.machine_status())
     }
 
     fn is_loading(&self) -> bool {
-        self.machine.is_loading()
+        self.shared.is_loading()
     }
 
     fn administer(&self, request: AdminRequest) -> Administering {
@@ -152,7 +176,8 @@ impl Api for Router {
     }
 
     fn running_function(&self) -> Option<Running> {
-        let of_shards = self.shared.links.borrow().reports().into_iter().map(|it| it.running);
+        let of_shards =
+            self.shared.links.borrow().routes.reports().into_iter().map(|it| it.running);
         let all = of_shards.chain([self.machine.root().running_function()]);
         all.flatten().max_by_key(|running| running.duration)
     }
@@ -168,7 +193,7 @@ impl Api for Router {
     fn tracking(&self) -> TrackingFigures {
         // Every group has all prefixes.
         let mut sum = self.machine.root().tracking();
-        for report in self.shared.links.borrow().reports() {
+        for report in self.shared.links.borrow().routes.reports() {
             sum.keys += report.tracking.keys;
             sum.items += report.tracking.items;
         }
@@ -176,7 +201,8 @@ impl Api for Router {
     }
 
     fn limit_tracking(&self, keys_max: usize) {
-        self.shared.links.borrow_mut().limit_tracking(keys_max);
+        self.shared.root.limit_tracking(keys_max);
+        self.shared.links.borrow_mut().routes.limit_tracking(keys_max);
     }
 
     fn revision(&self) -> i64 {

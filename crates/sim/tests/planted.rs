@@ -66,6 +66,7 @@ const ELSEWHERE: &[Planted] = &[
     Planted::LogCutBeforeArchive,
     Planted::MissingFileIgnored,
     Planted::JumpFromTarget,
+    Planted::RepeatOvertakes,
     Planted::RemovalOnStaleShard,
     Planted::RemovalOnStaleRoot,
     Planted::LeaderCopiesNothing,

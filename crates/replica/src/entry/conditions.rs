@@ -10,6 +10,7 @@ use super::{ACL_VERSION, EntryError, Parts, SCOPE};
 /// The numbers that stand for scopes without slots.
 const DATABASES: u16 = SLOTS;
 const ROOT: u16 = SLOTS + 1;
+const SHARD: u16 = SLOTS + 2;
 const SCOPE_BYTES: usize = 5;
 
 /// [`Parts`] reads them and their request as one part.
@@ -35,6 +36,7 @@ impl Conditions {
         if let Some(scope) = self.scope {
             let [[a, b], [c, d]] = match scope {
                 Scope::Slots { first, last } => [first, last],
+                Scope::Shard { slots } => [SHARD, slots],
                 Scope::Databases => [DATABASES; 2],
                 Scope::Root => [ROOT; 2],
             }
@@ -68,6 +70,7 @@ impl Parts<'_> {
             let mut number = || Ok::<_, EntryError>(u16::from_le_bytes([self.u8()?, self.u8()?]));
             conditions.scope = Some(match (number()?, number()?) {
                 (DATABASES, DATABASES) => Scope::Databases,
+                (SHARD, slots) => Scope::Shard { slots },
                 (ROOT, ROOT) => Scope::Root,
                 (first, last) if first <= last && last < SLOTS => Scope::Slots { first, last },
                 _ => return Err(self.wrong("scope")),

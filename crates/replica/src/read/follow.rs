@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
 use quorate_api::acl::AclVersion;
-use quorate_api::{Answer, Call, Consistency, ErrorCode, Reply, Transaction};
+use quorate_api::{Answer, Call, Consistency, ErrorCode, OwnedArgs, Reply, Transaction};
 use quorate_env::Mono;
 use quorate_env::clock::Sleep;
 use quorate_keyspace::RepeatedRead;
@@ -160,6 +160,14 @@ impl Follow {
     /// True when it is blocked, also while the read is being repeated.
     pub fn is_waiting(&self) -> bool {
         self.has_waited
+    }
+
+    /// For an XREAD that is blocked: the ID after which it waits in each stream.
+    pub fn awaited_ids(&self) -> Option<OwnedArgs> {
+        let Call { spec, args, .. } = self.read.call.as_call();
+        let streams = spec.key_positions(args).count();
+        let ids = args.iter_from(args.len() - streams);
+        (self.has_waited && streams > 0).then(|| OwnedArgs::new(ids))
     }
 
     /// Ends it as if its time were over.

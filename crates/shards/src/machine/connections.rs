@@ -58,6 +58,7 @@ pub(crate) struct Terms {
     pub(crate) worker: Arc<Worker>,
     pub(crate) unsent_bytes: Arc<AtomicUsize>,
     pub(crate) leaving: watch::Receiver<bool>,
+    pub(crate) retirement: watch::Receiver<bool>,
 }
 
 impl Connections {
@@ -182,29 +183,30 @@ impl Machine {
         let (env, connections) = (&self.0.env, self.connections());
         let member = match self.member(visitor.shard) {
             _ if *connections.leaving.borrow() => Err("it is shutting down"),
+            Some(member) if member.is_retiring() => Err("its member is leaving"),
             Some(member) if member.serves() => Ok(member),
             Some(_) => Err("its member does not serve"),
             None => Err("it has no member"),
+        };
+        let member = match member {
+            Ok(member) => member,
+            Err(why) => return refuse(framed(env, self.root(), stream), why).await,
         };
         let terms = Terms {
             worker: Arc::clone(&connections.worker),
             unsent_bytes: Arc::clone(&connections.unsent_bytes),
             leaving: connections.leaving.subscribe(),
+            retirement: member.retirement(),
         };
         let (mut is_served, served) = oneshot::channel::<()>();
+        member.spawn(move |env, node| {
+            // If this fails, the connection works all the same.
+            drop(stream.move_to_this_thread());
+            let serving = Box::pin(serve(env, node, stream, terms, began));
+            Box::pin(async move { first(serving, is_served.closed()).await })
+        });
         // The member's thread ends with its last clone, so none is kept while the connection lasts.
-        match member {
-            Ok(member) => member.spawn(move |env, node| {
-                // If this fails, the connection works all the same.
-                drop(stream.move_to_this_thread());
-                let serving = Box::pin(serve(env, node, stream, terms, began));
-                Box::pin(async move { first(serving, is_served.closed()).await })
-            }),
-            Err(why) => {
-                drop(terms);
-                return refuse(framed(env, self.root(), stream), why).await;
-            }
-        }
+        drop(member);
         first(async { drop(served.await) }, self.root().turns_away(&visitor)).await;
     }
 

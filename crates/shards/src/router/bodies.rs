@@ -10,7 +10,7 @@ use bytes::Bytes;
 use quorate_api::shards::ShardId;
 use quorate_keyspace::scripts::{SEEN_BYTES_MAX, SHA_DIGITS};
 
-use super::sessions::Groups;
+use super::groups::Groups;
 
 pub(super) type Sha = [u8; SHA_DIGITS];
 

@@ -10,15 +10,16 @@ use std::time::Duration;
 use quorate_api::shards::ShardId;
 use quorate_api::status::Role;
 use quorate_api::versioned::first;
-use quorate_api::{CommandId, Consistency, Error, OwnedArgs, OwnedCall, Reply, command};
+use quorate_api::{
+    Answer, CommandId, Consistency, Error, OwnedArgs, OwnedCall, Reply, Session as _, command,
+};
 use quorate_node::planted::{self, Planted};
 use tokio::sync::watch;
 
-use super::layout::{ROOT, Target};
-use super::links::place;
-use super::sessions::Sessions;
+use super::routes::place;
+use super::session::RoutedSession;
 use super::shared::Shared;
-use crate::Member;
+use crate::Machine;
 
 /// How long the answer to a change waits for the shards.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -28,6 +29,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// Revisions of the root.
+#[derive(Default)]
 pub(super) struct Copies {
     /// That of the last change by a client of this machine.
     wanted: watch::Sender<u64>,
@@ -36,14 +38,11 @@ pub(super) struct Copies {
 }
 
 impl Copies {
-    pub(super) fn new(shards: usize) -> Self {
-        Self { wanted: watch::Sender::new(0), copied: watch::Sender::new(vec![0; shards]) }
-    }
-
     /// Notes that `shard` has every change up to `revision`. Returns the most that is known.
     fn raise(&self, shard: ShardId, revision: u64) -> u64 {
         let mut most = revision;
         self.copied.send_if_modified(|all| {
+            all.resize(all.len().max(shard.0.into()), 0);
             let Some(copied) = all.get_mut(place(shard)) else { return false };
             most = revision.max(*copied);
             std::mem::replace(copied, most) < most
@@ -59,33 +58,88 @@ pub(super) async fn spread(shared: Rc<Shared>) -> Result<(), Error> {
     if planted::is(Planted::AnsweredBeforeCopy) {
         return Ok(());
     }
-    let is_done = |all: &Vec<u64>| all.iter().all(|copied| *copied >= revision);
-    first(async { drop(copied.wait_for(is_done).await) }, shared.env.clock.sleep(PATIENCE)).await;
-    let lacking = copied.borrow().iter().position(|copied| *copied < revision);
-    lacking.map_or(Ok(()), |at| {
-        Err(Error::unknown(format!(
-            "the change is stored, but shard {} does not have it yet, and gets it as soon as it \
-             takes writes: see `quorate shard list`",
-            at + 1
-        )))
-    })
+    let lacking = |all: &Vec<u64>, shards: u16| {
+        (1..=shards).map(ShardId).find(|it| all.get(place(*it)).is_none_or(|it| *it < revision))
+    };
+    let spreading = async {
+        loop {
+            shared.follow_machine();
+            let shards = *shared.shards.borrow();
+            drop(copied.wait_for(|all| lacking(all, shards).is_none()).await);
+            if has_no_other_shard(&shared, shards).await {
+                return true;
+            }
+            shared.env.clock.sleep(PAUSE).await;
+        }
+    };
+    let late = async {
+        shared.env.clock.sleep(PATIENCE).await;
+        false
+    };
+    if first(spreading, late).await {
+        return Ok(());
+    }
+    let shards = *shared.shards.borrow();
+    let shard = lacking(&copied.borrow(), shards).unwrap_or(ShardId(shards + 1));
+    Err(Error::unknown(format!(
+        "the change is stored, but shard {shard} does not have it yet, and gets it as soon as it \
+         takes writes: see `quorate shard list`"
+    )))
 }
 
-/// Keeps the shard of `member` up to date, for as long as there is a router.
-pub(super) async fn keep_current(shared: Weak<Shared>, member: Member) {
+/// True if no split has added to the first `shards` shards. A later child gets what its parent has.
+async fn has_no_other_shard(shared: &Rc<Shared>, shards: u16) -> bool {
+    shared.follow_machine();
+    let parent = shared.links.borrow().routes.layout.split.as_ref().map(|split| split.parent);
+    if let Some(parent) = parent {
+        // After its split, the parent answers only when this router knows the child.
+        let size = call(CommandId::Dbsize, None, Consistency::Linearizable);
+        let mut session = RoutedSession::open(shared);
+        match parent {
+            ShardId::ROOT => session.submit(size.as_call()),
+            _ => session.submit_to(parent, size.as_call()),
+        }
+        if poll_fn(|cx| session.poll_answer(cx)).await.is_err() {
+            return false;
+        }
+    }
+    *shared.shards.borrow() <= shards
+}
+
+/// Keeps all shards up to date, also those that come later.
+pub(super) async fn keep_all(shared: Weak<Shared>, machine: Machine) {
+    let Some((env, mut shards)) =
+        shared.upgrade().map(|it| (it.env.clone(), it.shards.subscribe()))
+    else {
+        return;
+    };
+    let mut kept = 0;
+    while let Ok(count) = shards.wait_for(|count| *count > kept).await.map(|count| *count) {
+        for shard in (kept + 1..=count).map(ShardId) {
+            env.tasks.spawn(Box::pin(keep_current(Weak::clone(&shared), machine.clone(), shard)));
+        }
+        kept = count;
+    }
+}
+
+/// Keeps `shard` up to date, for as long as there is a router.
+async fn keep_current(shared: Weak<Shared>, machine: Machine, shard: ShardId) {
     let Some(mut wanted) = shared.upgrade().map(|it| it.copies.wanted.subscribe()) else { return };
-    let (shard, mut has_warned) = (member.shard(), false);
+    let (mut changes, mut has_warned) = (machine.changes(), false);
     while let Some(shared) = shared.upgrade() {
-        let reported = shared.links.borrow().report(shard).copied_revision;
-        let (asked, leads) = (*wanted.borrow_and_update(), member.status().role == Role::Leader);
-        let leads = leads && !planted::is(Planted::LeaderCopiesNothing);
+        let reported = shared.links.borrow().routes.report(shard).copied_revision;
+        let role = machine.member(shard).map(|member| member.status().role);
+        let leads = role == Some(Role::Leader) && !planted::is(Planted::LeaderCopiesNothing);
+        let asked = *wanted.borrow_and_update();
         let due = if leads { shared.root.shared_revision() } else { asked };
-        let mut pause = LOOK_EVERY;
+        // A machine has nothing to look at in the shards of others.
+        let mut pause = role.map(|_| LOOK_EVERY);
         if shared.copies.raise(shard, reported) < due {
+            pause = Some(LOOK_EVERY);
             match copy(&shared, shard).await {
                 Ok(Reply::Int(revision)) => {
                     shared.copies.raise(shard, revision.cast_unsigned());
-                    (pause, has_warned) = (PAUSE, false);
+                    (pause, has_warned) = (Some(PAUSE), false);
                 }
                 Ok(reply) if !std::mem::replace(&mut has_warned, true) => {
                     tracing::warn!(%shard, ?reply, "can't copy users, functions and settings");
@@ -93,39 +147,42 @@ pub(super) async fn keep_current(shared: Weak<Shared>, member: Member) {
                 answer => tracing::debug!(%shard, ?answer, "a copy from the root has failed"),
             }
         }
-        let sleep = shared.env.clock.sleep(pause);
+        let sleep = pause.map(|pause| shared.env.clock.sleep(pause));
         drop(shared);
-        first(async { drop(wanted.changed().await) }, sleep).await;
+        let pause = async {
+            match sleep {
+                Some(sleep) => sleep.await,
+                None => drop(changes.changed().await),
+            }
+        };
+        first(async { drop(wanted.changed().await) }, pause).await;
     }
 }
 
 /// Sends the shard what it lacks. The reply is that of SHARED.COPY, or an error.
-async fn copy(shared: &Rc<Shared>, shard: ShardId) -> Result<Reply, Error> {
-    let target = shared.layout()?.shards.iter().find(|(known, _)| *known == shard).copied();
-    let target = target.ok_or_else(|| Error::not_applied("the shard has no slots"))?;
+async fn copy(shared: &Rc<Shared>, shard: ShardId) -> Answer {
     // This machine's root is recent enough: it has the change that is due.
     let own_state = Consistency::Stale { max_staleness: None };
     let steps = [
-        (target, CommandId::SharedList, Consistency::Linearizable),
-        (ROOT, CommandId::SharedDiff, own_state),
-        (target, CommandId::SharedCopy, Consistency::Configured),
+        (shard, CommandId::SharedList, Consistency::Linearizable),
+        (ShardId::ROOT, CommandId::SharedDiff, own_state),
+        (shard, CommandId::SharedCopy, Consistency::Configured),
     ];
-    let (mut sessions, mut reply) = (Sessions::open(shared), Reply::Nil);
-    for (target, id, consistency) in steps {
-        let spec = command::spec(id);
-        let args = match &reply {
-            Reply::Nil => OwnedArgs::new([spec.name]),
-            Reply::Bulk(bytes) => OwnedArgs::new([spec.name.as_bytes(), bytes]),
+    let (mut session, mut reply) = (RoutedSession::open(shared), Reply::Nil);
+    for (group, id, consistency) in steps {
+        let argument = match &reply {
+            Reply::Nil => None,
+            Reply::Bulk(bytes) => Some(&bytes[..]),
             _ => break,
         };
-        let call = OwnedCall { spec, db: 0, args, consistency, idempotency: None };
-        reply = ask(&mut sessions, target, &call).await?;
+        session.submit_to(group, call(id, argument, consistency).as_call());
+        reply = poll_fn(|cx| session.poll_answer(cx)).await?;
     }
     Ok(reply)
 }
 
-async fn ask(sessions: &mut Sessions, target: Target, call: &OwnedCall) -> Result<Reply, Error> {
-    sessions.shared.links.borrow().admit(target.0)?;
-    sessions.submit(target, call.as_call());
-    poll_fn(|cx| sessions.poll_answer(target.0, cx)).await.answer
+fn call(id: CommandId, argument: Option<&[u8]>, consistency: Consistency) -> OwnedCall {
+    let spec = command::spec(id);
+    let args = OwnedArgs::new([spec.name.as_bytes()].into_iter().chain(argument));
+    OwnedCall { spec, db: 0, args, consistency, idempotency: None }
 }

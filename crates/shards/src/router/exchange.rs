@@ -122,6 +122,10 @@ pub(super) enum Event {
     Waiting(Waiting),
     /// These keys have changed; `None`: any key may have.
     Invalidation(Option<Vec<Bytes>>, Load),
+    /// The IDs after which its blocked XREAD waits. Elsewhere `$` would mean later ones.
+    Resolved(OwnedArgs),
+    /// The router should finish what it has here, and close. This belongs to no session.
+    Retired,
 }
 
 /// The meeting place of the two threads. Each side takes the lock about twice per turn.
@@ -145,9 +149,11 @@ pub(super) struct State {
     /// The places of the sessions that the relay should look at.
     pub(super) woken: Vec<usize>,
     pub(super) report: Report,
-    /// The member's thread has ended.
+    /// The member's end has gone. What is left in `batches` has never reached the member.
     pub(super) is_over: bool,
-    /// The relay has to refuse new requests, and to end blocked ones.
+    /// The router's end has gone.
+    pub(super) is_closed: bool,
+    /// The relay should tell the router to leave.
     pub(super) is_retiring: bool,
     pub(super) relay: Option<Waker>,
     pub(super) router: Option<Waker>,
@@ -179,6 +185,22 @@ impl Exchange {
     pub(super) fn change(&self, change: impl FnOnce(&mut State) -> Option<Waker>) {
         let waker = change(&mut self.lock());
         waker.into_iter().for_each(Waker::wake);
+    }
+
+    /// Ends it from the member's side.
+    pub(super) fn end(&self) {
+        self.change(|state| {
+            state.is_over = true;
+            state.router.take()
+        });
+    }
+
+    /// Ends it from the router's side.
+    pub(super) fn close(&self) {
+        self.change(|state| {
+            state.is_closed = true;
+            state.relay.take()
+        });
     }
 }
 

@@ -1,145 +1,171 @@
 //! Commands that go to several groups: how they are divided, and how their replies become one.
 
-use std::task::{Context, Poll, ready};
+use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::time::Duration;
 
 use quorate_api::limits::KEY_BYTES_MAX;
-use quorate_api::scope::several_slots;
+use quorate_api::scope::{Scope, is_divided, several_slots};
 use quorate_api::shards::ShardId;
 use quorate_api::slot::slot;
-use quorate_api::{Answer, Call, CommandId as Id, Error, OwnedArgs, Reply, Spec, command};
+use quorate_api::{Answer, Args, Call, CommandId as Id, Error, Reply};
 use quorate_env::Rng;
 use quorate_keyspace::{cursor_of_slot, slot_of_cursor};
 use quorate_node::planted::{self, Planted};
 
 use super::exchange::Answered;
-use super::layout::{Layout, ROOT, Target};
+use super::group::Group;
+use super::layout::Layout;
 use super::listing::Listing;
-use super::sessions::Sessions;
-
-/// One of the commands that take the place of a client's.
-pub(super) struct Part {
-    pub(super) target: Target,
-    pub(super) spec: &'static Spec,
-    /// `None`: those of the client.
-    pub(super) args: Option<OwnedArgs>,
-}
+use super::submission::{Aim, Kind, Part, State};
 
 /// How the replies of the parts become one.
-pub(super) enum Merge {
-    /// The last one stands for all.
+enum Merge {
+    /// The first one stands for all.
     Any,
     Sum,
     /// Lists of 0 and 1, of which the lowest counts at each position.
     Lowest,
     Concatenate,
-    /// MGET: for each key, the part that has it.
-    Values(Vec<usize>),
-    /// RANDOMKEY: the parts are the size and a key of each shard. This is a random number.
+    /// MGET.
+    Values,
+    /// RANDOMKEY: each part has the size and a key of its shard. This is a random number.
     Random(u64),
-    /// SCAN, in slots up to this one.
-    Scan(u16),
+    Scan,
     Page(Listing),
 }
 
-/// Divides a command whose keys are in several slots, or refuses it.
-pub(super) fn by_keys(layout: &Layout, call: &Call<'_>) -> Result<(Vec<Part>, Merge), Reply> {
-    let &Call { spec, args, .. } = call;
-    if !quorate_api::scope::is_divided(spec.id) {
-        return Err(several_slots());
-    }
-    // If only one shard refused the command, the others would still execute it.
-    if args.iter_from(1).any(|key| key.len() > KEY_BYTES_MAX) {
-        return Err(Reply::err("key exceeds maximum allowed size (64 KiB)"));
-    }
-    let (mut parts, mut places) = (Vec::new(), Vec::with_capacity(args.len()));
-    let mut part_of = vec![None; layout.stretches.len()];
-    for key in args.iter_from(1) {
-        let at = layout.stretch_of(slot(key));
-        let found = part_of.get_mut(at).zip(layout.stretches.get(at));
-        let (place, stretch) = found.expect("a map has all slots");
-        let place = *place.get_or_insert_with(|| {
-            parts.push((stretch.target(), vec![args.at(0)]));
-            parts.len() - 1
-        });
-        parts.get_mut(place).into_iter().for_each(|(_, words)| words.push(key));
-        places.push(place);
-    }
-    let part = |(target, words)| Part { target, spec, args: Some(OwnedArgs::new(words)) };
-    let merge = if spec.id == Id::Mget { Merge::Values(places) } else { Merge::Sum };
-    Ok((parts.into_iter().map(part).collect(), merge))
-}
-
-/// Divides a command that is about all shards.
-pub(super) fn by_shards(layout: &Layout, call: &Call<'_>, rng: &dyn Rng) -> (Vec<Part>, Merge) {
-    let same = |target: &Target| Part { target: *target, spec: call.spec, args: None };
-    let all = layout.shards.iter().map(same);
-    let with_root = all.clone().chain([same(&ROOT)]);
-    match call.spec.id {
-        Id::Dbsize => (all.collect(), Merge::Sum),
-        Id::Keys => (all.collect(), Merge::Concatenate),
-        Id::KvList => (all.collect(), Merge::Page(Listing::of(call.args))),
-        Id::Flushdb | Id::Flushall => (all.collect(), Merge::Any),
-        // Scripts without keys run in the root, and it has the record of an import.
-        Id::ScriptLoad | Id::ScriptFlush | Id::ImportEnd => (with_root.collect(), Merge::Any),
-        Id::ScriptExists => (with_root.collect(), Merge::Lowest),
-        Id::Randomkey => {
-            let spec = command::spec(Id::Dbsize);
-            let size = |target| Part { target, spec, args: Some(OwnedArgs::new([spec.name])) };
-            (all.flat_map(|key| [size(key.target), key]).collect(), Merge::Random(rng.next_u64()))
-        }
-        Id::Scan => {
-            // The last shard refuses what is no cursor, and finds nothing beyond the slots.
-            let at = slot_of_cursor(call.args.at(1)).map(|slot| layout.stretch_of(slot));
-            let stretch = at.and_then(|at| layout.stretches.get(at)).or(layout.stretches.last());
-            let stretch = stretch.expect("a map has all slots");
-            (vec![same(&stretch.target())], Merge::Scan(stretch.last))
-        }
-        _ => unreachable!("{} needs all shards, and can't be divided", call.spec.name),
-    }
-}
-
-/// A divided command that waits for its answers.
+/// A divided command. No two of its parts have common data.
 pub(super) struct Gathering {
-    asked: Vec<ShardId>,
-    answers: Vec<Answered>,
+    /// Invariant: a part that is sent keeps its place.
+    pub(super) parts: Vec<Part>,
     merge: Merge,
-    is_write: bool,
+}
+
+/// A part for each stretch that has some of the keys at `positions`.
+fn by_stretch(
+    layout: &Layout,
+    args: Args<'_>,
+    positions: impl Iterator<Item = usize>,
+) -> Vec<Part> {
+    let mut found = BTreeMap::<u16, (u16, u16, Vec<usize>)>::new();
+    for at in positions {
+        let slot = slot(args.at(at));
+        let (first, last, positions) =
+            found.entry(layout.stretch(slot).first).or_insert((slot, slot, Vec::new()));
+        (*first, *last) = (slot.min(*first), slot.max(*last));
+        positions.push(at);
+    }
+    let part = |(first, last, positions)| {
+        Part::new(layout.map.shard_of(first), Aim::Keys(Scope::Slots { first, last }, positions))
+    };
+    found.into_values().map(part).collect()
+}
+
+/// The last shard refuses what is no cursor, and finds nothing beyond the slots.
+fn of_scan(layout: &Layout, args: Args<'_>) -> Part {
+    let stretch = layout.stretch(slot_of_cursor(args.at(1)).unwrap_or(u16::MAX));
+    Part::new(stretch.shard, Aim::One(Scope::Slots { first: stretch.first, last: stretch.last }))
+}
+
+/// A part for `shard`, and for each shard that has got slots of it since the layout `before`.
+fn of_heirs(layout: &Rc<Layout>, before: &Layout, shard: ShardId) -> Vec<Part> {
+    let heirs = layout.map.iter().filter(|(heir, slots)| {
+        let first = slots.ranges().first().map(|range| before.map.shard_of(*range.start()));
+        *heir == shard || (heir.0 > before.map.count() && first == Some(shard))
+    });
+    heirs.map(|(heir, _)| Part::new(heir, Aim::Whole(Rc::clone(layout)))).collect()
 }
 
 impl Gathering {
-    pub(super) fn new(parts: &[Part], merge: Merge, is_write: bool) -> Self {
-        let asked = parts.iter().map(|part| part.target.0).collect();
-        Self { asked, answers: Vec::with_capacity(parts.len()), merge, is_write }
+    /// Divides a command whose keys are in several slots, or refuses it.
+    #[inline(never)]
+    pub(super) fn by_keys(layout: &Layout, call: &Call<'_>) -> Result<Box<Self>, Reply> {
+        let &Call { spec, args, .. } = call;
+        if !is_divided(spec.id) {
+            return Err(several_slots());
+        }
+        // If only one shard refused the command, the others would still execute it.
+        if args.iter_from(1).any(|key| key.len() > KEY_BYTES_MAX) {
+            return Err(Reply::err("key exceeds maximum allowed size (64 KiB)"));
+        }
+        let merge = if spec.id == Id::Mget { Merge::Values } else { Merge::Sum };
+        Ok(Box::new(Self { parts: by_stretch(layout, args, 1..args.len()), merge }))
     }
 
-    pub(super) fn poll(&mut self, sessions: &mut Sessions, cx: &mut Context<'_>) -> Poll<Answered> {
-        while let Some(shard) = self.asked.get(self.answers.len()) {
-            self.answers.push(ready!(sessions.poll_answer(*shard, cx)));
+    /// Divides a command that is about all shards.
+    #[inline(never)]
+    pub(super) fn by_shards(layout: &Rc<Layout>, call: &Call<'_>, rng: &dyn Rng) -> Box<Self> {
+        let whole = |(shard, _)| Part::new(shard, Aim::Whole(Rc::clone(layout)));
+        let all = || layout.map.iter().map(whole);
+        let root = Part::new(ShardId::ROOT, Aim::One(Scope::Root));
+        let with_root = || [root].into_iter().chain(all());
+        let (parts, merge) = match call.spec.id {
+            Id::Dbsize => (all().collect(), Merge::Sum),
+            Id::Keys => (all().collect(), Merge::Concatenate),
+            Id::KvList => (all().collect(), Merge::Page(Listing::of(call.args))),
+            Id::Flushdb | Id::Flushall => (all().collect(), Merge::Any),
+            // Scripts without keys run in the root, and it has the record of an import.
+            Id::ScriptLoad | Id::ScriptFlush | Id::ImportEnd => (with_root().collect(), Merge::Any),
+            Id::ScriptExists => (with_root().collect(), Merge::Lowest),
+            Id::Randomkey => (all().collect(), Merge::Random(rng.next_u64())),
+            Id::Scan => (vec![of_scan(layout, call.args)], Merge::Scan),
+            _ => unreachable!("{} needs all shards, and can't be divided", call.spec.name),
+        };
+        Box::new(Self { parts, merge })
+    }
+
+    /// Divides the parts again that are held, and don't fit `layout`. Parts for a shard that is
+    /// given up stay as they are, and fail: others may have been answered without its slots.
+    pub(super) fn refit(&mut self, layout: &Rc<Layout>, call: &Call<'_>) {
+        let mut more = Vec::new();
+        for part in self.parts.iter_mut().filter(|part| part.is_held() && !part.fits(layout)) {
+            let new = match &part.aim {
+                _ if !layout.has_shards() => continue,
+                Aim::Keys(_, positions) => by_stretch(layout, call.args, positions.iter().copied()),
+                Aim::Whole(before) if before.map.count() > layout.map.count() => continue,
+                Aim::Whole(before) => of_heirs(layout, before, part.shard),
+                Aim::One(_) | Aim::Unscoped { .. } => vec![of_scan(layout, call.args)],
+            };
+            let (sent_under, is_strict) = (part.sent_under, part.is_strict);
+            let mut new = new.into_iter().map(|new| Part { sent_under, is_strict, ..new });
+            new.next().into_iter().for_each(|first| *part = first);
+            more.extend(new);
         }
-        let took = self.answers.iter().map(|it| it.took).max().unwrap_or(Duration::ZERO);
-        let answers = Vec::from_iter(self.answers.drain(..).map(|it| it.answer));
-        let answer = match self.failure(&answers) {
+        self.parts.append(&mut more);
+    }
+
+    /// The one answer, when all parts have theirs.
+    #[inline(never)]
+    pub(super) fn answer(mut self, kind: Kind, root: &dyn Group) -> Answered {
+        let (mut took, mut answers) = (Duration::ZERO, Vec::with_capacity(self.parts.len()));
+        for part in &mut self.parts {
+            if let State::Answered(it) = std::mem::replace(&mut part.state, State::Held) {
+                took = took.max(it.took);
+                answers.push(it.answer);
+            }
+        }
+        let answer = match self.failure(kind, &answers) {
             Some(failure) => {
-                sessions.shared.root.free(Box::new(answers));
+                root.free(Box::new(answers));
                 failure
             }
             None => {
-                let merged = self.merge.of(answers.into_iter().flatten().collect());
+                let merged = self.merge.of(answers.into_iter().flatten().collect(), &self.parts);
                 merged
                     .ok_or_else(|| Error::unknown("the answers of the shards do not fit together"))
             }
         };
-        Poll::Ready(Answered { answer, took, load: None })
+        Answered { answer, took, load: None }
     }
 
     /// The answer if a part has failed. Only a write of which no part took effect is not applied.
-    fn failure(&self, answers: &[Answer]) -> Option<Answer> {
+    fn failure(&self, kind: Kind, answers: &[Answer]) -> Option<Answer> {
         let has_failed = |answer: &Answer| answer.as_ref().map_or(true, Reply::is_error);
-        let (shard, failed) = self.asked.iter().zip(answers).find(|(_, it)| has_failed(it))?;
+        let (part, failed) = self.parts.iter().zip(answers).find(|(_, it)| has_failed(it))?;
         let may_have_effect =
             |it: &Answer| !has_failed(it) || matches!(it, Err(Error::Unknown { .. }));
-        let is_whole = !self.is_write || planted::is(Planted::PartIsNotApplied);
+        let is_whole = kind == Kind::Read || planted::is(Planted::PartIsNotApplied);
         if is_whole || !answers.iter().any(may_have_effect) {
             return Some(failed.clone());
         }
@@ -148,7 +174,7 @@ impl Gathering {
             Ok(_) => unreachable!("it has failed"),
             Err(error) => error.to_string(),
         };
-        let group = if *shard == ShardId::ROOT { "the root" } else { &format!("shard {shard}") };
+        let group = part.shard.name();
         Some(Err(Error::unknown(format!("it may have taken effect in part; in {group}: {why}"))))
     }
 }
@@ -163,10 +189,10 @@ fn number(reply: &Reply) -> Option<i64> {
 
 impl Merge {
     /// `None` if a reply has another shape than its command gives.
-    fn of(&self, mut replies: Vec<Reply>) -> Option<Reply> {
+    fn of(&self, mut replies: Vec<Reply>, parts: &[Part]) -> Option<Reply> {
         let lists = |replies: Vec<Reply>| replies.into_iter().map(list).collect::<Option<Vec<_>>>();
         Some(match self {
-            Self::Any => replies.pop()?,
+            Self::Any => replies.into_iter().next()?,
             Self::Sum => Reply::Int(replies.iter().map(number).sum::<Option<_>>()?),
             Self::Lowest => {
                 let lower = |(one, other)| if one == Reply::Int(0) { one } else { other };
@@ -174,23 +200,35 @@ impl Merge {
                 Reply::Array(lists(replies)?.into_iter().reduce(both)?)
             }
             Self::Concatenate => Reply::Array(lists(replies)?.into_iter().flatten().collect()),
-            Self::Values(places) => {
-                let mut parts = Vec::from_iter(lists(replies)?.into_iter().map(Vec::into_iter));
-                let values = places.iter().map(|place| parts.get_mut(*place)?.next());
-                Reply::Array(values.collect::<Option<_>>()?)
-            }
-            Self::Random(chance) => random_key(&replies, *chance)?,
-            Self::Scan(last) => scanned(list(replies.pop()?)?, *last)?,
+            Self::Values => values(lists(replies)?, parts)?,
+            Self::Random(chance) => random_key(&lists(replies)?, *chance)?,
+            Self::Scan => match parts.first()?.scope()? {
+                Scope::Slots { last, .. } => scanned(list(replies.pop()?)?, last)?,
+                _ => return None,
+            },
             Self::Page(listing) => listing.merge(lists(replies)?)?,
         })
     }
 }
 
+/// The values of all parts, in the order of the client's keys.
+fn values(lists: Vec<Vec<Reply>>, parts: &[Part]) -> Option<Reply> {
+    let mut all = vec![Reply::Nil; lists.iter().map(Vec::len).sum()];
+    for (values, part) in lists.into_iter().zip(parts) {
+        let Aim::Keys(_, positions) = &part.aim else { return None };
+        let mut values = values.into_iter();
+        for at in positions {
+            *all.get_mut(at - 1)? = values.next()?;
+        }
+    }
+    Some(Reply::Array(all))
+}
+
 /// The key of a shard that is chosen in proportion to its size.
-fn random_key(replies: &[Reply], chance: u64) -> Option<Reply> {
+fn random_key(replies: &[Vec<Reply>], chance: u64) -> Option<Reply> {
     let (mut total, mut ends) = (0, Vec::new());
-    for [size, key] in replies.as_chunks().0.iter().filter(|[_, key]| *key != Reply::Nil) {
-        // The key may have been created after the size was read.
+    for reply in replies.iter().filter(|reply| reply.last() != Some(&Reply::Nil)) {
+        let [size, key] = reply.as_slice() else { return None };
         total += number(size)?.unsigned_abs().max(1);
         ends.push((total, key));
     }

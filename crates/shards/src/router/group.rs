@@ -1,9 +1,11 @@
 //! What the router needs of a group's local member, on that member's thread.
 
-use quorate_api::Api;
+use std::time::Duration;
+
 use quorate_api::functions::Running;
 use quorate_api::scope::ScopedSession;
 use quorate_api::tracking::TrackingFigures;
+use quorate_api::{Api, Consistency};
 use quorate_node::Node;
 
 /// Facts about a member for which the root's thread can't wait.
@@ -20,6 +22,9 @@ pub(super) trait Group {
     fn open_scoped(&self) -> Box<dyn ScopedSession>;
     fn report(&self) -> Report;
     fn has_leader(&self) -> bool;
+    fn is_loading(&self) -> bool;
+    fn patience(&self) -> Duration;
+    fn consistency(&self) -> Consistency;
     fn shared_revision(&self) -> u64;
     fn limit_tracking(&self, keys_max: usize);
     fn free(&self, garbage: Box<dyn Send>);
@@ -38,6 +43,18 @@ impl Group for Node {
     fn has_leader(&self) -> bool {
         let status = self.status();
         status.leader != 0 && !status.is_cut_off
+    }
+
+    fn is_loading(&self) -> bool {
+        Api::is_loading(self)
+    }
+
+    fn patience(&self) -> Duration {
+        Self::patience(self)
+    }
+
+    fn consistency(&self) -> Consistency {
+        Self::consistency(self)
     }
 
     fn shared_revision(&self) -> u64 {

@@ -1,309 +1,265 @@
-//! The root's end of the ways to the members: it gathers requests into batches, and sorts what
-//! comes back by session.
+//! The root's end of the ways to the members: the table of sessions. It sorts what comes back by
+//! session, and tells the sessions when a way or the map changes.
 
-use std::collections::VecDeque;
-use std::rc::{Rc, Weak};
+use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll};
 
 use quorate_api::limits::PENDING_BYTES_MAX;
-use quorate_api::scope::Scope;
 use quorate_api::shards::ShardId;
-use quorate_api::tracking::{Invalidation, Invalidations};
-use quorate_api::{Call, Error, OwnedArgs, OwnedCall, Span};
 
-use super::exchange::{
-    Answered, Batch, Event, Exchange, Other, Request, SessionId, Waiting, weight_of,
-    weight_of_transaction,
-};
-use super::group::{Group, Report};
-use super::planted::swap_sets;
+use super::client::{Client, discard};
+use super::exchange::{Batch, Event, Exchange, Other, Request, SessionId, Waiting};
+use super::layout::Layout;
+use super::routes::{Routes, Way, WayId};
 
 /// A batch of this weight is sent without waiting for the end of the turn.
 pub(super) const BATCH_BYTES: usize = 256 * 1024;
-/// The links share this many bytes of unanswered requests. Beyond it each still has an equal part
-/// of as many, so that a shard that stands still can't stop the others.
+/// The ways share this many bytes of unanswered requests, and the router keeps a copy of them.
+/// Beyond it each still has an equal part of as many, so that a shard that stands still can't stop
+/// the others.
 pub(super) const QUEUED_BYTES_SHARED: usize = PENDING_BYTES_MAX / 2;
-/// The memory of a request besides its arguments.
-const REQUEST_BYTES: usize = size_of::<(SessionId, Request)>();
-/// A session that is idle keeps space for so many answers of each member.
-const ANSWERS_KEPT: usize = 64;
-
-struct Link {
-    exchange: Arc<Exchange>,
-    /// The requests of this turn.
-    batch: Batch,
-    /// The member's thread has ended.
-    is_over: bool,
-}
-
-impl Link {
-    /// The weight of all requests that are not answered.
-    #[inline]
-    fn queued_bytes(&self) -> usize {
-        let Exchange { queued_bytes, unanswered_bytes, .. } = &*self.exchange;
-        let sent = queued_bytes.load(Ordering::Relaxed) + unanswered_bytes.load(Ordering::Relaxed);
-        self.batch.weight + sent
-    }
-
-    fn send(&mut self) {
-        if self.batch.requests.is_empty() {
-            return;
-        }
-        self.exchange.queued_bytes.fetch_add(self.batch.weight, Ordering::Relaxed);
-        self.exchange.change(|state| {
-            let spare = state.spare.pop().unwrap_or_default();
-            state.batches.push_back(std::mem::replace(&mut self.batch, spare));
-            state.relay.take()
-        });
-    }
-}
-
-/// What has arrived for one session.
-#[derive(Default)]
-pub(super) struct Inbox {
-    generation: u64,
-    /// The answers of each member.
-    answers: Vec<VecDeque<Answered>>,
-    pub(super) waiting: Waiting,
-    pub(super) invalidations: Weak<Invalidations>,
-    /// The keys that its next submission reads for a cache.
-    pub(super) tracked: Option<OwnedArgs>,
-    waker: Option<Waker>,
-}
-
-impl Inbox {
-    fn wake(&mut self) {
-        if let Some(waker) = self.waker.take() {
-            waker.wake();
-        }
-    }
-}
 
 pub(super) struct Links {
-    root: Rc<dyn Group>,
-    links: Vec<Link>,
-    inboxes: Vec<Inbox>,
-    /// The places of the inboxes that have no session.
+    pub(super) routes: Routes,
+    clients: Vec<Option<Client>>,
+    /// The places that have no client.
     free: Vec<usize>,
+    last_generation: u64,
+    /// The clients that are due.
+    due: Vec<SessionId>,
+    /// Those whose session has ended, but whose writes may have to be repeated.
+    left: Vec<SessionId>,
     /// Reused memory.
     events: Vec<(SessionId, Event)>,
-    /// The task that sends the batches. It runs after all connections that are ready.
-    sender: Option<Waker>,
-}
-
-/// The place of a shard in lists that leave the root out.
-pub(super) fn place(shard: ShardId) -> usize {
-    usize::from(shard.0).wrapping_sub(1)
 }
 
 impl Links {
-    pub(super) fn new(root: Rc<dyn Group>, exchanges: &[Arc<Exchange>]) -> Self {
-        let link = |it| Link { exchange: Arc::clone(it), batch: Batch::default(), is_over: false };
-        let links = exchanges.iter().map(link).collect();
-        Self { root, links, inboxes: vec![], free: vec![], events: vec![], sender: None }
-    }
-
-    pub(super) fn shards(&self) -> impl Iterator<Item = ShardId> + Clone + use<> {
-        (1..).map(ShardId).take(self.links.len())
+    pub(super) fn new(routes: Routes) -> Self {
+        let (clients, free, last_generation, due, left, events) = Default::default();
+        Self { routes, clients, free, last_generation, due, left, events }
     }
 
     pub(super) fn open(&mut self) -> SessionId {
         let index = self.free.pop().unwrap_or_else(|| {
-            let answers = self.links.iter().map(|_| VecDeque::new()).collect();
-            self.inboxes.push(Inbox { answers, ..Inbox::default() });
-            self.inboxes.len() - 1
+            self.clients.push(None);
+            self.clients.len() - 1
         });
-        SessionId { index, generation: self.inboxes.get(index).map_or(0, |it| it.generation) }
+        self.last_generation += 1;
+        let id = SessionId { index, generation: self.last_generation };
+        self.clients.get_mut(index).into_iter().for_each(|place| *place = Some(Client::new(id)));
+        id
     }
 
-    /// Forgets a session. Its members must have been told.
-    pub(super) fn close(&mut self, id: SessionId) {
-        let Some(inbox) = self.inboxes.get_mut(id.index) else { return };
-        let mut answers = std::mem::take(&mut inbox.answers);
-        for queue in &mut answers {
-            queue.drain(..).for_each(|answered| discard(&*self.root, answered));
-            queue.shrink_to(ANSWERS_KEPT);
-        }
-        *inbox = Inbox { generation: id.generation + 1, answers, ..Inbox::default() };
-        self.free.push(id.index);
-    }
-
-    /// `None` once the session is closed.
+    /// Calls `act` with a client, unless it is closed.
     #[inline]
-    pub(super) fn inbox(&mut self, id: SessionId) -> Option<&mut Inbox> {
-        self.inboxes.get_mut(id.index).filter(|inbox| inbox.generation == id.generation)
+    pub(super) fn with<T>(
+        &mut self,
+        id: SessionId,
+        act: impl FnOnce(&mut Client, &mut Routes) -> T,
+    ) -> Option<T> {
+        let client = self.clients.get_mut(id.index)?.as_mut().filter(|it| it.visits.id == id)?;
+        let was_due = client.is_due;
+        let result = act(client, &mut self.routes);
+        if client.is_due && !was_due {
+            self.due.push(id);
+            self.routes.wake_sender();
+        }
+        Some(result)
     }
 
-    /// Checks that more may be queued for `shard`.
-    #[inline]
-    pub(super) fn admit(&self, shard: ShardId) -> Result<(), Error> {
-        let Some(link) = self.links.get(place(shard)) else { return Ok(()) };
-        if link.is_over {
-            return Err(Error::Stopped { reason: "this node has been shut down".into() });
+    fn with_all(&mut self, mut act: impl FnMut(&mut Client, &mut Routes)) {
+        for id in Vec::from_iter(self.clients.iter().flatten().map(|client| client.visits.id)) {
+            self.with(id, &mut act);
         }
-        if link.queued_bytes().saturating_mul(self.links.len()) < QUEUED_BYTES_SHARED
-            || self.links.iter().map(Link::queued_bytes).sum::<usize>() < QUEUED_BYTES_SHARED
-        {
-            return Ok(());
-        }
-        let reason = format!("too many commands wait for shard {shard}; retry later, with fewer");
-        Err(Error::Overloaded { reason: reason.into() })
     }
 
-    /// Queues a command that was admitted.
-    #[inline]
-    pub(super) fn call(&mut self, shard: ShardId, id: SessionId, scope: Scope, call: &Call<'_>) {
-        let &Call { spec, db, args, consistency, idempotency } = call;
-        if idempotency.is_some() {
-            let idempotency = idempotency.cloned();
-            let call = OwnedCall { spec, db, args: args.into(), consistency, idempotency };
-            return self.tell(shard, id, Other::Call(scope, call));
-        }
-        self.queue(shard, id, |Batch { bytes, spans, .. }| {
-            let (first, before) = (spans.len(), bytes.len());
-            // A batch is sent long before it has 4 GiB, and no command has as much.
-            let offset = |bytes: &Vec<u8>| u32::try_from(bytes.len()).unwrap_or(u32::MAX);
-            for arg in args.iter_from(0) {
-                let start = offset(bytes);
-                bytes.extend_from_slice(arg);
-                spans.push(Span { start, end: offset(bytes) });
+    /// A session has ended.
+    pub(super) fn leave(&mut self, id: SessionId) {
+        let stays = self.with(id, |client, routes| {
+            client.owes_writes() && {
+                client.cut_short(routes);
+                routes.wake_sender();
+                true
             }
-            let weight = bytes.len() - before + args.len() * size_of::<Span>();
-            (Request::Call { scope, spec, db, consistency, spans: first..spans.len() }, weight)
         });
+        if stays == Some(true) { self.left.push(id) } else { self.close(id) }
     }
 
-    /// Queues any other request.
-    pub(super) fn tell(&mut self, shard: ShardId, id: SessionId, other: Other) {
-        let weight = match &other {
-            Other::Call(_, call) => weight_of(call.args.as_args()),
-            Other::Transact(_, transaction) => weight_of_transaction(transaction),
-            Other::TrackKeys(keys) => weight_of(keys.as_args()),
-            Other::TrackPrefixes(all) => all.iter().map(|it| size_of_val(it) + it.len()).sum(),
-            _ => 0,
-        };
-        self.queue(shard, id, |_| (Request::Other(Box::new(other)), size_of::<Other>() + weight));
+    fn close(&mut self, id: SessionId) {
+        if let Some(client) = self.clients.get_mut(id.index).and_then(Option::take) {
+            client.close(&mut self.routes);
+            self.free.push(id.index);
+        }
     }
 
-    #[inline]
-    fn queue(
+    /// Ends a turn: sends what is due, and the batches. `cx` is woken when there is more.
+    pub(super) fn send(&mut self, cx: &mut Context<'_>) {
+        // What happens from here on needs no other turn, unless it makes a client due.
+        self.routes.sender = None;
+        for id in std::mem::take(&mut self.due) {
+            self.with(id, Client::reconsider);
+        }
+        for id in std::mem::take(&mut self.left) {
+            let stays = self.with(id, |client, routes| {
+                while let Poll::Ready((answered, _)) = client.poll(routes, cx) {
+                    discard(routes, answered);
+                }
+                client.owes_writes()
+            });
+            if stays == Some(true) { self.left.push(id) } else { self.close(id) }
+        }
+        self.routes.send();
+        self.routes.sender = Some(cx.waker().clone());
+        if !self.due.is_empty() {
+            self.routes.wake_sender();
+        }
+    }
+
+    /// Has all clients that hold requests look at them again.
+    pub(super) fn look_at_held(&mut self) {
+        if self.routes.held_bytes > 0 {
+            self.with_all(|client, _| client.is_due |= client.is_careful);
+        }
+    }
+
+    /// Routes by `layout` from now on.
+    pub(super) fn set_layout(&mut self, layout: Layout) {
+        let (now, routes) = (self.routes.env.clock.now(), &mut self.routes);
+        let before = std::mem::replace(&mut routes.layout, Rc::new(layout));
+        for shard in routes.shards().skip(before.map.count().into()) {
+            routes.route(shard).into_iter().for_each(|route| route.lost_at = now);
+        }
+        routes.version += 1;
+        routes.need.send_replace(());
+        if before.map != routes.layout.map {
+            self.with_all(|client, _| client.invalidate_all());
+        }
+        self.with_all(|client, _| client.is_due |= client.is_careful);
+    }
+
+    /// Makes `exchange` the way to `shard`. Somebody must [receive](Links::receive) from it.
+    pub(super) fn add_way(
         &mut self,
         shard: ShardId,
-        id: SessionId,
-        make: impl FnOnce(&mut Batch) -> (Request, usize),
-    ) {
-        let Some(link) = self.links.get_mut(place(shard)).filter(|it| !it.is_over) else { return };
-        let (request, weight) = make(&mut link.batch);
-        link.batch.requests.push((id, request));
-        swap_sets(&mut link.batch.requests);
-        link.batch.weight += REQUEST_BYTES + weight;
-        if link.batch.weight >= BATCH_BYTES {
-            link.send();
-        } else if let Some(sender) = self.sender.take() {
-            sender.wake();
+        exchange: Arc<Exchange>,
+        is_local: bool,
+    ) -> WayId {
+        self.give_up(shard);
+        let (now, routes) = (self.routes.env.clock.now(), &mut self.routes);
+        let id = routes.ways.iter().position(Option::is_none).unwrap_or_else(|| {
+            routes.ways.push(None);
+            routes.ways.len() - 1
+        });
+        let way = Way { shard, exchange, batch: Batch::default(), is_local, unanswered: 0 };
+        if let Some(place) = routes.ways.get_mut(id) {
+            *place = Some(way);
         }
-    }
-
-    /// Gives each member an equal part of `keys_max`.
-    pub(super) fn limit_tracking(&mut self, keys_max: usize) {
-        let part = keys_max.div_ceil(self.links.len().max(1));
-        for shard in self.shards() {
-            self.tell(shard, SessionId::default(), Other::LimitTracking(part));
+        if let Some(route) = routes.route(shard) {
+            (route.way, route.opened_at, route.failure) = (Some(id), Some(now), None);
         }
+        routes.version += 1;
+        if is_local {
+            routes.share_tracking();
+        }
+        self.with_all(|client, routes| {
+            // Order matters: what it reads after the invalidation must come after the tracking.
+            client.track_on(routes, id);
+            client.invalidate_all();
+            client.is_due |= client.is_careful;
+        });
+        id
     }
 
-    /// Sends the batches of this turn. `cx` is woken when there are more.
-    pub(super) fn send(&mut self, cx: &Context<'_>) {
-        self.links.iter_mut().for_each(Link::send);
-        self.sender = Some(cx.waker().clone());
+    /// Sends no more requests on the way to `shard`, and takes the blocked commands back.
+    pub(super) fn give_up(&mut self, shard: ShardId) {
+        let now = self.routes.env.clock.now();
+        let Some(route) = self.routes.route(shard) else { return };
+        let Some(way) = route.way.take() else { return };
+        route.lost_at = now;
+        self.routes.version += 1;
+        self.routes.need.send_replace(());
+        self.routes.way(way).into_iter().for_each(|way| way.wake());
+        self.with_all(|client, routes| {
+            if client.visits.find(way).is_some_and(|visit| !visit.sent.is_empty()) {
+                client.end_wait(routes);
+            }
+        });
     }
 
-    /// Takes what the member of `shard` has sent. Ready when it will send no more.
-    pub(super) fn receive(&mut self, shard: ShardId, cx: &Context<'_>) -> Poll<()> {
+    /// Takes what has come on a way. Ready when the way is closed.
+    pub(super) fn receive(&mut self, id: WayId, cx: &Context<'_>) -> Poll<()> {
         const EVENTS_KEPT: usize = 16 * 1024;
-        let Some(link) = self.links.get_mut(place(shard)) else { return Poll::Ready(()) };
-        let mut events = std::mem::take(&mut self.events);
+        let Some(way) = self.routes.way(id) else { return Poll::Ready(()) };
+        let (shard, mut events) = (way.shard, std::mem::take(&mut self.events));
         let is_over = {
-            let mut state = link.exchange.lock();
+            let mut state = way.exchange.lock();
             std::mem::swap(&mut state.events, &mut events);
             state.router = Some(cx.waker().clone());
             state.is_over
         };
-        link.is_over = is_over;
-        events.drain(..).for_each(|(id, event)| self.deliver(shard, id, event));
+        let mut has_retired = false;
+        for (session, event) in events.drain(..) {
+            has_retired |= matches!(event, Event::Retired);
+            self.deliver(id, session, event);
+        }
         events.shrink_to(EVENTS_KEPT);
         self.events = events;
-        if !is_over {
+        if (is_over || has_retired) && self.routes.way_to(shard) == Some(id) {
+            self.give_up(shard);
+        }
+        let is_idle = self.routes.way(id).is_some_and(|way| way.unanswered == 0);
+        if !is_over && (!is_idle || self.routes.way_to(shard) == Some(id)) {
             return Poll::Pending;
         }
-        for inbox in &mut self.inboxes {
-            inbox.invalidations.upgrade().iter().for_each(|queue| queue.push(Invalidation::All));
-            inbox.wake();
-        }
+        self.remove_way(id);
         Poll::Ready(())
     }
 
     #[inline]
-    fn deliver(&mut self, shard: ShardId, id: SessionId, event: Event) {
-        match (self.inbox(id), event) {
-            (Some(inbox), Event::Answer(answered)) => {
-                if let Some(answers) = inbox.answers.get_mut(place(shard)) {
-                    answers.push_back(answered);
-                }
-                inbox.wake();
+    fn deliver(&mut self, way: WayId, id: SessionId, event: Event) {
+        let mut event = Some(event);
+        self.with(id, |client, routes| match event.take() {
+            Some(Event::Answer(answered)) => client.arrive(routes, way, answered),
+            Some(Event::Waiting(waiting)) => {
+                client.hear(routes, way, waiting, None);
+                client.wake();
             }
-            (Some(inbox), Event::Waiting(waiting)) => {
-                inbox.waiting = waiting;
-                inbox.wake();
-            }
-            (Some(inbox), Event::Invalidation(keys, _load)) => {
-                if let Some(queue) = inbox.invalidations.upgrade() {
-                    queue.push(keys.map_or(Invalidation::All, Invalidation::from_iter));
-                }
-            }
-            (None, Event::Answer(answered)) => discard(&*self.root, answered),
-            (None, Event::Waiting(_) | Event::Invalidation(..)) => {}
+            Some(Event::Resolved(ids)) => client.hear(routes, way, Waiting::MayBeServed, Some(ids)),
+            Some(Event::Invalidation(keys, _load)) => client.invalidate(keys),
+            Some(Event::Retired) | None => {}
+        });
+        if let Some(Event::Answer(answered)) = event {
+            discard(&self.routes, answered);
         }
     }
 
-    /// The next answer of `shard` to a session that has one outstanding there.
-    #[inline]
-    pub(super) fn poll_answer(
-        &mut self,
-        shard: ShardId,
-        id: SessionId,
-        cx: &Context<'_>,
-    ) -> Poll<Answered> {
-        let is_over = self.links.get(place(shard)).is_none_or(|link| link.is_over);
-        let Some(inbox) = self.inbox(id) else { return Poll::Pending };
-        if let Some(answered) = inbox.answers.get_mut(place(shard)).and_then(VecDeque::pop_front) {
-            return Poll::Ready(answered);
+    fn remove_way(&mut self, id: WayId) {
+        let Some(way) = self.routes.ways.get_mut(id).and_then(Option::take) else { return };
+        let batches = std::mem::take(&mut way.exchange.lock().batches);
+        way.exchange.close();
+        let mut unsent = BTreeMap::<u64, usize>::new();
+        for (session, request) in batches.iter().chain([&way.batch]).flat_map(|it| &it.requests) {
+            let is_answered = match request {
+                Request::Call { .. } => true,
+                Request::Other(other) => matches!(**other, Other::Call(..) | Other::Transact(..)),
+            };
+            *unsent.entry(session.generation).or_default() += usize::from(is_answered);
         }
-        if is_over {
-            let error = Error::unknown("the node was shut down before it answered");
-            return Poll::Ready(Err(error).into());
+        if way.is_local {
+            self.routes.share_tracking();
         }
-        if inbox.waker.as_ref().is_none_or(|waker| !waker.will_wake(cx.waker())) {
-            inbox.waker = Some(cx.waker().clone());
-        }
-        Poll::Pending
-    }
-
-    pub(super) fn report(&self, shard: ShardId) -> Report {
-        let link = self.links.get(place(shard));
-        link.map(|link| link.exchange.lock().report.clone()).unwrap_or_default()
-    }
-
-    pub(super) fn reports(&self) -> Vec<Report> {
-        self.shards().map(|shard| self.report(shard)).collect()
+        self.with_all(|client, routes| {
+            let unsent = unsent.get(&client.visits.id.generation);
+            client.lose(routes, id, unsent.copied().unwrap_or(0));
+            client.invalidate_all();
+        });
     }
 }
 
-/// Drops an answer that nobody takes. A large one is freed beside the loop.
-fn discard(root: &dyn Group, answered: Answered) {
-    if answered.load.is_some() {
-        root.free(Box::new(answered.answer));
+impl Drop for Links {
+    fn drop(&mut self) {
+        self.routes.ways.iter().flatten().for_each(|way| way.exchange.close());
     }
 }

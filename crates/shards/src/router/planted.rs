@@ -5,20 +5,23 @@ use quorate_api::shards::ShardId;
 use quorate_node::planted::{Planted, is};
 
 use super::exchange::{Request, SessionId};
-use super::shared::Shared;
+use super::routes::Routes;
 
 /// One command in so many goes to the wrong shard.
 const MISROUTED_ONE_IN: u64 = 12;
 
 /// The group that a command for `shard` is sent to.
 #[inline(always)]
-pub(super) fn misroute(shared: &Shared, shard: ShardId) -> ShardId {
+pub(super) fn misroute(routes: &Routes, shard: ShardId) -> ShardId {
     let bugs = [Planted::Misroutes, Planted::MisroutedWriteApplied, Planted::MisroutedReadAnswered];
     if bugs.into_iter().any(is)
         && shard != ShardId::ROOT
-        && shared.env.rng.below(MISROUTED_ONE_IN) == 0
+        && routes.env.rng.below(MISROUTED_ONE_IN) == 0
     {
-        return shared.links.borrow().shards().find(|other| *other != shard).unwrap_or(shard);
+        return routes
+            .shards()
+            .find(|it| *it != shard && routes.way_to(*it).is_some())
+            .unwrap_or(shard);
     }
     shard
 }

@@ -10,13 +10,18 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use bytes::Bytes;
+use quorate_api::acl::AclVersion;
 use quorate_api::limits::{OUTPUT_BYTES_PAUSE, UNREAD_BYTES_FREE};
 use quorate_api::scope::{Scope, ScopedSession};
 use quorate_api::tracking::{INVALIDATIONS_BYTES_MAX, Invalidation, Invalidations, Tracker};
+use quorate_api::versioned::first;
 use quorate_api::{Answer, Args, Call, Transaction};
 use quorate_env::Env;
+use quorate_env::clock::Sleep;
 use quorate_keyspace::reply_size::bytes_of;
 use quorate_node::shards::Share;
+use tokio::sync::watch;
 
 use super::exchange::{
     Answered, Batch, Caller, Event, Exchange, Other, Request, SessionId, Signal, Waiting,
@@ -24,6 +29,7 @@ use super::exchange::{
 };
 use super::group::Group;
 use super::links::BATCH_BYTES;
+use crate::Member;
 
 /// After requests of this weight, the member's loop gets a turn.
 const TURN_BYTES: usize = 4 * BATCH_BYTES;
@@ -32,12 +38,37 @@ const WEIGHED_BYTES_MIN: usize = 4 * 1024;
 /// The most empty batches that are kept.
 const SPARE_MAX: usize = 4;
 const REPORT_EVERY: Duration = Duration::from_millis(200);
+/// How long a relay that retires waits for its router, whose machine may stand still.
+const RETIRE_TIME: Duration = Duration::from_secs(30);
+
+/// Serves `exchange` on the thread of `member`.
+pub(super) fn start(member: &Member, exchange: Arc<Exchange>) {
+    let (end, retirement) = (End(exchange), member.retirement());
+    member.spawn(move |env, node| {
+        let share = node.share();
+        let relay = Relay::new(env, Box::new(node), Arc::clone(&end.0));
+        let running = relay.keep_to(share).retires_with(retirement).run();
+        Box::pin(async move {
+            running.await;
+            drop(end);
+        })
+    });
+}
+
+/// Ends an exchange from the member's side, also if the member never starts its relay.
+struct End(Arc<Exchange>);
+
+impl Drop for End {
+    fn drop(&mut self) {
+        self.0.end();
+    }
+}
 
 pub(super) struct Relay {
     env: Env,
     member: Box<dyn Group>,
     exchange: Arc<Exchange>,
-    clients: Vec<Option<Client>>,
+    clients: Vec<Option<Box<Client>>>,
     /// The places of the clients that may have something to tell.
     due: Vec<usize>,
     events: Vec<(SessionId, Event)>,
@@ -46,6 +77,9 @@ pub(super) struct Relay {
     unanswered_bytes: Rc<Cell<usize>>,
     /// As of the last report.
     has_leader: bool,
+    retirement: Option<watch::Receiver<bool>>,
+    /// Once it has told the router to leave: the end of its patience.
+    leaving: Option<Sleep>,
 }
 
 /// A client's session on this member.
@@ -76,6 +110,18 @@ struct Tracking {
     queue: Rc<Invalidations>,
     /// One of its own, so that answers which wait for another shard's hold no invalidation back.
     signal: Arc<Signal>,
+    /// Prefixes for which the member had no space.
+    lacking: Vec<Bytes>,
+}
+
+impl Tracking {
+    /// The client's root has accepted the prefixes, but this member may also have those of other
+    /// machines. While it lacks some, the client loses its cache again and again.
+    fn add_lacking(&mut self) {
+        if self.tracker.add_prefixes(&self.lacking).is_ok() {
+            self.lacking = Vec::new();
+        }
+    }
 }
 
 impl Relay {
@@ -91,6 +137,8 @@ impl Relay {
             invalidation_bytes,
             unanswered_bytes,
             has_leader: true,
+            retirement: None,
+            leaving: None,
         }
     }
 
@@ -101,22 +149,42 @@ impl Relay {
         self
     }
 
+    /// It retires when its member does.
+    pub(super) fn retires_with(mut self, retirement: watch::Receiver<bool>) -> Self {
+        self.retirement = Some(retirement);
+        self
+    }
+
+    /// Runs until the router has closed the exchange.
     pub(super) async fn run(mut self) {
+        let (retirement, exchange) = (self.retirement.clone(), Arc::clone(&self.exchange));
+        let following = async move {
+            if let Some(mut retirement) = retirement
+                && retirement.wait_for(|retires| *retires).await.is_ok()
+            {
+                exchange.lock().is_retiring = true;
+            }
+            std::future::pending::<()>().await;
+        };
         let mut tick = self.env.clock.sleep(Duration::ZERO);
-        poll_fn(|cx| {
+        let serving = poll_fn(|cx| {
             while tick.as_mut().poll(cx).is_ready() {
                 tick = self.env.clock.sleep(REPORT_EVERY);
                 self.report();
             }
-            self.turn(cx);
-            Poll::Pending::<()>
-        })
-        .await;
+            self.turn(cx)
+        });
+        first(following, serving).await;
     }
 
     fn report(&mut self) {
         let report = self.member.report();
         self.exchange.lock().report = report;
+        let trackings = self.clients.iter_mut().flatten().filter_map(|it| it.tracking.as_mut());
+        for tracking in trackings.filter(|it| !it.lacking.is_empty()) {
+            tracking.add_lacking();
+            tracking.queue.push(Invalidation::All);
+        }
         let blocked = self.clients.iter().flatten().filter(|it| it.waiting != Waiting::No);
         let blocked = Vec::from_iter(blocked.map(|client| client.id.index));
         let had_leader = self.has_leader;
@@ -126,7 +194,7 @@ impl Relay {
         }
     }
 
-    fn turn(&mut self, cx: &Context<'_>) {
+    fn turn(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let (mut weight, mut spare) = (0, None);
         while let Some(mut batch) = self.next_batch(spare.take(), weight < TURN_BYTES, cx) {
             self.execute(&mut batch);
@@ -140,9 +208,21 @@ impl Relay {
         if weight >= TURN_BYTES {
             self.env.tasks.wake_later(cx.waker());
         }
+        let (is_closed, is_retiring) = {
+            let state = self.exchange.lock();
+            (state.is_closed, state.is_retiring)
+        };
+        if is_retiring && self.leaving.is_none() {
+            self.leaving = Some(self.env.clock.sleep(RETIRE_TIME));
+            self.events.push((SessionId::default(), Event::Retired));
+            self.due.extend(0..self.clients.len());
+        }
+        // A client that reads slowly must not keep the router from leaving.
+        let untaken_max = if is_retiring { usize::MAX } else { OUTPUT_BYTES_PAUSE };
         for index in self.due.drain(..) {
             if let Some(Some(client)) = self.clients.get_mut(index) {
-                client.collect(&*self.member, &self.exchange, self.has_leader, &mut self.events);
+                client.take_answers(&*self.member, &self.exchange, untaken_max, &mut self.events);
+                client.collect(self.has_leader, &mut self.events);
             }
         }
         if !self.events.is_empty() {
@@ -156,6 +236,8 @@ impl Relay {
                 state.router.take()
             });
         }
+        let is_late = self.leaving.as_mut().is_some_and(|it| it.as_mut().poll(cx).is_ready());
+        if is_closed || is_late { Poll::Ready(()) } else { Poll::Pending }
     }
 
     fn tell_of_unanswered(&self) {
@@ -200,7 +282,7 @@ impl Relay {
     /// `None` if it is closed: a tracker may outlive its session.
     #[inline]
     fn client(&mut self, id: SessionId) -> Option<&mut Client> {
-        self.clients.get_mut(id.index)?.as_mut().filter(|client| client.id == id)
+        self.clients.get_mut(id.index)?.as_deref_mut().filter(|client| client.id == id)
     }
 
     fn open(&mut self, id: SessionId) {
@@ -218,7 +300,7 @@ impl Relay {
         };
         self.clients.resize_with(self.clients.len().max(id.index + 1), || None);
         if let Some(place) = self.clients.get_mut(id.index) {
-            *place = Some(client);
+            *place = Some(Box::new(client));
         }
     }
 
@@ -230,6 +312,7 @@ impl Relay {
             _ => {}
         }
         let Some(Some(client)) = self.clients.get_mut(id.index) else { return };
+        let client = &mut **client;
         match (other, &mut client.tracking) {
             _ if client.id != id => {}
             (Other::Caller(caller), _) => client.act_for(caller),
@@ -242,16 +325,14 @@ impl Relay {
                 let tracker = client.session.track(Rc::clone(&queue));
                 let tracker = tracker.expect("a node that is open can track");
                 let signal = Signal::new(&self.exchange, id.index);
-                *tracking = Some(Tracking { tracker, queue, signal });
+                *tracking = Some(Tracking { tracker, queue, signal, lacking: Vec::new() });
             }
             (Other::TrackKeys(keys), Some(tracking)) => {
                 tracking.tracker.read(&Vec::from_iter(keys.as_args().iter_from(0)));
             }
             (Other::TrackPrefixes(prefixes), Some(tracking)) => {
-                // The root has taken them, and has the same prefixes and the same limit.
-                if let Err(error) = tracking.tracker.add_prefixes(&prefixes) {
-                    tracing::error!(%error, "a shard does not track a client's prefixes");
-                }
+                tracking.lacking.extend(prefixes);
+                tracking.add_lacking();
             }
             (Other::HearOwnWrites(hears), Some(tracking)) => {
                 tracking.tracker.hear_own_writes(hears);
@@ -265,10 +346,7 @@ impl Relay {
 
 impl Drop for Relay {
     fn drop(&mut self) {
-        self.exchange.change(|state| {
-            state.is_over = true;
-            state.router.take()
-        });
+        self.exchange.end();
     }
 }
 
@@ -282,7 +360,7 @@ impl Drop for Client {
 impl Client {
     fn act_for(&mut self, Caller { consistency, acl_version, sender }: Caller) {
         self.session.set_consistency(consistency);
-        acl_version.into_iter().for_each(|acl_version| self.session.act_under(acl_version));
+        self.session.act_under(acl_version.unwrap_or(AclVersion::TRUSTED));
         sender.into_iter().for_each(|sender| self.session.act_as(sender));
     }
 
@@ -308,17 +386,17 @@ impl Client {
         self.session.transact(transaction);
     }
 
-    /// Adds what there is to tell to `events`.
-    fn collect(
+    /// Adds answers to `events`, while less than `untaken_max` bytes of them are not taken.
+    fn take_answers(
         &mut self,
         member: &dyn Group,
         exchange: &Exchange,
-        has_leader: bool,
+        untaken_max: usize,
         events: &mut Vec<(SessionId, Event)>,
     ) {
         // What is left in the member's session counts there, and holds its next long read back.
         while let Some(&Unanswered { is_write, weight }) = self.unanswered.front()
-            && self.signal.has_space(OUTPUT_BYTES_PAUSE)
+            && self.signal.has_space(untaken_max)
             && let Poll::Ready(answer) =
                 self.session.poll_answer(&mut Context::from_waker(&self.waker))
         {
@@ -326,6 +404,10 @@ impl Client {
             self.unanswered_bytes.set(self.unanswered_bytes.get() - weight);
             events.push((self.id, Event::Answer(self.weigh(answer, is_write, member, exchange))));
         }
+    }
+
+    /// Adds whatever else there is to tell to `events`.
+    fn collect(&mut self, has_leader: bool, events: &mut Vec<(SessionId, Event)>) {
         if self.may_wait {
             self.may_wait = !self.unanswered.is_empty();
             let waiting = match self.may_wait && self.session.is_waiting() {
@@ -334,6 +416,9 @@ impl Client {
                 true if has_leader || self.session.may_be_served() => Waiting::MayBeServed,
                 true => Waiting::Unserved,
             };
+            if self.waiting == Waiting::No && waiting != Waiting::No {
+                events.extend(self.session.awaited_ids().map(|it| (self.id, Event::Resolved(it))));
+            }
             if std::mem::replace(&mut self.waiting, waiting) != waiting {
                 events.push((self.id, Event::Waiting(waiting)));
             }

@@ -35,7 +35,6 @@ use crate::machine::connections::Terms;
 
 /// Resolves when a member of `shard` on another machine has accepted a link. Dropping the exchange
 /// closes the link. Batches that are still in it when it is over were never sent.
-#[allow(dead_code, reason = "the router does not call it yet")]
 pub(super) async fn connect(
     env: &Env,
     machine: &Machine,
@@ -52,10 +51,10 @@ pub(super) async fn connect(
 /// Serves a link on the thread of `node`. Its sessions end with it, and so do their blocked
 /// commands.
 pub(crate) async fn serve(env: Env, node: Node, connection: Connection, terms: Terms) {
-    let Terms { worker, unsent_bytes, mut leaving } = terms;
+    let Terms { worker, unsent_bytes, mut leaving, retirement } = terms;
     let exchange = Arc::new(Exchange::new(unsent_bytes));
     let relay = Relay::new(env.clone(), Box::new(node.clone()), Arc::clone(&exchange));
-    let relay = relay.keep_to(node.share());
+    let relay = relay.keep_to(node.share()).retires_with(retirement);
     let far = Far::new(Pump::new(&env, connection, worker), Arc::clone(&exchange));
     let retiring = async {
         drop(leaving.wait_for(|is_leaving| *is_leaving).await);

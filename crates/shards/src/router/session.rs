@@ -1,334 +1,183 @@
-//! A client's session on the router: it sends each submission to its group at once, and hands out
-//! the answers in the order of submission.
-//!
-//! Nothing waits here for another group. So commands of one slot keep their order, since they share
-//! a session of its member, and those of different shards run at the same time.
+//! A client's session, as its front-end sees it. Until the router starts, it only passes each call
+//! to a session of the root.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Context, Poll, Waker, ready};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use quorate_api::acl::AclVersion;
 use quorate_api::audit::Sender;
-use quorate_api::command::{self, Family};
-use quorate_api::scope::{Need, Scope, changes_shared, several_slots};
+use quorate_api::command::Flags;
+use quorate_api::scope::{Scope, ScopedSession};
 use quorate_api::shards::ShardId;
 use quorate_api::tracking::{Invalidations, Tracker};
-use quorate_api::{
-    Answer, Args, Call, CommandId as Id, Consistency, Error, OwnedArgs, Reply, Session, Spec,
-    Transaction,
-};
-use quorate_node::planted::{self, Planted};
+use quorate_api::{Answer, Call, CommandId as Id, Consistency, Error, Reply, Session, Transaction};
 
-use super::bodies::{Bodies, Sha};
+use super::blocked::Blocked;
+use super::bodies::Bodies;
+use super::client::Client;
 use super::copies;
-use super::exchange::{Answered, Other, Waiting};
-use super::gathering::{self, Gathering};
-use super::layout::Target;
-use super::planted::misroute;
-use super::sessions::Sessions;
+use super::exchange::{Answered, Caller, SessionId, Waiting};
+use super::kept::{Kept, Work};
+use super::routes::Routes;
 use super::shared::Shared;
+use super::submission::{Aim, Part, Parts, Submission};
+use super::tracker::RoutedTracker;
 
 /// A session keeps the times of so many long commands, as one of a node does.
 const TIMES_MAX: usize = 64;
 
-/// Where the answer to a submission comes from.
-enum Owed {
-    /// It is the next one of this group.
-    By(ShardId),
-    Otherwise(Box<Otherwise>),
-}
-
-enum Otherwise {
-    /// It was refused here.
-    Known(Answer),
-    Gathering(Gathering),
-    /// The next one of this group, to a request that has brought it these scripts.
-    Loading(ShardId, Vec<Sha>),
-    /// The next one of the root, to a change that the shards must copy.
-    Change,
-    /// They copy it.
-    Copying(Pin<Box<dyn Future<Output = Answered>>>),
-}
-
-impl From<Otherwise> for Owed {
-    fn from(otherwise: Otherwise) -> Self {
-        Self::Otherwise(Box::new(otherwise))
-    }
-}
-
-impl From<Reply> for Otherwise {
-    fn from(refusal: Reply) -> Self {
-        Self::Known(Ok(refusal))
-    }
-}
-
-impl From<Error> for Otherwise {
-    fn from(failure: Error) -> Self {
-        Self::Known(Err(failure))
-    }
-}
-
 pub(super) struct RoutedSession {
-    sessions: Sessions,
-    owed: VecDeque<Owed>,
-    /// The group of the last submission. If a command is blocked, it is that one.
-    last: ShardId,
-    /// The scripts that its requests under way bring to groups. Later ones need not bring them.
-    loading: BTreeSet<(ShardId, Sha)>,
-    /// It has had a tracker.
-    tracks: bool,
-    /// The keys that the submission under way reads for a cache.
-    tracked: Option<OwnedArgs>,
+    shared: Rc<Shared>,
+    /// The root's session, until the router takes it over.
+    direct: Option<Box<dyn ScopedSession>>,
+    /// Its last submission there, while that may be blocked. Others are answered long before a split
+    /// that is not yet planned.
+    blocking: Option<Box<Kept>>,
+    /// Its place in the router's table, once it needs one.
+    id: Option<SessionId>,
+    caller: Option<Rc<Caller>>,
+    /// The next answer, to a change that the shards are copying.
+    copying: Option<Pin<Box<dyn Future<Output = Answered>>>>,
     /// How many answers were taken.
     taken: u64,
     /// The latest long commands: the count of answers with theirs, and their time.
     times: VecDeque<(u64, Duration)>,
-    /// Waits for an answer while nothing is submitted.
-    idle: Option<Waker>,
 }
 
 impl RoutedSession {
     pub(super) fn open(shared: &Rc<Shared>) -> Self {
-        Self {
-            sessions: Sessions::open(shared),
-            owed: VecDeque::new(),
-            last: ShardId::ROOT,
-            loading: BTreeSet::new(),
-            tracks: false,
+        let (blocking, id, caller, copying, taken, times) = Default::default();
+        let (direct, shared) = (Some(shared.root.open_scoped()), Rc::clone(shared));
+        Self { shared, direct, blocking, id, caller, copying, taken, times }
+    }
+
+    /// Calls `act` with what the router has of this session.
+    #[inline]
+    fn with<T>(&self, act: impl FnOnce(&mut Client, &mut Routes) -> T) -> T {
+        let done = self.id.and_then(|id| self.shared.links.borrow_mut().with(id, act));
+        done.expect("a session that is routed has a client")
+    }
+
+    fn enter(&mut self) -> SessionId {
+        *self.id.get_or_insert_with(|| self.shared.links.borrow_mut().open())
+    }
+
+    #[inline]
+    fn pass_to_router(&mut self) {
+        if let Some(root) = self.direct.take() {
+            self.enter();
+            let blocking = self.blocking.take().map(|kept| *kept);
+            self.with(|client, _| client.adopt(root, blocking));
+        }
+    }
+
+    /// For changing what later submissions are sent with.
+    fn caller(&mut self) -> &mut Caller {
+        Rc::make_mut(self.caller.get_or_insert_default())
+    }
+
+    #[inline]
+    fn keep(&mut self, call: &Call<'_>) -> Kept {
+        let work = self.shared.links.borrow_mut().routes.spare.keep(call);
+        let blocked = || Box::new(Blocked::new(call.spec, call.args, self.shared.env.clock.now()));
+        let blocked = call.spec.may_wait(call.args).then(blocked);
+        Kept {
+            work,
+            caller: Rc::clone(self.caller.get_or_insert_default()),
             tracked: None,
-            taken: 0,
-            times: VecDeque::new(),
-            idle: None,
+            blocked,
         }
     }
 
-    /// Takes in a submission, which `route` sends on or refuses.
-    #[inline]
-    fn take_in(&mut self, route: impl FnOnce(&mut Self) -> Result<Owed, Otherwise>) {
-        if self.tracks {
-            self.tracked = self.sessions.take_tracked();
-        }
-        let owed = route(self).unwrap_or_else(Owed::from);
-        self.owed.push_back(owed);
-        if let Some(waker) = self.idle.take() {
-            waker.wake();
+    #[inline(never)]
+    fn submit_slowly(&mut self, call: Call<'_>) {
+        let kept = self.keep(&call);
+        match &mut self.direct {
+            Some(root) if !self.shared.is_routing() => {
+                self.blocking = kept.blocked.is_some().then(|| Box::new(kept));
+                root.submit(call);
+            }
+            _ => self.route(kept, None),
         }
     }
 
-    /// Finds the group of `scope`, and makes it ready for a request, which must follow.
-    #[inline]
-    fn enter(&mut self, scope: Scope) -> Result<Target, Error> {
-        let shared = &self.sessions.shared;
-        // The root needs no map, and serves while the members load their data.
-        let shard =
-            if scope == Scope::Root { ShardId::ROOT } else { shared.layout()?.shard_of(scope) };
-        let shard = misroute(shared, shard);
-        shared.links.borrow().admit(shard)?;
-        if let Some(keys) = self.tracked.take() {
-            self.sessions.track_keys(&keys, |_| shard);
-        }
-        self.last = shard;
-        Ok((shard, scope))
+    /// Submits a command for all that `group` has, and for no other group.
+    pub(super) fn submit_to(&mut self, group: ShardId, call: Call<'_>) {
+        let kept = self.keep(&call);
+        self.route(kept, Some(group));
     }
 
     #[inline]
-    fn route(&mut self, call: Call<'_>) -> Result<Owed, Otherwise> {
-        let scope = match Need::of(call.db, call.spec, call.args)? {
-            Need::One(scope) => scope,
-            Need::Nothing => Scope::Root,
-            need @ (Need::SeveralSlots | Need::AllShards) => return self.divide(need, call),
-        };
-        let target @ (shard, _) = self.enter(scope)?;
-        let mut loaded = Vec::new();
-        match self.with_body(shard, call.spec, call.args, &mut loaded) {
-            Some((spec, args)) => {
-                self.sessions.submit(target, Call { spec, args: args.as_args(), ..call });
+    fn route(&mut self, mut kept: Kept, only: Option<ShardId>) {
+        self.pass_to_router();
+        let readiness = self.shared.check();
+        self.with(|client, routes| {
+            kept.tracked = client.tracked.take();
+            let parts = match only {
+                None => Parts::of(&kept.work, &routes.layout, &*routes.env.rng),
+                Some(ShardId::ROOT) => {
+                    Ok(Parts::One(Part::new(ShardId::ROOT, Aim::One(Scope::Root))))
+                }
+                Some(shard) => {
+                    Ok(Parts::One(Part::new(shard, Aim::Whole(Rc::clone(&routes.layout)))))
+                }
+            };
+            // The root needs no map, and serves while the members load their data.
+            let is_of_root =
+                |parts: &Parts| parts.all().iter().all(|it| it.scope() == Some(Scope::Root));
+            match (parts, readiness) {
+                (Err(refusal), _) => client.refuse(Submission::refused(Ok(refusal))),
+                (Ok(parts), Err(error)) if !is_of_root(&parts) => {
+                    client.refuse(Submission::refused(Err(error)));
+                }
+                (Ok(parts), _) => {
+                    note_scripts(&mut routes.bodies, &kept.work);
+                    client.submit(routes, Submission::new(kept, parts));
+                }
             }
-            None => self.sessions.submit(target, call),
-        }
-        Ok(owed(shard, loaded, shard == ShardId::ROOT && changes_shared(call.spec.id)))
-    }
-
-    fn route_transaction(&mut self, mut transaction: Transaction) -> Result<Owed, Otherwise> {
-        let scope = Scope::of_transaction(&transaction)?;
-        // Only a block of an import has several slots.
-        if let Scope::Slots { first, last } = scope
-            && first != last
-        {
-            let layout = self.sessions.shared.layout()?;
-            if layout.stretch_of(first) != layout.stretch_of(last) {
-                return Err(several_slots().into());
-            }
-        }
-        let target @ (shard, _) = self.enter(scope)?;
-        let (mut loaded, mut is_change) = (Vec::new(), false);
-        for call in &mut transaction.calls {
-            is_change |= changes_shared(call.spec.id);
-            if let Some(eval) = self.with_body(shard, call.spec, call.args.as_args(), &mut loaded) {
-                (call.spec, call.args) = eval;
-            }
-        }
-        if is_change {
-            loaded.drain(..).for_each(|sha| _ = self.loading.remove(&(shard, sha)));
-        }
-        self.sessions.transact(target, transaction);
-        Ok(owed(shard, loaded, is_change))
-    }
-
-    /// The EVAL that takes the place of an EVALSHA, if `shard` may lack its script. A script that
-    /// the group will keep is added to `loaded`.
-    #[inline]
-    fn with_body(
-        &mut self,
-        shard: ShardId,
-        spec: &Spec,
-        args: Args<'_>,
-        loaded: &mut Vec<Sha>,
-    ) -> Option<(&'static Spec, OwnedArgs)> {
-        if spec.family != Family::Scripting {
-            return None;
-        }
-        let bodies = &mut *self.sessions.shared.bodies.borrow_mut();
-        let eval = command::spec(match spec.id {
-            Id::Evalsha => Id::Eval,
-            Id::EvalshaRo => Id::EvalRo,
-            Id::Eval => {
-                bodies.remember(args.at(1));
-                return None;
-            }
-            _ => return None,
         });
-        let (sha, body) = bodies.lacking(shard, args.at(1))?;
-        if self.loading.contains(&(shard, sha)) {
-            return None;
-        }
-        if eval.is_write() {
-            self.loading.insert((shard, sha));
-            loaded.push(sha);
-        }
-        let words = [eval.name.as_bytes(), &body].into_iter().chain(args.iter_from(2));
-        Some((eval, OwnedArgs::new(words)))
-    }
-
-    /// Sends a command to several groups, or to none.
-    #[inline(never)]
-    fn divide(&mut self, need: Need, call: Call<'_>) -> Result<Owed, Otherwise> {
-        let shared = Rc::clone(&self.sessions.shared);
-        let layout = shared.layout()?;
-        let (parts, merge) = match need {
-            Need::SeveralSlots => gathering::by_keys(layout, &call)?,
-            _ => gathering::by_shards(layout, &call, &*shared.env.rng),
-        };
-        parts.iter().try_for_each(|part| shared.links.borrow().admit(part.target.0))?;
-        if let Some(keys) = self.tracked.take() {
-            self.sessions.track_keys(&keys, |key| layout.shard_of(Scope::of_key(call.db, key)));
-        }
-        if call.spec.id == Id::ScriptFlush {
-            shared.bodies.replace(Bodies::default());
-        }
-        for part in &parts {
-            let args = part.args.as_ref().map_or(call.args, OwnedArgs::as_args);
-            self.sessions.submit(part.target, Call { spec: part.spec, args, ..call });
-        }
-        Ok(Otherwise::Gathering(Gathering::new(&parts, merge, call.spec.is_write())).into())
     }
 
     #[inline(never)]
-    fn poll_otherwise(&mut self, cx: &mut Context<'_>) -> Poll<Answered> {
-        let Some(Owed::Otherwise(next)) = self.owed.front_mut() else { return Poll::Pending };
-        match &mut **next {
-            Otherwise::Known(answer) => Poll::Ready(answer.clone().into()),
-            Otherwise::Gathering(gathering) => gathering.poll(&mut self.sessions, cx),
-            Otherwise::Copying(copying) => copying.as_mut().poll(cx),
-            Otherwise::Loading(shard, loaded) => {
-                let answered = ready!(self.sessions.poll_answer(*shard, cx));
-                let has_run = answered.answer.as_ref().is_ok_and(has_certainly_run);
-                for sha in loaded {
-                    self.loading.remove(&(*shard, *sha));
-                    if has_run {
-                        self.sessions.shared.bodies.borrow_mut().kept_by(*shard, sha);
-                    }
+    fn poll_slowly(&mut self, cx: &mut Context<'_>) -> Poll<Answer> {
+        if let Some(root) = self.direct.as_mut().filter(|_| !self.shared.is_routing()) {
+            let Poll::Ready(answer) = root.poll_answer(cx) else {
+                let blocked = self.blocking.as_mut().and_then(|kept| kept.blocked.as_mut());
+                if let Some(blocked) = blocked.filter(|it| it.waiting == Waiting::No)
+                    && root.is_waiting()
+                {
+                    (blocked.waiting, blocked.ids) = (Waiting::MayBeServed, root.awaited_ids());
                 }
-                Poll::Ready(answered)
-            }
-            Otherwise::Change => {
-                let answered = ready!(self.sessions.poll_answer(ShardId::ROOT, cx));
-                // Nil says that somebody else has changed the same first.
-                if matches!(
-                    answered.answer,
-                    Err(_) | Ok(Reply::Error(_) | Reply::Nil | Reply::NilArray)
-                ) {
-                    return Poll::Ready(answered);
-                }
-                let spreading = copies::spread(Rc::clone(&self.sessions.shared));
-                **next = Otherwise::Copying(Box::pin(async move {
-                    spreading.await.map_or_else(|error| Err(error).into(), |()| answered)
-                }));
-                self.poll_otherwise(cx)
-            }
-        }
-    }
-
-    /// The answer to the second submission. Only a planted bug asks.
-    fn overtake(&mut self, cx: &mut Context<'_>) -> Option<Answer> {
-        let (&Owed::By(_), &Owed::By(second)) = (self.owed.front()?, self.owed.get(1)?) else {
-            return None;
-        };
-        let Poll::Ready(answered) = self.sessions.poll_answer(second, cx) else { return None };
-        self.owed.remove(1);
-        Some(answered.answer)
-    }
-
-    fn waiting(&self) -> Waiting {
-        let mut links = self.sessions.shared.links.borrow_mut();
-        links.inbox(self.sessions.id).map_or(Waiting::No, |inbox| inbox.waiting)
-    }
-}
-
-#[inline]
-fn owed(shard: ShardId, loaded: Vec<Sha>, is_change: bool) -> Owed {
-    match (is_change, loaded.is_empty()) {
-        (true, _) => Otherwise::Change.into(),
-        (false, true) => Owed::By(shard),
-        (false, false) => Otherwise::Loading(shard, loaded).into(),
-    }
-}
-
-/// False for a reply that may mean that a script, or its transaction, was not executed.
-fn has_certainly_run(reply: &Reply) -> bool {
-    match reply {
-        Reply::Array(replies) => !replies.iter().any(Reply::is_error),
-        reply => !matches!(reply, Reply::Error(_) | Reply::NilArray),
-    }
-}
-
-impl Session for RoutedSession {
-    fn submit(&mut self, call: Call<'_>) {
-        self.take_in(|session| session.route(call));
-    }
-
-    fn transact(&mut self, transaction: Transaction) {
-        self.take_in(|session| session.route_transaction(transaction));
-    }
-
-    fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Answer> {
-        if planted::is(Planted::AnswersOvertake)
-            && let Some(answer) = self.overtake(cx)
-        {
+                return Poll::Pending;
+            };
+            self.blocking.take_if(|_| root.outstanding() == 0);
             return Poll::Ready(answer);
         }
-        let Answered { answer, took, .. } = ready!(match self.owed.front() {
-            Some(Owed::By(shard)) => self.sessions.poll_answer(*shard, cx),
-            Some(Owed::Otherwise(_)) => self.poll_otherwise(cx),
-            None => {
-                self.idle = Some(cx.waker().clone());
-                Poll::Pending
+        self.pass_to_router();
+        let Answered { answer, took, .. } = loop {
+            if let Some(copying) = &mut self.copying {
+                let answered = ready!(copying.as_mut().poll(cx));
+                self.copying = None;
+                break answered;
             }
-        });
-        self.owed.pop_front();
+            let (answered, is_change) = ready!(self.with(|client, routes| client.poll(routes, cx)));
+            // Nil says that somebody else has changed the same first.
+            if !is_change
+                || matches!(
+                    answered.answer,
+                    Err(_) | Ok(Reply::Error(_) | Reply::Nil | Reply::NilArray)
+                )
+            {
+                break answered;
+            }
+            let spreading = copies::spread(Rc::clone(&self.shared));
+            self.copying = Some(Box::pin(async move {
+                spreading.await.map_or_else(|error| Err(error).into(), |()| answered)
+            }));
+        };
         self.taken += 1;
         if !took.is_zero() {
             self.times.truncate(TIMES_MAX - 1);
@@ -336,56 +185,130 @@ impl Session for RoutedSession {
         }
         Poll::Ready(answer)
     }
+}
+
+#[inline]
+fn note_scripts(bodies: &mut Bodies, work: &Work) {
+    let mut note = |call: Call<'_>| match call.spec.id {
+        Id::Eval => bodies.remember(call.args.at(1)),
+        Id::ScriptFlush => *bodies = Bodies::default(),
+        _ => {}
+    };
+    match work {
+        Work::Command(command) => note(command.as_call()),
+        Work::Transaction(transaction) => {
+            transaction.calls.iter().for_each(|it| note(it.as_call()));
+        }
+    }
+}
+
+impl Session for RoutedSession {
+    fn submit(&mut self, call: Call<'_>) {
+        let is_plain = !call.spec.flags.has(Flags::BLOCKING) && self.blocking.is_none();
+        match &mut self.direct {
+            Some(root) if is_plain && !self.shared.is_routing() => root.submit(call),
+            _ => self.submit_slowly(call),
+        }
+    }
+
+    fn transact(&mut self, transaction: Transaction) {
+        if let Some(root) = self.direct.as_mut().filter(|_| !self.shared.is_routing()) {
+            self.blocking = None;
+            return root.transact(transaction);
+        }
+        let (work, caller) = (
+            Work::Transaction(Box::new(transaction)),
+            Rc::clone(self.caller.get_or_insert_default()),
+        );
+        self.route(Kept { work, caller, tracked: None, blocked: None }, None);
+    }
+
+    fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Answer> {
+        match &mut self.direct {
+            Some(root) if self.blocking.is_none() && !self.shared.is_routing() => {
+                root.poll_answer(cx)
+            }
+            _ => self.poll_slowly(cx),
+        }
+    }
 
     fn outstanding(&self) -> usize {
-        self.owed.len()
+        match &self.direct {
+            Some(root) => root.outstanding(),
+            None => self.with(|client, _| client.queue.len()) + usize::from(self.copying.is_some()),
+        }
     }
 
     fn set_consistency(&mut self, consistency: Option<Consistency>) {
-        self.sessions.root.set_consistency(consistency);
-        self.sessions.caller().consistency = consistency;
+        self.direct.iter_mut().for_each(|root| root.set_consistency(consistency));
+        self.caller().consistency = consistency;
     }
 
     fn act_under(&mut self, acl_version: AclVersion) {
-        self.sessions.root.act_under(acl_version);
-        self.sessions.caller().acl_version = Some(acl_version);
+        self.direct.iter_mut().for_each(|root| root.act_under(acl_version));
+        self.caller().acl_version = Some(acl_version);
     }
 
     fn act_as(&mut self, sender: Sender) {
-        self.sessions.root.act_as(sender.clone());
-        self.sessions.caller().sender = Some(sender);
+        self.direct.iter_mut().for_each(|root| root.act_as(sender.clone()));
+        self.caller().sender = Some(sender);
     }
 
     fn seen_index(&self) -> u64 {
-        self.sessions.root.seen_index()
+        match &self.direct {
+            Some(root) => root.seen_index(),
+            None => self.with(|it, _| it.visits.root.as_ref().map_or(0, |root| root.seen_index())),
+        }
     }
 
     fn execution_time(&self, answers_ago: u64) -> Duration {
+        if let Some(root) = &self.direct {
+            return root.execution_time(answers_ago);
+        }
         let taken = self.taken.checked_sub(answers_ago);
         let found = self.times.iter().find(|(of, _)| Some(*of) == taken);
         found.map_or(Duration::ZERO, |(_, took)| *took)
     }
 
     fn is_waiting(&self) -> bool {
-        self.waiting() != Waiting::No || self.sessions.root.is_waiting()
+        match &self.direct {
+            Some(root) => root.is_waiting(),
+            None => self.with(|client, _| client.is_waiting()),
+        }
     }
 
     fn may_be_served(&self) -> bool {
-        match self.last {
-            ShardId::ROOT => self.sessions.root.may_be_served(),
-            _ => !self.owed.is_empty() && self.waiting() != Waiting::Unserved,
+        match &self.direct {
+            Some(root) => root.may_be_served(),
+            None => self.with(|client, _| client.may_be_served()),
         }
     }
 
     fn cut_short(&mut self) {
-        match self.last {
-            ShardId::ROOT => self.sessions.root.cut_short(),
-            shard => self.sessions.tell(shard, Other::CutShort),
-        }
+        let Some(root) = &mut self.direct else { return self.with(Client::cut_short) };
+        self.blocking.iter_mut().flat_map(|kept| &mut kept.blocked).for_each(|it| it.is_cut = true);
+        root.cut_short();
     }
 
     fn track(&mut self, queue: Rc<Invalidations>) -> Result<Box<dyn Tracker>, Error> {
-        self.tracks = true;
-        self.sessions.track(queue)
+        let (id, weak) = (self.enter(), Rc::downgrade(&queue));
+        let root = match &mut self.direct {
+            Some(root) => root.track(queue),
+            None => {
+                self.with(|it, _| it.visits.root.as_mut().ok_or_else(Error::loading)?.track(queue))
+            }
+        };
+        Ok(Box::new(RoutedTracker::begin(&self.shared, id, weak, root?)?))
+    }
+}
+
+impl Drop for RoutedSession {
+    fn drop(&mut self) {
+        // The links are borrowed here only during a panic.
+        if let Some(id) = self.id
+            && let Ok(mut links) = self.shared.links.try_borrow_mut()
+        {
+            links.leave(id);
+        }
     }
 }

@@ -1,95 +1,133 @@
 //! Client tracking: every member tracks its own keys, and the router passes its invalidations on.
+//! Whenever a way or the map changes, a change may have been missed, and all keys are invalidated.
 
-use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 
 use bytes::Bytes;
-use quorate_api::shards::ShardId;
-use quorate_api::tracking::{Invalidations, Tracker};
+use quorate_api::tracking::{Invalidation, Invalidations, Tracker};
 use quorate_api::{Error, OwnedArgs};
 
+use super::client::Client;
 use super::exchange::{Other, SessionId};
-use super::sessions::Sessions;
+use super::routes::{Routes, WayId};
 use super::shared::Shared;
 
-struct RoutedTracker {
+/// What a new way must be told of a client's tracker.
+pub(super) struct Tracking {
+    queue: Weak<Invalidations>,
+    prefixes: Vec<Bytes>,
+    hears_own_writes: bool,
+}
+
+pub(super) struct RoutedTracker {
     shared: Rc<Shared>,
     id: SessionId,
     queue: Weak<Invalidations>,
-    /// It has no keys, but refuses prefixes at once where a member would refuse them later.
+    /// With shards it has no keys, but refuses prefixes at once where a member would do so later.
     root: Box<dyn Tracker>,
 }
 
-fn admit_all(shared: &Shared) -> Result<(), Error> {
-    let links = shared.links.borrow();
-    links.shards().try_for_each(|shard| links.admit(shard))
+impl Client {
+    /// Begins its tracking, if it has any, at the member on `way`.
+    pub(super) fn track_on(&mut self, routes: &mut Routes, way: WayId) {
+        let Some(tracking) = &self.tracking else { return };
+        self.visits.tell(routes, way, Other::BeginTracking);
+        if !tracking.prefixes.is_empty() {
+            self.visits.tell(routes, way, Other::TrackPrefixes(tracking.prefixes.clone()));
+        }
+        if !tracking.hears_own_writes {
+            self.visits.tell(routes, way, Other::HearOwnWrites(false));
+        }
+    }
+
+    /// These keys have changed; `None`: any key may have.
+    pub(super) fn invalidate(&self, keys: Option<Vec<Bytes>>) {
+        if let Some(queue) = self.tracking.as_ref().and_then(|it| it.queue.upgrade()) {
+            queue.push(keys.map_or(Invalidation::All, Invalidation::from_iter));
+        }
+    }
+
+    pub(super) fn invalidate_all(&self) {
+        self.invalidate(None);
+    }
 }
 
-impl Sessions {
-    pub(super) fn track(&mut self, queue: Rc<Invalidations>) -> Result<Box<dyn Tracker>, Error> {
-        self.shared.layout()?;
-        admit_all(&self.shared)?;
-        let (weak, root) = (Rc::downgrade(&queue), self.root.track(queue)?);
-        if let Some(inbox) = self.shared.links.borrow_mut().inbox(self.id) {
-            inbox.invalidations = Weak::clone(&weak);
-        }
-        let shards = self.shared.links.borrow().shards();
-        shards.for_each(|shard| self.tell(shard, Other::BeginTracking));
-        let shared = Rc::clone(&self.shared);
-        Ok(Box::new(RoutedTracker { shared, id: self.id, queue: weak, root }))
-    }
-
-    /// The keys that the tracker has announced for the submission under way.
-    pub(super) fn take_tracked(&self) -> Option<OwnedArgs> {
-        self.shared.links.borrow_mut().inbox(self.id)?.tracked.take()
-    }
-
-    /// Has each of `keys` tracked by its member. The read must follow.
-    pub(super) fn track_keys(&mut self, keys: &OwnedArgs, shard_of: impl Fn(&[u8]) -> ShardId) {
-        let mut by_shard: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for key in keys.as_args().iter_from(0) {
-            by_shard.entry(shard_of(key)).or_default().push(key);
-        }
-        by_shard.remove(&ShardId::ROOT);
-        for (shard, keys) in by_shard {
-            self.tell(shard, Other::TrackKeys(OwnedArgs::new(keys)));
-        }
-    }
+fn admit_all(shared: &Shared) -> Result<(), Error> {
+    let routes = &mut shared.links.borrow_mut().routes;
+    routes.shards().try_for_each(|shard| routes.admit(shard, false))
 }
 
 impl RoutedTracker {
-    /// Tells all members, unless the session has ended or has another tracker by now.
-    fn tell(&self, other: impl Fn() -> Other) {
+    /// `root` tracks for the session `id` into `queue`.
+    pub(super) fn begin(
+        shared: &Rc<Shared>,
+        id: SessionId,
+        queue: Weak<Invalidations>,
+        root: Box<dyn Tracker>,
+    ) -> Result<Self, Error> {
+        admit_all(shared)?;
+        let tracking =
+            Tracking { queue: Weak::clone(&queue), prefixes: Vec::new(), hears_own_writes: true };
+        shared.links.borrow_mut().with(id, |client, routes| {
+            client.tracking = Some(Box::new(tracking));
+            routes.all_current().into_iter().for_each(|way| client.track_on(routes, way));
+        });
+        Ok(Self { shared: Rc::clone(shared), id, queue, root })
+    }
+
+    /// Makes a change, and tells all members of it, unless the session has ended or has another
+    /// tracker by now.
+    fn change(&self, change: impl FnOnce(&mut Option<Box<Tracking>>), other: impl Fn() -> Other) {
         // The links are borrowed here only during a panic.
         let Ok(mut links) = self.shared.links.try_borrow_mut() else { return };
-        if links.inbox(self.id).is_some_and(|inbox| inbox.invalidations.ptr_eq(&self.queue)) {
-            links.shards().for_each(|shard| links.tell(shard, self.id, other()));
-        }
+        links.with(self.id, |client, routes| {
+            if client.tracking.as_ref().is_some_and(|it| it.queue.ptr_eq(&self.queue)) {
+                change(&mut client.tracking);
+                routes
+                    .all_current()
+                    .into_iter()
+                    .for_each(|way| client.visits.tell(routes, way, other()));
+            }
+        });
     }
 }
 
 impl Tracker for RoutedTracker {
     fn read(&mut self, keys: &[&[u8]]) {
+        if !self.shared.is_routing() {
+            return self.root.read(keys);
+        }
         // Only the submission tells their database, and so their members.
-        if let Some(inbox) = self.shared.links.borrow_mut().inbox(self.id) {
-            inbox.tracked = Some(OwnedArgs::new(keys));
+        let has_shards = self.shared.links.borrow_mut().with(self.id, |client, routes| {
+            client.tracked = Some(Box::new(OwnedArgs::new(keys)));
+            routes.layout.has_shards()
+        });
+        if has_shards == Some(false) {
+            self.root.read(keys);
         }
     }
 
     fn add_prefixes(&mut self, prefixes: &[Bytes]) -> Result<(), Error> {
         admit_all(&self.shared)?;
         self.root.add_prefixes(prefixes)?;
-        self.tell(|| Other::TrackPrefixes(prefixes.to_vec()));
+        self.change(
+            |tracking| tracking.iter_mut().for_each(|it| it.prefixes.extend_from_slice(prefixes)),
+            || Other::TrackPrefixes(prefixes.to_vec()),
+        );
         Ok(())
     }
 
     fn hear_own_writes(&mut self, hears: bool) {
-        self.tell(|| Other::HearOwnWrites(hears));
+        self.root.hear_own_writes(hears);
+        self.change(
+            |tracking| tracking.iter_mut().for_each(|it| it.hears_own_writes = hears),
+            || Other::HearOwnWrites(hears),
+        );
     }
 }
 
 impl Drop for RoutedTracker {
     fn drop(&mut self) {
-        self.tell(|| Other::EndTracking);
+        self.change(|tracking| *tracking = None, || Other::EndTracking);
     }
 }

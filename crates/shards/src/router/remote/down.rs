@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_api::audit::{Record, Subject};
 use quorate_api::functions::Running;
 use quorate_api::limits::OUTPUT_BYTES_MAX;
-use quorate_api::{Answer, Reply};
+use quorate_api::{Answer, OwnedArgs, Reply};
 use quorate_keyspace::reply_codec;
 use quorate_keyspace::reply_size::bytes_of;
 use quorate_node::shards::links::{DecodeError, Reader, failure, put_bytes, put_varint};
@@ -24,6 +24,8 @@ const _: () = assert!(REPLY_BYTES_MAX < LARGEST_MESSAGE_BYTES);
 const ANSWER: u8 = 1;
 const WAITING: u8 = 2;
 const INVALIDATION: u8 = 3;
+const RESOLVED: u8 = 4;
+const RETIRED: u8 = 5;
 /// The tags of failures begin at 10.
 const REPLY: u8 = 0;
 
@@ -36,7 +38,7 @@ pub(super) type Reported = (Option<Running>, u64);
 pub(super) struct Down {
     /// It answers a probe.
     pub(super) is_woken: bool,
-    /// The member refuses new requests: the link should end when all are answered.
+    /// The member leaves: the link should end when all are answered.
     pub(super) is_leaving: bool,
     /// How many batches have arrived since the last message.
     pub(super) batches: usize,
@@ -57,6 +59,8 @@ pub(super) enum Told {
     Answer { answer: Answer, took: Duration, large: Option<Large> },
     Waiting(Waiting),
     Invalidation(Option<Vec<Bytes>>),
+    Resolved(OwnedArgs),
+    Retired,
 }
 
 /// An answer that is counted until its client takes it.
@@ -146,6 +150,13 @@ impl Told {
                 out.push(WAITING);
                 put_varint(out, WAITINGS.iter().take_while(|it| *it != waiting).count() as u64);
             }
+            Self::Resolved(ids) => {
+                out.push(RESOLVED);
+                put_list(out, &Vec::from_iter(ids.as_args().iter_from(0)), |out, id| {
+                    put_bytes(out, id);
+                });
+            }
+            Self::Retired => out.push(RETIRED),
             Self::Invalidation(keys) => {
                 out.push(INVALIDATION);
                 put_option(out, keys.as_ref(), |out, keys| {
@@ -173,6 +184,8 @@ impl Told {
                 Self::Waiting(*WAITINGS.get(usize::from(reader.u8()?)).ok_or(DecodeError::Range)?)
             }
             INVALIDATION => Self::Invalidation(read_option(reader, |it| read_list(it, read_copy))?),
+            RESOLVED => Self::Resolved(OwnedArgs::new(read_list(reader, read_copy)?)),
+            RETIRED => Self::Retired,
             tag => return Err(DecodeError::Tag(tag.into())),
         })
     }

@@ -206,6 +206,8 @@ impl Far {
                 });
                 Told::Answer { answer, took, large }
             }
+            Event::Resolved(ids) => Told::Resolved(ids),
+            Event::Retired => Told::Retired,
             Event::Waiting(waiting) => Told::Waiting(waiting),
             Event::Invalidation(keys, load) => {
                 *weight += load.bytes;

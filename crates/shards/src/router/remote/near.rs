@@ -84,7 +84,7 @@ impl Near {
         while let Some(down) = self.pump.receive(cx, Down::decode)? {
             self.take(exchange, down);
         }
-        if self.is_leaving && self.owed.is_empty() {
+        if (self.is_leaving && self.owed.is_empty()) || exchange.lock().is_closed {
             return Poll::Ready(Ok(()));
         }
         loop {
@@ -182,6 +182,8 @@ impl Near {
     fn event(&mut self, exchange: &Arc<Exchange>, id: SessionId, told: Told) -> Event {
         let (answer, took, large) = match told {
             Told::Answer { answer, took, large } => (answer, took, large),
+            Told::Resolved(ids) => return Event::Resolved(ids),
+            Told::Retired => return Event::Retired,
             Told::Waiting(waiting) => return Event::Waiting(waiting),
             // The router takes it at once.
             Told::Invalidation(keys) => {

@@ -259,6 +259,7 @@ fn put_scope(out: &mut Vec<u8>, tag: u8, scope: Scope) {
     out.push(tag);
     let numbers = match scope {
         Scope::Slots { first, last } => [first, last],
+        Scope::Shard { slots } => [SLOTS + 2, slots],
         Scope::Databases => [SLOTS; 2],
         Scope::Root => [SLOTS + 1; 2],
     };
@@ -269,6 +270,7 @@ fn put_scope(out: &mut Vec<u8>, tag: u8, scope: Scope) {
 fn read_scope(reader: &mut Reader) -> Result<Scope, DecodeError> {
     match (read_size(reader)?, read_size(reader)?) {
         (SLOTS, SLOTS) => Ok(Scope::Databases),
+        (first, slots) if first == SLOTS + 2 => Ok(Scope::Shard { slots }),
         (first, last) if first <= last && last < SLOTS => Ok(Scope::Slots { first, last }),
         _ => Err(DecodeError::Range),
     }

@@ -1,186 +1,28 @@
 //! A router with made-up members on one thread. A seed chooses what happens next.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use bytes::Bytes;
-use quorate_api::acl::AclVersion;
-use quorate_api::audit::Sender;
-use quorate_api::scope::{Scope, ScopedSession};
-use quorate_api::shards::{ShardId, ShardMap};
-use quorate_api::tracking::{Invalidations, Tracker};
-use quorate_api::{Answer, Call, CommandId as Id, Consistency, Error, Reply, Session, Transaction};
+use quorate_api::shards::{ShardId, ShardMap, Slots, Split};
+use quorate_api::versioned::first;
+use quorate_api::{Answer, Error, Session};
 use quorate_env::clock::Sleep;
 use quorate_env::tasks::Task;
 use quorate_env::{Clock, Env, Lane, Mono, Tasks};
+use quorate_node::shards::Layout;
+use tokio::sync::watch;
 
+use super::members::{Cluster, Member};
 use crate::router::exchange::Exchange;
-use crate::router::group::{Group, Report};
+use crate::router::reach::{Connecting, Local, Reach};
 use crate::router::relay::Relay;
 use crate::router::session::RoutedSession;
 use crate::router::shared::Shared;
-
-/// Strings by database and key.
-#[derive(Default)]
-pub(super) struct Data(BTreeMap<(u8, Vec<u8>), Bytes>);
-
-impl Data {
-    /// A key that is missing is read as the rights of the reader, so that replies show those, too.
-    pub(super) fn execute(&mut self, call: Call<'_>, acl_version: AclVersion) -> Reply {
-        let Call { spec, db, args, .. } = call;
-        let keys = spec.key_positions(args).map(|at| (db, args.at(at).to_vec()));
-        let rights = Reply::Int(acl_version.0.cast_signed());
-        let shown = |value: Option<Bytes>| value.map_or(rights.clone(), Reply::Bulk);
-        let count = |count: usize| Reply::Int(count.try_into().unwrap());
-        match spec.id {
-            Id::Get => shown(self.0.get(&(db, args.at(1).to_vec())).cloned()),
-            Id::Mget => Reply::Array(keys.map(|key| shown(self.0.get(&key).cloned())).collect()),
-            Id::Exists => count(keys.filter(|key| self.0.contains_key(key)).count()),
-            Id::Del => count(keys.filter_map(|key| self.0.remove(&key)).count()),
-            Id::Getset => {
-                shown(self.0.insert((db, args.at(1).to_vec()), args.at(2).to_vec().into()))
-            }
-            Id::Set | Id::Mset => {
-                self.0.extend(keys.zip(args.iter_from(2).step_by(2).map(Bytes::copy_from_slice)));
-                Reply::Ok
-            }
-            _ => rights,
-        }
-    }
-}
-
-/// A made-up member. It executes a command at once, but gives the answer when the seed says so.
-pub(super) struct Member {
-    shard: ShardId,
-    map: Arc<ShardMap>,
-    data: RefCell<Data>,
-    pub(super) failure: RefCell<Option<Error>>,
-    sessions: Cell<usize>,
-    withheld: Withheld,
-}
-
-/// For each answer that is withheld, the answers of its session.
-type Withheld = Rc<RefCell<Vec<Rc<RefCell<Answers>>>>>;
-
-#[derive(Default)]
-struct Answers {
-    all: VecDeque<Answer>,
-    given: usize,
-    waker: Option<Waker>,
-}
-
-struct MemberSession {
-    member: Rc<Member>,
-    answers: Rc<RefCell<Answers>>,
-    scope: Option<Scope>,
-    acl_version: AclVersion,
-}
-
-impl Group for Rc<Member> {
-    fn open_scoped(&self) -> Box<dyn ScopedSession> {
-        self.sessions.set(self.sessions.get() + 1);
-        let (member, acl_version) = (Self::clone(self), AclVersion::TRUSTED);
-        Box::new(MemberSession { member, answers: Rc::default(), scope: None, acl_version })
-    }
-    fn report(&self) -> Report {
-        Report::default()
-    }
-    fn has_leader(&self) -> bool {
-        true
-    }
-    fn shared_revision(&self) -> u64 {
-        0
-    }
-    fn limit_tracking(&self, _: usize) {}
-    fn free(&self, _: Box<dyn Send>) {}
-}
-
-impl MemberSession {
-    /// Checks that the member owns the declared scope, and that all keys are in it.
-    fn execute(&self, call: Call<'_>) -> Reply {
-        let (Member { shard, map, data, .. }, scope) = (&*self.member, self.scope.unwrap());
-        let keys = call.spec.key_positions(call.args);
-        let mut keys = keys.map(|at| Scope::of_key(call.db, call.args.at(at)));
-        assert!(match scope {
-            Scope::Slots { first, last } => {
-                let range = first..=last;
-                [map.shard_of(first), map.shard_of(last)] == [*shard; 2]
-                    && keys.all(
-                        |it| matches!(it, Scope::Slots { first, .. } if range.contains(&first)),
-                    )
-            }
-            Scope::Databases => *shard == ShardId::FIRST && keys.all(|it| it == scope),
-            Scope::Root => *shard == ShardId::ROOT && keys.next().is_none(),
-        });
-        data.borrow_mut().execute(call, self.acl_version)
-    }
-
-    fn answer(&self, reply: impl FnOnce() -> Reply) {
-        let answer = self.member.failure.borrow().clone().map_or_else(|| Ok(reply()), Err);
-        self.answers.borrow_mut().all.push_back(answer);
-        self.member.withheld.borrow_mut().push(Rc::clone(&self.answers));
-    }
-}
-
-impl ScopedSession for MemberSession {
-    fn act_in(&mut self, scope: Scope) {
-        self.scope = Some(scope);
-    }
-}
-
-impl Session for MemberSession {
-    fn submit(&mut self, call: Call<'_>) {
-        self.answer(|| self.execute(call));
-    }
-    fn transact(&mut self, transaction: Transaction) {
-        let replies = transaction.calls.iter().map(|call| self.execute(call.as_call()));
-        self.answer(|| Reply::Array(replies.collect()));
-    }
-    fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Answer> {
-        let mut answers = self.answers.borrow_mut();
-        if answers.given == 0 {
-            answers.waker = Some(cx.waker().clone());
-            return Poll::Pending;
-        }
-        answers.given -= 1;
-        Poll::Ready(answers.all.pop_front().unwrap())
-    }
-    fn outstanding(&self) -> usize {
-        self.answers.borrow().all.len()
-    }
-    fn set_consistency(&mut self, _: Option<Consistency>) {}
-    fn act_under(&mut self, acl_version: AclVersion) {
-        self.acl_version = acl_version;
-    }
-    fn act_as(&mut self, _: Sender) {}
-    fn seen_index(&self) -> u64 {
-        0
-    }
-    fn execution_time(&self, _: u64) -> Duration {
-        Duration::ZERO
-    }
-    fn is_waiting(&self) -> bool {
-        false
-    }
-    fn may_be_served(&self) -> bool {
-        false
-    }
-    fn cut_short(&mut self) {}
-    fn track(&mut self, _: Rc<Invalidations>) -> Result<Box<dyn Tracker>, Error> {
-        Err(Error::loading())
-    }
-}
-
-impl Drop for MemberSession {
-    fn drop(&mut self) {
-        self.member.sessions.set(self.member.sessions.get() - 1);
-    }
-}
 
 /// Notes that it was woken.
 struct Flag(AtomicBool);
@@ -228,20 +70,33 @@ impl Client {
     }
 }
 
-thread_local!(static SPAWNED: RefCell<Vec<Task>> = RefCell::default());
+thread_local! {
+    static SPAWNED: RefCell<Vec<Task>> = RefCell::default();
+    static NOW: Cell<Mono> = Cell::default();
+    static TIMERS: RefCell<Vec<(Mono, Waker)>> = RefCell::default();
+}
 
-/// No time passes, and tasks wait until the world runs them.
+/// Time passes and tasks run only when the world says so.
 struct Still;
 
 impl Clock for Still {
     fn now(&self) -> Mono {
-        Mono(Duration::ZERO)
+        NOW.get()
     }
     fn wall_ms(&self) -> u64 {
         0
     }
-    fn sleep_until(&self, _: Mono) -> Sleep {
-        Box::pin(std::future::pending())
+    fn sleep_until(&self, until: Mono) -> Sleep {
+        let mut is_set = false;
+        Box::pin(poll_fn(move |cx| {
+            if NOW.get() >= until {
+                return Poll::Ready(());
+            }
+            if !std::mem::replace(&mut is_set, true) {
+                TIMERS.with_borrow_mut(|all| all.push((until, cx.waker().clone())));
+            }
+            Poll::Pending
+        }))
     }
 }
 
@@ -254,35 +109,147 @@ impl Tasks for Still {
     }
 }
 
+/// Where a shard is served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum At {
+    Nowhere,
+    Here,
+    Elsewhere,
+}
+
+/// A relay that was started.
+pub(super) struct End {
+    shard: ShardId,
+    pub(super) exchange: Arc<Exchange>,
+    retirement: watch::Sender<bool>,
+    is_broken: watch::Sender<bool>,
+}
+
+/// The made-up machine.
+pub(super) struct Machine {
+    env: Env,
+    cluster: Rc<Cluster>,
+    layout: RefCell<Option<Arc<Layout>>>,
+    /// That of the root comes first.
+    places: RefCell<Vec<At>>,
+    pub(super) is_loading: Cell<bool>,
+    pub(super) ends: RefCell<Vec<End>>,
+    pub(super) attempts: Cell<usize>,
+    changes: watch::Sender<()>,
+}
+
+impl Reach for Machine {
+    fn layout(&self) -> Option<Arc<Layout>> {
+        self.layout.borrow().clone()
+    }
+    fn is_loading(&self) -> bool {
+        self.is_loading.get()
+    }
+    fn changes(&self) -> watch::Receiver<()> {
+        self.changes.subscribe()
+    }
+    fn local(&self, shard: ShardId) -> Local {
+        if self.place(shard) == At::Here { Local::Serves } else { Local::None }
+    }
+    fn relay(&self, shard: ShardId, exchange: Arc<Exchange>) {
+        let ((retirement, retires), (is_broken, mut breaks)) =
+            (watch::channel(false), watch::channel(false));
+        let member = Box::new(Member(Rc::clone(&self.cluster), shard));
+        let relay =
+            Relay::new(self.env.clone(), member, Arc::clone(&exchange)).retires_with(retires);
+        self.env.tasks.spawn(Box::pin(first(
+            async move { drop(breaks.wait_for(|it| *it).await) },
+            relay.run(),
+        )));
+        self.ends.borrow_mut().push(End { shard, exchange, retirement, is_broken });
+    }
+    fn connect(&self, shard: ShardId, untaken_bytes: Arc<AtomicUsize>) -> Connecting {
+        self.attempts.set(self.attempts.get() + 1);
+        let exchange =
+            (self.place(shard) == At::Elsewhere).then(|| Arc::new(Exchange::new(untaken_bytes)));
+        exchange.iter().for_each(|exchange| self.relay(shard, Arc::clone(exchange)));
+        Box::pin(async {
+            quorate_env::tasks::yield_now().await;
+            exchange.ok_or_else(|| Error::not_applied("nobody answers"))
+        })
+    }
+}
+
+impl Machine {
+    pub(super) fn place(&self, shard: ShardId) -> At {
+        self.places.borrow().get(usize::from(shard.0)).copied().unwrap_or(At::Nowhere)
+    }
+
+    /// From now on `shard` is served `at` that place. Its members retire, unless it comes here.
+    pub(super) fn put(&self, shard: ShardId, at: At) {
+        let mut places = self.places.borrow_mut();
+        let count = places.len().max(usize::from(shard.0) + 1);
+        places.resize(count, At::Nowhere);
+        places[usize::from(shard.0)] = at;
+        for end in self.ends.borrow().iter().filter(|end| end.shard == shard && at != At::Here) {
+            end.retirement.send_replace(true);
+        }
+        self.changes.send_replace(());
+    }
+
+    pub(super) fn break_ways(&self, shard: ShardId) {
+        for end in self.ends.borrow().iter().filter(|end| end.shard == shard) {
+            end.is_broken.send_replace(true);
+        }
+    }
+
+    pub(super) fn relays(&self) -> usize {
+        self.ends.borrow().iter().filter(|end| !end.retirement.is_closed()).count()
+    }
+
+    /// The root has this map and plan.
+    pub(super) fn set_layout(&self, map: ShardMap, split: Option<Split>) {
+        let version = self.layout().map_or(1, |layout| layout.version + 1);
+        let layout = Layout { version, map: map.into(), split, ..Layout::default() };
+        self.layout.replace(Some(layout.into()));
+        self.changes.send_replace(());
+    }
+}
+
 pub(super) struct World {
-    shared: Rc<Shared>,
-    /// The root comes first.
-    pub(super) members: Vec<Rc<Member>>,
-    pub(super) ends: Vec<Arc<Exchange>>,
+    pub(super) shared: Rc<Shared>,
+    pub(super) cluster: Rc<Cluster>,
+    pub(super) machine: Rc<Machine>,
     tasks: Vec<(Task, Arc<Flag>)>,
-    withheld: Withheld,
     chance: u64,
 }
 
 impl World {
+    /// Without shards, the router starts with the first plan.
     pub(super) fn new(seed: u64, shards: u16) -> Self {
         let env =
             Env { clock: Arc::new(Still), tasks: Arc::new(Still), ..quorate_env::real::env() };
-        let (map, withheld) = (Arc::new(ShardMap::even(shards)), Withheld::default());
-        let member = |shard| {
-            let (data, failure, sessions) = Default::default();
-            let (map, withheld) = (Arc::clone(&map), Rc::clone(&withheld));
-            Rc::new(Member { shard: ShardId(shard), map, data, failure, sessions, withheld })
-        };
-        let members = Vec::from_iter((0..=shards).map(member));
-        let root = Rc::new(Rc::clone(&members[0]));
-        let (shared, ends) = Shared::start(&env, root, shards.into(), move || Ok(Arc::clone(&map)));
-        for (member, end) in members[1..].iter().zip(&ends) {
-            let relay = Relay::new(env.clone(), Box::new(Rc::clone(member)), Arc::clone(end));
-            env.tasks.spawn(Box::pin(relay.run()));
+        drop((SPAWNED.take(), TIMERS.take()));
+        let map = if shards == 0 { ShardMap::default() } else { ShardMap::even(shards) };
+        let cluster = Rc::new(Cluster { map: map.clone().into(), ..Cluster::default() });
+        let shared = Shared::new(&env, Rc::new(Member(Rc::clone(&cluster), ShardId::ROOT)));
+        let (layout, is_loading, ends, attempts, changes) = Default::default();
+        let (own, places) = (Rc::clone(&cluster), vec![At::Here; usize::from(shards) + 1].into());
+        let machine = Rc::new(Machine {
+            env,
+            cluster: own,
+            layout,
+            places,
+            is_loading,
+            ends,
+            attempts,
+            changes,
+        });
+        let world = Self { shared, cluster, machine, tasks: Vec::new(), chance: seed };
+        if shards > 0 {
+            world.machine.set_layout(map, None);
+            world.start();
         }
-        let tasks = SPAWNED.take().into_iter().map(|task| (task, Flag::raised())).collect();
-        Self { shared, members, ends, tasks, withheld, chance: seed }
+        world
+    }
+
+    pub(super) fn start(&self) {
+        self.shared.start(Rc::<Machine>::clone(&self.machine));
     }
 
     pub(super) fn below(&mut self, bound: u64) -> u64 {
@@ -298,43 +265,68 @@ impl World {
         Client { session: RoutedSession::open(&self.shared), flag: Flag::raised() }
     }
 
-    pub(super) fn open_sessions(&self) -> usize {
-        self.members.iter().map(|member| member.sessions.get()).sum()
+    /// The split that gives `slots` of `parent` to the next shard.
+    pub(super) fn split_of(&self, parent: ShardId, slots: Slots) -> Split {
+        let child = ShardId(self.cluster.map.borrow().count() + 1);
+        Split { number: 1, parent, child, slots, machines: Vec::new() }
     }
 
-    pub(super) fn end_last_relay(&mut self) {
-        self.tasks.pop();
+    /// The root has the plan of `split`, and the router knows it.
+    pub(super) fn plan(&self, split: &Split) {
+        self.machine.set_layout(self.cluster.map.borrow().clone(), Some(split.clone()));
+        if !self.shared.is_routing() {
+            self.cluster.finish_all();
+            self.start();
+        }
+        self.shared.follow_machine();
+    }
+
+    /// The root has no plan, and the true map.
+    pub(super) fn end_plan(&self) {
+        self.machine.set_layout(self.cluster.map.borrow().clone(), None);
+    }
+
+    pub(super) fn pass(&self, time: Duration) {
+        NOW.set(self.shared.env.clock.now() + time);
+        let due = TIMERS
+            .with_borrow_mut(|all| Vec::from_iter(all.extract_if(.., |it| it.0 <= NOW.get())));
+        due.into_iter().for_each(|(_, waker)| waker.wake());
+    }
+
+    /// Does all that happens within so many milliseconds.
+    pub(super) fn run_for(&mut self, ms: u64) {
+        for _ in 0..ms / 10 {
+            self.settle();
+            self.pass(Duration::from_millis(10));
+        }
         self.settle();
     }
 
-    /// Runs one task that was woken, or gives one answer. False if there is nothing to do.
+    /// Runs one task that was woken, or executes one request. False if there is nothing to do.
     pub(super) fn step(&mut self) -> bool {
-        let withheld = self.withheld.borrow().len();
-        self.step_among(withheld)
+        self.step_among(self.cluster.due())
     }
 
-    /// As [`World::step`], but no answer is given.
+    /// As [`World::step`], but no request is executed.
     pub(super) fn run_task(&mut self) -> bool {
         self.step_among(0)
     }
 
-    fn step_among(&mut self, withheld: usize) -> bool {
+    fn step_among(&mut self, due: usize) -> bool {
+        self.tasks.extend(SPAWNED.take().into_iter().map(|task| (task, Flag::raised())));
         let woken =
             Vec::from_iter((0..self.tasks.len()).filter(|at| self.tasks[*at].1.is_raised()));
-        if woken.is_empty() && withheld == 0 {
+        if woken.is_empty() && due == 0 {
             return false;
         }
-        let chosen = self.pick(woken.len() + withheld);
+        let chosen = self.pick(woken.len() + due);
         if let Some(&at) = woken.get(chosen) {
             let (task, flag) = &mut self.tasks[at];
             if flag.poll(|cx| task.as_mut().poll(cx)).is_ready() {
                 drop(self.tasks.remove(at));
             }
         } else {
-            let answers = self.withheld.borrow_mut().swap_remove(chosen - woken.len());
-            let mut answers = answers.borrow_mut();
-            answers.given += 1;
-            answers.waker.take().into_iter().for_each(Waker::wake);
+            self.cluster.execute_next(chosen - woken.len());
         }
         true
     }
@@ -350,7 +342,7 @@ impl World {
         while client.session.outstanding() > 0 {
             match client.poll() {
                 Poll::Ready(answer) => answers.push(answer),
-                Poll::Pending => assert!(self.settle(), "an answer is lost"),
+                Poll::Pending => assert!(self.settle() || client.is_woken(), "an answer is lost"),
             }
         }
         answers

@@ -1,0 +1,22 @@
+//! A set of groups.
+
+use quorate_api::limits::SHARDS_MAX;
+use quorate_api::shards::ShardId;
+
+/// It has space for the root and all shards.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Groups([u64; SHARDS_MAX / 64 + 1]);
+
+impl Groups {
+    #[inline]
+    pub(super) fn has(self, shard: ShardId) -> bool {
+        self.0.get(usize::from(shard.0 / 64)).is_some_and(|word| word >> (shard.0 % 64) & 1 == 1)
+    }
+
+    #[inline]
+    pub(super) fn add(&mut self, shard: ShardId) {
+        if let Some(word) = self.0.get_mut(usize::from(shard.0 / 64)) {
+            *word |= 1 << (shard.0 % 64);
+        }
+    }
+}

@@ -1,0 +1,263 @@
+//! A command or a transaction of a client, and the requests to groups that it takes.
+
+use std::rc::Rc;
+
+use quorate_api::scope::{Need, Scope, changes_shared, several_slots};
+use quorate_api::shards::ShardId;
+use quorate_api::{Answer, Call, Error, Reply, Transaction};
+use quorate_env::{Mono, Rng};
+
+use super::blocked::Blocked;
+use super::bodies::Sha;
+use super::exchange::Answered;
+use super::gathering::Gathering;
+use super::kept::{Kept, Work};
+use super::layout::Layout;
+use super::routes::WayId;
+
+/// The data of a part.
+pub(super) enum Aim {
+    /// A slot, the databases 1 to 15, the root's data, or the slots of a SCAN or an import's block.
+    One(Scope),
+    /// The keys at these positions of a divided command, and the slots between them.
+    Keys(Scope, Vec<usize>),
+    /// All that its shard has in this layout.
+    Whole(Rc<Layout>),
+    /// Before the first split: the root takes it as it is.
+    Unscoped { has_keys: bool },
+}
+
+pub(super) enum State {
+    /// It has not been sent, or was refused.
+    Held,
+    Sent(WayId),
+    Answered(Answered),
+}
+
+/// One request to one group.
+pub(super) struct Part {
+    pub(super) shard: ShardId,
+    pub(super) aim: Aim,
+    pub(super) state: State,
+    /// The version of the routes when it was sent. If it is refused, it waits for another.
+    pub(super) sent_under: u64,
+    /// It must not read a stale state.
+    pub(super) is_strict: bool,
+    /// It is held, and a later request on its data is still unanswered.
+    pub(super) is_passed: bool,
+}
+
+impl Part {
+    #[inline]
+    pub(super) fn new(shard: ShardId, aim: Aim) -> Self {
+        Self { shard, aim, state: State::Held, sent_under: 0, is_strict: false, is_passed: false }
+    }
+
+    /// The way on which it is unanswered.
+    pub(super) fn way(&self) -> Option<WayId> {
+        if let State::Sent(way) = self.state { Some(way) } else { None }
+    }
+
+    pub(super) fn is_held(&self) -> bool {
+        matches!(self.state, State::Held)
+    }
+
+    #[inline]
+    pub(super) fn answer(&self) -> Option<&Answer> {
+        if let State::Answered(answered) = &self.state { Some(&answered.answer) } else { None }
+    }
+
+    /// What its group must own; `None` if anything will do.
+    #[inline]
+    pub(super) fn scope(&self) -> Option<Scope> {
+        match &self.aim {
+            Aim::One(scope) | Aim::Keys(scope, _) => Some(*scope),
+            Aim::Whole(layout) => Some(layout.scope_of(self.shard)),
+            Aim::Unscoped { .. } => None,
+        }
+    }
+
+    /// True if `layout` would give it the same data and group.
+    #[inline]
+    pub(super) fn fits(&self, layout: &Layout) -> bool {
+        match &self.aim {
+            Aim::One(scope) | Aim::Keys(scope, _) => {
+                layout.shard_of(*scope) == self.shard
+                    && !matches!(*scope, Scope::Slots { first, last }
+                        if first != last && layout.stretch(first).last < last)
+            }
+            Aim::Whole(of) => of.map.slots(self.shard) == layout.map.slots(self.shard),
+            Aim::Unscoped { .. } => !layout.has_shards(),
+        }
+    }
+}
+
+pub(super) enum Parts {
+    One(Part),
+    Many(Box<Gathering>),
+}
+
+impl Parts {
+    #[inline]
+    pub(super) fn all(&self) -> &[Part] {
+        match self {
+            Self::One(part) => std::slice::from_ref(part),
+            Self::Many(gathering) => &gathering.parts,
+        }
+    }
+
+    #[inline]
+    pub(super) fn all_mut(&mut self) -> &mut [Part] {
+        match self {
+            Self::One(part) => std::slice::from_mut(part),
+            Self::Many(gathering) => &mut gathering.parts,
+        }
+    }
+
+    /// Finds the groups of `work`, or the reply that refuses it.
+    #[inline]
+    pub(super) fn of(work: &Work, layout: &Rc<Layout>, rng: &dyn Rng) -> Result<Self, Reply> {
+        let scope = match work {
+            _ if !layout.has_shards() => return Ok(Self::One(before_shards(work))),
+            Work::Transaction(transaction) => scope_of(transaction, layout)?,
+            Work::Command(command) => {
+                let call = command.as_call();
+                match Need::of(call.db, call.spec, call.args)? {
+                    Need::One(scope) => scope,
+                    Need::Nothing => Scope::Root,
+                    Need::SeveralSlots => return Gathering::by_keys(layout, &call).map(Self::Many),
+                    Need::AllShards => {
+                        return Ok(Self::Many(Gathering::by_shards(layout, &call, rng)));
+                    }
+                }
+            }
+        };
+        Ok(Self::One(Part::new(layout.shard_of(scope), Aim::One(scope))))
+    }
+}
+
+fn scope_of(transaction: &Transaction, layout: &Layout) -> Result<Scope, Reply> {
+    let scope = Scope::of_transaction(transaction)?;
+    // Only a block of an import has several slots.
+    if let Scope::Slots { first, last } = scope
+        && first != last
+    {
+        let slots = layout.map.slots(layout.shard_of(scope));
+        let mut ranges = slots.into_iter().flat_map(|slots| slots.ranges());
+        if !ranges.any(|range| range.contains(&first) && range.contains(&last)) {
+            return Err(several_slots());
+        }
+    }
+    Ok(scope)
+}
+
+/// The rules for slots begin when the root refuses.
+#[inline(never)]
+fn before_shards(work: &Work) -> Part {
+    let need = |call: Call<'_>| Need::of(call.db, call.spec, call.args);
+    let watches = matches!(work, Work::Transaction(it) if !it.watches.is_empty());
+    let has_keys = watches
+        || work.has(|call| !matches!(need(call), Ok(Need::Nothing | Need::One(Scope::Root))));
+    let is_of_root = !has_keys && !work.has(|call| need(call) == Ok(Need::Nothing));
+    Part::new(
+        ShardId::ROOT,
+        if is_of_root { Aim::One(Scope::Root) } else { Aim::Unscoped { has_keys } },
+    )
+}
+
+/// What a submission may do.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Read,
+    Write,
+    /// A write that may take effect although its reply is an error.
+    Script,
+}
+
+pub(super) struct Submission {
+    /// `None` once it will not be sent again.
+    pub(super) kept: Option<Kept>,
+    pub(super) parts: Parts,
+    pub(super) kind: Kind,
+    /// It changes what the shards copy from the root.
+    pub(super) is_change: bool,
+    /// Since when it finds no member.
+    pub(super) held_since: Option<Mono>,
+    /// The scripts that it brings to its group.
+    pub(super) loaded: Vec<Sha>,
+}
+
+impl Submission {
+    #[inline]
+    pub(super) fn new(kept: Kept, parts: Parts) -> Self {
+        let work = &kept.work;
+        let watches = matches!(work, Work::Transaction(it) if !it.watches.is_empty());
+        let kind = match watches || work.has(|call| call.spec.asked_for(call.args).is_write()) {
+            false => Kind::Read,
+            true if work.may_fail_halfway() => Kind::Script,
+            true => Kind::Write,
+        };
+        let is_change = matches!(&parts, Parts::One(part) if part.shard == ShardId::ROOT)
+            && work.has(|call| changes_shared(call.spec.id));
+        Self { kept: Some(kept), parts, kind, is_change, held_since: None, loaded: Vec::new() }
+    }
+
+    /// One of which nothing is kept.
+    pub(super) fn bare(state: State) -> Self {
+        let part = Part { state, ..Part::new(ShardId::ROOT, Aim::Unscoped { has_keys: true }) };
+        let (parts, loaded) = (Parts::One(part), Vec::new());
+        Self { kept: None, parts, kind: Kind::Read, is_change: false, held_since: None, loaded }
+    }
+
+    /// One that no group executes.
+    pub(super) fn refused(answer: Answer) -> Self {
+        Self::bare(State::Answered(answer.into()))
+    }
+
+    #[inline]
+    pub(super) fn is_answered(&self) -> bool {
+        // From the end, because parts are mostly answered from the start.
+        self.parts.all().iter().rev().all(|part| part.answer().is_some())
+    }
+
+    pub(super) fn blocked(&mut self) -> Option<&mut Blocked> {
+        self.kept.as_mut()?.blocked.as_deref_mut()
+    }
+
+    /// Gives the parts that are held the data and groups that they have in `layout`.
+    pub(super) fn refit(&mut self, layout: &Rc<Layout>, rng: &dyn Rng) {
+        let is_unfit = |part: &Part| part.is_held() && !part.fits(layout);
+        let Some(kept) = self.kept.as_ref().filter(|_| self.parts.all().iter().any(is_unfit))
+        else {
+            return;
+        };
+        match (&mut self.parts, &kept.work) {
+            (Parts::Many(gathering), Work::Command(command)) => {
+                gathering.refit(layout, &command.as_call());
+            }
+            (Parts::One(Part { aim: aim @ Aim::Whole(_), .. }), _) => {
+                *aim = Aim::Whole(Rc::clone(layout));
+            }
+            (parts, work) => match Parts::of(work, layout, rng) {
+                Ok(mut new) => {
+                    let sent_under = parts.all().first().map_or(0, |part| part.sent_under);
+                    new.all_mut().iter_mut().for_each(|part| part.sent_under = sent_under);
+                    *parts = new;
+                }
+                Err(refusal) => *self = Self::refused(Ok(refusal)),
+            },
+        }
+    }
+}
+
+impl Kind {
+    /// True if a part with this answer has changed data, or may have.
+    pub(super) fn has_effect(self, answer: &Answer) -> bool {
+        match answer {
+            _ if self == Self::Read => false,
+            Ok(Reply::Error(_)) => self == Self::Script,
+            Ok(reply) => *reply != Reply::NilArray,
+            Err(error) => matches!(error, Error::Unknown { .. }),
+        }
+    }
+}

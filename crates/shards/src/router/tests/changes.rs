@@ -1,0 +1,229 @@
+//! Chosen moments of splits and moves.
+
+use std::rc::Rc;
+use std::task::Poll;
+
+use quorate_api::shards::{ShardId, ShardMap, Slots, Split};
+use quorate_api::slot::slot;
+use quorate_api::tracking::{Invalidation, Invalidations};
+use quorate_api::{Consistency, Error, OwnedCall, Reply, Session};
+
+use super::members::PATIENCE;
+use super::world::{At, Client, World};
+use super::{MIB, QUEUED_BYTES_SHARED, call};
+
+const ONE: ShardId = ShardId::FIRST;
+
+/// The split that gives the key `a` to a new shard, or else all keys to the first.
+fn split(world: &World) -> Split {
+    let (map, slot) = (world.cluster.map.borrow(), slot(b"a"));
+    let slots =
+        map.slots(map.shard_of(slot)).map_or_else(Slots::all, |all| all.filter(|it| it == slot));
+    world.split_of(map.shard_of(slot), slots)
+}
+
+/// Takes all steps of that split, except that the root never hears of its end.
+fn split_now(world: &mut World, at: At) {
+    let split = split(world);
+    world.plan(&split);
+    world.settle();
+    world.cluster.split(&split);
+    world.machine.put(split.child, at);
+}
+
+fn send(client: &mut Client, lines: &[&str]) {
+    lines.iter().for_each(|line| client.session.submit(call(line).as_call()));
+}
+
+/// The commands that the groups have accepted since the last look, each after its shard.
+fn executed(world: &World) -> Vec<String> {
+    let line = |(shard, call): (ShardId, OwnedCall)| {
+        let words = Vec::from_iter(call.args.as_args().iter_from(0)).join(&b' ');
+        format!("{shard}: {}", String::from_utf8(words).unwrap())
+    };
+    world.cluster.log.take().into_iter().map(line).collect()
+}
+
+/// Lets time pass, while `client` takes no answer.
+fn wait(world: &mut World, client: &mut Client, ms: u64) {
+    for _ in 0..3 {
+        assert!(client.poll().is_pending());
+        world.run_for(ms / 3);
+    }
+}
+
+#[test]
+fn other_slots_of_a_connection_go_on_while_one_waits_for_the_child_and_then_fails() {
+    let mut world = World::new(1, 1);
+    let mut client = world.open();
+    split_now(&mut world, At::Nowhere);
+    send(&mut client, &["SET a 1"]);
+    world.settle();
+    send(&mut client, &["GET a", "SET b 1"]);
+    world.settle();
+    assert_eq!(executed(&world), ["1: SET b 1"]);
+    world.run_for(5000);
+    assert!(world.machine.attempts.get() < 60, "{}", world.machine.attempts.get());
+    world.pass(PATIENCE);
+    world.settle();
+    world.pass(PATIENCE);
+    assert_eq!(
+        world.answers(&mut client),
+        [Err(Error::moved()), Err(Error::moved()), Ok(Reply::Ok)]
+    );
+    assert!(executed(&world).is_empty());
+}
+
+#[test]
+fn a_flush_that_a_write_has_passed_in_an_unknown_split_is_not_repeated() {
+    let mut world = World::new(1, 1);
+    let mut client = world.open();
+    world.cluster.split(&split(&world));
+    send(&mut client, &["FLUSHALL", "SET b 1"]);
+    world.settle();
+    world.machine.put(ShardId(2), At::Here);
+    world.end_plan();
+    assert!(matches!(
+        world.answers(&mut client)[..],
+        [Err(Error::NotApplied { .. }), Ok(Reply::Ok)]
+    ));
+    assert_eq!(executed(&world), ["1: SET b 1"]);
+}
+
+#[test]
+fn a_read_that_has_passed_a_refused_write_is_repeated_after_it() {
+    let mut world = World::new(1, 1);
+    let mut client = world.open();
+    send(&mut client, &["SET b 1"]);
+    world.answers(&mut client);
+    world.cluster.split(&split(&world));
+    send(&mut client, &["DEL a b", "EXISTS b"]);
+    world.settle();
+    world.machine.put(ShardId(2), At::Here);
+    world.end_plan();
+    assert_eq!(world.answers(&mut client), [Ok(Reply::Int(1)), Ok(Reply::Int(0))]);
+}
+
+#[test]
+fn a_blocked_read_follows_the_first_split_a_move_and_a_broken_link() {
+    let mut world = World::new(1, 0);
+    let mut client = world.open();
+    send(&mut client, &["XREAD BLOCK 9000 STREAMS a $"]);
+    wait(&mut world, &mut client, 900);
+    assert_eq!(executed(&world), ["0: XREAD BLOCK 9000 STREAMS a $"]);
+    let first = split(&world);
+    world.plan(&first);
+    wait(&mut world, &mut client, 0);
+    world.cluster.split(&first);
+    world.machine.put(ONE, At::Here);
+    wait(&mut world, &mut client, 900);
+    world.machine.put(ONE, At::Elsewhere);
+    wait(&mut world, &mut client, 900);
+    world.machine.break_ways(ONE);
+    wait(&mut world, &mut client, 900);
+    let repeated = [8100, 7200, 6300].map(|ms| format!("1: XREAD BLOCK {ms} STREAMS a 7-0"));
+    assert_eq!(executed(&world), repeated);
+    assert_eq!(world.machine.relays(), 1);
+    world.machine.put(ONE, At::Nowhere);
+    wait(&mut world, &mut client, 900);
+    assert!(client.session.is_waiting() && !client.session.may_be_served());
+    client.session.cut_short();
+    assert_eq!(world.answers(&mut client), [Ok(Reply::NilArray)]);
+}
+
+#[test]
+fn a_cache_is_invalidated_at_each_change_and_then_hears_of_writes_again() {
+    let mut world = World::new(1, 0);
+    let (mut client, mut writer) = (world.open(), world.open());
+    let queue = Rc::new(Invalidations::new(Rc::default()));
+    let mut tracker = client.session.track(Rc::clone(&queue)).unwrap();
+    tracker.add_prefixes(&["a".into()]).unwrap();
+    tracker.hear_own_writes(false);
+    let changes: [fn(&mut World); 5] = [
+        |world| {
+            split_now(world, At::Here);
+            world.end_plan();
+        },
+        |world| split_now(world, At::Elsewhere),
+        |world| world.machine.break_ways(ShardId(2)),
+        |world| world.machine.put(ShardId(2), At::Here),
+        |world| world.machine.put(ShardId(2), At::Elsewhere),
+    ];
+    for change in changes {
+        change(&mut world);
+        world.run_for(200);
+        assert_eq!([queue.take(), queue.take()], [Some(Invalidation::All), None]);
+        for client in [&mut writer, &mut client] {
+            send(client, &["SET a 1", "SET b 1"]);
+            assert_eq!(world.answers(client), [Ok(Reply::Ok), Ok(Reply::Ok)]);
+        }
+        assert_eq!([queue.take(), queue.take()], [Some(["a".into()].into_iter().collect()), None]);
+    }
+}
+
+#[test]
+fn the_first_stale_read_at_another_member_is_linearizable() {
+    let (mut world, stale) = (World::new(1, 1), Consistency::Stale { max_staleness: None });
+    let mut client = world.open();
+    for moves in [false, true, false] {
+        if moves {
+            world.machine.put(ONE, At::Elsewhere);
+            world.run_for(200);
+        }
+        client.session.submit(OwnedCall { consistency: stale, ..call("GET a") }.as_call());
+        world.answers(&mut client);
+    }
+    let asked = Vec::from_iter(world.cluster.log.take().iter().map(|(_, call)| call.consistency));
+    assert_eq!(asked, [stale, Consistency::Linearizable, stale]);
+}
+
+#[test]
+fn when_a_link_breaks_only_the_writes_that_it_has_sent_are_unknown() {
+    let mut world = World::new(1, 1);
+    let mut client = world.open();
+    world.machine.put(ONE, At::Elsewhere);
+    world.run_for(200);
+    send(&mut client, &["EXISTS b", "SET a 1"]);
+    while world.run_task() {}
+    world.machine.break_ways(ONE);
+    send(&mut client, &["SET a 2"]);
+    let answers = world.answers(&mut client);
+    assert!(matches!(answers[..], [Ok(Reply::Int(0)), Err(Error::Unknown { .. }), Ok(Reply::Ok)]));
+    assert_eq!(executed(&world).last().unwrap(), "1: SET a 2");
+}
+
+#[test]
+fn what_is_held_is_limited_and_other_shards_go_on() {
+    let mut world = World::new(1, 3);
+    let (mut flooding, mut other) = (world.open(), world.open());
+    world.machine.put(ShardId(3), At::Nowhere);
+    world.settle();
+    let (set, admitted) = (call(&format!("SET a {}", "v".repeat(MIB))), QUEUED_BYTES_SHARED / MIB);
+    (0..=admitted).for_each(|_| flooding.session.submit(set.as_call()));
+    send(&mut other, &["SET b 1"]);
+    assert_eq!(world.answers(&mut other), [Ok(Reply::Ok)]);
+    world.machine.put(ShardId(3), At::Here);
+    world.run_for(100);
+    let answers = world.answers(&mut flooding);
+    assert!(answers[..admitted].iter().all(|answer| *answer == Ok(Reply::Ok)));
+    assert!(matches!(answers[admitted..], [Err(Error::Overloaded { .. })]));
+}
+
+#[test]
+fn a_machine_serves_as_soon_as_it_can_route_and_never_loads_again() {
+    let mut world = World::new(1, 0);
+    world.cluster.map.replace(ShardMap::even(1));
+    world.machine.is_loading.set(true);
+    world.end_plan();
+    world.start();
+    let mut client = world.open();
+    send(&mut client, &["EXISTS a"]);
+    assert_eq!(client.poll(), Poll::Ready(Err(Error::loading())));
+    world.machine.put(ONE, At::Elsewhere);
+    world.run_for(100);
+    assert!(!world.shared.is_loading());
+    split_now(&mut world, At::Nowhere);
+    world.end_plan();
+    world.run_for(100);
+    assert!(!world.shared.is_loading());
+}

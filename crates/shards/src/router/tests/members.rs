@@ -1,0 +1,371 @@
+//! Made-up groups. Each executes the requests of a session in order, when the seed says so.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::rc::{Rc, Weak};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_api::acl::AclVersion;
+use quorate_api::audit::Sender;
+use quorate_api::scope::{Need, Scope, ScopedSession};
+use quorate_api::shards::{ShardId, ShardMap, Split};
+use quorate_api::tracking::{Invalidations, Tracker};
+use quorate_api::{
+    Answer, Call, CommandId as Id, Consistency, Error, OwnedArgs, OwnedCall, Reply, Session,
+    Transaction,
+};
+
+use crate::router::group::{Group, Report};
+
+pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Strings by database and key.
+#[derive(Clone, Default)]
+pub(super) struct Data(pub(super) BTreeMap<(u8, Vec<u8>), Bytes>);
+
+impl Data {
+    /// A key that is missing is read as the rights of the reader, so that replies show those, too.
+    /// Commands without keys see those that `owns` is true for. BLPOP takes a string.
+    pub(super) fn execute(
+        &mut self,
+        call: Call<'_>,
+        acl_version: AclVersion,
+        owns: &dyn Fn(u8, &[u8]) -> bool,
+    ) -> Reply {
+        let Call { spec, db, args, .. } = call;
+        let keys = spec.key_positions(args).map(|at| (db, args.at(at).to_vec()));
+        let rights = Reply::Int(acl_version.0.cast_signed());
+        let shown = |value: Option<Bytes>| value.map_or(rights.clone(), Reply::Bulk);
+        let count = |count: usize| Reply::Int(count.try_into().unwrap());
+        let (key, is_seen) =
+            ((db, args.at(1).to_vec()), |it: &&(u8, Vec<u8>)| it.0 == db && owns(db, &it.1));
+        match spec.id {
+            Id::Get => shown(self.0.get(&key).cloned()),
+            Id::Mget => Reply::Array(keys.map(|key| shown(self.0.get(&key).cloned())).collect()),
+            Id::Exists => count(keys.filter(|key| self.0.contains_key(key)).count()),
+            Id::Del => count(keys.filter_map(|key| self.0.remove(&key)).count()),
+            Id::Getset => shown(self.0.insert(key, args.at(2).to_vec().into())),
+            Id::Set | Id::Mset => {
+                self.0.extend(keys.zip(args.iter_from(2).step_by(2).map(Bytes::copy_from_slice)));
+                Reply::Ok
+            }
+            Id::Dbsize => count(self.0.keys().filter(is_seen).count()),
+            Id::Keys => {
+                Reply::Array(self.0.keys().filter(is_seen).map(|it| Reply::bulk(&it.1)).collect())
+            }
+            Id::Flushall => {
+                self.0.retain(|(db, key), _| !owns(*db, key));
+                Reply::Ok
+            }
+            Id::Blpop => self.0.remove(&key).map_or(Reply::NilArray, Reply::Bulk),
+            Id::Xread => Reply::NilArray,
+            _ => rights,
+        }
+    }
+}
+
+/// All groups. `map` is what their own records say.
+#[derive(Default)]
+pub(super) struct Cluster {
+    pub(super) map: RefCell<ShardMap>,
+    pub(super) data: RefCell<Data>,
+    pub(super) failures: RefCell<BTreeMap<ShardId, Error>>,
+    pub(super) sessions: RefCell<Vec<Weak<RefCell<State>>>>,
+    /// The values of all GETSETs that have taken effect.
+    pub(super) written: RefCell<BTreeSet<Vec<u8>>>,
+    /// Each command that a group has accepted.
+    pub(super) log: RefCell<Vec<(ShardId, OwnedCall)>>,
+    pub(super) refusals: Cell<usize>,
+}
+
+struct Request {
+    calls: Vec<OwnedCall>,
+    is_transaction: bool,
+    scope: Option<Scope>,
+    acl_version: AclVersion,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    shard: ShardId,
+    requests: VecDeque<Request>,
+    answers: VecDeque<Answer>,
+    /// The first request has found nothing.
+    is_waiting: bool,
+    waker: Option<Waker>,
+    cache: Weak<Cache>,
+}
+
+struct Cache {
+    queue: Rc<Invalidations>,
+    prefixes: RefCell<Vec<Bytes>>,
+    hears_own_writes: Cell<bool>,
+}
+
+impl State {
+    fn answer(&mut self, answer: Answer) {
+        self.requests.pop_front();
+        self.answers.push_back(answer);
+        self.is_waiting = false;
+        self.waker.take().into_iter().for_each(Waker::wake);
+    }
+}
+
+impl Cluster {
+    fn open_sessions(&self) -> Vec<Rc<RefCell<State>>> {
+        self.sessions.borrow_mut().retain(|it| it.strong_count() > 0);
+        self.sessions.borrow().iter().filter_map(Weak::upgrade).collect()
+    }
+
+    fn due_sessions(&self) -> Vec<Rc<RefCell<State>>> {
+        let mut all = self.open_sessions();
+        all.retain(|it| !it.borrow().requests.is_empty() && !it.borrow().is_waiting);
+        all
+    }
+
+    /// How many sessions have a request that can be executed.
+    pub(super) fn due(&self) -> usize {
+        self.due_sessions().len()
+    }
+
+    pub(super) fn execute_next(&self, session: usize) {
+        self.execute(&self.due_sessions()[session]);
+    }
+
+    pub(super) fn finish_all(&self) {
+        while self.due() > 0 {
+            self.execute_next(0);
+        }
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.open_sessions().is_empty()
+    }
+
+    /// The parent applies `split`.
+    pub(super) fn split(&self, split: &Split) {
+        self.map.replace_with(|map| map.after(split).unwrap());
+        for session in self.open_sessions() {
+            let state = &mut *session.borrow_mut();
+            if state.is_waiting && !self.allows(state.shard, &state.requests[0]) {
+                state.answer(Err(Error::moved()));
+            }
+        }
+    }
+
+    fn owns(&self, shard: ShardId, scope: Scope) -> bool {
+        let map = self.map.borrow();
+        match scope {
+            Scope::Slots { first, last } => (first..=last).all(|slot| map.shard_of(slot) == shard),
+            Scope::Shard { slots } => {
+                map.slots(shard).is_some_and(|it| it.count() == usize::from(slots))
+            }
+            Scope::Databases => shard.0 == map.count().min(1),
+            Scope::Root => shard == ShardId::ROOT,
+        }
+    }
+
+    fn allows(&self, shard: ShardId, request: &Request) -> bool {
+        let is_of_root = |it: &OwnedCall| {
+            Need::of(it.db, it.spec, it.args.as_args()) == Ok(Need::One(Scope::Root))
+        };
+        request.scope.map_or_else(
+            || self.map.borrow().count() == 0 || request.calls.iter().all(is_of_root),
+            |scope| self.owns(shard, scope),
+        )
+    }
+
+    fn execute(&self, session: &Rc<RefCell<State>>) {
+        let state = session.borrow();
+        let (shard, request) = (state.shard, &state.requests[0]);
+        let run = |call: &OwnedCall| self.run(session, call, request.acl_version);
+        let answer = match self.failures.borrow().get(&shard) {
+            Some(failure) => Err(failure.clone()),
+            None if !self.allows(shard, request) => {
+                self.refusals.set(self.refusals.get() + 1);
+                Err(Error::moved())
+            }
+            None if request.is_transaction => {
+                Ok(Reply::Array(request.calls.iter().map(run).collect()))
+            }
+            None => Ok(run(&request.calls[0])),
+        };
+        drop(state);
+        let state = &mut *session.borrow_mut();
+        if answer == Ok(Reply::NilArray) {
+            state.is_waiting = true;
+            state.waker.take().into_iter().for_each(Waker::wake);
+        } else {
+            state.answer(answer);
+        }
+    }
+
+    fn run(
+        &self,
+        session: &Rc<RefCell<State>>,
+        owned: &OwnedCall,
+        acl_version: AclVersion,
+    ) -> Reply {
+        let (shard, call) = (session.borrow().shard, owned.as_call());
+        let owns = |db, key: &[u8]| self.owns(shard, Scope::of_key(db, key));
+        assert!(call.spec.key_positions(call.args).all(|at| owns(call.db, call.args.at(at))));
+        self.log.borrow_mut().push((shard, owned.clone()));
+        if call.spec.id == Id::Getset {
+            assert!(self.written.borrow_mut().insert(call.args.at(2).to_vec()), "executed twice");
+        }
+        for other in self.open_sessions().iter().filter(|_| call.spec.id == Id::Set) {
+            let (state, key) = (other.borrow(), call.args.at(1));
+            if let Some(cache) = state.cache.upgrade().filter(|_| state.shard == shard)
+                && cache.prefixes.borrow().iter().any(|prefix| key.starts_with(prefix))
+                && (cache.hears_own_writes.get() || !Rc::ptr_eq(other, session))
+            {
+                cache.queue.push([Bytes::copy_from_slice(key)].into_iter().collect());
+            }
+        }
+        self.data.borrow_mut().execute(call, acl_version, &owns)
+    }
+}
+
+pub(super) struct Member(pub(super) Rc<Cluster>, pub(super) ShardId);
+
+struct MemberSession {
+    cluster: Rc<Cluster>,
+    state: Rc<RefCell<State>>,
+    scope: Option<Scope>,
+    acl_version: AclVersion,
+}
+
+impl Group for Member {
+    fn open_scoped(&self) -> Box<dyn ScopedSession> {
+        let state = Rc::new(RefCell::new(State { shard: self.1, ..State::default() }));
+        self.0.sessions.borrow_mut().push(Rc::downgrade(&state));
+        let (cluster, acl_version) = (Rc::clone(&self.0), AclVersion::TRUSTED);
+        Box::new(MemberSession { cluster, state, scope: None, acl_version })
+    }
+    fn report(&self) -> Report {
+        Report::default()
+    }
+    fn has_leader(&self) -> bool {
+        true
+    }
+    fn is_loading(&self) -> bool {
+        false
+    }
+    fn patience(&self) -> Duration {
+        PATIENCE
+    }
+    fn consistency(&self) -> Consistency {
+        Consistency::Linearizable
+    }
+    fn shared_revision(&self) -> u64 {
+        0
+    }
+    fn limit_tracking(&self, _: usize) {}
+    fn free(&self, _: Box<dyn Send>) {}
+}
+
+impl MemberSession {
+    fn take(&self, calls: Vec<OwnedCall>, is_transaction: bool) {
+        let requests = &mut self.state.borrow_mut().requests;
+        let last = requests.back().map(|it| it.calls[0].as_call());
+        assert!(!last.is_some_and(|it| it.spec.may_wait(it.args)), "behind a blocking command");
+        let (scope, acl_version) = (self.scope, self.acl_version);
+        requests.push_back(Request { calls, is_transaction, scope, acl_version });
+    }
+}
+
+impl ScopedSession for MemberSession {
+    fn act_in(&mut self, scope: Scope) {
+        self.scope = Some(scope);
+    }
+    fn forget_scope(&mut self) {
+        self.scope = None;
+    }
+    fn awaited_ids(&self) -> Option<OwnedArgs> {
+        let state = self.state.borrow();
+        let is_xread = state.is_waiting && state.requests[0].calls[0].spec.id == Id::Xread;
+        is_xread.then(|| OwnedArgs::new(["7-0"]))
+    }
+    fn wake(&mut self) {
+        self.state.borrow_mut().waker.take().into_iter().for_each(Waker::wake);
+    }
+}
+
+impl Session for MemberSession {
+    fn submit(&mut self, Call { spec, db, args, consistency, idempotency }: Call<'_>) {
+        let (args, idempotency) = (args.into(), idempotency.cloned());
+        self.take(vec![OwnedCall { spec, db, args, consistency, idempotency }], false);
+    }
+    fn transact(&mut self, transaction: Transaction) {
+        self.take(transaction.calls, true);
+    }
+    fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Answer> {
+        let mut state = self.state.borrow_mut();
+        state.answers.pop_front().map_or_else(
+            || {
+                state.waker = Some(cx.waker().clone());
+                Poll::Pending
+            },
+            Poll::Ready,
+        )
+    }
+    fn outstanding(&self) -> usize {
+        self.state.borrow().requests.len() + self.state.borrow().answers.len()
+    }
+    fn set_consistency(&mut self, _: Option<Consistency>) {}
+    fn act_under(&mut self, acl_version: AclVersion) {
+        self.acl_version = acl_version;
+    }
+    fn act_as(&mut self, _: Sender) {}
+    fn seen_index(&self) -> u64 {
+        0
+    }
+    fn execution_time(&self, _: u64) -> Duration {
+        Duration::ZERO
+    }
+    fn is_waiting(&self) -> bool {
+        self.state.borrow().is_waiting
+    }
+    fn may_be_served(&self) -> bool {
+        self.is_waiting()
+    }
+    fn cut_short(&mut self) {
+        if self.is_waiting() {
+            self.state.borrow_mut().answer(Ok(Reply::NilArray));
+        }
+    }
+    fn track(&mut self, queue: Rc<Invalidations>) -> Result<Box<dyn Tracker>, Error> {
+        let cache =
+            Rc::new(Cache { queue, prefixes: RefCell::default(), hears_own_writes: true.into() });
+        self.state.borrow_mut().cache = Rc::downgrade(&cache);
+        Ok(Box::new(Tracking(cache)))
+    }
+}
+
+impl Drop for MemberSession {
+    /// What a member has taken is executed without its session, too.
+    fn drop(&mut self) {
+        let is_due = || !self.state.borrow().requests.is_empty() && !self.state.borrow().is_waiting;
+        while is_due() && !std::thread::panicking() {
+            self.cluster.execute(&self.state);
+        }
+    }
+}
+
+struct Tracking(Rc<Cache>);
+
+impl Tracker for Tracking {
+    /// A key counts as a prefix.
+    fn read(&mut self, keys: &[&[u8]]) {
+        self.0.prefixes.borrow_mut().extend(keys.iter().copied().map(Bytes::copy_from_slice));
+    }
+    fn add_prefixes(&mut self, prefixes: &[Bytes]) -> Result<(), Error> {
+        self.0.prefixes.borrow_mut().extend_from_slice(prefixes);
+        Ok(())
+    }
+    fn hear_own_writes(&mut self, hears: bool) {
+        self.0.hears_own_writes.set(hears);
+    }
+}

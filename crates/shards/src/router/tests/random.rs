@@ -1,0 +1,283 @@
+//! Random clients against a model, while shards split and move, and in some seeds links break.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::atomic::Ordering;
+use std::task::Poll;
+use std::time::Duration;
+
+use quorate_api::acl::AclVersion;
+use quorate_api::scope::several_slots;
+use quorate_api::shards::{ShardId, Slots, Split};
+use quorate_api::slot::slot;
+use quorate_api::{CommandId as Id, Error, OwnedCall, Reply, Session, Transaction};
+
+use super::call;
+use super::members::Data;
+use super::world::{At, Client, World};
+
+#[derive(Clone, Copy)]
+struct Rules {
+    /// There is one client, so it may use commands on all keys.
+    is_alone: bool,
+    breaks: bool,
+}
+
+/// A client whose keys are its own, so that one map that executes its commands in order is a model
+/// of all that it may be told.
+struct Modelled {
+    client: Client,
+    name: u64,
+    model: Data,
+    acl_version: AclVersion,
+    /// The replies, each with its first command.
+    expected: VecDeque<(Reply, OwnedCall)>,
+    /// A command has failed, so the model is wrong from there on.
+    has_failed: bool,
+}
+
+impl Modelled {
+    fn new(world: &mut World) -> Self {
+        let (client, name, acl_version) =
+            (world.open(), world.below(u64::MAX), AclVersion::TRUSTED);
+        let (model, expected, has_failed) = Default::default();
+        Self { client, name, model, acl_version, expected, has_failed }
+    }
+
+    /// With `place`, all its keys have that tag and database.
+    fn call(&self, world: &mut World, kinds: u64, place: Option<(u64, u8)>) -> OwnedCall {
+        let mut key = || {
+            let tag = place.map_or_else(|| world.below(6), |it| it.0);
+            format!("{{{tag}}}{}:{}", self.name, world.below(2))
+        };
+        let (one, two, three) = (key(), key(), key());
+        let line = match world.below(kinds) {
+            0 => format!("SET {one} {}", "v".repeat(1 << world.below(14))),
+            1 | 2 => format!("GETSET {one} {}", world.below(u64::MAX)),
+            3 => format!("MGET {one} {two} {three}"),
+            4 => format!("DEL {one} {two} {three}"),
+            5 => format!("EXISTS {one} {two} {three}"),
+            6 => format!("MSET {one} 1 {two} 2"),
+            7 => format!("GET {one}"),
+            8 => "FUNCTION.STATS".to_owned(),
+            9 => format!("BLPOP {one} 0"),
+            10 => "DBSIZE".to_owned(),
+            11 => "KEYS *".to_owned(),
+            _ => "FLUSHALL".to_owned(),
+        };
+        let db = place.map_or_else(|| u8::from(world.below(4) == 0), |it| it.1);
+        OwnedCall { db, ..call(&line) }
+    }
+
+    fn submit(&mut self, world: &mut World, rules: Rules) {
+        if self.expected.back().is_some_and(|(_, call)| call.spec.id == Id::Blpop) {
+            return;
+        }
+        if world.below(20) == 0 {
+            self.acl_version = AclVersion(world.below(1000));
+            self.client.session.act_under(self.acl_version);
+        }
+        let is_transaction = world.below(6) == 0;
+        let kinds =
+            if is_transaction { 8 } else { 9 + 3 * u64::from(rules.is_alone) + world.below(2) };
+        // Around the first split, the model can't know whether slots may be mixed.
+        let has_rules = *world.shared.shards.borrow() > 0;
+        let place = Some((world.below(6), u8::from(world.below(4) == 0)));
+        let place = place.filter(|_| is_transaction && (!has_rules || world.below(2) == 0));
+        let calls =
+            Vec::from_iter((0..=u8::from(is_transaction)).map(|_| self.call(world, kinds, place)));
+        let places = BTreeSet::from_iter(calls.iter().flat_map(|call| {
+            let args = call.args.as_args();
+            call.spec.key_positions(args).map(move |at| (call.db == 0).then(|| slot(args.at(at))))
+        }));
+        let is_refused = places.len() > 1 && (is_transaction || calls[0].spec.id == Id::Mset);
+        let mut execute =
+            |call: &OwnedCall| self.model.execute(call.as_call(), self.acl_version, &|_, _| true);
+        let reply = match is_transaction {
+            _ if is_refused && !has_rules => return,
+            _ if is_refused => several_slots(),
+            true => Reply::Array(calls.iter().map(execute).collect()),
+            false => execute(&calls[0]),
+        };
+        self.expected.push_back((reply, calls[0].clone()));
+        match is_transaction {
+            true => self.client.session.transact(Transaction { calls, ..Transaction::default() }),
+            false => self.client.session.submit(calls[0].as_call()),
+        }
+    }
+
+    /// Takes up to `most` answers.
+    fn read(&mut self, world: &World, rules: Rules, most: u64) {
+        for _ in 0..most {
+            let Poll::Ready(answer) = self.client.poll() else { break };
+            let (expected, call) = self.expected.pop_front().unwrap();
+            match (answer, expected) {
+                (Err(error), _) => {
+                    assert!(rules.breaks, "{call:.99?}: {error}");
+                    let is_written =
+                        world.cluster.written.borrow().contains(call.args.as_args().at(2));
+                    assert!(
+                        !is_written
+                            || call.spec.id != Id::Getset
+                            || matches!(error, Error::Unknown { .. })
+                    );
+                    // A transaction may have written in its second command.
+                    self.has_failed |= !matches!(call.spec.id, Id::Dbsize | Id::Keys);
+                }
+                _ if self.has_failed => {}
+                (Ok(Reply::Error(one)), Reply::Error(other)) => {
+                    assert_eq!(one.message[..9], other.message[..9])
+                }
+                (Ok(Reply::Array(keys)), Reply::Array(all)) if call.spec.id == Id::Keys => {
+                    assert!(keys.len() == all.len() && all.iter().all(|key| keys.contains(key)));
+                }
+                (Ok(reply), expected) => {
+                    assert!(
+                        reply == expected,
+                        "{}: {reply:.99?}, not {expected:.99?}",
+                        call.spec.name
+                    );
+                }
+            }
+        }
+        assert_eq!(self.client.session.outstanding(), self.expected.len());
+        if self.has_failed && self.expected.is_empty() {
+            (self.model, self.has_failed) = (world.cluster.data.borrow().clone(), false);
+        }
+    }
+
+    fn unblock(&mut self) {
+        if self.client.session.is_waiting() {
+            self.client.session.cut_short();
+        }
+    }
+}
+
+/// The split under way, and the steps that it has taken after its plan.
+#[derive(Default)]
+struct Splitting(Option<(Split, u8)>);
+
+impl Splitting {
+    fn step(&mut self, world: &mut World) {
+        let Some((split, steps)) = self.0.take() else { return self.plan(world) };
+        match steps {
+            0 if world.below(5) == 0 => return world.end_plan(),
+            0 => world.cluster.split(&split),
+            1 => {
+                let at = [At::Here, At::Elsewhere][world.pick(2)];
+                world.machine.put(split.child, at);
+            }
+            _ => return world.end_plan(),
+        }
+        self.0 = Some((split, steps + 1));
+    }
+
+    fn plan(&mut self, world: &mut World) {
+        let (tag, kind) = (slot(world.below(6).to_string().as_bytes()), world.below(3));
+        let map = world.cluster.map.borrow().clone();
+        let parent = map.shard_of(tag);
+        let slots = map.slots(parent).map_or_else(Slots::all, |all| {
+            all.filter(|slot| {
+                [slot == tag, slot >= tag, slot < tag][usize::try_from(kind).unwrap()]
+            })
+        });
+        let split = world.split_of(parent, slots);
+        if map.after(&split).is_some() {
+            world.plan(&split);
+            // A child takes longer to catch up than requests of the time before the plan.
+            world.settle();
+            self.0 = Some((split, 0));
+        }
+    }
+}
+
+fn disturb(world: &mut World, rules: Rules) {
+    let count = world.cluster.map.borrow().count();
+    let tag = slot(world.below(6).to_string().as_bytes());
+    let shard = world.cluster.map.borrow().shard_of(tag);
+    match (world.machine.place(shard), world.below(3)) {
+        (At::Nowhere, _) => {}
+        _ if count == 0 => {}
+        (At::Elsewhere, 0) => world.machine.put(shard, At::Here),
+        (At::Elsewhere, 1) if rules.breaks => world.machine.break_ways(shard),
+        _ => world.machine.put(shard, At::Elsewhere),
+    }
+}
+
+/// Returns how many requests were refused.
+fn run(seed: u64) -> usize {
+    let rules = Rules { is_alone: seed.is_multiple_of(3), breaks: seed.is_multiple_of(4) };
+    let mut world = World::new(seed, [0, 0, 1, 3, 48][usize::try_from(seed % 5).unwrap()]);
+    let count = if rules.is_alone { 1 } else { 4 };
+    let mut clients = Vec::from_iter((0..count).map(|_| Modelled::new(&mut world)));
+    let (mut splitting, mut left) = (Splitting::default(), Vec::new());
+    for _ in 0..2000 {
+        let client = &mut clients[world.pick(count)];
+        match world.below(200) {
+            // Answers to the old session are on their way while the new one takes its place.
+            0 if !rules.is_alone => {
+                let old = std::mem::replace(client, Modelled::new(&mut world));
+                let pops = old.expected.back().is_some_and(|(_, it)| it.spec.id == Id::Blpop);
+                left.extend((!pops).then_some((old.name, old.model)));
+            }
+            1..4 => splitting.step(&mut world),
+            4 | 5 => disturb(&mut world, rules),
+            6..12 => world.pass(Duration::from_millis(20)),
+            12..16 => client.unblock(),
+            16..56 => client.submit(&mut world, rules),
+            56..86 => {
+                let most = world.below(8);
+                client.read(&world, rules, most);
+            }
+            _ => _ = world.step(),
+        }
+    }
+    while splitting.0.is_some() {
+        splitting.step(&mut world);
+    }
+    // From here on, only who is woken goes on.
+    for _ in 0..3 {
+        world.run_for(200);
+        while world.settle() || clients.iter().any(|it| it.client.is_woken()) {
+            clients.iter_mut().for_each(|client| client.read(&world, rules, u64::MAX));
+            clients.iter_mut().for_each(Modelled::unblock);
+        }
+        clients.iter_mut().for_each(Modelled::unblock);
+    }
+    assert!(clients.iter().all(|client| client.expected.is_empty()), "a wake-up was lost");
+    left.extend(clients.into_iter().map(|client| (client.name, client.model)));
+    world.settle();
+    check_the_end(&world, if rules.breaks { &[] } else { &left });
+    world.cluster.refusals.get()
+}
+
+/// The writes of clients that have left have taken effect, too, and nothing is left over.
+fn check_the_end(world: &World, models: &[(u64, Data)]) {
+    for (name, model) in models {
+        let mut own = world.cluster.data.borrow().0.clone();
+        own.retain(|(_, key), _| key[3..].starts_with(format!("{name}:").as_bytes()));
+        assert!(own == model.0, "the keys of {name} differ");
+    }
+    assert!(world.cluster.is_idle());
+    assert_eq!(world.shared.links.borrow().routes.held_bytes, 0);
+    let shards = world.cluster.map.borrow().count();
+    assert_eq!(world.machine.relays(), usize::from(shards));
+    for shard in (1..=shards).map(ShardId) {
+        let links = world.shared.links.borrow();
+        let way = links.routes.current(shard).unwrap();
+        assert_eq!(way.is_local, world.machine.place(shard) == At::Here);
+        assert_eq!(way.exchange.queued_bytes.load(Ordering::Relaxed), 0);
+        assert_eq!(way.exchange.untaken_bytes.load(Ordering::Relaxed), 0);
+        assert_eq!(way.unanswered, 0);
+    }
+}
+
+#[test]
+fn each_client_is_told_what_one_server_would_tell_it_in_order() {
+    let chosen = std::env::var("QUORATE_TEST_SEED").ok().map(|seed| seed.parse().unwrap());
+    let last = if std::env::var("QUORATE_TEST_ALL").is_ok() { 2000 } else { 60 };
+    let refusals = chosen.map_or(1..=last, |seed| seed..=seed).map(|seed| {
+        println!("QUORATE_TEST_SEED={seed} cargo test -p quorate-shards each_client");
+        run(seed)
+    });
+    assert!(refusals.sum::<usize>() > 100 || chosen.is_some(), "hardly anything was repeated");
+}
