@@ -44,6 +44,7 @@ mod snapshots;
 mod spare;
 mod splits;
 mod staging;
+mod subscribers;
 mod succession;
 mod take_over;
 mod turns;

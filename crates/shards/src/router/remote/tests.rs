@@ -1,1 +1,467 @@
-//! Tests.
+//! Both ends of a link, on a network within the process. The tests play the router and the relay.
+//! A task runs only when it was woken, and time passes only when a test says so.
+
+use std::cell::Cell;
+use std::ops::Range;
+use std::rc::Rc;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_api::acl::AclVersion;
+use quorate_api::audit::{Actor, Audit, AuditStats, Outcome, Record, Sender, Sink, Subject};
+use quorate_api::functions::Running;
+use quorate_api::limits::{UNREAD_BYTES_MAX, VALUE_BYTES_MAX};
+use quorate_api::scope::Scope;
+use quorate_api::{
+    Consistency, Idempotency, OwnedArgs, OwnedCall, Reply, Span, Transaction, Watch,
+};
+use quorate_env::clock::Sleep;
+use quorate_env::local::Network;
+use quorate_env::tasks::{Job, Task};
+use quorate_env::{Clock, Lane, Mono, Net as _, Tasks};
+use quorate_keyspace::reply_size::bytes_of;
+
+use super::down::{Down, Large, Told};
+use super::up::Up;
+use super::*;
+use crate::machine::connections::LARGEST_MESSAGE_BYTES;
+use crate::router::exchange::{
+    Answered, Batch, Caller, Event, Other, Request, SessionId, Signal, Waiting,
+};
+
+const BEAT: Duration = Duration::from_secs(1);
+const ID: SessionId = SessionId { index: 3, generation: 9 };
+
+/// The time, and the timers. Jobs run at once.
+#[derive(Clone, Default)]
+struct Still(Arc<Mutex<Timers>>);
+
+type Timers = (Mono, Vec<(Mono, Waker)>);
+
+impl Clock for Still {
+    fn now(&self) -> Mono {
+        self.0.lock().unwrap().0
+    }
+    fn wall_ms(&self) -> u64 {
+        0
+    }
+    fn sleep_until(&self, at: Mono) -> Sleep {
+        let this = self.clone();
+        Box::pin(std::future::poll_fn(move |cx| {
+            let (now, timers) = &mut *this.0.lock().unwrap();
+            if *now >= at {
+                return Poll::Ready(());
+            }
+            timers.push((at, cx.waker().clone()));
+            Poll::Pending
+        }))
+    }
+}
+
+impl Tasks for Still {
+    fn spawn(&self, _: Task) {
+        unreachable!("an end of a link is one task")
+    }
+    fn lane(&self, _: &str) -> Box<dyn Lane> {
+        Box::new(self.clone())
+    }
+}
+
+impl Lane for Still {
+    fn submit(&self, job: Job) {
+        job();
+    }
+}
+
+struct Flag(AtomicBool);
+
+impl Wake for Flag {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+struct Link {
+    router: Arc<Exchange>,
+    relay: Arc<Exchange>,
+    answered: Rc<Cell<u64>>,
+    tasks: Vec<(Task, Arc<Flag>)>,
+    network: Network,
+    still: Still,
+}
+
+impl Link {
+    fn new() -> Self {
+        let (still, network) = (Still::default(), Network::new());
+        let env = Env {
+            clock: Arc::new(still.clone()),
+            tasks: Arc::new(still.clone()),
+            ..quorate_env::real::env()
+        };
+        let cx = &mut Context::from_waker(Waker::noop());
+        let mut listener = network.host("far").listen("far:1").unwrap();
+        let dialled = network.host("near").connect("far:1").as_mut().poll(cx);
+        let (Poll::Ready(near), Poll::Ready(far)) = (dialled, listener.poll_accept(cx)) else {
+            panic!("no connection")
+        };
+        let [near, far] =
+            [near, far].map(|it| Connection::new(&env, it.unwrap(), BEAT, LARGEST_MESSAGE_BYTES));
+        let [router, relay] = [(); 2].map(|()| Arc::new(Exchange::new(Arc::default())));
+        let answered = Rc::default();
+        let near = Near::new(Pump::new(&env, near, Arc::default()), &router, Rc::clone(&answered));
+        let far = Far::new(Pump::new(&env, far, Arc::default()), Arc::clone(&relay));
+        let tasks: [Task; 2] = [Box::pin(near.run()), Box::pin(far.run(|| 77))];
+        let tasks = tasks.into_iter().map(|task| (task, Arc::new(Flag(true.into())))).collect();
+        Self { router, relay, answered, tasks, network, still }
+    }
+
+    /// Runs the tasks until none is woken. False if none was.
+    fn settle(&mut self) -> bool {
+        let mut any = false;
+        while let Some(at) = self.tasks.iter().position(|it| it.1.0.swap(false, Ordering::Relaxed))
+        {
+            let (mut task, flag) = self.tasks.remove(at);
+            if task.as_mut().poll(&mut Context::from_waker(&Arc::clone(&flag).into())).is_pending()
+            {
+                self.tasks.push((task, flag));
+            }
+            any = true;
+        }
+        any
+    }
+
+    /// Lets so many beats pass. False if no task was woken.
+    fn pass(&mut self, beats: usize) -> bool {
+        let mut any = false;
+        for _ in 0..beats {
+            let due = {
+                let (now, timers) = &mut *self.still.0.lock().unwrap();
+                *now = *now + BEAT;
+                Vec::from_iter(timers.extract_if(.., |(at, _)| at <= now))
+            };
+            due.into_iter().for_each(|(_, waker)| waker.wake());
+            any |= self.settle();
+        }
+        any
+    }
+
+    fn send(&mut self, batch: Batch) {
+        self.router.queued_bytes.fetch_add(batch.weight, Ordering::Relaxed);
+        self.router.change(|state| {
+            state.batches.push_back(batch);
+            state.relay.take()
+        });
+        self.settle();
+    }
+
+    /// The batches that have arrived, as a relay takes them.
+    fn arrived(&mut self) -> Vec<Batch> {
+        let mut all = Vec::new();
+        while let Some(batch) = { self.relay.lock().batches.pop_front() } {
+            self.relay.queued_bytes.fetch_sub(batch.weight, Ordering::Relaxed);
+            all.push(batch);
+        }
+        all
+    }
+
+    /// Sends an event back, and returns what the router gets.
+    fn tell(&mut self, event: Event) -> Vec<Event> {
+        self.relay.change(|state| {
+            state.events.push((ID, event));
+            state.router.take()
+        });
+        self.settle();
+        let events = std::mem::take(&mut self.router.lock().events);
+        events.into_iter().map(|(_, event)| event).collect()
+    }
+
+    fn answer(&mut self, answered: Answered) -> Answered {
+        let Some(Event::Answer(answered)) = self.tell(Event::Answer(answered)).pop() else {
+            panic!("no answer")
+        };
+        answered
+    }
+
+    fn is_over(&self) -> bool {
+        self.router.lock().is_over
+    }
+
+    fn router_holds(&self) -> usize {
+        self.router.queued_bytes.load(Ordering::Relaxed)
+            + self.router.unanswered_bytes.load(Ordering::Relaxed)
+    }
+}
+
+fn call(words: &[&[u8]]) -> Batch {
+    let (mut bytes, mut spans) = (Vec::new(), Vec::new());
+    for word in words {
+        let start = bytes.len().try_into().unwrap();
+        bytes.extend_from_slice(word);
+        spans.push(Span { start, end: bytes.len().try_into().unwrap() });
+    }
+    let (spec, consistency) = (quorate_api::command::lookup(words[0]).unwrap(), Consistency::Lease);
+    let request =
+        Request::Call { scope: Scope::slot(5), spec, db: 0, consistency, spans: 0..spans.len() };
+    Batch { requests: vec![(ID, request)], weight: bytes.len(), bytes, spans }
+}
+
+fn others(all: impl IntoIterator<Item = Other>) -> Batch {
+    let requests = all.into_iter().map(|it| (ID, Request::Other(Box::new(it)))).collect();
+    Batch { requests, weight: 1, ..Batch::default() }
+}
+
+fn words(batch: &Batch, spans: Range<usize>) -> Vec<&[u8]> {
+    quorate_api::Args::new(&batch.bytes, &batch.spans[spans]).unwrap().iter_from(0).collect()
+}
+
+fn actor() -> Actor {
+    Actor { protocol: "http", addr: "client:1".to_owned(), user: Some("alice".into()) }
+}
+
+fn every_other() -> Batch {
+    let idempotency = Some(Idempotency { client: "c".into(), sequence: 300 });
+    let consistency = Consistency::Stale { max_staleness: Some(Duration::from_millis(1500)) };
+    let set = OwnedCall {
+        db: 15,
+        consistency,
+        idempotency: idempotency.clone(),
+        ..OwnedCall::new(["SET", "k", ""]).unwrap()
+    };
+    let sender = Some(Sender { actor: actor(), audit: Audit::default() });
+    let watches = vec![Watch { db: 1, key: "w".into(), revision: 5, seen: Watch::OF_IMPORT }];
+    others([
+        Other::Caller(Caller {
+            consistency: Some(consistency),
+            acl_version: Some(AclVersion(u64::MAX)),
+            sender,
+        }),
+        Other::Caller(Caller::default()),
+        Other::Call(Scope::Databases, set.clone()),
+        Other::Transact(
+            Scope::Slots { first: 1, last: 16383 },
+            Transaction { watches, calls: vec![set], idempotency },
+        ),
+        Other::CutShort,
+        Other::BeginTracking,
+        Other::TrackKeys(OwnedArgs::new(["a", "b"])),
+        Other::TrackPrefixes(vec![Bytes::new(), "p".into()]),
+        Other::HearOwnWrites(false),
+        Other::EndTracking,
+        Other::Close,
+    ])
+}
+
+fn every_event() -> Down {
+    let reply = Reply::Array(vec![Reply::bulk(b"x"), Reply::wrong_type()]);
+    let large = Some(Large { ticket: 400, bytes: bytes_of(&reply), is_of_read: true });
+    let events = [
+        Told::Answer { answer: Ok(reply), took: Duration::from_millis(3), large },
+        Told::Answer { answer: Err(Error::moved()), took: Duration::ZERO, large: None },
+        Told::Waiting(Waiting::Unserved),
+        Told::Invalidation(None),
+        Told::Invalidation(Some(vec!["k".into()])),
+    ];
+    let running = Running { name: "f".into(), command: vec!["FCALL".into()], duration: BEAT };
+    let flush = Record { db: Some(2), ..Record::new(Subject::Flush, "flushdb").with("7 keys") };
+    Down {
+        is_woken: true,
+        batches: 2,
+        held_bytes: 1000,
+        applied: 1 << 40,
+        report: Some((Some(running), 12)),
+        flushes: vec![flush.by(actor())],
+        events: events.into_iter().map(|told| (ID, told)).collect(),
+        ..Down::default()
+    }
+}
+
+#[test]
+fn every_request_and_event_comes_back_as_it_was_sent() {
+    let bytes = Up::Work { taken: vec![0, 500], batch: every_other() }.encode();
+    let Ok(Up::Work { taken, batch }) = Up::decode(bytes.into()) else { panic!("no work") };
+    assert_eq!(format!("{:?}", batch.requests), format!("{:?}", every_other().requests));
+    assert_eq!(taken, [0, 500]);
+    assert_eq!(Down::decode(every_event().encode().into()), Ok(every_event()));
+}
+
+#[test]
+fn the_bytes_of_a_command_and_of_its_answer_are_fixed() {
+    let id = u8::try_from(quorate_api::CommandId::Get as u16).unwrap();
+    let bytes =
+        [&b"\x01\x00\x01\x03\x09\x01\x05\x05"[..], &[id], b"\x00\x02\x02\x03GET\x01k"].concat();
+    assert_eq!(Up::Work { taken: vec![], batch: call(&[b"GET", b"k"]) }.encode(), bytes);
+    let told = Told::Answer { answer: Ok(Reply::Nil), took: Duration::ZERO, large: None };
+    let down = Down { batches: 1, applied: 7, events: vec![(ID, told)], ..Down::default() };
+    assert!(
+        down.encode().ends_with(b"\x01\x00\x07\x00\x00\x01\x03\x09\x01\x00\x01\0\0\0\x06\x00\x00")
+    );
+}
+
+#[test]
+fn messages_that_are_cut_or_changed_are_refused_or_understood() {
+    let [ups, downs] =
+        [Up::Work { taken: vec![], batch: every_other() }.encode(), every_event().encode()]
+            .map(Bytes::from);
+    assert!((0..ups.len()).all(|len| Up::decode(ups.slice(..len)).is_err()));
+    assert!((0..downs.len()).all(|len| Down::decode(downs.slice(..len)).is_err()));
+    for bytes in [ups, downs] {
+        for (at, byte) in (0..bytes.len()).flat_map(|at| [0, 1, 0x7f, 0xff].map(|it| (at, it))) {
+            let mut changed = bytes.to_vec();
+            changed[at] = byte;
+            crate::decode_everything(&changed);
+        }
+    }
+    let mut beyond = call(&[b"GET", b"k"]);
+    beyond.requests[0].0.index = usize::MAX;
+    for batch in [beyond, call(&[b"GET"]), call(&[b"PING"])] {
+        assert!(Up::decode(Up::Work { taken: vec![], batch }.encode().into()).is_err());
+    }
+}
+
+#[test]
+fn the_router_counts_a_request_until_the_other_end_has_answered_it() {
+    let mut link = Link::new();
+    link.send(call(&[b"SET", b"k", b"v"]));
+    assert_eq!(words(&link.arrived()[0], 0..3), [&b"SET"[..], b"k", b"v"]);
+    assert_eq!((link.router_holds(), link.answered.get()), (5, 0));
+    link.relay.unanswered_bytes.store(900, Ordering::Relaxed);
+    link.pass(2);
+    assert_eq!(link.router_holds(), 900);
+    link.relay.unanswered_bytes.store(0, Ordering::Relaxed);
+    assert_eq!(link.answer(Ok(Reply::Ok).into()).answer, Ok(Reply::Ok));
+    assert_eq!((link.router_holds(), link.answered.get()), (0, 77));
+}
+
+#[test]
+fn the_largest_value_passes_in_both_directions_and_nothing_overtakes_it() {
+    let (mut link, value) = (Link::new(), Bytes::from(b"0123456".repeat(VALUE_BYTES_MAX / 7)));
+    link.network.cut(&["near"], &["far"]);
+    link.send(call(&[b"GET", b"first"]));
+    link.send(call(&[b"SET", b"k", &value]));
+    link.send(call(&[b"GET", b"last"]));
+    link.network.heal();
+    // The other end keeps asking for turns until its relay has taken the large batch.
+    let mut arrived = Vec::new();
+    while arrived.len() < 3 {
+        for (task, flag) in &mut link.tasks {
+            assert!(
+                task.as_mut().poll(&mut Context::from_waker(&Arc::clone(flag).into())).is_pending()
+            );
+        }
+        arrived.extend(link.arrived());
+    }
+    assert_eq!(
+        Vec::from_iter(arrived.iter().map(|it| words(it, 1..2)[0])),
+        [&b"first"[..], b"k", b"last"]
+    );
+    assert!(words(&arrived[1], 2..3)[0] == value);
+    let load = Some(Signal::new(&link.relay, ID.index).put(value.len()));
+    let answered = link.answer(Answered { load, ..Ok(Reply::Bulk(value.clone())).into() });
+    assert!(answered.answer == Ok(Reply::Bulk(value)));
+}
+
+#[test]
+fn a_large_answer_holds_its_own_session_back_until_its_client_takes_it() {
+    let (mut link, value) = (Link::new(), Reply::bulk(&[0; 5000]));
+    let signal = Signal::new(&link.relay, ID.index);
+    let large = |is_of_read| {
+        let mut load = signal.put(5000);
+        load.is_of_read = is_of_read;
+        Answered { load: Some(load), ..Ok(value.clone()).into() }
+    };
+    let untaken = |link: &Link| {
+        [&link.router, &link.relay].map(|it| it.untaken_bytes.load(Ordering::Relaxed))
+    };
+    let answered = link.answer(large(true));
+    link.pass(9);
+    assert_eq!((untaken(&link), signal.has_space(5000)), ([5000, 0], false));
+    assert_eq!(link.answer(Ok(Reply::Nil).into()).answer, Ok(Reply::Nil));
+    drop(answered);
+    link.settle();
+    assert_eq!((untaken(&link), signal.has_space(1)), ([0, 0], true));
+    assert_eq!(link.relay.lock().woken, [ID.index]);
+
+    link.router.untaken_bytes.store(UNREAD_BYTES_MAX, Ordering::Relaxed);
+    assert!(matches!(link.answer(large(true)).answer, Err(Error::Overloaded { .. })));
+    assert!(signal.has_space(1));
+    assert_eq!(link.answer(large(false)).answer, Ok(value.clone()), "a write has happened");
+}
+
+#[test]
+fn an_idle_link_sends_nothing_and_no_write_goes_to_a_machine_that_has_died_meanwhile() {
+    let mut link = Link::new();
+    for _ in 0..2 {
+        link.send(call(&[b"GET", b"k"]));
+        link.send(others([Other::BeginTracking, Other::LimitTracking(1), Other::Close]));
+        assert_eq!(Vec::from_iter(link.arrived().iter().map(|it| it.requests.len())), [1, 2]);
+        link.pass(6);
+        assert!(!link.pass(100) && link.router_holds() == 0);
+    }
+    link.network.cut(&["near"], &["far"]);
+    link.send(call(&[b"SET", b"k", b"v"]));
+    link.pass(2);
+    assert!(link.is_over());
+    assert_eq!(link.router.lock().batches.len(), 1);
+    link.network.heal();
+    link.settle();
+    assert!(link.arrived().is_empty() && link.tasks.is_empty());
+}
+
+#[test]
+fn both_ends_notice_silence_while_a_client_waits_or_tracks() {
+    for batch in [call(&[b"BLPOP", b"k", b"0"]), others([Other::BeginTracking])] {
+        let mut link = Link::new();
+        link.send(batch);
+        link.arrived();
+        link.pass(100);
+        assert_eq!((link.is_over(), link.tasks.len()), (false, 2));
+        link.network.cut(&["near"], &["far"]);
+        link.pass(5);
+        assert_eq!((link.is_over(), link.tasks.len()), (true, 0));
+    }
+}
+
+#[test]
+fn a_link_ends_when_the_router_drops_it() {
+    let mut link = Link::new();
+    link.pass(9);
+    link.router = Arc::new(Exchange::new(Arc::default()));
+    link.settle();
+    assert!(link.tasks.is_empty());
+}
+
+#[derive(Debug, Default)]
+struct Lines(Mutex<Vec<Record>>);
+
+impl Sink for Lines {
+    fn put(&self, record: &Record, _: Outcome) {
+        self.0.lock().unwrap().push(record.clone());
+    }
+    fn wants_writes(&self) -> bool {
+        true
+    }
+    fn has_space(&self) -> bool {
+        true
+    }
+    fn stats(&self) -> AuditStats {
+        AuditStats::default()
+    }
+}
+
+#[test]
+fn a_flush_gets_its_line_in_the_audit_log_of_its_clients_machine() {
+    let (mut link, lines) = (Link::new(), Arc::<Lines>::default());
+    let sender = Some(Sender { actor: actor(), audit: Audit::new(Arc::<Lines>::clone(&lines)) });
+    link.send(others([Other::Caller(Caller { sender, ..Caller::default() })]));
+    let Some((_, Request::Other(other))) = link.arrived()[0].requests.pop() else {
+        panic!("no request")
+    };
+    let Other::Caller(Caller { sender: Some(sender), .. }) = *other else { panic!("no sender") };
+    let record = Record::new(Subject::Flush, "flushall").with("3 keys").by(sender.actor);
+    sender.audit.note(Outcome::Ok, || record.clone());
+    link.settle();
+    assert_eq!(*lines.0.lock().unwrap(), [record]);
+}

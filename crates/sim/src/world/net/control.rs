@@ -136,6 +136,11 @@ impl<'a> WireControl<'a> {
         self.shared.turn(|wire, _| wire.repeated)
     }
 
+    /// How often `host` has written to a connection.
+    pub fn writes_of(self, host: HostId) -> u64 {
+        self.shared.turn(|wire, _| wire.writes.get(&host).copied().unwrap_or_default())
+    }
+
     /// Resets the last connection that `from` has opened to `to`.
     pub fn break_last(self, from: HostId, to: HostId) {
         self.shared.turn(|wire, turn| {

@@ -12,6 +12,9 @@ use quorate_env::mux::PEER_MAGIC;
 const HEADER: usize = 9;
 /// A longer message does not belong to a handshake.
 const MESSAGE_MAX: usize = 64 * 1024;
+/// The place of the purpose in HELLO, and that of a connection to a shard, which has no frames of
+/// members.
+const FOR_A_SHARD: (usize, u8) = (5, 7);
 /// How many frames are remembered, and the largest size of each.
 const RECENT: usize = 12;
 const RECENT_BYTES: usize = 16 * 1024;
@@ -22,7 +25,7 @@ enum Stage {
     /// How many messages of the handshake are still missing.
     Handshake(u8),
     Frames,
-    /// The connection of a client.
+    /// The connection of a client, or of a machine to a shard.
     Foreign,
 }
 
@@ -53,6 +56,9 @@ impl Tap {
             let whole: Vec<u8> = self.buffer.drain(..len).collect();
             self.stage = match self.stage {
                 Stage::Magic if whole == PEER_MAGIC => Stage::Handshake(2),
+                Stage::Handshake(2) if whole.get(FOR_A_SHARD.0) == Some(&FOR_A_SHARD.1) => {
+                    Stage::Foreign
+                }
                 Stage::Handshake(left @ 2..) => Stage::Handshake(left - 1),
                 Stage::Handshake(_) => Stage::Frames,
                 Stage::Frames => {

@@ -43,6 +43,8 @@ pub(crate) struct Wire {
     pub(super) repeats: BTreeMap<(HostId, HostId, Label), Vec<u8>>,
     /// How often that has happened.
     pub(super) repeated: u64,
+    /// How often each host has written to a connection.
+    pub(super) writes: BTreeMap<HostId, u64>,
 }
 
 impl Wire {
@@ -59,6 +61,7 @@ impl Wire {
             late_breaks: 0,
             repeats: BTreeMap::new(),
             repeated: 0,
+            writes: BTreeMap::new(),
         }
     }
 
