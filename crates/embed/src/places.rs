@@ -28,6 +28,10 @@ const CROWD_MAX: usize = 16;
 pub(crate) const CROWDED_TIME: Duration = Duration::from_secs(5);
 /// Every other member opens two connections.
 const MEMBER_LINKS_MAX: usize = 2 * MEMBERS_MAX;
+/// Every other machine may have a link to a member of a shard, and read its keyspace events.
+const SHARD_LINKS_MAX: usize = 2 * MEMBERS_MAX;
+/// This machine has the same two for each shard that it lacks, and one for a request.
+const FILES_OF_LACKING_SHARD: usize = 3;
 
 /// A limited number of connections.
 #[derive(Debug)]
@@ -153,6 +157,8 @@ pub(crate) struct Capacity {
     /// The fewest shards that the process has had since it is a machine.
     fewest_shards: Cell<Option<usize>>,
     clients: Cell<usize>,
+    /// The most shards that this machine has lacked.
+    lacking: Cell<usize>,
     /// The places for all connections.
     pub(crate) all: Rc<Places>,
     pub(crate) unopened: Unopened,
@@ -176,6 +182,7 @@ impl Capacity {
             shards: Cell::new(0),
             fewest_shards: Cell::new(None),
             clients: Cell::new(0),
+            lacking: Cell::new(0),
             all: Places::new(usize::MAX),
             members: Places::new(MEMBER_LINKS_MAX),
             unopened: Unopened::default(),
@@ -201,13 +208,22 @@ impl Capacity {
         // An engine keeps the part with which it was opened, so later ones come on top.
         let later = self.fewest_shards.get().unwrap_or(0)..self.shards.get();
         let of_later: usize = later.map(|before| self.engine_files / (before + 2)).sum();
-        let kept = self.engine_files + self.shards.get() * of_shard + of_later;
+        let of_links = self.lacking.get() * FILES_OF_LACKING_SHARD;
+        let kept = self.engine_files + self.shards.get() * of_shard + of_later + of_links;
         let most = clients.saturating_add(OTHERS_MAX);
         let wanted = most.saturating_add(OWN_FILES.1 + kept);
         let files = self.net.files_max(if raise { wanted } else { 0 });
         let most = files.map_or(most, |files| most.min(possible(files, kept)));
         self.all.most.set(most);
         clients.min(most)
+    }
+
+    /// Keeps files for the links to `lacking` shards on other machines, too.
+    pub(crate) fn make_for_links(&self, lacking: usize) {
+        if lacking > self.lacking.get() {
+            self.lacking.set(lacking);
+            self.make_for(self.clients.get(), true);
+        }
     }
 
     /// Keeps files and places for the members of `shards` shards, too. Connections beyond a lower
@@ -219,7 +235,7 @@ impl Capacity {
         }
         let (before, wanted) = (self.all.most.get(), self.clients.get());
         self.shards.set(shards);
-        self.members.most.set((shards + 1) * MEMBER_LINKS_MAX);
+        self.members.most.set((shards + 1) * MEMBER_LINKS_MAX + shards * SHARD_LINKS_MAX);
         let clients = self.make_for(wanted, true);
         if clients < wanted.min(before) {
             tracing::warn!(

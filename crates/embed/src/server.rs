@@ -568,6 +568,8 @@ fn follow_shards(fronts: &Fronts) -> Task {
         while changes.changed().await.is_ok() {
             capacity.make_for_shards(machine.members().len());
             resp.topology_changed();
+            let shards = usize::from(machine.layout().map_or(0, |layout| layout.map.count()));
+            capacity.make_for_links(shards.saturating_sub(machine.members().len()));
         }
     })
 }

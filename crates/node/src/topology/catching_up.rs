@@ -150,7 +150,8 @@ impl CatchingUp {
         }
     }
 
-    /// Names an entry once in `timeouts` election timeouts at most, and none while nothing is committed.
+    /// Names an entry once in `timeouts` election timeouts at most, and none while nothing is
+    /// committed.
     fn ask(&mut self, replica: &Replica, node: NodeId, index: Index, timeouts: u32) {
         let probe = self.others.entry(node).or_default();
         let is_due = probe.ticks / timeouts >= self.timeout_ticks && index > probe.index;

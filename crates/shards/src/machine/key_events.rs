@@ -9,6 +9,7 @@ use quorate_api::versioned::first;
 use quorate_env::Mono;
 use quorate_env::tasks::yield_now;
 use quorate_node::shards::links::{Position, Start};
+use tokio::sync::watch;
 
 use super::Machine;
 use super::requests::{Pieces, ShardRequest};
@@ -23,12 +24,14 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// subscription, like the others, and so at the fork: its members have no earlier events.
 pub(super) async fn read_all(machine: Machine) {
     let (mut changes, mut started) = (machine.changes(), 0);
+    // Order matters: the root notes the time of subscriptions from here on, before the first fork.
+    let demand = machine.root().key_event_demand();
     loop {
         while started < machine.layout().map_or(0, |layout| layout.map.count()) {
             started += 1;
             let (shard, after) = (ShardId(started), Position::default());
             let feed = Feed { machine: machine.clone(), shard, after, since: None };
-            machine.0.env.tasks.spawn(Box::pin(feed.run()));
+            machine.0.env.tasks.spawn(Box::pin(feed.run(demand.clone())));
         }
         if changes.changed().await.is_err() {
             return;
@@ -45,8 +48,7 @@ struct Feed {
 }
 
 impl Feed {
-    async fn run(mut self) {
-        let mut demand = self.machine.root().key_event_demand();
+    async fn run(mut self, mut demand: watch::Receiver<Option<Mono>>) {
         loop {
             self.since = *demand.borrow_and_update();
             let reading = async {

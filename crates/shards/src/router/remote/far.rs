@@ -101,7 +101,7 @@ impl Far {
     pub(super) async fn run(mut self, applied: impl Fn() -> u64) {
         let ended =
             poll_fn(|cx| self.turn(cx, &applied).err().map_or(Poll::Pending, Poll::Ready)).await;
-        tracing::debug!(%ended, connection = ?self.pump.connection, "a link to this member has ended");
+        tracing::debug!(%ended, connection = ?self.pump.connection, "a link has ended");
     }
 
     fn turn(&mut self, cx: &mut Context<'_>, applied: &impl Fn() -> u64) -> io::Result<()> {
