@@ -224,7 +224,7 @@ fn the_caches_follow_the_engines_part_of_its_process() {
     let mut cached = |parts| {
         let background = engine.background_mut().unwrap();
         background.keep_to(parts);
-        std::iter::from_fn(|| background.take_work()).for_each(crate::Work::run);
+        std::iter::from_fn(|| background.take_work()).for_each(Work::run);
         background.settle().unwrap();
         let kept = keys.iter().filter(|key| engine.resident().get(*key).is_ok()).count();
         let mut view = engine.view();
