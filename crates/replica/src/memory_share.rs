@@ -409,7 +409,7 @@ mod tests {
     fn no_limit_stays_none() {
         let neighbours = Neighbours::default();
         let _other = member(&neighbours, false, 600);
-        let member = MemoryShare::new(neighbours.clone(), false, u64::MAX);
+        let member = MemoryShare::new(neighbours, false, u64::MAX);
         assert_eq!([member.limit(false), member.limit(true), member.steady_part()], [u64::MAX; 3]);
     }
 
