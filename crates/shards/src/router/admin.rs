@@ -52,6 +52,7 @@ pub(super) fn wait(
         }
         let (env, machine) = (env.clone(), machine.clone());
         requests.push(Box::pin(async move {
+            let mut most = 0;
             loop {
                 let began = env.clock.now();
                 let step = deadline.map_or(WAIT_STEP, |it| it.since(began).min(WAIT_STEP));
@@ -59,11 +60,13 @@ pub(super) fn wait(
                 let reply = machine
                     .ask_shard(shard, AdminRequest::Wait { index, replicas, timeout_ms })
                     .await?;
+                let AdminReply::Replicas(count) = reply else { return Ok(reply) };
+                // The last step may be too short for a follower to ask its leader.
+                most = count.max(most);
                 // A member that has stopped answers at once.
                 let has_waited = step == WAIT_STEP && env.clock.now().since(began) > step / 2;
-                if !(has_waited && matches!(reply, AdminReply::Replicas(count) if count < replicas))
-                {
-                    return Ok(reply);
+                if most >= replicas || !has_waited {
+                    return Ok(AdminReply::Replicas(most));
                 }
             }
         }));

@@ -17,6 +17,7 @@ mod damage;
 mod divergence;
 mod eviction;
 mod failover;
+mod far_shards;
 mod full_disk;
 mod handshakes;
 mod healing;

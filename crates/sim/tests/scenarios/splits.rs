@@ -94,7 +94,7 @@ fn layout(sim: &Sim) -> Layout {
     known.max_by_key(|layout| layout.version).as_deref().cloned().unwrap_or_default()
 }
 
-fn change_layout(sim: &mut Sim, change: impl Fn(&mut Layout)) {
+pub(crate) fn change_layout(sim: &mut Sim, change: impl Fn(&mut Layout)) {
     sim.until("the root has a leader", |sim| sim.leader().is_some());
     let (root, mut next) = (sim.node(sim.leader().unwrap()), layout(sim));
     change(&mut next);

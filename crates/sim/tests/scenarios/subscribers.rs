@@ -18,7 +18,7 @@ fn with_events(more: u64) -> Sim {
     sim
 }
 
-fn subscribe(sim: &mut Sim, number: u64, channel: &str) -> Asked {
+pub(crate) fn subscribe(sim: &mut Sim, number: u64, channel: &str) -> Asked {
     let asked = sim.begin(number, &[&["SUBSCRIBE", channel]]);
     while !asked.is_answered() {
         sim.run_for(Duration::from_micros(200));
@@ -27,7 +27,7 @@ fn subscribe(sim: &mut Sim, number: u64, channel: &str) -> Asked {
 }
 
 /// The payloads of the messages so far.
-fn heard(asked: &Asked) -> Vec<String> {
+pub(crate) fn heard(asked: &Asked) -> Vec<String> {
     let payload = |frame| match frame {
         Frame::Array(mut parts) => parts.pop(),
         _ => None,
@@ -37,7 +37,7 @@ fn heard(asked: &Asked) -> Vec<String> {
 }
 
 /// Sets `count` new keys through n1, ten in a second, and adds them to `keys`.
-fn write(sim: &mut Sim, keys: &mut Vec<String>, count: usize) {
+pub(crate) fn write(sim: &mut Sim, keys: &mut Vec<String>, count: usize) {
     for _ in 0..count {
         let key = format!("key{}", keys.len());
         assert_eq!(sim.ask(1, &["SET", &key, "v"]).0, ok());

@@ -1,0 +1,130 @@
+//! A machine that lacks a shard, and reaches it over connections.
+
+use std::time::Duration;
+
+use quorate_api::shards::{ShardId, Slots, Split};
+use quorate_sim::resp::Frame;
+use quorate_sim::world::Kill;
+
+use crate::healing::{in_zones, join, members};
+use crate::sim::{Sim, ok};
+use crate::splits::change_layout;
+use crate::subscribers::{heard, subscribe, write};
+
+const SECOND: Duration = Duration::from_secs(1);
+const FAR: ShardId = ShardId(2);
+/// A key of that shard.
+const KEY: &str = "k0";
+
+/// Four machines with one shard.
+fn four_machines() -> Sim {
+    let mut sim = in_zones(1, 1, |spec| spec.shards = 1, |_, _| ());
+    join(&mut sim, 4);
+    sim.until("it has joined", |sim| members(sim).iter().filter(|it| it.voter).count() == 4);
+    sim.until_shards_follow();
+    sim
+}
+
+/// Plans a second shard, which n4 lacks.
+fn plan(sim: &mut Sim) {
+    let names = |count| Vec::from_iter((1..=count).map(|it| format!("n{it}")));
+    let slots = Slots::all().filter(|slot| slot >= 8192);
+    let split = Split { number: 0, parent: ShardId::FIRST, child: FAR, slots, machines: names(3) };
+    change_layout(sim, |it| (it.split, it.placement) = (Some(split.clone()), vec![names(4)]));
+}
+
+fn has_two_shards(sim: &Sim) -> bool {
+    let has_far = |host| sim.cluster.watch().members().iter().any(|it| (it.0, it.1) == (host, FAR));
+    assert!(!has_far(sim.host(4)));
+    sim.node(4).layout().is_some_and(|layout| layout.map.count() == 2)
+}
+
+fn with_a_far_shard() -> Sim {
+    let mut sim = four_machines();
+    plan(&mut sim);
+    sim.until("the split has ended", has_two_shards);
+    sim
+}
+
+/// The machine that serves the next command of n4.
+fn far_end(sim: &mut Sim) -> u64 {
+    sim.group = FAR;
+    let before = [1, 2, 3].map(|number| sim.status(number).reads);
+    assert_eq!(sim.ask_all(4, &[&["GET", KEY][..]; 50]).len(), 50);
+    let found = (1..).zip(before).find(|(number, reads)| sim.status(*number).reads >= reads + 50);
+    sim.group = ShardId::ROOT;
+    found.unwrap().0
+}
+
+#[test]
+fn subscribers_with_and_without_a_member_hear_each_event_of_a_split_once() {
+    let (mut sim, mut keys) = (four_machines(), Vec::new());
+    assert_eq!(sim.ask(1, &["CONFIG", "SET", "notify-keyspace-events", "E$"]).0, ok());
+    let asked = [3, 4].map(|number| subscribe(&mut sim, number, "__keyevent@0__:set"));
+    write(&mut sim, &mut keys, 5);
+    plan(&mut sim);
+    while !has_two_shards(&sim) {
+        let key = format!("key{}", keys.len());
+        assert_eq!(sim.ask(1, &["SET", &key, "v"]).0, ok());
+        keys.push(key);
+    }
+    write(&mut sim, &mut keys, 20);
+    keys.sort();
+    for mut heard in asked.iter().map(heard) {
+        heard.sort();
+        assert_eq!(heard, keys);
+    }
+}
+
+#[test]
+fn commands_scripts_and_requests_reach_a_shard_on_other_machines() {
+    let (mut sim, value) = (with_a_far_shard(), "\0".repeat(1_199_999) + "v");
+    let asked = [1, 4].map(|number| subscribe(&mut sim, number, "news"));
+    sim.run_for(SECOND / 10);
+    let script = "return redis.call('PUBLISH', 'news', 'hello')";
+    let answers = sim.ask_all(
+        4,
+        &[
+            &["SETRANGE", KEY, "1199999", "v"],
+            &["WAIT", "3", "300"],
+            &["GET", KEY],
+            &["EVAL", script, "1", KEY],
+            &["DBSIZE"],
+        ],
+    );
+    let mut replies = Vec::from_iter(answers.into_iter().map(|(reply, _)| reply));
+    let read = replies.remove(2);
+    // The far shard has two replicas, and the other groups three.
+    assert_eq!(replies, [1_200_000, 2, 2, 1].map(Frame::Int));
+    assert!(read == Frame::Bulk(value));
+    sim.run_for(SECOND);
+    assert_eq!(asked.each_ref().map(heard), [["hello"]; 2]);
+    let refusal = sim.ask(4, &["SCRIPT", "KILL"]).0;
+    assert!(matches!(&refusal, Frame::Error(text) if text.starts_with("NOTBUSY")), "{refusal:?}");
+}
+
+#[test]
+fn nothing_is_popped_for_the_client_of_a_machine_that_has_died_silently() {
+    let mut sim = with_a_far_shard();
+    let served = sim.begin(4, &[&["BLPOP", KEY, "0"]]);
+    sim.run_for(5 * SECOND);
+    assert_eq!(sim.ask(1, &["RPUSH", KEY, "first"]).0, Frame::Int(1));
+    assert!(matches!(&sim.answers(served)[0].0, Frame::Array(parts) if parts.len() == 2));
+    sim.begin(4, &[&["BLPOP", KEY, "0"]]);
+    sim.run_for(SECOND);
+    sim.stop(4, Kill::Power);
+    sim.run_for(3 * SECOND);
+    assert_eq!(sim.ask(1, &["RPUSH", KEY, "second"]).0, Frame::Int(1));
+    sim.run_for(SECOND);
+    assert_eq!(sim.ask(1, &["LLEN", KEY]).0, Frame::Int(1));
+}
+
+#[test]
+fn a_write_succeeds_although_the_other_end_of_an_idle_link_has_died_silently() {
+    let mut sim = with_a_far_shard();
+    let victim = far_end(&mut sim);
+    sim.run_for(2 * SECOND);
+    sim.stop(victim, Kill::Power);
+    sim.run_for(3 * SECOND);
+    assert_eq!(sim.ask(4, &["INCR", KEY]).0, Frame::Int(1));
+}
