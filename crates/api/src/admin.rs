@@ -46,6 +46,11 @@ pub enum AdminRequest {
     /// Replace the root's record of the shards by this one, which must be its next version. Only
     /// machines ask for this.
     SetLayout(bytes::Bytes),
+    /// Spread the members of the shards over the machines. The answer has the moves.
+    Balance {
+        /// Only plan them.
+        dry_run: bool,
+    },
     /// Return one entry of the log, as text.
     ReadLog {
         /// Its index.
@@ -137,6 +142,8 @@ pub enum AdminReply {
     Log(crate::log::Excerpt),
     /// How many replicas have the index.
     Replicas(u64),
+    /// The moves that spread the shards.
+    Moves(Vec<crate::placement::Move>),
     /// A status.
     Status(Box<crate::Status>),
     /// The events, the oldest first, and the reader's new position. The list is empty if nothing

@@ -34,11 +34,13 @@ pub enum EventKind {
     Flushed,
     /// SWAPDB was applied.
     Swapped,
+    /// A shard has begun to move between machines. The text has the reason.
+    ShardMoving,
 }
 
 impl EventKind {
     /// Every kind.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::MemberAdded,
         Self::MemberPromoted,
         Self::MemberDemoted,
@@ -53,6 +55,7 @@ impl EventKind {
         Self::PolicyStep,
         Self::Flushed,
         Self::Swapped,
+        Self::ShardMoving,
     ];
 
     /// True for the event of FLUSHALL, FLUSHDB or SWAPDB.
@@ -77,6 +80,7 @@ impl EventKind {
             Self::PolicyStep => "policy-step",
             Self::Flushed => "flushed",
             Self::Swapped => "swapped",
+            Self::ShardMoving => "shard-moving",
         }
     }
 }

@@ -29,6 +29,7 @@ mod kind;
 pub mod limits;
 pub mod log;
 pub mod name;
+pub mod placement;
 pub mod policy;
 pub mod reply;
 pub mod scope;

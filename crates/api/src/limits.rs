@@ -62,8 +62,10 @@ pub const ID_BYTES_MAX: usize = 64;
 pub const VOTERS_MAX: usize = 7;
 /// Members of a group, learners included.
 pub const MEMBERS_MAX: usize = 32;
-/// Shards of a cluster. Each has threads, files and connections on every machine.
-pub const SHARDS_MAX: usize = 64;
+/// Shards of a cluster. Every machine keeps a few figures of each.
+pub const SHARDS_MAX: usize = 128;
+/// Shards of which one machine has a member. Each has threads, files and connections there.
+pub const MACHINE_SHARDS_MAX: usize = 64;
 /// Bytes of an HTTP request's headers.
 pub const HTTP_HEADER_BYTES_MAX: usize = 64 * 1024;
 /// Bytes of a refused HTTP request that are read and discarded, so that its answer is not lost.

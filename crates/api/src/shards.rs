@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use crate::Status;
 use crate::limits::SHARDS_MAX;
+use crate::placement::Wanted;
 use crate::slot::SLOTS;
 
 /// The number of a shard. Shards count from 1.
@@ -17,6 +18,11 @@ impl ShardId {
     pub const ROOT: Self = Self(0);
     /// The shard that also has the databases 1 to 15.
     pub const FIRST: Self = Self(1);
+
+    /// Its item in a list that begins with that of shard 1.
+    pub fn pick<T>(self, all: &[T]) -> Option<&T> {
+        all.get(usize::from(self.0).checked_sub(1)?)
+    }
 
     /// What messages call its group.
     pub fn name(self) -> String {
@@ -217,7 +223,7 @@ impl ShardMap {
 
     /// The slots of `shard`.
     pub fn slots(&self, shard: ShardId) -> Option<&Slots> {
-        self.shards.get(usize::from(shard.0).checked_sub(1)?)
+        shard.pick(&self.shards)
     }
 
     /// How many shards there are.
@@ -227,16 +233,39 @@ impl ShardMap {
 }
 
 /// A shard, as one machine sees it.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct ShardStatus {
     /// Its number.
     pub shard: ShardId,
     /// Its slots; none while the machine has not received the map.
     pub slots: Slots,
-    /// The last status of its member on that machine.
-    pub member: Arc<Status>,
+    /// The last status of its member on that machine, if there is one.
+    pub member: Option<Arc<Status>>,
+    /// The same while that member is up to date. Otherwise it is what another machine's member has
+    /// reported, if any has: only leader, members, indexes, keys and sizes.
+    pub known: Arc<Status>,
+    /// What that machine should be in it.
+    pub wanted: Wanted,
     /// On its leader: for some seconds, it has lacked a change of users, functions or settings.
     pub lacks_copy: bool,
+}
+
+impl ShardStatus {
+    /// That of a shard of which the machine knows only what its own `member` does.
+    pub fn of_member(shard: ShardId, member: Status) -> Self {
+        let known = Arc::new(member);
+        Self { shard, member: Some(Arc::clone(&known)), known, ..Self::default() }
+    }
+
+    /// The status of the machine's own member, or else that of another machine's.
+    pub fn nearest(&self) -> &Status {
+        self.member.as_ref().unwrap_or(&self.known)
+    }
+
+    /// The word for the role of the machine's own member.
+    pub fn role(&self) -> &'static str {
+        self.member.as_ref().map_or("none", |member| member.role.as_str())
+    }
 }
 
 #[cfg(test)]

@@ -216,9 +216,11 @@ pub struct Status {
     pub members: Vec<MemberStatus>,
     /// The policy for members, if there is one.
     pub policy: Option<crate::MemberPolicy>,
-    /// The shards, if the cluster has any. Amounts and alarms are then those of the whole machine;
-    /// role, members and indexes are the root's.
+    /// The shards, if the cluster has any. Keys are then those of the whole cluster, other amounts
+    /// and alarms those of the machine; role, members and indexes are the root's.
     pub shards: Vec<crate::shards::ShardStatus>,
+    /// With shards: where they should be, and how full the machines are.
+    pub layout: Option<crate::placement::LayoutStatus>,
     /// Engine kind, "memory" or "disk".
     pub engine: &'static str,
     /// Records in the engine.
@@ -313,6 +315,11 @@ impl Status {
             *(if policy.is_volatile() { expiring } else { keys }) > 0
         };
         policy.evicts() && self.databases.iter().any(has_victims)
+    }
+
+    /// This machine's members of the shards.
+    pub fn shard_members(&self) -> impl Iterator<Item = &Self> {
+        self.shards.iter().filter_map(|shard| shard.member.as_deref())
     }
 
     /// The keys of all databases.

@@ -55,7 +55,7 @@ impl Master {
         }
         let alone = |member| Self { member, slots: Vec::new(), epoch: 0, replicas: Vec::new() };
         let mut masters = Vec::from_iter([leader].into_iter().chain(followers).map(alone));
-        for ShardStatus { slots, member: shard, .. } in &status.shards {
+        for ShardStatus { slots, known: shard, .. } in &status.shards {
             // A machine has one name in all groups, but a number in each.
             let leader = shard.members.iter().find(|it| it.node == shard.last_leader);
             let machine = leader.and_then(|it| status.members.iter().find(|of| of.id == it.id));

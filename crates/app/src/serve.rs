@@ -224,7 +224,7 @@ async fn serve(
 
 /// Tells systemd that the start is complete. The members of shards load their data after the root.
 async fn tell_when_loaded(env: Env, api: Rc<dyn Api>) {
-    while api.status().shards.iter().any(|shard| shard.member.loading) {
+    while api.status().shard_members().any(|member| member.loading) {
         env.clock.sleep(LOADING_PAUSE).await;
     }
     notify::tell(notify::State::Ready);

@@ -63,7 +63,7 @@ const _: () = assert!(quorate_api::limits::ENTRY_BYTES_MAX as u64 + 8 * MB <= 64
 const TICK: std::ops::RangeInclusive<Duration> = Duration::from_millis(5)..=SECOND;
 const PERIOD: std::ops::RangeInclusive<Duration> = SECOND..=Duration::from_hours(24 * 1_000_000);
 const IO_THREADS: std::ops::RangeInclusive<u64> = 0..=64;
-const SHARDS: std::ops::RangeInclusive<u64> = 0..=quorate_api::limits::SHARDS_MAX as u64;
+const SHARDS: std::ops::RangeInclusive<u64> = 0..=quorate_api::limits::MACHINE_SHARDS_MAX as u64;
 /// Every initial member is a voter.
 const EXPECTED: std::ops::RangeInclusive<u64> = 1..=quorate_api::limits::VOTERS_MAX as u64;
 

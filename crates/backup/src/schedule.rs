@@ -458,7 +458,7 @@ const BLOCKS_WRITES: &str = "the values that were overwritten meanwhile take the
 /// follower, the node itself ends such a backup. With shards the figures are the machine's: the old
 /// values of a shard that it follows also block one that it leads.
 fn blocks_writes(status: &Status) -> bool {
-    let leads_shard = status.shards.iter().any(|shard| shard.member.role == Role::Leader);
+    let leads_shard = status.shard_members().any(|member| member.role == Role::Leader);
     (status.role == Role::Leader || leads_shard)
         && status.engine == "memory"
         && status.engine_memory_bytes > status.max_memory_bytes
@@ -470,22 +470,22 @@ fn archives<'a>(
     status: &'a Status,
     root: &'a BackupStatus,
 ) -> impl Iterator<Item = Option<&'a ArchiveStatus>> {
-    let shards = status.shards.iter().map(|shard| shard.member.backup.as_ref()?.archive.as_ref());
+    let shards =
+        status.shards.iter().map(|it| it.member.as_ref()?.backup.as_ref()?.archive.as_ref());
     [root.archive.as_ref()].into_iter().chain(shards)
 }
 
 #[cfg(test)]
 mod tests {
-    use quorate_api::shards::{ShardId, ShardStatus, Slots};
+    use quorate_api::shards::{ShardId, ShardStatus};
 
     use super::*;
 
     #[test]
     fn the_old_values_of_other_shards_block_the_writes_of_one_that_the_machine_leads() {
         let is_blocked = |role| {
-            let (member, slots) =
-                (Arc::new(Status { role, ..Status::default() }), Slots::default());
-            let shards = vec![ShardStatus { shard: ShardId(1), slots, member, lacks_copy: false }];
+            let member = Status { role, ..Status::default() };
+            let shards = vec![ShardStatus::of_member(ShardId(1), member)];
             let mut sum = Status { role: Role::Follower, shards, ..Status::default() };
             (sum.engine, sum.max_memory_bytes) = ("memory", 48);
             (sum.engine_memory_bytes, sum.engine_held_bytes) = (51, 10);

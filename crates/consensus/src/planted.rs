@@ -146,6 +146,12 @@ bugs! {
     RemovalOnStaleRoot,
     /// A machine that has lost its vote in the root keeps it in the shards.
     ShardsKeepVotes,
+    /// A machine deletes its member as soon as the root wants it elsewhere.
+    DropsOnRootsWish,
+    /// A shard that moves takes a vote away before it has given one.
+    MoveTakesVoteFirst,
+    /// The root's leader replaces the members of a machine that only itself can't reach.
+    HealsOnOwnWord,
     /// No machine gives the lead of a shard away.
     LeadsStay,
     /// Only the machine whose client has changed a user copies that into the shards.

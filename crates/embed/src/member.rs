@@ -122,7 +122,7 @@ impl Member {
         };
         if let Some(clients) = self.0.clients.get().filter(|_| shards > 0) {
             self.0.routed.get_or_init(|| {
-                let machine = Machine::start(&self.0.env, node.clone(), shards);
+                let machine = Machine::start(&self.0.env, node.clone());
                 let router = Router::start(clients, machine.clone());
                 router.limit_tracking(self.0.tracked_keys_max.get());
                 (machine, router)

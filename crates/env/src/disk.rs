@@ -143,6 +143,13 @@ pub trait Disk: Send + Sync {
     fn remove_gently(&self, path: &Path) -> io::Result<()> {
         self.remove(path)
     }
+    /// Removes an empty directory. Only a node with shards does that.
+    ///
+    /// # Errors
+    /// It is not empty, or any error of the device.
+    fn remove_dir(&self, _dir: &Path) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
     /// Makes creates, renames and removes in `dir` durable.
     ///
     /// # Errors

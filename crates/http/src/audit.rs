@@ -24,7 +24,9 @@ pub(crate) fn record(request: &AdminRequest) -> Option<Record> {
         AdminRequest::Transfer { to } => change("transfer", to.as_ref()),
         AdminRequest::SetPolicy(Some(policy)) => change("policy", None).with(policy.to_string()),
         AdminRequest::SetPolicy(None) => change("policy", None).with("removed"),
-        AdminRequest::SetLayout(_) => change("shards", None),
+        AdminRequest::SetLayout(_) | AdminRequest::Balance { dry_run: false } => {
+            change("shards", None)
+        }
         AdminRequest::ReadLog { index } => {
             Record::new(Subject::Backup, "read-log").on([index.to_string()])
         }
@@ -40,6 +42,7 @@ pub(crate) fn record(request: &AdminRequest) -> Option<Record> {
         AdminRequest::Wait { .. }
         | AdminRequest::KillScript
         | AdminRequest::ClusterStatus
+        | AdminRequest::Balance { dry_run: true }
         | AdminRequest::Events { .. } => return None,
     })
 }

@@ -8,6 +8,8 @@ use axum::http::Uri;
 use axum::response::Response;
 use axum::routing::get;
 use quorate_api::limits::VOTERS_MAX;
+use quorate_api::placement::Wanted;
+use quorate_api::shards::ShardStatus;
 use quorate_api::status::{Role, Wish};
 use quorate_api::{Consistency, Error, Status};
 
@@ -101,23 +103,38 @@ async fn current(client: &Client, status: &Status) -> Check {
     Check { name: "current", ok, detail }
 }
 
-/// Whether this node's members of all shards are ready. It names the first that is not.
+/// Whether this node is ready in all shards that count on its vote. It names the first in which it
+/// is not. A member that is being fetched or leaves does not matter: others answer for its shard.
 fn shards(status: &Status) -> Option<Check> {
-    let needs_votes = needs_votes(status);
     let failure = status.shards.iter().find_map(|shard| {
-        let member = &shard.member;
-        let votes = member.members.iter().any(|it| it.node == member.node && it.voter);
-        let failed = checks(member).into_iter().find(|check| !check.ok).map(|check| check.detail);
-        let lacks_vote = || (needs_votes && !votes).then(|| "this node has no vote yet".to_owned());
-        Some(format!("shard {}: {}", shard.shard, failed.or_else(lacks_vote)?))
+        let member = shard.member.as_deref();
+        let votes =
+            member.is_some_and(|of| of.members.iter().any(|it| it.node == of.node && it.voter));
+        if !votes && !counts_on(status, shard) {
+            return None;
+        }
+        let failed = member.into_iter().flat_map(checks).find(|check| !check.ok);
+        let lacks_vote = || (!votes).then(|| "this node has no vote yet".to_owned());
+        let why = failed.map(|check| check.detail).or_else(lacks_vote)?;
+        Some(format!("shard {}: {why}", shard.shard))
     });
     let (count, ok) = (status.shards.len(), failure.is_none());
     let detail = failure.unwrap_or_else(|| format!("all {count} are ready"));
     (count > 0 && !status.loading).then_some(Check { name: "shards", ok, detail })
 }
 
-/// True if this node votes in the root, or is about to. Until it does so in the shards, too, the
-/// next step of a rolling restart could cost one of them its majority.
+/// True if `shard` has fewer votes than it should until this node votes there. The next step of a
+/// rolling restart could then cost it its majority.
+fn counts_on(root: &Status, shard: &ShardStatus) -> bool {
+    let mut voters = shard.known.members.iter().filter(|it| it.voter);
+    let is_missing = match root.layout.as_ref().and_then(|layout| layout.voters_of(shard.shard)) {
+        Some(placed) => shard.wanted == Wanted::Voter && voters.clone().count() < placed.len(),
+        None => needs_votes(root),
+    };
+    is_missing || voters.any(|it| it.id == root.id)
+}
+
+/// True if this node votes in the root, or is about to.
 fn needs_votes(root: &Status) -> bool {
     let has_space = root.members.iter().filter(|it| it.voter).count() < VOTERS_MAX;
     let is_replaced = root.members.iter().any(|it| it.wish == Wish::Replaces(root.node));

@@ -1,4 +1,4 @@
-//! `/v1/cluster/shards`: the shards, as this node's own members of them see them.
+//! `/v1/cluster/shards`: the shards, as this node knows them.
 
 use std::sync::Arc;
 
@@ -34,6 +34,8 @@ pub(crate) struct Shard<'a> {
     slots: Vec<[u16; 2]>,
     leader: Option<&'a str>,
     members: Vec<Member<'a>>,
+    /// The machines that should vote, unless those of the root do.
+    placement: Option<&'a [String]>,
     role: &'static str,
     waits_for: Option<&'a str>,
     trouble: Option<&'a str>,
@@ -61,21 +63,23 @@ struct Member<'a> {
 
 /// Those of the node that has `status`.
 pub(crate) fn of(status: &Status) -> Vec<Shard<'_>> {
-    status.shards.iter().map(Shard::from).collect()
+    status.shards.iter().map(|shard| Shard::of(status, shard)).collect()
 }
 
-impl<'a> From<&'a ShardStatus> for Shard<'a> {
-    fn from(ShardStatus { shard, slots, member, .. }: &'a ShardStatus) -> Self {
+impl<'a> Shard<'a> {
+    fn of(root: &'a Status, of @ ShardStatus { shard, slots, known, .. }: &'a ShardStatus) -> Self {
+        let member = of.nearest();
         let row = |it: &'a MemberStatus| {
-            let lag = (member.role == Role::Leader && it.matched > 0).then_some(it.lag);
+            let lag = (known.role == Role::Leader && it.matched > 0).then_some(it.lag);
             Member { id: &it.id, voter: it.voter, alive: it.alive, lag }
         };
         Self {
             shard: shard.0,
             slots: slots.ranges().iter().map(|range| [*range.start(), *range.end()]).collect(),
-            leader: status::leader(member).map(|leader| leader.id.as_str()),
-            members: member.members.iter().map(row).collect(),
-            role: member.role.as_str(),
+            leader: status::leader(known).map(|leader| leader.id.as_str()),
+            members: known.members.iter().map(row).collect(),
+            placement: root.layout.as_ref().and_then(|layout| layout.voters_of(*shard)),
+            role: of.role(),
             waits_for: member.waits_for.as_deref(),
             trouble: member.trouble.as_deref(),
             read_only: member.read_only.as_deref(),
@@ -84,7 +88,7 @@ impl<'a> From<&'a ShardStatus> for Shard<'a> {
             applied: member.applied,
             arriving_bytes: member.snapshot_arriving.map(|(bytes, _)| bytes),
             digest: format!("{:016x}", member.digest),
-            keys: member.keys(),
+            keys: known.keys(),
             memory_bytes: member.engine_memory_bytes,
             data_bytes: member.data_bytes(),
             disk_bytes: member.disk_bytes(),

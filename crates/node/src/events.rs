@@ -168,14 +168,22 @@ impl Events {
         }
     }
 
-    /// Reports the reason for a change of members, if the policy has made it.
+    /// Reports the reason for a change of members, if the policy has made it, and the moves of
+    /// shards that begin with it.
     pub(crate) fn tell_of_step(&mut self, local: &LocalNode, before: &Members, entry: &Committed) {
-        if let Body::Change { change, .. } = &entry.body
-            && let Ok(Note::Reason(node, reason) | Note::Forgotten(node, reason)) =
-                Note::decode(change.context.clone())
-        {
-            let name = before.get(node).map_or("", |member| &member.name);
-            self.tell(local, EventKind::PolicyStep, entry.index, name, reason);
+        let Body::Change { change, .. } = &entry.body else { return };
+        match Note::decode(change.context.clone()) {
+            Ok(Note::Reason(node, reason) | Note::Forgotten(node, reason)) => {
+                let name = before.get(node).map_or("", |member| &member.name);
+                self.tell(local, EventKind::PolicyStep, entry.index, name, reason);
+            }
+            Ok(Note::Layout(layout)) => {
+                for it in layout.moves.iter().filter(|it| it.begun_in == layout.version) {
+                    let name = it.from.as_deref().or(it.to.as_deref()).unwrap_or_default();
+                    self.tell(local, EventKind::ShardMoving, entry.index, name, it.to_string());
+                }
+            }
+            Ok(_) | Err(_) => {}
         }
     }
 

@@ -19,6 +19,7 @@ use crate::health::isolation::Isolation;
 use crate::health::round_trips::RoundTrips;
 use crate::health::split::Split;
 use crate::health::stretch::Stretch;
+use crate::shards::reports::Reports;
 
 #[derive(Debug, Default)]
 pub(crate) struct Health {
@@ -31,4 +32,5 @@ pub(crate) struct Health {
     pub(crate) round_trips: RoundTrips,
     pub(crate) split: Split,
     pub(crate) stretch: Stretch,
+    pub(crate) reports: Reports,
 }

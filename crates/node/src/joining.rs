@@ -34,7 +34,9 @@ pub(crate) async fn ask_to_be_added(node: &Node, addr: &str) -> Result<(), DialE
         asked = ask_for_own_place(node, addr).await;
     }
     match &asked {
-        Err(DialError::Refused(reason)) if reason == REMOVED => {
+        Err(DialError::Refused(reason))
+            if reason == REMOVED && !node.with(|it| it.replica.is_forking()) =>
+        {
             node.with(|driver| driver.registration.was_removed(&mut driver.local));
         }
         // Asking again can never help. Most other refusals are temporary.

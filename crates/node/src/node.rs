@@ -412,6 +412,9 @@ impl Api for Node {
                 AdminRequest::ListShardLog { shard, .. } => {
                     Ok(AdminReply::Refused(format!("this node has no shard {shard}")))
                 }
+                AdminRequest::Balance { .. } => {
+                    Ok(AdminReply::Refused(crate::shards::NO_SHARDS.to_owned()))
+                }
                 AdminRequest::Wait { index, replicas, timeout_ms } => Ok(AdminReply::Replicas(
                     node.wait_for_replicas(index, replicas, timeout_ms).await,
                 )),

@@ -19,7 +19,7 @@ use crate::local::LocalNode;
 use crate::mailbox::{Finished, ResultSender};
 use crate::membership::addresses::AddressBook;
 use crate::outcome::NOT_THAT_NODE;
-use crate::shards::directories;
+use crate::shards::directories::{self, Role};
 use crate::start::start_group;
 
 /// How long to wait after a failed save (a full disk) before the next attempt.
@@ -122,9 +122,11 @@ impl Registration {
 
     fn save(&self, local: &LocalNode, identity: Identity) {
         let (disk, dir) = (local.env.disk.clone(), local.config.data_dir.clone());
-        let shards_before = local.identity.shards;
+        // The others may have bootstrapped without waiting for this node.
+        let is_initial = local.identity.cluster.0 == 0 && local.identity.pledge.0 != 0;
+        let role = if is_initial { Role::Initial } else { Role::Other };
         self.results.run(&*self.lane, move || {
-            let saved = directories::save(&*disk, &dir, &identity, shards_before);
+            let saved = directories::save(&*disk, &dir, &identity, role);
             Finished::IdentitySaved(Box::new(identity), saved)
         });
     }

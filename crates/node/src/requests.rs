@@ -193,6 +193,7 @@ impl Requests {
                 Action::Answer(Ok(AdminReply::Status(Box::new(status))))
             }
             AdminRequest::Join { .. }
+            | AdminRequest::Balance { .. }
             | AdminRequest::Events { .. }
             | AdminRequest::ReadLog { .. }
             | AdminRequest::ListLog { .. }

@@ -2,8 +2,10 @@
 //! `shards` runs the members of a machine, and passes on what each must know of the others.
 
 pub(crate) mod directories;
+mod leaving;
 mod limits;
 pub mod links;
+pub(crate) mod reports;
 mod splits;
 
 use std::pin::Pin;
@@ -12,13 +14,13 @@ use std::time::Duration;
 
 use quorate_api::backup::archive::Errand;
 use quorate_api::backup::{History, Schedule};
-use quorate_api::shards::ShardId;
+use quorate_api::shards::{ShardId, ShardMap};
 use quorate_api::{AdminReply, AdminRequest, Api as _, Consistency, Error, Status};
 use quorate_consensus::NodeId;
 use quorate_env::Env;
-use quorate_replica::Stop;
 use quorate_replica::members::DesiredRole;
 use quorate_replica::shards::{Ownership, ShardRecord};
+use quorate_replica::{Replica, Stop};
 use tokio::sync::mpsc;
 
 use crate::backup::barrier;
@@ -34,15 +36,20 @@ pub use crate::events::of_shards::ShardEvent;
 pub use crate::figures::Durations;
 pub use crate::health::machines::Obstacles;
 pub use directories::{WITHOUT_SETTING, cluster_of_shard, directory_of};
+pub use directories::{delete, finish_deleting, shards_in};
 pub use quorate_consensus::Share;
 pub use quorate_consensus::peers::{Sharding, named_shard};
 pub use quorate_replica::Neighbours;
 pub use quorate_replica::shards::{Layout, SplitWish};
 pub use quorate_replica::split::Stage;
+pub use reports::{Row, Table};
 pub use splits::{LearnerReport, SplitReport};
 
 /// The end of the answer to a removal that has to wait for the shards.
 pub const STILL_VOTES: &str = "still has a vote in a shard";
+
+/// The answer to a request that needs shards.
+pub const NO_SHARDS: &str = "the cluster has no shards";
 
 /// The cluster format of a shard's first state. Its initial members may run different versions.
 pub(crate) const FIRST_FORMAT: u64 = 4;
@@ -65,9 +72,10 @@ pub struct RootReport {
     pub smallest_memory_bytes: u64,
     /// The names and peer addresses of the other machines.
     others: Vec<(String, String)>,
-    /// The addresses of those that it reaches. A member that asks a dead machine to be added waits
+    /// The same of those that it reaches. A member that asks a dead machine to be added waits
     /// for half a minute, and meanwhile its shard lacks a vote that the root has given.
-    seeds: Vec<String>,
+    reached: Vec<(String, String)>,
+    table: Arc<Table>,
     /// Why it serves no clients.
     closed: Option<String>,
     memory_bytes: u64,
@@ -79,6 +87,21 @@ pub struct RootReport {
     /// It has just started, and waits for a standby that may have taken over.
     awaits_standby: bool,
     is_taken_over: bool,
+}
+
+impl RootReport {
+    /// Where a member of `shard` looks for the others: on the machines that have them, if that is
+    /// known. Most machines may not, and each would cost it a pause.
+    fn seeds(&self, shard: ShardId) -> Vec<String> {
+        let row = self.table.shards.get(&shard).filter(|row| row.status.leader != 0);
+        let has = |name: &str| row.is_none_or(|row| row.member(name).is_some());
+        self.reached.iter().filter(|(name, _)| has(name)).map(|(_, addr)| addr.clone()).collect()
+    }
+}
+
+/// True for a root whose machines have only some of the shards.
+pub(crate) fn has_placement(replica: &Replica) -> bool {
+    replica.layout().is_some_and(|layout| !layout.placement.is_empty())
 }
 
 /// What a machine must know of the member of a shard.
@@ -173,7 +196,8 @@ impl Node {
                 Some(layout) if !layout.placement.is_empty() => replica.own_memory_limit(),
                 _ => health.gossip.smallest_memory(replica.own_memory_limit()),
             },
-            seeds: reached.map(|(.., addr)| addr).collect(),
+            reached: reached.map(|(node, _, addr)| (replica.name_of(node), addr)).collect(),
+            table: Arc::clone(&health.reports.table),
             others: others.map(|(node, _, addr)| (replica.name_of(node), addr)).collect(),
             closed: replica.why_closed_to_clients().map(str::to_owned),
             memory_bytes: replica.machine_memory_bytes(),
@@ -232,6 +256,17 @@ impl Node {
         Ok(self.with(|it| it.replica.applied().0))
     }
 
+    /// On a root's leader: the machines that have been silent for longer than the policy allows.
+    pub fn lost_machines(&self) -> Vec<u64> {
+        let Driver { replica, membership, .. } = &*self.driver.borrow();
+        membership.healing.lost(replica).into_iter().map(|node| node.0).collect()
+    }
+
+    /// Its data directory.
+    pub fn data_dir(&self) -> std::path::PathBuf {
+        self.driver.borrow().local.config.data_dir.clone()
+    }
+
     /// Tells a root which of its members no shard needs. It removes no others.
     pub fn release(&self, members: impl Iterator<Item = u64>) {
         self.driver.borrow_mut().replica.release(members.map(NodeId).collect());
@@ -250,7 +285,7 @@ impl Node {
             replica.await_learners(false);
         }
         membership.formats.of_root = Some(root.format);
-        local.config.seeds.clone_from(&root.seeds);
+        local.config.seeds = root.seeds(ShardId(local.config.sharding.shard()));
         health.split.follow_root(replica, root.closed.as_deref());
         replica.set_busy_reply_threshold(root.busy_reply_threshold);
         if replica.machine_memory_bytes() != root.memory_bytes {
@@ -291,7 +326,10 @@ fn bootstrap_shard(driver: &mut Driver, root: &RootReport) -> Result<(), Stop> {
     };
     let (shard, members) = (ShardId(local.identity.shard), &layout.initial_members);
     let own = members.iter().find(|(_, member)| member.instance == local.identity.instance);
-    let (Some((own, _)), Some(slots)) = (own, layout.map.slots(shard)) else { return Ok(()) };
+    let Some((own, _)) = own.filter(|_| shard.0 <= layout.initial_shards) else { return Ok(()) };
+    // The others may have bootstrapped long ago, and have split the shard since.
+    let first_map = ShardMap::even(layout.initial_shards);
+    let Some(slots) = first_map.slots(shard) else { return Ok(()) };
     let Sharding::Shard { root: cluster, .. } = local.config.sharding else { return Ok(()) };
     for (node, member) in members {
         if let Some((_, addr)) = root.others.iter().find(|(name, _)| *name == member.name) {

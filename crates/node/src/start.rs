@@ -10,7 +10,7 @@ use quorate_replica::{Replica, Stop};
 use crate::config::JoinMode;
 use crate::local::LocalNode;
 use crate::membership::addresses::AddressBook;
-use crate::shards::directories;
+use crate::shards::directories::{self, Role};
 use crate::start_error::StartError;
 
 /// What all initial members of a new cluster begin with.
@@ -76,7 +76,7 @@ pub(crate) fn bootstrap_cluster(
     identity.cluster = first.cluster;
     identity.node = node;
     identity.shards = local.config.sharding.shards();
-    directories::save(&*local.env.disk, &local.config.data_dir, &identity, 0)?;
+    directories::save(&*local.env.disk, &local.config.data_dir, &identity, Role::Initial)?;
     local.assume(replica, identity);
     tracing::info!(cluster = %local.identity.cluster, "bootstrapped a cluster");
     start_group(local, replica, addresses, local.now()).map_err(|stop| StartError::Snapshot(stop.0))

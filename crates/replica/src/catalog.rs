@@ -110,6 +110,9 @@ impl Catalog {
             self.take_step(keyspace, step)?;
         }
         self.members.apply(note);
+        if self.ownership().is_some() {
+            self.members.forget_leavers();
+        }
         self.save_members(keyspace)?;
         match note {
             Note::Format(format) => self.raise_format(keyspace, *format),

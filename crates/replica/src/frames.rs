@@ -91,6 +91,10 @@ pub enum Frame {
     LeaderChosen,
     /// With shards, from the leader to those without a vote: it can't reach this member.
     Missed { node: NodeId },
+    /// To the root's leader: a machine's load, and its shards; encoded by the node.
+    Report { report: Bytes },
+    /// The answer: those of all machines.
+    Table { table: Bytes },
 }
 
 /// Why a forwarded batch was not proposed.
@@ -202,6 +206,8 @@ impl Frame {
             Self::Zone { .. } => head(52, &[]),
             Self::LeaderChosen => head(53, &[]),
             Self::Missed { node } => head(60, &[node.0]),
+            Self::Report { .. } => head(54, &[]),
+            Self::Table { .. } => head(55, &[]),
         }
         self.encode_tail(out);
     }
@@ -214,6 +220,8 @@ impl Frame {
             | Self::ReadPassed { answer: rest, .. }
             | Self::Archive { report: rest }
             | Self::Health { more: rest, .. }
+            | Self::Report { report: rest }
+            | Self::Table { table: rest }
             | Self::Subscriptions { counts: rest, .. } => out.extend_from_slice(rest),
             Self::AdminAsk { request: bytes, .. }
             | Self::AdminAnswer { answer: bytes, .. }
@@ -294,6 +302,8 @@ impl Frame {
             52 => Self::Zone { zone: reader.text()? },
             53 => Self::LeaderChosen,
             60 => Self::Missed { node: NodeId(reader.varint()?) },
+            54 => Self::Report { report: reader.rest() },
+            55 => Self::Table { table: reader.rest() },
             other => return Err(DecodeError::Tag(other.into())),
         };
         Ok((group, frame))

@@ -287,7 +287,18 @@ impl Members {
 
     /// True when `node` was in the cluster and has left.
     pub fn has_left(&self, node: NodeId) -> bool {
-        self.gone.contains_key(&node)
+        // Numbers are given in order, so those below one that has left need not be listed. That
+        // includes former learners of a split, which do not listen to it.
+        let last = self.gone.last_key_value().map_or(0, |(node, _)| node.0);
+        self.gone.contains_key(&node) || ((1..last).contains(&node.0) && self.get(node).is_none())
+    }
+
+    /// Lists only the highest number that has left. Members of a shard come and go without end, and
+    /// their names are the root's to give.
+    pub(crate) fn forget_leavers(&mut self) {
+        while self.gone.len() > 1 {
+            self.gone.pop_first();
+        }
     }
 
     /// True when anybody has left.
@@ -477,6 +488,21 @@ mod tests {
         assert!(members.name_was_used("n2"));
         assert!(members.has_left(NodeId(2)));
         assert_eq!(members.find("n2"), None);
+    }
+
+    #[test]
+    fn a_table_that_forgets_its_leavers_stays_small_and_still_knows_their_numbers() {
+        let mut members = Members::default();
+        members.apply(&Note::Put(NodeId(1), member("stays")));
+        for node in (2..1000).map(NodeId) {
+            assert_eq!(members.next_node(), node);
+            members.apply(&Note::Put(node, member("moves")));
+            members.apply(&Note::Gone(node));
+            members.forget_leavers();
+        }
+        let left = [0, 1, 2, 999, 1000].map(|node| members.has_left(NodeId(node)));
+        assert_eq!(left, [false, false, true, true, false]);
+        assert!(members.encode().len() < 32);
     }
 
     #[test]

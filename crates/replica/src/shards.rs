@@ -4,6 +4,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_api::limits::SHARDS_MAX;
+use quorate_api::placement::Move;
 use quorate_api::shards::{ShardId, ShardMap, Slots, Split};
 use quorate_consensus::NodeId;
 use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
@@ -37,6 +39,12 @@ pub struct Layout {
     /// The names of the machines that should vote in each shard, shard 1 first. While it is empty,
     /// every machine has every shard, and votes as in the root.
     pub placement: Vec<Vec<String>>,
+    /// How many shards the initial members bootstrap. All others come from splits.
+    pub initial_shards: u16,
+    /// The changes of the placement that the shards have not completed, or that wait.
+    pub moves: Vec<Move>,
+    /// The machines that are to be emptied, and then removed.
+    pub leaving: Vec<u64>,
 }
 
 /// What is to become of a split.
@@ -71,6 +79,11 @@ impl Layout {
         self.made_by.iter().for_each(|number| put_varint(&mut out, *number));
         put_varint(&mut out, self.placement.len() as u64);
         self.placement.iter().for_each(|names| put_names(&mut out, names));
+        put_varint(&mut out, self.initial_shards.into());
+        put_varint(&mut out, self.moves.len() as u64);
+        self.moves.iter().for_each(|it| put_move(&mut out, it));
+        put_varint(&mut out, self.leaving.len() as u64);
+        self.leaving.iter().for_each(|node| put_varint(&mut out, *node));
         out.into()
     }
 
@@ -111,6 +124,11 @@ impl Layout {
             wish,
             made_by,
             placement,
+            initial_shards: Some(read_u16(reader)?)
+                .filter(|count| usize::from(*count) <= SHARDS_MAX)
+                .ok_or(DecodeError::Range)?,
+            moves: (0..reader.count(5)?).map(|_| read_move(reader)).collect::<Result<_, _>>()?,
+            leaving: (0..reader.count(1)?).map(|_| reader.varint()).collect::<Result<_, _>>()?,
         })
     }
 }
@@ -151,6 +169,7 @@ impl ShardRecord {
             version: 1,
             map,
             initial_members: bare.collect(),
+            initial_shards: shards,
             ..Layout::default()
         }))
     }
@@ -204,6 +223,25 @@ pub(crate) fn put_split(
     put_names(out, machines);
 }
 
+fn put_move(out: &mut Vec<u8>, Move { shard, from, to, reason, begun_in }: &Move) {
+    put_varint(out, shard.0.into());
+    for name in [from, to] {
+        put_bytes(out, name.as_deref().unwrap_or_default().as_bytes());
+    }
+    put_bytes(out, reason.as_bytes());
+    put_varint(out, *begun_in);
+}
+
+fn read_move(reader: &mut Reader) -> Result<Move, DecodeError> {
+    Ok(Move {
+        shard: ShardId(read_u16(reader)?),
+        from: Some(reader.text()?).filter(|name| !name.is_empty()),
+        to: Some(reader.text()?).filter(|name| !name.is_empty()),
+        reason: reader.text()?,
+        begun_in: reader.varint()?,
+    })
+}
+
 fn read_names(reader: &mut Reader) -> Result<Vec<String>, DecodeError> {
     (0..reader.count(1)?).map(|_| reader.text()).collect()
 }
@@ -237,13 +275,23 @@ mod tests {
     use super::*;
 
     #[test]
+    fn moves_come_back_as_they_were_written() {
+        let (name, reason) = (Some("a".to_owned()), "why".to_owned());
+        let first = Move { shard: ShardId(2), from: name.clone(), to: None, reason, begun_in: 9 };
+        let moves = vec![first, Move { to: name, ..Move::default() }];
+        let layout = Layout { moves, leaving: vec![300], ..Layout::default() };
+        assert_eq!(*Layout::decode(layout.encode()).unwrap(), layout);
+    }
+
+    #[test]
     fn the_bytes_of_both_records_are_fixed_and_come_back() {
         let (name, peer_addr) = ("a".to_owned(), "not kept".to_owned());
         let member = Member { name, instance: 7, peer_addr, ..Member::default() };
         let root = ShardRecord::of_root(2, &[(NodeId(1), member)]);
         let slots = ShardMap::even(2).slots(ShardId(2)).unwrap().clone();
         let shard = ShardRecord::Shard(Ownership { shard: ShardId(2), slots });
-        let of_root = b"\x01\x01\x02\x01\x00\xff\x3f\x01\x80\x40\xff\x7f\x01\x01\x01a\x07\0\0\0\0";
+        let of_root =
+            b"\x01\x01\x02\x01\x00\xff\x3f\x01\x80\x40\xff\x7f\x01\x01\x01a\x07\0\0\0\0\x02\0\0";
         for (record, bytes) in [(root, &of_root[..]), (shard, b"\x02\x02\x01\x80\x40\xff\x7f")] {
             assert_eq!(record.encode(), bytes);
             assert_eq!(ShardRecord::decode(record.encode()), Ok(record));

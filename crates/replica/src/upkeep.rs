@@ -195,6 +195,8 @@ impl Replica {
             | Frame::Pong { .. }
             | Frame::Removed
             | Frame::Archive { .. }
+            | Frame::Report { .. }
+            | Frame::Table { .. }
             | Frame::Zone { .. }
             | Frame::LeaderChosen
             | Frame::Missed { .. }

@@ -28,6 +28,7 @@ fn replicas(reply: AdminReply) -> Reply {
         | AdminReply::Events { .. }
         | AdminReply::LogEntry { .. }
         | AdminReply::Log(_)
+        | AdminReply::Moves(_)
         | AdminReply::Status(_) => Reply::err("the node gave an unexpected answer to WAIT"),
     }
 }

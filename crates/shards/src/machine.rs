@@ -1,40 +1,74 @@
-//! The members of one process: the root's node, and the member of each shard.
+//! The members of one process: the root's node, and one for each shard that it has.
 
 mod backups;
 mod candidates;
 pub(crate) mod connections;
 mod events;
+mod facts;
 mod key_events;
 mod leads;
+mod members;
+mod moves;
+mod placement;
 mod release;
 mod removal;
 pub(crate) mod requests;
 mod rounds;
 mod splits;
+mod status;
 mod votes;
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_api::api::Administering;
-use quorate_api::shards::{ShardId, ShardStatus};
+use quorate_api::shards::ShardId;
 use quorate_api::versioned::first;
-use quorate_api::{AdminRequest, Api as _, Status};
-use quorate_env::{Env, Mono, Stream};
+use quorate_api::{AdminReply, AdminRequest, Api as _, Status};
+use quorate_env::{Env, Lane, Mono, Stream};
+use quorate_node::Node;
 use quorate_node::shards::{Layout, Neighbours, named_shard};
-use quorate_node::{Config, Node};
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use self::backups::Ends;
 use self::connections::Connections;
 use self::rounds::Rounds;
-use crate::member::{Member, SharedLanes};
+use crate::member::{Member, REPORT_EVERY, SharedLanes};
 
 /// How long another machine may take to say which shard it wants.
 const HELLO_TIME: Duration = Duration::from_secs(3);
+
+/// The pause after work that has failed.
+const FAILED_WORK_PAUSE: Duration = Duration::from_secs(1);
+
+/// Work of which a machine does one at a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Work {
+    /// It changes the members or the leader of a shard that it leads, or confirms its voters.
+    Shard(ShardId),
+    /// It starts the members that it lacks.
+    Fetch,
+    Leave(ShardId),
+    /// As the root's leader, it changes the layout.
+    Layout,
+    /// As the root's leader, it removes a machine that has been emptied.
+    Remove(u64),
+}
+
+/// Runs `job` on `lane`.
+async fn run_on<T: Send + 'static>(lane: &dyn Lane, job: impl FnOnce() -> T + Send + 'static) -> T {
+    let (done, result) = oneshot::channel();
+    // The caller may have gone.
+    lane.submit(Box::new(move || drop(done.send(job()))));
+    match result.await {
+        Ok(result) => result,
+        // A lane drops a job only when the process ends.
+        Err(_) => std::future::pending().await,
+    }
+}
 
 /// The members of this process, on the root's thread. Cheap to clone.
 #[derive(Clone)]
@@ -44,16 +78,22 @@ struct Parts {
     env: Env,
     root: Node,
     members: RefCell<BTreeMap<ShardId, Member>>,
+    /// The shards whose members have been taken out, until their directories are deleted.
+    stopping: RefCell<BTreeSet<ShardId>>,
+    deleting: Box<dyn Lane>,
+    /// The counters of the members that have left.
+    former: RefCell<Status>,
     lanes: SharedLanes,
     neighbours: Neighbours,
     /// Wakes the rounds.
     news: mpsc::Sender<()>,
-    /// True until all members of the shards have loaded their data.
+    /// True until the members that it has begun with have loaded their data.
     is_loading: Cell<bool>,
     /// True from the moment at which the process begins to shut down.
     is_draining: Cell<bool>,
-    /// The shards for which a change of members or of the leader is under way.
-    changing: RefCell<Vec<ShardId>>,
+    working: RefCell<BTreeSet<Work>>,
+    /// The voters that it has last confirmed as the leader of a shard, and the root's entry before.
+    confirmed: RefCell<BTreeMap<ShardId, (u64, Vec<String>)>>,
     /// The shards that this machine leads, and that have lacked a change of the root for too long.
     lack_copy: RefCell<Vec<ShardId>>,
     /// No lead is handed over before this.
@@ -74,9 +114,9 @@ impl std::fmt::Debug for Machine {
 }
 
 impl Machine {
-    /// Starts the members of the `shards` shards of `root`. They need neither its state nor its
-    /// majority to vote.
-    pub fn start(env: &Env, root: Node, shards: u16) -> Self {
+    /// Starts the members whose directories are below that of `root`. They need neither its state
+    /// nor its majority to vote.
+    pub fn start(env: &Env, root: Node) -> Self {
         let (news, woken) = mpsc::channel(1);
         let neighbours = Neighbours::default();
         root.share_process(neighbours.clone());
@@ -84,12 +124,16 @@ impl Machine {
             env: env.clone(),
             root,
             members: RefCell::default(),
+            stopping: RefCell::default(),
+            deleting: env.tasks.lane("shard-files"),
+            former: RefCell::default(),
             lanes: SharedLanes::default(),
             neighbours,
             news,
             is_loading: Cell::new(true),
             is_draining: Cell::new(false),
-            changing: RefCell::default(),
+            working: RefCell::default(),
+            confirmed: RefCell::default(),
             lack_copy: RefCell::default(),
             next_transfer: Cell::default(),
             changes: watch::Sender::new(()),
@@ -98,13 +142,7 @@ impl Machine {
             asking: Semaphore::new(requests::ASKED_MAX),
             end: watch::Sender::new(None),
         }));
-        let dir = machine.root().config_of_shard(ShardId::FIRST).data_dir;
-        let exists = |shard: u16| env.disk.exists(&dir.with_file_name(shard.to_string()));
-        let is_due =
-            |shard: &u16| (shards > 1 && *shard <= shards) || exists(*shard).unwrap_or(true);
-        for shard in (1..=64).filter(is_due).map(ShardId) {
-            machine.start_member(shard, machine.root().config_of_shard(shard));
-        }
+        machine.start_members();
         env.tasks.spawn(Box::pin(Rounds::new(machine.clone()).run(woken)));
         env.tasks.spawn(Box::pin(machine.clone().keep_ends()));
         env.tasks.spawn(Box::pin(events::pass_on(machine.clone())));
@@ -133,46 +171,29 @@ impl Machine {
         self.root().layout()
     }
 
-    async fn stop_member(&self, shard: ShardId) {
-        let Some(member) = self.0.members.borrow_mut().remove(&shard) else { return };
-        member.ask(|node| async move { node.close() }).await;
-    }
-
-    fn start_member(&self, shard: ShardId, config: Config) {
-        let Parts { env, root, members, lanes, neighbours, news, changes, .. } = &*self.0;
-        let member = Member::start(env, shard, config, lanes.clone(), news.clone());
-        let (neighbours, of_root) = (neighbours.clone(), root.root_report());
-        let hub = root.offer_hub();
-        self.connections().note_member(shard);
-        member.spawn(move |_, node| {
-            node.share_process(neighbours);
-            node.use_hub(hub);
-            node.follow_root(&of_root);
-            Box::pin(async {})
-        });
-        members.borrow_mut().insert(shard, member);
-        changes.send_replace(());
-    }
-
-    /// True while any member loads its data.
+    /// True while any member that it has begun with loads its data.
     pub fn is_loading(&self) -> bool {
         self.0.is_loading.get() || self.root().is_loading()
     }
 
-    /// The status of the root, with those of the shards.
-    pub fn status(&self) -> Status {
-        let (mut status, root) = (self.root().status(), self.root().root_report());
-        let describe = |member: &Member| {
-            let slots = root.layout.as_ref().and_then(|layout| layout.map.slots(member.shard()));
-            let (shard, slots) = (member.shard(), slots.cloned().unwrap_or_default());
-            let lacks_copy = self.0.lack_copy.borrow().contains(&shard);
-            ShardStatus { shard, slots, member: member.status(), lacks_copy }
-        };
-        status.shards = self.members().iter().map(describe).collect();
-        status.loading |= self.0.is_loading.get();
-        status.max_memory_bytes = root.smallest_memory_bytes;
-        self.0.ends.borrow().cover_shards(&mut status);
-        status
+    /// True if it has a member of every shard, and so all data.
+    pub fn has_all_shards(&self) -> bool {
+        let shards = self.layout().map_or(0, |layout| layout.map.count());
+        (1..=shards).all(|shard| self.member(ShardId(shard)).is_some())
+    }
+
+    /// Runs `task`, which says whether it has succeeded, unless the same `work` is under way.
+    fn begin(&self, work: Work, task: impl Future<Output = bool> + 'static) {
+        if !self.0.working.borrow_mut().insert(work) {
+            return;
+        }
+        let machine = self.clone();
+        self.0.env.tasks.spawn(Box::pin(async move {
+            // The next decision needs a report that shows the result.
+            let pause = if task.await { REPORT_EVERY } else { FAILED_WORK_PAUSE };
+            machine.0.env.clock.sleep(pause).await;
+            machine.0.working.borrow_mut().remove(&work);
+        }));
     }
 
     /// Passes an operator's request to the root. The shards follow its members.
@@ -180,6 +201,14 @@ impl Machine {
         match request {
             AdminRequest::Leave { member, caution } => {
                 Box::pin(removal::remove(self.clone(), member, caution))
+            }
+            AdminRequest::Demote { member, caution } => {
+                Box::pin(removal::demote(self.clone(), member, caution))
+            }
+            AdminRequest::Promote { member } => Box::pin(removal::promote(self.clone(), member)),
+            AdminRequest::Balance { dry_run } => {
+                let machine = self.clone();
+                Box::pin(async move { machine.balance(dry_run).await.map(AdminReply::Moves) })
             }
             AdminRequest::ListShardLog { shard, before, limit }
                 if self.layout().is_some_and(|layout| layout.map.slots(shard).is_some()) =>
@@ -191,8 +220,8 @@ impl Machine {
         }
     }
 
-    /// Signals when the layout has changed, a member has come or gone, or a shard has got another
-    /// leader or has lost it.
+    /// Signals when the layout has changed, a member has come, has begun to serve or has gone, or a
+    /// shard has got another leader or has lost it.
     pub fn changes(&self) -> watch::Receiver<()> {
         self.0.changes.subscribe()
     }
@@ -204,7 +233,7 @@ impl Machine {
             None
         };
         let (shard, mut stream) = first(async { named_shard(stream).await.ok() }, late).await?;
-        // The root refuses a connection for a shard that does not exist.
+        // The root refuses a connection for a shard that this machine lacks.
         let Some(member) = self.member(ShardId(shard)) else {
             let began = self.0.env.clock.now();
             let (stream, visitor) = self.root().serve_machine(stream).await?;

@@ -12,11 +12,11 @@ use quorate_api::versioned::first;
 use quorate_env::Env;
 use quorate_env::tasks::Task;
 use quorate_node::shards::{Durations, ShardReport};
-use quorate_node::{Config, Node};
+use quorate_node::{Config, IdentityError, Node, StartError};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use self::tasks::ShardTasks;
 pub(crate) use self::tasks::SharedLanes;
+use self::tasks::{ShardTasks, Stop};
 
 /// How often a member reports to its machine.
 pub(crate) const REPORT_EVERY: Duration = Duration::from_millis(200);
@@ -34,6 +34,7 @@ pub struct Member {
     state: watch::Receiver<State>,
     /// True once it retires. Each of its relays has a receiver.
     retirement: watch::Sender<bool>,
+    stop: Stop,
 }
 
 /// What a member has told its machine.
@@ -46,6 +47,8 @@ struct State {
     is_open: bool,
     /// Why it had to stop, or could not start.
     end: Option<String>,
+    /// It has ended because its shard has removed it.
+    was_removed: bool,
 }
 
 /// A member's way to its machine.
@@ -73,15 +76,17 @@ impl Member {
         let (reporter, (jobs, waiting)) =
             (Reporter { state: told, news }, mpsc::unbounded_channel());
         let tasks = Arc::new(ShardTasks::new(Arc::clone(&env.tasks), lanes, shard));
-        let (span, theirs) = (tasks.span(), reporter.clone());
+        let (span, stop, theirs) = (tasks.span(), tasks.stop(), reporter.clone());
+        let limit = stop.limit();
         let own = Env { tasks, ..env.clone() };
         let main = move || -> Task {
-            Box::pin(tracing::Instrument::instrument(live(own, config, waiting, theirs), span))
+            let living = live(own, config, waiting, theirs);
+            limit(Box::pin(tracing::Instrument::instrument(living, span)))
         };
         if let Err(error) = env.tasks.spawn_thread(&format!("shard-{shard}"), Box::new(main)) {
-            reporter.end(format!("its thread can't be started: {error}"));
+            reporter.end(format!("its thread can't be started: {error}"), false);
         }
-        Self { shard, jobs, state, retirement: watch::Sender::new(false) }
+        Self { shard, jobs, state, retirement: watch::Sender::new(false), stop }
     }
 
     /// Its shard.
@@ -92,7 +97,7 @@ impl Member {
     /// Runs the task that `main` makes on the member's thread. Calls of `main` keep their order,
     /// and wait until the node exists.
     pub fn spawn(&self, main: impl FnOnce(Env, Node) -> Task + Send + 'static) {
-        // A member that has ended ends the process.
+        // The machine hears of a member that has ended by itself.
         drop(self.jobs.send(Box::new(main)));
     }
 
@@ -115,6 +120,20 @@ impl Member {
     /// True if it is a member of its own shard, and has a state.
     pub fn serves(&self) -> bool {
         self.state.borrow().report.serves
+    }
+
+    /// Answers the requests that wait, and ends all its tasks. Resolves when nothing of it is left
+    /// that could touch its directory.
+    pub(crate) async fn stop(&self) {
+        if self.is_open() {
+            self.ask(|node| async move { node.close() }).await;
+        }
+        self.stop.all().await;
+    }
+
+    /// True if it has ended because its shard has removed it.
+    pub(crate) fn was_removed(&self) -> bool {
+        self.state.borrow().was_removed
     }
 
     /// Its status at its last report.
@@ -167,8 +186,8 @@ impl Reporter {
         self.news.try_send(()).unwrap_or_default();
     }
 
-    fn end(&self, why: String) {
-        self.state.send_modify(|state| state.end = Some(why));
+    fn end(&self, why: String, was_removed: bool) {
+        self.state.send_modify(|state| (state.end, state.was_removed) = (Some(why), was_removed));
         self.wake_machine();
     }
 
@@ -206,14 +225,18 @@ async fn live(
     };
     let node = match started {
         Ok(node) => node,
-        Err(error) => return reporter.end(error.to_string()),
+        Err(error) => {
+            let was_removed = matches!(error, StartError::Identity(IdentityError::Removed { .. }));
+            return reporter.end(error.to_string(), was_removed);
+        }
     };
     // Order matters: the first job tells the node about its machine, before it runs.
     if let Some(job) = jobs.recv().await {
         env.tasks.spawn(job(env.clone(), node.clone()));
     }
     let (running, of_end) = (node.clone(), reporter.clone());
-    env.tasks.spawn(Box::pin(async move { of_end.end(running.run().await.0) }));
+    env.tasks
+        .spawn(Box::pin(async move { of_end.end(running.run().await.0, running.was_removed()) }));
     env.tasks.spawn(Box::pin(reporter.report_for_ever(env.clone(), node.clone())));
     while let Some(job) = jobs.recv().await {
         env.tasks.spawn(job(env.clone(), node.clone()));

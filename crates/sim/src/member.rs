@@ -122,7 +122,7 @@ async fn live(spec: NodeSpec, mut config: Config, started: Rc<Started>) {
         Err(error @ ServeError::Listen { .. }) => return tracing::error!(%error, "no port"),
     };
     if let Some(process) = &process {
-        process.members.borrow_mut().insert(ShardId::ROOT, server.node().clone());
+        process.members.running.borrow_mut().insert(ShardId::ROOT, server.node().clone());
     }
     let operators = match env.net.listen(&spec.operator_addr) {
         Ok(listener) => listener,
@@ -166,6 +166,9 @@ async fn take_order(mut stream: Box<dyn Stream>, node: Rc<dyn Api>) -> Option<()
     let answer = match node.administer(request(&words)?).await {
         Ok(AdminReply::Refused(why)) => Frame::Error(format!("REFUSED {why}")),
         Ok(AdminReply::Status(status)) => Frame::Array(status.members.iter().map(row).collect()),
+        Ok(AdminReply::Moves(all)) => {
+            Frame::Array(all.iter().map(|it| Frame::Bulk(it.to_string())).collect())
+        }
         Ok(_) => Frame::Simple("OK".to_owned()),
         Err(error @ Error::Unknown { .. }) => Frame::Error(format!("UNKNOWN {error}")),
         Err(error) => Frame::Error(format!("TRYAGAIN {error}")),
@@ -199,6 +202,8 @@ fn request(words: &[&str]) -> Option<AdminRequest> {
             }
             AdminRequest::SetPolicy(Some(policy))
         }
+        ["BALANCE"] => AdminRequest::Balance { dry_run: false },
+        ["BALANCE", "DRY"] => AdminRequest::Balance { dry_run: true },
         ["STATUS"] => AdminRequest::ClusterStatus,
         _ => return None,
     })

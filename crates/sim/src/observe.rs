@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
-use quorate_api::shards::{ShardId, ShardMap};
+use quorate_api::shards::ShardId;
 use quorate_api::{Api as _, Status};
 use quorate_consensus::observer::{Appended, GroupObserver, Moment};
 use quorate_consensus::{Index, NodeId, Term};
@@ -15,6 +15,7 @@ use quorate_keyspace::snapshot::export;
 use quorate_keyspace::{Keyspace, Spent};
 use quorate_node::Node;
 use quorate_node::observer::{Applied, Observer};
+use quorate_node::shards::Layout;
 
 use crate::check::bootstrap::Numbers;
 use crate::check::completeness::Committed;
@@ -46,8 +47,13 @@ pub enum Hashing {
     Always,
 }
 
-/// The members in one process with shards, by their groups.
-pub(crate) type Members = RefCell<BTreeMap<ShardId, Node>>;
+/// The members in one process with shards.
+#[derive(Default)]
+pub(crate) struct Members {
+    pub(crate) running: RefCell<BTreeMap<ShardId, Node>>,
+    /// The numbers of those that the machine has stopped since the last look.
+    pub(crate) stopped: RefCell<Vec<(ShardId, u64)>>,
+}
 
 /// Observes the members of a run.
 #[derive(Default)]
@@ -56,8 +62,8 @@ pub struct Watch {
     groups: RefCell<BTreeMap<ShardId, Checks>>,
     violations: RefCell<Vec<Violation>>,
     processes: RefCell<BTreeMap<HostId, Weak<Members>>>,
-    /// The root's map of shards at the last look.
-    map: RefCell<Option<Arc<ShardMap>>>,
+    /// The newest layout of the root at the last look.
+    layout: RefCell<Option<Arc<Layout>>>,
     removals: RefCell<Removals>,
     moments: RefCell<Vec<(HostId, Moment)>>,
     leased: Cell<u64>,
@@ -157,7 +163,8 @@ impl Watch {
     pub fn members(&self) -> Vec<(HostId, ShardId, Node)> {
         let mut all = Vec::new();
         for (host, members) in &*self.processes.borrow() {
-            let members = members.upgrade().map(|it| it.borrow().clone()).unwrap_or_default();
+            let members =
+                members.upgrade().map(|it| it.running.borrow().clone()).unwrap_or_default();
             all.extend(members.into_iter().map(|(group, node)| (*host, group, node)));
         }
         all
@@ -175,20 +182,27 @@ impl Watch {
     /// With shards: looks at the map and at the tables of members. Must be called a few times a
     /// second, between two steps of the world.
     pub fn look(&self) {
-        let mut roots = self.members().into_iter().filter(|(_, group, _)| *group == ShardId::ROOT);
-        if let Some(layout) = roots.find_map(|(.., node)| node.layout()) {
-            self.map.replace(Some(Arc::clone(&layout.map)));
-        }
-        let found = self.removals.borrow_mut().see(&self.statuses());
+        let roots = self.members().into_iter().filter(|(_, group, _)| *group == ShardId::ROOT);
+        let layouts = roots.filter_map(|(.., node)| node.layout()).chain(self.layout.take());
+        let Some(layout) = layouts.max_by_key(|layout| layout.version) else { return };
+        let processes = Vec::from_iter(self.processes.borrow().values().filter_map(Weak::upgrade));
+        let stopped = Vec::from_iter(processes.iter().flat_map(|it| it.stopped.take()));
+        let found = self.removals.borrow_mut().see(&layout, &self.statuses(), &stopped);
         found.into_iter().for_each(|violation| self.tell(violation));
+        self.layout.replace(Some(layout));
+    }
+
+    /// The newest layout of the root at the last look.
+    pub fn layout(&self) -> Option<Arc<Layout>> {
+        self.layout.borrow().clone()
     }
 
     /// How the shards differ from the root now. After the faults that must end.
     pub fn differences(&self) -> Vec<Violation> {
-        let Some(map) = self.map.borrow().clone() else { return Vec::new() };
+        let Some(layout) = self.layout() else { return Vec::new() };
         let groups = self.groups.borrow();
         let copied = |group| groups.get(&group)?.copied.as_ref();
-        let mut all = following::check(&map, &self.statuses(), copied);
+        let mut all = following::check(&layout, &self.statuses(), copied);
         all.extend(self.removals.borrow().without_reason());
         all
     }
@@ -234,14 +248,10 @@ impl Seat {
                 return None;
             }
             (checks.newest, checks.copied) = (state.applied(), Some(Copied::of(state)));
-            let map = self.watch.map.borrow();
+            let map = &self.watch.layout().filter(|_| looks_at_keys)?.map;
             // A shard that is not in the map yet may have the state of its parent.
-            let is_in = |map: &&ShardMap| group == ShardId::ROOT || map.slots(group).is_some();
-            ownership::check(
-                map.as_deref().filter(|map| looks_at_keys && is_in(map))?,
-                group,
-                state,
-            )
+            let is_in = group == ShardId::ROOT || map.slots(group).is_some();
+            is_in.then(|| ownership::check(map, group, state))?
         });
     }
 }

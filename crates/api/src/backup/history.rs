@@ -10,7 +10,7 @@ use crate::shards::ShardId;
 const TEXT_BYTES_MAX: usize = 600;
 /// The longest record: it has ten texts, of which seven are names, and a few numbers for each
 /// shard.
-pub const HISTORY_BYTES_MAX: usize = 8192;
+pub const HISTORY_BYTES_MAX: usize = 10 * 1024;
 /// The least time by which a backup may be late. With less, a change of leader would be enough to
 /// make it overdue.
 const GRACE_MS_MIN: u64 = 10_000;
@@ -354,7 +354,7 @@ mod tests {
         let (record, start) = (history.encode(), full(&"x".repeat(TEXT_BYTES_MAX)).encode().len());
         assert_eq!(
             record[start..][..56],
-            [0_u64, 0, 0, 64, 9, 7, 8].map(u64::to_be_bytes).concat()
+            [0_u64, 0, 0, 128, 9, 7, 8].map(u64::to_be_bytes).concat()
         );
         assert!(record.len() <= HISTORY_BYTES_MAX && History::of("c", &record) == history);
         let restorable =

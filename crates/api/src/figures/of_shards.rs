@@ -43,7 +43,8 @@ pub(super) fn describe(figures: &mut Figures, shards: &[ShardStatus]) {
         return;
     }
     PARTS.into_iter().for_each(|(name, kind, help, _)| figures.begin(name, kind, help));
-    for ShardStatus { shard, member: own, .. } in shards {
+    for ShardStatus { shard, member, .. } in shards {
+        let Some(own) = member else { continue };
         let mut add = |name, label, number| figures.add_of_shard(name, label, *shard, number);
         for (name, read) in OF_GROUP.into_iter().chain(PARTS.map(|(name, .., read)| (name, read))) {
             add(name, None, read(own));
@@ -78,20 +79,19 @@ impl Figures {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::{MEMBERS_MAX, SHARDS_MAX};
-    use crate::shards::Slots;
+    use crate::limits::{MACHINE_SHARDS_MAX, MEMBERS_MAX};
     use crate::status::MemberStatus;
 
     #[test]
     fn a_shard_has_20_series_and_two_more_for_each_member_on_its_leader() {
         for (role, each) in [(Role::Follower, 20), (Role::Leader, 20 + 2 * MEMBERS_MAX)] {
             let members = vec![MemberStatus { matched: 1, ..MemberStatus::default() }; MEMBERS_MAX];
-            let member = Status { role, members, ..Status::default() }.into();
-            let (shard, slots) = (ShardId::FIRST, Slots::default());
-            let shards = vec![ShardStatus { shard, slots, member, lacks_copy: false }; SHARDS_MAX];
+            let member = Status { role, members, ..Status::default() };
+            let mut shards = vec![ShardStatus::of_member(ShardId(1), member); MACHINE_SHARDS_MAX];
+            shards.push(ShardStatus::default());
             let figures = Figures::of(&Status { shards, ..Status::default() }, "");
             let series = figures.all().iter().map(|figure| figure.of_shards.len());
-            assert_eq!(series.sum::<usize>(), SHARDS_MAX * each);
+            assert_eq!(series.sum::<usize>(), MACHINE_SHARDS_MAX * each);
         }
     }
 }

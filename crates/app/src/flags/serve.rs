@@ -77,8 +77,8 @@ const NODE: Family = Family {
             "NUMBER",
             "Divide the keys of a new cluster among this many Raft groups, up to 64, each with a \
              thread on every node. Commands on several keys then need them in one slot, as in \
-             Redis Cluster. Give the same number to all nodes that create the cluster; it can't be \
-             changed later. With 0, a new cluster has no shards, and any other keeps those it has.",
+             Redis Cluster. Give the same number to all nodes that create the cluster. Later, and \
+             for a node that joins, the number does not matter. With 0, a new cluster has none.",
         )
         .default("0"),
         Flag::switch(

@@ -193,6 +193,10 @@ impl Disk for DyingDisk {
         self.points.around(&self.points.file(path), "remove", || self.disk.remove_gently(path))
     }
 
+    fn remove_dir(&self, dir: &Path) -> io::Result<()> {
+        self.points.around(&self.points.file(dir), "remove-dir", || self.disk.remove_dir(dir))
+    }
+
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         self.points.around(&self.points.file(dir), "sync-dir", || self.disk.sync_dir(dir))
     }

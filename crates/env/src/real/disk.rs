@@ -361,6 +361,10 @@ impl Disk for RealDisk {
         removal::remove_gently(path)
     }
 
+    fn remove_dir(&self, dir: &Path) -> io::Result<()> {
+        fs::remove_dir(dir)
+    }
+
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         sync_directory(dir)
     }

@@ -27,11 +27,12 @@ pub struct Shard {
 }
 
 impl Shard {
-    pub(super) fn of(ShardStatus { shard, slots, member, lacks_copy }: &ShardStatus) -> Self {
+    pub(super) fn of(status @ ShardStatus { shard, slots, lacks_copy, .. }: &ShardStatus) -> Self {
+        let member = status.nearest();
         Self {
             shard: *shard,
             slots: slots.to_string(),
-            keys: member.keys(),
+            keys: status.known.keys(),
             data_bytes: member.data_bytes(),
             disk_bytes: member.disk_bytes(),
             lacks_copy: *lacks_copy,

@@ -1,7 +1,8 @@
 //! Health, metrics, the index and its documents.
 
-use quorate_api::shards::{ShardId, ShardStatus, Slots};
-use quorate_api::status::Role;
+use quorate_api::placement::{LayoutStatus, Wanted};
+use quorate_api::shards::{ShardId, ShardStatus};
+use quorate_api::status::{MemberStatus, Role};
 use quorate_api::{Error, Status};
 
 use super::world::World;
@@ -41,12 +42,7 @@ fn livez_fails_when_only_a_restart_helps() {
 #[test]
 fn a_node_is_not_ready_while_its_member_of_one_shard_is_not() {
     let mut world = World::new();
-    let shard = |number, member: Status| ShardStatus {
-        shard: ShardId(number),
-        slots: Slots::default(),
-        member: member.into(),
-        lacks_copy: false,
-    };
+    let shard = |number, member| ShardStatus::of_member(ShardId(number), member);
     let ready = world.node.status.clone();
     world.node.status.shards =
         vec![shard(1, ready.clone()), shard(2, Status { leader: 0, ..ready })];
@@ -62,15 +58,30 @@ fn a_voter_is_not_ready_before_it_votes_in_every_shard() {
     let mut world = World::new();
     let mut member = world.node.status.clone();
     member.members.iter_mut().for_each(|it| it.voter = false);
-    let shard = ShardStatus {
-        shard: ShardId(1),
-        slots: Slots::default(),
-        member: member.into(),
-        lacks_copy: false,
-    };
-    world.node.status.shards = vec![shard];
+    world.node.status.shards = vec![ShardStatus::of_member(ShardId(1), member)];
     let problem = world.get("GET /readyz").problem(503, "not-ready");
     assert!(problem["detail"].as_str().unwrap().contains("shard 1: this node has no vote"));
+}
+
+#[test]
+fn with_a_placement_a_node_waits_only_for_the_shards_that_lack_its_vote() {
+    let (own, others) = (World::new().node.status.id.clone(), ["a", "b", "c"].map(str::to_owned));
+    for (wanted, voters, status) in [
+        (Wanted::Voter, &others[..], 200),
+        (Wanted::Nothing, &others[..2], 200),
+        (Wanted::Voter, &others[..2], 503),
+        (Wanted::Nothing, &[own][..], 503),
+    ] {
+        let mut world = World::new();
+        let voter = |id: &String| MemberStatus { id: id.clone(), voter: true, ..<_>::default() };
+        let known = Status { members: voters.iter().map(voter).collect(), ..Status::default() };
+        let fetched = Status { role: Role::Waiting, ..Status::default() };
+        let shard = ShardStatus::of_member(ShardId(1), fetched);
+        world.node.status.shards = vec![ShardStatus { known: known.into(), wanted, ..shard }];
+        let placement = vec![others.to_vec()];
+        world.node.status.layout = Some(LayoutStatus { placement, ..LayoutStatus::default() });
+        assert_eq!(world.get("GET /readyz").status, status, "{wanted:?} {voters:?}");
+    }
 }
 
 #[test]

@@ -96,20 +96,19 @@ impl Driver {
                 self.health.round_trips.answered(from, sent_ns, self.replica.now());
             }
             Frame::Archive { report } => self.health.archive.heard(from, report, self.local.now()),
+            Frame::Report { report } => self.health.reports.told(&self.replica, from, report),
+            Frame::Table { table } => self.health.reports.answered(&self.replica, from, table),
+            // The learner of a split leaves its parent by its fork, or when the root gives it up.
+            Frame::Removed if self.replica.is_forking() => {}
             Frame::Removed => self.registration.told_of_removal(&mut self.local, from),
             Frame::Zone { zone } => self.membership.zones.told(&self.replica, from, zone),
             Frame::LeaderChosen => self.membership.healing.leader_was_chosen(self.replica.now()),
             Frame::Missed { node } => self.health.stretch.doubt(node, self.local.now()),
             Frame::AdminAsk { number, request } => {
                 if let Some(request) = decode_request(request) {
-                    self.requests.admin_asked(
-                        &self.local,
-                        &mut self.replica,
-                        &mut self.membership,
-                        &self.health,
-                        (from, number),
-                        request,
-                    );
+                    let Self { local, replica, membership, health, requests, .. } = self;
+                    let asker = (from, number);
+                    requests.admin_asked(local, replica, membership, health, asker, request);
                 }
             }
             Frame::AdminAnswer { number, answer } => self.requests.answered(number, answer),

@@ -62,7 +62,9 @@ impl ForRoot {
                 What::Other { kind, member: member(), text }
             }
             EventKind::MemberPromoted | EventKind::MemberDemoted | EventKind::MemberRemoved => {
-                What::Other { kind, member: member(), text: event.text.clone() }
+                // A machine may come back to a shard.
+                let text = event.text.trim_end_matches(" for good").to_owned();
+                What::Other { kind, member: member(), text }
             }
             // Flushes come with their numbers. The rest is about machines, and the root tells it.
             _ => return,
@@ -106,8 +108,9 @@ impl Node {
 
     /// Gives the readers of this root's events those of its shards, which have logged them.
     pub fn tell_of_shards(&self, happened: Vec<(ShardId, ShardEvent)>) {
-        let Driver { local, events, .. } = &mut *self.driver.borrow_mut();
-        for event in summary(happened, local.identity.shards.into()) {
+        let Driver { local, replica, events, .. } = &mut *self.driver.borrow_mut();
+        let count = replica.layout().map_or(0, |layout| layout.map.count());
+        for event in summary(happened, count.into()) {
             events.push(Event {
                 number: events.last + 1,
                 wall_ms: local.env.clock.wall_ms(),

@@ -17,6 +17,7 @@ use super::policy::{Observed, Role, SPREAD_PAUSE, Situation, Step, decide};
 use crate::events::Events;
 use crate::health::gossip::{Gossip, SLOW};
 use crate::local::LocalNode;
+use crate::shards::has_placement;
 
 /// For so long after an operator's transfer, the policy does not move the lead.
 const CHOICE_LASTS: Duration = Duration::from_hours(1);
@@ -101,6 +102,16 @@ impl Healing {
         seen.members.get(&node)?.silent.filter(|silent| *silent >= after)
     }
 
+    /// The members whose places the policy may give away. There are none unless a majority
+    /// answers: otherwise the leader itself may be the one that is cut off.
+    pub(crate) fn lost(&self, replica: &Replica) -> Vec<NodeId> {
+        let Some(seen) = &self.seen else { return Vec::new() };
+        let answers = |node| seen.members.get(&node).is_some_and(|it| it.silent.is_none());
+        let is_heard = replica.configuration().has_quorum(answers);
+        let nodes = replica.members().iter().map(|(node, _)| node);
+        nodes.filter(|node| is_heard && self.lost_for(replica, *node).is_some()).collect()
+    }
+
     /// On each tick.
     pub(super) fn observe(&mut self, replica: &Replica, gossip: &Gossip) {
         let has_work = replica.members().policy().is_some() && replica.is_leading();
@@ -153,6 +164,7 @@ impl Healing {
             leader: replica.node(),
             members: observed.collect(),
             since_swap: seen.since_swap,
+            may_shrink: has_placement(replica),
             may_move_lead: !is_chosen && seen.since_handover.is_none_or(|it| it >= SPREAD_PAUSE),
         })
     }
@@ -173,6 +185,10 @@ impl Healing {
             Step::Promote(new) => {
                 let context = Note::Reason(new, reason).encode();
                 Change { steps: vec![MemberChange::Promote(new)], context }
+            }
+            Step::Demote(old) => {
+                let context = Note::Reason(old, reason).encode();
+                Change { steps: vec![MemberChange::AddLearner(old)], context }
             }
             Step::Forget(old) if replica.is_needed_by_shards(old) => return,
             Step::Forget(old) => forget(old, reason),

@@ -15,6 +15,7 @@ use crate::membership::formats::check_format;
 use crate::membership::healing::forget;
 use crate::outcome::{NAME_IS_TAKEN, NAMES_ARE_FOR_LIFE, Outcome, REMOVED, give, refused};
 use crate::shards::directories::check_number;
+use crate::shards::has_placement;
 
 /// A value of `replaces` that means the member with the name and the address of the asking node. A
 /// node with an empty directory does not know that member's number.
@@ -104,7 +105,9 @@ impl Membership {
         asker: oneshot::Sender<Outcome>,
     ) {
         match self.lost_in_the_way(local, replica, &info) {
-            Some(old) if !replica.configuration().is_voter(old) => {
+            Some(old)
+                if !replica.configuration().is_voter(old) && !replica.is_needed_by_shards(old) =>
+            {
                 let (name, new) = (replica.name_of(old), &info.name);
                 let reason =
                     format!("{name} is removed, because it is silent and {new} needs its place");
@@ -147,7 +150,8 @@ impl Membership {
             let is_there = self.addresses.addrs(local, replica, node, member).1 == info.peer_addr;
             let is_spare = !replica.configuration().is_voter(node);
             let takes_row = is_spare && members.len() >= MEMBERS_MAX;
-            let may_go = !is_spare || !replica.is_needed_by_shards(node);
+            let is_replaced = is_there && has_placement(replica);
+            let may_go = !is_spare || !replica.is_needed_by_shards(node) || is_replaced;
             (may_go && (is_there || takes_row)).then_some((is_spare, is_there, silent, node))
         });
         lost.max().map(|(.., node)| node)
@@ -346,7 +350,9 @@ fn desired_role_of(replica: &Replica, info: &NodeInfo) -> Result<DesiredRole, St
     let Some(member) = members.get(old) else {
         return Err("the node that is to be replaced is no member any more".to_owned());
     };
-    if !replica.configuration().is_voter(old) {
+    // With a placement, the root's spares vote in shards.
+    let has_shards = has_placement(replica) && member.desired_role != DesiredRole::StaysLearner;
+    if !replica.configuration().is_voter(old) && !has_shards {
         let name = &member.name;
         return Err(format!(
             "{name} is no voter, so it can't be replaced; remove it and add the new one"

@@ -1,8 +1,9 @@
 //! The next step towards the policy for members: a pure function of the policy and of what the
 //! leader has observed (`docs/decisions/0067`).
 //!
-//! No step lowers the number of voters. Each step for which no failure is the reason lowers the
-//! [`Cost`] of the voters or the rank of the leader, so a cluster without failures comes to rest.
+//! No step lowers the number of voters, except in a root whose shards are spread over the machines.
+//! Each other step for which no failure is the reason lowers the [`Cost`] of the voters or the rank
+//! of the leader, so a cluster without failures comes to rest.
 
 #[cfg(test)]
 mod tests;
@@ -48,6 +49,8 @@ pub(super) struct Situation<'a> {
     /// Since the last swap, or else since this leader began.
     pub(super) since_swap: Duration,
     pub(super) may_move_lead: bool,
+    /// An operator can't lower the number of voters: a demotion would cost a machine its shards.
+    pub(super) may_shrink: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +61,8 @@ pub(super) enum Step {
         new: NodeId,
     },
     Promote(NodeId),
+    /// A voter becomes a spare.
+    Demote(NodeId),
     HandOver(NodeId),
     Forget(NodeId),
 }
@@ -85,6 +90,7 @@ pub(super) fn decide(situation: &Situation<'_>) -> Decision {
     let steps = [
         Situation::replace,
         Situation::fill,
+        Situation::shrink,
         Situation::spread,
         Situation::lead,
         Situation::forget,
@@ -152,6 +158,15 @@ impl<'a> Situation<'a> {
         let new = spares.min_by_key(|new| (self.cost(None, Some(new)), new.fit.is_none()))?;
         let reason = format!("{} gets a vote, because {voters} of {wanted} members vote", new.name);
         Some((Step::Promote(new.node), reason))
+    }
+
+    fn shrink(&self) -> Decision {
+        let (voters, wanted) = (self.voters().count(), self.policy.voters);
+        let is_due = self.may_shrink && voters > wanted && self.is_quiet();
+        let others = self.voters().filter(|voter| is_due && voter.node != self.leader);
+        let old = others.min_by_key(|old| (old.silent.is_none(), self.cost(Some(old), None)))?;
+        let why = format!("{voters} members vote, and the policy wants {wanted}");
+        Some((Step::Demote(old.node), format!("{} becomes a spare, because {why}", old.name)))
     }
 
     fn spread(&self) -> Decision {

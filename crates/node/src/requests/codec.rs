@@ -60,6 +60,7 @@ pub fn encode_request(request: &AdminRequest) -> Bytes {
         }
         // These are carried out by the node that was asked, and never sent.
         AdminRequest::Join { .. }
+        | AdminRequest::Balance { .. }
         | AdminRequest::Events { .. }
         | AdminRequest::ReadLog { .. }
         | AdminRequest::ListLog { .. }
@@ -111,6 +112,7 @@ pub fn encode_outcome(outcome: &Result<AdminReply, Error>) -> Bytes {
             AdminReply::LogEntry { .. }
             | AdminReply::Log(_)
             | AdminReply::Replicas(_)
+            | AdminReply::Moves(_)
             | AdminReply::Events { .. },
         ) => {
             out.push(0);
@@ -136,7 +138,7 @@ fn read_outcome(bytes: Bytes) -> Result<Outcome, DecodeError> {
     })
 }
 
-const ROLES: [Role; 6] =
+pub(crate) const ROLES: [Role; 6] =
     [Role::Waiting, Role::Learner, Role::Follower, Role::Candidate, Role::Leader, Role::Stopped];
 
 /// Encodes only the fields about the cluster, not the figures of one node.

@@ -9,6 +9,7 @@ use quorate_replica::members::policy::POLICY_FORMAT;
 use super::voters::Action;
 use crate::membership::healing::is_spare;
 use crate::outcome::refused;
+use crate::shards::has_placement;
 
 /// Checks that the cluster can have a policy. A follower does so too, because a leader of an
 /// earlier release would not answer.
@@ -27,6 +28,12 @@ pub(super) fn set_policy(replica: &Replica, policy: Option<MemberPolicy>) -> Act
     let members = replica.members();
     if policy.as_ref() == members.policy() {
         return Action::Answer(Ok(AdminReply::Done));
+    }
+    if policy.is_none() && has_placement(replica) {
+        return Action::Answer(refused(
+            "the policy says how many voters each shard has, and the shards are spread over the \
+             machines: change its settings instead",
+        ));
     }
     let checked = policy.as_ref().map_or(Ok(()), MemberPolicy::check);
     if let Err(why) = checked.and_then(|()| check_format(replica)) {

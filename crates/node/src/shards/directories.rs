@@ -1,13 +1,14 @@
 //! The directories of a machine's shards, and which settings may open which directory.
 //!
-//! They are made once, with the root's instance, just before the root's identity first names a
-//! cluster. A directory that is lost later gets another instance, as any new one does. So it never
-//! passes for an initial member, which would vote with an empty log, or begin the shard anew.
+//! An initial member of the root makes those of the first shards, with the root's instance, just
+//! before the root's identity first names a cluster. Every other directory gets an instance of its
+//! own, also one that was lost or deleted before. So it never passes for an initial member, which
+//! would vote with an empty log, or begin the shard anew.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-use quorate_api::limits::SHARDS_MAX;
+use quorate_api::limits::MACHINE_SHARDS_MAX;
 use quorate_api::shards::ShardId;
 use quorate_consensus::peers::{ClusterId, Sharding};
 use quorate_consensus::planted::{self, Planted};
@@ -17,8 +18,18 @@ use crate::config::Config;
 use crate::identity::{self, Identity};
 use crate::start_error::StartError;
 
-/// The end of the refusal of a node whose number of shards is not that of its cluster.
+/// The end of the refusal of a node that is told to have shards, in a cluster without them.
 pub const WITHOUT_SETTING: &str = "start the node without the setting shards";
+
+/// Ends the name of a directory that is being deleted.
+const DELETED: &str = "deleted";
+
+/// Whether a root that saves its identity is about to become one of the initial members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    Initial,
+    Other,
+}
 
 /// The cluster id of `shard`. It follows from the root's, so a directory, a part of a backup or a
 /// file of the archive shows where it belongs.
@@ -35,15 +46,71 @@ pub fn directory_of(data_dir: &Path, shard: ShardId) -> PathBuf {
     data_dir.join("shards").join(shard.to_string())
 }
 
-/// Saves `identity` in place of one that had `shards_before`. If it is the first with shards, their
-/// directories are made first. What a crash has left of them has never been used.
-pub(crate) fn save(
-    disk: &dyn Disk,
-    dir: &Path,
-    identity: &Identity,
-    shards_before: u16,
-) -> io::Result<()> {
-    for shard in (1..=identity.shards).filter(|_| shards_before == 0) {
+/// The names in the directory that has those of the shards.
+fn names_below(disk: &dyn Disk, data_dir: &Path) -> io::Result<Vec<String>> {
+    let below = data_dir.join("shards");
+    if disk.exists(&below)? { disk.list(&below) } else { Ok(Vec::new()) }
+}
+
+/// The shards that have a directory below `data_dir`, in order.
+///
+/// # Errors
+/// The device failed.
+pub fn shards_in(disk: &dyn Disk, data_dir: &Path) -> io::Result<Vec<ShardId>> {
+    // An operator may have put a link to another volume in the place of a directory.
+    let number = |name: &String| {
+        let name = name.trim_end_matches('/');
+        name.parse().ok().filter(|number: &u16| *number != 0 && number.to_string() == name)
+    };
+    let mut all =
+        Vec::from_iter(names_below(disk, data_dir)?.iter().filter_map(number).map(ShardId));
+    all.sort_unstable();
+    Ok(all)
+}
+
+/// Deletes the directory of `shard`, whose member has ended. It loses its name first, so a crash
+/// leaves all of it or nothing that is started again. [`finish_deleting`] removes the rest then.
+///
+/// # Errors
+/// The device failed. The call can be repeated.
+pub fn delete(disk: &dyn Disk, data_dir: &Path, shard: ShardId) -> io::Result<()> {
+    let dir = directory_of(data_dir, shard);
+    finish_deleting(disk, data_dir)?;
+    if disk.exists(&dir)? {
+        disk.rename(&dir, &dir.with_extension(DELETED))?;
+    }
+    finish_deleting(disk, data_dir)
+}
+
+/// Removes what is left of directories that were being deleted.
+///
+/// # Errors
+/// The device failed.
+pub fn finish_deleting(disk: &dyn Disk, data_dir: &Path) -> io::Result<()> {
+    let below = data_dir.join("shards");
+    for name in names_below(disk, data_dir)? {
+        if Path::new(&name).extension().is_some_and(|it| it == DELETED) {
+            // Order matters: if the old name came back, it would have only some of its files.
+            disk.sync_dir(&below)?;
+            remove_all(disk, &below, &name)?;
+            disk.sync_dir(&below)?;
+        }
+    }
+    Ok(())
+}
+
+/// `name` is as [`Disk::list`] gives it.
+fn remove_all(disk: &dyn Disk, parent: &Path, name: &str) -> io::Result<()> {
+    let Some(name) = name.strip_suffix('/') else { return disk.remove_gently(&parent.join(name)) };
+    let dir = parent.join(name);
+    disk.list(&dir)?.iter().try_for_each(|name| remove_all(disk, &dir, name))?;
+    disk.remove_dir(&dir)
+}
+
+/// Saves `identity`. An initial member makes the directories of the shards first. What a crash has
+/// left of them has never been used.
+pub(crate) fn save(disk: &dyn Disk, dir: &Path, identity: &Identity, role: Role) -> io::Result<()> {
+    for shard in (1..=identity.shards).filter(|_| role == Role::Initial) {
         let below = directory_of(dir, ShardId(shard));
         disk.create_dir_all(&below)?;
         identity.of_shard(ShardId(shard)).save(disk, &below)?;
@@ -117,18 +184,20 @@ fn instance_of_root(disk: &dyn Disk, of_shard: &Path) -> Option<u64> {
     Some(identity::look(disk, of_shard.parent()?.parent()?)?.instance)
 }
 
-/// Checks that a node with the setting `asked` fits a cluster that has `found` shards.
+/// Checks that a node with the setting `asked` fits a cluster whose roots have `found` in their
+/// identities. The number itself matters only at the bootstrap: splits change it.
 pub(crate) fn check_number(found: u16, asked: Sharding) -> Result<(), String> {
-    if usize::from(found) > SHARDS_MAX {
-        return Err(format!("the cluster has {found} shards, and this version runs {SHARDS_MAX}"));
+    if usize::from(found) > MACHINE_SHARDS_MAX {
+        return Err(format!(
+            "the cluster began with {found} shards, and this version runs {MACHINE_SHARDS_MAX}"
+        ));
     }
     let asked = asked.shards();
-    if asked == 0 || asked == found {
+    if asked == 0 || found != 0 {
         return Ok(());
     }
-    let found = if found == 0 { "no".to_owned() } else { found.to_string() };
     Err(format!(
-        "the cluster has {found} shards, and the node was started with {asked}. The number is \
-         chosen for a new cluster and stays: {WITHOUT_SETTING}"
+        "the cluster has no shards, and the node was started with {asked}. That setting is only \
+         for a new cluster: {WITHOUT_SETTING}"
     ))
 }

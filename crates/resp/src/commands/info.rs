@@ -242,7 +242,7 @@ fn persistence(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("aof_rewrite_in_progress", 0);
     lines.put("aof_rewrite_scheduled", 0);
     lines.put("aof_last_bgrewrite_status", "ok");
-    let mut groups = status.shards.iter().map(|shard| &*shard.member).chain([status]);
+    let mut groups = status.shard_members().chain([status]);
     let writable = groups.all(|it| it.read_only.is_none() && it.stopped.is_none());
     lines.put("aof_last_write_status", if writable { "ok" } else { "err" });
     lines.put("aof_current_size", status.log_bytes);

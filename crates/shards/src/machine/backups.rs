@@ -57,6 +57,9 @@ impl Machine {
         if self.is_loading() {
             return Err(Error::loading());
         }
+        if !self.has_all_shards() {
+            return Err(Error::not_applied("a backup needs a machine that has all shards"));
+        }
         let freeze = |member: &Member| member.ask(move |it| async move { it.freeze(wanted).await });
         let (asked, mut shards) = (Vec::from_iter(self.members().iter().map(freeze)), Vec::new());
         let root = self.root().freeze(wanted).await?;
@@ -113,7 +116,7 @@ impl Machine {
         if ends.schedule != schedule {
             *ends = Ends { schedule, ..Ends::default() };
         }
-        let schedule = ends.schedule.as_ref()?;
+        let schedule = ends.schedule.as_ref().filter(|_| self.has_all_shards())?;
         let mut all = vec![Arc::new(self.root().status())];
         all.extend(self.members().iter().map(Member::status));
         ends.groups.resize_with(all.len(), Group::default);
@@ -198,7 +201,7 @@ impl Ends {
         };
         all.restorable = span(ShardId::ROOT, all);
         for of in &status.shards {
-            let Some(its) = archive_of(&of.member) else {
+            let Some(its) = of.member.as_deref().and_then(archive_of) else {
                 all.restorable = None;
                 continue;
             };

@@ -1,20 +1,32 @@
 //! Which other machines may have a member of a shard.
 
-use quorate_api::Api as _;
+use std::collections::BTreeSet;
+
+use quorate_api::placement::Wanted;
 use quorate_api::shards::ShardId;
 
 use super::Machine;
 
 impl Machine {
-    /// Their names, the most promising first.
-    pub(crate) fn candidates(&self, shard: ShardId) -> Vec<String> {
-        let (layout, root) = (self.layout().unwrap_or_default(), self.root().status());
-        let placed = layout.placement.get(usize::from(shard.0).wrapping_sub(1));
-        let split = layout.split.as_ref().filter(|split| split.child == shard);
-        let all = || root.members.iter().map(|member| member.id.clone()).collect();
-        let mut names: Vec<_> =
-            placed.or(split.map(|it| &it.machines)).cloned().unwrap_or_else(all);
-        names.retain(|name| *name != root.id);
-        names
+    /// The other machines that may have a member of `shard` which serves, the best first: those
+    /// that answer, and of these its leader.
+    pub fn candidates(&self, shard: ShardId) -> Vec<String> {
+        let facts = self.facts();
+        let known = self.known(&facts, shard);
+        let split = facts.layout.split.as_ref().filter(|split| split.child == shard);
+        let others = facts.root.members.iter().filter(|it| it.id != facts.root.id);
+        let ranked = others.filter_map(|machine| {
+            let row = known.members.iter().find(|row| row.id == machine.id);
+            let wanted = match split {
+                Some(split) if split.machines.contains(&machine.id) => Wanted::Voter,
+                Some(_) => Wanted::Nothing,
+                None => facts.wanted(machine, shard),
+            };
+            let (leads, votes) = row.map_or((false, false), |row| (row.leader, row.voter));
+            // A root without a leader may have missed moves.
+            let may_have = row.is_some() || wanted != Wanted::Nothing || facts.root.leader == 0;
+            may_have.then_some((machine.silent_ms > 0, !leads, wanted, !votes, &machine.id))
+        });
+        BTreeSet::from_iter(ranked).into_iter().map(|(.., name)| name.clone()).collect()
     }
 }

@@ -1,101 +1,110 @@
 //! Spreads the leads of the shards over the machines. Each machine decides for the shards that it
 //! leads, because only a leader knows who is fit to follow it.
 
-use quorate_node::shards::ShardReport;
+use std::collections::VecDeque;
 
-/// A shard, as this machine sees it.
+use quorate_api::shards::ShardId;
+
+/// A shard that has a leader.
 pub(super) struct Shard<'a> {
-    leader: Option<&'a str>,
-    /// The machines that could take the lead; none unless this machine has it.
-    successors: &'a [String],
+    pub(super) shard: ShardId,
+    pub(super) leader: &'a str,
+    /// The machines that could take the lead.
+    pub(super) successors: Vec<&'a str>,
 }
 
-impl<'a> Shard<'a> {
-    pub(super) fn of(report: &'a ShardReport) -> Self {
-        let leader = report.status.members.iter().find(|member| member.leader);
-        Self { leader: leader.map(|member| member.id.as_str()), successors: &report.successors }
-    }
-}
-
-/// The position of the shard that the machine `own` should hand over, and to whom. Each transfer
-/// goes to the zone that should lead, or narrows a difference of at least two leads. So they come
-/// to an end.
+/// The shard that the machine `own` should hand over, and to whom. Each transfer goes to the zone
+/// that should lead, narrows a difference of at least two leads, or is the first on a shortest way
+/// to a machine with two leads less. So they come to an end.
 pub(super) fn next_transfer<'a>(
     own: &str,
     shards: &[Shard<'a>],
-    is_steady: impl Fn(&str) -> bool,
     is_in_lead_zone: impl Fn(&str) -> bool,
-) -> Option<(usize, &'a str)> {
-    if shards.iter().any(|shard| shard.leader.is_none()) {
-        return None;
+) -> Option<(ShardId, &'a str)> {
+    let leads = |name: &str| shards.iter().filter(|shard| shard.leader == name).count();
+    let transfers = |from: &str| {
+        let led = shards.iter().filter(|shard| shard.leader == from);
+        Vec::from_iter(led.flat_map(|it| it.successors.iter().map(|to| (it.shard, *to))))
+    };
+    let cost = |name: &str| (!is_in_lead_zone(name), leads(name));
+    let (mut first, (is_outside, most)) = (transfers(own), cost(own));
+    first.sort_by_cached_key(|(_, to)| cost(to));
+    let (mut ways, mut seen) =
+        (VecDeque::from_iter(first.iter().map(|it| (*it, it.1))), Vec::new());
+    while let Some((transfer, name)) = ways.pop_front() {
+        if seen.contains(&name) {
+            continue;
+        }
+        seen.push(name);
+        let (its_outside, its_leads) = cost(name);
+        // Another machine needs no help to give a lead to the zone.
+        if (its_outside, its_leads + 1) < (is_outside, most)
+            && (name == transfer.1 || its_outside == is_outside)
+        {
+            return Some(transfer);
+        }
+        if (its_outside, its_leads + 1) == (is_outside, most) {
+            ways.extend(transfers(name).into_iter().map(|(_, next)| (transfer, next)));
+        }
     }
-    let leads = |name: &str| shards.iter().filter(|shard| shard.leader == Some(name)).count();
-    let transfers = shards
-        .iter()
-        .enumerate()
-        .flat_map(|(at, shard)| shard.successors.iter().map(move |name| (at, name.as_str())));
-    let cost = |name: &str, more| (!is_in_lead_zone(name), leads(name) + more);
-    let best = transfers.filter(|(_, to)| is_steady(to)).min_by_key(|(_, to)| cost(to, 0));
-    best.filter(|(_, to)| cost(to, 1) < cost(own, 0))
+    None
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const MACHINES: [&str; 3] = ["a", "b", "c"];
+    const MACHINES: [&str; 4] = ["a", "b", "c", "d"];
 
-    /// Lets all machines decide at the same time, until none has anything to do. Returns how many
-    /// shards each one leads then, and the number of transfers.
-    fn spread(leaders: &mut [&'static str], unsteady: &str, zone: &str) -> ([usize; 3], usize) {
-        let decide = |leaders: &[&'static str], own: &str| {
-            let others = MACHINES.iter().filter(|it| **it != own).map(|it| (*it).to_owned());
-            let others = Vec::from_iter(others);
-            let shard = |leader: &&'static str| Shard {
-                leader: Some(*leader),
-                successors: if *leader == own { &others } else { &[] },
-            };
-            let shards = Vec::from_iter(leaders.iter().map(shard));
-            let (at, to) =
-                next_transfer(own, &shards, |name| name != unsteady, |name| zone.contains(name))?;
-            Some((at, *MACHINES.iter().find(|it| **it == to)?))
-        };
+    /// Each shard has the names of the machines that could lead it, its leader first. Lets all
+    /// machines decide at the same time, until none has anything to do. Returns how many shards
+    /// each one leads then, and the number of transfers.
+    fn spread(voters: &[&'static str], zone: &str) -> ([usize; 4], usize) {
+        let mut leaders = Vec::from_iter(voters.iter().map(|names| &names[..1]));
         let mut count = 0;
         loop {
-            let transfers = Vec::from_iter(MACHINES.iter().filter_map(|own| decide(leaders, own)));
+            let shard = |(at, leader): (u16, &&'static str)| {
+                let is_other = |it: &&str| it != leader && voters[usize::from(at)].contains(it);
+                let successors = MACHINES.into_iter().filter(is_other).collect();
+                Shard { shard: ShardId(at), leader, successors }
+            };
+            let shards = Vec::from_iter((0..).zip(&leaders).map(shard));
+            let decide = |own| next_transfer(own, &shards, |name| zone.contains(name));
+            let transfers = Vec::from_iter(MACHINES.into_iter().filter_map(decide));
             if transfers.is_empty() {
-                return (
-                    MACHINES.map(|own| leaders.iter().filter(|it| **it == own).count()),
-                    count,
-                );
+                let leads = |own| leaders.iter().filter(|it| **it == own).count();
+                return (MACHINES.map(leads), count);
             }
             count += transfers.len();
             assert!(count < 100, "no end: {leaders:?}");
-            transfers.into_iter().for_each(|(at, to)| leaders[at] = to);
+            transfers.into_iter().for_each(|(at, to)| leaders[usize::from(at.0)] = to);
         }
     }
 
     #[test]
     fn from_any_start_the_leads_end_up_even() {
         for start in 0..3_usize.pow(7) {
-            let mut leaders: [_; 7] = std::array::from_fn(|at| {
-                MACHINES[start / 3_usize.pow(u32::try_from(at).unwrap()) % 3]
-            });
-            let (mut leads, _) = spread(&mut leaders, "", "");
+            let voters = (0..7).map(|at| ["abc", "bca", "cab"][start / 3_usize.pow(at) % 3]);
+            let (mut leads, _) = spread(&Vec::from_iter(voters), "");
             leads.sort_unstable();
-            assert_eq!(leads, [2, 2, 3], "{start}");
+            assert_eq!(leads, [0, 2, 2, 3], "{start}");
         }
     }
 
     #[test]
-    fn no_more_leads_move_than_must_and_none_to_a_machine_that_is_not_steady() {
-        assert_eq!(spread(&mut ["a"; 6], "", ""), ([2, 2, 2], 4));
-        assert_eq!(spread(&mut ["a"; 6], "c", ""), ([3, 3, 0], 3));
+    fn no_more_leads_move_than_must() {
+        assert_eq!(spread(&["abc"; 6], ""), ([2, 2, 2, 0], 4));
+        assert_eq!(spread(&["ab"; 6], ""), ([3, 3, 0, 0], 3));
     }
 
     #[test]
-    fn leads_go_to_the_zone_of_the_policy_while_a_machine_there_is_steady() {
-        assert_eq!(spread(&mut ["a"; 6], "", "bc").0, [0, 3, 3]);
-        assert_eq!(spread(&mut ["a"; 6], "c", "c").0, [3, 3, 0]);
+    fn a_lead_reaches_a_machine_that_shares_no_shard_with_the_one_that_has_too_many() {
+        assert_eq!(spread(&["ab", "ab", "bc", "cd"], ""), ([1; 4], 3));
+    }
+
+    #[test]
+    fn leads_go_to_the_zone_of_the_policy_as_far_as_it_has_voters() {
+        assert_eq!(spread(&["abc"; 6], "bc").0, [0, 3, 3, 0]);
+        assert_eq!(spread(&["ab", "ab", "ab", "ab", "ac", "ac"], "c").0, [2, 2, 2, 0]);
     }
 }

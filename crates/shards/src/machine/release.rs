@@ -1,86 +1,104 @@
 //! Finds the machines that no shard needs. The root removes no others.
 //!
-//! The reports of this machine's members only suggest that. A member may be cut off or behind, and
-//! know nothing of a vote. So a linearizable read of each shard has to confirm it.
+//! The table only suggests that. A row may be old, and a shard's leader may be about to give a vote
+//! by an old wish. So each leader has to confirm its voters: it reads the root, and then its shard.
+//! That happens once for each question, and for each leader.
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
-use quorate_api::Api as _;
-use quorate_api::status::MemberStatus;
-use quorate_env::Mono;
+use quorate_api::placement::Wanted;
+use quorate_api::shards::ShardId;
+use quorate_api::status::{MemberStatus, Role};
+use quorate_api::{Api as _, Status};
 use quorate_node::Node;
 use quorate_node::planted::{self, Planted};
-use quorate_node::shards::ShardReport;
 
 use super::Machine;
+use super::facts::{Facts, has_or_gets_vote};
 use super::rounds::since;
-use super::votes::is_needed;
-use crate::member::REPORT_EVERY;
-
-/// For so long after the root has taken a vote, a shard may still be about to give it.
-const SETTLING: Duration = REPORT_EVERY.saturating_mul(2);
+use crate::member::Member;
 
 #[derive(Default)]
 pub(super) struct Release {
-    /// Since when the reports need each member of the root no more.
-    unneeded: BTreeMap<u64, Mono>,
-    reads: Rc<RefCell<Reads>>,
-}
-
-/// The last reads that all shards have answered.
-#[derive(Default)]
-struct Reads {
-    began: Mono,
-    voters: Vec<Option<Vec<String>>>,
-    /// The next ones have begun.
-    are_under_way: bool,
+    /// On the root's leader: since which of its entries the table needs each machine no more.
+    unneeded: BTreeMap<u64, u64>,
 }
 
 impl Release {
     /// Tells the root which of its members it may remove.
-    pub(super) fn round(
-        &mut self,
-        machine: &Machine,
-        root: &[MemberStatus],
-        reports: &[Arc<ShardReport>],
-    ) {
-        let now = machine.0.env.clock.now();
-        let reported = Vec::from_iter(reports.iter().map(|report| report.voters.as_deref()));
-        let unneeded = root.iter().filter(|row| !is_needed(root, row, &reported));
-        self.unneeded = since(&self.unneeded, unneeded.map(|row| row.node), now);
-        let reads = &mut *self.reads.borrow_mut();
-        let confirmed = Vec::from_iter(reads.voters.iter().map(Option::as_deref));
-        let settled = root.iter().filter_map(|row| {
-            Some((row, *self.unneeded.get(&row.node)? + SETTLING)).filter(|(_, at)| *at <= now)
-        });
-        let (released, open): (Vec<_>, Vec<_>) = settled.partition(|(row, at)| {
-            planted::is(Planted::RemovalOnStaleShard)
-                || (*at <= reads.began && !is_needed(root, row, &confirmed))
-        });
-        machine.root().release(released.iter().map(|(row, _)| row.node));
-        if !open.is_empty() && !std::mem::replace(&mut reads.are_under_way, true) {
-            machine.0.env.tasks.spawn(Box::pin(read(machine.clone(), Rc::clone(&self.reads))));
+    pub(super) fn round(&mut self, machine: &Machine, facts: &Facts) {
+        let is_trusting = planted::is(Planted::RemovalOnStaleShard);
+        let view = |shard| match facts.table.shards.get(&shard) {
+            _ if is_trusting => Some(machine.known(facts, shard)),
+            row => row.map(|row| Arc::clone(&row.status)),
+        };
+        let leads = facts.root.role == Role::Leader;
+        let unneeded = facts.root.members.iter().filter(|it| leads && !is_needed(facts, it, view));
+        self.unneeded = since(&self.unneeded, unneeded.map(|it| it.node), facts.root.applied);
+        let each =
+            facts.shards().map(|it| facts.table.shards.get(&it).map_or(0, |it| it.confirmed));
+        let confirmed = each.min().filter(|_| !is_trusting).unwrap_or(u64::MAX);
+        let released = self.unneeded.iter().filter(|(_, index)| **index <= confirmed);
+        machine.root().release(released.map(|(node, _)| *node));
+        let open = self.unneeded.values().copied().filter(|index| *index > confirmed).max();
+        if leads {
+            machine.root().ask_to_confirm(open.unwrap_or(0));
         }
     }
 }
 
-async fn read(machine: Machine, reads: Rc<RefCell<Reads>>) {
-    let began = machine.0.env.clock.now();
+/// True unless all shards can do without `machine`. A member that is to leave must have done so,
+/// because it may still answer for other machines.
+fn is_needed(
+    facts: &Facts,
+    machine: &MemberStatus,
+    view: impl Fn(ShardId) -> Option<Arc<Status>>,
+) -> bool {
+    let needs = |shard| {
+        let Some(status) = view(shard) else { return true };
+        let row = status.members.iter().find(|row| row.id == machine.id);
+        match facts.wanted(machine, shard) {
+            Wanted::Voter => true,
+            Wanted::Learner => row.is_some_and(has_or_gets_vote),
+            Wanted::Nothing => row.is_some(),
+        }
+    };
+    facts.shards().any(needs)
+        || facts.layout.split.iter().any(|it| it.machines.contains(&machine.id))
+}
+
+/// Confirms the voters of the shard that `member` leads. No change of them may be under way.
+pub(super) async fn confirm(machine: Machine, member: Member) -> bool {
+    // Order matters: each later change of the shard follows a root that is at least so far.
+    let Ok(facts) = machine.current_facts().await else { return false };
     let current = |node: Node| async move {
         node.catch_up().await.ok()?;
         node.shard_report().voters
     };
-    let mut voters = Vec::new();
-    for answer in Vec::from_iter(machine.members().iter().map(|member| member.ask(current))) {
-        voters.push(answer.await.flatten());
-    }
-    let reads = &mut *reads.borrow_mut();
-    reads.are_under_way = false;
-    if voters.iter().all(Option::is_some) {
-        (reads.began, reads.voters) = (began, voters);
+    let Some(voters) = member.ask(current).await.flatten() else { return false };
+    machine.0.confirmed.borrow_mut().insert(member.shard(), (facts.root.applied, voters));
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::votes::tests::{facts, table};
+    use super::*;
+
+    #[test]
+    fn a_machine_is_needed_until_it_is_known_to_have_nothing_that_a_shard_needs() {
+        for (placed, shard, expected) in [
+            ("", Some("A b"), false),
+            ("", Some("A b+"), true),
+            ("", Some("A B"), true),
+            ("", None, true),
+            ("a b", Some("A"), true),
+        ] {
+            let (facts, members) = (facts("A b", placed), shard.map(table));
+            let status = members.map(|members| Arc::new(Status { members, ..Status::default() }));
+            let found = is_needed(&facts, &facts.root.members[1], |_| status.clone());
+            assert_eq!(found, expected, "{placed:?} {shard:?}");
+        }
     }
 }

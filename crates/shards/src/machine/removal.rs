@@ -1,37 +1,45 @@
-//! Removes a machine in two steps. Its process ends when the root removes it, so it first gives up
-//! its votes. If the caller fails in between, the machine is a learner, and the request can be
-//! repeated.
+//! Takes a machine out of the shards. Its process ends when the root removes it, so that comes
+//! last.
+//!
+//! While every machine has every shard, it first becomes a learner. If the caller fails after that,
+//! the request can be repeated. With a placement it is marked in the layout, and the root's leader
+//! empties and removes it.
 
 use std::time::Duration;
 
 use quorate_api::{AdminReply, AdminRequest, Api as _, Caution, Error};
-use quorate_node::shards::STILL_VOTES;
+use quorate_node::shards::{Layout, STILL_VOTES};
 
 use super::Machine;
+use super::facts::Facts;
+use super::placement::Fitness;
 use crate::member::REPORT_EVERY;
 
-/// How long the shards have to follow. Each may have to hand its lead over first.
+/// How long the caller waits for the shards. Each may have to hand its lead over first.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-pub(super) async fn remove(
-    machine: Machine,
-    member: String,
-    caution: Caution,
-) -> Result<AdminReply, Error> {
+type Outcome = Result<AdminReply, Error>;
+
+pub(super) async fn remove(machine: Machine, member: String, caution: Caution) -> Outcome {
     let outcome = remove_carefully(&machine, &member).await;
     let has_failed = matches!(outcome, Ok(AdminReply::Refused(_)) | Err(Error::NotApplied { .. }));
-    if has_failed && caution == Caution::Force {
+    let facts = machine.facts();
+    let is_there = facts.has_placement() && facts.machine(&member).is_some();
+    if caution == Caution::Force && (has_failed || (outcome.is_err() && is_there)) {
         return machine.root().administer(AdminRequest::Leave { member, caution }).await;
     }
     outcome
 }
 
-async fn remove_carefully(machine: &Machine, member: &str) -> Result<AdminReply, Error> {
+async fn remove_carefully(machine: &Machine, member: &str) -> Outcome {
     let (root, clock, caution) = (machine.root(), &machine.0.env.clock, Caution::KeepMajority);
     let leave = || root.administer(AdminRequest::Leave { member: member.to_owned(), caution });
     match leave().await {
         Err(Error::NotApplied { reason, .. }) if reason.ends_with(STILL_VOTES) => {}
         outcome => return outcome,
+    }
+    if machine.current_facts().await?.has_placement() {
+        return empty(machine, member).await;
     }
     match root.administer(AdminRequest::Demote { member: member.to_owned(), caution }).await {
         Ok(AdminReply::Done) => {}
@@ -52,4 +60,66 @@ async fn remove_carefully(machine: &Machine, member: &str) -> Result<AdminReply,
             outcome => return outcome,
         }
     }
+}
+
+async fn empty(machine: &Machine, member: &str) -> Outcome {
+    let order = |facts: &Facts| {
+        let mut next = Layout::clone(&facts.layout);
+        if let Some(row) = facts.machine(member).filter(|it| !next.leaving.contains(&it.node)) {
+            check_room(facts, &row.id)?;
+            next.leaving.push(row.node);
+        }
+        Ok(next)
+    };
+    match machine.change_layout(order).await? {
+        AdminReply::Done => {}
+        refusal => return Ok(refusal),
+    }
+    let clock = &machine.0.env.clock;
+    let deadline = clock.now() + PATIENCE;
+    while clock.now() < deadline {
+        clock.sleep(REPORT_EVERY).await;
+        if machine.facts().machine(member).is_none() {
+            return Ok(AdminReply::Done);
+        }
+    }
+    Err(Error::unknown(format!(
+        "{member} is being emptied, and is removed when its shards have moved: see `quorate shard \
+         list`. Keep it running until then"
+    )))
+}
+
+/// Checks that the other machines can take the votes of the machine `name`.
+fn check_room(facts: &Facts, name: &str) -> Result<(), String> {
+    let mut cluster = facts.cluster();
+    if let Some(host) = cluster.hosts.get_mut(name) {
+        host.fitness = Fitness::Leaving(String::new());
+    }
+    cluster.repair();
+    cluster.obstacle(|it| it == name).map_or(Ok(()), Err)
+}
+
+/// A learner votes in no shard, so the others must have room.
+pub(super) async fn demote(machine: Machine, member: String, caution: Caution) -> Outcome {
+    let facts = machine.facts();
+    let row = facts.machine(&member).filter(|_| facts.has_placement() && caution != Caution::Force);
+    if let Some(why) = row.and_then(|row| check_room(&facts, &row.id).err()) {
+        return Ok(AdminReply::Refused(why));
+    }
+    machine.root().administer(AdminRequest::Demote { member, caution }).await
+}
+
+/// Also takes back the removal of a machine that is being emptied.
+pub(super) async fn promote(machine: Machine, member: String) -> Outcome {
+    let facts = machine.facts();
+    let Some(row) = facts.machine(&member).filter(|it| facts.layout.leaving.contains(&it.node))
+    else {
+        return machine.root().administer(AdminRequest::Promote { member }).await;
+    };
+    let keep = |facts: &Facts| {
+        let mut next = Layout::clone(&facts.layout);
+        next.leaving.retain(|node| *node != row.node);
+        Ok(next)
+    };
+    machine.change_layout(keep).await
 }

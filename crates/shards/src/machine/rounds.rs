@@ -1,37 +1,44 @@
 //! Keeps the members of a machine in step, a few times a second. A round reads their reports, tells
-//! each member what it must know, and starts the changes that [`votes`] and [`leads`] ask for.
+//! each member what it must know, reports to the root's leader, and starts the changes that are due.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_api::placement::Wanted;
 use quorate_api::shards::ShardId;
-use quorate_api::status::{MemberStatus, Role};
+use quorate_api::status::Role;
 use quorate_api::versioned::first;
 use quorate_api::{AdminReply, AdminRequest, Api as _, Status};
 use quorate_env::Mono;
 use quorate_node::planted::{self, Planted};
-use quorate_node::shards::ShardReport;
+use quorate_node::shards::Row;
 use tokio::sync::mpsc;
 
-use super::release::Release;
-use super::{Machine, leads, votes};
+use super::facts::Facts;
+use super::release::{self, Release};
+use super::{Machine, Work, leads, members, moves, votes};
 use crate::member::{Member, REPORT_EVERY};
 
 /// A machine gets leads only when it has been reachable for so long. One that keeps crashing would
 /// take them down each time.
 const STEADY: Duration = Duration::from_secs(3);
-/// The pause after a change that has failed.
-const FAILED_CHANGE_PAUSE: Duration = Duration::from_secs(1);
 /// No other transfer follows one that has failed for so long. Each attempt delays a shard's writes.
 const FAILED_TRANSFER_PAUSE: Duration = Duration::from_secs(30);
 /// A shard that is behind the root's users, functions and settings for so long is reported.
 const COPY_TIME: Duration = Duration::from_secs(3);
+/// How often a machine reports to the root's leader, unless leaders or members have changed.
+const TABLE_EVERY: Duration = Duration::from_secs(1);
+
+type Rows = BTreeMap<ShardId, Row>;
 
 pub(super) struct Rounds {
     machine: Machine,
-    /// The version of the layout and the number of each shard's leader, at the last round.
-    told: (u64, Vec<u64>),
+    /// At the last round: the version of the layout, the last leader of each shard, and the leaders
+    /// that the members which serve know.
+    told: (u64, Vec<u64>, Vec<(ShardId, u64)>),
+    /// When it has last reported, and what of that can't wait.
+    reported: (Mono, Vec<u64>),
     /// Since when the root reaches each machine.
     reachable: BTreeMap<String, Mono>,
     release: Release,
@@ -41,8 +48,8 @@ pub(super) struct Rounds {
 
 impl Rounds {
     pub(super) fn new(machine: Machine) -> Self {
-        let (reachable, release, uncopied) = Default::default();
-        Self { machine, told: (0, Vec::new()), reachable, release, uncopied }
+        let (told, reported, reachable, release, uncopied) = Default::default();
+        Self { machine, told, reported, reachable, release, uncopied }
     }
 
     pub(super) async fn run(mut self, mut news: mpsc::Receiver<()>) {
@@ -60,46 +67,67 @@ impl Rounds {
         }
     }
 
-    fn reports(&self) -> Vec<Arc<ShardReport>> {
-        self.machine.members().iter().map(Member::report).collect()
-    }
-
     fn round(&mut self) {
-        let (reports, parts) = (self.reports(), &self.machine.0);
-        let leaders = Vec::from_iter(reports.iter().map(|report| report.status.leader));
-        let version = self.machine.layout().map_or(0, |layout| layout.version);
-        if std::mem::replace(&mut self.told, (version, leaders)) != self.told {
-            parts.changes.send_replace(());
-        }
-        if reports.iter().all(|report| !report.status.loading) {
-            parts.is_loading.set(false);
+        let (machine, mut facts) = (self.machine.clone(), self.machine.facts());
+        self.signal_changes(&facts);
+        if machine.members().iter().all(|member| !member.status().loading) {
+            machine.0.is_loading.set(false);
         }
         self.tell_members();
-        if parts.is_draining.get() {
+        if machine.0.is_draining.get() || self.has_to_end() {
             return;
         }
-        let end = |member: &Member| Some(format!("shard {}: {}", member.shard(), member.end()?));
-        if let Some(why) = self.machine.members().iter().find_map(end) {
-            parts.end.send_replace(Some(why));
-            return;
-        }
-        let root = parts.root.status();
-        self.release.round(&self.machine, &root.members, &reports);
-        self.follow_root(&root.members, &reports);
+        self.watch_copies();
+        let rows = machine.rows(&facts);
+        self.report(&facts, &rows);
+        facts.table = machine.root().table();
+        self.release.round(&machine, &facts);
+        moves::steer(&machine, &facts);
+        members::follow(&machine, &facts);
+        self.follow_root(&facts, &rows);
         if !planted::is(Planted::LeadsStay) {
-            self.spread_leads(&root, &reports);
+            self.spread_leads(&facts, &rows);
         }
-        self.watch_copies(&reports);
+    }
+
+    fn signal_changes(&mut self, facts: &Facts) {
+        let machine = &self.machine;
+        let leaders = facts.shards().map(|shard| machine.known(facts, shard).last_leader);
+        let serving = machine.members().into_iter().filter(Member::serves);
+        let own = serving.map(|member| (member.shard(), member.status().leader));
+        let now = (facts.layout.version, leaders.collect(), own.collect());
+        if std::mem::replace(&mut self.told, now) != self.told {
+            machine.0.changes.send_replace(());
+        }
+    }
+
+    /// Deletes the members that their shards have removed. Any other that has ended ends the
+    /// process.
+    fn has_to_end(&self) -> bool {
+        let machine = &self.machine;
+        for member in machine.members() {
+            let (shard, Some(why)) = (member.shard(), member.end()) else { continue };
+            if member.was_removed() {
+                // A machine that is removed keeps what it has, for a recovery.
+                if !machine.root().was_removed() {
+                    machine.begin_to_stop(shard);
+                }
+            } else if !machine.0.working.borrow().contains(&Work::Leave(shard)) {
+                machine.0.end.send_replace(Some(format!("shard {shard}: {why}")));
+                return true;
+            }
+        }
+        false
     }
 
     /// Only the machine that leads a shard keeps it up to date, so only that one can judge.
-    fn watch_copies(&mut self, reports: &[Arc<ShardReport>]) {
+    fn watch_copies(&mut self) {
         let parts = &self.machine.0;
         let (now, due) = (parts.env.clock.now(), parts.root.shared_revision());
-        let all = self.machine.members().into_iter().zip(reports);
+        let all = self.machine.members().into_iter().map(|it| (it.shard(), it.report()));
         let behind =
             all.filter(|(_, it)| it.status.role == Role::Leader && it.copied_revision < due);
-        let behind = behind.map(|(member, report)| (member.shard(), report.copied_revision));
+        let behind = behind.map(|(shard, report)| (shard, report.copied_revision));
         self.uncopied = since(&self.uncopied, behind, now);
         let late = self.uncopied.iter().filter(|(_, at)| now.since(**at) >= COPY_TIME);
         *parts.lack_copy.borrow_mut() = late.map(|((shard, _), _)| *shard).collect();
@@ -116,74 +144,99 @@ impl Rounds {
         }
     }
 
+    fn report(&mut self, facts: &Facts, rows: &Rows) {
+        let (machine, now) = (&self.machine, self.machine.0.env.clock.now());
+        let mut urgent = vec![facts.root.leader, machine.directories() as u64];
+        for Row { status, confirmed, .. } in
+            rows.values().filter(|it| it.status.role == Role::Leader)
+        {
+            urgent.extend([status.term, *confirmed]);
+            urgent.extend(status.members.iter().flat_map(|it| [it.node, it.voter.into()]));
+        }
+        let is_due = urgent != self.reported.1 || now.since(self.reported.0) >= TABLE_EVERY;
+        if is_due && facts.layout.version != 0 {
+            self.reported = (now, urgent);
+            machine.root().report(machine.load(&facts.root), rows.clone());
+        }
+    }
+
     /// Starts the next change of members in each shard that this machine leads.
-    fn follow_root(&self, root: &[MemberStatus], reports: &[Arc<ShardReport>]) {
-        for (member, report) in self.machine.members().iter().zip(reports) {
-            let shard = Arc::clone(&report.status);
-            if shard.role == Role::Leader && votes::next_step(root, &shard.members).is_some() {
-                let work = change_members(self.machine.clone(), member.clone(), shard);
-                self.change(member, work);
+    fn follow_root(&self, facts: &Facts, rows: &Rows) {
+        for (shard, row) in rows.iter().filter(|(_, row)| row.status.role == Role::Leader) {
+            let Some(member) = self.machine.member(*shard) else { continue };
+            let (machine, work) = (self.machine.clone(), Work::Shard(*shard));
+            if row.confirmed < facts.table.asked {
+                self.machine.begin(work, release::confirm(machine, member));
+            } else if votes::next_step(facts, *shard, &row.status.members).is_some() {
+                self.machine.begin(work, change_members(machine, member, Arc::clone(&row.status)));
             }
         }
     }
 
     /// Hands one lead over, if this machine has too many.
-    fn spread_leads(&mut self, root: &Status, reports: &[Arc<ShardReport>]) {
-        let now = self.machine.0.env.clock.now();
+    fn spread_leads(&mut self, facts: &Facts, rows: &Rows) {
+        let (parts, root) = (&self.machine.0, &facts.root);
+        let now = parts.env.clock.now();
         let alive = root.members.iter().filter(|machine| machine.alive);
         self.reachable = since(&self.reachable, alive.map(|machine| machine.id.clone()), now);
-        let parts = &self.machine.0;
-        if now < parts.next_transfer.get() || !parts.changing.borrow().is_empty() {
+        let is_changing = parts.working.borrow().iter().any(|it| matches!(it, Work::Shard(_)));
+        let is_unled = |it: &Status| it.leader == 0 && it.role != Role::Learner;
+        if now < parts.next_transfer.get()
+            || is_changing
+            || rows.values().any(|it| is_unled(&it.status))
+        {
             return;
         }
-        let is_steady =
-            |name: &str| self.reachable.get(name).is_some_and(|at| now.since(*at) >= STEADY);
+        let shards = Vec::from_iter(facts.shards().filter_map(|it| self.lead_of(facts, rows, it)));
         let zone = root.policy.as_ref().and_then(|policy| policy.lead_in.as_ref());
-        let is_in_zone =
-            |name: &str| root.members.iter().any(|it| it.id == name && Some(&it.zone) == zone);
-        let shards = Vec::from_iter(reports.iter().map(|report| leads::Shard::of(report)));
-        let Some((at, to)) = leads::next_transfer(&root.id, &shards, is_steady, is_in_zone) else {
-            return;
-        };
-        if let Some(member) = self.machine.members().get(at) {
-            let work = ask_leader(
-                member.clone(),
-                AdminRequest::Transfer { to: Some(to.to_owned()) },
-                None,
-            );
-            let machine = self.machine.clone();
-            self.change(member, async move {
-                let is_done = work.await;
-                if !is_done {
-                    machine.0.next_transfer.set(machine.0.env.clock.now() + FAILED_TRANSFER_PAUSE);
-                }
-                is_done
-            });
-        }
+        let is_in_zone = |name: &str| facts.machine(name).is_some_and(|it| Some(&it.zone) == zone);
+        let Some((shard, to)) = leads::next_transfer(&root.id, &shards, is_in_zone) else { return };
+        let Some(member) = self.machine.member(shard) else { return };
+        let work = ask_leader(member, AdminRequest::Transfer { to: Some(to.to_owned()) }, None);
+        // The leads of shards that it lacks are known only from the table. If all machines went on
+        // in step with that, they could hand the same leads back and forth.
+        let chance = Duration::from_millis(parts.env.rng.below(1000));
+        let pause = if facts.has_placement() { TABLE_EVERY + chance } else { Duration::ZERO };
+        let machine = self.machine.clone();
+        self.machine.begin(Work::Shard(shard), async move {
+            let is_done = work.await;
+            let pause = if is_done { pause } else { FAILED_TRANSFER_PAUSE };
+            machine.0.next_transfer.set(machine.0.env.clock.now() + pause);
+            is_done
+        });
     }
 
-    /// Runs `work`, which says whether it has succeeded, unless the shard is being changed already.
-    fn change(&self, member: &Member, work: impl Future<Output = bool> + 'static) {
-        let (machine, shard) = (self.machine.clone(), member.shard());
-        if machine.0.changing.borrow().contains(&shard) {
-            return;
-        }
-        machine.0.changing.borrow_mut().push(shard);
-        self.machine.0.env.tasks.spawn(Box::pin(async move {
-            // The next decision needs a report that shows the result.
-            let pause = if work.await { REPORT_EVERY } else { FAILED_CHANGE_PAUSE };
-            machine.0.env.clock.sleep(pause).await;
-            machine.0.changing.borrow_mut().retain(|it| *it != shard);
-        }));
+    /// Who leads `shard`, and who could.
+    fn lead_of<'a>(
+        &self,
+        facts: &'a Facts,
+        own: &'a Rows,
+        shard: ShardId,
+    ) -> Option<leads::Shard<'a>> {
+        let now = self.machine.0.env.clock.now();
+        let rows = own.get(&shard).into_iter().chain(facts.table.shards.get(&shard));
+        let leader = rows.clone().flat_map(|row| &row.status.members).find(|it| it.leader)?;
+        let is_fit = |name: &&str| {
+            self.reachable.get(*name).is_some_and(|at| now.since(*at) >= STEADY)
+                && facts.machine(name).is_some_and(|it| facts.wanted(it, shard) == Wanted::Voter)
+                && !facts.is_being_split(shard)
+        };
+        let of_leader = rows.filter(|row| row.status.id == leader.id).take(1);
+        let successors = of_leader.flat_map(|row| &row.successors).map(String::as_str);
+        Some(leads::Shard {
+            shard,
+            leader: &leader.id,
+            successors: successors.filter(is_fit).collect(),
+        })
     }
 }
 
 /// Since when each of `present` has been so, without a break.
-pub(super) fn since<K: Ord>(
-    before: &BTreeMap<K, Mono>,
+pub(super) fn since<K: Ord, T: Copy>(
+    before: &BTreeMap<K, T>,
     present: impl Iterator<Item = K>,
-    now: Mono,
-) -> BTreeMap<K, Mono> {
+    now: T,
+) -> BTreeMap<K, T> {
     present
         .map(|key| (before.get(&key).copied().unwrap_or(now), key))
         .map(|(at, key)| (key, at))
@@ -197,8 +250,8 @@ async fn change_members(machine: Machine, member: Member, shard: Arc<Status>) ->
     if !planted::is(Planted::RemovalOnStaleRoot) && machine.root().catch_up().await.is_err() {
         return false;
     }
-    let root = machine.root().status().members;
-    let Some((step, row)) = votes::next_step(&root, &shard.members) else { return true };
+    let step = votes::next_step(&machine.facts(), member.shard(), &shard.members);
+    let Some((step, row)) = step else { return true };
     ask_leader(member, step.request(row), Some(row.node)).await
 }
 

@@ -1,12 +1,20 @@
-//! How the members of a shard follow those of the root: a pure function of both tables.
+//! How the members of a shard follow what the root wants: a pure function of both tables.
 //!
-//! A machine asks to be added to each shard by itself, as a learner. All else is decided here. A
-//! shard gives a vote before it takes one, so it never has fewer voters than the root asks for.
+//! A machine asks by itself to be added to a shard, as a learner, and to be removed when it is one
+//! again. All else is decided here. A shard gives a vote before it takes one, so it never has fewer
+//! voters than the root asks for.
 
 use quorate_api::limits::VOTERS_MAX;
+use quorate_api::placement::Wanted;
+use quorate_api::shards::ShardId;
 use quorate_api::status::{MemberStatus, Wish};
 use quorate_api::{AdminRequest, Caution};
 use quorate_node::planted::{self, Planted};
+
+use super::facts::Facts;
+
+/// A member that is to leave, and has been silent for so long, does not do it by itself.
+const SILENT_MS: u64 = 3000;
 
 /// What happens to a member of a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,54 +37,43 @@ impl Step {
     }
 }
 
-/// True if `machine` should vote in the shards. In a replacement they go first, because the old
-/// machine's process ends with the root's step.
-fn should_vote(root: &[MemberStatus], machine: &MemberStatus) -> bool {
-    let is_replaced = root.iter().any(|it| it.wish == Wish::Replaces(machine.node));
-    let replaces = root.iter().any(|it| it.voter && machine.wish == Wish::Replaces(it.node));
-    (machine.voter || replaces) && !is_replaced
-}
-
-/// True unless all shards can do without `machine`. `voters` has those of each shard, if known.
-pub(super) fn is_needed(
-    root: &[MemberStatus],
-    machine: &MemberStatus,
-    voters: &[Option<&[String]>],
-) -> bool {
-    should_vote(root, machine)
-        || voters.iter().any(|names| names.is_none_or(|names| names.contains(&machine.id)))
-}
-
-/// The next change of the members of `shard`, and whom it is about.
+/// The next change of the members of `shard`, which has these `rows`, and whom it is about.
 pub(super) fn next_step<'a>(
-    root: &[MemberStatus],
-    shard: &'a [MemberStatus],
+    facts: &Facts,
+    shard: ShardId,
+    rows: &'a [MemberStatus],
 ) -> Option<(Step, &'a MemberStatus)> {
-    let wanted = root.iter().filter(|machine| should_vote(root, machine)).count();
-    let voters = shard.iter().filter(|row| row.voter).count();
+    let voters = rows.iter().filter(|row| row.voter).count();
+    let has_enough = voters > facts.voters(shard).len()
+        || voters == VOTERS_MAX
+        || planted::is(Planted::MoveTakesVoteFirst);
     let step = |row: &MemberStatus| {
-        let Some(machine) = root.iter().find(|machine| machine.id == row.id) else {
-            return Some(Step::Remove);
-        };
-        match (should_vote(root, machine), row.voter, row.wish == Wish::Vote) {
-            (true, false, false) if voters < VOTERS_MAX => Some(Step::Promote),
-            (false, true, _) if planted::is(Planted::ShardsKeepVotes) => None,
-            (false, true, _) if voters > wanted || voters == VOTERS_MAX => Some(Step::Demote),
-            (false, false, true) => Some(Step::Demote),
+        let Some(machine) = facts.machine(&row.id) else { return Some(Step::Remove) };
+        match (facts.wanted(machine, shard), row.voter, row.wish == Wish::Vote) {
+            (Wanted::Voter, false, false) if voters < VOTERS_MAX => Some(Step::Promote),
+            (Wanted::Voter, ..) => None,
+            (_, true, _) if planted::is(Planted::ShardsKeepVotes) => None,
+            (_, true, _) => has_enough.then_some(Step::Demote),
+            (_, false, true) => Some(Step::Demote),
+            (Wanted::Nothing, false, false) if row.silent_ms >= SILENT_MS => Some(Step::Remove),
             _ => None,
         }
     };
-    let steps = shard.iter().filter_map(|row| Some((step(row)?, row)));
+    let steps = rows.iter().filter_map(|row| Some((step(row)?, row)));
     // What can't cost the majority comes first, so that a refusal holds nothing else up.
     steps.min_by_key(|(_, row)| (row.voter, row.alive, row.leader))
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
+    use quorate_api::Status;
+    use quorate_api::shards::ShardMap;
+    use quorate_node::shards::Layout;
+
     use super::*;
 
     /// Capitals vote. `d>a` is to replace `A`, `d+` is about to vote, and `C!` is down.
-    fn table(text: &str) -> Vec<MemberStatus> {
+    pub(in crate::machine) fn table(text: &str) -> Vec<MemberStatus> {
         let number = |name: &str| u64::from(name.as_bytes()[0].to_ascii_lowercase());
         let row = |word: &str| {
             let voter = word.starts_with(char::is_uppercase);
@@ -86,14 +83,28 @@ mod tests {
                 None => Wish::StaysLearner,
             };
             let (node, id, alive) = (number(word), word[..1].to_lowercase(), !word.contains('!'));
-            MemberStatus { node, id, voter, wish, alive, ..MemberStatus::default() }
+            let silent_ms = if alive { 0 } else { SILENT_MS };
+            MemberStatus { node, id, voter, wish, alive, silent_ms, ..MemberStatus::default() }
         };
         text.split(' ').map(row).collect()
     }
 
+    /// One shard, with a placement unless `placed` is empty.
+    pub(in crate::machine) fn facts(root: &str, placed: &str) -> Facts {
+        let names = Vec::from_iter(placed.split_whitespace().map(str::to_owned));
+        let placement = if names.is_empty() { Vec::new() } else { vec![names] };
+        let layout = Layout { map: ShardMap::even(1).into(), placement, ..Layout::default() };
+        let root = Status { members: table(root), ..Status::default() };
+        Facts { root, layout: layout.into(), ..Facts::default() }
+    }
+
     fn step(root: &str, shard: &str) -> String {
+        placed_step(root, "", shard)
+    }
+
+    fn placed_step(root: &str, placed: &str, shard: &str) -> String {
         let shard = table(shard);
-        let step = next_step(&table(root), &shard);
+        let step = next_step(&facts(root, placed), ShardId::FIRST, &shard);
         step.map(|(step, row)| format!("{step:?} {}", row.id)).unwrap_or_default()
     }
 
@@ -126,10 +137,13 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_is_needed_until_it_is_known_to_vote_in_no_shard() {
-        let (root, a, both) = (table("A b"), ["a".to_owned()], ["a".to_owned(), "b".to_owned()]);
-        let needs = |at: usize, second| is_needed(&root, &root[at], &[Some(&a[..]), second]);
-        assert!(needs(0, Some(&a[..])) && needs(1, Some(&both[..])) && needs(1, None));
-        assert!(!needs(1, Some(&a[..])));
+    fn with_a_placement_only_that_counts_and_a_member_that_answers_leaves_by_itself() {
+        let step = |shard| placed_step("A B C d+", "b c d", shard);
+        assert_eq!(step("A B C"), "");
+        assert_eq!(step("A B C d"), "Promote d");
+        assert_eq!(step("A B C D"), "Demote a");
+        assert_eq!(step("a B C D"), "");
+        assert_eq!(step("a! B C D"), "Remove a");
+        assert_eq!(placed_step("a B C D", "b c d", "a! B C D"), "", "a replica for reads");
     }
 }

@@ -8,8 +8,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::Waker;
 
 use quorate_api::shards::ShardId;
+use quorate_api::versioned::first;
 use quorate_env::tasks::{Job, Task};
 use quorate_env::{Lane, Tasks, Usage};
+use tokio::sync::watch;
 use tracing::{Instrument as _, Span};
 
 /// How many lanes called `name` all shards have together.
@@ -48,6 +50,37 @@ pub(super) struct ShardTasks {
     lanes: SharedLanes,
     shard: ShardId,
     span: Span,
+    stop: Stop,
+}
+
+/// Ends all tasks of a member. Each task and each job has a receiver for as long as it exists.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Stop(watch::Sender<bool>);
+
+impl Stop {
+    /// Resolves when the tasks are dropped, and the jobs are done.
+    pub(super) async fn all(&self) {
+        self.0.send_replace(true);
+        self.0.closed().await;
+    }
+
+    /// Makes a task end with the member. It counts from now on, although it is made later.
+    pub(super) fn limit(&self) -> impl FnOnce(Task) -> Task + Send + use<> {
+        let mut stop = self.0.subscribe();
+        move |task| {
+            Box::pin(async move {
+                first(async { drop(stop.wait_for(|stop| *stop).await) }, task).await;
+            })
+        }
+    }
+
+    fn count(&self, job: Job) -> impl FnOnce() + Send + use<> {
+        let running = self.0.subscribe();
+        move || {
+            job();
+            drop(running);
+        }
+    }
 }
 
 struct LateLane {
@@ -64,7 +97,11 @@ impl ShardTasks {
     pub(super) fn new(machine: Arc<dyn Tasks>, lanes: SharedLanes, shard: ShardId) -> Self {
         // At the level of errors, so that the lines of every level have it.
         let span = tracing::error_span!(parent: None, "shard", shard = shard.0);
-        Self { machine, lanes, shard, span }
+        Self { machine, lanes, shard, span, stop: Stop::default() }
+    }
+
+    pub(super) fn stop(&self) -> Stop {
+        self.stop.clone()
     }
 
     pub(super) fn span(&self) -> Span {
@@ -94,7 +131,7 @@ impl ShardTasks {
 
 impl Tasks for ShardTasks {
     fn spawn(&self, task: Task) {
-        self.machine.spawn(Box::pin(task.instrument(self.span())));
+        self.machine.spawn(Box::pin(self.stop.limit()(task).instrument(self.span())));
     }
 
     fn spawn_thread(&self, name: &str, main: Box<dyn FnOnce() -> Task + Send>) -> io::Result<()> {
@@ -130,11 +167,11 @@ impl LateLane {
 
 impl Lane for LateLane {
     fn submit(&self, job: Job) {
-        let span = self.tasks.span();
+        let (span, job) = (self.tasks.span(), self.tasks.stop.count(job));
         self.lane().submit(Box::new(move || span.in_scope(job)));
     }
 
     fn run_here(&self, job: Job) {
-        self.lane().run_here(job);
+        self.lane().run_here(Box::new(self.tasks.stop.count(job)));
     }
 }

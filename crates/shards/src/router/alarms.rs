@@ -9,7 +9,7 @@ const CAUSES_MAX: usize = 3;
 pub(super) fn of_machine(of_root: &[Alarm], shards: &[ShardStatus]) -> Vec<Alarm> {
     let mut all = Vec::from_iter(of_root.iter().map(|alarm| (ShardId::ROOT, alarm)));
     for ShardStatus { shard, member, .. } in shards {
-        all.extend(member.alarms.iter().map(|alarm| (*shard, alarm)));
+        all.extend(member.iter().flat_map(|it| &it.alarms).map(|alarm| (*shard, alarm)));
     }
     let of_kind = |kind| Vec::from_iter(all.iter().copied().filter(|(_, it)| it.kind == kind));
     AlarmKind::ALL.into_iter().filter_map(|kind| merged(of_kind(kind), shards.len())).collect()

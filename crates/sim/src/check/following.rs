@@ -2,9 +2,9 @@
 //!
 //! | property | promise |
 //! | --- | --- |
-//! | `shard votes` | each shard has the root's members, and the same ones vote |
+//! | `shard votes` | each shard has the root's members, and the same ones vote. With a placement it has those of that, and no move is left |
 //! | `copies` | each shard has the root's users, functions and settings |
-//! | `leads` | no voter leads two shards more than another, within the zone that the policy prefers |
+//! | `leads` | no voter of a shard leads two shards less than its leader, within the zone that the policy prefers |
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,10 +12,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::acl::Known;
-use quorate_api::shards::{ShardId, ShardMap};
-use quorate_api::status::Role;
+use quorate_api::shards::ShardId;
+use quorate_api::status::{MemberStatus, Role, Wish};
 use quorate_api::{EvictionSettings, KeyEvents, Status};
 use quorate_keyspace::Keyspace;
+use quorate_node::shards::Layout;
 
 use super::violation::Violation;
 
@@ -46,7 +47,7 @@ impl Copied {
 
 /// Judges the members that run, by their groups and statuses. `copied` tells what a group has.
 pub fn check<'a>(
-    map: &ShardMap,
+    layout: &Layout,
     statuses: &[(ShardId, Status)],
     copied: impl Fn(ShardId) -> Option<&'a Copied>,
 ) -> Vec<Violation> {
@@ -58,8 +59,8 @@ pub fn check<'a>(
         return vec![Violation::new("live", "the root has no leader")];
     };
     let (mut violations, mut leaders) = (Vec::new(), Vec::new());
-    for (shard, _) in map.iter() {
-        let (members, mut wanted) = (leader(shard).map(votes), votes(root));
+    for (shard, _) in layout.map.iter() {
+        let (members, mut wanted) = (leader(shard).map(votes), wanted(root, layout, shard));
         // A machine joins the shards by itself, and may have died before.
         let runs = |name: &str| statuses.iter().any(|(_, status)| status.id == name);
         let has_joined = |name: &str| members.as_ref().is_some_and(|all| all.contains_key(name));
@@ -68,14 +69,22 @@ pub fn check<'a>(
             let evidence = format!("shard {shard} has {members:?}, and the root {wanted:?}");
             violations.push(Violation::new("shard votes", evidence));
         }
-        let (own, wanted) = (copied(shard), copied(ShardId::ROOT));
-        if own != wanted {
-            let evidence = format!("shard {shard} has {own:?}, and the root {wanted:?}");
+        let (own, of_root) = (copied(shard), copied(ShardId::ROOT));
+        if own != of_root {
+            let evidence = format!("shard {shard} has {own:?}, and the root {of_root:?}");
             violations.push(Violation::new("copies", evidence));
         }
-        leaders.extend(leader(shard).map(|status| status.id.as_str()));
+        leaders.extend(leader(shard));
+        let runners = statuses.iter().filter(|(of, _)| *of == shard).map(|(_, it)| it.id.as_str());
+        let stray = runners.filter(|it| !wanted.contains_key(it) && votes(root).contains_key(it));
+        let evidence = |name| format!("{name} still has a member of shard {shard}");
+        violations.extend(stray.map(|name| Violation::new("shard votes", evidence(name))));
     }
-    violations.extend(leads(root, &leaders));
+    if !layout.moves.is_empty() || !layout.leaving.is_empty() {
+        let evidence = format!("{:?} and {:?} are left", layout.moves, layout.leaving);
+        violations.push(Violation::new("shard votes", evidence));
+    }
+    violations.extend(leaders.iter().find_map(|leader| leads(root, leader, &leaders)));
     violations
 }
 
@@ -83,15 +92,29 @@ fn votes(status: &Status) -> BTreeMap<&str, bool> {
     status.members.iter().map(|member| (member.id.as_str(), member.voter)).collect()
 }
 
-fn leads(root: &Status, leaders: &[&str]) -> Option<Violation> {
-    let mut voters = Vec::from_iter(root.members.iter().filter(|member| member.voter));
+/// The machines that should have a member of `shard`, and whether it should vote.
+fn wanted<'a>(root: &'a Status, layout: &Layout, shard: ShardId) -> BTreeMap<&'a str, bool> {
+    let Some(placed) = shard.pick(&layout.placement) else { return votes(root) };
+    let is_outside = |it: &MemberStatus| {
+        root.policy.as_ref().is_some_and(|policy| !policy.may_vote_in(&it.zone))
+    };
+    let has_member = |it: &&MemberStatus| {
+        placed.contains(&it.id) || it.wish == Wish::StaysLearner || is_outside(it)
+    };
+    root.members.iter().filter(has_member).map(|it| (&*it.id, placed.contains(&it.id))).collect()
+}
+
+/// Judges the `leader` of one shard.
+fn leads(root: &Status, leader: &Status, leaders: &[&Status]) -> Option<Violation> {
     let zone = root.policy.as_ref().and_then(|policy| policy.lead_in.as_ref());
-    if voters.iter().any(|member| Some(&member.zone) == zone) {
-        voters.retain(|member| Some(&member.zone) == zone);
-    }
-    let names = Vec::from_iter(voters.iter().map(|member| member.id.as_str()));
-    let counts = names.iter().map(|name| leaders.iter().filter(|it| *it == name).count());
-    let is_even = counts.clone().max()? <= counts.clone().min()? + 1;
-    let evidence = || format!("{leaders:?} lead the shards, which {names:?} should share");
-    (!is_even || counts.sum::<usize>() < leaders.len()).then(|| Violation::new("leads", evidence()))
+    let cost = |name: &str, more: usize| {
+        let is_in_zone = root.members.iter().any(|it| it.id == name && Some(&it.zone) == zone);
+        (!is_in_zone, leaders.iter().filter(|it| it.id == name).count() + more)
+    };
+    let better =
+        leader.members.iter().find(|it| it.voter && cost(&it.id, 1) < cost(&leader.id, 0))?;
+    let names = Vec::from_iter(leaders.iter().map(|it| &it.id));
+    let evidence =
+        format!("{names:?} lead the shards, and {} should get one of {}", better.id, leader.id);
+    Some(Violation::new("leads", evidence))
 }

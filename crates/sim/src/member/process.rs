@@ -49,6 +49,17 @@ impl Drop for Process {
     }
 }
 
+/// Is dropped with the tasks of a member. The checks must not keep its node, and so its lock.
+struct Running(ShardId, Weak<Members>);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let Some(members) = self.1.upgrade() else { return };
+        let node = members.running.borrow_mut().remove(&self.0);
+        members.stopped.borrow_mut().extend(node.map(|node| (self.0, node.status().node)));
+    }
+}
+
 #[derive(Debug)]
 struct Starter(u64);
 
@@ -65,7 +76,12 @@ impl ShardStarter for Starter {
             match &started {
                 Ok(node) => {
                     seat.lacks_number.set(node.status().node == 0);
-                    process.members.borrow_mut().insert(shard, node.clone());
+                    process.members.running.borrow_mut().insert(shard, node.clone());
+                    let running = Running(shard, Rc::downgrade(&process.members));
+                    env.tasks.spawn(Box::pin(async move {
+                        let _running = running;
+                        std::future::pending::<()>().await;
+                    }));
                 }
                 Err(error @ StartError::AloneWithDamage(_)) => {
                     tracing::error!(%error, "{}", whole::REFUSED);

@@ -122,6 +122,10 @@ impl Disk for SimDisk {
         self.operate(format_args!("remove {}", path.display()), |device| device.names.remove(path))
     }
 
+    fn remove_dir(&self, dir: &Path) -> io::Result<()> {
+        self.operate(format_args!("rmdir {}", dir.display()), |device| device.names.remove_dir(dir))
+    }
+
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         self.operate(format_args!("sync dir {}", dir.display()), |device| device.sync_dir(dir))
     }

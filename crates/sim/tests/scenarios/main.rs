@@ -28,6 +28,7 @@ mod links;
 mod long;
 mod machines;
 mod memory;
+mod moves;
 mod older_disk;
 mod overtaking;
 mod pipelines;

@@ -31,7 +31,7 @@ fn cut_off(sim: &Sim, group: ShardId, number: u64) {
 }
 
 /// Lets time pass under the checks.
-fn watch_for(sim: &mut Sim, seconds: u64) {
+pub(crate) fn watch_for(sim: &mut Sim, seconds: u64) {
     for _ in 0..10 * seconds {
         sim.run_for(Duration::from_millis(100));
         sim.cluster.watch().look();
@@ -39,7 +39,7 @@ fn watch_for(sim: &mut Sim, seconds: u64) {
 }
 
 /// The properties that are broken now, or have been.
-fn broken(sim: &Sim) -> Vec<&'static str> {
+pub(crate) fn broken(sim: &Sim) -> Vec<&'static str> {
     let all = [sim.cluster.watch().violations(), sim.cluster.watch().differences()].concat();
     all.iter().map(|violation| violation.property).collect()
 }

@@ -268,7 +268,6 @@ fn a_machine_that_dies_at_the_split_does_not_block_the_child_and_forks_later() {
 }
 
 #[test]
-#[ignore = "a member that is stopped does not lose its directory yet"]
 fn a_plan_is_cancelled_and_the_next_one_has_the_same_child() {
     for parent in [ROOT, FIRST] {
         let mut sim = with_keys(3, 3, EngineKind::Memory, parent.0);

@@ -24,6 +24,14 @@ pub(super) async fn are_there(env: &Env, server: &Server) -> bool {
 
 /// True if `shard` has given `member` the role that it has in the root.
 fn has_followed(shard: &Value, member: &Value) -> bool {
+    if let Some(placed) = shard["placement"].as_array() {
+        let row = members(shard).find(|row| row["id"] == member["id"]);
+        let votes = row.is_some_and(|row| row["voter"] == true);
+        let is_there = row.is_some_and(|row| row["alive"] == true);
+        // The placement gives the votes of a learner to other machines, one after the other.
+        let should = placed.contains(&member["id"]) && member["wish"] != "learner";
+        return votes == should && (is_there || !should);
+    }
     let Some(row) = members(shard).find(|row| row["id"] == member["id"]) else {
         // A node adds itself to the shards, so one that is down can't be waited for.
         return member["voter"] != true && member["alive"] != true && shard["leader"].is_string();

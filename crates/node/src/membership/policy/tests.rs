@@ -28,7 +28,7 @@ fn well<'a>(policy: &'a MemberPolicy, voters: &[&'a str], spares: &[&'a str]) ->
         gets_snapshot: false,
     });
     let (leader, members) = (NodeId(1), members.collect());
-    Situation { policy, leader, members, since_swap: LONG, may_move_lead: true }
+    Situation { policy, leader, members, since_swap: LONG, may_move_lead: true, may_shrink: false }
 }
 
 fn silence(member: &mut Observed<'_>, time: Duration) {
@@ -50,10 +50,23 @@ fn take(situation: &mut Situation<'_>, step: Step) {
             give(new, Role::Voter);
         }
         Step::Promote(new) => give(new, Role::Voter),
+        Step::Demote(old) => give(old, Role::Spare),
         Step::HandOver(new) => situation.leader = new,
         Step::Forget(old) => situation.members.retain(|it| it.node != old),
     }
     situation.since_swap = LONG;
+}
+
+#[test]
+fn with_a_placement_voters_beyond_the_policy_become_spares_and_the_zones_stay_spread() {
+    let policy = MemberPolicy::default();
+    let mut now = well(&policy, &["a", "a", "b", "b", "c", "c"], &[]);
+    assert_eq!(reason(&now), "");
+    now.may_shrink = true;
+    while let Some((step, _)) = decide(&now) {
+        take(&mut now, step);
+    }
+    assert_eq!(Vec::from_iter(now.voters().map(|it| it.name)), ["n1", "n4", "n6"]);
 }
 
 #[test]
@@ -141,6 +154,7 @@ fn check(now: &Situation<'_>, step: Step) {
             assert!(voters < policy.voters && new.role == Role::Spare);
             assert!(new.kept_up.is_some() && policy.may_vote_in(new.zone));
         }
+        Step::Demote(_) => unreachable!("no step lowers the number of voters"),
         Step::HandOver(new) => {
             assert!(new != now.leader && now.may_move_lead && all_are_well);
             assert!(member(new).role == Role::Voter && member(new).fit >= steady);

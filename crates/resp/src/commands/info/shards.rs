@@ -15,10 +15,10 @@ pub(super) fn describe(facts: &Facts<'_>, lines: &mut Lines) {
     }
 }
 
-fn of_shard(ShardStatus { slots, member: own, lacks_copy, .. }: &ShardStatus) -> Lines {
-    let mut lines = Lines::default();
+fn of_shard(shard @ ShardStatus { slots, known, lacks_copy, .. }: &ShardStatus) -> Lines {
+    let (mut lines, own) = (Lines::default(), shard.nearest());
     lines.put("slots", slots);
-    lines.put("raft_role", own.role.as_str());
+    lines.put("raft_role", shard.role());
     lines.put("state_digest", format_args!("{:016x}", own.digest));
     lines.put("clock_ahead_ms", own.clock_ahead_ms);
     for (name, number) in [
@@ -28,7 +28,7 @@ fn of_shard(ShardStatus { slots, member: own, lacks_copy, .. }: &ShardStatus) ->
         ("commit_index", own.commit),
         ("applied_index", own.applied),
         ("log_last_index", own.log_last),
-        ("keys", own.keys()),
+        ("keys", known.keys()),
         ("used_memory", own.engine_memory_bytes),
         ("data_bytes", own.data_bytes()),
         ("disk_bytes", own.disk_bytes()),

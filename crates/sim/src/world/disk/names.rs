@@ -132,6 +132,15 @@ impl Names {
         self.durable.dirs.extend(dir.ancestors().map(Path::to_owned));
     }
 
+    /// It is durable at once, as a new directory is.
+    pub(crate) fn remove_dir(&mut self, dir: &Path) -> io::Result<()> {
+        if !self.list(dir)?.is_empty() {
+            return Err(io::ErrorKind::DirectoryNotEmpty.into());
+        }
+        self.vanish_dir(dir);
+        Ok(())
+    }
+
     pub(crate) fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         if !self.is_dir(dir) {
             return Err(io::ErrorKind::NotFound.into());

@@ -1,0 +1,171 @@
+//! The bytes of a report or a table. What follows them is ignored, so that later versions can add
+//! to them.
+
+use bytes::Bytes;
+use quorate_api::Status;
+use quorate_api::limits::SHARDS_MAX;
+use quorate_api::placement::MachineLoad;
+use quorate_api::shards::ShardId;
+use quorate_api::status::{MemberStatus, Wish};
+use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
+use quorate_engine::EngineKind;
+
+use super::{Row, Table};
+use crate::requests::codec::ROLES;
+
+fn put_numbers(out: &mut Vec<u8>, numbers: &[u64]) {
+    numbers.iter().for_each(|number| put_varint(out, *number));
+}
+
+/// The first flag is the lowest bit.
+fn put_flags(out: &mut Vec<u8>, flags: &[bool]) {
+    out.push(flags.iter().rev().fold(0, |all, flag| all << 1 | u8::from(*flag)));
+}
+
+fn read_flags<const N: usize>(reader: &mut Reader) -> Result<[bool; N], DecodeError> {
+    let all = reader.u8()?;
+    Ok(std::array::from_fn(|at| all >> at & 1 == 1))
+}
+
+impl Table {
+    pub(super) fn encode(&self) -> Bytes {
+        let mut bytes = Vec::new();
+        let out = &mut bytes;
+        put_bytes(out, self.obstacle.as_deref().unwrap_or_default().as_bytes());
+        put_numbers(out, &[self.asked, self.loads.len() as u64]);
+        for it in self.loads.values() {
+            put_bytes(out, it.name.as_bytes());
+            put_numbers(out, &[it.shards, it.memory_bytes, it.root_bytes, it.max_memory_bytes]);
+            put_numbers(out, &[it.disk_bytes, it.free_disk_bytes]);
+        }
+        put_varint(out, self.shards.len() as u64);
+        for (shard, row) in &self.shards {
+            put_varint(out, shard.0.into());
+            put_row(out, row);
+        }
+        bytes.into()
+    }
+
+    pub(super) fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
+        let reader = &mut Reader::new(bytes);
+        let obstacle = Some(reader.text()?).filter(|text| !text.is_empty());
+        let mut table = Self { obstacle, asked: reader.varint()?, ..Self::default() };
+        for _ in 0..reader.count(7)? {
+            let load = MachineLoad {
+                name: reader.text()?,
+                shards: reader.varint()?,
+                memory_bytes: reader.varint()?,
+                root_bytes: reader.varint()?,
+                max_memory_bytes: reader.varint()?,
+                disk_bytes: reader.varint()?,
+                free_disk_bytes: reader.varint()?,
+            };
+            table.loads.insert(load.name.clone(), load);
+        }
+        for _ in 0..reader.count(20)? {
+            let shard = u16::try_from(reader.varint()?).ok();
+            let shard = shard.filter(|it| usize::from(*it) <= SHARDS_MAX);
+            table.shards.insert(ShardId(shard.ok_or(DecodeError::Range)?), read_row(reader)?);
+        }
+        Ok(table)
+    }
+}
+
+fn put_row(out: &mut Vec<u8>, Row { status: it, successors, lacks_copy, confirmed }: &Row) {
+    put_bytes(out, it.id.as_bytes());
+    let is_on_disk = it.engine == EngineKind::Disk.name();
+    put_flags(out, &[*lacks_copy, is_on_disk, it.holds_expiry, it.has_garbage]);
+    let role = ROLES.iter().position(|role| *role == it.role).unwrap_or_default();
+    put_numbers(out, &[*confirmed, role as u64, it.node, it.term, it.leader, it.last_leader]);
+    put_numbers(out, &[it.commit, it.applied, it.digest, it.writes]);
+    put_numbers(out, &[it.engine_memory_bytes, it.engine_payload_bytes, it.engine_disk_bytes]);
+    put_numbers(out, &[it.log_bytes, it.snapshot_bytes, it.databases.len() as u64]);
+    for (db, keys, expiring) in &it.databases {
+        out.push(*db);
+        put_numbers(out, &[*keys, *expiring]);
+    }
+    put_varint(out, it.members.len() as u64);
+    for it in &it.members {
+        put_bytes(out, it.id.as_bytes());
+        let (stays, is_fit) = (it.wish == Wish::StaysLearner, successors.contains(&it.id));
+        put_flags(out, &[it.voter, it.leader, it.alive, stays, is_fit]);
+        put_numbers(out, &[it.node, it.matched, it.lag, it.silent_ms]);
+    }
+}
+
+fn read_row(reader: &mut Reader) -> Result<Row, DecodeError> {
+    let id = reader.text()?;
+    let [lacks_copy, is_on_disk, holds_expiry, has_garbage] = read_flags(reader)?;
+    let confirmed = reader.varint()?;
+    let mut status = Status {
+        id,
+        engine: if is_on_disk { EngineKind::Disk } else { EngineKind::Memory }.name(),
+        holds_expiry,
+        has_garbage,
+        role: *ROLES.get(usize::from(reader.u8()?)).ok_or(DecodeError::Range)?,
+        node: reader.varint()?,
+        term: reader.varint()?,
+        leader: reader.varint()?,
+        last_leader: reader.varint()?,
+        commit: reader.varint()?,
+        applied: reader.varint()?,
+        digest: reader.varint()?,
+        writes: reader.varint()?,
+        engine_memory_bytes: reader.varint()?,
+        engine_payload_bytes: reader.varint()?,
+        engine_disk_bytes: reader.varint()?,
+        log_bytes: reader.varint()?,
+        snapshot_bytes: reader.varint()?,
+        ..Status::default()
+    };
+    for _ in 0..reader.count(3)? {
+        status.databases.push((reader.u8()?, reader.varint()?, reader.varint()?));
+    }
+    let mut successors = Vec::new();
+    for _ in 0..reader.count(6)? {
+        let id = reader.text()?;
+        let [voter, leader, alive, stays, is_fit] = read_flags(reader)?;
+        successors.extend(is_fit.then(|| id.clone()));
+        status.members.push(MemberStatus {
+            id,
+            voter,
+            leader,
+            alive,
+            wish: if stays { Wish::StaysLearner } else { Wish::Vote },
+            node: reader.varint()?,
+            matched: reader.varint()?,
+            lag: reader.varint()?,
+            silent_ms: reader.varint()?,
+            ..MemberStatus::default()
+        });
+    }
+    Ok(Row { status: status.into(), successors, lacks_copy, confirmed })
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_api::status::Role;
+
+    use super::*;
+
+    #[test]
+    fn the_bytes_of_a_table_are_fixed_and_come_back() {
+        let bytes = [
+            &b"\x01o\x09\x01\x01a\x01\x02\x03\x04\x05\x06\x01\x07\x01a\x0b\x08\x04"[..],
+            b"\x01\x02\x03\x04\x05\x06\x07\x08\x09\x0a\x0b\x0c\x0d\x01\x0f\x02\x01",
+            b"\x01\x01b\x15\x02\x03\x04\x05",
+        ]
+        .concat();
+        let table = Table::decode(bytes.clone().into()).unwrap();
+        assert_eq!(table.encode(), bytes);
+        let Row { status, successors, lacks_copy: true, confirmed: 8 } = &table.shards[&ShardId(7)]
+        else {
+            panic!("{table:?}");
+        };
+        assert_eq!((status.role, status.engine, status.keys()), (Role::Leader, "disk", 2));
+        assert!(*successors == ["b"] && status.members[0].voter && !status.members[0].leader);
+        for cut in 0..bytes.len() {
+            assert!(Table::decode(bytes[..cut].to_vec().into()).is_err(), "{cut}");
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! Moves of shards between machines (`docs/decisions/0075`).
+//!
+//! The root's leader changes the placement, a few moves at a time, and the shards follow it. Only
+//! the moves of a balance wait in the layout. Those that can't be avoided are planned anew each
+//! time, from the root's table of members.
+
+use std::time::Duration;
+
+use quorate_api::limits::SHARDS_MAX;
+use quorate_api::placement::{Move, Wanted};
+use quorate_api::shards::ShardId;
+use quorate_api::status::Role;
+use quorate_api::{AdminReply, AdminRequest, Api as _, Caution, Error, MemberPolicy};
+use quorate_node::shards::{Layout, NO_SHARDS};
+
+use super::facts::{Facts, size_of};
+use super::placement::{Cluster, Moment, Shard};
+use super::{Machine, Work, run_on};
+use crate::member::REPORT_EVERY;
+
+/// The moves to one machine that are under way at a time, and as many from it.
+const AT_A_TIME: usize = 2;
+/// How long an operator's change is tried, while others come first.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+impl Machine {
+    /// Plans the moves that spread the shards evenly. Unless `dry_run`, they replace those that
+    /// wait in the root's layout, and go on whichever node dies. A root without a policy gets one.
+    ///
+    /// # Errors
+    /// The root can't be read or changed, or a shard has not been reported yet.
+    pub async fn balance(&self, dry_run: bool) -> Result<Vec<Move>, Error> {
+        let facts = self.current_facts().await?;
+        if facts.shards().next().is_none() {
+            return Err(Error::not_applied(NO_SHARDS));
+        }
+        if let Some(shard) = facts.shards().find(|it| !facts.table.shards.contains_key(it)) {
+            return Err(Error::not_applied(format!("no member of shard {shard} has reported")));
+        }
+        let (before, lane) = (facts.cluster(), self.0.env.tasks.lane("placement"));
+        let plan = move || {
+            let mut after = before.clone();
+            after.balance();
+            before.moves_to(&after)
+        };
+        let moves = run_on(&*lane, plan).await;
+        if dry_run {
+            return Ok(moves);
+        }
+        // Order matters: without a policy, every machine that joins would vote in the root.
+        if facts.root.policy.is_none() {
+            let policy = AdminRequest::SetPolicy(Some(MemberPolicy::default()));
+            done(self.root().administer(policy).await?)?;
+        }
+        let order = |facts: &Facts| {
+            let mut next = Layout::clone(&facts.layout);
+            next.placement = facts.cluster().placement();
+            next.moves.retain(Move::has_begun);
+            next.moves.extend(moves.iter().cloned());
+            Ok(next)
+        };
+        done(self.change_layout(order).await?).map(|()| moves)
+    }
+
+    /// The machines that should be the voters of the next child of `parent`, which may be the root.
+    ///
+    /// # Errors
+    /// Why there is no room for it.
+    pub fn machines_for_child(&self, parent: ShardId) -> Result<Vec<String>, String> {
+        let facts = self.facts();
+        if usize::from(facts.layout.map.count()) >= SHARDS_MAX {
+            return Err(format!("a cluster has at most {SHARDS_MAX} shards"));
+        }
+        let mut cluster = facts.cluster();
+        let parent = match cluster.shards.get(&parent) {
+            Some(shard) if facts.table.shards.contains_key(&parent) => shard.clone(),
+            None if parent == ShardId::ROOT => Shard {
+                bytes: size_of(&facts.root),
+                voters: facts.voters(parent),
+                ..<_>::default()
+            },
+            _ => return Err(format!("no member of shard {parent} has reported")),
+        };
+        if !facts.has_placement() {
+            // The child's votes would follow the root's at once.
+            cluster.hosts.retain(|name, _| parent.voters.contains(name));
+        }
+        cluster.machines_for_child(&parent)
+    }
+
+    /// Sets the layout that `change` makes of the current one, or refuses with its reason.
+    pub(super) async fn change_layout(
+        &self,
+        change: impl Fn(&Facts) -> Result<Layout, String>,
+    ) -> Result<AdminReply, Error> {
+        let clock = &self.0.env.clock;
+        let deadline = clock.now() + PATIENCE;
+        loop {
+            let facts = self.current_facts().await?;
+            let outcome = match change(&facts) {
+                Ok(next) if next == *facts.layout => Ok(AdminReply::Done),
+                Ok(next) => self.root().set_layout(next).await,
+                Err(why) => Ok(AdminReply::Refused(why)),
+            };
+            if !matches!(outcome, Err(Error::NotApplied { .. })) || clock.now() > deadline {
+                return outcome;
+            }
+            clock.sleep(REPORT_EVERY / 4).await;
+        }
+    }
+}
+
+fn done(reply: AdminReply) -> Result<(), Error> {
+    if let AdminReply::Refused(why) = reply { Err(Error::not_applied(why)) } else { Ok(()) }
+}
+
+/// On the root's leader: ends and begins moves, and removes the machines that they have emptied.
+pub(super) fn steer(machine: &Machine, facts: &Facts) {
+    if facts.root.role != Role::Leader || !facts.has_placement() {
+        return;
+    }
+    let (root, (next, obstacle)) = (machine.root(), next_layout(facts));
+    if let Some(why) = obstacle.as_ref().filter(|_| facts.table.obstacle.is_none()) {
+        tracing::warn!("{why}");
+    }
+    root.tell_obstacle(obstacle);
+    if next != *facts.layout {
+        let root = root.clone();
+        machine.begin(
+            Work::Layout,
+            async move { root.set_layout(next).await == Ok(AdminReply::Done) },
+        );
+    }
+    // The root itself refuses while a shard needs the machine.
+    let leaving = facts.root.members.iter().filter(|it| facts.layout.leaving.contains(&it.node));
+    let is_empty = |name: &String| facts.table.loads.get(name).is_some_and(|it| it.shards == 0);
+    for emptied in leaving.filter(|it| is_empty(&it.id) || !it.alive) {
+        let (member, caution) = (emptied.id.clone(), Caution::KeepMajority);
+        let removing = root.administer(AdminRequest::Leave { member, caution });
+        machine.begin(Work::Remove(emptied.node), async { removing.await == Ok(AdminReply::Done) });
+    }
+}
+
+/// The layout without the moves that are over, and with those begun that can begin. Also returns
+/// why a shard that must move can't.
+fn next_layout(facts: &Facts) -> (Layout, Option<String>) {
+    let mut next = Layout::clone(&facts.layout);
+    next.leaving.retain(|node| facts.root.members.iter().any(|it| it.node == *node));
+    let (mut begun, mut waiting): (Vec<_>, Vec<_>) =
+        std::mem::take(&mut next.moves).into_iter().partition(Move::has_begun);
+    begun.retain(|it| !is_over(facts, it));
+    let mut now = facts.cluster();
+    let mut planned = now.clone();
+    waiting.retain(|it| planned.apply(it));
+    let mut repaired = planned.clone();
+    repaired.repair();
+    for repair in planned.moves_to(&repaired) {
+        begin(facts, &mut now, &mut begun, &repair);
+    }
+    waiting.retain(|it| {
+        begun.iter().any(|other| other.shard == it.shard) || !begin(facts, &mut now, &mut begun, it)
+    });
+    if begun.is_empty() {
+        // The shards have grown since the balance, and no other move will make room.
+        waiting.retain(|it| now.has_room(it, Moment::Later));
+    }
+    (next.placement, next.moves) = (now.placement(), [begun, waiting].concat());
+    (next, repaired.obstacle(|_| true))
+}
+
+/// Changes the placement of `now` by `it`, if that can begin. True if it has.
+fn begin(facts: &Facts, now: &mut Cluster, begun: &mut Vec<Move>, it: &Move) -> bool {
+    let is_busy = |end: fn(&Move) -> Option<&String>| {
+        end(it).is_some() && begun.iter().filter(|other| end(other) == end(it)).count() >= AT_A_TIME
+    };
+    // A machine that is gone has no work with a move.
+    let is_there = it.from.as_ref().and_then(|name| facts.machine(name)).is_some_and(|it| it.alive);
+    let has_to_wait = is_busy(|it| it.to.as_ref()) || (is_there && is_busy(|it| it.from.as_ref()));
+    let is_led = facts.table.shards.get(&it.shard).is_some_and(|row| row.status.leader != 0);
+    let begins = is_led
+        && !has_to_wait
+        && !facts.is_being_split(it.shard)
+        && now.has_room(it, Moment::Now)
+        && now.apply(it);
+    if begins {
+        begun.push(Move { begun_in: facts.layout.version + 1, ..it.clone() });
+    }
+    begins
+}
+
+/// True when the shard has completed `it`, or a later move has taken it back.
+fn is_over(facts: &Facts, Move { shard, from, to, .. }: &Move) -> bool {
+    let placed = facts.voters(*shard);
+    if from.iter().any(|name| placed.contains(name)) || to.iter().any(|it| !placed.contains(it)) {
+        return true;
+    }
+    let Some(row) = facts.table.shards.get(shard) else { return false };
+    let may_stay = |name: &str| {
+        facts.is_coming(*shard, name)
+            || facts.machine(name).is_some_and(|it| facts.wanted(it, *shard) == Wanted::Learner)
+    };
+    let has_gone = |name: &String| row.member(name).is_none_or(|it| !it.voter && may_stay(name));
+    from.iter().all(has_gone) && to.iter().all(|name| row.member(name).is_some_and(|it| it.voter))
+}

@@ -1,0 +1,171 @@
+//! The planner, on chosen and on random clusters.
+
+use super::*;
+
+const GIB: u64 = 1 << 30;
+
+/// Machines `n0`, `n1`, ... in these zones. The first three have all `shards`, of 1 GiB each.
+fn cluster(zones: &[&str], shards: u16) -> Cluster {
+    let host = |(number, zone): (usize, &&str)| {
+        let (zone, memory_bytes, disk_bytes) = ((*zone).to_owned(), u64::MAX, u64::MAX);
+        (format!("n{number}"), Host { zone, memory_bytes, disk_bytes, ..Host::default() })
+    };
+    let voters = ["n0", "n1", "n2"].map(str::to_owned).to_vec();
+    let shard = Shard { bytes: GIB, holders: voters.clone(), voters, is_fixed: false };
+    let shards = (1..=shards).map(|id| (ShardId(id), shard.clone())).collect();
+    Cluster {
+        hosts: zones.iter().enumerate().map(host).collect(),
+        shards,
+        voters: 3,
+        lead_in: None,
+    }
+}
+
+fn host<'a>(cluster: &'a mut Cluster, name: &str) -> &'a mut Host {
+    cluster.hosts.get_mut(name).unwrap()
+}
+
+fn after(before: &Cluster, plan: fn(&mut Cluster)) -> Cluster {
+    let mut after = before.clone();
+    plan(&mut after);
+    after
+}
+
+fn counts(cluster: &Cluster) -> Vec<u64> {
+    cluster.hosts.keys().map(|name| cluster.planned(name).count).collect()
+}
+
+#[test]
+fn equal_shards_end_up_even_and_no_more_of_them_move_than_the_new_machines_get() {
+    for (machines, shards, zones) in [(6, 4, 1), (9, 12, 3), (7, 16, 1), (30, 60, 3)] {
+        let zones = Vec::from_iter((0..machines).map(|at| ["a", "b", "c"][at % zones]));
+        let before = cluster(&zones, shards);
+        let after = after(&before, Cluster::balance);
+        let each = counts(&after);
+        assert!(each.iter().max().unwrap() - each.iter().min().unwrap() <= 1, "{each:?}");
+        let kept: u64 = ["n0", "n1", "n2"].map(|name| after.planned(name).count).iter().sum();
+        assert_eq!(before.moves_to(&after).len() as u64, 3 * u64::from(shards) - kept);
+    }
+}
+
+#[test]
+fn machines_with_a_large_shard_get_fewer_others() {
+    let mut before = cluster(&[""; 6], 9);
+    before.shards.get_mut(&ShardId(1)).unwrap().bytes = 12 * GIB;
+    let after = after(&before, Cluster::balance);
+    for name in after.hosts.keys() {
+        let has_large = after.shards[&ShardId(1)].has_voter(name);
+        assert_eq!(after.planned(name).count <= 3, has_large, "{:?}", counts(&after));
+    }
+}
+
+#[test]
+fn a_repair_moves_only_what_is_on_the_unfit_machine_and_says_what_has_no_room() {
+    let mut before = cluster(&[""; 4], 2);
+    host(&mut before, "n0").fitness = Fitness::Unfit("n0 is lost".to_owned());
+    host(&mut before, "n3").memory_bytes = GIB;
+    let after = after(&before, Cluster::repair);
+    let moves = Vec::from_iter(before.moves_to(&after).iter().map(Move::to_string));
+    assert_eq!(moves, ["shard 1 moves from n0 to n3, because n0 is lost"]);
+    let why = after.obstacle(|_| true).unwrap();
+    assert!(why.starts_with("shard 2 can't leave n0") && why.contains("n3 has too little memory"));
+}
+
+#[test]
+fn only_a_machine_that_leaves_gives_up_a_vote_without_a_successor() {
+    for (fitness, left) in [(Fitness::Unfit as fn(_) -> _, 1), (Fitness::Leaving, 0)] {
+        let mut before = cluster(&[""; 3], 1);
+        host(&mut before, "n0").fitness = fitness(String::new());
+        assert_eq!(counts(&after(&before, Cluster::repair)), [left, 1, 1]);
+    }
+}
+
+#[test]
+fn a_successor_gets_all_shards_of_the_machine_that_it_replaces_once_it_has_reported() {
+    let mut before = cluster(&[""; 5], 4);
+    let old = host(&mut before, "n0");
+    (old.fitness, old.successor) = (Fitness::Unfit(String::new()), Some("n4".to_owned()));
+    assert_eq!(counts(&after(&before, Cluster::repair)), [0, 4, 4, 0, 4]);
+    host(&mut before, "n4").fitness = Fitness::Away;
+    assert_eq!(counts(&after(&before, Cluster::repair)), [4, 4, 4, 0, 0]);
+}
+
+#[test]
+fn a_child_stays_on_the_machines_of_its_parent_as_far_as_they_have_room() {
+    let mut cluster = cluster(&["a", "b", "c", "a", "b"], 1);
+    let child = |it: &Cluster| it.machines_for_child(&it.shards[&ShardId(1)]);
+    assert_eq!(child(&cluster).unwrap(), ["n0", "n1", "n2"]);
+    host(&mut cluster, "n1").memory_bytes = 2 * GIB - 1;
+    assert_eq!(child(&cluster).unwrap(), ["n0", "n2", "n4"]);
+    ["n3", "n4"].into_iter().for_each(|name| host(&mut cluster, name).disk_bytes = 2 * GIB);
+    assert!(child(&cluster).unwrap_err().contains("n3 has too little disk space"));
+}
+
+fn random(seed: u64) -> Cluster {
+    let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    let mut below = |bound: usize| {
+        state = state.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1);
+        usize::try_from(state >> 33).unwrap() % bound
+    };
+    let (kinds, most) = (1 + below(4), if seed.is_multiple_of(16) { 128 } else { 16 });
+    let zones = Vec::from_iter((0..3 + below(9)).map(|_| ["a", "b", "c", "d"][below(kinds)]));
+    let mut cluster = cluster(&zones, u16::try_from(1 + below(most)).unwrap());
+    (cluster.voters, cluster.lead_in) = ([3, 3, 5][below(3)], (below(4) == 0).then(|| "a".into()));
+    for host in cluster.hosts.values_mut() {
+        match below(12) {
+            0 => host.fitness = Fitness::Away,
+            1 => host.fitness = Fitness::Unfit(String::new()),
+            2 => host.fitness = Fitness::Leaving(String::new()),
+            3 | 4 => host.memory_bytes = below(8) as u64 * GIB,
+            5 => host.disk_bytes = below(16) as u64 * GIB,
+            _ => {}
+        }
+    }
+    for shard in cluster.shards.values_mut() {
+        shard.voters = (0..=below(7)).map(|_| format!("n{}", below(zones.len()))).collect();
+        shard.voters.sort();
+        shard.voters.dedup();
+        shard.holders.clone_from(&shard.voters);
+        (shard.bytes, shard.is_fixed) = (GIB >> below(6) << below(3), below(20) == 0);
+    }
+    cluster
+}
+
+fn check(before: &Cluster, after: &Cluster) -> Result<(), String> {
+    let ensure = |holds: bool, what: &str| if holds { Ok(()) } else { Err(what.to_owned()) };
+    let (moves, mut moved) = (before.moves_to(after), before.clone());
+    ensure(moves.iter().all(|it| moved.apply(it)), "a move can't be carried out")?;
+    ensure(moved.moves_to(after).is_empty(), "the moves lead elsewhere")?;
+    ensure(after.moves_to(&self::after(after, Cluster::balance)).is_empty(), "no rest")?;
+    for to in moves.iter().filter_map(|it| it.to.as_ref()) {
+        let (host, Load { count, bytes }) = (&after.hosts[to], after.planned(to));
+        let fits = count <= 64 && bytes <= host.memory_bytes && 2 * bytes <= host.disk_bytes;
+        ensure(fits && host.fitness == Fitness::Fit, "a target has no room")?;
+    }
+    ensure(moves.iter().all(|it| !before.shards[&it.shard].is_fixed), "a fixed shard moves")?;
+    for (_, shard) in after.movable() {
+        let targets = Vec::from_iter(after.targets(shard));
+        let is_whole = shard.voters.len() == after.voters
+            && shard.voters.iter().all(|name| after.fault(name).is_none());
+        ensure((1..=after.voters).contains(&shard.voters.len()), "a wrong number of voters")?;
+        ensure(is_whole || targets.is_empty(), "a shard is not repaired")?;
+        let in_zone = |of: &str| {
+            shard.voters.iter().filter(|name| after.zone(name) == after.zone(of)).count()
+        };
+        let has_majority = shard.voters.iter().any(|name| in_zone(name) > after.voters / 2);
+        let has_way_out = targets.iter().any(|name| in_zone(name) < after.voters / 2);
+        ensure(!(has_majority && has_way_out), "a zone has a majority without need")?;
+    }
+    Ok(())
+}
+
+#[test]
+fn any_cluster_is_repaired_and_spread_within_its_limits_and_then_rests() {
+    let seed = std::env::var("QUORATE_TEST_SEED").ok().map(|seed| seed.parse().unwrap());
+    for seed in seed.map_or(0..200, |seed| seed..seed + 1) {
+        let before = random(seed);
+        let found = check(&before, &after(&before, Cluster::balance));
+        let command = format!("QUORATE_TEST_SEED={seed} cargo test -p quorate-shards any_cluster");
+        assert_eq!(found, Ok(()), "{command}");
+    }
+}

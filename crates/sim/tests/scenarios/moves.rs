@@ -1,0 +1,296 @@
+//! Shards that move between machines: by a balance, a removal, a replacement, and healing.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+use quorate_api::shards::ShardId;
+use quorate_api::status::Role;
+use quorate_api::{Api as _, Status};
+use quorate_engine::EngineKind;
+use quorate_node::{Config, JoinMode};
+use quorate_sim::cluster::{DATA_DIR, NodeSpec};
+use quorate_sim::fault::area;
+use quorate_sim::resp::Frame;
+use quorate_sim::shards::tags;
+use quorate_sim::world::Kill;
+
+use crate::healing::{in_zones, join, members, order};
+use crate::shards::watch_for;
+use crate::sim::{Asked, LONG, Sim, ok};
+
+const SHARDS: u16 = 4;
+
+/// Three machines in three zones, with a key in each shard, and hosts for four more. Every other
+/// one has the disk engine.
+fn three(seed: u64, adjust: impl Fn(&NodeSpec, &mut Config) + 'static) -> Sim {
+    let look = |spec: &mut NodeSpec| {
+        spec.shards = SHARDS;
+        spec.engine = if spec.number % 2 == 1 { EngineKind::Memory } else { EngineKind::Disk };
+    };
+    let mut sim = in_zones(seed, 4, look, move |spec, config| {
+        config.scrub_every = Duration::from_hours(24);
+        adjust(spec, config);
+    });
+    for tag in tags(SHARDS) {
+        assert_eq!(sim.ask(1, &["SET", &tag, "v"]).0, ok());
+    }
+    sim
+}
+
+fn add(sim: &mut Sim, numbers: &[u64]) {
+    let count = members(sim).len() + numbers.len();
+    numbers.iter().for_each(|number| join(sim, *number));
+    until(sim, "they have joined", |sim| members(sim).len() == count);
+    watch_for(sim, 3);
+}
+
+/// Returns the number of moves.
+fn balance(sim: &mut Sim, words: &str) -> usize {
+    match order(sim, words) {
+        Frame::Array(moves) => moves.len(),
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Three machines with a placement, and `more` that have no shards.
+fn placed(seed: u64, more: &[u64], adjust: impl Fn(&NodeSpec, &mut Config) + 'static) -> Sim {
+    let mut sim = three(seed, adjust);
+    assert_eq!(order(&mut sim, "POLICY replace-after 5s forget-after 20s"), ok());
+    assert_eq!(balance(&mut sim, "BALANCE"), 0);
+    add(&mut sim, more);
+    sim
+}
+
+/// As [`Sim::until`], under the checks.
+#[track_caller]
+fn until(sim: &mut Sim, what: &str, done: impl Fn(&Sim) -> bool) {
+    let limit = sim.world.now() + 2 * LONG;
+    while !done(sim) {
+        assert!(sim.world.now() < limit, "{what}: {:#?}", sim.cluster.watch().differences());
+        sim.run_for(Duration::from_millis(100));
+        sim.cluster.watch().look();
+    }
+}
+
+/// What is left of shards on the disk of a machine.
+fn directories(sim: &Sim, number: u64) -> BTreeSet<String> {
+    let all = area::members(sim.world.disk(sim.host(number)));
+    let below = all.iter().filter(|dir| *dir != Path::new(DATA_DIR));
+    below.map(|dir| dir.file_name().unwrap().to_str().unwrap().to_owned()).collect()
+}
+
+/// The shards in which a machine should vote.
+fn placed_on(sim: &Sim, number: u64) -> BTreeSet<String> {
+    let (layout, name) = (sim.cluster.watch().layout().unwrap(), format!("n{number}"));
+    let all = (1..).zip(&layout.placement).filter(|(_, names)| names.contains(&name));
+    all.map(|(shard, _): (u16, _)| shard.to_string()).collect()
+}
+
+/// Waits until the shards have followed, and these machines have the directories of their shards
+/// and no others. Returns how many those are. Every member must have its key.
+#[track_caller]
+fn settle<const N: usize>(sim: &mut Sim, numbers: [u64; N]) -> [usize; N] {
+    watch_for(sim, 2);
+    sim.until_shards_follow();
+    until(sim, "no other directory is left", |sim| {
+        numbers.iter().all(|number| directories(sim, *number) == placed_on(sim, *number))
+    });
+    for (_, group, node) in sim.cluster.watch().members() {
+        assert_eq!(node.status().keys(), u64::from(group != ShardId::ROOT), "shard {group}");
+    }
+    numbers.map(|number| placed_on(sim, number).len())
+}
+
+/// Begins to overwrite the key of each shard in turn, through this machine, for some seconds.
+fn write(sim: &mut Sim, number: u64, seconds: usize) -> Asked {
+    let tags = tags(SHARDS);
+    let sets = Vec::from_iter(tags.iter().map(|tag| ["SET", tag, "v"]));
+    let all = Vec::from_iter(sets.iter().map(|set| &set[..]).cycle().take(20 * seconds));
+    sim.begin_in_parts(number, &all, Duration::from_millis(50))
+}
+
+#[track_caller]
+fn expect_no_error(sim: &mut Sim, writes: impl IntoIterator<Item = Asked>) {
+    for asked in writes {
+        let failed = sim.answers(asked).into_iter().find(|(reply, _)| *reply != ok());
+        assert_eq!(failed, None);
+    }
+}
+
+fn info(sim: &mut Sim, number: u64, section: &str) -> String {
+    let Frame::Bulk(text) = sim.ask(number, &["INFO", section]).0 else { panic!("no text") };
+    text
+}
+
+#[test]
+fn four_shards_go_from_three_machines_to_six_and_back() {
+    let mut sim = three(1, |_, _| ());
+    add(&mut sim, &[4, 5, 6]);
+    assert_eq!(balance(&mut sim, "BALANCE DRY"), 12);
+    assert!(sim.cluster.watch().layout().unwrap().placement.is_empty());
+    let writes = [1, 5].map(|number| write(&mut sim, number, 5));
+    assert_eq!(balance(&mut sim, "BALANCE"), 12);
+    assert_eq!(settle(&mut sim, [1, 2, 3, 4, 5, 6]), [2; 6]);
+    expect_no_error(&mut sim, writes);
+    for names in &sim.cluster.watch().layout().unwrap().placement {
+        let zones = names.iter().map(|name| name[1..].parse::<u64>().unwrap() % 3);
+        assert_eq!(BTreeSet::from_iter(zones).len(), 3, "{names:?}");
+    }
+    assert_eq!(balance(&mut sim, "BALANCE"), 0);
+    assert!(matches!(order(&mut sim, "POLICY"), Frame::Error(why) if why.contains("spread")));
+    for number in 1..=6 {
+        assert!(info(&mut sim, number, "keyspace").contains("db0:keys=4,"), "n{number}");
+        let shards = info(&mut sim, number, "shards");
+        assert_eq!(shards.matches("raft_role:none").count(), 2, "{shards}");
+        assert!(!shards.contains("_leader:0"), "{shards}");
+    }
+    let writes = [1, 2].map(|number| write(&mut sim, number, 12));
+    for number in [4, 5, 6] {
+        assert_eq!(order(&mut sim, &format!("LEAVE n{number}")), ok());
+        until(&mut sim, "it ends", |sim| !sim.world.is_up(sim.host(number)));
+        sim.stop(number, Kill::Process);
+    }
+    assert_eq!(settle(&mut sim, [1, 2, 3, 4, 5, 6]), [4, 4, 4, 0, 0, 0]);
+    expect_no_error(&mut sim, writes);
+}
+
+#[test]
+fn a_balance_and_a_removal_go_on_while_one_machine_after_the_other_loses_power() {
+    let seeds = if std::env::var_os("QUORATE_TEST_ALL").is_some() { 20 } else { 1 };
+    for seed in 1..=seeds {
+        let mut sim = placed(seed, &[4, 5, 6], |_, _| ());
+        assert_eq!(settle(&mut sim, [4, 5, 6]), [0; 3]);
+        assert_eq!(balance(&mut sim, "BALANCE"), 6);
+        let strike = |sim: &mut Sim| {
+            for number in [1, 4, 2, 5, 3, 6] {
+                sim.run_for(Duration::from_millis(150 * (seed % 7) + 100 * number));
+                sim.cluster.watch().look();
+                sim.stop(number, Kill::Power);
+                sim.start(number);
+            }
+        };
+        strike(&mut sim);
+        assert_eq!(settle(&mut sim, [1, 2, 3, 4, 5, 6]), [2; 6]);
+        sim.say_at("n2:7001", &["LEAVE", "n4"]);
+        until(&mut sim, "it is ordered", |sim| {
+            !sim.cluster.watch().layout().unwrap().leaving.is_empty()
+        });
+        strike(&mut sim);
+        assert_eq!(settle(&mut sim, [1, 2, 3, 5, 6]), [4, 2, 2, 2, 2]);
+        assert_eq!(members(&sim).len(), 5);
+    }
+}
+
+#[test]
+fn the_members_of_a_dead_machine_are_replaced_and_it_drops_them_or_is_forgotten() {
+    let mut sim = placed(1, &[4, 5], |_, _| ());
+    sim.stop(1, Kill::Power);
+    watch_for(&mut sim, 4);
+    assert_eq!(placed_on(&sim, 1).len(), 4, "it may only be restarting");
+    until(&mut sim, "it is replaced", |sim| placed_on(sim, 1).is_empty());
+    assert_eq!(settle(&mut sim, [2, 3, 4, 5]), [4, 4, 4, 0], "n4 is in its zone");
+    sim.start(1);
+    assert_eq!(settle(&mut sim, [1]), [0]);
+    sim.stop(4, Kill::Power);
+    until(&mut sim, "it is forgotten", |sim| members(sim).len() == 4);
+    assert_eq!(settle(&mut sim, [1, 2, 3, 5]), [4, 4, 4, 0]);
+}
+
+#[test]
+fn a_machine_is_replaced_demoted_and_promoted_with_its_shards_and_the_policy_sets_their_voters() {
+    let waits = |spec: &NodeSpec, config: &mut Config| {
+        if spec.number == 7 {
+            config.entrance = JoinMode::Wait;
+        }
+    };
+    let mut sim = placed(1, &[4, 5, 6], waits);
+    assert_eq!(order(&mut sim, "DEMOTE n1"), ok());
+    assert_eq!(settle(&mut sim, [2, 3, 4]), [4; 3]);
+    assert_eq!((placed_on(&sim, 1).len(), directories(&sim, 1).len()), (0, 4));
+    assert_eq!(order(&mut sim, "PROMOTE n1"), ok());
+    assert_eq!(settle(&mut sim, [1]), [0]);
+    assert_eq!(order(&mut sim, "POLICY voters 5"), ok());
+    assert_eq!(settle(&mut sim, [1, 2, 3, 4, 5, 6]).iter().sum::<usize>(), 20);
+    assert_eq!(order(&mut sim, "POLICY voters 3 replace-after 5s"), ok());
+    assert_eq!(settle(&mut sim, [1, 2, 3, 4, 5, 6]), [2; 6]);
+    until(&mut sim, "three vote", |sim| members(sim).iter().filter(|it| it.voter).count() == 3);
+    let spare = members(&sim).into_iter().find(|it| it.is_spare).unwrap().id;
+    let had = placed_on(&sim, spare[1..].parse().unwrap());
+    join(&mut sim, 7);
+    watch_for(&mut sim, 1);
+    assert_eq!(order(&mut sim, &format!("JOIN n7 n7:7000 {spare}")), ok());
+    until(&mut sim, "it has left", |sim| members(sim).iter().all(|it| it.id != spare));
+    assert_eq!((settle(&mut sim, [7]), placed_on(&sim, 7)), ([2], had));
+}
+
+#[test]
+fn a_machine_is_not_removed_or_demoted_if_the_others_have_no_room() {
+    let mut sim = placed(1, &[4], |_, _| ());
+    sim.world.disk(sim.host(4)).fill(16 << 20);
+    watch_for(&mut sim, 3);
+    for words in ["LEAVE n2", "DEMOTE n2"] {
+        let answer = order(&mut sim, words);
+        let says = |why: &str| why.starts_with("REFUSED") && why.contains("n4 has too little disk");
+        assert!(matches!(&answer, Frame::Error(why) if says(why)), "{answer:?}");
+    }
+    assert_eq!(settle(&mut sim, [1, 2, 3, 4]), [4, 4, 4, 0]);
+}
+
+/// The new machines can't reach the shards, so no move can end.
+fn move_to_machines_that_are_cut_off() -> Sim {
+    let mut sim = placed(1, &[4, 5, 6], |_, _| ());
+    for (shard, old) in (1..=SHARDS).flat_map(|shard| [1, 2, 3].map(|old| (shard, old))) {
+        for new in [4, 5, 6] {
+            sim.world.wire().cut_for(Some(shard), sim.host(new), sim.host(old));
+        }
+    }
+    balance(&mut sim, "BALANCE");
+    watch_for(&mut sim, 3);
+    sim
+}
+
+#[test]
+fn a_shard_keeps_its_voters_until_their_successors_have_caught_up() {
+    let mut sim = move_to_machines_that_are_cut_off();
+    let leaders = sim.cluster.watch().members().into_iter().map(|(.., node)| node.status());
+    let voters = |it: Status| it.members.iter().filter(|it| it.voter).count();
+    assert_eq!(Vec::from_iter(leaders.filter(|it| it.role == Role::Leader).map(voters)), [3; 5]);
+    sim.world.wire().heal_all();
+    assert_eq!(settle(&mut sim, [1, 2, 3, 4, 5, 6]), [2; 6]);
+}
+
+/// Only the root's leader misses n3. Returns how many shards n3 keeps.
+fn lose_one_link_of_the_root() -> usize {
+    let mut sim = placed(1, &[4], |_, _| ());
+    assert_eq!(sim.leader(), Some(1));
+    for (from, to) in [(1, 3), (3, 1)] {
+        sim.world.wire().cut_for(Some(0), sim.host(from), sim.host(to));
+    }
+    watch_for(&mut sim, 10);
+    placed_on(&sim, 3).len()
+}
+
+#[test]
+fn no_shard_leaves_a_machine_that_it_reaches() {
+    assert_eq!(lose_one_link_of_the_root(), 4);
+}
+
+#[cfg(feature = "planted-bugs")]
+#[test]
+fn machines_that_move_shards_too_early_are_found() {
+    use quorate_consensus::planted::{Planted, plant};
+
+    for (bug, property) in
+        [(Planted::DropsOnRootsWish, "let go"), (Planted::MoveTakesVoteFirst, "vote first")]
+    {
+        plant(Some(bug));
+        let found = crate::shards::broken(&move_to_machines_that_are_cut_off());
+        plant(None);
+        assert!(found.contains(&property), "{bug:?}: only {found:?}");
+    }
+    plant(Some(Planted::HealsOnOwnWord));
+    let kept = lose_one_link_of_the_root();
+    plant(None);
+    assert!(kept < 4);
+}
