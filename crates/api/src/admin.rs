@@ -51,6 +51,14 @@ pub enum AdminRequest {
         /// Only plan them.
         dry_run: bool,
     },
+    /// An order about splits.
+    Shards(crate::growth::Order),
+    /// Refuse if anything speaks against the first split, or else return the loads of the members.
+    /// Only nodes ask for this.
+    CheckFirstSplit {
+        /// Commands across slots don't speak against it.
+        is_forced: bool,
+    },
     /// Return one entry of the log, as text.
     ReadLog {
         /// Its index.
@@ -144,6 +152,8 @@ pub enum AdminReply {
     Replicas(u64),
     /// The moves that spread the shards.
     Moves(Vec<crate::placement::Move>),
+    /// The root's record of the shards, and the machines.
+    Layout(Box<crate::placement::LayoutStatus>),
     /// A status.
     Status(Box<crate::Status>),
     /// The events, the oldest first, and the reader's new position. The list is empty if nothing

@@ -22,6 +22,7 @@ pub mod eviction;
 pub mod figures;
 pub mod functions;
 pub mod glob;
+pub mod growth;
 pub mod handle;
 mod histogram;
 pub mod key_events;

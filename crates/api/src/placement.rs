@@ -1,8 +1,10 @@
 //! Which machine has which shard, and how that changes (`docs/decisions/0075`).
 
 use std::fmt;
+use std::sync::Arc;
 
-use crate::shards::{ShardId, Split};
+use crate::growth::SplitProgress;
+use crate::shards::{ShardId, ShardMap, Split};
 
 /// What a machine should be in a shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,6 +70,8 @@ pub struct MachineLoad {
     pub disk_bytes: u64,
     /// The free space of its volume.
     pub free_disk_bytes: u64,
+    /// What its members have received of the snapshots that are arriving.
+    pub arriving_bytes: u64,
 }
 
 /// The root's record of the shards, and the machines, as one of them knows that.
@@ -75,10 +79,16 @@ pub struct MachineLoad {
 pub struct LayoutStatus {
     /// Each change of the record adds 1.
     pub version: u64,
+    /// The shard of each slot.
+    pub map: Arc<ShardMap>,
     /// Splits go on until there are so many shards.
     pub wanted_shards: u16,
     /// The split that is under way.
     pub split: Option<Split>,
+    /// How far it has got. Its last step comes after the end of its plan.
+    pub progress: Option<SplitProgress>,
+    /// Why it waits, or the next one is not planned.
+    pub split_obstacle: Option<String>,
     /// The machines that should vote in each shard, shard 1 first. Empty: those of the root.
     pub placement: Vec<Vec<String>>,
     /// The moves that are under way or wait.

@@ -134,6 +134,31 @@ impl fmt::Display for Slots {
     }
 }
 
+/// Reads slots and ranges of them, in any order, such as `5000,100-199`.
+impl std::str::FromStr for Slots {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let slot = |text: &str| text.trim().parse().ok().filter(|slot| *slot < SLOTS);
+        let range = |text: &str| {
+            let (first, last) = text.split_once('-').unwrap_or((text, text));
+            Some(slot(first)?..=slot(last)?).filter(|range| !range.is_empty())
+        };
+        let wrong =
+            || format!("it must be slots from 0 to {}, or ranges, such as 100-199,5000", SLOTS - 1);
+        let mut given = text.split(',').map(range).collect::<Option<Vec<_>>>().ok_or_else(wrong)?;
+        given.sort_unstable_by_key(|range| *range.start());
+        let mut ranges = Vec::<RangeInclusive<u16>>::new();
+        for next in given {
+            match ranges.last_mut().filter(|last| *next.start() <= last.end() + 1) {
+                Some(last) => *last = *last.start()..=*last.end().max(next.end()),
+                None => ranges.push(next),
+            }
+        }
+        Ok(Self(ranges))
+    }
+}
+
 /// A split that is planned or under way.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Split {
@@ -306,6 +331,15 @@ mod tests {
             [(1, 3, (4, 5)), (2, 3, (5, 5)), (1, 4, (0, 0)), (0, 3, (0, 0)), (3, 3, (0, 0))];
         for (parent, child, range) in wrong {
             assert_eq!(after(&two, parent, child, &[range]), None, "{parent} {child} {range:?}");
+        }
+    }
+
+    #[test]
+    fn slots_are_read_in_any_order_and_joined() {
+        let read = |text: &str| text.parse::<Slots>().ok();
+        assert_eq!(read("16383, 5,0-4,2-3,7"), slots(&[(0, 5), (7, 7), (16383, 16383)]));
+        for wrong in ["", "1,", "16384", "3-2", "-1", "1-2-3", "a"] {
+            assert_eq!(read(wrong), None, "{wrong}");
         }
     }
 

@@ -121,6 +121,11 @@ pub(crate) const COMMANDS: &[&CommandTable] = &[
     &member::REPLACE,
     &member::POLICY,
     SHARD_LIST,
+    &shard::GROW,
+    &shard::SPLIT,
+    &shard::BALANCE,
+    &shard::CANCEL,
+    &shard::ADOPT,
     &config::SHOW,
     &config::SET,
     &config::RESET,
@@ -145,7 +150,7 @@ pub(crate) const COMMANDS: &[&CommandTable] = &[
 /// Commands with the same first word, and what they are for.
 pub(crate) const GROUPS: &[(&str, &str)] = &[
     ("member", "Shows and changes the members of a cluster"),
-    ("shard", "Shows the shards of a cluster"),
+    ("shard", "Shows, splits and moves the shards of a cluster"),
     ("config", "Shows and changes the settings of all members"),
     ("backup", "Makes, lists, checks and restores backups, and searches their archive"),
     ("inspect", "Shows what a stopped node's directory holds, and changes nothing"),

@@ -68,6 +68,9 @@ pub fn run(version: &'static str) -> ExitCode {
         "slowlog" => commands::lists::slowlog::run(invocation.flags, &mut out),
         "clients" => commands::lists::clients::run(invocation.flags, &mut out),
         "shard list" => commands::shard::list(invocation.flags, &mut out),
+        name if name.starts_with("shard ") => {
+            commands::shard::orders::run(table, invocation.flags, &mut out)
+        }
         "health" => health::run(invocation.flags, &mut out),
         "doctor" => doctor::run(invocation.flags, &mut out),
         "recover" => recover::run(invocation.flags, &mut out),

@@ -194,9 +194,10 @@ impl Api for Member {
     }
 
     fn administer(&self, request: AdminRequest) -> Administering {
-        match self.api() {
-            Some(api) => api.administer(request),
-            None => Box::pin(std::future::ready(Err(Error::loading()))),
+        match (self.api(), self.0.clients.get().filter(|_| self.0.routed.get().is_none())) {
+            (_, Some(clients)) => clients.administer(request),
+            (Some(api), None) => api.administer(request),
+            (None, None) => Box::pin(std::future::ready(Err(Error::loading()))),
         }
     }
 

@@ -1,6 +1,7 @@
 //! How the requests of administrators appear in the audit log.
 
 use quorate_api::audit::{Outcome, Record, Subject};
+use quorate_api::growth::Order;
 use quorate_api::{AdminReply, AdminRequest, Caution, Error, Place};
 
 /// The record of a request; `None` for one that changes nothing and shows no data.
@@ -24,9 +25,16 @@ pub(crate) fn record(request: &AdminRequest) -> Option<Record> {
         AdminRequest::Transfer { to } => change("transfer", to.as_ref()),
         AdminRequest::SetPolicy(Some(policy)) => change("policy", None).with(policy.to_string()),
         AdminRequest::SetPolicy(None) => change("policy", None).with("removed"),
-        AdminRequest::SetLayout(_) | AdminRequest::Balance { dry_run: false } => {
-            change("shards", None)
-        }
+        AdminRequest::SetLayout(_) => change("shards", None),
+        AdminRequest::Balance { dry_run: false } => change("shards", None).with("balance"),
+        AdminRequest::Shards(order) => change("shards", None).with(match order {
+            Order::Grow { shards, is_forced: false } => format!("grow to {shards}"),
+            Order::Grow { shards, is_forced: true } => format!("grow to {shards}, forced"),
+            Order::Split(slots) => format!("split {slots}"),
+            Order::Cancel => "cancel".to_owned(),
+            Order::Adopt => "adopt".to_owned(),
+            Order::Show => return None,
+        }),
         AdminRequest::ReadLog { index } => {
             Record::new(Subject::Backup, "read-log").on([index.to_string()])
         }
@@ -42,6 +50,7 @@ pub(crate) fn record(request: &AdminRequest) -> Option<Record> {
         AdminRequest::Wait { .. }
         | AdminRequest::KillScript
         | AdminRequest::ClusterStatus
+        | AdminRequest::CheckFirstSplit { .. }
         | AdminRequest::Balance { dry_run: true }
         | AdminRequest::Events { .. } => return None,
     })

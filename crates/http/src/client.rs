@@ -458,6 +458,11 @@ impl Client {
     /// Sends an administrator's request that returns nothing on success. A refusal becomes a
     /// problem.
     pub(crate) async fn change(&self, request: AdminRequest) -> Result<(), Problem> {
+        self.demand(request).await.map(drop)
+    }
+
+    /// The same for a request that returns something.
+    pub(crate) async fn demand(&self, request: AdminRequest) -> Result<AdminReply, Problem> {
         let in_doubt = |error| match error {
             Error::Unknown { reason } => Problem::new(
                 ProblemKind::Unknown,
@@ -472,7 +477,7 @@ impl Client {
             AdminReply::Refused(reason) => {
                 Err(Problem::new(ProblemKind::Refused, format!("Nothing was changed: {reason}.")))
             }
-            _ => Ok(()),
+            reply => Ok(reply),
         }
     }
 

@@ -23,6 +23,7 @@ pub mod doctor;
 mod duration;
 mod error;
 mod events;
+mod growth;
 mod guard;
 mod health;
 mod history;

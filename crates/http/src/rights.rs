@@ -5,6 +5,7 @@
 
 use quorate_api::acl::Known;
 use quorate_api::audit::{Record, Subject};
+use quorate_api::growth::Order;
 use quorate_api::{AdminRequest, Args, CommandId, Kind, OwnedArgs, command};
 
 use crate::audit;
@@ -84,7 +85,9 @@ pub(crate) fn check_request(known: &Known, request: &AdminRequest) -> Verdict {
         | AdminRequest::ListLog { .. }
         | AdminRequest::ListShardLog { .. } => check_all(known),
         // A user who may change the members may see what becomes of them.
-        AdminRequest::Events { .. } => check_members(known).or_else(|_| check_look(known)),
+        AdminRequest::Events { .. } | AdminRequest::Shards(Order::Show) => {
+            check_members(known).or_else(|_| check_look(known))
+        }
         _ => {
             check_members(known).map_err(|mut denial| {
                 // The audit log names the request, not the command that it stands for.

@@ -412,6 +412,9 @@ impl Api for Node {
                 AdminRequest::ListShardLog { shard, .. } => {
                     Ok(AdminReply::Refused(format!("this node has no shard {shard}")))
                 }
+                AdminRequest::Shards(_) => Ok(AdminReply::Refused(
+                    "a node inside of a program can't run shards: use `quorate serve`".to_owned(),
+                )),
                 AdminRequest::Balance { .. } => {
                     Ok(AdminReply::Refused(crate::shards::NO_SHARDS.to_owned()))
                 }

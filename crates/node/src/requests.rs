@@ -1,7 +1,7 @@
 //! Administrative requests: a follower forwards them, and the leader carries them out.
 
 pub(crate) mod codec;
-mod layout;
+pub(crate) mod layout;
 mod policy;
 mod script_kill;
 mod transfers;
@@ -181,6 +181,9 @@ impl Requests {
             }
             AdminRequest::SetPolicy(policy) => policy::set_policy(replica, policy),
             AdminRequest::SetLayout(bytes) => layout::set_layout(replica, bytes),
+            AdminRequest::CheckFirstSplit { is_forced } => {
+                Action::Answer(layout::check_first_split(local, replica, health, is_forced))
+            }
             AdminRequest::KillScript if replica.kill_script() => {
                 Action::Answer(Ok(AdminReply::Done))
             }
@@ -194,6 +197,7 @@ impl Requests {
             }
             AdminRequest::Join { .. }
             | AdminRequest::Balance { .. }
+            | AdminRequest::Shards(_)
             | AdminRequest::Events { .. }
             | AdminRequest::ReadLog { .. }
             | AdminRequest::ListLog { .. }

@@ -29,6 +29,7 @@ fn replicas(reply: AdminReply) -> Reply {
         | AdminReply::LogEntry { .. }
         | AdminReply::Log(_)
         | AdminReply::Moves(_)
+        | AdminReply::Layout(_)
         | AdminReply::Status(_) => Reply::err("the node gave an unexpected answer to WAIT"),
     }
 }

@@ -5,6 +5,7 @@ mod candidates;
 pub(crate) mod connections;
 mod events;
 mod facts;
+pub(crate) mod growth;
 mod key_events;
 mod leads;
 mod members;
@@ -206,6 +207,10 @@ impl Machine {
                 Box::pin(removal::demote(self.clone(), member, caution))
             }
             AdminRequest::Promote { member } => Box::pin(removal::promote(self.clone(), member)),
+            AdminRequest::Shards(order) => {
+                let (env, root) = (self.0.env.clone(), self.root().clone());
+                Box::pin(growth::follow(env, root, Some(self.clone()), order))
+            }
             AdminRequest::Balance { dry_run } => {
                 let machine = self.clone();
                 Box::pin(async move { machine.balance(dry_run).await.map(AdminReply::Moves) })

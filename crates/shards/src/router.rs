@@ -75,7 +75,7 @@ impl std::fmt::Debug for Router {
 
 /// The sessions of a root's clients. They use the root alone until a [`Router`] starts, and then
 /// pass to it with all that they have under way.
-pub struct Clients(Rc<Shared>);
+pub struct Clients(Rc<Shared>, Node);
 
 impl std::fmt::Debug for Clients {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -86,7 +86,12 @@ impl std::fmt::Debug for Clients {
 impl Clients {
     /// It starts no task.
     pub fn new(env: &Env, root: Node) -> Self {
-        Self(Shared::new(env, Rc::new(root)))
+        Self(Shared::new(env, Rc::new(root.clone())), root)
+    }
+
+    /// As [`Api::administer`], until there is a router. It takes the order for the first split.
+    pub fn administer(&self, request: AdminRequest) -> Administering {
+        crate::machine::growth::administer(&self.0.env, &self.1, request)
     }
 
     /// As [`Api::open`].

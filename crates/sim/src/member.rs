@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate::{Listen, ServeError, Server, ServerConfig};
+use quorate_api::growth::Order;
 use quorate_api::shards::ShardId;
 use quorate_api::status::{MemberStatus, Wish};
 use quorate_api::{AdminReply, AdminRequest, Api, Caution, Error, MemberPolicy, Place};
@@ -202,6 +203,13 @@ fn request(words: &[&str]) -> Option<AdminRequest> {
             }
             AdminRequest::SetPolicy(Some(policy))
         }
+        ["GROW", shards, ref force @ ..] => {
+            let (shards, is_forced) = (shards.parse().ok()?, *force == ["FORCE"]);
+            AdminRequest::Shards(Order::Grow { shards, is_forced })
+        }
+        ["SPLIT", slots] => AdminRequest::Shards(Order::Split(slots.parse().ok()?)),
+        ["CANCEL"] => AdminRequest::Shards(Order::Cancel),
+        ["ADOPT"] => AdminRequest::Shards(Order::Adopt),
         ["BALANCE"] => AdminRequest::Balance { dry_run: false },
         ["BALANCE", "DRY"] => AdminRequest::Balance { dry_run: true },
         ["STATUS"] => AdminRequest::ClusterStatus,

@@ -24,14 +24,14 @@ use crate::settings::layers::{Layer, Layers};
 use crate::settings::{self, tls, tool};
 
 /// How often a member that is catching up is checked.
-const PAUSE: Duration = Duration::from_millis(200);
+pub(super) const PAUSE: Duration = Duration::from_millis(200);
 /// If a node does not answer within this time, another one is asked.
 const ANSWERED: Duration = Duration::from_secs(5);
 /// If a member makes no progress for this long, the command stops waiting. The member may still
 /// catch up.
-const STALLED: Duration = Duration::from_secs(60);
+pub(super) const STALLED: Duration = Duration::from_secs(60);
 
-const MEMBERS: &str = "GET /v1/cluster/members";
+pub(super) const MEMBERS: &str = "GET /v1/cluster/members";
 
 /// The request that a command makes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -199,8 +199,15 @@ async fn carry_out(
     let mut others = Vec::new();
     // Asked first, because the node at `server` may be the one that will be removed.
     let before = view(env, server, MEMBERS, &mut others).await;
-    let has_shards = order.until.is_some() && shards::are_there(env, server).await;
-    server.ask(env, &order.line, &order.body).await.map_err(Failure::unanswered)?;
+    let removed = losing_vote.filter(|_| order.line.starts_with("DELETE"));
+    let removed = removed.and_then(|member| find(&before, member));
+    let has_shards =
+        (order.until.is_some() || removed.is_some()) && shards::are_there(env, server).await;
+    let asking = server.ask(env, &order.line, &order.body);
+    match removed.filter(|_| has_shards) {
+        Some(member) => shards::empty(env, server, others.clone(), member, asking).await?,
+        None => drop(asking.await.map_err(Failure::unanswered)?),
+    }
     let otherwise = match &order.until {
         None | Some(Until::Yields(_)) => None,
         Some(until) => wait(env, server, &mut others, until).await?,
@@ -248,7 +255,12 @@ fn find<'a>(view: &'a Value, member: &str) -> Option<&'a Value> {
 
 /// The answer of the node at `server` to `line`. If it gives none, another member is asked; null if
 /// none answers. Each list of members updates `others`, their addresses.
-async fn view(env: &Env, server: &Server, line: &str, others: &mut Vec<String>) -> Value {
+pub(super) async fn view(
+    env: &Env,
+    server: &Server,
+    line: &str,
+    others: &mut Vec<String>,
+) -> Value {
     let nodes = Nodes::new(std::iter::once(server.addr.clone()).chain(others.clone()).collect());
     let visit = async |addr: &str| {
         let server = Server { addr: addr.to_owned(), login: server.login.clone() };
@@ -295,7 +307,7 @@ async fn wait(
         if done {
             return Ok(None);
         }
-        if follows && member["spare"] == true {
+        if follows && member["spare"] == true && member["replaces"].is_null() {
             return Ok(Some(format!("{name} is a spare: it votes when the policy needs it")));
         }
         let arriving = match matched {

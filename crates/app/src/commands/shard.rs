@@ -1,5 +1,8 @@
 //! `quorate shard list`: the shards, as one member sees them.
 
+pub(crate) mod changes;
+pub(crate) mod orders;
+
 use std::io::Write;
 
 use quorate_api::size;

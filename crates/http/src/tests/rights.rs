@@ -62,6 +62,8 @@ fn body(path: &str, method: &str) -> &'static str {
         _ if method != "post" => "",
         "/v1/cluster/members" | "/v1/cluster/members/{member}/replace" => r#"{"addr":"a:1"}"#,
         "/v1/cluster/transfer" => r#"{"to":"n1"}"#,
+        "/v1/cluster/shards/grow" => r#"{"shards":2}"#,
+        "/v1/cluster/shards/split" => r#"{"slots":"1"}"#,
         // Redis connections check the rights of commands; see the tests of processes.
         "/v1/commands" => r#"{"commands":[],"transaction":true}"#,
         "/v1/versioned/txn" => r#"{"then":[{"put":{"key":"a","value":"b"}}]}"#,

@@ -4,12 +4,14 @@
 //! ```text
 //! 1 | limit | the other members' data | part with eviction | shards          with shards
 //! 2 | can run shards u8 | requests across slots | last, Unix ms | list of names      without
+//! 3 | limit for the data | free bytes of the volume                                  without
 //! ```
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_api::placement;
 use quorate_api::scope::CrossSlot;
 use quorate_consensus::NodeId;
 use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
@@ -22,6 +24,7 @@ use crate::shards::FIRST_FORMAT;
 
 const LOAD: u8 = 1;
 const OBSTACLES: u8 = 2;
+const ROOM: u8 = 3;
 
 /// A load counts for so long: through a restart, but not for a machine that has died while full.
 const LOAD_LIFETIME: Duration = Duration::from_secs(30);
@@ -43,6 +46,10 @@ pub(crate) struct Machines {
     loads: BTreeMap<NodeId, (Mono, MachineLoad)>,
     /// Whether each can run shards, and its count of requests across slots.
     obstacles: BTreeMap<NodeId, (bool, u64)>,
+    /// The limit of each for the data, and the free bytes of its volume.
+    rooms: BTreeMap<NodeId, (u64, u64)>,
+    /// Those of this member's volume.
+    pub(crate) free_disk_bytes: u64,
     /// The load in this member's last report.
     told: Option<MachineLoad>,
     /// The leader at that time. Others may have heard only an older one.
@@ -67,6 +74,7 @@ impl Machines {
         }
         if replica.format() >= FIRST_FORMAT && replica.is_without_shards() && !local.is_shard() {
             let CrossSlot { count, last_ms, names } = replica.cross_slot();
+            put(ROOM, &[replica.own_memory_limit(), self.free_disk_bytes]);
             put(OBSTACLES, &[can_run_shards(local).into(), count, last_ms, names.len() as u64]);
             names.iter().for_each(|name| put_bytes(&mut out, name.as_bytes()));
         }
@@ -102,6 +110,7 @@ impl Machines {
                     replica.hear_of_cross_slot(&CrossSlot { count, last_ms, names });
                     self.obstacles.insert(from, (can_run, count));
                 }
+                ROOM => drop(self.rooms.insert(from, (reader.varint()?, reader.varint()?))),
                 _ => break,
             }
         }
@@ -112,6 +121,20 @@ impl Machines {
     pub(crate) fn keep(&mut self, members: &[NodeId]) {
         self.loads.retain(|node, _| members.contains(node));
         self.obstacles.retain(|node, _| members.contains(node));
+        self.rooms.retain(|node, _| members.contains(node));
+    }
+
+    /// Without shards: the limits of the members that have told theirs. All have the same data.
+    pub(crate) fn rooms(&self, replica: &Replica) -> Vec<placement::MachineLoad> {
+        let own = (replica.own_memory_limit(), self.free_disk_bytes);
+        let root_bytes = replica.keyspace().engine().stats().memory_bytes;
+        let loads = replica.members().iter().filter_map(|(node, member)| {
+            let room = if node == replica.node() { &own } else { self.rooms.get(&node)? };
+            let (name, &(max_memory_bytes, free_disk_bytes)) = (member.name.clone(), room);
+            let load = placement::MachineLoad { name, root_bytes, ..<_>::default() };
+            Some(placement::MachineLoad { max_memory_bytes, free_disk_bytes, ..load })
+        });
+        loads.collect()
     }
 
     /// The load of the machine of `node`, if it has told one lately.

@@ -3,6 +3,7 @@
 //! Only requests that the leader must carry out are sent.
 
 use bytes::Bytes;
+use quorate_api::placement::LayoutStatus;
 use quorate_api::status::{MemberStatus, Role, Wish};
 use quorate_api::{AdminReply, AdminRequest, Caution, Error, Status};
 use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
@@ -10,6 +11,7 @@ use quorate_replica::failure;
 use quorate_replica::members::policy::{put_policy, read_policy};
 
 use crate::outcome::Outcome;
+use crate::shards::reports::codec::{put_load, read_load};
 
 fn put_option(out: &mut Vec<u8>, text: Option<&str>) {
     out.push(u8::from(text.is_some()));
@@ -58,9 +60,11 @@ pub fn encode_request(request: &AdminRequest) -> Bytes {
             out.push(8);
             put_bytes(&mut out, layout);
         }
+        AdminRequest::CheckFirstSplit { is_forced } => out.extend([9, u8::from(*is_forced)]),
         // These are carried out by the node that was asked, and never sent.
         AdminRequest::Join { .. }
         | AdminRequest::Balance { .. }
+        | AdminRequest::Shards(_)
         | AdminRequest::Events { .. }
         | AdminRequest::ReadLog { .. }
         | AdminRequest::ListLog { .. }
@@ -85,6 +89,7 @@ pub fn decode_request(bytes: Bytes) -> Option<AdminRequest> {
         6 => AdminRequest::KillScript,
         7 => AdminRequest::SetPolicy(read_policy(&mut reader).ok()?),
         8 => AdminRequest::SetLayout(reader.bytes().ok()?),
+        9 => AdminRequest::CheckFirstSplit { is_forced: reader.bool().ok()? },
         4 => AdminRequest::Promote { member: reader.text().ok()? },
         5 => AdminRequest::Demote {
             member: reader.text().ok()?,
@@ -107,6 +112,12 @@ pub fn encode_outcome(outcome: &Result<AdminReply, Error>) -> Bytes {
         Ok(AdminReply::Status(status)) => {
             out.push(3);
             put_status(&mut out, status);
+        }
+        // Only the answer about a first split is sent, and that has nothing else.
+        Ok(AdminReply::Layout(layout)) => {
+            out.push(4);
+            put_varint(&mut out, layout.loads.len() as u64);
+            layout.loads.iter().for_each(|load| put_load(&mut out, load));
         }
         Ok(
             AdminReply::LogEntry { .. }
@@ -134,6 +145,11 @@ fn read_outcome(bytes: Bytes) -> Result<Outcome, DecodeError> {
         1 => Ok(AdminReply::Done),
         2 => Ok(AdminReply::Refused(reader.text()?)),
         3 => Ok(AdminReply::Status(Box::new(read_status(&mut reader)?))),
+        4 => {
+            let loads = (0..reader.count(8)?).map(|_| read_load(&mut reader));
+            let loads = loads.collect::<Result<_, _>>()?;
+            Ok(AdminReply::Layout(Box::new(LayoutStatus { loads, ..LayoutStatus::default() })))
+        }
         other => Err(failure::decode(other, &mut reader)?),
     })
 }
@@ -284,6 +300,7 @@ mod tests {
             AdminRequest::ClusterStatus,
             AdminRequest::KillScript,
             AdminRequest::SetPolicy(None),
+            AdminRequest::CheckFirstSplit { is_forced: true },
             AdminRequest::SetLayout(Bytes::from_static(b"layout")),
             AdminRequest::SetPolicy(Some(quorate_api::MemberPolicy::default())),
         ] {

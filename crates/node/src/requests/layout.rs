@@ -2,27 +2,77 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_api::Error;
 use quorate_api::limits::VOTERS_MAX;
+use quorate_api::placement::LayoutStatus;
 use quorate_api::shards::Split;
+use quorate_api::{AdminReply, Error, duration};
 use quorate_consensus::{Change, MemberChange};
 use quorate_replica::Replica;
 use quorate_replica::members::Note;
 use quorate_replica::shards::{Layout, SplitWish};
 
 use super::voters::Action;
-use crate::outcome::refused;
+use crate::health::Health;
+use crate::health::machines::Obstacles;
+use crate::local::LocalNode;
+use crate::outcome::{Outcome, refused};
 use crate::shards::FIRST_FORMAT;
 
-pub(super) fn set_layout(replica: &Replica, bytes: Bytes) -> Action {
-    if replica.format() < FIRST_FORMAT {
-        return Action::Answer(refused(format!(
+/// Why the cluster's format allows no shards.
+pub(crate) fn lack_of_format(replica: &Replica) -> Option<String> {
+    (replica.format() < FIRST_FORMAT).then(|| {
+        format!(
             "shards need cluster format {FIRST_FORMAT}, and the cluster writes {}: upgrade all \
              members first",
             replica.format()
-        )));
+        )
+    })
+}
+
+/// A member that can't run shards would be locked out, and one that is away may be such a member.
+pub(super) fn check_first_split(
+    local: &LocalNode,
+    replica: &Replica,
+    health: &Health,
+    is_forced: bool,
+) -> Outcome {
+    let machines = &health.gossip.machines;
+    let Obstacles { embedded, unheard, cross_slot } = machines.obstacles(local, replica);
+    let is_away = |node| node != replica.node() && !replica.is_reachable(node);
+    if let Some((_, away)) = replica.members().iter().find(|(node, _)| is_away(*node)) {
+        return refused(format!(
+            "{} can't be reached, and the first split needs all members: bring it back, or remove it",
+            away.name
+        ));
+    }
+    if let Some(name) = embedded.first() {
+        return refused(format!(
+            "{name} runs inside of a program, and can't have shards: replace it by `quorate serve`"
+        ));
+    }
+    if let Some(name) = unheard.first() {
+        return Err(Error::not_applied(format!("{name} has not said yet whether it runs shards")));
+    }
+    if !(is_forced || cross_slot.names.is_empty()) {
+        let ago = local.env.clock.wall_ms().saturating_sub(cross_slot.last_ms);
+        return refused(format!(
+            "programs have used keys of several slots at once, the last time {} ago: {}. With \
+             shards that gets CROSSSLOT. Give such keys one {{tag}}, or move the programs to a \
+             database other than 0; then repeat this with --force",
+            duration::rounded(Duration::from_millis(ago)),
+            cross_slot.names.join(", ")
+        ));
+    }
+    let loads = machines.rooms(replica);
+    Ok(AdminReply::Layout(Box::new(LayoutStatus { loads, ..LayoutStatus::default() })))
+}
+
+pub(super) fn set_layout(replica: &Replica, bytes: Bytes) -> Action {
+    if let Some(why) = lack_of_format(replica) {
+        return Action::Answer(refused(why));
     }
     // Every member would stop at an entry that it can't read.
     let mut layout = match Layout::decode(bytes) {

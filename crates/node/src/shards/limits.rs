@@ -1,14 +1,15 @@
 //! How a node keeps to its part of a process whose members come and go (`docs/decisions/0073`), and
 //! what a split must know beforehand.
 
-use quorate_api::Error;
 use quorate_api::shards::Slots;
+use quorate_api::{AdminReply, AdminRequest, Api as _, Error};
 use quorate_replica::Neighbours;
 use tokio::sync::oneshot;
 
 use crate::driver::Driver;
 use crate::health::machines::Obstacles;
 use crate::node::Node;
+use crate::requests::layout::lack_of_format;
 
 impl Node {
     /// From now on, this member shares the limits of its process with `neighbours`, until it is
@@ -25,6 +26,18 @@ impl Node {
     pub fn obstacles_to_shards(&self) -> Obstacles {
         let Driver { local, replica, health, .. } = &*self.driver.borrow();
         health.gossip.machines.obstacles(local, replica)
+    }
+
+    /// The leader's answer to [`AdminRequest::CheckFirstSplit`].
+    ///
+    /// # Errors
+    /// There is no leader, or it has not heard all members yet.
+    pub async fn check_first_split(&self, is_forced: bool) -> Result<AdminReply, Error> {
+        // The leader of an earlier format would not know the request.
+        match self.with(|it| lack_of_format(&it.replica)) {
+            Some(why) => Ok(AdminReply::Refused(why)),
+            None => self.administer(AdminRequest::CheckFirstSplit { is_forced }).await,
+        }
     }
 
     /// The highest of `slots` that have about half of their data; `None` if they are fewer than
@@ -46,7 +59,8 @@ impl Node {
 impl Driver {
     /// On each tick: follows the number of members in this process, and the loads of the machines.
     pub(crate) fn follow_neighbours(&mut self) {
-        let Self { local, replica, membership, inbox, tracking, health, .. } = self;
+        let Self { local, replica, membership, inbox, tracking, health, volume, .. } = self;
+        health.gossip.machines.free_disk_bytes = volume.free_bytes.unwrap_or(0);
         let Some(share) = replica.neighbours().map(Neighbours::share) else { return };
         if share != local.config.share {
             local.config.share = share;

@@ -1,7 +1,7 @@
 //! Each machine reports its load and its shards to the root's leader, and gets a table of all
 //! machines and shards back (`docs/decisions/0075`). Nothing of it is stored.
 
-mod codec;
+pub(crate) mod codec;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::Status;
+use quorate_api::growth::SplitProgress;
 use quorate_api::placement::MachineLoad;
 use quorate_api::shards::ShardId;
 use quorate_api::status::{MemberStatus, Role};
@@ -35,6 +36,8 @@ pub struct Row {
     pub successors: Vec<String>,
     /// From the leader: for some seconds, it has lacked a change of users, functions or settings.
     pub lacks_copy: bool,
+    /// Its part in a split has not ended, or it has keys of the other side.
+    pub is_in_split: bool,
     /// From the leader: it has found these voters with a linearizable read, after its machine had
     /// applied this entry of the root. 0: it has not.
     pub confirmed: u64,
@@ -63,6 +66,10 @@ pub struct Table {
     pub asked: u64,
     /// Why a shard that should move can't.
     pub obstacle: Option<String>,
+    /// Why the split under way waits, or the next one is not planned.
+    pub split_obstacle: Option<String>,
+    /// What the leader of a parent has last said about its split.
+    pub progress: Option<SplitProgress>,
 }
 
 /// The table of a root's member. A new leader goes on with the last one that it has got.
@@ -104,6 +111,10 @@ impl Reports {
     fn merge(&mut self, report: Table, now: Mono) {
         let table = Arc::make_mut(&mut self.table);
         table.loads.extend(report.loads);
+        let place = |of: &Option<SplitProgress>| of.as_ref().map(|it| (it.number, it.step));
+        if place(&report.progress) >= place(&table.progress) {
+            table.progress = report.progress;
+        }
         for (shard, row) in report.shards {
             let is_fresh = now.since(*self.heard.entry(shard).or_insert(now)) < OUTDATED;
             let knows_more = |old: &Row| old.status.id != row.status.id && old.rank() > row.rank();
@@ -136,8 +147,14 @@ impl Node {
         Arc::clone(&self.driver.borrow().health.reports.table)
     }
 
-    /// Reports the `shards` of this root's machine, and its `load`, whose limits are added here.
-    pub fn report(&self, load: MachineLoad, shards: BTreeMap<ShardId, Row>) {
+    /// Reports the `shards` of this root's machine, its `load`, whose limits are added here, and
+    /// the `progress` of a split whose parent it leads.
+    pub fn report(
+        &self,
+        load: MachineLoad,
+        shards: BTreeMap<ShardId, Row>,
+        progress: Option<SplitProgress>,
+    ) {
         let Driver { replica, health, volume, .. } = &mut *self.driver.borrow_mut();
         let load = MachineLoad {
             max_memory_bytes: replica.own_memory_limit(),
@@ -145,7 +162,7 @@ impl Node {
             ..load
         };
         let loads = BTreeMap::from([(load.name.clone(), load)]);
-        let report = Table { loads, shards, ..Table::default() };
+        let report = Table { loads, shards, progress, ..Table::default() };
         if replica.is_leading() {
             health.reports.merge(report, replica.now());
             health.reports.age(replica.now(), |name| replica.members().by_name(name).is_some());
@@ -165,6 +182,14 @@ impl Node {
         let (frame, members) = (health.reports.frame(), replica.members().iter());
         for (node, _) in members.filter(|(node, _)| index != 0 && *node != replica.node()) {
             replica.send_frame(node, LinkKind::Bulk, &frame);
+        }
+    }
+
+    /// On a root's leader: sets [`Table::split_obstacle`].
+    pub fn tell_split_obstacle(&self, obstacle: Option<String>) {
+        let table = &mut self.driver.borrow_mut().health.reports.table;
+        if table.split_obstacle != obstacle {
+            Arc::make_mut(table).split_obstacle = obstacle;
         }
     }
 

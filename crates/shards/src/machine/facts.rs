@@ -7,6 +7,7 @@ use quorate_api::placement::Wanted;
 use quorate_api::shards::ShardId;
 use quorate_api::status::{MemberStatus, Wish};
 use quorate_api::{Api as _, Error, MemberPolicy, Status, duration};
+use quorate_node::Node;
 use quorate_node::planted::{self, Planted};
 use quorate_node::shards::{Layout, NO_SHARDS, Table};
 
@@ -29,8 +30,7 @@ pub(super) struct Facts {
 impl Machine {
     /// The root may be behind. The layout is empty until it has its state.
     pub(super) fn facts(&self) -> Facts {
-        let (root, layout) = (self.root(), self.layout().unwrap_or_default());
-        Facts { root: root.status(), layout, table: root.table(), lost: root.lost_machines() }
+        Facts::of(self.root())
     }
 
     /// The same after a linearizable read of the root.
@@ -51,6 +51,11 @@ pub(super) fn has_or_gets_vote(row: &MemberStatus) -> bool {
 }
 
 impl Facts {
+    pub(super) fn of(root: &Node) -> Self {
+        let layout = root.layout().unwrap_or_default();
+        Self { root: root.status(), layout, table: root.table(), lost: root.lost_machines() }
+    }
+
     /// The shards of the map. The child of a split is none of them yet.
     pub(super) fn shards(&self) -> impl Iterator<Item = ShardId> + use<> {
         (1..=self.layout.map.count()).map(ShardId)

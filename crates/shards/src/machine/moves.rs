@@ -6,15 +6,15 @@
 
 use std::time::Duration;
 
-use quorate_api::limits::SHARDS_MAX;
 use quorate_api::placement::{Move, Wanted};
-use quorate_api::shards::ShardId;
 use quorate_api::status::Role;
 use quorate_api::{AdminReply, AdminRequest, Api as _, Caution, Error, MemberPolicy};
+use quorate_env::Env;
+use quorate_node::Node;
 use quorate_node::shards::{Layout, NO_SHARDS};
 
-use super::facts::{Facts, size_of};
-use super::placement::{Cluster, Moment, Shard};
+use super::facts::Facts;
+use super::placement::{Cluster, Moment};
 use super::{Machine, Work, run_on};
 use crate::member::REPORT_EVERY;
 
@@ -62,51 +62,35 @@ impl Machine {
         done(self.change_layout(order).await?).map(|()| moves)
     }
 
-    /// The machines that should be the voters of the next child of `parent`, which may be the root.
-    ///
-    /// # Errors
-    /// Why there is no room for it.
-    pub fn machines_for_child(&self, parent: ShardId) -> Result<Vec<String>, String> {
-        let facts = self.facts();
-        if usize::from(facts.layout.map.count()) >= SHARDS_MAX {
-            return Err(format!("a cluster has at most {SHARDS_MAX} shards"));
-        }
-        let mut cluster = facts.cluster();
-        let parent = match cluster.shards.get(&parent) {
-            Some(shard) if facts.table.shards.contains_key(&parent) => shard.clone(),
-            None if parent == ShardId::ROOT => Shard {
-                bytes: size_of(&facts.root),
-                voters: facts.voters(parent),
-                ..<_>::default()
-            },
-            _ => return Err(format!("no member of shard {parent} has reported")),
-        };
-        if !facts.has_placement() {
-            // The child's votes would follow the root's at once.
-            cluster.hosts.retain(|name, _| parent.voters.contains(name));
-        }
-        cluster.machines_for_child(&parent)
-    }
-
     /// Sets the layout that `change` makes of the current one, or refuses with its reason.
     pub(super) async fn change_layout(
         &self,
         change: impl Fn(&Facts) -> Result<Layout, String>,
     ) -> Result<AdminReply, Error> {
-        let clock = &self.0.env.clock;
-        let deadline = clock.now() + PATIENCE;
-        loop {
-            let facts = self.current_facts().await?;
-            let outcome = match change(&facts) {
-                Ok(next) if next == *facts.layout => Ok(AdminReply::Done),
-                Ok(next) => self.root().set_layout(next).await,
-                Err(why) => Ok(AdminReply::Refused(why)),
-            };
-            if !matches!(outcome, Err(Error::NotApplied { .. })) || clock.now() > deadline {
-                return outcome;
-            }
-            clock.sleep(REPORT_EVERY / 4).await;
+        change_layout(&self.0.env, self.root(), async |facts: &Facts| Ok(change(facts))).await
+    }
+}
+
+/// The same for a root that may have no machine, and a change that may have to ask others.
+pub(super) async fn change_layout(
+    env: &Env,
+    root: &Node,
+    change: impl AsyncFn(&Facts) -> Result<Result<Layout, String>, Error>,
+) -> Result<AdminReply, Error> {
+    let deadline = env.clock.now() + PATIENCE;
+    loop {
+        root.catch_up().await?;
+        let facts = Facts::of(root);
+        let outcome = match change(&facts).await {
+            Ok(Ok(next)) if next == *facts.layout => Ok(AdminReply::Done),
+            Ok(Ok(next)) => root.set_layout(next).await,
+            Ok(Err(why)) => Ok(AdminReply::Refused(why)),
+            Err(error) => Err(error),
+        };
+        if !matches!(outcome, Err(Error::NotApplied { .. })) || env.clock.now() > deadline {
+            return outcome;
         }
+        env.clock.sleep(REPORT_EVERY / 4).await;
     }
 }
 

@@ -144,7 +144,7 @@ impl Cluster {
         bytes + count * unit
     }
 
-    fn fault(&self, name: &str) -> Option<&str> {
+    pub(super) fn fault(&self, name: &str) -> Option<&str> {
         self.hosts.get(name)?.fault()
     }
 
@@ -181,16 +181,21 @@ impl Cluster {
         self.shards.iter().filter(|(_, shard)| !shard.is_fixed).map(|(id, shard)| (*id, shard))
     }
 
-    /// Why no other machine takes `shard`, when each has the load that `load` says.
-    fn why_none(&self, shard: &Shard, load: impl Fn(&str) -> Load) -> String {
+    /// What some other machines lack for `shard`, when each has the load that `load` says.
+    fn lacks(&self, shard: &Shard, load: impl Fn(&str) -> Load) -> Option<String> {
         let lack = |(name, host): (&str, &Host)| {
             Some(format!("{name} {}", host.lack(load(name), shard.bytes)?))
         };
         let lacks = Vec::from_iter(self.others(shard).filter_map(lack).take(3));
-        if lacks.is_empty() {
+        (!lacks.is_empty()).then(|| lacks.join(", "))
+    }
+
+    /// Why no other machine takes `shard`.
+    fn why_none(&self, shard: &Shard) -> String {
+        let Some(lacks) = self.lacks(shard, |name| self.planned(name)) else {
             return "no other machine may vote; let one join".to_owned();
-        }
-        let (bytes, lacks) = (size::rounded(shard.bytes), lacks.join(", "));
+        };
+        let bytes = size::rounded(shard.bytes);
         format!("no other machine can take {bytes} ({lacks}); let one join, or make room")
     }
 
@@ -199,7 +204,7 @@ impl Cluster {
     pub(super) fn obstacle(&self, matters: impl Fn(&str) -> bool) -> Option<String> {
         self.movable().find_map(|(id, shard)| {
             let name = shard.voters.iter().find(|it| matters(it) && self.fault(it).is_some())?;
-            let why = self.why_none(shard, |name| self.planned(name));
+            let why = self.why_none(shard);
             Some(format!("shard {id} can't leave {name}: {why}"))
         })
     }
@@ -229,7 +234,8 @@ impl Cluster {
                 let zones = self.zone_cost(&child, None, Some(name));
                 (!parent.has_voter(name), zones, self.weight(name, unit))
             });
-            let why = || self.why_none(&child, |name| self.present(name));
+            let lacks = || self.lacks(&child, |name| self.present(name));
+            let why = || lacks().unwrap_or_else(|| "too few machines may vote".to_owned());
             let best = best.ok_or_else(why)?.to_owned();
             child.voters.push(best);
         }

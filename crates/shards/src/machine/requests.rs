@@ -10,7 +10,7 @@ use std::pin::Pin;
 use std::task::Poll;
 
 use bytes::Bytes;
-use quorate_api::shards::ShardId;
+use quorate_api::shards::{ShardId, Slots};
 use quorate_api::versioned::first;
 use quorate_api::{AdminReply, AdminRequest, Api as _, Error};
 use quorate_env::Env;
@@ -31,6 +31,8 @@ pub(crate) enum ShardRequest {
     Admin(AdminRequest),
     /// The pieces are for [`Node::hear_key_events`], and never end.
     KeyEvents(Start),
+    /// Its one piece is the one of these slots that has about half of their data below it.
+    Middle(Slots),
 }
 
 /// A piece, the end, or why there are no more.
@@ -74,6 +76,16 @@ impl ShardRequest {
                 let asking = node.administer(request);
                 Box::pin(async move { outlet.put(codec::encode_reply(asking.await?)).await })
             }
+            Self::Middle(slots) => {
+                let node = node.clone();
+                Box::pin(async move {
+                    let half = node.upper_half(slots).await?;
+                    let first = half.and_then(|half| Some(*half.ranges().first()?.start()));
+                    let first =
+                        first.ok_or_else(|| Error::not_applied("one slot has no halves"))?;
+                    outlet.put(codec::encode_slot(first)).await
+                })
+            }
             Self::KeyEvents(start) => {
                 let mut events = node.read_key_events(start)?;
                 Box::pin(async move {
@@ -102,7 +114,15 @@ impl Machine {
         shard: ShardId,
         request: AdminRequest,
     ) -> Result<AdminReply, Error> {
-        let request = ShardRequest::Admin(request);
+        codec::decode_reply(self.ask_for_piece(shard, ShardRequest::Admin(request)).await?)
+    }
+
+    /// The first piece of the answer of any member of `shard`.
+    pub(super) async fn ask_for_piece(
+        &self,
+        shard: ShardId,
+        request: ShardRequest,
+    ) -> Result<Bytes, Error> {
         let (mut pieces, _permit) = match self.request_here(shard, request.clone()).await {
             Some(pieces) => (pieces, None),
             None => {
@@ -110,7 +130,7 @@ impl Machine {
                 (self.request_elsewhere(shard, &request).await?, permit)
             }
         };
-        codec::decode_reply(pieces.next().await?.ok_or_else(stopped)?)
+        pieces.next().await?.ok_or_else(stopped)
     }
 
     /// `None` unless this machine's member serves, and accepts the request.

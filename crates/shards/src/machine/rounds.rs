@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 
 use super::facts::Facts;
 use super::release::{self, Release};
-use super::{Machine, Work, leads, members, moves, votes};
+use super::{Machine, Work, growth, leads, members, moves, votes};
 use crate::member::{Member, REPORT_EVERY};
 
 /// A machine gets leads only when it has been reachable for so long. One that keeps crashing would
@@ -83,6 +83,7 @@ impl Rounds {
         facts.table = machine.root().table();
         self.release.round(&machine, &facts);
         moves::steer(&machine, &facts);
+        growth::steer(&machine, &facts);
         members::follow(&machine, &facts);
         self.follow_root(&facts, &rows);
         if !planted::is(Planted::LeadsStay) {
@@ -147,16 +148,18 @@ impl Rounds {
     fn report(&mut self, facts: &Facts, rows: &Rows) {
         let (machine, now) = (&self.machine, self.machine.0.env.clock.now());
         let mut urgent = vec![facts.root.leader, machine.directories() as u64];
-        for Row { status, confirmed, .. } in
+        for Row { status, confirmed, is_in_split, .. } in
             rows.values().filter(|it| it.status.role == Role::Leader)
         {
-            urgent.extend([status.term, *confirmed]);
+            urgent.extend([status.term, *confirmed, (*is_in_split).into()]);
             urgent.extend(status.members.iter().flat_map(|it| [it.node, it.voter.into()]));
         }
+        let progress = machine.own_progress(facts);
+        urgent.extend(progress.as_ref().map(|it| it.step as u64));
         let is_due = urgent != self.reported.1 || now.since(self.reported.0) >= TABLE_EVERY;
         if is_due && facts.layout.version != 0 {
             self.reported = (now, urgent);
-            machine.root().report(machine.load(&facts.root), rows.clone());
+            machine.root().report(machine.load(&facts.root), rows.clone(), progress);
         }
     }
 

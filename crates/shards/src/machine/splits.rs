@@ -183,7 +183,7 @@ impl Machine {
         let mut next = Layout { split: None, wish: SplitWish::GoOn, ..layout.clone() };
         let has_begun = self.report_of(plan.child, plan).is_some_and(|child| child.has_begun);
         if self.report_of(plan.parent, plan).is_some_and(|it| it.stage == Stage::Cancelled) {
-            next.wanted_shards = 0;
+            tracing::info!("the plan for shard {} is given up", plan.child);
         } else if has_begun
             && layout.wish != SplitWish::Adopt
             && let Some(map) = layout.map.after(plan)

@@ -7,10 +7,11 @@ use quorate_api::Status;
 use quorate_api::placement::{LayoutStatus, MachineLoad};
 use quorate_api::shards::{ShardId, ShardStatus};
 use quorate_api::status::Role;
+use quorate_node::Node;
 use quorate_node::shards::Row;
 
-use super::Machine;
 use super::facts::Facts;
+use super::{Machine, growth};
 use crate::member::Member;
 
 impl Machine {
@@ -22,7 +23,8 @@ impl Machine {
         let own = members.iter().map(Member::shard).filter(|shard| Some(*shard) != child);
         let all = BTreeSet::from_iter(facts.shards().chain(own));
         let shards = all.into_iter().map(|shard| self.describe(&facts, shard)).collect();
-        let mut status = Status { shards, layout: describe_layout(&facts), ..facts.root };
+        let layout = describe_layout(&facts, self.root());
+        let mut status = Status { shards, layout, ..facts.root };
         for member in &members {
             add_amounts(&mut status, &member.status());
             add_counters(&mut status, &member.status());
@@ -68,6 +70,7 @@ impl Machine {
             memory_bytes: root_bytes + members.iter().map(|it| it.engine_memory_bytes).sum::<u64>(),
             root_bytes,
             disk_bytes: members.iter().map(|it| it.disk_bytes()).sum(),
+            arriving_bytes: members.iter().filter_map(|it| Some(it.snapshot_arriving?.0)).sum(),
             ..MachineLoad::default()
         }
     }
@@ -86,19 +89,24 @@ impl Machine {
                 }
                 _ => 0,
             };
-            (shard, Row { status, successors, lacks_copy, confirmed })
+            let is_in_split = growth::is_in_split(report.split.as_ref());
+            (shard, Row { status, successors, lacks_copy, is_in_split, confirmed })
         };
         let members = self.members();
         members.iter().filter(|it| it.serves() && facts.has_shard(it.shard())).map(row).collect()
     }
 }
 
-fn describe_layout(Facts { root, layout, table, .. }: &Facts) -> Option<LayoutStatus> {
+pub(super) fn describe_layout(facts: &Facts, node: &Node) -> Option<LayoutStatus> {
+    let Facts { root, layout, table, .. } = facts;
     let leaving = root.members.iter().filter(|it| layout.leaving.contains(&it.node));
     (layout.version != 0).then(|| LayoutStatus {
         version: layout.version,
         wanted_shards: layout.wanted_shards,
+        map: Arc::clone(&layout.map),
         split: layout.split.clone(),
+        progress: growth::progress(facts, node),
+        split_obstacle: table.split_obstacle.clone(),
         placement: layout.placement.clone(),
         moves: layout.moves.clone(),
         leaving: leaving.map(|it| it.id.clone()).collect(),

@@ -2,12 +2,16 @@
 //! before that could cost a shard its majority.
 
 use quorate_api::duration;
+use quorate_api::limits::MACHINE_SHARDS_MAX;
+use quorate_api::versioned::first;
 use quorate_client::http::Server;
 use quorate_client::progress::Progress;
 use quorate_env::Env;
 use serde_json::{Value, json};
 
-use super::{MEMBERS, PAUSE, STALLED, ask_member, find, members, view};
+use super::{ANSWERED, MEMBERS, PAUSE, STALLED, ask_member, find, members, view};
+use crate::commands::shard::changes::{CHANGES, Watch};
+use crate::commands::shard::items;
 use crate::failure::Failure;
 
 const SHARDS: &str = "GET /v1/cluster/shards";
@@ -30,7 +34,11 @@ fn has_followed(shard: &Value, member: &Value) -> bool {
         let is_there = row.is_some_and(|row| row["alive"] == true);
         // The placement gives the votes of a learner to other machines, one after the other.
         let should = placed.contains(&member["id"]) && member["wish"] != "learner";
-        return votes == should && (is_there || !should);
+        // A replica for reads keeps a learner of as many shards as a machine can have.
+        let learns = member["wish"] == "learner"
+            && member["alive"] == true
+            && shard["shard"].as_u64() <= Some(MACHINE_SHARDS_MAX as u64);
+        return votes == should && (is_there || !(should || learns));
     }
     let Some(row) = members(shard).find(|row| row["id"] == member["id"]) else {
         // A node adds itself to the shards, so one that is down can't be waited for.
@@ -38,6 +46,44 @@ fn has_followed(shard: &Value, member: &Value) -> bool {
     };
     // A voter that is not alive may be the one whose name the new node has taken.
     row["voter"] == member["voter"] && (row["voter"] != true || row["alive"] == true)
+}
+
+/// Waits for the answer to the removal of `member`, and then as long as its shards move away. The
+/// node that is asked may be that member, and end before it answers.
+pub(super) async fn empty(
+    env: &Env,
+    server: &Server,
+    others: Vec<String>,
+    member: &Value,
+    asking: impl Future<Output = Result<Value, String>>,
+) -> Result<(), Failure> {
+    let mut watch = Watch { env, server, others };
+    let showing = async {
+        loop {
+            // The answer says what is wrong.
+            drop(watch.until(|_| false).await);
+        }
+    };
+    let Err(why) = first(asking, showing).await else { return Ok(()) };
+    let is_leaving = |it: &Value| items(&it["leaving"]).any(|id| *id == member["id"]);
+    let was_leaving = is_leaving(&watch.view(CHANGES).await);
+    if was_leaving {
+        watch.until(|changes| !is_leaving(changes)).await?;
+    }
+    let deadline = env.clock.now() + ANSWERED;
+    loop {
+        let root = watch.view(MEMBERS).await;
+        if !root.is_null() && members(&root).all(|it| it["node"] != member["node"]) {
+            return Ok(());
+        }
+        if !root.is_null() && was_leaving {
+            return Err(Failure::other("its removal was taken back by `quorate member promote`"));
+        }
+        if !root.is_null() || env.clock.now() > deadline {
+            return Err(Failure::unanswered(why));
+        }
+        env.clock.sleep(PAUSE).await;
+    }
 }
 
 /// Waits until `name` has in every shard the role that it has in the root.
@@ -66,6 +112,10 @@ pub(super) async fn wait(
             shards(&own).filter(|it| lagging.contains(&&it["shard"]) && it["role"] == "learner");
         let far =
             json!([done, Vec::from_iter(own.map(|it| [&it["applied"], &it["arriving_bytes"]]))]);
+        // The votes that it gives up arrive on other machines.
+        let changes = &view(env, server, CHANGES, &mut others).await;
+        let is_moving = items(&changes["moves"]).any(|it| it.get("from") == member.get("id"));
+        let far = json!([far, is_moving.then_some(&changes["machines"])]);
         if far != told && all > 0 {
             (told, moved_at) = (far, env.clock.now());
         }

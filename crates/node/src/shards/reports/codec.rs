@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use quorate_api::Status;
+use quorate_api::growth::{SplitProgress, SplitStep};
 use quorate_api::limits::SHARDS_MAX;
 use quorate_api::placement::MachineLoad;
 use quorate_api::shards::ShardId;
@@ -33,16 +34,15 @@ impl Table {
         let out = &mut bytes;
         put_bytes(out, self.obstacle.as_deref().unwrap_or_default().as_bytes());
         put_numbers(out, &[self.asked, self.loads.len() as u64]);
-        for it in self.loads.values() {
-            put_bytes(out, it.name.as_bytes());
-            put_numbers(out, &[it.shards, it.memory_bytes, it.root_bytes, it.max_memory_bytes]);
-            put_numbers(out, &[it.disk_bytes, it.free_disk_bytes]);
-        }
+        self.loads.values().for_each(|load| put_load(out, load));
         put_varint(out, self.shards.len() as u64);
         for (shard, row) in &self.shards {
             put_varint(out, shard.0.into());
             put_row(out, row);
         }
+        put_bytes(out, self.split_obstacle.as_deref().unwrap_or_default().as_bytes());
+        out.push(self.progress.is_some().into());
+        self.progress.iter().for_each(|progress| put_progress(out, progress));
         bytes.into()
     }
 
@@ -50,31 +50,70 @@ impl Table {
         let reader = &mut Reader::new(bytes);
         let obstacle = Some(reader.text()?).filter(|text| !text.is_empty());
         let mut table = Self { obstacle, asked: reader.varint()?, ..Self::default() };
-        for _ in 0..reader.count(7)? {
-            let load = MachineLoad {
-                name: reader.text()?,
-                shards: reader.varint()?,
-                memory_bytes: reader.varint()?,
-                root_bytes: reader.varint()?,
-                max_memory_bytes: reader.varint()?,
-                disk_bytes: reader.varint()?,
-                free_disk_bytes: reader.varint()?,
-            };
+        for _ in 0..reader.count(8)? {
+            let load = read_load(reader)?;
             table.loads.insert(load.name.clone(), load);
         }
         for _ in 0..reader.count(20)? {
-            let shard = u16::try_from(reader.varint()?).ok();
-            let shard = shard.filter(|it| usize::from(*it) <= SHARDS_MAX);
-            table.shards.insert(ShardId(shard.ok_or(DecodeError::Range)?), read_row(reader)?);
+            table.shards.insert(read_shard(reader)?, read_row(reader)?);
         }
+        table.split_obstacle = Some(reader.text()?).filter(|text| !text.is_empty());
+        table.progress = reader.bool()?.then(|| read_progress(reader)).transpose()?;
         Ok(table)
     }
 }
 
-fn put_row(out: &mut Vec<u8>, Row { status: it, successors, lacks_copy, confirmed }: &Row) {
+fn read_shard(reader: &mut Reader) -> Result<ShardId, DecodeError> {
+    let shard = u16::try_from(reader.varint()?).ok();
+    shard.filter(|it| usize::from(*it) <= SHARDS_MAX).map(ShardId).ok_or(DecodeError::Range)
+}
+
+pub(crate) fn put_load(out: &mut Vec<u8>, it: &MachineLoad) {
+    put_bytes(out, it.name.as_bytes());
+    put_numbers(out, &[it.shards, it.memory_bytes, it.root_bytes, it.max_memory_bytes]);
+    put_numbers(out, &[it.disk_bytes, it.free_disk_bytes, it.arriving_bytes]);
+}
+
+pub(crate) fn read_load(reader: &mut Reader) -> Result<MachineLoad, DecodeError> {
+    Ok(MachineLoad {
+        name: reader.text()?,
+        shards: reader.varint()?,
+        memory_bytes: reader.varint()?,
+        root_bytes: reader.varint()?,
+        max_memory_bytes: reader.varint()?,
+        disk_bytes: reader.varint()?,
+        free_disk_bytes: reader.varint()?,
+        arriving_bytes: reader.varint()?,
+    })
+}
+
+fn put_progress(out: &mut Vec<u8>, it: &SplitProgress) {
+    put_numbers(out, &[it.number, it.parent.0.into(), it.child.0.into(), it.step as u64]);
+    put_varint(out, it.learners.len() as u64);
+    for (name, lacks_bytes) in &it.learners {
+        put_bytes(out, name.as_bytes());
+        put_varint(out, lacks_bytes.map_or(0, |bytes| bytes.saturating_add(1)));
+    }
+}
+
+fn read_progress(reader: &mut Reader) -> Result<SplitProgress, DecodeError> {
+    let learner = |reader: &mut Reader| Ok((reader.text()?, reader.varint()?.checked_sub(1)));
+    Ok(SplitProgress {
+        number: reader.varint()?,
+        parent: read_shard(reader)?,
+        child: read_shard(reader)?,
+        step: *SplitStep::ALL.get(usize::from(reader.u8()?)).ok_or(DecodeError::Range)?,
+        learners: (0..reader.count(2)?)
+            .map(|_| learner(reader))
+            .collect::<Result<_, DecodeError>>()?,
+    })
+}
+
+fn put_row(out: &mut Vec<u8>, row: &Row) {
+    let Row { status: it, successors, lacks_copy, is_in_split, confirmed } = row;
     put_bytes(out, it.id.as_bytes());
     let is_on_disk = it.engine == EngineKind::Disk.name();
-    put_flags(out, &[*lacks_copy, is_on_disk, it.holds_expiry, it.has_garbage]);
+    put_flags(out, &[*lacks_copy, is_on_disk, it.holds_expiry, it.has_garbage, *is_in_split]);
     let role = ROLES.iter().position(|role| *role == it.role).unwrap_or_default();
     put_numbers(out, &[*confirmed, role as u64, it.node, it.term, it.leader, it.last_leader]);
     put_numbers(out, &[it.commit, it.applied, it.digest, it.writes]);
@@ -95,7 +134,7 @@ fn put_row(out: &mut Vec<u8>, Row { status: it, successors, lacks_copy, confirme
 
 fn read_row(reader: &mut Reader) -> Result<Row, DecodeError> {
     let id = reader.text()?;
-    let [lacks_copy, is_on_disk, holds_expiry, has_garbage] = read_flags(reader)?;
+    let [lacks_copy, is_on_disk, holds_expiry, has_garbage, is_in_split] = read_flags(reader)?;
     let confirmed = reader.varint()?;
     let mut status = Status {
         id,
@@ -139,7 +178,7 @@ fn read_row(reader: &mut Reader) -> Result<Row, DecodeError> {
             ..MemberStatus::default()
         });
     }
-    Ok(Row { status: status.into(), successors, lacks_copy, confirmed })
+    Ok(Row { status: status.into(), successors, lacks_copy, is_in_split, confirmed })
 }
 
 #[cfg(test)]
@@ -151,14 +190,16 @@ mod tests {
     #[test]
     fn the_bytes_of_a_table_are_fixed_and_come_back() {
         let bytes = [
-            &b"\x01o\x09\x01\x01a\x01\x02\x03\x04\x05\x06\x01\x07\x01a\x0b\x08\x04"[..],
+            &b"\x01o\x09\x01\x01a\x01\x02\x03\x04\x05\x06\x07\x01\x07\x01a\x0b\x08\x04"[..],
             b"\x01\x02\x03\x04\x05\x06\x07\x08\x09\x0a\x0b\x0c\x0d\x01\x0f\x02\x01",
             b"\x01\x01b\x15\x02\x03\x04\x05",
+            b"\x01s\x01\x09\x01\x02\x01\x02\x01a\x00\x01b\x01",
         ]
         .concat();
         let table = Table::decode(bytes.clone().into()).unwrap();
         assert_eq!(table.encode(), bytes);
-        let Row { status, successors, lacks_copy: true, confirmed: 8 } = &table.shards[&ShardId(7)]
+        let Row { status, successors, lacks_copy: true, confirmed: 8, .. } =
+            &table.shards[&ShardId(7)]
         else {
             panic!("{table:?}");
         };

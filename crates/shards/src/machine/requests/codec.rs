@@ -21,6 +21,7 @@ const OF_LEADER: u8 = 2;
 const WAIT: u8 = 3;
 const LIST_LOG: u8 = 4;
 const KEY_EVENTS: u8 = 5;
+const MIDDLE: u8 = 9;
 
 const PIECE: u8 = 1;
 const END: u8 = 2;
@@ -44,6 +45,11 @@ impl ShardRequest {
                 tagged(LIST_LOG, &[before, limit])
             }
             Self::Admin(ref request) => [&[OF_LEADER][..], &encode_request(request)].concat(),
+            Self::Middle(ref slots) => {
+                let mut out = vec![MIDDLE];
+                put_bytes(&mut out, slots.to_string().as_bytes());
+                out
+            }
             Self::KeyEvents(Start { after, since, is_exact }) => {
                 let mut out = tagged(KEY_EVENTS, &[after.index, after.chunk, is_exact.into()]);
                 put_option(&mut out, since, |out, since| put_time(out, now.since(since)));
@@ -66,6 +72,7 @@ impl ShardRequest {
                 before: reader.varint()?,
                 limit: reader.varint()?,
             }),
+            MIDDLE => Self::Middle(reader.text()?.parse().map_err(|_| DecodeError::Range)?),
             KEY_EVENTS => Self::KeyEvents(Start {
                 after: Position { index: reader.varint()?, chunk: reader.varint()? },
                 is_exact: reader.bool()?,
@@ -99,6 +106,16 @@ pub(super) fn decode_item(bytes: Bytes) -> Item {
         END => Ok(None),
         tag => Err(failure::decode(tag, reader).map_err(unreadable)?),
     }
+}
+
+pub(super) fn encode_slot(slot: u16) -> Bytes {
+    let mut out = Vec::new();
+    put_varint(&mut out, slot.into());
+    out.into()
+}
+
+pub(in crate::machine) fn decode_slot(bytes: Bytes) -> Result<u16, Error> {
+    read_size(&mut Reader::new(bytes)).map_err(unreadable)
 }
 
 pub(super) fn encode_reply(reply: AdminReply) -> Bytes {
@@ -179,7 +196,8 @@ mod tests {
         assert_eq!(ShardRequest::Admin(wait.clone()).encode(at(0)), b"\x03\x07\x02\xe8\x07");
         let log = AdminRequest::ListLog { before: 5, limit: 3 };
         let admin = [wait, log, AdminRequest::KillScript, AdminRequest::ClusterStatus];
-        for request in admin.map(ShardRequest::Admin).into_iter().chain([events(None)]) {
+        let others = [events(None), ShardRequest::Middle("1-5,9".parse().unwrap())];
+        for request in admin.map(ShardRequest::Admin).into_iter().chain(others) {
             assert_eq!(ShardRequest::decode(request.encode(at(0)).into(), at(0)), Ok(request));
         }
         let bytes = Bytes::from(events(Some(at(10))).encode(at(13)));

@@ -1,0 +1,203 @@
+//! `quorate shard grow`, `split`, `balance`, `cancel` and `adopt`. The cluster does the work, and
+//! goes on with it if the command ends.
+
+use std::io::Write;
+
+use quorate_api::limits::SHARDS_MAX;
+use quorate_api::shards::Slots;
+use quorate_api::slot::slot;
+use quorate_client::http::Server;
+use quorate_client::progress;
+use quorate_env::mux::Protocol;
+use quorate_env::real::Executor;
+use serde_json::{Value, json};
+
+use super::changes::{CHANGES, Watch, plain};
+use super::items;
+use crate::commands::member::MEMBERS;
+use crate::failure::Failure;
+use crate::flags::table::CommandTable;
+use crate::output::{self, Output};
+use crate::settings::layers::{Layer, Layers};
+use crate::settings::{self, tls, tool};
+
+const FOR_GOOD: &str = "This can't be undone: shards are never merged, and neither a version \
+    before 0.4.0 nor a node inside of a program can be a member any more. In database 0, a \
+    command, transaction or script with keys of several slots now gets CROSSSLOT.";
+
+const ADOPTION: &str = "this gives the slots of the split under way back to the shard that had \
+    them, and loses whatever the new shard has accepted. If a majority of its machines is lost for \
+    good, say --yes. They must never be started again";
+
+const CANCELLED: &str = "the split was cancelled: by an operator, or because one of its machines \
+    was lost or had to leave";
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Order {
+    Grow { shards: u64, force: bool },
+    Split(Slots),
+    Balance { dry_run: bool },
+    Cancel,
+    Adopt,
+}
+
+fn order(layers: &Layers) -> Result<Order, Failure> {
+    Ok(match layers.table.name {
+        "shard grow" => {
+            let number = |text: &str| settings::number(text, 1..=SHARDS_MAX as u64);
+            let shards = layers.require("number", number, "say how many shards there should be")?;
+            Order::Grow { shards, force: layers.is_on("force")? }
+        }
+        "shard split" => match (layers.parse("slots", str::parse)?, layers.get("key")) {
+            (Some(slots), None) => Order::Split(slots),
+            (None, Some(key)) => {
+                let own = slot(key.text.as_bytes());
+                Order::Split(Slots::all().filter(|slot| slot == own))
+            }
+            _ => return Err(Failure::usage("give either --slots or --key")),
+        },
+        "shard balance" => Order::Balance { dry_run: layers.is_on("dry-run")? },
+        "shard cancel" => Order::Cancel,
+        _ if layers.is_on("yes")? => Order::Adopt,
+        _ => return Err(Failure::usage(ADOPTION)),
+    })
+}
+
+/// Runs the command of `table`.
+///
+/// # Errors
+/// The flags are wrong, the cluster refuses, or the change does not end.
+pub(crate) fn run(
+    table: &'static CommandTable,
+    flags: Layer,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let layers = tool::layers(table, flags, Protocol::Http)?;
+    let (addrs, login) = (tool::addrs(&layers)?, tool::login(&layers)?);
+    let (order, waits) = (order(&layers)?, !layers.is_on("no-wait")?);
+    let (output, executor, env) = (output::chosen(&layers)?, Executor::new()?, tls::env(&layers)?);
+    let result = &executor.run(async {
+        let server = Server::first_of(&env, &addrs, login).await.map_err(Failure::unanswered)?;
+        let before = server.ask(&env, CHANGES, &Value::Null).await.map_err(Failure::unanswered)?;
+        let mut watch = Watch { env: &env, server: &server, others: addrs.clone() };
+        watch.view(MEMBERS).await;
+        match order {
+            Order::Grow { shards, force } => grow(watch, &before, (shards, force), waits).await,
+            Order::Split(slots) => split(watch, &slots.to_string(), waits).await,
+            Order::Balance { dry_run } => balance(watch, dry_run, waits).await,
+            Order::Cancel => give_up(watch, "POST /v1/cluster/shards/cancel").await,
+            Order::Adopt => give_up(watch, "POST /v1/cluster/shards/adopt?force=true").await,
+        }
+    })?;
+    if output == Output::Json {
+        return Ok(writeln!(out, "{result}")?);
+    }
+    let lines = items(&result["moves"]).map(|it| &it["text"]).chain([&result["done"]]);
+    Ok(lines.filter_map(Value::as_str).try_for_each(|line| writeln!(out, "{}", plain(line)))?)
+}
+
+fn count(changes: &Value) -> u64 {
+    items(&changes["slots"]).count() as u64
+}
+
+fn has(shards: u64) -> String {
+    match shards {
+        0 => "the cluster has no shards".to_owned(),
+        1 => "the cluster has 1 shard".to_owned(),
+        _ => format!("the cluster has {shards} shards"),
+    }
+}
+
+async fn grow(
+    mut watch: Watch<'_>,
+    before: &Value,
+    (shards, force): (u64, bool),
+    waits: bool,
+) -> Result<Value, Failure> {
+    let body = json!({ "shards": shards, "force": force });
+    watch.order("POST /v1/cluster/shards/grow", &body).await?;
+    let warning = (count(before) == 0).then_some(FOR_GOOD);
+    warning.into_iter().for_each(progress::say);
+    let mut now = count(before);
+    if waits {
+        let is_over = |it: &Value| {
+            let is_given_up = it["wanted_shards"].as_u64() < Some(shards);
+            it["progress"].is_null() && (count(it) >= shards || is_given_up)
+        };
+        now = count(&watch.until(is_over).await?);
+        if now < shards {
+            return Err(Failure::Other(format!("an operator has cancelled it, and {}", has(now))));
+        }
+    }
+    let done = if now < shards { format!("{}, and grows to {shards}", has(now)) } else { has(now) };
+    let result = json!({ "done": done, "shards": now });
+    Ok(output::with(result, warning.map(|it| ("warning", it.into()))))
+}
+
+async fn split(mut watch: Watch<'_>, slots: &str, waits: bool) -> Result<Value, Failure> {
+    watch.order("POST /v1/cluster/shards/split", &json!({ "slots": slots })).await?;
+    if !waits {
+        return Ok(json!({ "done": format!("the slots {slots} get a shard of their own") }));
+    }
+    let is_over = |it: &Value| {
+        let at = |path| it.pointer(path).and_then(Value::as_str);
+        at("/split/slots") != Some(slots) && at("/progress/step") != Some("cleaning")
+    };
+    let changes = &watch.until(is_over).await?;
+    let found = (1_u64..).zip(items(&changes["slots"])).find(|(_, own)| *own == slots);
+    let (shard, _) = found.ok_or_else(|| Failure::other(CANCELLED))?;
+    Ok(json!({ "done": format!("shard {shard} has the slots {slots}"), "shard": shard }))
+}
+
+async fn balance(mut watch: Watch<'_>, dry_run: bool, waits: bool) -> Result<Value, Failure> {
+    let line = format!("POST /v1/cluster/shards/balance?dry_run={dry_run}");
+    let planned = &watch.order(&line, &Value::Null).await?;
+    if waits && !dry_run {
+        watch.until(|it| items(&it["moves"]).next().is_none()).await?;
+    }
+    let done = match (items(&planned["moves"]).next(), dry_run, waits) {
+        (None, ..) => "no move would spread the shards better",
+        (_, true, _) => "Nothing was changed. Without --dry-run, these moves are made",
+        (_, _, false) => "the moves are ordered",
+        (_, _, true) => "no move is left",
+    };
+    Ok(json!({ "done": done, "moves": planned["moves"] }))
+}
+
+async fn give_up(mut watch: Watch<'_>, line: &str) -> Result<Value, Failure> {
+    watch.order(line, &Value::Null).await?;
+    let changes = &watch.until(|_| true).await?;
+    let mut done = vec![format!("it is stopped, and {}", has(count(changes)))];
+    if let Some(child) = changes.pointer("/split/child") {
+        done.push(format!("shard {child} has got its slots, so that split goes on"));
+    }
+    if items(&changes["moves"]).next().is_some() {
+        done.push("the moves that have begun go on".to_owned());
+    }
+    Ok(json!({ "done": done.join("; "), "shards": count(changes) }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli;
+
+    fn ordered(args: &str) -> Option<Order> {
+        let args = format!("quorate shard {args}");
+        let parsed = cli::parse(args.split(' ').map(std::ffi::OsString::from)).unwrap();
+        let defaults = Layer::of_defaults(parsed.table);
+        order(&Layers::new(parsed.table, vec![parsed.flags, defaults])).ok()
+    }
+
+    #[test]
+    fn commands_become_orders_and_wrong_ones_none() {
+        let split = |slots: &str| Some(Order::Split(slots.parse().unwrap()));
+        assert_eq!(ordered("grow 8 --force"), Some(Order::Grow { shards: 8, force: true }));
+        assert_eq!(ordered("split --slots 9,1-3"), split("1-3,9"));
+        assert_eq!(ordered("split --key bull:{foo}:wait"), split("12182"));
+        assert_eq!(ordered("adopt --yes"), Some(Order::Adopt));
+        for wrong in ["grow 0", "grow 129", "split", "split --slots 1 --key a", "adopt"] {
+            assert_eq!(ordered(wrong), None, "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! Below `/v1/cluster/shards`: splits and moves, and how far they have got.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use axum::routing::{get, post};
+use quorate_api::growth::Order;
+use quorate_api::limits::SHARDS_MAX;
+use quorate_api::placement::{LayoutStatus, MachineLoad, Move};
+use quorate_api::{AdminReply, AdminRequest, Caution};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::client::{Client, Through};
+use crate::error::Problem;
+use crate::query::Parameters;
+use crate::{answer, json, query};
+
+/// Its routes.
+pub(crate) fn routes() -> Router<Arc<Client>> {
+    Router::new()
+        .route("/v1/cluster/shards/changes", get(changes))
+        .route("/v1/cluster/shards/grow", post(grow))
+        .route("/v1/cluster/shards/split", post(split))
+        .route("/v1/cluster/shards/balance", post(balance))
+        .route("/v1/cluster/shards/cancel", post(cancel))
+        .route("/v1/cluster/shards/adopt", post(adopt))
+}
+
+const GROW: &str = r#"{"shards":8,"force":false}, where force may be missing"#;
+const SPLIT: &str = r#"{"slots":"100-199,5000"}"#;
+
+/// What is under way, as JSON.
+pub(crate) fn view(layout: &LayoutStatus) -> Value {
+    let split = layout.split.as_ref().map(|it| {
+        json!({
+            "parent": it.parent.0, "child": it.child.0, "slots": it.slots.to_string(),
+            "machines": it.machines,
+        })
+    });
+    let progress = layout.progress.as_ref().map(|it| {
+        let learners =
+            it.learners.iter().map(|(id, lacks)| json!({ "id": id, "lacks_bytes": lacks }));
+        json!({
+            "step": it.step.as_str(), "text": it.to_string(), "learners": Vec::from_iter(learners),
+        })
+    });
+    let machine = |it: &MachineLoad| {
+        json!({
+            "id": it.name, "shards": it.shards, "memory_bytes": it.memory_bytes,
+            "disk_bytes": it.disk_bytes, "arriving_bytes": it.arriving_bytes,
+        })
+    };
+    json!({
+        "version": layout.version,
+        "slots": Vec::from_iter(layout.map.iter().map(|(_, slots)| slots.to_string())),
+        "wanted_shards": layout.wanted_shards.max(layout.map.count()),
+        "split": split,
+        "progress": progress,
+        "split_obstacle": layout.split_obstacle,
+        "moves": moves(&layout.moves),
+        "leaving": layout.leaving,
+        "move_obstacle": layout.obstacle,
+        "machines": Vec::from_iter(layout.loads.iter().map(machine)),
+    })
+}
+
+fn moves(all: &[Move]) -> Vec<Value> {
+    let one = |it: &Move| {
+        json!({
+            "shard": it.shard.0, "from": it.from, "to": it.to, "begun": it.has_begun(),
+            "text": it.to_string(),
+        })
+    };
+    all.iter().map(one).collect()
+}
+
+async fn changes(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+    query::none(&uri)?;
+    match client.demand(AdminRequest::Shards(Order::Show)).await? {
+        AdminReply::Layout(layout) => answer::json(&client, &view(&layout)),
+        _ => Err(Problem::unexpected_reply()),
+    }
+}
+
+async fn give(client: &Client, order: Order) -> Result<Response, Problem> {
+    client.change(AdminRequest::Shards(order)).await?;
+    Ok(answer::empty(StatusCode::NO_CONTENT))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Grow {
+    shards: u16,
+    #[serde(default)]
+    force: bool,
+}
+
+async fn grow(Through(client): Through, request: Request) -> Result<Response, Problem> {
+    let (head, body) = request.into_parts();
+    query::none(&head.uri)?;
+    let Grow { shards, force } = json::read(&client, body, json::ADMIN_BYTES_MAX, GROW).await?;
+    if !(1..=SHARDS_MAX).contains(&usize::from(shards)) {
+        return Err(Problem::bad(format!("A cluster can have 1 to {SHARDS_MAX} shards.")));
+    }
+    give(&client, Order::Grow { shards, is_forced: force }).await
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Split {
+    slots: String,
+}
+
+async fn split(Through(client): Through, request: Request) -> Result<Response, Problem> {
+    let (head, body) = request.into_parts();
+    query::none(&head.uri)?;
+    let Split { slots } = json::read(&client, body, json::ADMIN_BYTES_MAX, SPLIT).await?;
+    let slots = slots.parse().map_err(|why| Problem::bad(format!("\"slots\" is wrong: {why}.")))?;
+    give(&client, Order::Split(slots)).await
+}
+
+async fn balance(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+    let dry_run = Parameters::of(&uri, &["dry_run"])?.is_on("dry_run")?;
+    match client.demand(AdminRequest::Balance { dry_run }).await? {
+        AdminReply::Moves(all) => answer::json(&client, &json!({ "moves": moves(&all) })),
+        _ => Err(Problem::unexpected_reply()),
+    }
+}
+
+async fn cancel(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+    query::none(&uri)?;
+    give(&client, Order::Cancel).await
+}
+
+async fn adopt(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+    if query::caution(&uri)? != Caution::Force {
+        client.may_ask(&AdminRequest::Shards(Order::Adopt))?;
+        return Err(Problem::bad(
+            "This loses whatever the new shard has accepted. If a majority of its machines is lost \
+             for good, add ?force=true.",
+        ));
+    }
+    give(&client, Order::Adopt).await
+}

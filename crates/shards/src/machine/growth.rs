@@ -1,0 +1,331 @@
+//! An operator's orders about splits, and the planner that follows them (`docs/decisions/0074`).
+//!
+//! An order only changes the layout. The root's leader plans one split after the other from that,
+//! so a growth goes on whoever dies. Before the first split there is only the root.
+
+mod room;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_api::api::Administering;
+use quorate_api::growth::{Order, SplitProgress, SplitStep};
+use quorate_api::limits::SHARDS_MAX;
+use quorate_api::placement::Move;
+use quorate_api::shards::{ShardId, Slots, Split};
+use quorate_api::status::Role;
+use quorate_api::{AdminReply, AdminRequest, Api as _, Error};
+use quorate_env::Env;
+use quorate_node::Node;
+use quorate_node::shards::{Layout, NO_SHARDS, SplitReport, SplitWish, Stage};
+
+use self::room::Room;
+use super::facts::Facts;
+use super::moves::change_layout;
+use super::requests::{ShardRequest, codec};
+use super::status::describe_layout;
+use super::{Machine, Work, run_on};
+use crate::member::REPORT_EVERY;
+
+type Outcome = Result<AdminReply, Error>;
+
+/// A shard with less than this is judged and halved by its slots. Its keys say little about those
+/// that will come.
+const SMALL_BYTES: u64 = 1 << 20;
+/// How long an order waits for the first reports of new machines and shards.
+const REPORT_TIME: Duration = Duration::from_secs(3);
+
+/// Carries `order` out. `machine` is `None` until the root has a layout.
+pub(crate) async fn follow(
+    env: Env,
+    root: Node,
+    machine: Option<Machine>,
+    order: Order,
+) -> Outcome {
+    match (order, machine) {
+        (Order::Show, _) => {
+            root.catch_up().await?;
+            let layout = describe_layout(&Facts::of(&root), &root).unwrap_or_default();
+            Ok(AdminReply::Layout(Box::new(layout)))
+        }
+        (Order::Grow { shards, is_forced }, _) => {
+            await_reports(&env, &root).await;
+            let grow = async |facts: &Facts| grown(&env, &root, facts, shards, is_forced).await;
+            change_layout(&env, &root, grow).await
+        }
+        (Order::Split(slots), Some(machine)) => {
+            await_reports(&env, &root).await;
+            machine.change_layout(|facts| set_apart(facts, &slots)).await
+        }
+        (Order::Cancel, Some(machine)) => cancel(&machine).await,
+        (Order::Adopt, Some(machine)) => machine.adopt_split().await,
+        (Order::Split(_) | Order::Cancel | Order::Adopt, None) => {
+            root.catch_up().await?;
+            match root.layout() {
+                Some(_) => Err(Error::not_applied("this node is getting its first shard; retry")),
+                None => Ok(AdminReply::Refused(NO_SHARDS.to_owned())),
+            }
+        }
+    }
+}
+
+async fn await_reports(env: &Env, root: &Node) {
+    let deadline = env.clock.now() + REPORT_TIME;
+    let lacks_one = |facts: Facts| {
+        let mut alive = facts.root.members.iter().filter(|it| it.alive);
+        facts.shards().any(|it| !facts.table.shards.contains_key(&it))
+            || (facts.layout.version != 0
+                && alive.any(|it| !facts.table.loads.contains_key(&it.id)))
+    };
+    while lacks_one(Facts::of(root)) && env.clock.now() < deadline {
+        env.clock.sleep(REPORT_EVERY).await;
+    }
+}
+
+/// The layout that wants so many `shards`, or why they can't be made.
+async fn grown(
+    env: &Env,
+    root: &Node,
+    facts: &Facts,
+    shards: u16,
+    is_forced: bool,
+) -> Result<Result<Layout, String>, Error> {
+    let mut next = Layout::clone(&facts.layout);
+    let is_cancelled = next.wish != SplitWish::GoOn;
+    let count = next.map.count() + u16::from(next.split.is_some() && !is_cancelled);
+    if !(1..=SHARDS_MAX).contains(&usize::from(shards)) {
+        return Ok(Err(format!("a cluster can have 1 to {SHARDS_MAX} shards")));
+    }
+    if shards < count {
+        return Ok(Err(format!("the cluster has {count} shards, and shards are never merged")));
+    }
+    if shards == count || shards <= next.wanted_shards {
+        next.wanted_shards = next.wanted_shards.min(shards);
+        return Ok(Ok(next));
+    }
+    next.wanted_shards = shards;
+    let mut facts = facts.clone();
+    if count == 0 {
+        match root.check_first_split(is_forced).await? {
+            // Only machines report, and there are none yet.
+            AdminReply::Layout(found) => {
+                let loads = found.loads.into_iter().map(|load| (load.name.clone(), load));
+                Arc::make_mut(&mut facts.table).loads = loads.collect();
+            }
+            AdminReply::Refused(why) => return Ok(Err(why)),
+            other => return Err(Error::not_applied(format!("the leader has answered {other:?}"))),
+        }
+    }
+    let room = Room::of(&facts);
+    let forecast = run_on(&*env.tasks.lane("placement"), move || room.check_growth(shards)).await;
+    Ok(forecast.map(|()| next))
+}
+
+/// The layout with a plan that gives `slots` to a new shard, or why there can't be one.
+fn set_apart(facts: &Facts, slots: &Slots) -> Result<Layout, String> {
+    let Layout { map, split, .. } = &*facts.layout;
+    let is_planned = split.as_ref().is_some_and(|it| it.slots == *slots);
+    if is_planned || map.iter().any(|(_, own)| own == slots) {
+        return Ok(Layout::clone(&facts.layout));
+    }
+    if let Some(Split { child, .. }) = split {
+        return Err(format!(
+            "shard {child} is being made: wait for it, or stop that with `quorate shard cancel`"
+        ));
+    }
+    let mut owners = slots.ranges().iter().cloned().flatten().map(|it| (it, map.shard_of(it)));
+    let (first, parent) = owners.next().ok_or("no slot is given")?;
+    if parent == ShardId::ROOT {
+        return Err(NO_SHARDS.to_owned());
+    }
+    if let Some((slot, other)) = owners.find(|(_, shard)| *shard != parent) {
+        return Err(format!(
+            "slot {first} is in shard {parent} and slot {slot} in shard {other}: a split takes the \
+             slots of one shard"
+        ));
+    }
+    let machines = machines_for_child(facts, parent)?;
+    Ok(with_plan(&facts.layout, parent, slots.clone(), machines))
+}
+
+fn machines_for_child(facts: &Facts, parent: ShardId) -> Result<Vec<String>, String> {
+    if parent != ShardId::ROOT && !facts.table.shards.contains_key(&parent) {
+        return Err(format!("no member of shard {parent} has reported"));
+    }
+    if facts.layout.moves.iter().any(|it| it.shard == parent && it.has_begun()) {
+        return Err(format!("shard {parent} is moving, and can be split after that"));
+    }
+    Room::of(facts).machines_for_child(parent)
+}
+
+fn with_plan(layout: &Layout, parent: ShardId, slots: Slots, machines: Vec<String>) -> Layout {
+    let child = ShardId(layout.map.count() + 1);
+    Layout { split: Some(Split { number: 0, parent, child, slots, machines }), ..layout.clone() }
+}
+
+async fn cancel(machine: &Machine) -> Outcome {
+    let before = machine.current_facts().await?.layout;
+    let has_more = before.wanted_shards > before.map.count() + u16::from(before.split.is_some())
+        || !before.moves.iter().all(Move::has_begun);
+    if has_more {
+        let stop = |facts: &Facts| {
+            let mut next = Layout { wanted_shards: 0, ..Layout::clone(&facts.layout) };
+            next.moves.retain(Move::has_begun);
+            Ok(next)
+        };
+        match machine.change_layout(stop).await? {
+            AdminReply::Done => {}
+            refusal => return Ok(refusal),
+        }
+    }
+    match machine.cancel_split().await? {
+        AdminReply::Refused(_) if has_more => Ok(AdminReply::Done),
+        reply => Ok(reply),
+    }
+}
+
+/// On the root's leader: plans the next split, or says why it waits.
+pub(super) fn steer(machine: &Machine, facts: &Facts) {
+    if facts.root.role != Role::Leader {
+        return;
+    }
+    let (root, layout) = (machine.root(), &facts.layout);
+    let obstacle = match &layout.split {
+        Some(plan) => watch(machine, facts, plan),
+        None if layout.map.count() < layout.wanted_shards => plan_next(machine, facts).err(),
+        None => None,
+    };
+    if let Some(why) = obstacle.as_ref().filter(|_| facts.table.split_obstacle.is_none()) {
+        tracing::info!("the split waits: {why}");
+    }
+    root.tell_split_obstacle(obstacle);
+}
+
+/// Returns what `plan` waits for. It is given up if it waits for a machine that is lost or has to
+/// go, because it keeps its parent from moving. If that is too late, the wish has no effect.
+fn watch(machine: &Machine, facts: &Facts, plan: &Split) -> Option<String> {
+    let room = Room::of(facts);
+    let fault = plan.machines.iter().find_map(|name| room.fault(name));
+    if let Some(why) = fault.filter(|_| facts.layout.wish == SplitWish::GoOn) {
+        let next = Layout { wish: SplitWish::Cancel, ..Layout::clone(&facts.layout) };
+        let (root, child) = (machine.root().clone(), plan.child);
+        machine.begin(Work::Layout, async move {
+            tracing::warn!("the plan for shard {child} is given up, because {why}");
+            root.set_layout(next).await == Ok(AdminReply::Done)
+        });
+    }
+    let is_silent = |name: &&String| facts.machine(name).is_some_and(|it| it.silent_ms > 0);
+    plan.machines.iter().find(is_silent).map(|name| format!("{name} does not answer"))
+}
+
+fn plan_next(machine: &Machine, facts: &Facts) -> Result<(), String> {
+    let is_cleaning = |shard| facts.table.shards.get(&shard).is_none_or(|row| row.is_in_split);
+    let weight = |shard| {
+        let bytes = facts.table.shards.get(&shard).map(|row| row.status.engine_payload_bytes);
+        bytes.filter(|bytes| *bytes >= SMALL_BYTES)
+    };
+    let divisible = facts.layout.map.iter().filter(|(_, slots)| slots.count() > 1);
+    let largest = divisible.max_by_key(|(it, slots)| (weight(*it), slots.count(), u16::MAX - it.0));
+    let (parent, slots) = largest.map_or((ShardId::ROOT, Slots::all()), |it| (it.0, it.1.clone()));
+    let is_large = weight(parent).is_some();
+    // Foreign keys count as data until they are removed: it may not be the largest, and there may
+    // be room in a moment.
+    if is_large && is_cleaning(parent) {
+        return Ok(());
+    }
+    let machines = match machines_for_child(facts, parent) {
+        Ok(machines) => machines,
+        Err(_) if facts.shards().any(is_cleaning) && has_all_leaders(facts) => return Ok(()),
+        Err(_) if is_in_split(machine.root().split_report().as_ref()) => return Ok(()),
+        Err(why) => return Err(why),
+    };
+    let (theirs, layout) = (machine.clone(), facts.layout.clone());
+    machine.begin(Work::Layout, async move {
+        let planning = async {
+            let slots = match parent {
+                ShardId::ROOT => slots,
+                _ if is_large => theirs.upper_half(parent, slots).await?,
+                _ => upper_slots(&slots),
+            };
+            theirs.root().set_layout(with_plan(&layout, parent, slots, machines)).await
+        };
+        let outcome = planning.await;
+        tracing::debug!(?outcome, "the plan for a split of {}", parent.name());
+        outcome == Ok(AdminReply::Done)
+    });
+    Ok(())
+}
+
+fn has_all_leaders(facts: &Facts) -> bool {
+    facts.table.shards.values().all(|row| row.status.leader != 0)
+}
+
+fn upper_slots(slots: &Slots) -> Slots {
+    let middle = slots.ranges().iter().cloned().flatten().nth(slots.count() / 2);
+    slots.filter(|slot| Some(slot) >= middle)
+}
+
+impl Machine {
+    /// How far the split under way has got, if this machine leads its parent.
+    pub(super) fn own_progress(&self, facts: &Facts) -> Option<SplitProgress> {
+        let parent = facts.layout.split.as_ref()?.parent;
+        let role = match parent {
+            ShardId::ROOT => facts.root.role,
+            _ => self.member(parent)?.status().role,
+        };
+        progress_of(self.split_report(parent).filter(|_| role == Role::Leader)?)
+    }
+
+    /// The highest of `slots` that have about half of the data of `shard`.
+    async fn upper_half(&self, shard: ShardId, slots: Slots) -> Result<Slots, Error> {
+        let request = ShardRequest::Middle(slots.clone());
+        let middle = codec::decode_slot(self.ask_for_piece(shard, request).await?)?;
+        Ok(slots.filter(|slot| slot >= middle))
+    }
+}
+
+/// True until the group has ended its part in a split, and has only its own keys.
+pub(super) fn is_in_split(report: Option<&SplitReport>) -> bool {
+    report.is_some_and(|it| it.stage.is_open() || it.has_foreign)
+}
+
+fn progress_of(report: SplitReport) -> Option<SplitProgress> {
+    let Split { number, parent, child, machines, .. } = report.plan;
+    let lacks = |name: String| {
+        let learner = report.learners.iter().find(|it| it.machine == name);
+        (name, learner.and_then(|it| it.lacks_bytes))
+    };
+    let (step, learners) = match report.stage {
+        Stage::Joining => (SplitStep::Copying, machines.into_iter().map(lacks).collect()),
+        Stage::Made { .. } => (SplitStep::Forking, Vec::new()),
+        Stage::Ended | Stage::Cancelled | Stage::Forked { .. } => return None,
+    };
+    Some(SplitProgress { number, parent, child, step, learners })
+}
+
+/// The split under way, as any machine can know it.
+pub(super) fn progress(facts: &Facts, root: &Node) -> Option<SplitProgress> {
+    let last = facts.table.progress.clone();
+    if let Some(&Split { number, parent, child, .. }) = facts.layout.split.as_ref() {
+        let planned = SplitProgress { number, parent, child, ..SplitProgress::default() };
+        return Some(last.filter(|it| it.number == number).unwrap_or(planned));
+    }
+    // A shard that has not reported yet may have just been made.
+    let is_new = |shard: ShardId| shard.0 > facts.layout.initial_shards;
+    let is_cleaning = |it| facts.table.shards.get(&it).map_or(is_new(it), |row| row.is_in_split);
+    (facts.shards().any(is_cleaning) || is_in_split(root.split_report().as_ref())).then(|| {
+        SplitProgress {
+            step: SplitStep::Cleaning,
+            learners: Vec::new(),
+            ..last.unwrap_or_default()
+        }
+    })
+}
+
+/// What a root without a machine does with `request`.
+pub(crate) fn administer(env: &Env, root: &Node, request: AdminRequest) -> Administering {
+    match request {
+        AdminRequest::Shards(order) => Box::pin(follow(env.clone(), root.clone(), None, order)),
+        request => root.administer(request),
+    }
+}
