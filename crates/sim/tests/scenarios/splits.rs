@@ -1,6 +1,8 @@
 //! Splits, from their plan to their end. The members are asked without a router, so that each
 //! answer shows what one group owns.
 
+mod clients;
+
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
