@@ -295,7 +295,7 @@ impl Client {
     }
 
     /// Takes answers of the root. They count against its limit while they stay there, so only that
-    /// of the first submission is taken, and all up to the last that may be a refusal behind another.
+    /// of the first submission is taken, and all that may be refusals behind another.
     #[inline(never)]
     fn poll_root(&mut self, routes: &mut Routes, cx: &mut Context<'_>) {
         while let Some(Visit { sent, .. }) = self.visits.find(ROOT_WAY)

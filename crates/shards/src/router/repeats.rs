@@ -1,5 +1,5 @@
-//! Decides what a careful client sends: after a refusal, while a shard has no way, and while earlier
-//! requests are on a way or under a map that is no longer current.
+//! Decides what a careful client sends: after a refusal, while a shard has no way, and while
+//! earlier requests are on a way or under a map that is no longer current.
 //!
 //! A request is sent when no earlier one on its data is held or may yet be refused alone, and no
 //! later one on its data is unanswered. So requests of one slot keep their order, and those of

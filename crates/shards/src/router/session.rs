@@ -33,8 +33,8 @@ pub(super) struct RoutedSession {
     shared: Rc<Shared>,
     /// The root's session, until the router takes it over.
     direct: Option<Box<dyn ScopedSession>>,
-    /// Its last submission there, while that may be blocked. Others are answered long before a split
-    /// that is not yet planned.
+    /// Its last submission there, while that may be blocked. Others are answered long before a
+    /// split that is not yet planned.
     blocking: Option<Box<Kept>>,
     /// Its place in the router's table, once it needs one.
     id: Option<SessionId>,

@@ -1,4 +1,4 @@
-//! One client's sessions on the root and on the members that it uses. Each answers in its own order.
+//! One client's sessions on the root and on the members that it uses. Each has its own order.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
