@@ -233,6 +233,15 @@ pub(crate) fn shards(text: &str) -> Result<u16, String> {
     number(text, SHARDS).map(|shards| u16::try_from(shards).unwrap_or(u16::MAX))
 }
 
+/// The number of a shard; 0 is the root.
+///
+/// # Errors
+/// No cluster has such a shard.
+pub(crate) fn shard(text: &str) -> Result<quorate_api::shards::ShardId, String> {
+    let number = number(text, 0..=quorate_api::limits::SHARDS_MAX as u64)?;
+    Ok(quorate_api::shards::ShardId(u16::try_from(number).unwrap_or(u16::MAX)))
+}
+
 /// A node's name.
 ///
 /// # Errors

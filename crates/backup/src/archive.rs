@@ -11,10 +11,12 @@
 //! of the files, which `listing` reads a page at a time.
 //!
 //! With shards, each `group` has such an archive in the same place, and a part in each backup.
+//! One that a split has made since the backup begins with its parent's state: see `forks`.
 
 mod ends;
 mod entries;
 mod error;
+mod forks;
 mod group;
 mod listing;
 mod name;
@@ -33,7 +35,7 @@ pub use quorate_api::backup::archive::{Gap, Point, Run};
 
 pub use self::entries::{Entries, Found};
 pub use self::error::ArchiveError;
-pub use self::group::{Group, groups};
+pub use self::group::{Group, groups, has_split};
 pub use self::listing::runs_after;
 pub(crate) use self::reading::contents_of;
 use self::reading::read_entries;

@@ -16,7 +16,7 @@ const TIME: &str = "%Y%m%dT%H%M%SZ";
 pub(crate) const PARTIAL: &str = ".partial";
 const SCHEDULED: &str = ".qbk";
 const MANUAL: &str = ".manual.qbk";
-const SHARDS: &str = "shards";
+pub(crate) const SHARDS: &str = "shards";
 
 /// What a name says. The order is that of time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -138,7 +138,7 @@ mod tests {
             "quorate-0a1b-20000230T235959Z-7.qbk",
             "quorate-mine-20000228T235959Z-7.qbk",
             "quorate-0a1b-20000228T235959Z-7-0shards.qbk",
-            "quorate-0a1b-20000228T235959Z-7-65shards.qbk",
+            "quorate-0a1b-20000228T235959Z-7-129shards.qbk",
             "quorate-.qbk",
         ] {
             assert_eq!(Name::parse(text), None, "{text}");

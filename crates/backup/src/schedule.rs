@@ -340,10 +340,10 @@ impl Scheduler {
         let backup = self.record.back_up()?;
         let shards = u16::try_from(status.shards.len()).unwrap_or(u16::MAX);
         let name = Name { at_ms, index: backup.index, cluster: status.cluster.clone(), shards };
-        let (destination, named) = (Arc::clone(&self.plan.destination), name.clone());
+        let destination = Arc::clone(&self.plan.destination);
         let expected_bytes = status.engine_payload_bytes;
-        let store = move |it: &Progress| work::store(&*destination, &named, expected_bytes, it);
-        let file: File = self.supervise(As::Maker, Progress::of(backup), store)?;
+        let store = move |it: &Progress| work::store(&*destination, &name, expected_bytes, it);
+        let (name, file) = self.supervise(As::Maker, Progress::of(backup), store)?;
         let success = Success {
             at_ms,
             index: name.index,

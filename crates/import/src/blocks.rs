@@ -12,7 +12,7 @@ use quorate_rdb::{Key, Piece, Rebuild};
 
 use super::commands::{self, Commands};
 use super::record::Position;
-use super::routes::{Route, Routes};
+use super::routes::{OUTER_TAGS, Route, Routes};
 use super::sink::{Pieces, Sink};
 
 /// A block is full at these. With more arguments, nodes would apply it beside their loop.
@@ -123,8 +123,18 @@ impl Blocks {
 
     /// Adds a command for `db`.
     pub(crate) fn command(&mut self, db: u64, args: Args<'_>) -> Outcome<()> {
+        let is_flush = ["FLUSHALL", "FLUSHDB"].iter().any(|name| commands::is(args.at(0), name));
         if !self.routes.has_shards() {
+            if is_flush {
+                // After a first split, a block without keys would go to the root, and empty
+                // nothing.
+                self.put(0, 0, OwnedArgs::new(["EXISTS"].into_iter().chain(OUTER_TAGS)).as_args())?;
+            }
             return self.put(0, db, args);
+        }
+        if is_flush && self.routes.has_scattered_shard() {
+            // Order matters: the flush also hits what the other routes of its shard have got.
+            self.flush()?;
         }
         let routes = Arc::clone(&self.routes);
         routes.divide(db, args)?.into_iter().try_for_each(|(route, db, other)| {

@@ -130,6 +130,8 @@ pub(crate) struct Board {
     pub(crate) paused: Mutex<Option<Vec<Endpoint>>>,
     /// The number of the import that this process has begun or taken over in the cluster.
     pub(crate) run: Mutex<Option<u64>>,
+    /// The routes with which it has begun.
+    pub(crate) routes: Mutex<Option<Arc<crate::routes::Routes>>>,
     /// The directory of its spool, which need not exist.
     pub(crate) spool: Mutex<Option<PathBuf>>,
     ends: Sender<Outcome<Report>>,
@@ -145,6 +147,7 @@ impl Board {
             cuts_over: AtomicBool::new(false),
             paused: Mutex::new(Some(Vec::new())),
             run: Mutex::new(None),
+            routes: Mutex::default(),
             spool: Mutex::new(None),
             ends,
         }

@@ -99,7 +99,7 @@ impl Chains {
     pub(crate) fn complete_root(&mut self, routes: &Routes, source: &[Arc<Shard>]) {
         for (route, of) in routes.all().skip(1).flat_map(|it| source.iter().map(move |of| (it, of)))
         {
-            let known = self.at(route).record.shards.get(&route.position_name(&of.name)).cloned();
+            let known = route.position_in(&self.at(route).record, &of.name);
             let Some((id, position)) = known else { continue };
             let of_root = &mut self.at(routes.root()).record.shards;
             if position == Position::Again || !of_root.contains_key(&of.name) {

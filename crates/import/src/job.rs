@@ -28,7 +28,7 @@ use super::sink::WAY_OUT;
 use super::source::Source;
 use super::spool;
 use super::survey::Survey;
-use super::target::{Status, Target};
+use super::target::{SPLIT_MEANWHILE, Status, Target};
 use super::users::Users;
 use super::writer::Writer;
 
@@ -111,7 +111,7 @@ fn keys(
 ) -> Outcome<()> {
     target.find_routes()?;
     let (started, status, selection) = (Instant::now(), target.status()?, &options.selection);
-    let routes = target.routes();
+    let routes = Arc::clone(locked(&board.routes).insert(target.routes()));
     let resumed = status.record.clone().filter(|_| !options.restarts && !options.checks);
     let run = resumed.as_ref().map_or_else(random_step, |record| record.run);
     let is_shared = match resumed {
@@ -129,10 +129,7 @@ fn keys(
     let fresh = Record { run, source: identity, mapping, merges, ..Record::default() };
     let mut chains = None;
     if resumed.is_some() {
-        say("going on with the unfinished import");
-        let root = Chain::take_over(target, routes.root(), run, |_| ())?;
-        *locked(&board.run) = Some(run);
-        *locked(&board.spool) = Some(spool_of(options, run));
+        let root = take_over((options, board), target, (run, &status), &*source)?;
         let chains = chains.insert(Chains::of(target, root, status.holds_expiry)?);
         chains.complete_root(&routes, source.shards());
         source.prepare(&chains.at(routes.root()).record, survey)?;
@@ -170,6 +167,26 @@ fn keys(
     survey.notes.extend(notes);
     report.copied = Some(Copied { keys, compared, took: started.elapsed() });
     Ok(())
+}
+
+/// Takes over the root's chain of the unfinished import `run`.
+fn take_over(
+    (options, board): (&Options, &Board),
+    target: &mut Target,
+    (run, status): (u64, &Status),
+    source: &dyn Source,
+) -> Outcome<Chain> {
+    say("going on with the unfinished import");
+    let routes = target.routes();
+    let root = Chain::take_over(target, routes.root(), run, |_| ())?;
+    *locked(&board.run) = Some(run);
+    *locked(&board.spool) = Some(spool_of(options, run));
+    let is_server = matches!(options.source, Place::Server(_));
+    if routes.has_shards() && is_server && status.holds_expiry && !source.holds_expiry() {
+        let why = "the cluster has got its first shard, and can't replay this source's commands";
+        return Err(Halt::Spoiled(why.to_owned()));
+    }
+    Ok(root)
 }
 
 /// Ends an import for this reason, if there is one. A check notes it, and goes on.
@@ -263,7 +280,12 @@ fn finish(target: &mut Target, mut chains: Chains) -> Outcome<()> {
         chains.at(routes.root()).record.spoiled = Some(ONLY_ITS_END.to_owned());
         chains.step(target, routes.root(), &[])?;
     }
-    chains.end(target, &[])
+    chains.end(target, &[])?;
+    if target.has_other_routes(&routes) {
+        // A new shard has a copy of its parent's record, and may hold expiry back.
+        target.retry(|connection| connection.demand(&["IMPORT", "END"]))?;
+    }
+    Ok(())
 }
 
 /// Ends the import `old`. Unless it was a merge, removes the keys in its place, and no others.
@@ -316,8 +338,9 @@ fn copy(
         chains.0.iter().map(|_| sync_channel(QUEUED_MAX)).unzip();
     std::thread::scope(|scope| {
         let start = |(at, shard): (usize, &Arc<Shard>)| {
-            let mut position =
-                |route| chains.at(route).record.position(&route.position_name(&shard.name)).1;
+            let mut position = |route: &Route| {
+                route.position_in(&chains.at(route).record, &shard.name).unwrap_or_default().1
+            };
             let from = position(routes.root());
             let mut blocks = Blocks::new((Arc::clone(&routes), senders.clone()), at, from);
             // Whatever else is copied may be written twice.
@@ -376,6 +399,10 @@ pub(crate) fn give_up(options: &Options, board: &Board, halt: &Halt) -> String {
         return lines.join("\n");
     };
     let mut target = Target::open(&options.cluster, &options.addrs);
+    let routes = locked(&board.routes).clone();
+    if target.as_mut().ok().zip(routes).is_some_and(|(it, routes)| it.has_other_routes(&routes)) {
+        lines.insert(0, SPLIT_MEANWHILE.to_owned());
+    }
     if let Halt::Spoiled(why) = halt {
         spool::remove(board);
         let why: String = why.chars().take(REASON_CHARS_MAX).collect();

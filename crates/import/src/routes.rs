@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
+use std::sync::LazyLock;
 
 use quorate_api::limits::DATABASES;
 use quorate_api::scope::{Need, Scope};
@@ -15,13 +16,29 @@ use quorate_client::halt::{Halt, Outcome};
 use quorate_client::redis::connection::put_command;
 
 use super::commands::{self, is};
+use super::record::{Position, Record};
 use super::translation::{self, LISTS_OF_KEYS};
 
 /// The beginning of the names that an import uses for itself.
 pub(crate) const OWN_PREFIX: &str = "quorate-import:";
 
+/// For each slot, the lowest number that is in it.
+static TAGS: LazyLock<Vec<u32>> = LazyLock::new(|| {
+    let mut lowest = BTreeMap::new();
+    for number in 0_u32.. {
+        lowest.entry(slot(number.to_string().as_bytes())).or_insert(number);
+        if lowest.len() == usize::from(SLOTS) {
+            break;
+        }
+    }
+    lowest.into_values().collect()
+});
+
+/// Two hash tags, of the first slot and of the last.
+pub(crate) const OUTER_TAGS: [&str; 2] = ["{3560}", "{39296}"];
+
 /// Keys that one transaction of an import may have together.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Route {
     /// Its place among the routes.
     pub(crate) at: usize,
@@ -30,6 +47,8 @@ pub(crate) struct Route {
     pub(crate) databases: Range<u64>,
     /// With shards: a hash tag that puts a key on this route.
     pub(crate) tag: String,
+    /// One for its last slot. With both, a block is refused once a split has divided the route.
+    last_tag: String,
     /// `None` unless it is for a part of database 0.
     slots: Option<RangeInclusive<u16>>,
 }
@@ -39,7 +58,8 @@ impl Route {
     pub(crate) fn put_exec(&self, out: &mut Vec<u8>) {
         if self.shard != 0 {
             put_command(out, &["SELECT", &self.databases.start.to_string()]);
-            put_command(out, &["EXISTS", &format!("{OWN_PREFIX}{}", self.tag)]);
+            let [first, last] = [&self.tag, &self.last_tag].map(|it| format!("{OWN_PREFIX}{it}"));
+            put_command(out, &["EXISTS", &first, &last]);
         }
         put_command(out, &["EXEC"]);
     }
@@ -51,7 +71,26 @@ impl Route {
 
     /// The name under which its group keeps its position in the source's shard `name`.
     pub(crate) fn position_name(&self, name: &str) -> String {
-        if self.shard == 0 { name.to_owned() } else { format!("{name} to {}", self.tag) }
+        match &self.slots {
+            _ if self.shard == 0 => name.to_owned(),
+            Some(slots) => format!("{name} to {}-{}", slots.start(), slots.end()),
+            None => format!("{name} to {}", self.tag),
+        }
+    }
+
+    /// That position in `record`, with the id of the source's shard. After a split, both sides have
+    /// the position of the route from which theirs were cut.
+    pub(crate) fn position_in(&self, record: &Record, name: &str) -> Option<(String, Position)> {
+        let width = |stored: &str| {
+            let (first, last) = stored.strip_prefix(name)?.strip_prefix(" to ")?.split_once('-')?;
+            let (around, own) =
+                (first.parse::<u16>().ok()?..=last.parse().ok()?, self.slots.as_ref()?);
+            (around.contains(own.start()) && around.contains(own.end())).then(|| around.len())
+        };
+        let around = record.shards.iter().filter_map(|(stored, it)| Some((width(stored)?, it)));
+        let narrowest = around.min_by_key(|(width, _)| *width).map(|(_, it)| it);
+        let own = || record.shards.get(&self.position_name(name));
+        narrowest.or_else(own).or_else(|| record.shards.get(name)).cloned()
     }
 }
 
@@ -59,7 +98,7 @@ impl Route {
 pub(crate) type Routed<'a> = (&'a Route, u64, Option<OwnedArgs>);
 
 /// All routes to a cluster.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Routes {
     root: Route,
     /// Those for slots, by their shards, and then the one for the other databases.
@@ -77,19 +116,27 @@ impl Routes {
     /// Of the field `shard_slots` of INFO. `None` unless it has all slots.
     pub(crate) fn of_shards(field: &str) -> Option<Self> {
         let (mut others, mut count) = (Vec::new(), 0);
+        let tag_of = |slot: u16| TAGS.get(usize::from(slot)).map(|number| format!("{{{number}}}"));
         for (shard, ranges) in (1..).zip(field.split(' ')) {
             for range in ranges.split(',') {
                 let (first, last) = range.split_once('-')?;
                 let slots = first.parse().ok()?..=last.parse::<u16>().ok()?;
-                let mut tags = (0..u32::from(SLOTS) * 16).map(|number| format!("{{{number}}}"));
-                let tag = tags.find(|tag| slots.contains(&slot(tag.as_bytes())))?;
+                let (tag, last_tag) = (tag_of(*slots.start())?, tag_of(*slots.end())?);
                 count += slots.len();
                 let (at, slots) = (others.len() + 1, Some(slots));
-                others.push(Route { at, shard, databases: 0..1, tag, slots });
+                others.push(Route { at, shard, databases: 0..1, tag, last_tag, slots });
             }
         }
-        let (at, databases, tag) = (others.len() + 1, 1..DATABASES.into(), "{databases}".into());
-        others.push(Route { at, shard: 1, databases, tag, slots: None });
+        let (at, databases, tag) =
+            (others.len() + 1, 1..DATABASES.into(), "{databases}".to_owned());
+        others.push(Route {
+            at,
+            shard: 1,
+            databases,
+            last_tag: String::clone(&tag),
+            tag,
+            slots: None,
+        });
         (count == usize::from(SLOTS)).then(|| Self { root: Route::default(), others })
     }
 
@@ -114,6 +161,16 @@ impl Routes {
     /// True if no earlier route leads to the same group.
     pub(crate) fn is_first(&self, route: &Route) -> bool {
         self.all().take(route.at).all(|earlier| earlier.shard != route.shard)
+    }
+
+    /// The same among the routes for database 0, or true.
+    fn is_first_of_database(&self, route: &Route) -> bool {
+        route.slots.is_none() || self.is_first(route)
+    }
+
+    /// True if some shard has several ranges of slots.
+    pub(crate) fn has_scattered_shard(&self) -> bool {
+        !self.others.iter().all(|route| self.is_first_of_database(route))
     }
 
     pub(crate) fn of_database(&self, db: u64) -> impl Iterator<Item = &Route> {
@@ -141,8 +198,13 @@ impl Routes {
     /// It needs keys of different slots together.
     pub(crate) fn divide(&self, db: u64, args: Args<'_>) -> Outcome<Vec<Routed<'_>>> {
         let is_any = |names: &[&str]| names.iter().any(|name| is(args.at(0), name));
+        // A second flush of one shard would remove what its first route has got since. The later
+        // routes only store their positions.
         let flush = |db| {
-            self.of_database(db).map(move |route| (route, db, Some(OwnedArgs::new(["FLUSHDB"]))))
+            self.of_database(db).map(move |route| {
+                let name = if self.is_first_of_database(route) { "FLUSHDB" } else { "PING" };
+                (route, db, Some(OwnedArgs::new([name])))
+            })
         };
         let spec = match command::lookup(args.at(0)) {
             // FLUSHALL in shard 1 would hit two routes, which have no common order.
@@ -176,6 +238,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn after_splits_a_route_has_the_position_of_the_narrowest_one_around_it() {
+        let routes = Routes::of_shards("0-99,200-8191 8192-16383 100-199").unwrap();
+        let at = |offset| (String::new(), Position::Commands { offset, db: 0 });
+        let stored = [("a", 1), ("a to 0-8191", 2), ("a to 0-99", 3), ("ab to 100-199", 4)];
+        let shards = stored.map(|(name, offset)| (name.to_owned(), at(offset))).into();
+        let record = Record { shards, ..Record::default() };
+        let found = routes.all().map(|route| route.position_in(&record, "a").unwrap());
+        assert_eq!(Vec::from_iter(found), [1, 3, 2, 1, 2, 1].map(at));
+        assert_eq!(OUTER_TAGS.map(|tag| slot(tag.as_bytes())), [0, SLOTS - 1]);
+    }
+
+    #[test]
     fn a_command_goes_to_its_route_or_is_divided_or_refused() {
         // The slots of a, b and c are 15495, 3300 and 7365.
         let routes = Routes::of_shards("0-4095,15495-15495 4096-15494,15496-16383").unwrap();
@@ -195,7 +269,7 @@ mod tests {
             (3, "FUNCTION FLUSH", "0/3"),
             (0, "DEL a b c b", "1/0 DEL b b, 2/0 DEL a, 3/0 DEL c"),
             (0, "MSETEX 2 a 1 b 2 PXAT 9", "1/0 MSETEX 1 b 2 PXAT 9, 2/0 MSETEX 1 a 1 PXAT 9"),
-            (3, "FLUSHALL", "1/0 FLUSHDB, 2/0 FLUSHDB, 3/0 FLUSHDB, 4/0 FLUSHDB, 5/1 FLUSHDB, 5/2"),
+            (3, "FLUSHALL", "1/0 FLUSHDB, 2/0 PING, 3/0 FLUSHDB, 4/0 PING, 5/1 FLUSHDB, 5/2"),
             (0, "RENAME a b", "\"RENAME\" of key \"a\" of database 0 can't be replayed"),
             (1, "MOVE a 0", "\"MOVE\" of key \"a\" of database 1 can't be replayed"),
         ] {

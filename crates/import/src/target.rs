@@ -54,7 +54,7 @@ fn greet(connection: &mut Connection) -> Outcome<Vec<String>> {
     Ok(nodes.filter_map(|node| addr(items(node))).collect())
 }
 
-fn routes(connection: &mut Connection) -> Outcome<Routes> {
+pub(crate) fn routes(connection: &mut Connection) -> Outcome<Routes> {
     let info = connection.info("cluster")?;
     let routes = info.get("shard_slots").map_or_else(|| Some(Routes::default()), Routes::of_shards);
     routes.ok_or_else(|| connection.broken("it has no map of shards yet"))
@@ -76,6 +76,11 @@ impl Target {
         let found = self.retry(|it| it.call(&["IMPORT", "STATUS"]).and_then(|_| routes(it)))?;
         self.1 = Arc::new(found);
         Ok(())
+    }
+
+    /// True if the cluster has split since it had the routes `known`. One attempt.
+    pub(crate) fn has_other_routes(&mut self, known: &Routes) -> bool {
+        self.connection().and_then(routes).is_ok_and(|found| found != *known)
     }
 
     /// The same nodes, for a connection of its own.
@@ -235,6 +240,9 @@ pub(crate) fn refusal(mut why: String) -> Halt {
     }
     Halt::Failed(why)
 }
+
+/// Comes before the error of an import that a split has ended.
+pub(crate) const SPLIT_MEANWHILE: &str = "the cluster has split a shard during the import:";
 
 /// Ends the import in the cluster.
 pub(crate) const END: &[&[u8]] = &[b"IMPORT", b"END"];

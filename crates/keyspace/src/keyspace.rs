@@ -412,6 +412,21 @@ impl Keyspace {
         self.store.put_of_node(name, value)
     }
 
+    /// Removes what [`Keyspace::system_put`] has put, if it is there.
+    ///
+    /// # Errors
+    /// The engine failed: the replica must stop.
+    ///
+    /// # Panics
+    /// Outside of an entry.
+    pub fn system_delete(&mut self, name: &[u8]) -> Result<(), EngineError> {
+        self.entry();
+        if self.system_get(name)?.is_some() {
+            self.store.delete(system_space::node_key(name).as_slice())?;
+        }
+        Ok(())
+    }
+
     /// The cluster format in force.
     pub fn format(&self) -> u64 {
         self.store.format()

@@ -89,12 +89,16 @@ pub(crate) struct Archive {
     told_bytes: Bytes,
     /// The node is about to end, and has applied up to this entry.
     ends_at: Option<Index>,
+    /// Its shard is the child of a split, and not in the root's map yet. If it were given up, the
+    /// next child would get its cluster id, and find its files.
+    pub(crate) awaits_map: bool,
     counts: ArchiveCounts,
 }
 
-/// The entry before the first one in this member's log.
+/// The entry before the first one in this member's log. Those before a fork are the parent's.
 fn log_after(replica: &Replica) -> u64 {
-    replica.group().map_or(0, |group| group.first().prev().0)
+    let split = replica.catalog().forked_at().0.saturating_sub(1);
+    replica.group().map_or(0, |group| group.first().prev().0.max(split))
 }
 
 /// The last good backup, if it is in the place of `schedule`.
@@ -145,7 +149,11 @@ impl Archive {
 
     pub(crate) fn on_tick(&mut self, local: &LocalNode, replica: &mut Replica, stretch: &Stretch) {
         let Some(setting) = self.setting.filter(|_| replica.group().is_some()) else { return };
-        replica.keep_for_archive(Some(Index(self.archived())));
+        if replica.is_forking() {
+            return replica.keep_for_archive(Some(replica.applied()));
+        }
+        let split = replica.catalog().forked_at().0.saturating_sub(1);
+        replica.keep_for_archive(Some(Index(self.archived().max(split))));
         let (replica, now, known) = (&*replica, replica.now(), &mut self.known);
         known.heard.retain(|node, (at, _)| {
             now.since(*at) < FRESH * stretch.of(*node) && replica.is_reachable(*node)

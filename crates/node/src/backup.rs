@@ -15,4 +15,4 @@ pub(crate) use exporting::export;
 pub use file::{BackupError, Header, START_BYTES, Unpacker};
 pub use making::{Reader, write_backup};
 pub(crate) use making::{back_up, barrier, on_lane, passed};
-pub use parts::{Contents, Frozen, Part, in_group};
+pub use parts::{Contents, Frozen, Holding, Part};

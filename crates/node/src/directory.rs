@@ -10,6 +10,7 @@ pub use crate::open::{clear_away, clear_engine, stand};
 pub use quorate_replica::describe::{entry as describe, logged};
 pub use quorate_replica::members::{DesiredRole, Member, Members};
 pub use quorate_replica::snapshots::{Restored, note_of, read_telling};
+pub use quorate_replica::split::SplitRecord;
 pub use quorate_replica::taken_over::OldCluster;
 pub use quorate_replica::{ApplyError, Machine};
 

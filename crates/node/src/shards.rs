@@ -42,7 +42,7 @@ pub use quorate_consensus::peers::{Sharding, named_shard};
 pub use quorate_replica::Neighbours;
 pub use quorate_replica::shards::{Layout, SplitWish};
 pub use quorate_replica::split::Stage;
-pub use reports::{Row, Table};
+pub use reports::{ArchiveRow, Row, Table};
 pub use splits::{LearnerReport, SplitReport};
 
 /// The end of the answer to a removal that has to wait for the shards.
@@ -53,6 +53,9 @@ pub const NO_SHARDS: &str = "the cluster has no shards";
 
 /// The cluster format of a shard's first state. Its initial members may run different versions.
 pub(crate) const FIRST_FORMAT: u64 = 4;
+
+/// How long a member that leaves its shard goes on storing the archive.
+const ARCHIVE_PATIENCE: Duration = Duration::from_secs(60);
 
 /// The start of a node.
 pub type Starting = Pin<Box<dyn Future<Output = Result<Node, StartError>>>>;
@@ -247,6 +250,19 @@ impl Node {
         schedule.cloned().zip(health.archive.errands.clone())
     }
 
+    /// Stores the entries that wait for the archive, before this member leaves its shard. The
+    /// members that have come by a snapshot lack them. Gives up if the destination fails or hangs.
+    pub async fn drain_archive(&self) {
+        let clock = self.with(|Driver { local, replica, health, .. }| {
+            health.archive.begin_to_drain(replica);
+            local.env.clock.clone()
+        });
+        let deadline = clock.now() + ARCHIVE_PATIENCE;
+        while clock.now() < deadline && !self.with(|it| it.health.archive.is_drained(&it.replica)) {
+            clock.sleep(ARCHIVE_PATIENCE / 600).await;
+        }
+    }
+
     /// An entry that is not earlier than any write of this group that was answered before the call.
     ///
     /// # Errors
@@ -305,8 +321,12 @@ impl Node {
             self.set_backups(schedule.cloned());
         }
         let Some((_, history)) = &root.backups else { return };
-        let lacks_errands = self.with(|Driver { local, health, .. }| {
-            local.of_root.backups = history.of_shard(ShardId(local.identity.shard));
+        let lacks_errands = self.with(|Driver { local, replica, health, .. }| {
+            let (shard, forked_at) = (ShardId(local.identity.shard), replica.catalog().forked_at());
+            local.of_root.backups = history.of_shard(shard, forked_at.0);
+            let is_made =
+                |split| root.layout.as_ref().is_some_and(|it| it.made_by.contains(&split));
+            health.archive.awaits_map = local.identity.origin.is_some_and(|it| !is_made(it.split));
             health.archive.errands.is_none()
         });
         if let Some(errands) = root.errands.as_ref().filter(|_| lacks_errands) {

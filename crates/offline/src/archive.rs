@@ -5,7 +5,7 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 
 use quorate_api::backup::{Export, Target};
-use quorate_api::shards::ShardId;
+use quorate_api::shards::{ShardId, Slots, Split};
 pub use quorate_consensus::log::LogEntry;
 #[doc(hidden)]
 pub use quorate_consensus::planted;
@@ -17,8 +17,11 @@ pub use quorate_node::backup::EntryReader;
 use quorate_node::backup::{Unpacker, write_backup};
 pub use quorate_node::directory::logged;
 use quorate_node::directory::{ApplyError, Machine, factory_of};
+use quorate_node::shards::{Stage, cluster_of_shard};
 
-use crate::backup::{BackupError, Header, Progress, RestoreError, failed, sift, told, unusable};
+use crate::backup::{
+    BackupError, ClusterId, Header, Progress, RestoreError, failed, sift, told, unusable,
+};
 use crate::stored;
 
 /// The engine does its background work after so many bytes of entries. A short entry may be much
@@ -94,6 +97,39 @@ impl Replay {
             self.machine.work_off().map_err(failed)?;
         }
         self.check_format()
+    }
+
+    /// The plan of a split, if its SPLIT is the last entry that was applied.
+    pub fn just_split(&self) -> Option<&Split> {
+        let record = self.machine.catalog().split()?;
+        let is_last = matches!(record.stage, Stage::Made { at, .. } if at == self.header.index);
+        is_last.then_some(&record.plan)
+    }
+
+    /// The number of the last split of this group, if it has kept the slots or has taken them back.
+    pub fn given_up(&self) -> Option<u64> {
+        let record = self.machine.catalog().split()?;
+        (record.stage == Stage::Cancelled).then_some(record.plan.number)
+    }
+
+    /// Makes this the state of the child after FORK, in the cluster whose root has the id `root`.
+    ///
+    /// # Errors
+    /// SPLIT is not the last entry, or the engine failed.
+    pub fn fork(&mut self, root: ClusterId) -> Result<(), RestoreError> {
+        let child = self.just_split().map(|plan| plan.child);
+        let Some((child, entry)) = child.zip(self.machine.fork_entry(self.header.term)) else {
+            return Err(failed(format!("entry {} is no split", self.header.index)));
+        };
+        self.machine.replay(&entry).map_err(failed)?;
+        let cluster = cluster_of_shard(root, child);
+        self.header = Header { cluster, index: entry.index, term: entry.term, ..self.header };
+        Ok(())
+    }
+
+    /// The slots that the state serves.
+    pub fn slots(&self) -> Slots {
+        self.machine.catalog().slots()
     }
 
     /// The header that a backup of the state has.

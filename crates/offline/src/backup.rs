@@ -12,8 +12,7 @@ use std::ops::ControlFlow;
 use std::path::Path;
 
 use quorate_api::backup::archive::Point;
-use quorate_api::limits::SHARDS_MAX;
-use quorate_api::shards::ShardId;
+use quorate_api::shards::{ShardId, ShardMap};
 pub use quorate_consensus::peers::ClusterId;
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{Configuration, Index, NodeId, SnapshotMark, Term};
@@ -26,12 +25,11 @@ pub use quorate_node::backup::{BackupError, Contents, Header, Part, START_BYTES,
 use quorate_node::directory::{ApplyError, Machine, Member, clear_away, clear_engine};
 use quorate_node::identity::{self, Identity};
 pub use quorate_node::shards::cluster_of_shard;
-use quorate_node::shards::directory_of;
+use quorate_node::shards::{delete, directory_of, shards_in};
 use quorate_node::{Config, IdentityError};
 
-use crate::fresh_log;
 use crate::new_state::{NewState, PIECE_BYTES};
-use crate::owners::Owners;
+use crate::{fresh_log, owners};
 
 /// How far indexes, and with them revisions, jump: more than the old cluster writes after the
 /// backup, at a hundred entries a second for four months, or at a hundred thousand for three hours.
@@ -212,11 +210,11 @@ pub fn check(input: &mut dyn Read) -> Result<Checked, BackupError> {
 /// [`RestoreError::Backup`].
 pub fn verify(input: &mut dyn Read, progress: Progress<'_>) -> Result<Verified, RestoreError> {
     let mut unpacker = Unpacker::new(input)?;
-    let mut owners = Owners::new(unpacker.contents().count());
+    let map = unpacker.contents().map.clone();
     let mut check = |unpacker: &mut Unpacker<'_>| {
         let shard = unpacker.shard();
         sift(unpacker, progress, &mut |sifted| match sifted {
-            Sifted::System(keyspace) => admitted(*keyspace, shard, &mut owners).map(drop),
+            Sifted::System(keyspace) => admitted(*keyspace, shard, &map).map(drop),
             Sifted::Record(..) => Ok(()),
         })
     };
@@ -228,9 +226,9 @@ pub fn verify(input: &mut dyn Read, progress: Progress<'_>) -> Result<Verified, 
 }
 
 /// The state of the system records `keyspace`, if it may be that of `shard`.
-fn admitted(keyspace: Keyspace, shard: ShardId, owners: &mut Owners) -> Result<Machine, Stream> {
+fn admitted(keyspace: Keyspace, shard: ShardId, map: &ShardMap) -> Result<Machine, Stream> {
     let machine = Machine::of(keyspace).map_err(unusable)?;
-    owners.admit(shard, &machine).map_err(EngineError::Damage)?;
+    owners::check(map, shard, &machine).map_err(EngineError::Damage)?;
     Ok(machine)
 }
 
@@ -244,7 +242,7 @@ pub(crate) fn unusable(error: ApplyError) -> Stream {
 /// A backup's stream on its way into another cluster.
 struct Passage<'a> {
     shard: ShardId,
-    owners: &'a mut Owners,
+    map: &'a ShardMap,
     state: NewState,
     stream: StreamWriter,
     /// Not written yet.
@@ -258,7 +256,11 @@ impl Passage<'_> {
         match sifted {
             Sifted::System(keyspace) => {
                 let (index, node, member) = begin;
-                let mut machine = admitted(*keyspace, self.shard, self.owners)?;
+                let mut machine = admitted(*keyspace, self.shard, self.map)?;
+                match self.map.slots(self.shard) {
+                    Some(slots) => machine.settle_shard(slots).map_err(unusable)?,
+                    None => machine.settle_root(self.map).map_err(unusable)?,
+                }
                 machine.bootstrap_beyond(index, node, member, self.now_ms).map_err(unusable)?;
                 self.stream = StreamWriter::begin(index.0, &mut self.piece);
                 machine.keyspace().view().visit(&[], &[], &mut |key, value| {
@@ -345,16 +347,14 @@ async fn restore_as(
     (identity, first): (Identity, Point),
     progress: Progress<'_>,
 ) -> Result<Restored, RestoreError> {
-    let (dir, shards) = (&config.data_dir, unpacker.contents().count());
+    let (dir, map) = (&config.data_dir, unpacker.contents().map.clone());
     clear_away(env, dir, &identity).map_err(failed)?;
     clear_engine(env, config).map_err(failed)?;
     // An attempt that was interrupted may have been with another backup.
-    for shard in (1..).map(ShardId).take(SHARDS_MAX) {
-        if env.disk.exists(&directory_of(dir, shard)).map_err(failed)? {
-            empty_shard(env, config, &identity, shard)?;
-        }
+    for shard in shards_in(&*env.disk, dir).map_err(failed)? {
+        delete(&*env.disk, dir, shard).map_err(failed)?;
     }
-    let mut groups = NewGroups { env, identity: &identity, first, owners: Owners::new(shards) };
+    let groups = NewGroups { env, identity: &identity, first, map: &map };
     let mut verified = groups.write(unpacker, config, progress).await?;
     let cluster = ClusterId(env.rng.next_u64() | 1);
     while unpacker.next_shard()? {
@@ -367,11 +367,12 @@ async fn restore_as(
     }
     // Order matters: only with all states on the disk is this node somebody. Until then, no start
     // looks at a shard.
+    let shards = owners::in_identity(&map);
     Identity { cluster, node: NODE, shards, ..identity }.save(&*env.disk, dir).map_err(failed)?;
     Ok(Restored { verified, cluster, index: Index(first.index) })
 }
 
-/// Makes the directory of `shard` a new one, below that of `root`. Returns its settings.
+/// Makes the directory of `shard`, below that of `root`. Returns its settings.
 fn empty_shard(
     env: &Env,
     config: &Config,
@@ -382,8 +383,6 @@ fn empty_shard(
     config.data_dir = directory_of(&config.data_dir, shard);
     env.disk.create_dir_all(&config.data_dir).map_err(failed)?;
     identity.save(&*env.disk, &config.data_dir).map_err(failed)?;
-    clear_away(env, &config.data_dir, &identity).map_err(failed)?;
-    clear_engine(env, &config).map_err(failed)?;
     Ok(config)
 }
 
@@ -392,19 +391,19 @@ struct NewGroups<'a> {
     env: &'a Env,
     identity: &'a Identity,
     first: Point,
-    owners: Owners,
+    map: &'a ShardMap,
 }
 
 impl NewGroups<'_> {
     /// Writes the state and the log of the part that `unpacker` is at, where `config` has them.
     async fn write(
-        &mut self,
+        &self,
         unpacker: &mut Unpacker<'_>,
         config: &Config,
         progress: Progress<'_>,
     ) -> Result<Verified, RestoreError> {
         let (env, dir) = (self.env, &config.data_dir);
-        let shards = u16::try_from(self.owners.groups() - 1).unwrap_or(u16::MAX);
+        let shards = self.map.count();
         let (index, term) = (Index(self.first.index), Term(unpacker.header().term.0 + 1));
         // Its addresses are what it is started with: it says so as soon as it leads.
         let (name, instance) = (config.id.clone(), self.identity.instance);
@@ -412,7 +411,7 @@ impl NewGroups<'_> {
         let mark = SnapshotMark { index, term, configuration: Configuration::of_one(NODE) };
         let mut passage = Passage {
             shard: unpacker.shard(),
-            owners: &mut self.owners,
+            map: self.map,
             state: NewState::begin(env, dir, &*config.cellar, mark.clone()).map_err(failed)?,
             stream: StreamWriter::default(),
             piece: Vec::new(),

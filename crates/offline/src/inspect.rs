@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_api::AdminReply;
+use quorate_api::shards::ShardId;
 use quorate_consensus::log::{Log, LogConfig, Recovered};
 use quorate_consensus::{Index, Term};
 use quorate_engine::{EngineKind, MemoryEngine};
@@ -13,6 +14,7 @@ use quorate_env::disk::DirLock;
 use quorate_env::overlay::Overlay;
 use quorate_node::directory::{GROUP, Machine, describe};
 use quorate_node::identity::{self, Identity};
+use quorate_node::shards::shards_in;
 
 use crate::stored::{self, Kept};
 
@@ -43,19 +45,20 @@ pub struct Owner {
     pub node: u64,
     /// The cluster in hexadecimal.
     pub cluster: String,
-    /// In the directory of a root: how many shards are below it.
-    pub shards: u16,
+    /// In the directory of a root: the shards that have one below it.
+    pub shards: Vec<ShardId>,
     /// In the directory of a shard: which one it is.
     pub shard: u16,
     /// Whether it knows that it was removed from the cluster, or that its cluster was taken over.
     pub removed: bool,
 }
 
-impl From<Identity> for Owner {
-    fn from(identity: Identity) -> Self {
-        let removed = identity.has_ended();
-        let Identity { name, node, cluster, shards, shard, .. } = identity;
-        Self { id: name, node: node.0, cluster: cluster.to_string(), shards, shard, removed }
+impl Owner {
+    fn of(env: &Env, dir: &Path, identity: Identity) -> Result<Self, InspectError> {
+        let (removed, shards) = (identity.has_ended(), shards_in(&*env.disk, dir));
+        let (Identity { name, node, cluster, shard, .. }, shards) =
+            (identity, shards.map_err(unreadable)?);
+        Ok(Self { id: name, node: node.0, cluster: cluster.to_string(), shards, shard, removed })
     }
 }
 
@@ -168,7 +171,8 @@ fn hold(env: &Env, dir: &Path) -> Result<LockedDirectory, InspectError> {
         _ => unreadable(format!("{}: {error}", text())),
     })?;
     let identity = look(&env, dir)?;
-    Ok(LockedDirectory { engine: identity.engine, owner: identity.into(), env, _lock: lock })
+    let (engine, owner) = (identity.engine, Owner::of(&env, dir, identity)?);
+    Ok(LockedDirectory { engine, owner, env, _lock: lock })
 }
 
 fn look(env: &Env, dir: &Path) -> Result<Identity, InspectError> {
@@ -184,7 +188,7 @@ pub fn owner(env: &Env, dir: &Path) -> Result<Option<Owner>, InspectError> {
     if !identity::is_there(&*env.disk, dir).map_err(unreadable)? {
         return Ok(None);
     }
-    look(env, dir).map(|identity| Some(identity.into()))
+    Owner::of(env, dir, look(env, dir)?).map(Some)
 }
 
 impl LockedDirectory {

@@ -1,46 +1,33 @@
 //! Checks that the states of a root and its shards give each slot to exactly one of them.
 
-use std::sync::Arc;
-
 use quorate_api::shards::{ShardId, ShardMap};
 use quorate_node::directory::Machine;
 
-/// The states of one machine, which are shown to it one at a time, the root's first.
-pub(crate) struct Owners {
-    shards: u16,
-    /// It has each slot once, or it could not have been read.
-    map: Option<Arc<ShardMap>>,
+/// Checks that `state` has the keys of `shard` in `map`. The root has all if there are no shards.
+///
+/// # Errors
+/// Why it has not.
+pub(crate) fn check(map: &ShardMap, shard: ShardId, state: &Machine) -> Result<(), String> {
+    let (catalog, count) = (state.catalog(), map.count());
+    // The same slots may be cut into other ranges.
+    let slots = catalog.slots().filter(|_| true);
+    match catalog.ownership() {
+        Some(owner) if shard == ShardId::ROOT => {
+            Err(format!("it is only shard {} of its cluster", owner.shard))
+        }
+        None if shard == ShardId::ROOT && (slots.count() == 0) == (count > 0) => Ok(()),
+        None if shard == ShardId::ROOT => {
+            // The map gets the first shard a moment after the root has given its keys up.
+            let own = catalog.shard_map().map_or(0, |map| map.count());
+            let own = own.max((slots.count() == 0).into());
+            Err(format!("its map has {own} shards, and it has {count}"))
+        }
+        Some(owner) if owner.shard == shard && map.slots(shard) == Some(&slots) => Ok(()),
+        _ => Err(format!("shard {shard} does not have the slots that the map gives it")),
+    }
 }
 
-impl Owners {
-    /// For a machine with so many shards, which may be 0.
-    pub(crate) fn new(shards: u16) -> Self {
-        Self { shards, map: None }
-    }
-
-    /// How many groups the machine has.
-    pub(crate) fn groups(&self) -> u64 {
-        u64::from(self.shards) + 1
-    }
-
-    /// # Errors
-    /// Why `state` can't be that of `shard`.
-    pub(crate) fn admit(&mut self, shard: ShardId, state: &Machine) -> Result<(), String> {
-        let (map, owner) = (state.catalog().shard_map(), state.catalog().ownership());
-        if shard == ShardId::ROOT {
-            self.map = map.cloned();
-            return match (map.map_or(0, |map| map.count()), owner) {
-                (_, Some(owner)) => Err(format!("it is only shard {} of its cluster", owner.shard)),
-                (count, None) if count == self.shards => Ok(()),
-                (count, None) => {
-                    Err(format!("its map has {count} shards, and it has {}", self.shards))
-                }
-            };
-        }
-        let slots = self.map.as_ref().and_then(|map| map.slots(shard));
-        if owner.is_some_and(|it| it.shard == shard && Some(&it.slots) == slots) {
-            return Ok(());
-        }
-        Err(format!("shard {shard} does not have the slots that the map gives it"))
-    }
+/// The number of shards in the identity of a root whose machine has those of `map`.
+pub(crate) fn in_identity(map: &ShardMap) -> u16 {
+    map.count().min(u16::try_from(quorate_api::limits::MACHINE_SHARDS_MAX).unwrap_or(u16::MAX))
 }

@@ -17,6 +17,7 @@
 //! state is built beside the old one and takes its place by renames, which are repeated when a
 //! crash comes between.
 
+mod one_shard;
 mod shards;
 
 use std::path::{Path, PathBuf};
@@ -35,8 +36,9 @@ use quorate_node::directory::{
 };
 use quorate_node::identity::{self, FILE, Identity};
 
+pub use self::one_shard::{look_at_shard, recover_shard};
 use crate::stored::{self, Kept};
-use crate::{fresh_log, new_state};
+use crate::{fresh_log, new_state, owners};
 
 /// How far indexes, and with them revisions, jump: more than a cluster writes while one member
 /// lags, at a hundred thousand entries a second for three hours. Indexes have space for ten
@@ -90,8 +92,14 @@ pub struct Survivor {
     pub unfinished: bool,
     /// The cluster that has taken the place of its own, if it has heard of one.
     pub taken_over_by: Option<String>,
-    /// What it has of each shard, shard 1 first. All else is then about the root.
+    /// What it has of the shards, in their order. All else is then about the root.
     pub shards: Vec<Self>,
+    /// In that list: the number of the shard.
+    pub shard: u16,
+    /// The shards that must be copied from other machines first, each with the reason.
+    pub missing: Vec<(u16, String)>,
+    /// What becomes of a split that was under way.
+    pub notes: Vec<String>,
 }
 
 /// What a recovery has made.
@@ -167,8 +175,7 @@ pub fn look(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<Survivor, RecoverEr
     let (unfinished, stored) = stored(env, dir, tell)?;
     let survivor = Survivor { unfinished, ..stored.check(tell)? };
     // Some shards may be those of the new cluster already.
-    let shards = if unfinished { Vec::new() } else { shards::look(env, dir, &stored, tell)? };
-    Ok(Survivor { shards, ..survivor })
+    if unfinished { Ok(survivor) } else { shards::look(env, dir, (&stored, survivor), tell) }
 }
 
 /// Makes a cluster of one of what is in `dir`.
@@ -176,7 +183,7 @@ pub fn look(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<Survivor, RecoverEr
 /// # Errors
 /// [`RecoverError`]; after a failing device the same may be tried again.
 pub async fn recover(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<NewCluster, RecoverError> {
-    make_cluster(env, dir, Old::MayServe, tell).await
+    recover_as(env, dir, Options::default(), tell).await
 }
 
 /// As [`recover`], and the new cluster stops the old one for good, whenever it reaches a member.
@@ -185,58 +192,56 @@ pub async fn recover(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<NewCluster
 /// [`RecoverError`]; after a failing device the same may be tried again. A plain recovery that was
 /// interrupted is finished as such, which [`NewCluster::stops`] shows.
 pub async fn take_over(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<NewCluster, RecoverError> {
-    make_cluster(env, dir, Old::IsStopped, tell).await
+    recover_as(env, dir, Options { takes_over: true, ..Options::default() }, tell).await
 }
 
-/// What becomes of the old cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Old {
-    MayServe,
-    IsStopped,
+/// How [`recover_as`] makes the new cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Options {
+    /// As [`take_over`].
+    pub takes_over: bool,
+    /// The new node has the disk engine, whichever the survivor had. One shard at a time is in
+    /// memory.
+    pub to_disk: bool,
 }
 
-async fn make_cluster(
+/// As [`recover`] or [`take_over`].
+///
+/// # Errors
+/// As for those.
+pub async fn recover_as(
     env: &Env,
     dir: &Path,
-    old: Old,
+    Options { takes_over, to_disk }: Options,
     tell: Tell<'_>,
 ) -> Result<NewCluster, RecoverError> {
     shards::refuse_directory_of_shard(env, dir)?;
     if is_recovering(env, dir)? {
-        let (identity, lock) = open_identity(env, dir)?;
-        let made = finish(env, dir, identity.shards)?;
+        let (_, lock) = open_identity(env, dir)?;
+        let made = finish(env, dir)?;
         drop(lock);
         // Only the new state says which kind of recovery was begun.
         let (_, stored) = stored(env, dir, tell)?;
         return Ok(NewCluster { stops: stored.stopped_by(stored.identity.cluster), ..made });
     }
     let (_, mut stored) = stored(env, dir, tell)?;
-    let workshop = dir.join(WORKSHOP);
     let cluster = ClusterId(env.rng.next_u64() | 1);
-    shards::prepare(env, dir, (&stored, cluster), tell).await?;
-    let mark = stored.begin_anew(cluster, old, env.clock.wall_ms())?;
-    stored.write(env, &workshop, (&mark, stored.identity.shards), tell).await?;
-    // Order matters: with this file the new states are complete, and from here on they take the old
-    // ones' places, whatever happens.
-    let voters = mark.configuration.voters.first().copied();
-    let identity = Identity {
-        cluster,
-        node: voters.unwrap_or_default(),
-        lost_node: NodeId(0),
-        peers: Vec::new(),
-        pledge: ClusterId(0),
-        removed: false,
-        taken_over_by: None,
-        ..stored.identity.clone()
-    };
-    identity.save(&*env.disk, &workshop)?;
-    Ok(NewCluster { stops: stored.stopped_by(cluster), ..finish(env, dir, identity.shards)? })
+    let engine = if to_disk { EngineKind::Disk } else { stored.identity.engine };
+    let identity = Identity { cluster, engine, ..stored.identity.clone() };
+    let map = shards::prepare(env, dir, (&stored, &identity), tell).await?;
+    stored.machine.settle_root(&map).map_err(unusable)?;
+    let identity = Identity { shards: owners::in_identity(&map), ..identity };
+    stored.renew(env, dir, (identity, takes_over), tell).await?;
+    Ok(NewCluster { stops: stored.stopped_by(cluster), ..finish(env, dir)? })
 }
 
 /// Puts the new states in their places. The root's is the last, because no node starts until then.
-fn finish(env: &Env, dir: &Path, shards: u16) -> Result<NewCluster, RecoverError> {
-    shards::take_places(env, dir, shards)?;
-    take_place(env, dir, &dir.join(WORKSHOP))
+fn finish(env: &Env, dir: &Path) -> Result<NewCluster, RecoverError> {
+    let workshop = dir.join(WORKSHOP);
+    let root = Identity::of(read_file(&*env.disk, &workshop.join(FILE))?).map_err(unusable)?;
+    let shards = shards::take_places(env, dir, root.cluster)?;
+    Ok(NewCluster { shards, ..take_place(env, dir, &workshop)? })
 }
 
 fn open_identity(env: &Env, dir: &Path) -> Result<(Identity, Box<dyn DirLock>), RecoverError> {
@@ -300,6 +305,7 @@ impl StoredState {
         let others = self.machine.catalog().members().iter().filter(|(node, _)| *node != own);
         Survivor {
             id: self.identity.name.clone(),
+            shard: self.identity.shard,
             cluster: self.identity.cluster.to_string(),
             snapshot: self.mark.index.0,
             commit: self.hard_state.commit.0.max(self.mark.index.0),
@@ -321,20 +327,49 @@ impl StoredState {
         (Index(self.last.0.0 + JUMP), Term(self.last.1.0.max(self.hard_state.term.0) + 1))
     }
 
-    /// Writes the state as that of `mark` into `workshop`, on a machine with so many `shards`.
+    /// Writes the state as that of `mark` into `workshop`, for `engine` on a machine with so many
+    /// `shards`.
     async fn write(
         &self,
         env: &Env,
         workshop: &Path,
-        (mark, shards): (&SnapshotMark, u16),
+        (mark, engine, shards): (&SnapshotMark, EngineKind, u16),
         tell: Tell<'_>,
     ) -> Result<(), RecoverError> {
         clear(env, workshop)?;
-        let (view, factory) = (self.machine.keyspace().view(), factory_of(self.identity.engine));
+        let (view, factory) = (self.machine.keyspace().view(), factory_of(engine));
         let mut written = |bytes| tell(Step::Write { bytes });
         new_state::write(env, workshop, &*factory, mark.clone(), view, &mut written)
             .map_err(unusable)?;
         fresh_log::write(env, &workshop.join("log"), mark, shards).await.map_err(unusable)
+    }
+
+    /// Makes the state that of the only member of `identity.cluster`, in the workshop of `dir`.
+    /// The node has that `identity` afterwards, with a new number and without its peers.
+    async fn renew(
+        &mut self,
+        env: &Env,
+        dir: &Path,
+        (identity, takes_over): (Identity, bool),
+        tell: Tell<'_>,
+    ) -> Result<(), RecoverError> {
+        let (mark, workshop) = (
+            self.begin_anew(identity.cluster, takes_over, env.clock.wall_ms())?,
+            dir.join(WORKSHOP),
+        );
+        self.write(env, &workshop, (&mark, identity.engine, identity.shards), tell).await?;
+        // Order matters: with this file the new states are complete, and from here on they take the
+        // old ones' places, whatever happens.
+        let identity = Identity {
+            node: mark.configuration.voters.first().copied().unwrap_or_default(),
+            lost_node: NodeId(0),
+            peers: Vec::new(),
+            pledge: ClusterId(0),
+            removed: false,
+            taken_over_by: None,
+            ..identity
+        };
+        Ok(identity.save(&*env.disk, &workshop)?)
     }
 
     /// The addresses of the cluster that `cluster` has last taken over.
@@ -347,13 +382,13 @@ impl StoredState {
     fn begin_anew(
         &mut self,
         cluster: ClusterId,
-        old: Old,
+        takes_over: bool,
         now_ms: u64,
     ) -> Result<SnapshotMark, RecoverError> {
         let (index, term) = self.jump();
         let note = RecoveredFrom { cluster: self.identity.cluster, last: self.last, into: cluster };
         let catalog = self.machine.catalog();
-        let taken_over = (old == Old::IsStopped).then(|| {
+        let taken_over = takes_over.then(|| {
             // This node's own address, too: the directory may be a copy, and its original may run.
             let addrs = catalog.members().iter().map(|(_, member)| member.peer_addr.clone());
             let addrs = addrs.filter(|addr| !addr.is_empty()).collect();
@@ -413,15 +448,23 @@ fn clear(env: &Env, workshop: &Path) -> Result<(), RecoverError> {
 fn take_place(env: &Env, dir: &Path, workshop: &Path) -> Result<NewCluster, RecoverError> {
     let bytes = read_file(&*env.disk, &workshop.join(FILE))?;
     let identity = Identity::of(bytes).map_err(unusable)?;
+    let is_converted =
+        identity::look(&*env.disk, dir).is_some_and(|it| it.engine != identity.engine);
+    // A shard that is recovered alone keeps its cluster id, and gets a new number each time.
+    let number = if identity.shard == 0 { String::new() } else { format!("-{}", identity.node) };
+    let of_other_engine =
+        if identity.engine == EngineKind::Disk { "snapshots" } else { ENGINE_DIR };
     let mut kept = Vec::new();
     for name in ["log", "snapshots", ENGINE_DIR] {
         let (new, place) = (workshop.join(name), dir.join(name));
-        let aside = dir.join(format!("{name}{BEFORE}{}", identity.cluster));
-        if env.disk.exists(&new)? {
-            if env.disk.exists(&place)? && !env.disk.exists(&aside)? {
-                env.disk.rename(&place, &aside)?;
-                env.disk.sync_dir(dir)?;
-            }
+        let aside = dir.join(format!("{name}{BEFORE}{}{number}", identity.cluster));
+        let is_unused = is_converted && name == of_other_engine;
+        let is_replaced = env.disk.exists(&new)?;
+        if (is_replaced || is_unused) && env.disk.exists(&place)? && !env.disk.exists(&aside)? {
+            env.disk.rename(&place, &aside)?;
+            env.disk.sync_dir(dir)?;
+        }
+        if is_replaced {
             env.disk.rename(&new, &place)?;
             env.disk.sync_dir(dir)?;
             env.disk.sync_dir(workshop)?;
@@ -437,6 +480,11 @@ fn take_place(env: &Env, dir: &Path, workshop: &Path) -> Result<NewCluster, Reco
     let above = Env { disk: Arc::new(Overlay::new(Arc::clone(&env.disk))), ..env.clone() };
     let (log, _) = Log::open(&above, &dir.join("log"), LogConfig::default()).map_err(unusable)?;
     let index = log.purged(GROUP).0.0;
-    let (cluster, shards) = (identity.cluster.to_string(), identity.shards);
-    Ok(NewCluster { cluster, index, kept, stops: Vec::new(), shards })
+    Ok(NewCluster {
+        cluster: identity.cluster.to_string(),
+        index,
+        kept,
+        stops: Vec::new(),
+        shards: 0,
+    })
 }

@@ -9,7 +9,8 @@ mod splits;
 use std::sync::Arc;
 
 use quorate_api::shards::ShardMap;
-use quorate_consensus::NodeId;
+use quorate_consensus::codec::Reader;
+use quorate_consensus::{Index, NodeId};
 use quorate_engine::EngineError;
 use quorate_keyspace::Keyspace;
 
@@ -25,6 +26,7 @@ use crate::taken_over::{self, TakenOver};
 pub struct Catalog {
     shards: Option<ShardRecord>,
     split: Option<Arc<SplitRecord>>,
+    forked_at: Index,
     members: Members,
     format: u64,
     taken_over: TakenOver,
@@ -39,7 +41,9 @@ impl Catalog {
         let members = keyspace.system_get(members::RECORD)?.map(Members::decode).transpose();
         let format = keyspace.system_get(format::RECORD)?.map(format::decode).transpose();
         let old = keyspace.system_get(taken_over::RECORD)?.map(TakenOver::decode).transpose();
+        let forked = keyspace.system_get(split::FORKED)?.map(|it| Reader::new(it).varint());
         Ok(Self {
+            forked_at: Index(forked.transpose().map_err(wrong("forked"))?.unwrap_or(0)),
             shards: shards.map_err(wrong("shards"))?,
             split: split.map_err(wrong("split"))?.map(Arc::new),
             members: members.map_err(wrong("members"))?.unwrap_or_default(),

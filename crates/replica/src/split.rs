@@ -17,6 +17,8 @@ use crate::shards::{put_split, read_split};
 
 /// The record's name in the system space.
 pub(crate) const RECORD: &[u8] = b"split";
+/// The name of the record with the index of FORK, which outlasts the child's own splits.
+pub(crate) const FORKED: &[u8] = b"forked";
 
 /// The tag of a [`Step`] among the notes of changes.
 pub(crate) const NOTE: u8 = 13;
@@ -36,6 +38,8 @@ pub enum Step {
     Split {
         /// All learners had the entries up to this one.
         kept_after: Index,
+        /// The leader's clock. A restore to an earlier time stops before the split.
+        at_ms: u64,
     },
     /// FORK, in the child's log: its learners are the voters of a shard.
     Fork,
@@ -85,7 +89,7 @@ impl Step {
         Some(match (self, before) {
             (Self::Begin(_), before) if !before.is_some_and(Stage::is_open) => Stage::Joining,
             (Self::Join(..), Some(Stage::Joining)) => Stage::Joining,
-            (Self::Split { kept_after }, Some(Stage::Joining)) => {
+            (Self::Split { kept_after, .. }, Some(Stage::Joining)) => {
                 Stage::Made { at: index, kept_after: *kept_after }
             }
             (Self::Cancel, Some(Stage::Joining)) | (Self::Adopt, Some(Stage::Made { .. })) => {
@@ -108,9 +112,10 @@ impl Step {
                 put_varint(out, node.0);
                 put_member(out, member);
             }
-            Self::Split { kept_after } => {
+            Self::Split { kept_after, at_ms } => {
                 out.push(SPLIT);
                 put_varint(out, kept_after.0);
+                put_varint(out, *at_ms);
             }
             Self::Fork => out.push(4),
             Self::End => out.push(5),
@@ -123,7 +128,7 @@ impl Step {
         Ok(match reader.u8()? {
             1 => Self::Begin(read_split(reader)?),
             2 => Self::Join(NodeId(reader.varint()?), read_member(reader)?),
-            SPLIT => Self::Split { kept_after: Index(reader.varint()?) },
+            SPLIT => Self::Split { kept_after: Index(reader.varint()?), at_ms: reader.varint()? },
             4 => Self::Fork,
             5 => Self::End,
             6 => Self::Cancel,
@@ -205,7 +210,7 @@ mod tests {
         for (step, bytes) in [
             (Step::Begin(plan.clone()), [&[13, 1][..], &of_plan].concat()),
             (Step::Join(NodeId(4), learner), vec![13, 2, 4, 1, b'a', 7, 0, 0, 0]),
-            (Step::Split { kept_after: Index(8) }, vec![13, 3, 8]),
+            (Step::Split { kept_after: Index(8), at_ms: 9 }, vec![13, 3, 8, 9]),
             (Step::Fork, vec![13, 4]),
             (Step::End, vec![13, 5]),
             (Step::Cancel, vec![13, 6]),

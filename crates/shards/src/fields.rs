@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_api::Consistency;
 use quorate_node::shards::links::{DecodeError, Reader, put_varint};
 
 pub(crate) fn put_list<I>(out: &mut Vec<u8>, items: I, mut put: impl FnMut(&mut Vec<u8>, I::Item))
@@ -52,4 +53,26 @@ pub(crate) fn read_word(
 ) -> Result<&'static str, DecodeError> {
     let text = reader.bytes()?;
     Ok(words.iter().copied().find(|word| word.as_bytes() == text).unwrap_or("unknown"))
+}
+
+pub(crate) fn put_consistency(out: &mut Vec<u8>, consistency: Consistency) {
+    match consistency {
+        Consistency::Configured => out.push(0),
+        Consistency::Linearizable => out.push(1),
+        Consistency::Lease => out.push(2),
+        Consistency::Stale { max_staleness } => {
+            out.push(3);
+            put_option(out, max_staleness, put_time);
+        }
+    }
+}
+
+pub(crate) fn read_consistency(reader: &mut Reader) -> Result<Consistency, DecodeError> {
+    Ok(match reader.u8()? {
+        0 => Consistency::Configured,
+        1 => Consistency::Linearizable,
+        2 => Consistency::Lease,
+        3 => Consistency::Stale { max_staleness: read_option(reader, read_time)? },
+        tag => return Err(DecodeError::Tag(tag.into())),
+    })
 }

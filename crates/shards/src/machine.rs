@@ -1,8 +1,9 @@
 //! The members of one process: the root's node, and one for each shard that it has.
 
-mod backups;
+pub(crate) mod backups;
 mod candidates;
 pub(crate) mod connections;
+mod ends;
 mod events;
 mod facts;
 pub(crate) mod growth;
@@ -34,8 +35,8 @@ use quorate_node::Node;
 use quorate_node::shards::{Layout, Neighbours, named_shard};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
-use self::backups::Ends;
 use self::connections::Connections;
+use self::ends::Ends;
 use self::rounds::Rounds;
 use crate::member::{Member, REPORT_EVERY, SharedLanes};
 
@@ -175,12 +176,6 @@ impl Machine {
     /// True while any member that it has begun with loads its data.
     pub fn is_loading(&self) -> bool {
         self.0.is_loading.get() || self.root().is_loading()
-    }
-
-    /// True if it has a member of every shard, and so all data.
-    pub fn has_all_shards(&self) -> bool {
-        let shards = self.layout().map_or(0, |layout| layout.map.count());
-        (1..=shards).all(|shard| self.member(ShardId(shard)).is_some())
     }
 
     /// Runs `task`, which says whether it has succeeded, unless the same `work` is under way.

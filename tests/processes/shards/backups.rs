@@ -1,6 +1,8 @@
 //! Backups, the archive and recoveries of clusters with shards. With four shards, the keys `b`,
 //! `bar`, `foo` and `a` are in the shards 1 to 4.
 
+mod splits;
+
 use std::fs;
 use std::path::Path;
 
@@ -331,7 +333,7 @@ fn a_survivor_is_recovered_with_a_later_shard_of_another_and_gives_it_the_functi
         );
         let state = json(&["inspect", "engine", "--data-dir", dir, "--shard", "3"]);
         assert!(state["owner"]["shard"] == 3 && state["databases"][0]["keys"] == 1, "{state}");
-        assert!(done(&["inspect", "log", "--data-dir", dir]).contains("--shard 1 to 4"));
+        assert!(done(&["inspect", "log", "--data-dir", dir]).contains("--shard shows shards 1-4"));
         assert!(
             refused(&["inspect", "log", "--data-dir", dir, "--shard", "5"]).contains("no shard 5")
         );

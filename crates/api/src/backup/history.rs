@@ -107,7 +107,7 @@ pub struct Restorable {
 pub struct ShardHistory {
     /// Its state in the last good backup.
     pub last: u64,
-    /// Its state in the backup of [`Restorable::from`]; 0 if that is not known.
+    /// Its state in the backup of [`Restorable::from`]; 0 if that is not known, or lacks it.
     pub from: u64,
     /// As [`Restorable::checked`].
     pub checked: u64,
@@ -220,11 +220,16 @@ impl History {
     }
 
     /// What the archive of `shard` must know of the root's record, with the indexes of its own log.
+    /// A backup from before its split leads to its state at the entry `forked_at`.
     #[must_use]
-    pub fn of_shard(&self, shard: ShardId) -> Self {
-        let Some((_, own)) = (1..).zip(&self.shards).find(|(number, _)| *number == shard.0) else {
+    pub fn of_shard(&self, shard: ShardId, forked_at: u64) -> Self {
+        let own = (1..).zip(&self.shards).find(|(number, _)| *number == shard.0);
+        let own = own.map(|(_, own)| *own).unwrap_or_default();
+        let own =
+            ShardHistory { last: own.last.max(forked_at), from: own.from.max(forked_at), ..own };
+        if own.last == 0 {
             return Self::default();
-        };
+        }
         let restorable = self.restorable.filter(|_| own.from > 0).map(|it| Restorable {
             from: Point { index: own.from, ..it.from },
             checked: own.checked,
@@ -360,7 +365,7 @@ mod tests {
         let restorable =
             |index, checked| Some(Restorable { from: Point { index, at_ms: 2 }, checked });
         history.restorable = restorable(1, 3);
-        let own = history.of_shard(ShardId(2));
+        let own = history.of_shard(ShardId(2), 0);
         assert_eq!((own.last.unwrap().index, own.restorable), (9, restorable(7, 8)));
     }
 

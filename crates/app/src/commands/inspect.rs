@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use quorate_api::shards::ShardId;
+use quorate_api::shards::{ShardId, name_groups};
 use quorate_api::size;
 use quorate_env::real::Executor;
 use quorate_node::shards::directory_of;
@@ -35,14 +35,16 @@ fn question(table: &'static CommandTable, flags: Layer) -> Result<Question, Fail
     let json = layers.parse("output", |text| settings::choice(text, &words))?;
     let dir = layers.require("data-dir", path::resolve, "name a node's directory")?;
     let mut dir = PathBuf::from(dir);
-    if let Some(shard) = layers.parse("shard", settings::shards)?.filter(|shard| *shard > 0) {
-        let shards = look(|env| inspect::owner(env, &dir))?.map_or(0, |owner| owner.shards);
-        if shard > shards {
-            let why =
-                format!("{} has {shards} shards, so there is no shard {shard}", dir.display());
-            return Err(Failure::other(why));
+    if let Some(shard) = layers.parse("shard", settings::shard)?.filter(|it| *it != ShardId::ROOT) {
+        let has = look(|env| inspect::owner(env, &dir))?.map(|it| it.shards).unwrap_or_default();
+        if !has.contains(&shard) {
+            let others = if has.is_empty() { "no shards".to_owned() } else { named(&has) };
+            return Err(Failure::other(format!(
+                "{} has {others}, and no shard {shard}",
+                dir.display()
+            )));
         }
-        dir = directory_of(&dir, ShardId(shard));
+        dir = directory_of(&dir, shard);
     }
     Ok(Question { dir, json: json.unwrap_or(false), layers })
 }
@@ -62,11 +64,18 @@ fn look<T>(work: impl FnOnce(&quorate::Env) -> Result<T, InspectError>) -> Resul
     found.map_err(|error| Failure::other(error.to_string()))
 }
 
+fn named(shards: &[ShardId]) -> String {
+    name_groups(shards, usize::MAX)
+}
+
 fn owner_json(owner: &Owner) -> Value {
-    let of_shards =
-        [("shards", owner.shards), ("shard", owner.shard)].into_iter().find(|it| it.1 > 0);
+    let of_shards = match (owner.shards.as_slice(), owner.shard) {
+        ([], 0) => None,
+        ([], shard) => Some(("shard", shard.into())),
+        (shards, _) => Some(("shards", shards.iter().map(|shard| shard.0).collect())),
+    };
     let object = json!({ "id": owner.id, "node": owner.node, "cluster": owner.cluster });
-    output::with(object, of_shards.map(|(name, number)| (name, number.into())))
+    output::with(object, of_shards)
 }
 
 fn owner_line(owner: &Owner) -> String {
@@ -74,10 +83,10 @@ fn owner_line(owner: &Owner) -> String {
         0 => format!("node {}, in no cluster", owner.id),
         node => format!("node {} (number {node}) of cluster {}", owner.id, owner.cluster),
     };
-    match (owner.shards, owner.shard) {
-        (0, 0) => line,
-        (0, shard) => format!("shard {shard}: {line}"),
-        (shards, _) => format!("the root: {line}. --shard 1 to {shards} shows a shard"),
+    match (owner.shards.as_slice(), owner.shard) {
+        ([], 0) => line,
+        ([], shard) => format!("shard {shard}: {line}"),
+        (shards, _) => format!("the root: {line}. --shard shows {}", named(shards)),
     }
 }
 

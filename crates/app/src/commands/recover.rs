@@ -5,7 +5,9 @@ use std::io::Write;
 use std::path::Path;
 
 use quorate::env::Env;
-use quorate::recover::{NewCluster, Step, Survivor, look, recover, take_over};
+use quorate::recover::{
+    NewCluster, Options, Step, Survivor, look, look_at_shard, recover_as, recover_shard,
+};
 use quorate_api::shards::ShardId;
 use quorate_client::progress::{Progress, Unit};
 use quorate_env::real::Executor;
@@ -15,13 +17,15 @@ use crate::failure::Failure;
 use crate::flags::RECOVER;
 use crate::output::{self, Output, moment, table};
 use crate::settings::layers::{Layer, Layers};
-use crate::settings::path;
+use crate::settings::{self, path};
 
 /// What the operator has asked for.
 #[derive(Clone, Copy, Debug)]
 struct Order {
     does: bool,
-    takes_over: bool,
+    options: Options,
+    /// Only this shard is recovered.
+    shard: Option<u16>,
 }
 
 /// Runs the command.
@@ -46,7 +50,18 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         }
         (_, yes) => yes,
     };
-    let order = Order { does, takes_over: layers.is_on("take-over")? };
+    let mut options = Options::default();
+    options.takes_over = layers.is_on("take-over")?;
+    let to_disk = layers.parse("engine", |text| settings::choice(text, &[("disk", true)]))?;
+    options.to_disk = to_disk.is_some();
+    let shard = layers.parse("shard", settings::shard)?.map(|shard| shard.0);
+    if shard.is_some_and(|shard| shard == 0 || options != Options::default()) {
+        return Err(Failure::usage(
+            "--shard recovers one shard of a cluster that goes on: it takes neither the root, nor \
+             --take-over or --engine",
+        ));
+    }
+    let order = Order { does, options, shard };
     let env = quorate::env::real::env();
     #[cfg(feature = "failpoints")]
     let env = crate::serve::failpoints::armed(env, Path::new(&dir))?;
@@ -57,7 +72,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
 async fn carry_out(
     env: &Env,
     dir: &Path,
-    Order { does, takes_over }: Order,
+    Order { does, options, shard }: Order,
     output: Output,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
@@ -65,7 +80,12 @@ async fn carry_out(
     // If an earlier recovery was interrupted, the old state is gone. That recovery is then finished
     // first.
     let mut progress = Progress::new();
-    let survivor = match look(env, dir, &mut |step| tell(&mut progress, step)) {
+    let (takes_over, mut show) = (options.takes_over, |step| tell(&mut progress, step));
+    let found = match shard {
+        Some(shard) => look_at_shard(env, dir, shard, &mut show),
+        None => look(env, dir, &mut show),
+    };
+    let survivor = match found {
         Ok(survivor) => Some(survivor),
         Err(_) if does => None,
         Err(error) => return Err(told(error)),
@@ -75,18 +95,23 @@ async fn carry_out(
     if output == Output::Table
         && let Some(survivor) = &survivor
     {
-        let all = if survivor.shards.is_empty() { lines } else { lines_with_shards };
-        let mut lines = all(survivor, now_ms).into_iter().chain(rival(survivor, takes_over));
+        let has_shards = !(survivor.shards.is_empty() && survivor.missing.is_empty());
+        let all = if has_shards { lines_with_shards } else { lines };
+        let lines = all(survivor, now_ms).into_iter().chain(survivor.notes.iter().cloned());
+        let missing = survivor.incomplete().filter(|_| !does).map(|it| format!("Not yet: {it}"));
+        let mut lines = lines.chain(rival(survivor, takes_over)).chain(missing);
         lines.try_for_each(|line| writeln!(out, "{line}"))?;
         out.flush()?;
+    }
+    if let Some(error) = survivor.as_ref().filter(|_| does).and_then(Survivor::incomplete) {
+        return Err(told(error));
     }
     let made = if does {
         let mut progress = Progress::new();
         let mut show = |step| tell(&mut progress, step);
-        let recovered = if takes_over {
-            take_over(env, dir, &mut show).await
-        } else {
-            recover(env, dir, &mut show).await
+        let recovered = match shard {
+            Some(shard) => recover_shard(env, dir, shard, &mut show).await,
+            None => recover_as(env, dir, options, &mut show).await,
         };
         drop(progress);
         Some(recovered.map_err(told)?)
@@ -95,7 +120,9 @@ async fn carry_out(
     };
     match output {
         Output::Table => {
-            after(made.as_ref(), takes_over).iter().try_for_each(|line| writeln!(out, "{line}"))?;
+            let of_shard = shard.zip(made.as_ref()).map(after_shard);
+            let lines = of_shard.unwrap_or_else(|| after(made.as_ref(), takes_over));
+            lines.iter().try_for_each(|line| writeln!(out, "{line}"))?;
         }
         Output::Json => writeln!(out, "{:#}", describe(survivor.as_ref(), made.as_ref(), now_ms))?,
     }
@@ -136,7 +163,7 @@ fn whose(it: &Survivor) -> String {
 
 /// A row for each group. An interrupted recovery shows no shards, so this is none.
 fn lines_with_shards(it: &Survivor, now_ms: u64) -> Vec<String> {
-    let groups = || [it].into_iter().chain(&it.shards).zip((0..).map(ShardId));
+    let groups = || [it].into_iter().chain(&it.shards).map(|group| (group, ShardId(group.shard)));
     let row = |(group, shard): (&Survivor, ShardId)| {
         let name = if shard == ShardId::ROOT { "root".to_owned() } else { shard.to_string() };
         let numbers = [group.term, group.last, group.commit, group.keys].map(|it| it.to_string());
@@ -246,6 +273,18 @@ fn after(made: Option<&NewCluster>, takes_over: bool) -> Vec<String> {
     lines
 }
 
+fn after_shard((shard, made): (u16, &NewCluster)) -> Vec<String> {
+    let kept: Vec<_> = made.kept.iter().map(|path| path.display().to_string()).collect();
+    vec![
+        String::new(),
+        format!("Recovered: shard {shard} has one member, and goes on from entry {}.", made.index),
+        format!("Its old state is kept in {}.", kept.join(" and ")),
+        "Start this node as before; the shard then gets its other members. Never start a removed \
+         machine with its old data directory."
+            .to_owned(),
+    ]
+}
+
 fn describe_group(it: &Survivor, now_ms: u64) -> Value {
     let others = it.others.iter().map(|(id, addr)| json!({ "id": id, "addr": addr }));
     let object = json!({
@@ -255,9 +294,11 @@ fn describe_group(it: &Survivor, now_ms: u64) -> Value {
         "unfinished": it.unfinished, "taken_over_by": it.taken_over_by,
         "others": Vec::from_iter(others),
     });
-    let shards = it.shards.iter().zip(1_u16..).map(|(group, shard)| {
-        output::with(describe_group(group, now_ms), Some(("shard", shard.into())))
-    });
+    let shards = it.shards.iter().map(|group| describe_group(group, now_ms));
+    let missing = it.missing.iter().map(|(shard, why)| json!({ "shard": shard, "why": why }));
+    let object = output::with(object, (it.shard > 0).then(|| ("shard", it.shard.into())));
+    let object = output::with(object, (missing.len() > 0).then(|| ("missing", missing.collect())));
+    let object = output::with(object, (!it.notes.is_empty()).then(|| ("notes", json!(it.notes))));
     output::with(object, (!it.shards.is_empty()).then(|| ("shards", shards.collect())))
 }
 

@@ -6,7 +6,8 @@
 //! before
 //! ```
 //!
-//! Every machine replaces it. Each version stays true, so their order does not matter.
+//! Several machines may replace it, and keep what is later in it. Each version stays true, so their
+//! order does not matter.
 
 use std::io::{self, Read as _};
 
@@ -48,10 +49,15 @@ pub(super) fn store(
     (cluster, by): (&str, &str),
     ends: &[Point],
 ) -> io::Result<()> {
-    let name = name(cluster);
+    // What can't be read is replaced.
+    let (name, mut all) = (name(cluster), read(destination, cluster).unwrap_or_default());
+    all.resize(all.len().max(ends.len()), Point::default());
+    for (old, new) in all.iter_mut().zip(ends) {
+        *old = std::cmp::max_by_key(*old, *new, |end| (end.at_ms, end.index));
+    }
     let write = |to: &str| {
         let mut upload = destination.create(to, 0)?;
-        upload.write_all(&encode(&name, ends))?;
+        upload.write_all(&encode(&name, &all))?;
         upload.finish()
     };
     // An object appears whole, or not at all.

@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 
 use quorate_api::backup::archive::Point;
+use quorate_api::limits::SHARDS_MAX;
 use quorate_api::shards::ShardId;
 use quorate_offline::backup::{BackupError, ClusterId, Contents, cluster_of_shard};
 
-use super::listing::backups_of;
+use super::listing::{backups_of, reach, runs_after};
 use super::reading::contents_of;
+use super::spans::end_of;
 use super::{ArchiveError, ends};
 use crate::{Destination, File, Name};
 
@@ -29,6 +31,23 @@ pub struct Group {
 }
 
 impl Group {
+    /// A shard of the cluster `root`, of which nothing is known.
+    pub(super) fn of_shard(root: &str, shard: ShardId) -> Self {
+        Self { shard: Some(shard), cluster: cluster_of(root, shard), ..Self::default() }
+    }
+
+    /// Its latest state in the place, which is not before `known`.
+    pub(super) fn end_after(
+        &self,
+        destination: &dyn Destination,
+        known: Point,
+    ) -> io::Result<Point> {
+        match self.backups.last() {
+            Some((newest, _)) => end_of(destination, newest),
+            None => Ok(reach(destination, &self.cluster, known.index)?.end.max(known)),
+        }
+    }
+
     /// The latest time at which the group is known to have had the state `reached`.
     pub(super) fn whole_until_ms(&self, reached: Point) -> u64 {
         if reached.index >= self.end.index {
@@ -39,10 +58,39 @@ impl Group {
     }
 }
 
+/// The id that is written as `text`.
+pub(super) fn cluster_id(text: &str) -> ClusterId {
+    ClusterId(u64::from_str_radix(text, 16).unwrap_or_default())
+}
+
 /// The id of `shard`, in the cluster with the id `root`.
 pub(super) fn cluster_of(root: &str, shard: ShardId) -> String {
-    let root = ClusterId(u64::from_str_radix(root, 16).unwrap_or_default());
-    cluster_of_shard(root, shard).to_string()
+    cluster_of_shard(cluster_id(root), shard).to_string()
+}
+
+/// How many shards the cluster `root` has, if it had `known`, and the later ones have files.
+pub(super) fn count_shards(
+    destination: &dyn Destination,
+    root: &str,
+    known: u16,
+) -> io::Result<u16> {
+    let mut count = known;
+    while usize::from(count) < SHARDS_MAX {
+        let next = cluster_of(root, ShardId(count + 1));
+        if runs_after(destination, &next, 0).next().transpose()?.is_none() {
+            break;
+        }
+        count += 1;
+    }
+    Ok(count)
+}
+
+/// True if `cluster`, whose backups have no shards, has got some since.
+///
+/// # Errors
+/// The destination failed.
+pub fn has_split(destination: &dyn Destination, cluster: &str) -> io::Result<bool> {
+    Ok(count_shards(destination, cluster, 0)? > 0)
 }
 
 /// The start of a backup; `None` if it is gone or damaged, does not fit the keys, or is another
@@ -61,22 +109,23 @@ pub(super) fn if_readable(
     }
 }
 
-/// The groups of `cluster`, the root first. With shards, it reads the start of each backup.
+/// All groups that `cluster` has had, the root first. With shards, it reads the start of each
+/// backup.
 ///
 /// # Errors
 /// [`ArchiveError`].
 pub fn groups(destination: &dyn Destination, cluster: &str) -> Result<Vec<Group>, ArchiveError> {
     let backups = backups_of(destination, cluster)?;
-    let shards = backups.last().map_or(0, |(name, _)| name.shards);
+    let ends = ends::read(destination, cluster)?;
+    let with_ends = u16::try_from(ends.len().saturating_sub(1).min(SHARDS_MAX)).unwrap_or(0);
+    let known = backups.iter().map(|(name, _)| name.shards).fold(with_ends, u16::max);
+    let shards = count_shards(destination, cluster, known)?;
     if shards == 0 {
         return Ok(vec![Group { cluster: cluster.to_owned(), backups, ..Group::default() }]);
     }
-    let ends = ends::read(destination, cluster)?;
     let mut groups = Vec::from_iter((0..=shards).map(ShardId).map(|shard| Group {
-        shard: Some(shard),
-        cluster: cluster_of(cluster, shard),
         end: ends.get(usize::from(shard.0)).copied().unwrap_or_default(),
-        ..Group::default()
+        ..Group::of_shard(cluster, shard)
     }));
     for backup @ (name, file) in &backups {
         let contents = if_readable(destination, backup)?;

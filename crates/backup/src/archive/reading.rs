@@ -10,10 +10,13 @@ use quorate_offline::backup::{BackupError, Contents, Header, Progress, Unpacker}
 
 use super::ArchiveError;
 use crate::encryption::stored_bytes_max;
+use crate::name::SHARDS;
 use crate::{Destination, File, Name};
 
 /// The header of a backup has far fewer bytes.
 const HEADER_BYTES_MAX: u64 = 4096;
+/// The same with shards, whose slots may be scattered.
+const TABLE_BYTES_MAX: u64 = 64 * 1024;
 /// A target may be between the parts of a backup, so that some groups need the one before.
 const OPEN_MAX: usize = 2;
 
@@ -85,7 +88,8 @@ pub(crate) fn contents_of(
     destination: &dyn Destination,
     file: &File,
 ) -> Result<Contents, BackupError> {
-    let start = destination.open(&file.start(stored_bytes_max(HEADER_BYTES_MAX)))?;
+    let bytes = if file.name.contains(SHARDS) { TABLE_BYTES_MAX } else { HEADER_BYTES_MAX };
+    let start = destination.open(&file.start(stored_bytes_max(bytes)))?;
     Ok(Unpacker::new(start)?.contents().clone())
 }
 
@@ -113,7 +117,7 @@ pub(super) fn point_of_backup(
 /// Reads backups for one group after the other. A file can only be read from its start, so it stays
 /// open for the next shard.
 pub(super) struct Backups<'a> {
-    destination: &'a dyn Destination,
+    pub(super) destination: &'a dyn Destination,
     /// The state is in memory, or in this empty directory.
     engine_dir: Option<&'a Path>,
     open: BTreeMap<String, Unpacker<'static>>,

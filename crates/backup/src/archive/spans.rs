@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::io;
 
 use quorate_api::backup::archive::Point;
+use quorate_api::shards::ShardId;
 
-use super::group::if_readable;
+use super::forks::forks_after;
+use super::group::{cluster_of, count_shards, if_readable};
 use super::listing::{backups_of, chains_after, reach, runs_after};
 use super::reading::point_of_backup;
 use super::{ArchiveError, Group, groups};
@@ -64,9 +66,25 @@ pub(super) fn common_spans(
         chains_after(destination, &group.cluster, oldest)
     });
     let (chains, mut spans) = (chains.collect::<io::Result<Vec<_>>>()?, Vec::<Span>::new());
-    for (name, file) in groups.iter().take(1).flat_map(|root| &root.backups) {
-        let mut all = groups.iter().zip(&chains);
-        let common = all.try_fold((name.at_ms, u64::MAX), |(from_ms, to_ms), (group, chains)| {
+    let backups = groups.first().map_or(&[][..], |root| &root.backups);
+    // For each shard: the time up to which a backup from before its split leads.
+    let mut from_parent = Vec::new();
+    for (group, shard) in groups.iter().zip(0..) {
+        let before = backups.iter().filter(|(name, _)| name.shards < shard);
+        let mut until_ms = before.map(|(name, _)| name.at_ms).max();
+        if until_ms.is_some()
+            && let Some(first) = chains_after(destination, &group.cluster, 0)?.first()
+            && forks_after(destination, &group.cluster, first.after)?
+        {
+            until_ms = until_ms.max(Some(group.whole_until_ms(first.end)));
+        }
+        from_parent.push(until_ms);
+    }
+    for (name, file) in backups {
+        let later = from_parent.iter().skip(usize::from(name.shards) + 1).flatten();
+        let until_ms = later.copied().min().unwrap_or(u64::MAX);
+        let mut all = groups.iter().zip(&chains).take(usize::from(name.shards) + 1);
+        let common = all.try_fold((name.at_ms, until_ms), |(from_ms, to_ms), (group, chains)| {
             let state = *group.states.get(&file.name)?;
             let chain = chains.iter().find(|it| (it.after..it.end.index).contains(&state.index));
             let end = group.whole_until_ms(chain.map_or(state, |chain| chain.end));
@@ -82,13 +100,17 @@ pub(super) fn common_spans(
     Ok(spans)
 }
 
-/// A name for each group in `backup`. If its start can't be read, only the root is known.
+/// A name for each group in `backup`, and one with the index 0 for each later shard. If its start
+/// can't be read, all shards count as later.
 fn parts_of(destination: &dyn Destination, backup: &(Name, File)) -> io::Result<Vec<Name>> {
     let (name, _) = backup;
     let contents = if name.shards > 0 { if_readable(destination, backup)? } else { None };
-    let Some(contents) = contents else { return Ok(vec![name.clone()]) };
-    let groups = contents.groups();
-    Ok(groups.map(|(id, it)| Name { cluster: id.to_string(), index: it.index, ..*name }).collect())
+    let parts = contents.map(|contents| contents.shards).unwrap_or_default();
+    let shards = (1..=count_shards(destination, &name.cluster, name.shards)?).map(|shard| {
+        let index = parts.get(usize::from(shard) - 1).map_or(0, |part| part.state.index);
+        Name { cluster: cluster_of(&name.cluster, ShardId(shard)), index, ..*name }
+    });
+    Ok([name.clone()].into_iter().chain(shards).collect())
 }
 
 /// True if the archive of any group has entries after `backup`.

@@ -7,16 +7,19 @@ use std::io;
 use std::path::Path;
 
 use quorate_api::backup::archive::Point;
+use quorate_api::shards::{ShardId, ShardMap, Slots};
 use quorate_offline::archive::planted::{self, Planted};
 use quorate_offline::archive::{LogEntry, Replay, logged};
 use quorate_offline::backup::Header;
 use quorate_offline::recover::{Step, Tell};
 
+use super::forks::{Forks, Start};
 use super::listing::{Way, way_from};
 use super::reading::{Backups, point_of_backup, replay_file};
-use super::spans::{common_spans, end_of, named_point};
+use super::spans::{common_spans, named_point};
+use super::target::Aim;
 use super::{ArchiveError, Group, Target, ends, exact_time, groups, spans};
-use crate::{Destination, File};
+use crate::{Destination, File, Name};
 
 /// A state that was built, and whose digest is the cluster's.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,13 +34,24 @@ pub struct Built {
     pub entries: u64,
     /// The latest state of its cluster in the place.
     pub end: Point,
+    /// The slots that it serves.
+    pub slots: Slots,
     /// The same for each shard, shard 1 first. All else is then about the root.
     pub shards: Vec<Self>,
 }
 
+impl Built {
+    /// The map of its shards; `None` unless each slot has one owner.
+    pub fn map(&self) -> Option<ShardMap> {
+        let map = ShardMap::new(self.shards.iter().map(|it| it.slots.clone()).collect())?;
+        (self.shards.is_empty() == (self.slots.count() > 0)).then_some(map)
+    }
+}
+
 /// Builds the state of each group of `cluster` at `target`, the root's first, and shows it to
-/// `take`, once. What `take` makes of them counts only if this function succeeds. One state exists
-/// at a time: in memory, or in the empty directory `engine_dir`.
+/// `take`, once. The shards are those that it had then. What `take` makes of them counts only if
+/// this function succeeds. One state exists at a time: in memory, or in the empty directory
+/// `engine_dir`.
 ///
 /// # Errors
 /// [`ArchiveError`]. It never ends early.
@@ -49,25 +63,64 @@ pub fn state_at(
     tell: Tell<'_>,
 ) -> Result<Built, ArchiveError> {
     let groups = groups(destination, cluster)?;
-    let (targets, at_ms) = target.of_groups(destination, &groups)?;
-    let searches = groups.iter().zip(targets);
-    let ways = searches.map(|(group, target)| {
-        let search = Search { destination, root: cluster, group, target };
-        search.way().map(|way| (search, way)).map_err(|error| error.in_group(group.shard))
-    });
-    let ways = ways.collect::<Result<Vec<_>, _>>().map_err(|error| match error {
+    let aim = target.of_groups(destination, &groups)?;
+    let with_times = |error| match error {
         ArchiveError::Unreachable(cause) if groups.len() > 1 => {
-            with_nearest_times(destination, &groups, at_ms, &cause)
+            with_nearest_times(destination, &groups, aim.at_ms, &cause)
         }
         error => error,
-    })?;
-    let (mut backups, mut shards) = (Backups::new(destination, engine_dir), Vec::new());
-    for (search, way) in ways {
-        let built = build(&search, way, &mut backups, take, tell);
-        shards.push(built.map_err(|error| error.in_group(search.group.shard))?);
+    };
+    let shards = shards_in_backups(&groups, &aim);
+    let search =
+        |group, shard| Search { destination, root: cluster, group, target: aim.of(shard), shards };
+    let ways = groups.iter().zip((0..=shards).map(ShardId)).map(|(group, shard)| {
+        aim.warn_about(shard);
+        search(group, shard).way().map_err(|error| error.in_group(group.shard))
+    });
+    let mut ways = ways.collect::<Result<Vec<_>, _>>().map_err(with_times)?.into_iter();
+    let (mut backups, mut forks) = (Backups::new(destination, engine_dir), Forks::default());
+    let mut all = Vec::new();
+    for shard in (0..).map(ShardId) {
+        let unknown = Group::of_shard(cluster, shard);
+        let group = groups.get(usize::from(shard.0)).unwrap_or(&unknown);
+        let search = Search { destination, root: cluster, group, target: aim.of(shard), shards };
+        let way = match (ways.next(), forks.start_of(shard)) {
+            (Some(way), _) => Ok(way),
+            (None, Some(start)) => {
+                aim.warn_about(shard);
+                search.way_from(start)
+            }
+            (None, None) if aim.needs(shard, groups.len()) || shard.0 < forks.highest() => {
+                let why = "the archive of its parent does not reach the split before the target";
+                Err(ArchiveError::Unreachable(why.to_owned()))
+            }
+            (None, None) => break,
+        };
+        let built = way.and_then(|way| build(&search, way, (&mut backups, &mut forks), take, tell));
+        all.push(built.map_err(|error| with_times(error.in_group(group.shard)))?);
     }
-    let root = shards.remove(0);
-    Ok(Built { shards, ..root })
+    let root = all.remove(0);
+    let built = Built { shards: all, ..root };
+    let cause = "the target is in the middle of a split, whose shards do not fit together there";
+    built
+        .map()
+        .map(|_| built)
+        .ok_or_else(|| with_times(ArchiveError::Unreachable(cause.to_owned())))
+}
+
+/// The shards of the last backup that is early enough in all its parts, or else of the first one.
+/// Only backups with no more shards are used, so that the replay passes the splits of the others.
+fn shards_in_backups(groups: &[Group], aim: &Aim) -> u16 {
+    let is_early = |(name, file): &&(Name, File)| {
+        groups.iter().zip((0..=name.shards).map(ShardId)).all(|(group, shard)| {
+            let own = group.backups.iter().find(|(_, it)| it.name == file.name);
+            let points =
+                [own.map(|(name, _)| named_point(name)), group.states.get(&file.name).copied()];
+            points.into_iter().flatten().all(|point| !aim.of(shard).is_before(point))
+        })
+    };
+    let backups = groups.first().map_or(&[][..], |root| &root.backups);
+    backups.iter().rfind(is_early).or(backups.first()).map_or(0, |(name, _)| name.shards)
 }
 
 /// The error with this `cause`, which names the times around `at_ms` that all `groups` have.
@@ -98,16 +151,15 @@ fn with_nearest(cause: &str, targets: &[String]) -> ArchiveError {
 /// Builds the state of one group.
 fn build(
     search: &Search<'_>,
-    (backup, from, way): (&File, Point, Way),
-    backups: &mut Backups<'_>,
+    (start, way): (Start, Way),
+    (backups, forks): (&mut Backups<'_>, &mut Forks),
     take: &mut dyn FnMut(&Replay) -> io::Result<()>,
     tell: Tell<'_>,
 ) -> Result<Built, ArchiveError> {
-    let Search { destination, group, target, .. } = *search;
-    let end = group.backups.last().map_or(Ok(from), |(newest, _)| end_of(destination, newest))?;
-    let mut loaded = |bytes| tell(Step::Load { bytes, of: backup.bytes });
-    let mut replay = backups
-        .load(backup, group.shard, &mut loaded)
+    let (Search { destination, root, group, target, .. }, from) = (*search, start.state);
+    let end = group.end_after(destination, from)?;
+    let mut replay = start
+        .load(root, backups, tell)
         .map_err(|error| search.with_way_around(from.index, error))?;
     let mut taken = None;
     let mut look = |replay: &Replay, next: Option<&LogEntry>| {
@@ -117,8 +169,11 @@ fn build(
             let at_ms = logged::timestamp_ms(entry).unwrap_or(header.timestamp_ms);
             target.is_before(Point { index: entry.index.0, at_ms })
         });
+        if taken.is_none() {
+            forks.note(&start, replay);
+        }
         if is_there && taken.is_none() {
-            taken = Some((header, replay.keyspace().digest()));
+            taken = Some((header, replay.keyspace().digest(), replay.slots()));
             take(replay)
                 .map_err(|it| ArchiveError::Failed(format!("can't store the state: {it}")))?;
         }
@@ -128,24 +183,28 @@ fn build(
     for file in &way.files {
         replay_file(destination, file, &mut replay, &mut look)?;
     }
-    let (header, digest) = taken.expect("the end of the way is the last state that is taken");
-    let (backup, entries) = (backup.name.clone(), header.index.0 - from.index);
-    Ok(Built { header, digest, backup, entries, end, shards: Vec::new() })
+    let (header, digest, slots) =
+        taken.expect("the end of the way is the last state that is taken");
+    let (backup, entries) = (start.backup.name, header.index.0 - from.index);
+    Ok(Built { header, digest, backup, entries, end, slots, shards: Vec::new() })
 }
 
 /// Finds the files for a target by their names, before anything long is read.
+#[derive(Clone, Copy)]
 struct Search<'a> {
     destination: &'a dyn Destination,
     /// The id of the whole cluster.
     root: &'a str,
     group: &'a Group,
     target: Target,
+    /// Backups with more shards are not used.
+    shards: u16,
 }
 
 impl<'a> Search<'a> {
     /// The last backup before the target, and its state.
     fn backup(&self) -> Result<Option<(&'a File, Point)>, ArchiveError> {
-        for backup in self.group.backups.iter().rev() {
+        for backup in self.group.backups.iter().rev().filter(|(it, _)| it.shards <= self.shards) {
             if !self.target.is_before(named_point(&backup.0)) {
                 // Only the header has the exact time.
                 let point = point_of_backup(self.destination, backup)
@@ -176,23 +235,30 @@ impl<'a> Search<'a> {
         ArchiveError::File { name: name.clone(), why }
     }
 
-    fn way(&self) -> Result<(&'a File, Point, Way), ArchiveError> {
-        let Self { destination, root, group, target } = *self;
+    fn way(&self) -> Result<(Start, Way), ArchiveError> {
+        let destination = self.destination;
         let Some((backup, from)) = self.backup()? else {
             return Err(
                 self.unreachable(&format!("{destination} has no backup that is early enough"))
             );
         };
-        let way = way_from(destination, &group.cluster, from, |way| target.is_reached_at(way.end))?;
+        self.way_from(Start::in_backup(backup, self.group.shard, from))
+    }
+
+    fn way_from(&self, start: Start) -> Result<(Start, Way), ArchiveError> {
+        let Self { destination, root, group, target, .. } = *self;
+        let way = way_from(destination, &group.cluster, start.state, |way| {
+            target.is_reached_at(way.end)
+        })?;
         let is_whole = match target {
             Target::Before(_) | Target::BeforeIn(..) => target.is_reached_at(way.end),
             Target::Until(at_ms) => group.whole_until_ms(way.end) >= at_ms,
             Target::End => way.resumes_at.is_none() && way.end.index >= group.end.index,
         };
         if is_whole || (way.resumes_at.is_some() && planted::is(Planted::MissingFileIgnored)) {
-            return Ok((backup, from, way));
+            return Ok((start, way));
         }
-        let last = &way.files.last().map_or(backup, |(_, file)| file).name;
+        let last = &way.files.last().map_or(&start.backup, |(_, file)| file).name;
         let lost_end = (way.end.index < group.end.index).then(|| group.end.index.saturating_add(1));
         Err(self.unreachable(&match way.resumes_at.or(lost_end) {
             Some(next) => format!(

@@ -47,17 +47,18 @@ impl Target {
         self.is_before(Point { index: point.index.saturating_add(1), ..point })
     }
 
-    /// The target of each of `groups`, and the time that they have in common.
+    /// Where each of `groups` stops.
     pub(super) fn of_groups(
         self,
         destination: &dyn Destination,
         groups: &[Group],
-    ) -> Result<(Vec<Self>, u64), ArchiveError> {
+    ) -> Result<Aim, ArchiveError> {
         let at_ms = match (self, groups.len()) {
             (Self::Before(index), 2..) => {
                 return Err(ArchiveError::Failed(format!(
                     "the cluster has shards, and each has an entry {index} of its own: name the \
-                     entry as `backup log` shows it, such as 1:{index} for that of shard 1"
+                     entry as `backup log` shows it, such as 1:{index} for that of shard 1, or \
+                     0:{index} for one from before the first split"
                 )));
             }
             (Self::BeforeIn(_, index), ..2) => {
@@ -70,7 +71,42 @@ impl Target {
             (Self::Until(at_ms), _) => at_ms,
             (Self::Before(_) | Self::End, _) => u64::MAX,
         };
-        Ok((vec![self; groups.len()], at_ms))
+        Ok(Aim { wanted: self, at_ms, targets: vec![self; groups.len()], warnings: Vec::new() })
+    }
+}
+
+/// A target in all groups.
+pub(super) struct Aim {
+    wanted: Target,
+    /// The time that they have in common.
+    pub(super) at_ms: u64,
+    /// The root's first.
+    targets: Vec<Target>,
+    /// They hold only for shards that exist at the target.
+    warnings: Vec<(ShardId, String)>,
+}
+
+impl Aim {
+    /// The place may have no file of `shard` yet.
+    pub(super) fn of(&self, shard: ShardId) -> Target {
+        let other =
+            if self.wanted == Target::End { Target::End } else { Target::Until(self.at_ms) };
+        self.targets.get(usize::from(shard.0)).copied().unwrap_or(other)
+    }
+
+    /// True if a state that ends before `shard` is not the wanted one, in a place with so many
+    /// `groups`.
+    pub(super) fn needs(&self, shard: ShardId, groups: usize) -> bool {
+        match self.wanted {
+            Target::End => usize::from(shard.0) < groups,
+            Target::BeforeIn(named, _) => shard <= named,
+            Target::Before(_) | Target::Until(_) => false,
+        }
+    }
+
+    pub(super) fn warn_about(&self, shard: ShardId) {
+        let own = self.warnings.iter().filter(|(of, _)| *of == shard);
+        own.for_each(|(_, warning)| tracing::warn!("warning: {warning}"));
     }
 }
 
@@ -99,7 +135,7 @@ fn around(
     destination: &dyn Destination,
     groups: &[Group],
     (shard, index): (ShardId, u64),
-) -> Result<(Vec<Target>, u64), ArchiveError> {
+) -> Result<Aim, ArchiveError> {
     let Some(own) = groups.get(usize::from(shard.0)) else {
         let why = format!("there is no shard {shard}: the cluster has {}", groups.len() - 1);
         return Err(ArchiveError::Failed(why));
@@ -120,16 +156,17 @@ fn around(
         }
     };
     let divided = [Divided::Flush, Divided::Deletion].into_iter().find(|kind| has(&entry, *kind));
-    let (mut targets, mut earlier) = (Vec::new(), Vec::new());
+    let (mut targets, mut earlier, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
     for (group, its) in groups.iter().zip((0..).map(ShardId)) {
         let kind = divided.filter(|_| its != shard && its != ShardId::ROOT);
         let part = kind.map(|kind| nearest(destination, group, kind, at_ms)).transpose()?.flatten();
         if kind == Some(Divided::Flush) && part.is_none() {
-            tracing::warn!(
-                "warning: shard {its} has no flush within {} s of this one, and stops at this \
+            let warning = format!(
+                "shard {its} has no flush within {} s of this one, and stops at this \
                  one's time. If `backup log` shows an earlier flush of it, that is not undone",
                 FLUSH_APART_MS / 1000
             );
+            warnings.push((its, warning));
         }
         targets.push(match part {
             _ if its == shard => Target::Before(index),
@@ -149,7 +186,7 @@ fn around(
             at_ms - first_ms
         );
     }
-    Ok((targets, at_ms))
+    Ok(Aim { wanted: Target::BeforeIn(shard, index), at_ms, targets, warnings })
 }
 
 /// The entry of `group` with such a write that is nearest to `at_ms`. A deletion is not later.

@@ -2,11 +2,13 @@
 //! finds out how far back the others reach.
 
 use std::io;
+use std::iter::repeat;
 
 use quorate_api::backup::archive::Point;
 use quorate_api::backup::{Restorable, ShardHistory};
 use quorate_api::shards::ShardId;
 
+use super::forks::forks_after;
 use super::group::{cluster_of, if_readable};
 use super::listing::{Chain, extend, files_after};
 use super::name;
@@ -95,7 +97,8 @@ pub fn restorable(
 }
 
 /// The oldest backup of `cluster` from the root's entry `index` on, after which no shard lacks an
-/// entry. Brings the last results in `shards` up to date.
+/// entry. A shard that it does not have must have all since its fork. Brings the last results in
+/// `shards` up to date.
 pub(crate) fn restorable_with_shards(
     destination: &dyn Destination,
     (cluster, index): (&str, u64),
@@ -106,15 +109,22 @@ pub(crate) fn restorable_with_shards(
     for (known, shard) in shards.iter_mut().zip((1..).map(ShardId)) {
         let own = cluster_of(cluster, shard);
         let chain = last_chain(destination, &own, (known.from, known.checked), step)?;
-        least.push(chain.map_or(known.last, |chain| chain.after));
+        let is_from_fork = match chain {
+            Some(Chain { after, .. }) if after > 0 && known.from == 0 => {
+                forks_after(destination, &own, after)?
+            }
+            chain => chain.is_none_or(|chain| chain.after == 0),
+        };
+        least.push((chain.map_or(known.last, |chain| chain.after), is_from_fork));
         known.checked = chain.map_or(0, |chain| chain.end.index);
     }
     for backup in scheduled(destination, cluster)?.iter().filter(|(name, _)| name.index >= index) {
         step();
         let Some(contents) = if_readable(destination, backup)? else { continue };
-        if contents.shards.iter().zip(&least).all(|(part, least)| part.state.index >= *least) {
-            let parts = shards.iter_mut().zip(&contents.shards);
-            parts.for_each(|(known, part)| known.from = part.state.index);
+        let parts = || contents.shards.iter().map(|it| Some(it.state.index)).chain(repeat(None));
+        let mut all = parts().zip(&least);
+        if all.all(|(part, (least, is_from_fork))| part.map_or(*is_from_fork, |it| it >= *least)) {
+            shards.iter_mut().zip(parts()).for_each(|(known, part)| known.from = part.unwrap_or(0));
             return Ok(Some(named_point(&backup.0)));
         }
     }

@@ -5,14 +5,15 @@ use std::collections::VecDeque;
 use std::path::Path;
 
 use quorate_api::backup::archive::{Gap, Point};
+use quorate_api::shards::ShardId;
 use quorate_offline::archive::{LogEntry, Replay};
 use quorate_offline::recover::{Step, Tell};
 
+use super::forks::{Forks, Start};
 use super::listing::{runs_after, way_from};
 use super::reading::{Backups, point_of, point_of_backup, replay_file};
-use super::spans::end_of;
 use super::{ArchiveError, Group, groups};
-use crate::Destination;
+use crate::{Destination, File, Name};
 
 /// The names of so many files are kept at a time.
 const FILES_MAX: usize = 50_000;
@@ -55,43 +56,68 @@ pub fn verify(
     tell: Tell<'_>,
 ) -> Result<Replayed, ArchiveError> {
     let (mut reader, mut shards) = (Backups::new(destination, engine_dir), Vec::new());
+    let mut forks = Forks::default();
     for group in groups(destination, cluster)? {
-        let replayed = verify_group(destination, (&group, since_ms), &mut reader, tell);
+        let replayed = verify_group((cluster, &group, since_ms), (&mut reader, &mut forks), tell);
         shards.push(replayed.map_err(|error| error.in_group(group.shard))?);
     }
     let root = shards.remove(0);
     Ok(Replayed { shards, ..root })
 }
 
-fn verify_group(
+/// The backups of `group` that a replay passes, unless it begins at a fork.
+fn backups_since(
     destination: &dyn Destination,
-    (group, since_ms): (&Group, u64),
-    reader: &mut Backups<'_>,
-    tell: Tell<'_>,
-) -> Result<Replayed, ArchiveError> {
-    let (cluster, mut backups) = (group.cluster.as_str(), VecDeque::from(group.backups.clone()));
-    let begins = runs_after(destination, cluster, 0).next().transpose()?.map_or(0, |it| it.0.first);
+    group: &Group,
+    since_ms: u64,
+) -> Result<Vec<(Name, File)>, ArchiveError> {
+    let first = runs_after(destination, &group.cluster, 0).next().transpose()?;
+    let (begins, backups) = (first.map_or(0, |(run, _)| run.first), &group.backups);
     let first_within = backups.iter().position(|(name, _)| name.index + 1 >= begins);
     let last_before = backups.iter().rposition(|(name, _)| name.at_ms <= since_ms);
-    backups.drain(..first_within.max(last_before).unwrap_or(0));
-    let (Some(first), Some((newest, _))) = (backups.front(), backups.back()) else {
-        return Err(ArchiveError::Failed(format!("{destination} has no backup of {cluster}")));
+    Ok(backups.iter().skip(first_within.max(last_before).unwrap_or(0)).cloned().collect())
+}
+
+fn verify_group(
+    (root, group, since_ms): (&str, &Group, u64),
+    (reader, forks): (&mut Backups<'_>, &mut Forks),
+    tell: Tell<'_>,
+) -> Result<Replayed, ArchiveError> {
+    let (destination, cluster) = (reader.destination, group.cluster.as_str());
+    let mut fork = group.shard.and_then(|shard| forks.start_of(shard));
+    let mut backups = VecDeque::from(match fork {
+        Some(_) => group.backups.clone(),
+        None => backups_since(destination, group, since_ms)?,
+    });
+    let from = match (&fork, backups.front(), group.shard) {
+        (Some(fork), ..) => fork.state,
+        (None, Some(first), _) => point_of_backup(destination, first)?,
+        (None, None, Some(ShardId(1..))) => {
+            let why = "no backup has it, and the archive of its parent does not reach the split";
+            return Err(ArchiveError::Unreachable(why.to_owned()));
+        }
+        _ => return Err(ArchiveError::Failed(format!("{destination} has no backup of {cluster}"))),
     };
-    let (from, end) = (point_of_backup(destination, first)?, end_of(destination, newest)?);
+    let end = group.end_after(destination, from)?;
     let (mut all, mut has_ended) = (Replayed { from, ..Replayed::default() }, false);
-    while let Some(backup) = backups.pop_front() {
-        let start = point_of_backup(destination, &backup)?;
-        all.backups += 1;
-        all.backups_after_end += u64::from(has_ended);
+    loop {
+        let start = if let Some(fork) = fork.take() {
+            fork
+        } else {
+            let Some(backup) = backups.pop_front() else { return Ok(all) };
+            all.backups += 1;
+            all.backups_after_end += u64::from(has_ended);
+            Start::in_backup(&backup.1, group.shard, point_of_backup(destination, &backup)?)
+        };
         if has_ended && group.shard.is_some() {
             // Each idle shard would read all parts before its own.
-            reader.digest(&backup.1, group.shard)?;
+            reader.digest(&start.backup, group.shard)?;
             continue;
         }
-        let mut loaded = |bytes| tell(Step::Load { bytes, of: backup.1.bytes });
-        let mut replay = reader.load(&backup.1, group.shard, &mut loaded)?;
+        let mut replay = start.load(root, reader, tell)?;
         let mut look = |replay: &Replay, _: Option<&LogEntry>| {
             let index = replay.header().index.0;
+            forks.note(&start, replay);
             tell(Step::Replay {
                 entries: index - from.index,
                 of: end.index.max(index) - from.index,
@@ -118,15 +144,21 @@ fn verify_group(
             }
         };
         (all.to, all.digest) = (point_of(&replay.header()), replay.keyspace().digest());
-        all.entries += all.to.index - start.index;
-        let lost_end = (all.to.index < group.end.index).then(|| group.end.index.saturating_add(1));
-        let resumes_at = resumes_at.or(lost_end);
-        has_ended = resumes_at.is_none();
-        let gap = resumes_at.map(|next| Gap { first: all.to.index + 1, last: next - 1 });
-        // A backup within a gap meets the same one again.
-        let is_new = |gap: &Gap| all.gaps.last().is_none_or(|last| last.last != gap.last);
-        let gap = gap.filter(is_new);
-        all.gaps.extend(gap);
+        all.entries += all.to.index - start.state.index;
+        has_ended = all.note_gap(resumes_at, group.end);
     }
-    Ok(all)
+}
+
+impl Replayed {
+    /// Notes the entries that are missing after a replay: up to the next file, or to the `end` that
+    /// the archive has had. True if there are none.
+    fn note_gap(&mut self, resumes_at: Option<u64>, end: Point) -> bool {
+        let lost_end = (self.to.index < end.index).then(|| end.index.saturating_add(1));
+        let Some(next) = resumes_at.or(lost_end) else { return true };
+        // A backup within a gap meets the same one again.
+        if self.gaps.last().is_none_or(|last| last.last != next - 1) {
+            self.gaps.push(Gap { first: self.to.index + 1, last: next - 1 });
+        }
+        false
+    }
 }

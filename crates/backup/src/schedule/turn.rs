@@ -40,7 +40,10 @@ pub(super) fn is_fit(status: &Status) -> bool {
         && !status.loading
         && !status.is_cut_off
         && status.commit.saturating_sub(status.applied) <= UNAPPLIED_MAX
-        && status.shards.iter().all(|shard| shard.member.as_deref().is_some_and(is_fit))
+        && status
+            .shards
+            .iter()
+            .all(|shard| shard.member.as_deref().map_or(shard.known.leader != 0, is_fit))
 }
 
 /// How long the member with `token` leaves a due backup to others, while the record is unchanged.

@@ -197,16 +197,17 @@ fn verifies(destination: &dyn Destination, name: &Name, file: &File, progress: &
     let outcome = verify(destination, name, file, progress);
     outcome
         .inspect_err(|error| tracing::warn!("{name} does not count as a backup: {error}"))
-        .is_ok()
+        .is_ok_and(|shards| shards == name.shards)
 }
 
 /// Writes the backup under its temporary name, reads it back, and checks it as a restore would.
+/// Also returns its name: a split may have added a shard since `name` was chosen.
 pub(super) fn store(
     destination: &dyn Destination,
     name: &Name,
     expected_bytes: u64,
     progress: &Progress,
-) -> io::Result<File> {
+) -> io::Result<(Name, File)> {
     let mut upload = destination.create(&name.partial(), expected_bytes)?;
     let mut copy = || {
         while let Some(piece) = progress.next_piece()? {
@@ -219,28 +220,29 @@ pub(super) fn store(
     progress.stop_reading();
     copied?;
     let file = File { name: name.partial(), bytes: upload.finish()? };
-    verify(destination, name, &file, progress).inspect_err(|_| {
+    let shards = verify(destination, name, &file, progress).inspect_err(|_| {
         // If this fails, too, the next attempt removes the file.
         drop(destination.remove(&file.name));
     })?;
-    Ok(file)
+    Ok((Name { shards, ..name.clone() }, file))
 }
 
+/// Returns the number of its shards.
 fn verify(
     destination: &dyn Destination,
     name: &Name,
     file: &File,
     progress: &Progress,
-) -> io::Result<()> {
+) -> io::Result<u16> {
     let failed = |why: String| io::Error::other(format!("reading back from {destination}: {why}"));
     let mut input = Watched(destination.open(file)?, progress);
     let verified = quorate_offline::backup::verify(&mut input, &mut |_| {});
     let verified = verified.map_err(|error| failed(error.to_string()))?;
-    let found = (verified.header.cluster.to_string(), verified.header.index.0, verified.shards);
-    if found != (name.cluster.clone(), name.index, name.shards) {
+    let found = (verified.header.cluster.to_string(), verified.header.index.0);
+    if found != (name.cluster.clone(), name.index) {
         return Err(failed(format!("{} is another backup", file.name)));
     }
-    Ok(())
+    Ok(verified.shards)
 }
 
 #[cfg(test)]

@@ -106,7 +106,9 @@ pub(super) fn check_rights(target: &mut Target) -> Outcome<()> {
 
 /// Ends the import `run` wherever the cluster has it, and removes its temporary keys. Blocks that
 /// are still on their way can't run after that.
-fn end(connection: &mut Connection, routes: &Routes, run: u64) -> Outcome<()> {
+fn end(connection: &mut Connection, run: u64) -> Outcome<()> {
+    // A shard that a split has made since has a copy of the record.
+    let routes = target::routes(connection)?;
     for route in routes.all().rev() {
         let status = target::status(connection, route)?;
         let Some(record) = status.record.filter(|record| record.run == run) else { continue };
@@ -163,7 +165,7 @@ impl Restoring {
     pub(super) fn begin(mut target: Target, clock: Clock, mode: Mode) -> Outcome<Self> {
         let routes = target.routes();
         if let Some(run) = earlier_run(&mut target)? {
-            target.retry(|connection| end(connection, &routes, run))?;
+            target.retry(|connection| end(connection, run))?;
         }
         let run = random_step();
         // With `merges`, the --restart of another import removes no key.
@@ -187,7 +189,7 @@ impl Restoring {
 
     pub(super) fn finish(&mut self) -> Outcome<()> {
         self.flush()?;
-        self.target.retry(|connection| end(connection, &self.routes, self.run))
+        self.target.retry(|connection| end(connection, self.run))
     }
 
     /// Leaves the cluster in order after `halt`, and adds to it what the operator must know.
@@ -196,8 +198,11 @@ impl Restoring {
             "{halt}\n{} keys were restored, and none in part. The same command does the rest.",
             self.restored
         );
+        if self.target.has_other_routes(&self.routes) {
+            text = format!("{}\n{text}", target::SPLIT_MEANWHILE);
+        }
         // One attempt: the cluster may be the reason for giving up.
-        if let Err(why) = self.target.connection().and_then(|it| end(it, &self.routes, self.run)) {
+        if let Err(why) = self.target.connection().and_then(|it| end(it, self.run)) {
             let name = temporary_name(self.run, self.routes.root());
             let (key, time) = (String::from_utf8_lossy(&name), OUTAGE_MAX.as_secs());
             text += &format!("\nIf the key {key} is left, it expires within {time} s: {why}");

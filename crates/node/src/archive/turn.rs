@@ -33,6 +33,7 @@ impl Archive {
         let (archived, after) = (self.archived(), log_after(replica));
         replica.format() >= FORMAT
             && replica.has_state()
+            && !self.awaits_map
             && replica.applied().0 > after
             && (archived == 0 || after <= archived || self.lost_for_good(replica).is_some())
             && !replica.refusals().has(AlarmKind::NotServing)

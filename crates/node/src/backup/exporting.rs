@@ -8,6 +8,7 @@ use quorate_api::{Backup, Consistency, Error};
 use quorate_keyspace::{RdbError, RdbFile};
 
 use super::making::{Failed, Pieces, barrier, stream};
+use super::parts::Holding;
 use crate::node::Node;
 
 /// The most exports at a time. Each holds a frozen state, which keeps alive all values that are
@@ -65,6 +66,25 @@ pub(crate) async fn export(
     consistency: Consistency,
 ) -> Result<Backup, Error> {
     barrier(&node, consistency).await?;
+    begin(node, export)
+}
+
+impl Node {
+    /// The file of this root or shard in the export of a cluster, and which keys it has.
+    ///
+    /// # Errors
+    /// As for any export.
+    pub async fn export_part(
+        &self,
+        export: Export,
+        consistency: Consistency,
+    ) -> Result<(Holding, Backup), Error> {
+        barrier(self, consistency).await?;
+        Ok((self.holding()?, begin(self.clone(), export)?))
+    }
+}
+
+fn begin(node: Node, export: Export) -> Result<Backup, Error> {
     let (index, exporting) = {
         let driver = node.driver.borrow();
         if Arc::strong_count(&driver.exports) > EXPORTS_MAX {

@@ -48,7 +48,7 @@ pub(super) trait Pieces: Send + 'static {
     const NAME: &str;
 
     /// True if the file is aborted when its frozen state takes too much memory.
-    fn gives_way(_: &Replica) -> bool {
+    fn gives_way(&self, _: &Replica) -> bool {
         true
     }
 
@@ -67,6 +67,8 @@ pub enum Reader {
     /// A scheduled backup may still fail after the last piece, so it counts as good only once its
     /// success is recorded.
     Schedule,
+    /// Another machine, which can't see what the frozen state costs here.
+    Machine,
 }
 
 impl Reader {
@@ -116,9 +118,11 @@ impl Pieces for Making {
 
     /// A leader that does not evict keeps the backup going, and refuses writes until it is
     /// complete. A cache must not refuse writes and a follower can't, so these abort the backup
-    /// instead.
-    fn gives_way(replica: &Replica) -> bool {
-        !replica.is_leading() || replica.keyspace().eviction_policy().evicts()
+    /// instead. So does a leader for another machine.
+    fn gives_way(&self, replica: &Replica) -> bool {
+        self.reader == Reader::Machine
+            || !replica.is_leading()
+            || replica.keyspace().eviction_policy().evicts()
     }
 
     fn completed(&self, driver: &mut Driver) {
@@ -220,7 +224,7 @@ pub(super) async fn pump<P: Pieces>(
 ) {
     let failed = loop {
         if let Some(bytes) = piece
-            && let ControlFlow::Break(failed) = hand_over::<P>(&node, &taker, bytes).await
+            && let ControlFlow::Break(failed) = hand_over(&node, &making, &taker, bytes).await
         {
             break failed;
         }
@@ -257,11 +261,12 @@ pub(super) async fn pump<P: Pieces>(
 /// frozen state takes too much memory.
 async fn hand_over<P: Pieces>(
     node: &Node,
+    making: &P,
     taker: &mpsc::Sender<Result<Bytes, Error>>,
     bytes: Bytes,
 ) -> ControlFlow<Option<Failed>> {
     let mut sending = pin!(taker.send(Ok(bytes)));
-    while !node.with(|it| P::gives_way(&it.replica) && it.replica.holds_too_much()) {
+    while !node.with(|it| making.gives_way(&it.replica) && it.replica.holds_too_much()) {
         let mut sleep = node.with(|it| it.local.env.clock.sleep(CHECKED_EVERY));
         let sent = poll_fn(|cx| match sending.as_mut().poll(cx) {
             Poll::Pending => sleep.as_mut().poll(cx).map(|()| None),

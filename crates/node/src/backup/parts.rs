@@ -6,14 +6,18 @@
 //! ```
 //!
 //! The first header is the root's, and goes on with varints: the versioned keys, the number of
-//! shards, and for each its index, timestamp and keys. So all states are frozen before the first
-//! byte, and the start of a file tells which entries of each archive follow it.
+//! shards, for each its index, timestamp and keys, and then the slots: a shard and a number of
+//! slots for each run. So all states are frozen before the first byte, and the start of a file
+//! tells which entries of each archive follow it.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_api::backup::archive::Point;
 use quorate_api::limits::SHARDS_MAX;
-use quorate_api::shards::ShardId;
-use quorate_api::{Backup, Consistency, Error};
+use quorate_api::shards::{ShardId, ShardMap, Slots};
+use quorate_api::slot::SLOTS;
+use quorate_api::{Consistency, Error};
 use quorate_consensus::codec::{DecodeError, Reader as Decoder};
 use quorate_consensus::peers::ClusterId;
 use quorate_keyspace::Keyspace;
@@ -50,6 +54,8 @@ pub struct Contents {
     pub shards: Vec<Part>,
     /// With shards: how many versioned keys the root has.
     pub versioned_keys: u64,
+    /// The slots of the shards. The root's state may be of another moment, and have another map.
+    pub map: ShardMap,
 }
 
 impl Contents {
@@ -81,6 +87,10 @@ impl Contents {
         }
         let mut numbers = vec![self.versioned_keys, self.count().into()];
         numbers.extend(self.shards.iter().flat_map(|it| [it.state.index, it.state.at_ms, it.keys]));
+        let owners = Vec::from_iter((0..SLOTS).map(|slot| u64::from(self.map.shard_of(slot).0)));
+        for run in owners.chunk_by(|one, next| one == next) {
+            numbers.extend(run.first().copied().into_iter().chain([run.len() as u64]));
+        }
         self.header.encode(Kind::WithShards, &numbers)
     }
 
@@ -90,31 +100,69 @@ impl Contents {
             let state = Point { index: from.varint()?, at_ms: from.varint()? };
             self.shards.push(Part { state, keys: from.varint()? });
         }
-        if (1..=SHARDS_MAX).contains(&self.shards.len()) { Ok(()) } else { Err(DecodeError::Range) }
+        if !(1..=SHARDS_MAX).contains(&self.shards.len()) {
+            return Err(DecodeError::Range);
+        }
+        let (mut ranges, mut next) = (vec![Vec::new(); self.shards.len()], 0);
+        while next < SLOTS {
+            let at = usize::try_from(from.varint()?).ok().and_then(|shard| shard.checked_sub(1));
+            let count = u16::try_from(from.varint()?).ok();
+            let count = count.filter(|count| (1..=SLOTS - next).contains(count));
+            let (own, count) =
+                at.and_then(|at| ranges.get_mut(at)).zip(count).ok_or(DecodeError::Range)?;
+            own.push(next..=next + count - 1);
+            next += count;
+        }
+        let slots = ranges.into_iter().map(Slots::new).collect::<Option<_>>();
+        self.map = slots.and_then(ShardMap::new).ok_or(DecodeError::Range)?;
+        Ok(())
     }
+}
+
+/// Which keys a frozen state has.
+#[derive(Clone, Debug)]
+pub struct Holding {
+    /// How many slots it serves. They only get fewer, so the number tells which.
+    pub slots: usize,
+    /// That of a root.
+    pub map: Arc<ShardMap>,
 }
 
 /// The state of one group, which waits for its turn in the file. Dropping it frees the state.
 #[derive(Debug)]
 pub struct Frozen {
-    header: Header,
-    part: Part,
-    versioned_keys: u64,
-    pieces: mpsc::Receiver<Result<Bytes, Error>>,
+    /// The header of its part.
+    pub header: Header,
+    /// Its row in the table.
+    pub part: Part,
+    /// How many versioned keys it has.
+    pub versioned_keys: u64,
+    /// Its other keys.
+    pub holding: Holding,
+    /// Its part. Some pieces are empty.
+    pub pieces: mpsc::Receiver<Result<Bytes, Error>>,
 }
 
 impl Node {
+    pub(super) fn holding(&self) -> Result<Holding, Error> {
+        let replica = &self.driver.borrow().replica;
+        if !replica.has_state() {
+            return Err(Error::not_applied("this machine has not received its state yet"));
+        }
+        let map = replica.catalog().shard_map().cloned().unwrap_or_default();
+        Ok(Holding { slots: replica.catalog().slots().count(), map })
+    }
+
     /// Freezes the state of this root or shard, when it is as recent as `consistency` requires.
     ///
     /// # Errors
     /// As for any read.
-    pub async fn freeze(&self, consistency: Consistency) -> Result<Frozen, Error> {
+    pub async fn freeze(&self, consistency: Consistency, reader: Reader) -> Result<Frozen, Error> {
         barrier(self, consistency).await?;
-        if !self.with(|it| it.replica.has_state()) {
-            return Err(Error::not_applied("this machine has not received its state yet"));
-        }
-        // It is not sent when its own part is.
-        let (header, making, beginning) = freeze(self, Reader::Schedule)?;
+        let holding = self.holding()?;
+        // The backup is not sent when this part is.
+        let reader = if reader == Reader::Client { Reader::Schedule } else { reader };
+        let (header, making, beginning) = freeze(self, reader)?;
         // While the queue is full, the task only watches the memory that the state keeps. So a
         // machine packs one part at a time, however many shards it has.
         let (sender, pieces) = mpsc::channel(PIECES_MAX);
@@ -123,44 +171,11 @@ impl Node {
         driver.local.env.tasks.spawn(Box::pin(pump(self.clone(), making, Some(beginning), sender)));
         let keyspace = driver.replica.keyspace();
         let (part, versioned_keys) = (Part::of(keyspace), keyspace.versioned().keys);
-        Ok(Frozen { header, part, versioned_keys, pieces })
+        Ok(Frozen { header, part, versioned_keys, holding, pieces })
     }
 
-    /// Streams the backup of this root, whose state is `root`, and of its `shards`.
-    pub fn back_up_with_shards(&self, root: Frozen, shards: Vec<Frozen>, reader: Reader) -> Backup {
-        let Frozen { header, versioned_keys, .. } = root;
-        let parts = shards.iter().map(|it| it.part).collect();
-        let start = Bytes::from(Contents { header, shards: parts, versioned_keys }.encode());
-        let (node, (taker, pieces)) = (self.clone(), mpsc::channel(1));
-        let sending = async move {
-            taker.send(Ok(start)).await.ok()?;
-            for (mut part, shard) in [root].into_iter().chain(shards).zip((0..).map(ShardId)) {
-                while let Some(piece) = part.pieces.recv().await {
-                    match piece {
-                        Ok(bytes) if bytes.is_empty() => {}
-                        Ok(bytes) => taker.send(Ok(bytes)).await.ok()?,
-                        Err(error) => return Some((taker, in_group(shard, error))),
-                    }
-                }
-            }
-            node.with(|driver| reader.has_taken_all(driver));
-            None
-        };
-        self.with(|it| it.local.env.tasks.clone()).spawn(Box::pin(async move {
-            // Order matters: the other states are freed before the reader is waited for.
-            if let Some((taker, error)) = sending.await {
-                drop(taker.send(Err(error)).await);
-            }
-        }));
-        tracing::info!(index = header.index.0, "backup begun");
-        Backup { index: header.index.0, pieces }
+    /// Tells this root that `reader` has taken all parts of a backup.
+    pub fn note_backup(&self, reader: Reader) {
+        self.with(|driver| reader.has_taken_all(driver));
     }
-}
-
-/// Why a backup fails, if the group of `shard` has failed with `error`.
-pub fn in_group(shard: ShardId, mut error: Error) -> Error {
-    if let Error::NotApplied { reason, .. } = &mut error {
-        *reason = format!("{}: {reason}", shard.name()).into();
-    }
-    error
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::Status;
+use quorate_api::backup::archive::Point;
 use quorate_api::growth::SplitProgress;
 use quorate_api::placement::MachineLoad;
 use quorate_api::shards::ShardId;
@@ -41,6 +42,22 @@ pub struct Row {
     /// From the leader: it has found these voters with a linearizable read, after its machine had
     /// applied this entry of the root. 0: it has not.
     pub confirmed: u64,
+    /// How far its archive is, if it has one.
+    pub archive: ArchiveRow,
+}
+
+/// What all machines must know of the archive of a group. Times are Unix milliseconds, and 0 means
+/// that something is not known.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ArchiveRow {
+    /// The time of the last entry that is applied.
+    pub stamp_ms: u64,
+    /// That of the last one that is archived.
+    pub archived_ms: u64,
+    /// The start of the newest span that can be restored.
+    pub from_ms: u64,
+    /// An archived entry, and a time up to which no write has followed it.
+    pub end: Point,
 }
 
 impl Row {
@@ -70,6 +87,8 @@ pub struct Table {
     pub split_obstacle: Option<String>,
     /// What the leader of a parent has last said about its split.
     pub progress: Option<SplitProgress>,
+    /// The file of the ends covers all groups up to this time.
+    pub ends_ms: u64,
 }
 
 /// The table of a root's member. A new leader goes on with the last one that it has got.
@@ -191,6 +210,11 @@ impl Node {
         if table.split_obstacle != obstacle {
             Arc::make_mut(table).split_obstacle = obstacle;
         }
+    }
+
+    /// On a root's leader: sets [`Table::ends_ms`].
+    pub fn tell_ends(&self, ends_ms: u64) {
+        Arc::make_mut(&mut self.driver.borrow_mut().health.reports.table).ends_ms = ends_ms;
     }
 
     /// On a root's leader: sets [`Table::obstacle`].

@@ -76,7 +76,14 @@ impl Node {
     /// Takes this group's next step as the parent of a split, if this member leads and one is due.
     /// True when it is applied.
     pub async fn lead_split(&self, layout: &Layout) -> bool {
-        let due = |it: &Driver| next_step(&it.replica, ShardId(it.local.identity.shard), layout);
+        let due = |it: &Driver| {
+            next_step(
+                &it.replica,
+                ShardId(it.local.identity.shard),
+                layout,
+                it.local.env.clock.wall_ms(),
+            )
+        };
         if matches!(self.with(|it| due(it)), Some(Step::Split { .. }))
             && !self.hears_learners().await
         {
@@ -127,7 +134,7 @@ fn learners(replica: &Replica, group: &Group) -> Vec<LearnerReport> {
 
 /// Whatever an old `layout` says about a split with a number is still true, or the record knows
 /// better: numbers grow, and a plan leaves the layout only when its parent or its child says so.
-fn next_step(replica: &Replica, own: ShardId, layout: &Layout) -> Option<Step> {
+fn next_step(replica: &Replica, own: ShardId, layout: &Layout, now_ms: u64) -> Option<Step> {
     let configuration = replica.configuration();
     let is_calm = !replica.is_changing_members() && !configuration.is_joint();
     if !(replica.is_leading() && configuration.is_voter(replica.node()) && is_calm) {
@@ -140,7 +147,9 @@ fn next_step(replica: &Replica, own: ShardId, layout: &Layout) -> Option<Step> {
     match (record.map(|record| record.stage), wish) {
         (Some(Stage::Made { .. }), Some(SplitWish::Adopt)) => Some(Step::Adopt),
         (Some(Stage::Made { .. }), _) => layout.made_by.contains(&last).then_some(Step::End),
-        (Some(Stage::Joining), Some(SplitWish::GoOn)) => split_if_ready(replica, &record?.plan),
+        (Some(Stage::Joining), Some(SplitWish::GoOn)) => {
+            split_if_ready(replica, &record?.plan, now_ms)
+        }
         // A state that was restored may have a plan that the root has not.
         (Some(Stage::Joining), _) => (wish.is_some() || later.is_some()).then_some(Step::Cancel),
         _ if replica.members().forking().next().is_some() => None,
@@ -148,7 +157,7 @@ fn next_step(replica: &Replica, own: ShardId, layout: &Layout) -> Option<Step> {
     }
 }
 
-fn split_if_ready(replica: &Replica, plan: &Split) -> Option<Step> {
+fn split_if_ready(replica: &Replica, plan: &Split, now_ms: u64) -> Option<Step> {
     let group = replica.group()?;
     let mut learners = group.progress();
     learners.retain(|it| replica.members().is_forking(it.node) && group.has_caught_up(it));
@@ -157,7 +166,8 @@ fn split_if_ready(replica: &Replica, plan: &Split) -> Option<Step> {
         && !replica.is_ending()
         && replica.catalog().can_split(plan);
     let kept_after = learners.iter().map(|it| it.matched).min()?;
-    is_ready.then_some(Step::Split { kept_after })
+    let at_ms = now_ms.max(replica.keyspace().timestamp_ms());
+    is_ready.then_some(Step::Split { kept_after, at_ms })
 }
 
 /// Tells a learner that has not forked where the machines are, and whether it has missed its split.

@@ -1,20 +1,27 @@
 //! The shards of a survivor. They are recovered with their root, one in memory at a time.
 //!
-//! Each shard has a log of its own, so another survivor may have more of it. Its directory can then
-//! be copied here: a shard's new member is this machine, whoever has written its old state.
+//! Each shard has a log of its own, so another survivor may have more of it, or be the only one to
+//! have it. Its directory can then be copied here: a shard's new member is this machine, whoever
+//! has written its old state.
+//!
+//! So the states may be from before, during and after a split, in any mixture. A child has a higher
+//! number than its parent. They are read from the highest down, and the first that has a slot keeps
+//! it. The new map follows from that.
 
+use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 
-use quorate_api::shards::ShardId;
+use quorate_api::shards::{ShardId, ShardMap, Slots};
 use quorate_consensus::peers::ClusterId;
 use quorate_consensus::{Configuration, NodeId, SnapshotMark};
 use quorate_env::Env;
-use quorate_node::directory::Member;
+use quorate_env::disk::read_file;
+use quorate_node::directory::{Member, SplitRecord};
 use quorate_node::identity::{self, FILE, Identity};
-use quorate_node::shards::{cluster_of_shard, directory_of};
+use quorate_node::shards::{Layout, SplitWish, Stage, cluster_of_shard, directory_of, shards_in};
 
-use super::{RecoverError, StoredState, Survivor, Tell, stored, take_place, unusable};
-use crate::owners::Owners;
+use super::{BEFORE, RecoverError, StoredState, Survivor, Tell, stored, take_place, unusable};
 
 /// Where a shard's new state is built. No start looks there: it counts only once the root's is
 /// complete.
@@ -33,93 +40,214 @@ pub(super) fn refuse_directory_of_shard(env: &Env, dir: &Path) -> Result<(), Rec
     }
 }
 
-/// Reads the shards below a root, and checks that they are its own.
+/// The state in the directory of `shard`, if it is that of a member of this shard of `root`.
+pub(super) fn read(
+    env: &Env,
+    dir: &Path,
+    (root, shard): (&StoredState, ShardId),
+    tell: Tell<'_>,
+) -> Result<StoredState, RecoverError> {
+    let dir = directory_of(dir, shard);
+    let (_, found) = stored(env, &dir, tell)?;
+    let layout = root.machine.catalog().layout().cloned().unwrap_or_default();
+    let plan = layout.split.as_ref().filter(|_| layout.wish != SplitWish::Adopt);
+    let is_given_up = |number| {
+        number <= layout.version
+            && !layout.made_by.contains(&number)
+            && plan.is_none_or(|plan| plan.number != number)
+    };
+    let why = if found.identity.cluster != cluster_of_shard(root.identity.cluster, shard) {
+        "belongs to another shard or cluster"
+    } else if found.machine.catalog().ownership().is_none_or(|owner| owner.shard != shard) {
+        "is the copy for a split, and has not become the new shard"
+    } else if found.identity.origin.is_some_and(|origin| is_given_up(origin.split)) {
+        "is left over from a split that was given up"
+    } else {
+        return Ok(found);
+    };
+    Err(unusable(format!("{} {why}", dir.display())))
+}
+
+/// Reads the shards below a root, and gives each slot to one of them.
 struct Shards<'a> {
     env: &'a Env,
     dir: &'a Path,
-    root: &'a Identity,
-    owners: Owners,
+    root: &'a StoredState,
+    layout: Arc<Layout>,
+    unread: Vec<ShardId>,
+    /// The slots of those that were read, and the split that has made each.
+    found: BTreeMap<ShardId, (Slots, Option<u64>)>,
+    /// Why the others can't be used.
+    faults: BTreeMap<ShardId, String>,
+    notes: Vec<String>,
 }
 
 impl<'a> Shards<'a> {
     fn of(env: &'a Env, dir: &'a Path, root: &'a StoredState) -> Result<Self, RecoverError> {
-        let mut owners = Owners::new(root.identity.shards);
-        owners.admit(ShardId::ROOT, &root.machine).map_err(unusable)?;
-        Ok(Self { env, dir, root: &root.identity, owners })
+        let layout = root.machine.catalog().layout().cloned();
+        let has_shards = layout.is_some() || root.identity.shards != 0;
+        let unread = if has_shards { shards_in(&*env.disk, dir)? } else { Vec::new() };
+        let (layout, notes) = (layout.unwrap_or_default(), Vec::new());
+        let (found, faults) = (BTreeMap::new(), BTreeMap::new());
+        Ok(Self { env, dir, root, layout, unread, found, faults, notes })
     }
 
-    fn read(&mut self, shard: ShardId, tell: Tell<'_>) -> Result<StoredState, RecoverError> {
-        let dir = directory_of(self.dir, shard);
-        let (_, found) = stored(self.env, &dir, tell)?;
-        let (Identity { cluster, engine, .. }, dir) = (&found.identity, dir.display());
-        if *cluster != cluster_of_shard(self.root.cluster, shard) {
-            return Err(unusable(format!("{dir} belongs to another shard or cluster")));
+    /// The next state that can be used, with the slots that it gets.
+    fn next(&mut self, tell: Tell<'_>) -> Result<Option<(StoredState, Slots)>, RecoverError> {
+        while let Some(shard) = self.unread.pop() {
+            let checked = read(self.env, self.dir, (self.root, shard), tell)
+                .and_then(|found| found.check(tell).map(|_| found));
+            let why = match checked {
+                Ok(found) => {
+                    let slots = self.slots_of(&found)?;
+                    let origin = found.identity.origin.map(|origin| origin.split);
+                    self.found.insert(shard, (slots.clone(), origin));
+                    return Ok(Some((found, slots)));
+                }
+                Err(error @ RecoverError::Io(_)) => return Err(error),
+                Err(RecoverError::Unusable(why)) => why,
+                Err(error) => error.to_string(),
+            };
+            self.faults.insert(shard, why);
         }
-        if *engine != self.root.engine {
-            return Err(unusable(format!("{dir} has another engine than its root")));
+        Ok(None)
+    }
+
+    /// Those of its own that no child has. It takes back those of a child that has not begun.
+    fn slots_of(&mut self, parent: &StoredState) -> Result<Slots, RecoverError> {
+        let (own, mut taken_back) = (parent.machine.catalog().slots(), Slots::default());
+        if let Some(SplitRecord { plan, stage }) = parent.machine.catalog().split() {
+            let (child, of_child) = (plan.child, self.found.get(&plan.child));
+            if *stage == Stage::Cancelled && of_child.is_some_and(|it| it.1 == Some(plan.number)) {
+                let dir = directory_of(self.dir, child);
+                let why = "is left over from a split that was given up: move it away";
+                return Err(std::io::Error::other(format!("{} {why}", dir.display())).into());
+            }
+            if stage.is_open() && of_child.is_none() && self.layout.map.slots(child).is_none() {
+                self.notes.push(format!(
+                    "The split into shard {child} is given up, and {} keeps its keys. If that \
+                     shard has begun on {}, copy shards/{child} from there, or its writes are \
+                     lost.",
+                    plan.parent.name(),
+                    plan.machines.join(", ")
+                ));
+                taken_back = plan.slots.clone();
+            }
         }
-        self.owners.admit(shard, &found.machine).map_err(unusable)?;
-        Ok(found)
+        let is_taken = |slot| self.found.values().any(|(slots, _)| slots.contains(slot));
+        Ok(Slots::all().filter(|it| (own.contains(it) || taken_back.contains(it)) && !is_taken(it)))
+    }
+
+    /// After the last one: the map, or the shards that are missing.
+    fn map(&mut self) -> Result<Result<ShardMap, Vec<(u16, String)>>, RecoverError> {
+        self.slots_of(self.root)?;
+        let highest = self.found.keys().next_back().map_or(0, |shard| shard.0);
+        let count = highest.max(self.layout.map.count());
+        let absent = (1..=count).filter(|shard| !self.found.contains_key(&ShardId(*shard)));
+        let mut absent = Vec::from_iter(absent);
+        if absent.is_empty() {
+            if let Some(map) = ShardMap::new(self.found.values().map(|it| it.0.clone()).collect()) {
+                let unused = self.faults.iter();
+                self.notes
+                    .extend(unused.map(|(it, why)| format!("Shard {it} is left out: {why}.")));
+                return Ok(Ok(map));
+            }
+            // A shard has given slots to a child that this root has not heard of.
+            absent.push(count + 1);
+        }
+        Ok(Err(absent.into_iter().map(|shard| (shard, self.why_missing(ShardId(shard)))).collect()))
+    }
+
+    fn why_missing(&self, shard: ShardId) -> String {
+        let empty = || format!("{} holds no node", directory_of(self.dir, shard).display());
+        let why = self.faults.get(&shard).cloned().unwrap_or_else(empty);
+        match self.layout.placement.get(usize::from(shard.0) - 1) {
+            Some(names) => format!("{why}; its voters were {}", names.join(", ")),
+            None => why,
+        }
     }
 }
 
-/// Adds the shard to an error, and the way out.
-fn in_shard(shard: ShardId) -> impl Fn(RecoverError) -> RecoverError {
-    move |error| {
-        let why = match error {
-            RecoverError::Io(_) => return error,
-            RecoverError::Unusable(why) => why,
-            error => error.to_string(),
-        };
-        unusable(format!(
-            "shard {shard}: {why}. A copy of `shards/{shard}` from another survivor can take its \
-             place"
-        ))
+impl Survivor {
+    /// The error of a recovery while shards are [missing](Survivor::missing).
+    pub fn incomplete(&self) -> Option<RecoverError> {
+        (!self.missing.is_empty()).then(|| incomplete(&self.missing))
     }
 }
 
-/// What the machine of `root` has of each shard.
+fn incomplete(missing: &[(u16, String)]) -> RecoverError {
+    let each = String::from_iter(missing.iter().map(|(it, why)| format!("\n  shard {it}: {why}")));
+    RecoverError::Io(std::io::Error::other(format!(
+        "these shards are missing. For each, copy shards/NUMBER from a stopped survivor that has \
+         it into this data directory, and repeat the command. If none has it, restore a \
+         backup:{each}"
+    )))
+}
+
+/// Adds what the machine of `root` has of the shards to `survivor`.
 pub(super) fn look(
     env: &Env,
     dir: &Path,
-    root: &StoredState,
+    (root, mut survivor): (&StoredState, Survivor),
     tell: Tell<'_>,
-) -> Result<Vec<Survivor>, RecoverError> {
+) -> Result<Survivor, RecoverError> {
     let mut shards = Shards::of(env, dir, root)?;
-    let look = |shard| {
-        shards.read(shard, tell).and_then(|found| found.check(tell)).map_err(in_shard(shard))
-    };
-    (1..=root.identity.shards).map(ShardId).map(look).collect()
+    while let Some((found, _)) = shards.next(tell)? {
+        survivor.shards.insert(0, found.describe());
+    }
+    let missing = shards.map()?.err().unwrap_or_default();
+    Ok(Survivor { missing, notes: shards.notes, ..survivor })
 }
 
-/// Builds the state of each shard of the new `cluster`, beside the old one.
+/// Builds the state of each shard beside the old one, for the root with the `new` identity. Returns
+/// their map.
 pub(super) async fn prepare(
     env: &Env,
     dir: &Path,
-    (root, cluster): (&StoredState, ClusterId),
+    (root, new): (&StoredState, &Identity),
     tell: Tell<'_>,
-) -> Result<(), RecoverError> {
-    let (mut shards, root) = (Shards::of(env, dir, root)?, &root.identity);
-    let member = Member { name: root.name.clone(), instance: root.instance, ..Member::default() };
-    for shard in (1..=root.shards).map(ShardId) {
-        let mut found = shards.read(shard, tell).map_err(in_shard(shard))?;
+) -> Result<ShardMap, RecoverError> {
+    let mut shards = Shards::of(env, dir, root)?;
+    let count = u16::try_from(shards.unread.len()).unwrap_or(u16::MAX);
+    let member = Member { name: new.name.clone(), instance: new.instance, ..Member::default() };
+    while let Some((mut found, slots)) = shards.next(tell)? {
+        let shard = ShardId(found.identity.shard);
         let ((index, term), workshop) = (found.jump(), directory_of(dir, shard).join(WORKSHOP));
         let mark = SnapshotMark { index, term, configuration: Configuration::of_one(NODE) };
-        let begun = found.machine.bootstrap_beyond(index, NODE, &member, env.clock.wall_ms());
-        begun.map_err(unusable).map_err(in_shard(shard))?;
-        found.write(env, &workshop, (&mark, root.shards), tell).await.map_err(in_shard(shard))?;
-        let cluster = cluster_of_shard(cluster, shard);
-        Identity { cluster, node: NODE, ..root.of_shard(shard) }.save(&*env.disk, &workshop)?;
+        found.machine.settle_shard(&slots).map_err(unusable)?;
+        found
+            .machine
+            .bootstrap_beyond(index, NODE, &member, env.clock.wall_ms())
+            .map_err(unusable)?;
+        found.write(env, &workshop, (&mark, new.engine, count), tell).await?;
+        let cluster = cluster_of_shard(new.cluster, shard);
+        Identity { cluster, node: NODE, ..new.of_shard(shard) }.save(&*env.disk, &workshop)?;
     }
-    Ok(())
+    shards.map()?.map_err(|missing| incomplete(&missing))
 }
 
-/// Puts the new state of each shard in its place, unless it is there already.
-pub(super) fn take_places(env: &Env, dir: &Path, shards: u16) -> Result<(), RecoverError> {
-    for dir in (1..=shards).map(|shard| directory_of(dir, ShardId(shard))) {
-        if env.disk.exists(&dir.join(WORKSHOP).join(FILE))? {
-            take_place(env, &dir, &dir.join(WORKSHOP))?;
+/// Puts the new state of each shard of the cluster `root` in its place, unless it is there already,
+/// and all other directories aside. Returns the number of shards.
+pub(super) fn take_places(env: &Env, dir: &Path, root: ClusterId) -> Result<u16, RecoverError> {
+    let mut count = 0;
+    for shard in shards_in(&*env.disk, dir)? {
+        let (below, cluster) = (directory_of(dir, shard), cluster_of_shard(root, shard));
+        // A device that fails must not pass for a directory of the old cluster.
+        let is_new = |dir: &Path| -> Result<bool, RecoverError> {
+            let file = dir.join(FILE);
+            let bytes =
+                env.disk.exists(&file)?.then(|| read_file(&*env.disk, &file)).transpose()?;
+            Ok(bytes.is_some_and(|it| Identity::of(it).is_ok_and(|it| it.cluster == cluster)))
+        };
+        if is_new(&below.join(WORKSHOP))? {
+            take_place(env, &below, &below.join(WORKSHOP))?;
+        }
+        if is_new(&below)? {
+            count += 1;
+        } else {
+            env.disk.rename(&below, &below.with_file_name(format!("{shard}{BEFORE}{root}")))?;
+            env.disk.sync_dir(&dir.join("shards"))?;
         }
     }
-    Ok(())
+    Ok(count)
 }

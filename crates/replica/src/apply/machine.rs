@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use quorate_api::command::Flags;
+use quorate_api::shards::{ShardMap, Slots};
 use quorate_api::{Answer, CommandId, Error, Reply};
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{
@@ -315,6 +316,40 @@ impl Machine {
         self.catalog.bootstrap(&mut self.keyspace, &[(node, member.clone())])?;
         self.configuration = Configuration::of_one(node);
         self.save_configuration()?;
+        self.keyspace.finish()?;
+        Ok(())
+    }
+
+    /// Before a restore or a recovery: ends any split, and leaves this shard with `slots`. If it
+    /// has others now, its keys are counted.
+    ///
+    /// # Errors
+    /// The engine failed.
+    pub fn settle_shard(&mut self, slots: &Slots) -> Result<(), ApplyError> {
+        self.keyspace.begin_beyond(Moment {
+            index: self.applied().next().0,
+            timestamp_ms: 0,
+            seed: 0,
+        });
+        self.catalog.settle(&mut self.keyspace, slots)?;
+        self.keyspace.finish()?;
+        Ok(())
+    }
+
+    /// The same for a root, which gets `map`, and forgets its plans and its placement.
+    ///
+    /// # Errors
+    /// The engine failed.
+    pub fn settle_root(&mut self, map: &ShardMap) -> Result<(), ApplyError> {
+        if map.count() == 0 && self.catalog.layout().is_none() {
+            return Ok(());
+        }
+        self.keyspace.begin_beyond(Moment {
+            index: self.applied().next().0,
+            timestamp_ms: 0,
+            seed: 0,
+        });
+        self.catalog.settle_root(&mut self.keyspace, map)?;
         self.keyspace.finish()?;
         Ok(())
     }

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use quorate_api::shards::{ShardId, Slots, Split};
+use quorate_api::shards::{ShardId, ShardMap, Slots, Split};
 use quorate_consensus::Index;
+use quorate_consensus::codec::put_varint;
 use quorate_consensus::planted::{self, Planted};
 use quorate_engine::EngineError;
 use quorate_keyspace::Keyspace;
 
 use super::Catalog;
-use crate::shards::{Ownership, ShardRecord};
+use crate::shards::{self, Layout, Ownership, ShardRecord};
 use crate::split::{self, SplitRecord, Stage, Step};
 
 impl Catalog {
@@ -17,6 +18,52 @@ impl Catalog {
     #[inline]
     pub fn split(&self) -> Option<&SplitRecord> {
         self.split.as_deref()
+    }
+
+    /// The index of FORK, if a split has made this shard; otherwise 0. Earlier entries are its
+    /// parent's.
+    pub fn forked_at(&self) -> Index {
+        self.forked_at
+    }
+
+    /// The slots that this group serves. A root, or a cluster without shards, has all or none.
+    pub fn slots(&self) -> Slots {
+        match self.ownership() {
+            Some(owner) => owner.slots.clone(),
+            None if self.layout().is_none() || self.has_all_keys() => Slots::all(),
+            None => Slots::default(),
+        }
+    }
+
+    /// Makes this a group with `slots` that knows of no split. Its other keys are removed later.
+    pub(crate) fn settle(
+        &mut self,
+        keyspace: &mut Keyspace,
+        slots: &Slots,
+    ) -> Result<(), EngineError> {
+        // The same slots may be cut into other ranges.
+        if self.slots().filter(|_| true) != slots.filter(|_| true) {
+            self.keep(keyspace, slots.clone())?;
+        }
+        keyspace.remove_foreign()?;
+        (self.split, self.forked_at) = (None, Index(0));
+        [split::RECORD, split::FORKED].iter().try_for_each(|name| keyspace.system_delete(name))
+    }
+
+    /// The same for a root, whose layout has only `map` afterwards. Without shards it has none.
+    pub(crate) fn settle_root(
+        &mut self,
+        keyspace: &mut Keyspace,
+        map: &ShardMap,
+    ) -> Result<(), EngineError> {
+        if map.count() == 0 {
+            self.settle(keyspace, &Slots::all())?;
+            self.shards = None;
+            return keyspace.system_delete(shards::RECORD);
+        }
+        self.settle(keyspace, &Slots::default())?;
+        let layout = Layout { version: 1, map: Arc::new(map.clone()), ..Layout::default() };
+        self.set_shards(keyspace, ShardRecord::Root(Arc::new(layout)))
     }
 
     /// True for a root whose Redis keys have gone to the first shard.
@@ -69,6 +116,10 @@ impl Catalog {
             }
             Step::Fork => {
                 self.members.fork();
+                let mut bytes = Vec::new();
+                put_varint(&mut bytes, index.0);
+                keyspace.system_put(split::FORKED, bytes.into())?;
+                self.forked_at = index;
                 let owner = Ownership { shard: plan.child, slots: Slots::default() };
                 self.shards = Some(ShardRecord::Shard(owner));
                 self.keep(keyspace, plan.slots.clone())?;

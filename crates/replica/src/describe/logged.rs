@@ -5,6 +5,8 @@ use quorate_consensus::Group;
 use quorate_consensus::log::LogEntry;
 
 use crate::entry::{EntryError, Part, Parts};
+use crate::members::Note;
+use crate::split::Step;
 
 /// What a command was a part of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,8 +37,22 @@ pub fn is_change(entry: &LogEntry) -> bool {
     Group::is_change(entry.kind)
 }
 
-/// The timestamp of `entry`. One without commands has none, and leaves the state's as it is.
+fn step_of(entry: &LogEntry) -> Option<Step> {
+    let change = Some(entry).filter(|entry| is_change(entry)).and_then(Group::change_of)?;
+    if let Ok(Note::OfSplit(step)) = Note::decode(change.context) { Some(step) } else { None }
+}
+
+/// True for FORK, the first entry of a shard that a split has made.
+pub fn is_fork(entry: &LogEntry) -> bool {
+    step_of(entry) == Some(Step::Fork)
+}
+
+/// The timestamp of `entry`. Of those without commands, which leave the state's as it is, only
+/// SPLIT has one.
 pub fn timestamp_ms(entry: &LogEntry) -> Option<u64> {
+    if let Some(Step::Split { at_ms, .. }) = step_of(entry) {
+        return Some(at_ms);
+    }
     let (timestamp_ms, ..) = Parts::of_entry(&entry.data, Vec::new()).ok()?;
     (!is_change(entry)).then_some(timestamp_ms)
 }

@@ -159,6 +159,7 @@ async fn leave(machine: Machine, member: Member) -> bool {
         return true;
     }
     member.retire().await;
+    member.ask(|node| async move { node.drain_archive().await }).await;
     while member.end().is_none()
         && member.ask(|node| async move { node.leave_shard().await }).await.is_some()
     {

@@ -19,7 +19,8 @@ use quorate_node::shards::links::{Connection, Start};
 use tokio::sync::{mpsc, oneshot};
 
 use super::Machine;
-use super::connections::{keep_up, receive};
+use super::backups::PartRequest;
+use super::connections::{joined, keep_up, receive};
 
 /// The most connections that a machine has open for [`Machine::ask_shard`]. Further calls wait.
 pub(super) const ASKED_MAX: usize = 64;
@@ -33,6 +34,8 @@ pub(crate) enum ShardRequest {
     KeyEvents(Start),
     /// Its one piece is the one of these slots that has about half of their data below it.
     Middle(Slots),
+    /// Its part of a backup or of an export.
+    Part(PartRequest),
 }
 
 /// A piece, the end, or why there are no more.
@@ -40,10 +43,13 @@ type Item = Result<Option<Bytes>, Error>;
 
 /// The answer to a request. Dropping it ends the member's work.
 #[derive(Debug)]
-pub(crate) struct Pieces(mpsc::Receiver<Item>);
+pub(crate) struct Pieces(mpsc::Receiver<Item>, Option<oneshot::Sender<()>>);
 
 /// Where a member puts the pieces.
-struct Outlet(mpsc::Sender<Item>);
+pub(super) struct Outlet(mpsc::Sender<Item>, oneshot::Receiver<()>);
+
+/// The only message of the machine that has asked, after its request.
+const GO_ON: &[u8] = &[1];
 
 fn stopped() -> Error {
     Error::unknown("the member of the shard has stopped, or can't be reached any more")
@@ -54,12 +60,24 @@ impl Pieces {
     pub(crate) async fn next(&mut self) -> Item {
         self.0.recv().await.unwrap_or_else(|| Err(stopped()))
     }
+
+    /// Tells a member that waits for its turn to make the other pieces. Otherwise each shard of a
+    /// backup would fill the buffers on its way.
+    pub(crate) fn go_on(&mut self) {
+        // A member that has ended says so in its next piece.
+        self.1.take().and_then(|turn| turn.send(()).ok()).unwrap_or_default();
+    }
 }
 
 impl Outlet {
     /// Waits until the piece before is taken.
-    async fn put(&self, piece: Bytes) -> Result<(), Error> {
+    pub(super) async fn put(&self, piece: Bytes) -> Result<(), Error> {
         self.0.send(Ok(Some(piece))).await.map_err(|_| stopped())
+    }
+
+    /// Waits for [`Pieces::go_on`]. Call it once.
+    pub(super) async fn await_turn(&mut self) -> Result<(), Error> {
+        (&mut self.1).await.map_err(|_| stopped())
     }
 }
 
@@ -67,7 +85,8 @@ impl ShardRequest {
     /// Starts the work, on the member's thread. After an error, another member is asked.
     pub(super) fn begin(self, env: &Env, node: &Node) -> Result<Pieces, Error> {
         let (sender, pieces) = mpsc::channel(1);
-        let outlet = Outlet(sender.clone());
+        let (turn, awaited) = oneshot::channel();
+        let outlet = Outlet(sender.clone(), awaited);
         let work: Pin<Box<dyn Future<Output = Result<(), Error>>>> = match self {
             Self::Admin(mut request) => {
                 if let AdminRequest::Wait { index, .. } = &mut request {
@@ -86,6 +105,7 @@ impl ShardRequest {
                     outlet.put(codec::encode_slot(first)).await
                 })
             }
+            Self::Part(request) => Box::pin(request.serve(node.clone(), outlet)),
             Self::KeyEvents(start) => {
                 let mut events = node.read_key_events(start)?;
                 Box::pin(async move {
@@ -99,7 +119,7 @@ impl ShardRequest {
             let working = async { drop(sender.send(work.await.map(|()| None)).await) };
             first(working, sender.closed()).await;
         }));
-        Ok(Pieces(pieces))
+        Ok(Pieces(pieces, Some(turn)))
     }
 }
 
@@ -155,17 +175,38 @@ impl Machine {
         request: &ShardRequest,
     ) -> Result<Pieces, Error> {
         let connection = self.connect(shard, Some(request)).await?;
-        let (sender, pieces) = mpsc::channel(1);
+        let ((sender, pieces), (turn, awaited)) = (mpsc::channel(1), oneshot::channel());
         self.0.env.tasks.spawn(Box::pin(async move {
-            first(fetch(connection, &sender), sender.closed()).await;
+            first(fetch(connection, &sender, awaited), sender.closed()).await;
         }));
-        Ok(Pieces(pieces))
+        Ok(Pieces(pieces, Some(turn)))
     }
 }
 
 /// Takes the pieces from the connection, as fast as they are wanted.
-async fn fetch(mut connection: Connection, sender: &mpsc::Sender<Item>) {
-    while let Ok(message) = receive(&mut connection).await {
+async fn fetch(
+    mut connection: Connection,
+    sender: &mpsc::Sender<Item>,
+    turn: oneshot::Receiver<()>,
+) {
+    let mut turn = Some(turn);
+    loop {
+        let is_turn = async {
+            match &mut turn {
+                Some(turn) => turn.await.unwrap_or_default(),
+                None => std::future::pending().await,
+            }
+            None
+        };
+        let message = match first(async { Some(receive(&mut connection).await) }, is_turn).await {
+            Some(Ok(message)) => message,
+            Some(Err(_)) => return,
+            None => {
+                turn = None;
+                connection.send(GO_ON.to_vec());
+                continue;
+            }
+        };
         let item = codec::decode_item(message);
         let is_last = !matches!(item, Ok(Some(_)));
         let broken = poll_fn(|cx| {
@@ -181,8 +222,11 @@ async fn fetch(mut connection: Connection, sender: &mpsc::Sender<Item>) {
 pub(super) async fn deliver(mut connection: Connection, mut pieces: Pieces) {
     let mut is_done = false;
     let ended = poll_fn(|cx| -> Poll<io::Result<()>> {
-        if connection.receive(cx)?.is_some() {
-            return Poll::Ready(Err(io::ErrorKind::InvalidData.into()));
+        while let Some(parts) = connection.receive(cx)? {
+            if joined(parts) != GO_ON {
+                return Poll::Ready(Err(io::ErrorKind::InvalidData.into()));
+            }
+            pieces.go_on();
         }
         while keep_up(&mut connection, cx)?
             && !is_done

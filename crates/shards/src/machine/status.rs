@@ -32,7 +32,7 @@ impl Machine {
         add_counters(&mut status, &self.0.former.borrow());
         status.loading |= self.0.is_loading.get();
         status.max_memory_bytes = self.root().root_report().smallest_memory_bytes;
-        self.0.ends.borrow().cover_shards(&mut status);
+        self.0.ends.borrow().cover_shards(&mut status, &facts.table);
         status
     }
 
@@ -89,8 +89,9 @@ impl Machine {
                 }
                 _ => 0,
             };
+            let archive = self.0.ends.borrow().row(shard, &status);
             let is_in_split = growth::is_in_split(report.split.as_ref());
-            (shard, Row { status, successors, lacks_copy, is_in_split, confirmed })
+            (shard, Row { status, successors, lacks_copy, is_in_split, confirmed, archive })
         };
         let members = self.members();
         members.iter().filter(|it| it.serves() && facts.has_shard(it.shard())).map(row).collect()

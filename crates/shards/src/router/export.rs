@@ -5,15 +5,36 @@
 
 use bytes::Bytes;
 use quorate_api::backup::Export;
-use quorate_api::{Api as _, Backup, Consistency, Error};
+use quorate_api::shards::ShardId;
+use quorate_api::{Backup, Consistency, Error};
 use quorate_env::Env;
 use quorate_rdb::Joiner;
-use tokio::sync::mpsc::{self, Sender};
+use tokio::sync::mpsc::{self, Receiver, Sender};
 
 use crate::Machine;
+use crate::machine::backups::in_group;
+use crate::machine::requests::Pieces;
 
 fn stopped() -> Error {
     Error::not_applied("the node has stopped")
+}
+
+/// The file of one group, after its first piece.
+enum File {
+    Root(Receiver<Result<Bytes, Error>>),
+    Shard(ShardId, Pieces),
+}
+
+impl File {
+    async fn next(&mut self) -> Option<Result<Bytes, Error>> {
+        match self {
+            Self::Root(pieces) => pieces.recv().await,
+            Self::Shard(shard, pieces) => {
+                pieces.go_on();
+                pieces.next().await.map_err(|error| in_group(*shard, error)).transpose()
+            }
+        }
+    }
 }
 
 /// As [`Api::export`](quorate_api::Api::export).
@@ -22,26 +43,19 @@ pub(super) async fn export(
     export: Export,
     consistency: Consistency,
 ) -> Result<Backup, Error> {
-    if machine.is_loading() {
-        return Err(Error::loading());
-    }
-    let members = machine.members().into_iter().filter(|_| !export.is_functions_only);
-    let asked =
-        members.map(|it| (it.shard(), it.ask(move |node| node.export(export, consistency))));
-    let asked = Vec::from_iter(asked);
-    let root = machine.root().export(export, consistency).await?;
-    let (index, mut files) = (root.index, vec![root]);
-    for (shard, file) in asked {
-        files.push(file.await.ok_or_else(stopped)?.map_err(|error| match error {
-            Error::NotApplied { reason, .. } => {
-                Error::not_applied(format!("shard {shard}: {reason}"))
-            }
-            other => other,
-        })?);
-    }
-    let mut firsts = Vec::new();
-    for file in &mut files {
-        firsts.push(file.pieces.recv().await.ok_or_else(stopped)??);
+    let freezing = machine.between_splits(async || {
+        let (holding, root) = machine.root().export_part(export, consistency).await?;
+        if export.is_functions_only {
+            return Ok((root, Vec::new()));
+        }
+        Ok((root, machine.freeze_shards(&holding, (Some(export), consistency)).await?))
+    });
+    let (Backup { index, pieces: mut root }, shards) = freezing.await?;
+    let mut firsts = vec![root.recv().await.ok_or_else(stopped)??];
+    let mut files = vec![File::Root(root)];
+    for ((first, pieces), shard) in shards.into_iter().zip((1..).map(ShardId)) {
+        firsts.push(first);
+        files.push(File::Shard(shard, pieces));
     }
     let (taker, pieces) = mpsc::channel(1);
     env.tasks.spawn(Box::pin(async move {
@@ -54,7 +68,7 @@ pub(super) async fn export(
 /// Sends the joined file. `None` if it is not complete.
 async fn join(
     firsts: Vec<Bytes>,
-    files: Vec<Backup>,
+    files: Vec<File>,
     taker: &Sender<Result<Bytes, Error>>,
 ) -> Option<()> {
     let mut joiner = Joiner::new(&firsts);
@@ -62,7 +76,7 @@ async fn join(
         // An empty piece is the end of a file.
         while !piece.is_empty() {
             send(taker, joiner.add(&piece)).await?;
-            piece = match file.pieces.recv().await.unwrap_or_else(|| Err(stopped())) {
+            piece = match file.next().await.unwrap_or_else(|| Err(stopped())) {
                 Ok(piece) => piece,
                 Err(error) => {
                     send(taker, joiner.break_off()).await?;

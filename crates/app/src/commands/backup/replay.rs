@@ -34,7 +34,7 @@ pub(super) fn restore(
     // Order matters: the old cluster may have gone on during the replay.
     let end = archive::end_of_all(&*destination).map_err(failed)?;
     let restored = make_node((env, config), ("the replayed state", state.open()?), end)?;
-    let Built { header, digest, ref backup, entries, end, ref shards } = state.built;
+    let Built { header, digest, ref backup, entries, end, ref shards, .. } = state.built;
     let mut facts = vec![
         ("file", place::within(&*destination, backup).into()),
         ("cluster", header.cluster.to_string().into()),

@@ -33,11 +33,13 @@ fn of_all<'a>(
 ) -> Result<Vec<(&'a str, Span)>, Failure> {
     let mut all = Vec::new();
     for (cluster, shards) in clusters {
-        let spans = match shards {
-            0 => unless_forbidden(archive::spans(destination, cluster))?,
+        let has_shards = *shards > 0 || archive::has_split(destination, cluster).unwrap_or(false);
+        let spans = match has_shards {
+            // A place that can't be listed is reported here.
+            false => unless_forbidden(archive::spans(destination, cluster))?,
             // They need the contents of files, and a list must work without the right to read
             // those.
-            _ => archive::spans_with_shards(destination, cluster).unwrap_or_else(|error| {
+            true => archive::spans_with_shards(destination, cluster).unwrap_or_else(|error| {
                 progress::say(&format!("the archive of {cluster} is left out: {error}"));
                 Vec::new()
             }),

@@ -277,6 +277,8 @@ impl State {
             replay.write_backup(&mut file)
         };
         let built = visit(layers, destination, target, scratch, &mut write)?;
+        contents.map =
+            built.map().ok_or_else(|| failed("the shards do not have each slot once"))?;
         Ok(Self { built, contents, file })
     }
 

@@ -132,7 +132,13 @@ fn with_shards() -> [Vec<u8>; 4] {
         part
     };
     let shards = vec![Part { state: Point { index: 300, at_ms: 9 }, keys: 7 }; 2];
-    [Contents { header: header(), shards, versioned_keys: 6 }.encode(), part(0), part(1), part(2)]
+    let map = quorate_api::shards::ShardMap::even(2);
+    [
+        Contents { header: header(), shards, versioned_keys: 6, map }.encode(),
+        part(0),
+        part(1),
+        part(2),
+    ]
 }
 
 fn parts(file: &[u8]) -> Result<Vec<u8>, BackupError> {
@@ -148,7 +154,8 @@ fn parts(file: &[u8]) -> Result<Vec<u8>, BackupError> {
 #[test]
 fn a_backup_with_shards_has_its_documented_bytes_and_every_flipped_bit_and_cut_is_noticed() {
     let (start, file) = (&with_shards()[0], with_shards().concat());
-    assert_eq!(start[20..], [3, 5, 1, 0xac, 2, 2, 9, 0, 10, 6, 2, 0xac, 2, 9, 7, 0xac, 2, 9, 7]);
+    assert_eq!(start[20..39], [3, 5, 1, 0xac, 2, 2, 9, 0, 10, 6, 2, 0xac, 2, 9, 7, 0xac, 2, 9, 7]);
+    assert_eq!(start[39..], [1, 0x80, 0x40, 2, 0x80, 0x40]);
     assert_eq!(parts(&file).unwrap(), b"012");
     for bit in 0..file.len() * 8 {
         let mut damaged = file.clone();

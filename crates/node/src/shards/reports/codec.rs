@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use quorate_api::Status;
+use quorate_api::backup::archive::Point;
 use quorate_api::growth::{SplitProgress, SplitStep};
 use quorate_api::limits::SHARDS_MAX;
 use quorate_api::placement::MachineLoad;
@@ -11,7 +12,7 @@ use quorate_api::status::{MemberStatus, Wish};
 use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
 use quorate_engine::EngineKind;
 
-use super::{Row, Table};
+use super::{ArchiveRow, Row, Table};
 use crate::requests::codec::ROLES;
 
 fn put_numbers(out: &mut Vec<u8>, numbers: &[u64]) {
@@ -43,6 +44,12 @@ impl Table {
         put_bytes(out, self.split_obstacle.as_deref().unwrap_or_default().as_bytes());
         out.push(self.progress.is_some().into());
         self.progress.iter().for_each(|progress| put_progress(out, progress));
+        put_varint(out, self.ends_ms);
+        for ArchiveRow { stamp_ms, archived_ms, from_ms, end } in
+            self.shards.values().map(|it| it.archive)
+        {
+            put_numbers(out, &[stamp_ms, archived_ms, from_ms, end.index, end.at_ms]);
+        }
         bytes.into()
     }
 
@@ -59,6 +66,15 @@ impl Table {
         }
         table.split_obstacle = Some(reader.text()?).filter(|text| !text.is_empty());
         table.progress = reader.bool()?.then(|| read_progress(reader)).transpose()?;
+        table.ends_ms = reader.varint()?;
+        for row in table.shards.values_mut() {
+            row.archive = ArchiveRow {
+                stamp_ms: reader.varint()?,
+                archived_ms: reader.varint()?,
+                from_ms: reader.varint()?,
+                end: Point { index: reader.varint()?, at_ms: reader.varint()? },
+            };
+        }
         Ok(table)
     }
 }
@@ -110,7 +126,7 @@ fn read_progress(reader: &mut Reader) -> Result<SplitProgress, DecodeError> {
 }
 
 fn put_row(out: &mut Vec<u8>, row: &Row) {
-    let Row { status: it, successors, lacks_copy, is_in_split, confirmed } = row;
+    let Row { status: it, successors, lacks_copy, is_in_split, confirmed, .. } = row;
     put_bytes(out, it.id.as_bytes());
     let is_on_disk = it.engine == EngineKind::Disk.name();
     put_flags(out, &[*lacks_copy, is_on_disk, it.holds_expiry, it.has_garbage, *is_in_split]);
@@ -178,7 +194,14 @@ fn read_row(reader: &mut Reader) -> Result<Row, DecodeError> {
             ..MemberStatus::default()
         });
     }
-    Ok(Row { status: status.into(), successors, lacks_copy, is_in_split, confirmed })
+    Ok(Row {
+        status: status.into(),
+        successors,
+        lacks_copy,
+        is_in_split,
+        confirmed,
+        ..Row::default()
+    })
 }
 
 #[cfg(test)]
@@ -194,6 +217,7 @@ mod tests {
             b"\x01\x02\x03\x04\x05\x06\x07\x08\x09\x0a\x0b\x0c\x0d\x01\x0f\x02\x01",
             b"\x01\x01b\x15\x02\x03\x04\x05",
             b"\x01s\x01\x09\x01\x02\x01\x02\x01a\x00\x01b\x01",
+            b"\x09\x01\x02\x03\x04\x05",
         ]
         .concat();
         let table = Table::decode(bytes.clone().into()).unwrap();

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_api::backup::{Export, Target};
 use quorate_api::log::{Command, Entry, Excerpt};
 use quorate_api::{AdminReply, AdminRequest, Error};
 use quorate_env::Mono;
@@ -11,9 +12,10 @@ use quorate_node::shards::links::{
     encode_request, failure, put_bytes, put_varint,
 };
 
-use super::{Item, ShardRequest};
+use super::{Item, PartRequest, ShardRequest};
 use crate::fields::{
-    put_list, put_option, put_time, read_list, read_option, read_size, read_time, read_word,
+    put_consistency, put_list, put_option, put_time, read_consistency, read_list, read_option,
+    read_size, read_time, read_word,
 };
 
 // A link for commands has the tag 1.
@@ -22,6 +24,7 @@ const WAIT: u8 = 3;
 const LIST_LOG: u8 = 4;
 const KEY_EVENTS: u8 = 5;
 const MIDDLE: u8 = 9;
+const PART: u8 = 6;
 
 const PIECE: u8 = 1;
 const END: u8 = 2;
@@ -50,6 +53,13 @@ impl ShardRequest {
                 put_bytes(&mut out, slots.to_string().as_bytes());
                 out
             }
+            Self::Part(PartRequest { export, consistency, slots, is_remote: _ }) => {
+                let target =
+                    export.and_then(|it| Target::ALL.iter().position(|one| *one == it.target));
+                let mut out = tagged(PART, &[slots as u64, target.map_or(0, |at| at as u64 + 1)]);
+                put_consistency(&mut out, consistency);
+                out
+            }
             Self::KeyEvents(Start { after, since, is_exact }) => {
                 let mut out = tagged(KEY_EVENTS, &[after.index, after.chunk, is_exact.into()]);
                 put_option(&mut out, since, |out, since| put_time(out, now.since(since)));
@@ -73,6 +83,12 @@ impl ShardRequest {
                 limit: reader.varint()?,
             }),
             MIDDLE => Self::Middle(reader.text()?.parse().map_err(|_| DecodeError::Range)?),
+            PART => Self::Part(PartRequest {
+                slots: read_size(reader)?,
+                export: read_export(reader)?,
+                consistency: read_consistency(reader)?,
+                is_remote: true,
+            }),
             KEY_EVENTS => Self::KeyEvents(Start {
                 after: Position { index: reader.varint()?, chunk: reader.varint()? },
                 is_exact: reader.bool()?,
@@ -83,6 +99,12 @@ impl ShardRequest {
         };
         reader.end().map(|()| request)
     }
+}
+
+fn read_export(reader: &mut Reader) -> Result<Option<Export>, DecodeError> {
+    let Some(at) = read_size::<usize>(reader)?.checked_sub(1) else { return Ok(None) };
+    let target = *Target::ALL.get(at).ok_or(DecodeError::Range)?;
+    Ok(Some(Export { target, is_functions_only: false }))
 }
 
 fn unreadable(error: DecodeError) -> Error {
@@ -200,6 +222,12 @@ mod tests {
         for request in admin.map(ShardRequest::Admin).into_iter().chain(others) {
             assert_eq!(ShardRequest::decode(request.encode(at(0)).into(), at(0)), Ok(request));
         }
+        let export = Some(Export { target: Target::Valkey, is_functions_only: false });
+        let consistency = quorate_api::Consistency::Linearizable;
+        let part =
+            ShardRequest::Part(PartRequest { export, consistency, slots: 9, is_remote: true });
+        assert_eq!(part.encode(at(0)), [6, 9, 4, 1]);
+        assert_eq!(ShardRequest::decode(part.encode(at(0)).into(), at(0)), Ok(part));
         let bytes = Bytes::from(events(Some(at(10))).encode(at(13)));
         assert_eq!(ShardRequest::decode(bytes.clone(), at(100)), Ok(events(Some(at(97)))));
         assert_eq!(ShardRequest::decode(bytes, at(1)), Ok(events(Some(at(0)))));

@@ -14,7 +14,8 @@ use quorate_api::{
 use quorate_node::shards::links::{DecodeError, Reader, put_bytes, put_varint};
 
 use crate::fields::{
-    put_list, put_option, put_time, read_list, read_option, read_size, read_time, read_word,
+    put_consistency, put_list, put_option, read_consistency, read_list, read_option, read_size,
+    read_word,
 };
 use crate::router::exchange::{Batch, Caller, Other, Request, SessionId};
 
@@ -274,28 +275,6 @@ fn read_scope(reader: &mut Reader) -> Result<Scope, DecodeError> {
         (first, last) if first <= last && last < SLOTS => Ok(Scope::Slots { first, last }),
         _ => Err(DecodeError::Range),
     }
-}
-
-fn put_consistency(out: &mut Vec<u8>, consistency: Consistency) {
-    match consistency {
-        Consistency::Configured => out.push(0),
-        Consistency::Linearizable => out.push(1),
-        Consistency::Lease => out.push(2),
-        Consistency::Stale { max_staleness } => {
-            out.push(3);
-            put_option(out, max_staleness, put_time);
-        }
-    }
-}
-
-fn read_consistency(reader: &mut Reader) -> Result<Consistency, DecodeError> {
-    Ok(match reader.u8()? {
-        0 => Consistency::Configured,
-        1 => Consistency::Linearizable,
-        2 => Consistency::Lease,
-        3 => Consistency::Stale { max_staleness: read_option(reader, read_time)? },
-        tag => return Err(DecodeError::Tag(tag.into())),
-    })
 }
 
 pub(super) fn put_actor(out: &mut Vec<u8>, actor: &Actor) {

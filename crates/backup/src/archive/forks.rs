@@ -1,0 +1,121 @@
+//! Shards that a split has made after a backup. Such a shard begins with the state that its parent
+//! had at SPLIT, and its own archive begins with the next entry, FORK.
+//!
+//! The replay of the parent notes where it has split. It is repeated up to there for each child, so
+//! only one state exists at a time.
+
+use std::rc::Rc;
+
+use quorate_api::backup::archive::Point;
+use quorate_api::shards::ShardId;
+use quorate_offline::archive::{Replay, logged};
+use quorate_offline::backup::BackupError;
+use quorate_offline::recover::{Step, Tell};
+
+use super::ArchiveError;
+use super::group::{cluster_id, cluster_of};
+use super::listing::{runs_after, way_from};
+use super::reading::{Backups, open_entries, point_of, read_entries};
+use crate::{Destination, File};
+
+/// The first file is nearly always the first in the listing. Those of other members may overlap it.
+const FILES_OF_FORK_MAX: usize = 16;
+
+/// The state with which the replay of a group begins.
+#[derive(Clone, Debug)]
+pub(super) struct Start {
+    /// The backup that leads to it.
+    pub(super) backup: File,
+    pub(super) state: Point,
+    /// `None` in a cluster without shards.
+    shard: Option<ShardId>,
+    /// That of its parent, if the backup lacks the group.
+    parent: Option<Rc<Self>>,
+}
+
+impl Start {
+    /// The part of `shard` in `backup`, which has this `state`.
+    pub(super) fn in_backup(backup: &File, shard: Option<ShardId>, state: Point) -> Self {
+        Self { backup: backup.clone(), state, shard, parent: None }
+    }
+
+    /// Builds the state, in the cluster with the id `root`.
+    pub(super) fn load(
+        &self,
+        root: &str,
+        backups: &mut Backups<'_>,
+        tell: Tell<'_>,
+    ) -> Result<Replay, ArchiveError> {
+        let (destination, of) = (backups.destination, self.backup.bytes);
+        let Some(parent) = &self.parent else {
+            return backups
+                .load(&self.backup, self.shard, &mut |bytes| tell(Step::Load { bytes, of }));
+        };
+        let (mut replay, split) = (parent.load(root, backups, tell)?, self.state.index - 1);
+        let (cluster, from) = (cluster_of(root, parent.shard.unwrap_or_default()), parent.state);
+        // The parent's own replay has compared the digests of these files.
+        for (run, file) in way_from(destination, &cluster, from, |it| it.end.index >= split)?.files
+        {
+            read_entries(destination, (&run, &file), &mut |entry| {
+                if entry.index <= replay.header().index || entry.index.0 > split {
+                    return Ok(());
+                }
+                tell(Step::Replay { entries: entry.index.0 - from.index, of: split - from.index });
+                replay.apply(entry).map_err(|it| ArchiveError::of_entries(destination, &file, it))
+            })?;
+        }
+        replay.fork(cluster_id(root)).map_err(|error| ArchiveError::Failed(error.to_string()))?;
+        Ok(replay)
+    }
+}
+
+/// The splits that replays have passed, each with its number.
+#[derive(Debug, Default)]
+pub(super) struct Forks(Vec<(u64, Start)>);
+
+impl Forks {
+    /// Looks at a state of the replay that has begun at `start`.
+    pub(super) fn note(&mut self, start: &Start, replay: &Replay) {
+        if let Some(number) = replay.given_up() {
+            self.0.retain(|(of, _)| *of != number);
+        }
+        let is_new = |number| self.0.iter().all(|(of, _)| *of != number);
+        if let Some(plan) = replay.just_split().filter(|plan| is_new(plan.number)) {
+            let (split, parent) = (point_of(&replay.header()), Some(Rc::new(start.clone())));
+            let (backup, state) = (start.backup.clone(), Point { index: split.index + 1, ..split });
+            self.0.push((plan.number, Start { backup, state, shard: Some(plan.child), parent }));
+        }
+    }
+
+    /// Where `shard` begins, if a replay has passed its split.
+    pub(super) fn start_of(&self, shard: ShardId) -> Option<Start> {
+        let own = self.0.iter().filter(|(_, start)| start.shard == Some(shard));
+        own.max_by_key(|(number, _)| number).map(|(_, start)| start.clone())
+    }
+
+    /// The highest number of such a shard; 0 if there is none.
+    pub(super) fn highest(&self) -> u16 {
+        self.0.iter().filter_map(|(_, start)| Some(start.shard?.0)).max().unwrap_or(0)
+    }
+}
+
+/// True if the archive of `cluster` has a file that goes on after the entry `after` with FORK. One
+/// that can't be read is reported by the restore that needs it.
+pub(super) fn forks_after(
+    destination: &dyn Destination,
+    cluster: &str,
+    after: u64,
+) -> std::io::Result<bool> {
+    for found in runs_after(destination, cluster, after).take(FILES_OF_FORK_MAX) {
+        let (run, file) = found?;
+        if run.first == after + 1
+            && let Ok(mut reader) = open_entries(destination, (&run, &file))
+        {
+            return match reader.entry() {
+                Err(BackupError::Io(error)) => Err(error),
+                entry => Ok(entry.ok().flatten().is_some_and(|entry| logged::is_fork(&entry))),
+            };
+        }
+    }
+    Ok(false)
+}

@@ -1,0 +1,112 @@
+//! The recovery of one shard that has lost its majority, while the root and the others go on.
+//!
+//! The shard keeps its cluster id, which follows from the root's. So its other voters must have
+//! left the root first: then no machine accepts them, and they can't become a second majority that
+//! clients reach. Members that are left are told that they were removed, and fetch the shard anew.
+
+use std::path::Path;
+
+use quorate_api::shards::{ShardId, Slots};
+use quorate_env::Env;
+use quorate_node::directory::{WORKSHOP, is_recovering};
+use quorate_node::shards::{Stage, directory_of};
+
+use super::{
+    NewCluster, RecoverError, StoredState, Survivor, Tell, open_identity, shards, stored,
+    take_place, unusable,
+};
+
+fn refused(why: String) -> RecoverError {
+    RecoverError::Io(std::io::Error::other(why))
+}
+
+/// The states of the root and of `shard` in `dir`.
+fn read(
+    env: &Env,
+    dir: &Path,
+    shard: ShardId,
+    tell: Tell<'_>,
+) -> Result<[StoredState; 2], RecoverError> {
+    shards::refuse_directory_of_shard(env, dir)?;
+    let (unfinished, root) = stored(env, dir, tell)?;
+    if unfinished {
+        return Err(refused("a recovery of the whole cluster was interrupted: finish it".into()));
+    }
+    let found = shards::read(env, dir, (&root, shard), tell)?;
+    Ok([root, found])
+}
+
+/// The slots of `shard`, if `found` may become its only member.
+fn check([root, found]: &[StoredState; 2], shard: ShardId) -> Result<Slots, RecoverError> {
+    let (of_root, own) = (root.machine.catalog(), found.machine.catalog());
+    let layout = of_root.layout().cloned().unwrap_or_default();
+    let is_split = layout.split.as_ref().is_some_and(|it| [it.parent, it.child].contains(&shard));
+    let Some(slots) = layout.map.slots(shard).filter(|_| !is_split) else {
+        return Err(refused(format!(
+            "shard {shard} has a part in a split that has not ended, so its slots are not certain: \
+             end it with `quorate shard adopt`, or recover the whole cluster"
+        )));
+    };
+    let given = own.split().filter(|it| matches!(it.stage, Stage::Made { .. }));
+    let (had, given) = (own.slots(), given.map(|it| it.plan.slots.clone()).unwrap_or_default());
+    if slots.filter(|slot| !had.contains(slot) && !given.contains(slot)).count() > 0 {
+        return Err(unusable(format!("this node's root has missed a split of shard {shard}")));
+    }
+    let name = &root.identity.name;
+    if found.identity.name != *name {
+        let whose = &found.identity.name;
+        return Err(refused(format!("shard {shard} is a copy from {whose}: recover it there")));
+    }
+    let voters = own.members().iter().filter(|(it, _)| found.machine.configuration().is_voter(*it));
+    let others = voters.map(|(_, member)| member.name.as_str()).filter(|it| it != name);
+    let left = Vec::from_iter(others.filter(|it| of_root.members().by_name(it).is_some()));
+    if !left.is_empty() {
+        return Err(refused(format!(
+            "the other voters of shard {shard} must have left the cluster, or they could serve it, \
+             too. Start this node again, remove {} with `quorate member remove NAME --force`, and \
+             repeat the command",
+            left.join(", ")
+        )));
+    }
+    Ok(slots.clone())
+}
+
+/// As [`look`](super::look), for one shard of the machine in `dir`. The notes say what prevents its
+/// recovery.
+///
+/// # Errors
+/// [`RecoverError`].
+pub fn look_at_shard(
+    env: &Env,
+    dir: &Path,
+    shard: u16,
+    tell: Tell<'_>,
+) -> Result<Survivor, RecoverError> {
+    let states @ [_, found] = &read(env, dir, ShardId(shard), tell)?;
+    let notes = check(states, ShardId(shard)).err().map(|why| format!("Not yet: {why}."));
+    let unfinished = is_recovering(env, &directory_of(dir, ShardId(shard)))?;
+    Ok(Survivor { notes: Vec::from_iter(notes), unfinished, ..found.check(tell)? })
+}
+
+/// Makes the machine in `dir` the only member of `shard`. The root and all other shards stay.
+///
+/// # Errors
+/// [`RecoverError`]; after a failing device the same may be tried again.
+pub async fn recover_shard(
+    env: &Env,
+    dir: &Path,
+    shard: u16,
+    tell: Tell<'_>,
+) -> Result<NewCluster, RecoverError> {
+    let below = directory_of(dir, ShardId(shard));
+    if is_recovering(env, &below)? {
+        let _locked = open_identity(env, dir)?;
+        return take_place(env, &below, &below.join(WORKSHOP));
+    }
+    let states = read(env, dir, ShardId(shard), tell)?;
+    let (slots, [_root, mut found]) = (check(&states, ShardId(shard))?, states);
+    found.machine.settle_shard(&slots).map_err(unusable)?;
+    let identity = found.identity.clone();
+    found.renew(env, &below, (identity, false), tell).await?;
+    take_place(env, &below, &below.join(WORKSHOP))
+}
