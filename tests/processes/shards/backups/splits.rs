@@ -18,7 +18,12 @@ use crate::shards::{shards, three_machines, wait_for_members};
 /// Gives an order about the shards, and waits for its end.
 #[track_caller]
 fn order(cluster: &Cluster, words: &[&str]) {
-    done(&[&["shard"], words, &["--addr", cluster.addr(0)]].concat());
+    // A node that has just started may not know yet how much room it has.
+    until("the order is accepted", LONG, || {
+        let ended = run(&[&["shard"], words, &["--addr", cluster.addr(0)]].concat());
+        assert!(ended.code == Some(0) || ended.err.contains("Nothing was changed"), "{ended:?}");
+        if ended.code == Some(0) { Ok(()) } else { Err(ended.err) }
+    });
 }
 
 fn count(cluster: &Cluster) -> usize {
