@@ -267,10 +267,8 @@ fn a_change_of_votes_is_done_and_a_node_is_ready_only_when_all_shards_have_follo
 }
 
 #[test]
-fn another_number_of_shards_is_refused_with_the_reason() {
+fn the_number_of_shards_matters_only_at_the_bootstrap() {
     let mut cluster = alone(&["--shards", "2"]);
-    let other = cluster.add_with_flags(JoinMode::Join, &["--shards", "3"]);
-    cluster.wait_for_log(other, "the cluster has 2 shards, and the node was started with 3");
     let program = quorate::Builder::new("p1").listen("127.0.0.1:0").join([cluster.addr(0)]);
     let error = program.start_blocking().unwrap_err().to_string();
     assert!(error.contains("a node inside of a program can't run them"), "{error}");
@@ -279,8 +277,9 @@ fn another_number_of_shards_is_refused_with_the_reason() {
     cluster.kill(&[0]);
     cluster.recipe_mut(0).set(&["--shards", "3"]);
     cluster.restart(0);
-    assert_eq!(cluster.wait_for_end(0, LONG).code(), Some(2));
-    cluster.wait_for_log(0, "the cluster has 2 shards, and the node was started with 3");
+    let other = cluster.add_with_flags(JoinMode::Join, &["--shards", "5"]);
+    wait_for_members(&cluster, "n1 n2");
+    assert_eq!([0, other].map(|node| shards(&cluster, node).unwrap().len()), [2, 2]);
 
     let mut plain = Cluster::of(1);
     assert!(done(&["shard", "list", "--addr", plain.addr(0)]).starts_with("no shards"));

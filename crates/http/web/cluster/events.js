@@ -17,6 +17,7 @@ const TONES = {
   "format-raised": "",
   "policy-changed": "",
   "policy-step": "accent",
+  "shard-moving": "accent",
   "member-silent": "bad",
   "disk-slow": "warn",
   flushed: "warn",
