@@ -162,7 +162,11 @@ impl Facts {
             Fitness::Fit
         };
         let load = load.cloned().unwrap_or_default();
-        let memory_bytes = load.max_memory_bytes - load.max_memory_bytes / FREE_PART;
+        // A cache is always full, and its shards make room for another one.
+        let eviction = self.root.eviction.policy;
+        let makes_room = eviction.evicts() && !eviction.is_volatile();
+        let limit = if makes_room { u64::MAX } else { load.max_memory_bytes };
+        let memory_bytes = limit - limit / FREE_PART;
         Host {
             zone: machine.zone.clone(),
             fitness,

@@ -1,5 +1,5 @@
 //! Keeps the members of a machine in step, a few times a second. A round reads their reports, tells
-//! each member what it must know, reports to the root's leader, and starts the changes that are due.
+//! each member what it must know, reports to the root's leader, and starts what is due.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

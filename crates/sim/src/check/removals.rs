@@ -64,8 +64,8 @@ pub struct Removals {
 }
 
 impl Removals {
-    /// Takes the statuses of the members that run, and the numbers of those that their machines have
-    /// `stopped`, with their groups.
+    /// Takes the statuses of the members that run, and the numbers of those that their machines
+    /// have `stopped`, with their groups.
     pub fn see(
         &mut self,
         layout: &Layout,

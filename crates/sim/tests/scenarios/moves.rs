@@ -93,9 +93,15 @@ fn placed_on(sim: &Sim, number: u64) -> BTreeSet<String> {
 fn settle<const N: usize>(sim: &mut Sim, numbers: [u64; N]) -> [usize; N] {
     watch_for(sim, 2);
     sim.until_shards_follow();
-    until(sim, "no other directory is left", |sim| {
-        numbers.iter().all(|number| directories(sim, *number) == placed_on(sim, *number))
-    });
+    let limit = sim.world.now() + LONG / 3;
+    for number in numbers {
+        while directories(sim, number) != placed_on(sim, number) {
+            let (placed, disk) = (placed_on(sim, number), sim.world.disk(sim.host(number)));
+            assert!(sim.world.now() < limit, "n{number}: {placed:?} {:?}", disk.paths());
+            sim.run_for(Duration::from_millis(100));
+            sim.cluster.watch().look();
+        }
+    }
     for (_, group, node) in sim.cluster.watch().members() {
         assert_eq!(node.status().keys(), u64::from(group != ShardId::ROOT), "shard {group}");
     }

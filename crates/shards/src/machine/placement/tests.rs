@@ -169,3 +169,17 @@ fn any_cluster_is_repaired_and_spread_within_its_limits_and_then_rests() {
         assert_eq!(found, Ok(()), "{command}");
     }
 }
+
+#[test]
+fn the_most_shards_fit_on_six_machines_and_no_split_makes_one_more() {
+    use quorate_api::shards::{ShardMap, Slots, Split};
+
+    assert_eq!(counts(&after(&cluster(&[""; 6], 128), Cluster::balance)), [64; 6]);
+    assert_eq!(counts(&after(&cluster(&[""; 4], 128), Cluster::balance))[3], 64);
+    for count in [127, 128] {
+        let (parent, child, slots) =
+            (ShardId(1), ShardId(count + 1), Slots::all().filter(|it| it == 0));
+        let split = Split { number: 1, parent, child, slots, machines: Vec::new() };
+        assert_eq!(ShardMap::even(count).after(&split).is_some(), count < 128);
+    }
+}

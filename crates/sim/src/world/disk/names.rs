@@ -36,11 +36,7 @@ impl Tree {
                 self.files.insert(to.clone(), *inode);
             }
             Change::RenameDir { from, to } => {
-                let moved = |path: &PathBuf| match path.strip_prefix(from) {
-                    Ok(rest) if rest.as_os_str().is_empty() => to.clone(),
-                    Ok(rest) => to.join(rest),
-                    Err(_) => path.clone(),
-                };
+                let moved = |path: &PathBuf| moved(path, from, to);
                 self.files = self.files.iter().map(|(path, inode)| (moved(path), *inode)).collect();
                 self.dirs = self.dirs.iter().map(moved).collect();
             }
@@ -51,7 +47,27 @@ impl Tree {
     }
 }
 
+/// The name of `path` after the directory `from` was renamed.
+fn moved(path: &Path, from: &Path, to: &Path) -> PathBuf {
+    match path.strip_prefix(from) {
+        Ok(rest) if rest.as_os_str().is_empty() => to.to_owned(),
+        Ok(rest) => to.join(rest),
+        Err(_) => path.to_owned(),
+    }
+}
+
 impl Change {
+    /// A change within a directory goes with that, or its file would outlive it.
+    fn follow(&mut self, later: &Self) {
+        let Self::RenameDir { from: old, to: new } = later else { return };
+        match self {
+            Self::Create { path, .. } | Self::Remove { path } => *path = moved(path, old, new),
+            Self::Rename { from, to, .. } | Self::RenameDir { from, to } => {
+                (*from, *to) = (moved(from, old, new), moved(to, old, new));
+            }
+        }
+    }
+
     fn touches(&self, dir: &Path) -> bool {
         let within = |path: &PathBuf| path.parent() == Some(dir);
         match self {
@@ -160,14 +176,14 @@ impl Names {
         if !self.is_dir(dir) {
             return Err(io::ErrorKind::NotFound.into());
         }
-        let durable = &mut self.durable;
-        self.changes.retain(|change| {
-            let synced = change.touches(dir);
-            if synced {
-                durable.apply(change);
+        for change in std::mem::take(&mut self.changes) {
+            if change.touches(dir) {
+                self.durable.apply(&change);
+                self.changes.iter_mut().for_each(|earlier| earlier.follow(&change));
+            } else {
+                self.changes.push(change);
             }
-            !synced
-        });
+        }
         Ok(())
     }
 
