@@ -148,6 +148,10 @@ impl Cluster {
         self.hosts.get(name)?.fault()
     }
 
+    fn is_leaving(&self, name: &str) -> bool {
+        self.hosts.get(name).is_some_and(|host| matches!(host.fitness, Fitness::Leaving(_)))
+    }
+
     fn zone(&self, name: &str) -> &str {
         self.hosts.get(name).map_or("", |host| &host.zone)
     }
@@ -257,10 +261,9 @@ impl Cluster {
     pub(super) fn repair(&mut self) {
         let mut order = Vec::from_iter(self.movable().map(|(id, it)| (Reverse(it.bytes), id)));
         order.sort_unstable();
-        for (_, id) in order {
-            while let Some(step) = self.next_repair(id) {
-                self.take(step);
-            }
+        // A shard that loses a voter may make room for one that came before it.
+        while let Some(step) = order.iter().find_map(|(_, id)| self.next_repair(*id)) {
+            self.take(step);
         }
     }
 
@@ -285,13 +288,10 @@ impl Cluster {
     pub(super) fn apply(&mut self, it: &Move) -> bool {
         let Some(shard) = self.shards.get(&it.shard) else { return false };
         let may_vote = |to: &String| self.others(shard).any(|(name, _)| name == to);
-        let is_leaving = |from: &String| {
-            self.hosts.get(from).is_some_and(|host| matches!(host.fitness, Fitness::Leaving(_)))
-        };
         let makes_sense = match (&it.from, &it.to) {
             (Some(from), _) if !shard.has_voter(from) => false,
             (Some(_), Some(to)) => may_vote(to),
-            (Some(from), None) if is_leaving(from) => shard.voters.len() > 1,
+            (Some(from), None) if self.is_leaving(from) => shard.voters.len() > 1,
             (Some(_), None) => shard.voters.len() > self.voters,
             (None, to) => to.as_ref().is_some_and(may_vote) && shard.voters.len() < self.voters,
         };
@@ -309,14 +309,15 @@ impl Cluster {
             let (worst, _) = voters().min_by_key(|(name, host)| {
                 let zones = self.zone_cost(shard, Some(name), None);
                 let is_fit = host.fitness == Fitness::Fit;
-                (host.fault().is_none(), zones, is_fit, Reverse(self.weight(name, unit)))
+                let may_stay = (!self.is_leaving(name), host.fault().is_none());
+                (may_stay, zones, is_fit, Reverse(self.weight(name, unit)))
             })?;
             return Some(step(id, Some(worst), None));
         }
-        let away = voters().filter(|(_, host)| host.fault().is_some()).find_map(|(name, host)| {
+        let away = voters().filter(|(_, host)| host.fault().is_some()).find_map(|(name, _)| {
             let to = self.best_target(shard, Some(name));
             let is_last = self.others(shard).next().is_none() && shard.voters.len() > 1;
-            let may_go = to.is_some() || (is_last && matches!(host.fitness, Fitness::Leaving(_)));
+            let may_go = to.is_some() || (is_last && self.is_leaving(name));
             may_go.then(|| step(id, Some(name), to))
         });
         if away.is_some() || shard.voters.len() == self.voters {
@@ -389,8 +390,9 @@ impl Cluster {
             let only = |one: &Shard, other: &Shard| {
                 let mut names = one.voters.clone();
                 names.retain(|name| !other.has_voter(name));
-                // Then a move stays within its zone, if it can.
-                names.sort_by(|one, other| self.zone(one).cmp(self.zone(other)));
+                // Then a move stays within its zone, if it can. Those that may go without a
+                // successor come last, where there is none.
+                names.sort_by_key(|name| (self.is_leaving(name), self.zone(name)));
                 names.into_iter()
             };
             let (mut froms, mut tos) = (only(old, new), only(new, old));
