@@ -7,7 +7,8 @@ imagePullSecrets: []
 # The name of the StatefulSet, its pods, Services and volumes. It can't change after the installation. Default: RELEASE-quorate.
 fullnameOverride: ""
 
-# 3 or 5. Before you go from 5 to 3, run `quorate member remove` for the last two pods.
+# 3 or 5; with shards up to 32. More than 5 need `bootstrap: false`, so install fewer first.
+# Before you lower it, run `quorate member remove` for the last pods.
 replicas: 3
 
 # RollingUpdate: an upgrade replaces the pods one by one. OnDelete: a pod gets the new values when you delete it.
@@ -58,7 +59,7 @@ backup:
   sse: ""
   sseKmsKeyId: ""
 
-# Flags of `quorate serve`, such as `engine: disk` or `max-memory-policy: allkeys-lru`. `shards` can't change after the installation.
+# Flags of `quorate serve`, such as `engine: disk` or `max-memory-policy: allkeys-lru`. `shards` only counts when the cluster is created.
 settings: {}
 
 # Kubernetes does not let these change after the installation.
@@ -68,7 +69,7 @@ storage:
   className: ""
 
 # The data may take three quarters of the memory limit. There is no CPU limit, because a throttled leader misses its heartbeats.
-# With shards, the memory limit and the volume are for all of them together, and each can use a core.
+# With shards, the memory limit and the volume are for all those of a pod together, and each can use a core.
 resources:
   requests:
     cpu: 250m

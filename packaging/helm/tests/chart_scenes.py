@@ -31,7 +31,8 @@ POD = [f"{NAME}-{ordinal}" for ordinal in range(5)]
 BAD_VALUES = {
     "image=": "image is required",
     "replicas=1": "replicas",
-    "replicas=7": "replicas",
+    "replicas=6": "need bootstrap=false",
+    "replicas=33,bootstrap=false": "replicas",
     "replicaCount=5": "replicaCount",
     "settings.bootstrap=true": "bootstrap",
     "settings.engine=ssd": "engine",
@@ -49,6 +50,7 @@ BAD_VALUES = {
 }
 # Values in the forms that the flags take, and what each becomes.
 GOOD_VALUES = {
+    "replicas=32,bootstrap=false": "store-31.toml",
     "fullnameOverride=store": "serviceName: store-headless",
     "priorityClassName=high": 'priorityClassName: "high"',
     "settings.io-threads=2": "--io-threads=2",

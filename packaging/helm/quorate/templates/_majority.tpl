@@ -45,7 +45,10 @@ but not for those below, and it never asks the disruption budget.
 {{- /* Members that are removed no longer count. Without a majority there is none to lose, and new values may be the way out. */ -}}
 {{- $count = min $count $chart.Values.replicas -}}
 {{- $majority := add (div $count 2) 1 -}}
-{{- if and $replaces (ge $ready $majority) (lt (sub $count (add1 (len $ignored))) $majority) -}}
+{{- /* Any two pods may be the majority of a shard. Other numbers than 3 and 5 are for shards. */ -}}
+{{- $hasShards := or (gt (get ($chart.Values.settings | default dict) "shards" | int) 0) (not (has (int $count) (list 3 5))) -}}
+{{- $mayLack := ternary 1 (sub $count $majority) $hasShards -}}
+{{- if and $replaces (ge $ready $majority) (gt (add1 (len $ignored)) $mayLack) -}}
 {{- fail (printf "the upgrade would stop another pod while %s is not ready, and the rest would be no majority. Wait until it is ready. If it needs the new values to start, upgrade with updateStrategy=OnDelete (with Helm 4 also --server-side=false), delete that pod, and then set updateStrategy=RollingUpdate again" (join " and " $ignored)) -}}
 {{- end -}}
 

@@ -3,9 +3,13 @@ What differs between the pods: each reads the file with its name.
 
 Only the first three pods may bootstrap a cluster, whatever `replicas` is. A second cluster then needs all three of their volumes to be lost,
 which is a majority. If every pod could bootstrap, two new pods and one that has lost its volume would be enough.
+Of more than five pods, those three are no majority, so then none may bootstrap.
 
-The files of all five pods are always there, so that scaling restarts no pod.
+The files of all 32 pods are always there, so that scaling restarts no pod.
 */ -}}
+{{- if and .Values.bootstrap (gt (int .Values.replicas) 5) -}}
+{{- fail "more than 5 replicas need bootstrap=false, or three lost volumes could start a second cluster. Install 3, and when they are ready, upgrade with both values" -}}
+{{- end -}}
 {{- $name := include "quorate.name" . -}}
 {{- $peers := printf "%s:7400" (include "quorate.headlessHost" .) -}}
 {{- $memberNames := .Values.memberNames | default dict -}}
@@ -19,7 +23,7 @@ metadata:
   labels:
     {{- include "quorate.labels" . | nindent 4 }}
 data:
-  {{- range $ordinal := until 5 }}
+  {{- range $ordinal := until 32 }}
   {{- $pod := printf "%s-%d" $name $ordinal }}
   {{- $id := get $memberNames $pod | default $pod }}
   {{- if has $id $ids }}
@@ -38,6 +42,6 @@ data:
   {{- end }}
 {{- range $pod, $_ := $memberNames }}
 {{- if not (has $pod $pods) }}
-{{- fail (printf "memberNames: %s is none of the pods %s" $pod (join ", " $pods)) }}
+{{- fail (printf "memberNames: %s is none of the pods %s to %s" $pod (first $pods) (last $pods)) }}
 {{- end }}
 {{- end }}

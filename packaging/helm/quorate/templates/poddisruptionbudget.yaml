@@ -6,7 +6,7 @@ metadata:
   labels:
     {{- include "quorate.labels" . | nindent 4 }}
 spec:
-  # Also with five pods: the last two may have no vote yet.
+  # Also with more pods: some may have no vote yet, and any two may be the majority of a shard.
   maxUnavailable: 1
   selector:
     matchLabels:
