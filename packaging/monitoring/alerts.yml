@@ -57,6 +57,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A member of {{ $labels.job }} does not catch up. `quorate status` says why, and what to do."
+      - alert: QuorateShardsStuck
+        # Each step changes the version. Between two steps, a large shard is being copied.
+        expr: >
+          max by (job, namespace) (quorate_layout_changes) > 0
+          unless on (job, namespace) (changes(quorate_layout_version[10m]) > 0 or changes(quorate_shard_arriving_bytes[10m]) > 0)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A split or a move of {{ $labels.job }} makes no progress. `quorate shard list` says why."
       - alert: QuorateManyElections
         # The lead of a shard moves twice when its machine restarts.
         expr: >

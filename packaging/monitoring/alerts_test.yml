@@ -250,3 +250,17 @@ tests:
           - {labels: '{job="q", alertname="QuorateMemberSilent"}', value: 1}
           - {labels: '{job="q", alertname="QuorateMemberBehind"}', value: 1}
           - {labels: '{job="q", alertname="QuorateManyElections"}', value: 1}
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_layout_changes{job="stuck", instance="a", kind="split"}', values: "1x30"}
+      - {series: 'quorate_layout_changes{job="stuck", instance="b", kind="obstacle"}', values: "1x30"}
+      - {series: 'quorate_layout_version{job="stuck", instance="a"}', values: "1 2x29"}
+      - {series: 'quorate_layout_changes{job="stepping", instance="a", kind="move"}', values: "1x30"}
+      - {series: 'quorate_layout_version{job="stepping", instance="a"}', values: "1+1x30"}
+      - {series: 'quorate_layout_changes{job="copying", instance="a", kind="move"}', values: "1x30"}
+      - {series: 'quorate_shard_arriving_bytes{job="copying", instance="b"}', values: "0+1000x30"}
+      - {series: 'quorate_layout_changes{job="idle", instance="a", kind="move"}', values: "0x30"}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="QuorateShardsStuck", alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{job="stuck"}', value: 1}]

@@ -36,11 +36,21 @@ pub enum EventKind {
     Swapped,
     /// A shard has begun to move between machines. The text has the reason.
     ShardMoving,
+    /// That move is over.
+    ShardMoved,
+    /// The root has the plan of a split. The text has the reason.
+    SplitPlanned,
+    /// Its parent has given the slots up.
+    SplitMade,
+    /// Its child is a shard.
+    SplitEnded,
+    /// Its parent keeps the slots, or has taken them back.
+    SplitCancelled,
 }
 
 impl EventKind {
     /// Every kind.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 20] = [
         Self::MemberAdded,
         Self::MemberPromoted,
         Self::MemberDemoted,
@@ -56,6 +66,11 @@ impl EventKind {
         Self::Flushed,
         Self::Swapped,
         Self::ShardMoving,
+        Self::ShardMoved,
+        Self::SplitPlanned,
+        Self::SplitMade,
+        Self::SplitEnded,
+        Self::SplitCancelled,
     ];
 
     /// True for the event of FLUSHALL, FLUSHDB or SWAPDB.
@@ -81,6 +96,11 @@ impl EventKind {
             Self::Flushed => "flushed",
             Self::Swapped => "swapped",
             Self::ShardMoving => "shard-moving",
+            Self::ShardMoved => "shard-moved",
+            Self::SplitPlanned => "split-planned",
+            Self::SplitMade => "split-made",
+            Self::SplitEnded => "split-ended",
+            Self::SplitCancelled => "split-cancelled",
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Shards: which Raft group has which slots (`docs/decisions/0070`).
 
+mod changes;
+
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -271,6 +273,11 @@ pub struct ShardStatus {
     pub known: Arc<Status>,
     /// What that machine should be in it.
     pub wanted: Wanted,
+    /// A move brings that machine's member, or takes it away.
+    pub is_moving: bool,
+    /// The writes and reads of that member since the layout has last changed. Only these can be
+    /// compared with those of a shard that is younger.
+    pub recent_commands: (u64, u64),
     /// On its leader: for some seconds, it has lacked a change of users, functions or settings.
     pub lacks_copy: bool,
 }

@@ -49,7 +49,7 @@ async fn cluster(Through(client): Through, uri: Uri) -> Result<Response, Problem
         return Err(Problem::unexpected_reply());
     };
     let (mut view, own) = (ClusterView::from(&*status), client.status().await?);
-    view.shards = crate::shards::of(&own);
+    (view.shards, view.layout) = (crate::shards::of(&own), crate::shards::layout::of(&own));
     answer::json(&client, &view)
 }
 

@@ -8,6 +8,7 @@ mod report;
 pub mod rules;
 mod shard;
 mod shards;
+mod spread;
 
 use std::future::poll_fn;
 use std::pin::pin;

@@ -1,5 +1,7 @@
 //! `/v1/cluster/shards`: the shards, as this node knows them.
 
+pub(crate) mod layout;
+
 use std::sync::Arc;
 
 use axum::Router;
@@ -7,13 +9,14 @@ use axum::http::Uri;
 use axum::response::Response;
 use axum::routing::get;
 use quorate_api::Status;
-use quorate_api::shards::ShardStatus;
+use quorate_api::shards::{ShardStatus, Slots};
 use quorate_api::status::{MemberStatus, Role};
 use serde::Serialize;
 
 use crate::client::{Client, Through};
 use crate::error::Problem;
-use crate::{answer, query, status};
+use crate::query::Parameters;
+use crate::{answer, status};
 
 /// Its route.
 pub(crate) fn routes() -> Router<Arc<Client>> {
@@ -24,6 +27,8 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
 struct Shards<'a> {
     seen_by: &'a str,
     shards: Vec<Shard<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    layout: Option<serde_json::Value>,
 }
 
 /// A shard as JSON.
@@ -37,6 +42,7 @@ pub(crate) struct Shard<'a> {
     /// The machines that should vote, unless those of the root do.
     placement: Option<&'a [String]>,
     role: &'static str,
+    moving: bool,
     waits_for: Option<&'a str>,
     trouble: Option<&'a str>,
     read_only: Option<&'a str>,
@@ -66,6 +72,10 @@ pub(crate) fn of(status: &Status) -> Vec<Shard<'_>> {
     status.shards.iter().map(|shard| Shard::of(status, shard)).collect()
 }
 
+fn ranges(slots: &Slots) -> Vec<[u16; 2]> {
+    slots.ranges().iter().map(|range| [*range.start(), *range.end()]).collect()
+}
+
 impl<'a> Shard<'a> {
     fn of(root: &'a Status, of @ ShardStatus { shard, slots, known, .. }: &'a ShardStatus) -> Self {
         let member = of.nearest();
@@ -75,11 +85,12 @@ impl<'a> Shard<'a> {
         };
         Self {
             shard: shard.0,
-            slots: slots.ranges().iter().map(|range| [*range.start(), *range.end()]).collect(),
+            slots: ranges(slots),
             leader: status::leader(known).map(|leader| leader.id.as_str()),
             members: known.members.iter().map(row).collect(),
             placement: root.layout.as_ref().and_then(|layout| layout.voters_of(*shard)),
             role: of.role(),
+            moving: of.is_moving,
             waits_for: member.waits_for.as_deref(),
             trouble: member.trouble.as_deref(),
             read_only: member.read_only.as_deref(),
@@ -89,15 +100,18 @@ impl<'a> Shard<'a> {
             arriving_bytes: member.snapshot_arriving.map(|(bytes, _)| bytes),
             digest: format!("{:016x}", member.digest),
             keys: known.keys(),
-            memory_bytes: member.engine_memory_bytes,
-            data_bytes: member.data_bytes(),
-            disk_bytes: member.disk_bytes(),
+            memory_bytes: known.engine_memory_bytes,
+            data_bytes: known.data_bytes(),
+            disk_bytes: known.disk_bytes(),
         }
     }
 }
 
 async fn list(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
-    query::none(&uri)?;
+    let only_own = Parameters::of(&uri, &["own"])?.is_on("own")?;
     let status = client.status().await?;
-    answer::json(&client, &Shards { seen_by: &status.id, shards: of(&status) })
+    let shown = status.shards.iter().filter(|it| !only_own || it.member.is_some());
+    let shards = shown.map(|shard| Shard::of(&status, shard)).collect();
+    let layout = if only_own { None } else { layout::of(&status) };
+    answer::json(&client, &Shards { seen_by: &status.id, shards, layout })
 }

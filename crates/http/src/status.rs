@@ -51,6 +51,8 @@ pub(crate) struct View<'a> {
     backup: Option<Backup<'a>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     shards: Vec<Shard<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    layout: Option<serde_json::Value>,
 }
 
 #[derive(Debug, Serialize)]
@@ -251,6 +253,8 @@ pub(crate) struct ClusterView<'a> {
     /// They have other leaders, so this is the view of the node that was asked.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) shards: Vec<Shard<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) layout: Option<serde_json::Value>,
 }
 
 /// The first and the last entry of a log.
@@ -279,6 +283,7 @@ impl<'a> From<&'a Status> for ClusterView<'a> {
             policy: status.policy.as_ref().map(PolicyView::from),
             log: LogEnds { first: status.log_first, last: status.log_last },
             shards: Vec::new(),
+            layout: None,
         }
     }
 }
@@ -382,6 +387,7 @@ impl<'a> From<&'a Status> for View<'a> {
             backup: status.backup.as_ref().map(Backup::from),
             counters: Counters::from(status),
             shards: shards::of(status),
+            layout: shards::layout::of(status),
         }
     }
 }

@@ -5,6 +5,7 @@
 //! durable: after a restart a reader gets all events of the new process.
 
 mod flushes;
+mod layout;
 pub(crate) mod of_shards;
 
 use std::collections::VecDeque;
@@ -136,7 +137,7 @@ impl Events {
         self.answer(|_| false);
     }
 
-    /// Reports how members, voters and format have changed.
+    /// Reports how members, voters, format and layout have changed.
     pub(crate) fn tell_of_change(
         &mut self,
         local: &LocalNode,
@@ -145,9 +146,11 @@ impl Events {
     ) {
         let after = (replica.members(), replica.configuration());
         let index = replica.applied();
-        for Difference { kind, member, text } in
-            differences((&before.members, &before.configuration), after)
-        {
+        let mut found = differences((&before.members, &before.configuration), after);
+        if let Some(now) = replica.layout() {
+            found.extend(layout::differences(&before.layout.clone().unwrap_or_default(), now));
+        }
+        for Difference { kind, member, text } in found {
             self.tell(local, kind, index, &member, text);
         }
         let policy = replica.members().policy();
@@ -168,22 +171,23 @@ impl Events {
         }
     }
 
-    /// Reports the reason for a change of members, if the policy has made it, and the moves of
-    /// shards that begin with it.
+    /// Reports the reason for a change of members, if the policy has made it.
     pub(crate) fn tell_of_step(&mut self, local: &LocalNode, before: &Members, entry: &Committed) {
-        let Body::Change { change, .. } = &entry.body else { return };
-        match Note::decode(change.context.clone()) {
-            Ok(Note::Reason(node, reason) | Note::Forgotten(node, reason)) => {
-                let name = before.get(node).map_or("", |member| &member.name);
-                self.tell(local, EventKind::PolicyStep, entry.index, name, reason);
-            }
-            Ok(Note::Layout(layout)) => {
-                for it in layout.moves.iter().filter(|it| it.begun_in == layout.version) {
-                    let name = it.from.as_deref().or(it.to.as_deref()).unwrap_or_default();
-                    self.tell(local, EventKind::ShardMoving, entry.index, name, it.to_string());
-                }
-            }
-            Ok(_) | Err(_) => {}
+        if let Body::Change { change, .. } = &entry.body
+            && let Ok(Note::Reason(node, reason) | Note::Forgotten(node, reason)) =
+                Note::decode(change.context.clone())
+        {
+            let name = before.get(node).map_or("", |member| &member.name);
+            self.tell(local, EventKind::PolicyStep, entry.index, name, reason);
+        }
+    }
+
+    /// Reports SPLIT, which this member of the parent has just applied.
+    pub(crate) fn tell_of_split(&mut self, local: &LocalNode, replica: &Replica) {
+        if let Some(record) = replica.catalog().split().filter(|_| !replica.is_forking()) {
+            let (slots, child) = (&record.plan.slots, record.plan.child);
+            let text = format!("the slots {slots} were handed over to shard {child}");
+            self.tell(local, EventKind::SplitMade, replica.applied(), "", text);
         }
     }
 

@@ -85,6 +85,8 @@ struct Parts {
     deleting: Box<dyn Lane>,
     /// The counters of the members that have left.
     former: RefCell<Status>,
+    /// The writes and reads of each member at the last change of the layout.
+    earlier_commands: RefCell<BTreeMap<ShardId, (u64, u64)>>,
     lanes: SharedLanes,
     neighbours: Neighbours,
     /// Wakes the rounds.
@@ -129,6 +131,7 @@ impl Machine {
             stopping: RefCell::default(),
             deleting: env.tasks.lane("shard-files"),
             former: RefCell::default(),
+            earlier_commands: RefCell::default(),
             lanes: SharedLanes::default(),
             neighbours,
             news,

@@ -5,7 +5,7 @@ use std::thread;
 
 use serde_json::{Value, json};
 
-use super::{three_machines, wait_for_members};
+use super::{shards, three_machines, wait_for_members};
 use crate::audit::events_until;
 use crate::client::{command, connect};
 use crate::cluster::{Cluster, JoinMode};
@@ -156,4 +156,54 @@ fn a_full_machine_has_one_alarm_whose_advice_ends_it_and_a_flush_is_told_with_it
     });
     sees(&["of shard 4: FLUSHALL has removed 2 keys"], || fs::read_to_string(&audit).unwrap());
     events_until(&addr, r#"from database 0","shards":["#);
+}
+
+#[test]
+fn a_machine_that_lacks_a_shard_shows_it_and_when_it_has_no_leader() {
+    let mut cluster = three_machines(&[]);
+    (0..2).for_each(|_| _ = cluster.add(JoinMode::Join));
+    wait_for_members(&cluster, "n1 n2 n3 n4 n5");
+    let first = cluster.addr(0).to_owned();
+    sees(&["exit Some(0)"], || said(&first, &["shard", "split", "--slots", "7"]));
+    sees(&["exit Some(0)"], || said(&first, &["shard", "balance"]));
+    events_until(&first, "shard 5 serves the slots 7-7");
+    events_until(&first, "event: shard-moved");
+
+    let voters = until("shard 5 has three members", LONG, || {
+        let shard = shards(&cluster, 0)?.pop().unwrap();
+        let placed = Vec::from_iter((0..5).filter(|node| {
+            shard["placement"].as_array().unwrap().contains(&json!(format!("n{}", node + 1)))
+        }));
+        if placed.len() == 3 { Ok(placed) } else { Err(shard.to_string()) }
+    });
+    let lacking = cluster.addr((0..5).find(|node| !voters.contains(node)).unwrap()).to_owned();
+    sees(&["shard5_raft_role:none"], || {
+        let info = connect(&lacking).and_then(|mut it| command(&["INFO", "shards"]).query(&mut it));
+        info.unwrap_or_else(|error| error.to_string())
+    });
+    sees(&["exit Some(0)", " 5 7-7 n"], || said(&lacking, &["status"]));
+    sees(&["exit Some(0)"], || said(&lacking, &["health", "--ready"]));
+    sees(&["MACHINE SHARDS LEADS", " n5 "], || said(&lacking, &["shard", "list"]));
+    for is_command in [true, false] {
+        until("the doctor finds nothing about the shards", LONG, || {
+            let text =
+                if is_command { said(&lacking, &["doctor"]) } else { page(&lacking, "/v1/doctor") };
+            let is_false =
+                ["unlike in", "nobody leads", "no member yet"].map(|it| text.contains(it));
+            if text.contains("each votes in") && is_false == [false; 3] {
+                Ok(())
+            } else {
+                Err(text)
+            }
+        });
+    }
+    let metrics = ["quorate_has_leader{shard=\"5\"} 1\n", "layout_changes{kind=\"move\"} 0\n"];
+    sees(&metrics, || page(&lacking, "/metrics"));
+    assert!(!page(&lacking, "/metrics").contains("quorate_shard_keys{shard=\"5\"}"));
+    assert!(!page(&lacking, "/v1/cluster/shards?own=true").contains(r#""shard":5"#));
+
+    // All five vote in the root, so that keeps its majority.
+    cluster.kill(&voters[..2]);
+    sees(&["quorate_has_leader{shard=\"5\"} 0\n"], || page(&lacking, "/metrics"));
+    sees(&["exit Some(1)", " 5 7-7 none"], || said(&lacking, &["status"]));
 }

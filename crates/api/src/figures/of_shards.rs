@@ -7,8 +7,7 @@ use crate::status::{Role, Status};
 type Read = fn(&Status) -> u64;
 
 /// The figures that are about one Raft group, and mean nothing as a sum.
-const OF_GROUP: [(&str, Read); 15] = [
-    ("has_leader", |it| (it.leader != 0).into()),
+const OF_GROUP: [(&str, Read); 14] = [
     ("term", |it| it.term),
     ("commit_index", |it| it.commit),
     ("applied_index", |it| it.applied),
@@ -38,14 +37,17 @@ const PARTS: [(&str, Kind, &str, Read); 4] = [
     ("shard_reads_total", Kind::Counter, "Read commands served by each shard.", |it| it.reads),
 ];
 
-pub(super) fn describe(figures: &mut Figures, shards: &[ShardStatus]) {
-    if shards.is_empty() {
+pub(super) fn describe(figures: &mut Figures, status: &Status) {
+    layout(figures, status);
+    if status.shards.is_empty() {
         return;
     }
     PARTS.into_iter().for_each(|(name, kind, help, _)| figures.begin(name, kind, help));
-    for ShardStatus { shard, member, .. } in shards {
-        let Some(own) = member else { continue };
+    for ShardStatus { shard, member, known, .. } in &status.shards {
         let mut add = |name, label, number| figures.add_of_shard(name, label, *shard, number);
+        // If all machines of a shard are down, only those that lack it can tell.
+        add("has_leader", None, (known.leader != 0).into());
+        let Some(own) = member else { continue };
         for (name, read) in OF_GROUP.into_iter().chain(PARTS.map(|(name, .., read)| (name, read))) {
             add(name, None, read(own));
         }
@@ -60,7 +62,51 @@ pub(super) fn describe(figures: &mut Figures, shards: &[ShardStatus]) {
     }
 }
 
+fn layout(figures: &mut Figures, status: &Status) {
+    let Some(layout) = &status.layout else { return };
+    figures.gauge("layout_shards", "Shards of the cluster.", status.shards.len());
+    let help = "Grows with each step of a split or a move that the root records.";
+    figures.gauge("layout_version", help, layout.version);
+    let help = "Splits and moves of the cluster: under way, waiting, or held up by an obstacle.";
+    figures.begin("layout_changes", Kind::Gauge, help);
+    let (begun, planned) = (status.begun_moves().count(), usize::from(layout.split.is_some()));
+    let lacking = usize::from(layout.wanted_shards).saturating_sub(status.shards.len() + planned);
+    for (kind, count) in [
+        ("split", planned),
+        ("waiting-split", lacking),
+        ("move", begun),
+        ("waiting-move", layout.moves.len() - begun),
+        ("obstacle", status.obstacles().len()),
+    ] {
+        figures.labelled(&[("kind", kind)], count);
+    }
+    let members = status.shard_members().count();
+    figures.gauge("shard_members", "Shards of which this node has a member.", members);
+    let help = "What this node has received so far of the shards that it is copying.";
+    let own = layout.loads.iter().find(|load| load.name == status.id);
+    figures.gauge("shard_arriving_bytes", help, own.map_or(0, |load| load.arriving_bytes));
+}
+
 impl Figures {
+    /// The writes that this node has applied in the shards that it leads in `now`, and has in
+    /// `before`, too; `None` without shards.
+    pub fn led_writes(&self, before: &Self, now: &Self) -> Option<u64> {
+        let writes = |figures| Self::of_shards(figures, "shard_writes_total");
+        let leads = Self::of_shards(now, "role").filter(|(_, role, _)| *role == "leader");
+        let kept = leads.filter(|(shard, ..)| writes(before).any(|it| it.0 == *shard));
+        let counts = kept.filter_map(|(shard, ..)| writes(self).find(|it| it.0 == shard));
+        now.sum("layout_shards").map(|_| counts.map(|it| it.2).sum())
+    }
+
+    /// Each number of the figure `name`, after its shard and its first label.
+    fn of_shards<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a str, &'a str, u64)> {
+        let figure = self.own.iter().find(|figure| figure.name == name).into_iter();
+        figure.flat_map(|it| &it.of_shards).filter_map(|sample| {
+            let (first, number) = super::number(sample)?;
+            Some((sample.0.last()?.1.as_str(), first, number))
+        })
+    }
+
     fn add_of_shard(
         &mut self,
         name: &str,
@@ -83,7 +129,7 @@ mod tests {
     use crate::status::MemberStatus;
 
     #[test]
-    fn a_shard_has_20_series_and_two_more_for_each_member_on_its_leader() {
+    fn a_member_has_20_series_and_a_leader_two_more_for_each_and_another_shard_one() {
         for (role, each) in [(Role::Follower, 20), (Role::Leader, 20 + 2 * MEMBERS_MAX)] {
             let members = vec![MemberStatus { matched: 1, ..MemberStatus::default() }; MEMBERS_MAX];
             let member = Status { role, members, ..Status::default() };
@@ -91,7 +137,21 @@ mod tests {
             shards.push(ShardStatus::default());
             let figures = Figures::of(&Status { shards, ..Status::default() }, "");
             let series = figures.all().iter().map(|figure| figure.of_shards.len());
-            assert_eq!(series.sum::<usize>(), MACHINE_SHARDS_MAX * each);
+            assert_eq!(series.sum::<usize>(), MACHINE_SHARDS_MAX * each + 1);
         }
+    }
+
+    #[test]
+    fn only_the_writes_of_shards_that_it_leads_and_had_before_are_its_own() {
+        let figures = |members: &[(Role, u64)]| {
+            let shard = |(at, &(role, writes))| {
+                ShardStatus::of_member(ShardId(at), Status { role, writes, ..Status::default() })
+            };
+            let (shards, layout) = ((1..).zip(members).map(shard).collect(), Some(<_>::default()));
+            Figures::of(&Status { shards, layout, ..Status::default() }, "")
+        };
+        let before = figures(&[(Role::Follower, 10), (Role::Leader, 20)]);
+        let now = figures(&[(Role::Leader, 15), (Role::Follower, 99), (Role::Leader, 99)]);
+        assert_eq!([&before, &now].map(|it| it.led_writes(&before, &now)), [Some(10), Some(15)]);
     }
 }

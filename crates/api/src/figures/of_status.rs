@@ -14,7 +14,7 @@ impl Figures {
         for describe in [alarms, consensus, policy, members, log, data, traffic, backups, archive] {
             describe(&mut figures, status);
         }
-        super::of_shards::describe(&mut figures, &status.shards);
+        super::of_shards::describe(&mut figures, status);
         figures
     }
 }

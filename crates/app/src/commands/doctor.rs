@@ -4,6 +4,7 @@
 //! It judges only what it can check itself, and says what it can't check. The rules are those of
 //! `/v1/doctor`.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -143,17 +144,25 @@ async fn meet(
     let (addr, _) = report::of_first(env, addrs, login).await?;
     let (from, ahead_ms) = ask(env, &addr, login).await;
     let from = from?;
-    let mut met = Vec::new();
-    for member in &from.members {
-        let (id, addr) = (member.id.clone(), member.addr.clone());
-        let (report, ahead_ms) = if member.node == from.node {
-            (Ok(from.clone()), ahead_ms)
-        } else {
-            ask(env, &member.addr, login).await
-        };
-        met.push(MemberReport { node: member.node, id, addr, report, ahead_ms });
+    // All at once, or each silent member would add its timeout.
+    let own = &from;
+    let asking = own.members.iter().enumerate().map(|(at, member)| {
+        Box::pin(async move {
+            let (id, addr) = (member.id.clone(), member.addr.clone());
+            let (report, ahead_ms) = if member.node == own.node {
+                (Ok(own.clone()), ahead_ms)
+            } else {
+                ask(env, &member.addr, login).await
+            };
+            (at, MemberReport { node: member.node, id, addr, report, ahead_ms })
+        })
+    });
+    let (mut asking, mut met) = (Vec::from_iter(asking), BTreeMap::new());
+    while !asking.is_empty() {
+        met.extend([report::next_of(&mut asking).await]);
     }
-    Ok((from, met))
+    drop(asking);
+    Ok((from, met.into_values().collect()))
 }
 
 fn cluster(from: &Report, met: &[MemberReport]) -> Vec<Finding> {

@@ -21,6 +21,8 @@ use crate::settings::{tls, tool};
 pub(crate) const REQUEST: &str = "GET /v1/cluster/shards";
 
 const HEADINGS: [&str; 7] = ["SHARD", "SLOTS", "LEADER", "VOTERS", "LEARNERS", "KEYS", "MEMORY"];
+const OF_MACHINES: [&str; 7] =
+    ["MACHINE", "SHARDS", "LEADS", "MEMORY", "LIMIT", "DISK-FREE", "ZONE"];
 
 /// Runs the command.
 ///
@@ -45,21 +47,44 @@ pub(crate) fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
+/// What changes comes last, where it stays in view below a hundred shards.
 fn lines(view: &Value) -> Vec<String> {
-    let shards = || items(&view["shards"]);
-    if shards().next().is_none() {
-        return vec!["no shards: one Raft group has all keys".to_owned()];
+    let (shards, layout) = (|| items(&view["shards"]), &view["layout"]);
+    let mut lines = vec!["no shards: one Raft group has all keys".to_owned()];
+    if shards().next().is_some() {
+        lines = table::lines(&HEADINGS, &Vec::from_iter(shards().map(row)));
+        lines.push(String::new());
+        lines.extend(machines(layout));
     }
-    let mut lines = table::lines(&HEADINGS, &Vec::from_iter(shards().map(row)));
     let asked = view["seen_by"].as_str().unwrap_or_default();
-    lines.extend(shards().filter_map(|shard| {
-        Some(format!(
-            "{asked} is not in shard {}: {}",
-            shard["shard"],
-            shard["waits_for"].as_str()?
-        ))
-    }));
-    lines
+    let waiting = shards().filter(|shard| shard["moving"] != true).filter_map(|shard| {
+        let why = shard["waits_for"].as_str()?;
+        Some(format!("{asked} is not in shard {}: {why}", shard["shard"]))
+    });
+    let changes = items(&layout["changes"]).chain(items(&layout["obstacles"]));
+    let notes = Vec::from_iter(waiting.chain(changes.filter_map(Value::as_str).map(Into::into)));
+    lines.extend((!notes.is_empty()).then(String::new));
+    [lines, notes].concat()
+}
+
+fn machines(layout: &Value) -> Vec<String> {
+    let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
+    let row = |it: &Value| {
+        let counts = ["shards", "leads"].map(|name| it[name].as_u64().map(|it| it.to_string()));
+        let sizes = ["memory_bytes", "max_memory_bytes", "free_disk_bytes"];
+        let sizes = sizes.map(|name| it[name].as_u64().map(size::rounded));
+        let cells = counts.into_iter().chain(sizes).chain([it["zone"].as_str().map(Into::into)]);
+        Vec::from_iter([name(it)].into_iter().chain(cells.map(or_dash)))
+    };
+    let mut rows = Vec::from_iter(items(&layout["machines"]).map(row));
+    // So n9 comes before n10.
+    rows.sort_by_key(|row| row.first()?.split(' ').next().map(|id| (id.len(), id.to_owned())));
+    table::lines(&OF_MACHINES, &rows)
+}
+
+fn name(member: &Value) -> String {
+    let mark = if member["alive"] == true { "" } else { " (silent)" };
+    format!("{}{mark}", member["id"].as_str().unwrap_or_default())
 }
 
 fn row(shard: &Value) -> Vec<String> {
@@ -67,11 +92,9 @@ fn row(shard: &Value) -> Vec<String> {
     let range = |ends| Vec::from_iter(items(ends).map(Value::to_string)).join("-");
     let names = |votes: bool| {
         let members = items(&shard["members"]).filter(|member| member["voter"] == votes);
-        let name = |member: &Value| {
-            let mark = if member["alive"] == true { "" } else { " (silent)" };
-            format!("{}{mark}", member["id"].as_str().unwrap_or_default())
-        };
-        listed(members.map(name).collect())
+        let mut names = Vec::from_iter(members.map(name));
+        names.sort();
+        listed(names)
     };
     vec![
         shard["shard"].to_string(),

@@ -43,10 +43,10 @@ struct Rates {
 }
 
 impl Rates {
-    /// Computed from the members that have answered both times. Each member applies all writes, but
-    /// serves only its own reads.
+    /// Computed from the members that have answered both times. Each member applies all writes of
+    /// its shards, but serves only its own reads.
     fn between(before: &Look, now: &Look) -> Self {
-        let mut rates = Self { writes: 0, reads: 0 };
+        let (mut rates, mut led) = (Self { writes: 0, reads: 0 }, 0);
         for report in now.reports() {
             let Some(old) = before.reports().find(|old| old.id == report.id) else { continue };
             let us = report.wall_us.saturating_sub(old.wall_us).max(1);
@@ -54,8 +54,13 @@ impl Rates {
             let per_second = |old: u64, new: u64| new.saturating_sub(old) * 1_000_000 / us;
             rates.writes = rates.writes.max(per_second(old.commands.0, report.commands.0));
             rates.reads += per_second(old.commands.1, report.commands.1);
+            for (old, new) in old.shards.iter().zip(&report.shards) {
+                if old.has_member() && new.own.is_leaders() {
+                    led += per_second(old.own.commands.0, new.own.commands.0);
+                }
+            }
         }
-        rates
+        Self { writes: rates.writes.max(led), ..rates }
     }
 }
 
@@ -142,11 +147,11 @@ impl Look {
     }
 
     /// The entries that any member has, and that the one with `report` has not applied; with
-    /// shards, those of all groups together.
+    /// shards, those of all its groups together.
     fn lag(&self, report: &Report) -> u64 {
         let all = || self.reports().chain([&self.from]);
-        let of_shards = report.shards.iter().map(|own| {
-            let views = all().flat_map(|it| &it.shards).filter(|it| it.shard == own.shard);
+        let of_shards = report.shards.iter().filter(|it| it.has_member()).map(|own| {
+            let views = all().filter_map(|it| it.shards.iter().find(|it| it.shard == own.shard));
             (views.map(|it| it.own.log_last).max(), own.own.applied)
         });
         let groups = of_shards.chain([(all().map(|it| it.log_last).max(), report.applied)]);
@@ -167,6 +172,7 @@ impl Look {
         lines.extend(table::lines(&[&heads[..], &own::HEADINGS].concat(), &rows));
         lines.extend(self.rows.iter().filter_map(Row::silence));
         lines.extend(shards::leaders(&Vec::from_iter(self.reports())));
+        lines.extend(shards::changes(&Vec::from_iter(self.reports())));
         for report in self.reports() {
             let Report { id, stopped, trouble, read_only, disk_slow, .. } = report;
             let troubles = [stopped, trouble, read_only, disk_slow].into_iter();
@@ -295,6 +301,25 @@ mod tests {
         now.rates = Some(Rates::between(&before, &now));
         assert!(now.lines()[0].ends_with(", 10 writes/s, 10 reads/s"), "{}", now.lines()[0]);
         assert_eq!(now.json()["writes_per_second"], 10);
+    }
+
+    #[test]
+    fn the_writes_of_shards_on_different_machines_are_added_up() {
+        let at = |second: u64| {
+            let mut look = look();
+            for (Row { own, .. }, [led, lacking]) in look.rows.iter_mut().zip([[1, 2], [2, 1]]) {
+                let shards = format!(
+                    "shard{led}_raft_role:leader\nshard{led}_writes:{}\n\
+                     shard{lacking}_raft_role:none\nshard{lacking}_log_last_index:{led}",
+                    10 * second
+                );
+                let report = &mut own.as_mut().unwrap().report;
+                report.shards = Report::parse(&format!("{TEXT}{shards}")).unwrap().shards;
+                (report.wall_us, report.commands.0) = (second * 1_000_000, 10 * second);
+            }
+            look
+        };
+        assert_eq!(Rates::between(&at(1), &at(2)).writes, 20);
     }
 
     #[test]

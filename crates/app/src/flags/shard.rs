@@ -7,7 +7,7 @@ use super::table::{CommandTable, Family, Flag};
 
 pub(super) const LIST: CommandTable = CommandTable {
     name: "shard list",
-    about: "Shows the shards, with their slots, leaders and voters",
+    about: "Shows the shards, the machines, and the splits and moves under way",
     after: "Any member can be asked, and answers from what it knows itself. A member that it \
         can't reach is marked as silent. Exit code 0 when it has answered, 1 when none does, 2 for \
         wrong usage. Flags can also be given as environment variables (QUORATE_ADDR for --addr).",

@@ -158,6 +158,10 @@ pub struct Report {
     pub policy: Option<MemberPolicy>,
     /// The shards, if the cluster has any.
     pub shards: Vec<Shard>,
+    /// The splits and moves that are under way or wait, in words.
+    pub changes: Vec<String>,
+    /// What keeps them from going on.
+    pub obstacles: Vec<String>,
     /// The cores that it may use; 0 if that is not known.
     pub cores: u64,
 }
@@ -207,7 +211,9 @@ impl Report {
             certificates: certificates.map(|(file, at_s)| (file.to_owned(), at_s)).collect(),
             members: status.members.iter().map(Member::of).collect(),
             policy: status.policy.clone(),
-            shards: status.shards.iter().map(Shard::of).collect(),
+            shards: status.shards.iter().map(|shard| Shard::of(status, shard)).collect(),
+            changes: status.changes(),
+            obstacles: status.obstacles(),
             cores: number("cores"),
         }
     }
@@ -256,6 +262,8 @@ impl Report {
                     let (kind, text) = (kind.replace('_', "-"), value.to_owned());
                     report.alarms.push(ReportedAlarm { kind, text, advice: String::new() });
                 }
+                _ if name.starts_with("layout_change") => report.changes.push(value.into()),
+                _ if name.starts_with("layout_obstacle") => report.obstacles.push(value.into()),
                 _ if name.starts_with("advice_") => {
                     value.clone_into(&mut report.alarms.last_mut()?.advice);
                 }
@@ -336,7 +344,7 @@ impl Report {
 }
 
 impl Member {
-    fn of(status: &MemberStatus) -> Self {
+    pub(super) fn of(status: &MemberStatus) -> Self {
         let MemberStatus { node, id, addr, voter, leader, matched, lag, alive, silent_ms, .. } =
             status.clone();
         let (zone, is_spare) = (status.zone.clone(), status.is_spare);

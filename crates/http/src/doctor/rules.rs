@@ -10,6 +10,7 @@ use quorate_env::Expiry;
 use super::finding::{Finding, State};
 pub use super::placement::placement;
 use super::report::{Report, ReportedAlarm};
+use super::spread::NAMED_MAX;
 
 /// A member's name, by how many milliseconds its wall clock is ahead of some other, and how
 /// uncertain that is.
@@ -156,11 +157,19 @@ pub fn answers(id: &str, addr: &str, report: &Report) -> Finding {
 
 /// Connections as the members see them: a firewall may let us through, but not them.
 fn who_reaches_whom(answered: &[&Report]) -> Finding {
-    let mut gaps = Vec::new();
+    let mut missed = Vec::new();
     for report in answered {
-        for other in report.members.iter().filter(|other| !other.alive && other.node != report.node)
-        {
-            gaps.push(format!("{} does not reach {}", report.id, other.id));
+        let silent = report.members.iter().filter(|it| !it.alive && it.node != report.node);
+        missed.extend(silent.map(|other| (&report.id, &other.id)));
+    }
+    let mut gaps = Vec::new();
+    for (id, other) in &missed {
+        let gap = match missed.iter().filter(|it| it.1 == *other).count() {
+            many if many > NAMED_MAX => format!("{many} members do not reach {other}"),
+            _ => format!("{id} does not reach {other}"),
+        };
+        if !gaps.contains(&gap) {
+            gaps.push(gap);
         }
     }
     if gaps.is_empty() {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_api::Figures;
 use quorate_api::shards::{ShardId, ShardStatus, by_cause, name_groups};
+use quorate_api::{Figures, Status};
 
 use super::report::{Member, Report};
 
@@ -22,21 +22,37 @@ pub struct Shard {
     pub disk_bytes: u64,
     /// On its leader: for some seconds, it has lacked a change of users, functions or settings.
     pub lacks_copy: bool,
-    /// The report of the node's member. It has only what is about the Raft group.
+    /// The machines that should vote; none if those of the root do.
+    pub placement: Vec<String>,
+    /// A move brings the node's member, or takes it away.
+    pub is_moving: bool,
+    /// The writes and reads of that member since the last step of a split or a move.
+    pub recent_commands: (u64, u64),
+    /// The report of that member. It has only what is about the Raft group. If the node has none,
+    /// or one that is new, the leader and the members are those that another node has reported.
     pub own: Report,
 }
 
 impl Shard {
-    pub(super) fn of(status @ ShardStatus { shard, slots, lacks_copy, .. }: &ShardStatus) -> Self {
-        let member = status.nearest();
+    pub(super) fn of(root: &Status, status: &ShardStatus) -> Self {
+        let ShardStatus { shard, slots, known, .. } = status;
+        let placement = root.layout.as_ref().and_then(|layout| layout.voters_of(*shard));
         Self {
             shard: *shard,
             slots: slots.to_string(),
-            keys: status.known.keys(),
-            data_bytes: member.data_bytes(),
-            disk_bytes: member.disk_bytes(),
-            lacks_copy: *lacks_copy,
-            own: Report::of(member, &Figures::default(), 0),
+            keys: known.keys(),
+            data_bytes: known.data_bytes(),
+            disk_bytes: known.disk_bytes(),
+            lacks_copy: status.lacks_copy,
+            placement: placement.unwrap_or_default().to_vec(),
+            is_moving: status.is_moving,
+            recent_commands: status.recent_commands,
+            own: Report {
+                role: status.role().to_owned(),
+                leader: known.leader,
+                members: known.members.iter().map(Member::of).collect(),
+                ..Report::of(status.nearest(), &Figures::default(), 0)
+            },
         }
     }
 
@@ -61,6 +77,12 @@ impl Shard {
                 "data_bytes" => shard.data_bytes = value.parse().ok()?,
                 "disk_bytes" => shard.disk_bytes = value.parse().ok()?,
                 "lacks_copy" => shard.lacks_copy = value == "1",
+                "placement" => {
+                    shard.placement = value.split_terminator(',').map(Into::into).collect();
+                }
+                "moving" => shard.is_moving = value == "1",
+                "recent_writes" => shard.recent_commands.0 = value.parse().ok()?,
+                "recent_reads" => shard.recent_commands.1 = value.parse().ok()?,
                 _ => {}
             }
         }
@@ -68,15 +90,21 @@ impl Shard {
     }
 
     /// The view of each shard that knows most: that of its newest leader, if that is among the
-    /// `reports`. Otherwise the first that knows a leader, or the members.
+    /// `reports`. Otherwise a member's, since what others have heard may be old.
     pub fn among<'a>(reports: &[&'a Report]) -> Vec<&'a Self> {
         let mut all = Vec::from_iter(reports.iter().flat_map(|report| &report.shards));
         all.sort_by_key(|it| {
             let led_in = std::cmp::Reverse(it.own.is_leaders().then_some(it.own.term));
-            (it.shard, led_in, it.leader().is_none(), it.own.members.is_empty())
+            let is_second_hand = !it.has_member() || it.is_moving || !it.own.waits_for.is_empty();
+            (it.shard, led_in, it.own.members.is_empty(), is_second_hand, it.leader().is_none())
         });
         all.dedup_by_key(|it| it.shard);
         all
+    }
+
+    /// True if the node has a member of it.
+    pub fn has_member(&self) -> bool {
+        self.own.role != "none"
     }
 
     /// Its leader, if the node reaches one. A learner never forgets one that has gone.
@@ -89,6 +117,8 @@ impl Shard {
         let Report { stopped, trouble, waits_for, .. } = &self.own;
         if !stopped.is_empty() {
             Some(format!("has stopped: {stopped}"))
+        } else if self.is_moving {
+            None
         } else if !waits_for.is_empty() {
             Some(format!("is no member yet: {waits_for}"))
         } else {

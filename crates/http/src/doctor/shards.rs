@@ -7,9 +7,10 @@ use quorate_api::shards::{ShardId, by_cause, who_leads};
 use quorate_api::size;
 
 use super::finding::{Finding, State};
-use super::report::Report;
+use super::report::{Member, Report};
 use super::rules::{self, BRING_BACK};
 use super::shard::Shard;
+use super::spread::{self, NAMED_MAX};
 
 /// A shard stands out if it has this many times the average of the others.
 const UNEVEN: u64 = 3;
@@ -17,15 +18,15 @@ const UNEVEN: u64 = 3;
 const NOTABLE_BYTES: u64 = 64 * 1024 * 1024;
 const NOTABLE_COMMANDS: u64 = 100_000;
 
-const FOLLOWS: &str = "the shards follow the root by themselves, as soon as the member has caught \
-    up; if this stays, look at `quorate shard list` and at the member's log";
+const FOLLOWS: &str = "the shards follow by themselves, as soon as the member has caught up; \
+    if this stays, look at `quorate shard list` and at the member's log";
 
 /// The findings about the shards of the members that have `answered`; none without shards.
 pub(super) fn findings(from: &Report, answered: &[&Report]) -> Vec<Finding> {
-    if from.shards.is_empty() {
-        return Vec::new();
-    }
     let best = Shard::among(&[&[from], answered].concat());
+    if best.is_empty() {
+        return spread::findings(from, &best);
+    }
     let mut findings = Vec::from_iter(leaders(from, &best));
     let each = best.iter().flat_map(|it| of_shard(from, it).map(|finding| (it.shard, finding)));
     let of_members = answered.iter().flat_map(|report| {
@@ -34,9 +35,10 @@ pub(super) fn findings(from: &Report, answered: &[&Report]) -> Vec<Finding> {
     findings.extend(by_cause(each.chain(of_members)).into_iter().map(|(finding, shards)| {
         Finding { found: format!("in {}, {}", from.name_shards(&shards), finding.found), ..finding }
     }));
-    findings.extend(sizes(&best));
+    findings.extend(spread::findings(from, &best));
+    findings.extend(sizes(&best).or_else(|| large(from, &best)));
     findings.extend(load(&best, answered));
-    findings.extend(cores(from.shards.len(), answered));
+    findings.extend(cores(answered));
     findings
 }
 
@@ -52,17 +54,29 @@ fn leaders(from: &Report, best: &[&Shard]) -> Option<Finding> {
     }
     let leads =
         |id: &str| best.iter().filter(|it| it.leader().is_some_and(|it| it.id == id)).count();
-    let mut fit = Vec::from_iter(from.members.iter().filter(|it| it.voter && it.alive));
-    let zone = from.policy.as_ref().and_then(|policy| policy.lead_in.as_ref());
-    if fit.iter().any(|it| Some(&it.zone) == zone) {
-        fit.retain(|it| Some(&it.zone) == zone);
-    }
     let all = BTreeSet::from_iter(best.iter().filter_map(|it| it.leader()).map(|it| &it.id));
-    let found = Vec::from_iter(all.iter().map(|id| format!("{id} leads {}", leads(id))));
-    let found = format!("of {} shards, {}", best.len(), found.join(", "));
-    let (most, fewest) =
-        (all.iter().map(|id| leads(id)).max(), fit.iter().map(|it| leads(&it.id)).min());
-    if most.zip(fewest).is_none_or(|(most, fewest)| most <= fewest + 1) {
+    let found = if all.len() > NAMED_MAX {
+        format!(
+            "{} machines lead {} each",
+            all.len(),
+            spread::span(all.iter().map(|id| leads(id)))?
+        )
+    } else {
+        Vec::from_iter(all.iter().map(|id| format!("{id} leads {}", leads(id)))).join(", ")
+    };
+    let found = format!("of {} shards, {found}", best.len());
+    let zone = from.policy.as_ref().and_then(|policy| policy.lead_in.as_ref());
+    let is_in_zone =
+        |voter: &&Member| from.members.iter().any(|it| it.id == voter.id && Some(&it.zone) == zone);
+    let should_hand_over = |shard: &&Shard| {
+        let mut fit = Vec::from_iter(shard.own.members.iter().filter(|it| it.voter && it.alive));
+        if fit.iter().any(is_in_zone) {
+            fit.retain(is_in_zone);
+        }
+        let own = shard.leader().map_or(0, |leader| leads(&leader.id));
+        fit.iter().any(|it| leads(&it.id) + 1 < own)
+    };
+    if !from.changes.is_empty() || !best.iter().any(should_hand_over) {
         return Some(Finding::well(WHAT, found));
     }
     let advice = "leads spread by themselves within a minute, but not to a voter that is behind, \
@@ -82,33 +96,40 @@ fn of_shard(from: &Report, shard: &Shard) -> impl Iterator<Item = Finding> + use
     let time = Report { members: Vec::new(), ..shard.own.clone() }.timestamps_apart();
     let time =
         time.map(|(found, advice)| Finding::new("time to live", State::Wrong, found, advice));
-    [silent_voters(from, &shard.own), votes(from, &shard.own), copy, time].into_iter().flatten()
+    [silent_voters(from, &shard.own), votes(from, shard), copy, time].into_iter().flatten()
 }
 
-/// The voters of a shard that it does not reach, although the root does.
+/// The voters of a shard that it does not reach, unless the root misses the same ones.
 fn silent_voters(from: &Report, shard: &Report) -> Option<Finding> {
-    let is_there = |id: &str| from.members.iter().any(|it| it.id == id && it.alive);
+    let machine = |id: &str| from.members.iter().find(|it| it.id == id);
+    let is_there = |id: &str| machine(id).is_some_and(|it| it.alive || !it.voter);
     // A new leader has heard nobody yet, but its links are up.
     let silent = shard.members.iter().filter(|it| it.voter && it.silent_ms > 0 && is_there(&it.id));
     let silent = Vec::from_iter(silent.map(|it| it.id.as_str())).join(", ");
     let Finding { state, found, .. } = rules::voters(shard);
-    let advice = "the machine answers, but not its member of that shard. It may be loading its \
-        data; otherwise its log says why";
+    let advice = "if the machine is down, bring it back, or wait until the policy moves its \
+        shards. If it answers, that member may be loading its data; otherwise its log says why";
     let found = format!("{found}; silent: {silent}");
     (!silent.is_empty() && state != State::Well)
         .then(|| Finding::new("shard voters", state, found, advice))
 }
 
-/// How the voters of a shard differ from those of the root.
-fn votes(from: &Report, shard: &Report) -> Option<Finding> {
-    let [of_root, own] = [from, shard].map(|group| {
+/// How the voters of a shard differ from those of its placement, or else of the root.
+fn votes(from: &Report, shard: &Shard) -> Option<Finding> {
+    let [of_root, own] = [from, &shard.own].map(|group| {
         BTreeSet::from_iter(group.members.iter().filter(|it| it.voter).map(|it| it.id.as_str()))
     });
-    let lacking = of_root.difference(&own).map(|id| format!("{id} has no vote"));
-    let extra = own.difference(&of_root).map(|id| format!("{id} has a vote"));
+    let (due, place) = match shard.placement.as_slice() {
+        [] => (of_root, "the root"),
+        // The moves have their own finding.
+        _ if !from.changes.is_empty() => return None,
+        names => (names.iter().map(String::as_str).collect(), "its placement"),
+    };
+    let lacking = due.difference(&own).map(|id| format!("{id} has no vote"));
+    let extra = own.difference(&due).map(|id| format!("{id} has a vote"));
     let found = Vec::from_iter(lacking.chain(extra)).join(" and ");
-    (!found.is_empty() && !own.is_empty() && !of_root.is_empty()).then(|| {
-        Finding::new("shard votes", State::Advice, format!("{found}, unlike in the root"), FOLLOWS)
+    (!found.is_empty() && !own.is_empty() && !due.is_empty()).then(|| {
+        Finding::new("shard votes", State::Advice, format!("{found}, unlike in {place}"), FOLLOWS)
     })
 }
 
@@ -135,8 +156,12 @@ fn outlier(amounts: &[(ShardId, u64)], notable: u64) -> Option<(ShardId, u64, u6
 }
 
 fn why_uneven(shard: ShardId) -> String {
-    let databases = if shard == ShardId::FIRST { "; and so are the databases 1 to 15" } else { "" };
-    format!("keys with the same hash tag are in one shard{databases}")
+    let databases = if shard == ShardId::FIRST { ", and so do the databases 1 to 15" } else { "" };
+    format!(
+        "`quorate shard grow 8`, or another number, halves the largest shards, and \
+         `quorate shard split --slots 0-99` sets slots apart. Keys with the same hash tag stay \
+         together{databases}"
+    )
 }
 
 fn sizes(best: &[&Shard]) -> Option<Finding> {
@@ -148,12 +173,27 @@ fn sizes(best: &[&Shard]) -> Option<Finding> {
     Some(Finding::new("shard sizes", State::Advice, found, advice))
 }
 
+/// The shards that will soon have no room for the copy that a split makes.
+fn large(from: &Report, best: &[&Shard]) -> Option<Finding> {
+    let limit = from.memory.1;
+    // With the disk engine, the data is not what takes memory.
+    let is_large = |it: &&&Shard| it.data_bytes == it.own.memory.0 && it.data_bytes > limit / 3;
+    let large = Vec::from_iter(best.iter().filter(is_large).map(|it| it.shard));
+    (limit > 0 && !large.is_empty() && !from.can_evict && from.changes.is_empty()).then(|| {
+        let (shards, limit) = (from.name_shards(&large), size::rounded(limit));
+        let found = format!("in {shards}, the data takes over a third of the limit of {limit}");
+        let advice = "a split needs room for a second copy of its shard. If the data will grow, \
+            run `quorate shard grow 8`, or another number, while there is some";
+        Finding::new("shard sizes", State::Advice, found, advice)
+    })
+}
+
 fn load(best: &[&Shard], answered: &[&Report]) -> Option<Finding> {
     // Each member applies all writes, but serves only its own reads.
     let commands = |shard| {
         let views = answered.iter().flat_map(|it| &it.shards).filter(|it| it.shard == shard);
         let add = |(writes, reads): (u64, u64), it: &Shard| {
-            (writes.max(it.own.commands.0), reads + it.own.commands.1)
+            (writes.max(it.recent_commands.0), reads + it.recent_commands.1)
         };
         let (writes, reads) = views.fold((0, 0), add);
         (shard, writes + reads)
@@ -161,19 +201,26 @@ fn load(best: &[&Shard], answered: &[&Report]) -> Option<Finding> {
     let amounts = Vec::from_iter(best.iter().map(|it| commands(it.shard)));
     let (shard, most, average) = outlier(&amounts, NOTABLE_COMMANDS)?;
     let found = format!(
-        "since the nodes started, shard {shard} has had {most} commands, the others {average} on \
-         average"
+        "since the last start, split or move, shard {shard} has had {most} commands, the others \
+         {average} on average"
     );
-    let advice = format!("a shard uses one core, and {}", why_uneven(shard));
+    let advice = format!("a shard uses one core. {}", why_uneven(shard));
     Some(Finding::new("shard load", State::Advice, found, advice))
 }
 
-fn cores(shards: usize, answered: &[&Report]) -> Option<Finding> {
-    let few = answered.iter().filter(|it| (1..shards as u64).contains(&it.cores));
-    let few = Vec::from_iter(few.map(|it| format!("{} has {}", it.id, it.cores))).join(", ");
+fn cores(answered: &[&Report]) -> Option<Finding> {
+    let members = |it: &Report| it.shards.iter().filter(|it| it.has_member()).count() as u64;
+    let few = answered.iter().filter(|it| (1..members(it)).contains(&it.cores));
+    let mut few =
+        Vec::from_iter(few.map(|it| format!("{} has {} for {}", it.id, it.cores, members(it))));
+    if few.len() > NAMED_MAX {
+        let more = format!("and {} more machines", few.len() - 3);
+        few.truncate(3);
+        few.push(more);
+    }
     let advice = "shards beyond the cores only add fsyncs and threads: give the nodes more cores, \
-        or choose fewer shards for the next cluster";
-    let found = format!("fewer than the {shards} shards: {few}");
+        or let machines join and run `quorate shard balance`";
+    let found = format!("fewer than shards: {}", few.join(", "));
     (!few.is_empty()).then(|| Finding::new("cores", State::Advice, found, advice))
 }
 
@@ -202,7 +249,7 @@ mod tests {
         let silent = "node=3,id=n3,voter=1,alive=0,silent_ms=9";
         let [root, first, second] =
             ["", "shard1_", "shard2_"].map(|it| format!("{it}member3:{silent}"));
-        let cases: [(&[&str], &[&str]); 14] = [
+        let cases: [(&[&str], &[&str]); 20] = [
             (&[], &[]),
             (&["shard2_leader:0", "shard3_leader:0"], &["WRONG in shards 2 and 3, nobody leads"]),
             (&["leader:0", "shard1_leader:0", "shard2_leader:0", "shard3_leader:0"], &[]),
@@ -228,11 +275,39 @@ mod tests {
                 &["advice shard 2 has 100 MiB, the others 1 MiB on average"],
             ),
             (
-                &["shard3_writes:90000", "shard3_reads:20000", "shard1_reads:10"],
-                &["advice since the nodes started, shard 3 has had 110000 commands, the others 5 \
-                   on average"],
+                &[
+                    "shard3_recent_writes:90000",
+                    "shard3_recent_reads:20000",
+                    "shard1_recent_reads:10",
+                ],
+                &[
+                    "advice since the last start, split or move, shard 3 has had 110000 commands, the \
+                   others 5 on average",
+                ],
             ),
-            (&["cores:2"], &["advice fewer than the 3 shards: n1 has 2"]),
+            (&["cores:2"], &["advice fewer than shards: n1 has 2 for 3"]),
+            (&["cores:2", "shard2_raft_role:none"], &[]),
+            (&["shard2_waits_for:its addition", "shard2_moving:1"], &[]),
+            (&["shard2_placement:n1,n2", "layout_change0:it moves"], &[]),
+            (
+                &["shard1_placement:n1,n2,n3", "shard2_placement:n1,n2"],
+                &["advice in shard 2, n3 has a vote, unlike in its placement"],
+            ),
+            (
+                &[
+                    "member3:node=3,id=n3,voter=0,alive=0",
+                    &first,
+                    "layout_change0:it moves",
+                    "shard1_placement:n1",
+                    "shard2_placement:n1",
+                    "shard3_placement:n1",
+                ],
+                &["WRONG in shard 1, 2 of 3 voters are there, 2 are needed; silent: n3"],
+            ),
+            (
+                &["maxmemory:1024", "shard2_data_bytes:400", "shard2_used_memory:400"],
+                &["advice in shard 2, the data takes over a third of the limit of 1 KiB"],
+            ),
         ];
         for (changes, expected) in cases {
             let report = report(changes);

@@ -31,6 +31,9 @@ pub(crate) struct Sample {
     leader: Option<Name>,
     reads: u64,
     writes: u64,
+    /// With shards. Their sum over the machines counts each write once.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    led_writes: Option<u64>,
     errors: u64,
     latency_p50_us: Option<u32>,
     latency_p99_us: Option<u32>,
@@ -133,6 +136,7 @@ impl Samples {
             .durations(&["redis_request_duration_seconds", KEY_DURATION], |family| {
                 !UNTIMED_FAMILIES.contains(&family)
             });
+        let led = |figures: &Figures| figures.led_writes(second.before, now);
         let fsync = second.durations(&[FSYNC], |_| true);
         let leader = now.numbers::<u8>("member_is_leader").find(|(_, leads)| *leads == 1);
         Sample {
@@ -141,6 +145,7 @@ impl Samples {
             leader: leader.map(|(id, _)| self.name(id)),
             reads: second.rate(|figures| figures.sum("reads_total")),
             writes: second.rate(|figures| figures.sum("writes_total")),
+            led_writes: led(now).map(|_| second.rate(led)),
             errors: second.rate(errors),
             latency_p50_us: quantile_us(&latency, 500),
             latency_p99_us: quantile_us(&latency, 990),

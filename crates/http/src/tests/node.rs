@@ -124,6 +124,7 @@ impl Node {
             (CommandId::Get, [_, key]) => {
                 Reply::bulk_or_nil(self.data.get(*key).map(|(value, ..)| value.clone().into()))
             }
+            (CommandId::Dbsize, [_]) => Reply::Int(self.data.len().try_into().unwrap()),
             (CommandId::Set, [_, key, value]) => self.put(key, value, 0),
             (CommandId::Mset, [_, pairs @ ..]) => {
                 for pair in pairs.chunks(2) {

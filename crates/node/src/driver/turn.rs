@@ -187,6 +187,7 @@ impl Driver {
                     self.events.tell_of_step(&self.local, &before.members, &entry);
                     self.health.isolation.members_changed();
                     if self.replica.has_just_split() {
+                        self.events.tell_of_split(&self.local, &self.replica);
                         self.tracking.invalidate_all();
                     }
                     self.membership.members_changed(

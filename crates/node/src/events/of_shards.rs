@@ -45,6 +45,8 @@ pub(super) struct ForRoot {
     waiting: VecDeque<(u64, What)>,
     /// Only the last leader counts: each handover has a moment without one.
     has_leader_changed: bool,
+    /// The child of a split begins without a leader, which is no news.
+    had_leader: bool,
 }
 
 impl ForRoot {
@@ -65,6 +67,9 @@ impl ForRoot {
                 // A machine may come back to a shard.
                 let text = event.text.trim_end_matches(" for good").to_owned();
                 What::Other { kind, member: member(), text }
+            }
+            EventKind::SplitMade => {
+                What::Other { kind, member: member(), text: event.text.clone() }
             }
             // Flushes come with their numbers. The rest is about machines, and the root tells it.
             _ => return,
@@ -96,11 +101,12 @@ impl Node {
             events.for_root = ForRoot::default();
         }
         let replayed = replica.group().map_or(0, |group| group.committed_at_start().0);
-        let ForRoot { waiting, has_leader_changed } = &mut events.for_root;
+        let ForRoot { waiting, has_leader_changed, had_leader } = &mut events.for_root;
         // A new member learns the names with its first snapshot.
         let leader =
             replica.leader().map_or(Some(""), |it| Some(replica.members().get(it)?.name.as_str()));
-        let leader = leader.filter(|_| std::mem::take(has_leader_changed));
+        *had_leader |= replica.leader().is_some();
+        let leader = leader.filter(|_| *had_leader && std::mem::take(has_leader_changed));
         let new = waiting.drain(..).filter(|(index, _)| !(1..=replayed).contains(index));
         let all = new.map(|(_, what)| what).chain(leader.map(|name| What::Leader(name.to_owned())));
         all.map(ShardEvent).collect()

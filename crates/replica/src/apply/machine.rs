@@ -2,6 +2,7 @@
 //! and entry: the same on every replica.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_api::command::Flags;
@@ -23,7 +24,7 @@ use crate::members::{self, Members, Note};
 use crate::propose::carried::CARRIED_FORMAT;
 use crate::read::outcome::outcome_of;
 use crate::rights;
-use crate::shards::ShardRecord;
+use crate::shards::{Layout, ShardRecord};
 use crate::split::{Stage, Step};
 use crate::taken_over::TakenOver;
 use crate::write::placed::{Interposed, PlacedView, Visit};
@@ -65,7 +66,7 @@ pub(crate) enum Told {
     Took(std::time::Duration),
 }
 
-/// The members, the voters and the cluster format.
+/// The members, the voters, the cluster format and the layout.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterState {
     /// The present and former members.
@@ -74,6 +75,8 @@ pub struct ClusterState {
     pub configuration: Configuration,
     /// The cluster format that is written.
     pub format: u64,
+    /// What a root knows about its shards.
+    pub layout: Option<Arc<Layout>>,
 }
 
 /// An entry whose clients' parts are applied, but which `Machine::finish` has yet to end.
@@ -226,6 +229,7 @@ impl Machine {
             members: self.catalog.members().clone(),
             configuration: self.configuration.clone(),
             format: self.catalog.format(),
+            layout: self.catalog.layout().cloned(),
         }
     }
 

@@ -93,6 +93,9 @@ impl Rounds {
 
     fn signal_changes(&mut self, facts: &Facts) {
         let machine = &self.machine;
+        if facts.layout.version != self.told.0 {
+            machine.count_commands_anew();
+        }
         let leaders = facts.shards().map(|shard| machine.known(facts, shard).last_leader);
         let serving = machine.members().into_iter().filter(Member::serves);
         let own = serving.map(|member| (member.shard(), member.status().leader));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_api::Status;
-use quorate_api::placement::{LayoutStatus, MachineLoad};
+use quorate_api::placement::{LayoutStatus, MachineLoad, Wanted};
 use quorate_api::shards::{ShardId, ShardStatus};
 use quorate_api::status::Role;
 use quorate_node::Node;
@@ -42,14 +42,29 @@ impl Machine {
             Some(_) => self.0.lack_copy.borrow().contains(&shard),
             None => row.is_some_and(|row| row.lacks_copy),
         };
+        let (own, wanted) = (member.as_ref().map(Member::status), facts.own(shard));
+        let mut moves = facts.layout.moves.iter().filter(|it| it.has_begun() && it.shard == shard);
+        let is_coming = moves.any(|it| it.to.as_ref() == Some(&facts.root.id));
+        let earlier = self.0.earlier_commands.borrow().get(&shard).copied().unwrap_or_default();
+        let recent = |it: &Arc<Status>| {
+            (it.writes.saturating_sub(earlier.0), it.reads.saturating_sub(earlier.1))
+        };
         ShardStatus {
             shard,
             slots: facts.layout.map.slots(shard).cloned().unwrap_or_default(),
-            member: member.as_ref().map(Member::status),
+            is_moving: own.is_some() && (is_coming || wanted == Some(Wanted::Nothing)),
+            recent_commands: own.as_ref().map(recent).unwrap_or_default(),
+            member: own,
             known: self.known(facts, shard),
-            wanted: facts.own(shard).unwrap_or_default(),
+            wanted: wanted.unwrap_or_default(),
             lacks_copy,
         }
+    }
+
+    /// Starts [`ShardStatus::recent_commands`] from zero.
+    pub(super) fn count_commands_anew(&self) {
+        let all = self.members().into_iter().map(|member| (member.shard(), member.status()));
+        self.0.earlier_commands.replace(all.map(|(at, it)| (at, (it.writes, it.reads))).collect());
     }
 
     /// See [`ShardStatus::known`]. A new member is behind until it has applied its own addition.

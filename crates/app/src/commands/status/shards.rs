@@ -11,11 +11,18 @@ use crate::output::table;
 const HEADINGS: [&str; 9] =
     ["SHARD", "SLOTS", "LEADER", "TERM", "ENTRY", "KEYS", "MEMORY", "DISK", "BEHIND"];
 
-/// The sums, a table, and the troubles of members. None without shards.
+/// With more leaders, `--watch` only counts them.
+const LEADERS_NAMED_MAX: usize = 6;
+
+/// The sums, a table, the troubles of members, and the splits and moves.
 pub(super) fn lines(reports: &[&Report]) -> Vec<String> {
     let shards = Shard::among(reports);
+    let mut changes = changes(reports);
+    if !changes.is_empty() {
+        changes.insert(0, String::new());
+    }
     if shards.is_empty() {
-        return Vec::new();
+        return changes;
     }
     let sum = |of: fn(&Shard) -> u64| shards.iter().map(|it| of(it)).sum::<u64>();
     let [memory, disk] = [sum(|it| it.own.memory.0), sum(|it| it.disk_bytes)].map(size::rounded);
@@ -25,7 +32,7 @@ pub(super) fn lines(reports: &[&Report]) -> Vec<String> {
     };
     let sums = format!(
         "Those are the roles in the root. The shards have {keys}, and take {memory} of memory and \
-         {disk} of disk on a node:"
+         {disk} of disk for one copy:"
     );
     let mut lines = vec![String::new(), sums, String::new()];
     lines.extend(table::lines(&HEADINGS, &Vec::from_iter(shards.iter().map(|it| row(it)))));
@@ -34,7 +41,17 @@ pub(super) fn lines(reports: &[&Report]) -> Vec<String> {
             lines.push(trouble);
         }
     }
-    lines
+    [lines, changes].concat()
+}
+
+/// The splits and moves, and their obstacles. The root's leader knows most about them.
+pub(crate) fn changes(reports: &[&Report]) -> Vec<String> {
+    let best = best(reports).into_iter();
+    best.flat_map(|it| it.changes.iter().chain(&it.obstacles)).cloned().collect()
+}
+
+fn best<'a>(reports: &[&'a Report]) -> Option<&'a Report> {
+    reports.iter().copied().min_by_key(|it| (!it.is_leaders(), it.leader == 0))
 }
 
 /// The entries that `member` lacks. Only the leader knows them.
@@ -65,12 +82,18 @@ fn row(shard: &Shard) -> Vec<String> {
 pub(crate) fn leaders(reports: &[&Report]) -> Option<String> {
     let shards = Shard::among(reports);
     let led = shards.iter().map(|it| (it.shard, it.leader().map(|it| it.id.as_str())));
-    let each = by_cause(led).into_iter();
-    let each = each.map(|(who, led)| who_leads(who, &name_groups(&led, shards.len())));
+    let mut each = by_cause(led);
+    let leaders = each.iter().filter(|(who, _)| who.is_some()).count();
+    let many = (leaders > LEADERS_NAMED_MAX).then(|| {
+        each.retain(|(who, _)| who.is_none());
+        format!("{leaders} machines lead the {} shards", shards.len())
+    });
+    let each = each.into_iter().map(|(who, led)| who_leads(who, &name_groups(&led, shards.len())));
+    let each = many.into_iter().chain(each);
     (!shards.is_empty()).then(|| Vec::from_iter(each).join("; "))
 }
 
-/// Adds `shards` to `view`, if there are any.
+/// Adds `shards`, `changes` and `obstacles` to `view`, if there are any.
 pub(crate) fn add_json(view: &mut Value, reports: &[&Report]) {
     let describe = |shard: &Shard| {
         let member = |it: &Member| {
@@ -86,8 +109,11 @@ pub(crate) fn add_json(view: &mut Value, reports: &[&Report]) {
         })
     };
     let shards = Vec::from_iter(Shard::among(reports).into_iter().map(describe));
-    if let Some(view) = view.as_object_mut().filter(|_| !shards.is_empty()) {
+    let (Some(view), Some(best)) = (view.as_object_mut(), best(reports)) else { return };
+    if !shards.is_empty() || !best.changes.is_empty() {
         view.insert("shards".to_owned(), shards.into());
+        view.insert("changes".to_owned(), json!(best.changes));
+        view.insert("obstacles".to_owned(), json!(best.obstacles));
     }
 }
 

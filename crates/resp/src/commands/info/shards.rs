@@ -1,6 +1,7 @@
 //! INFO's section about the shards. Each has some lines like those of the section Raft, after
 //! `shard<number>_`, so that tools can judge its member as they judge a node.
 
+use quorate_api::Status;
 use quorate_api::shards::ShardStatus;
 
 use super::{Facts, Lines, members, one_line};
@@ -8,32 +9,46 @@ use super::{Facts, Lines, members, one_line};
 pub(super) fn describe(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("num_shards", facts.status.shards.len());
     facts.usage.iter().for_each(|usage| lines.put("cores", usage.cores));
+    for (name, texts) in
+        [("change", facts.status.changes()), ("obstacle", facts.status.obstacles())]
+    {
+        for (at, text) in texts.iter().enumerate() {
+            lines.put(&format!("layout_{name}{at}"), one_line(text));
+        }
+    }
     for shard in &facts.status.shards {
-        for line in of_shard(shard).0.lines() {
+        for line in of_shard(&facts.status, shard).0.lines() {
             lines.line(&format!("shard{}_{line}", shard.shard));
         }
     }
 }
 
-fn of_shard(shard @ ShardStatus { slots, known, lacks_copy, .. }: &ShardStatus) -> Lines {
+fn of_shard(root: &Status, shard: &ShardStatus) -> Lines {
+    let ShardStatus { slots, known, lacks_copy, recent_commands, .. } = shard;
     let (mut lines, own) = (Lines::default(), shard.nearest());
     lines.put("slots", slots);
+    if let Some(names) = root.layout.as_ref().and_then(|it| it.voters_of(shard.shard)) {
+        lines.put("placement", names.join(","));
+    }
     lines.put("raft_role", shard.role());
     lines.put("state_digest", format_args!("{:016x}", own.digest));
     lines.put("clock_ahead_ms", own.clock_ahead_ms);
     for (name, number) in [
         ("node", own.node),
-        ("term", own.term),
-        ("leader", own.leader),
+        ("term", known.term),
+        ("leader", known.leader),
         ("commit_index", own.commit),
         ("applied_index", own.applied),
         ("log_last_index", own.log_last),
         ("keys", known.keys()),
-        ("used_memory", own.engine_memory_bytes),
-        ("data_bytes", own.data_bytes()),
-        ("disk_bytes", own.disk_bytes()),
+        ("used_memory", known.engine_memory_bytes),
+        ("data_bytes", known.data_bytes()),
+        ("disk_bytes", known.disk_bytes()),
         ("writes", own.writes),
         ("reads", own.reads),
+        ("recent_writes", recent_commands.0),
+        ("recent_reads", recent_commands.1),
+        ("moving", u64::from(shard.is_moving)),
         ("lacks_copy", u64::from(*lacks_copy)),
     ] {
         lines.put(name, number);
@@ -46,6 +61,6 @@ fn of_shard(shard @ ShardStatus { slots, known, lacks_copy, .. }: &ShardStatus) 
     ] {
         text.iter().for_each(|text| lines.put(name, one_line(text)));
     }
-    members(&mut lines, own);
+    members(&mut lines, known);
     lines
 }

@@ -1,0 +1,102 @@
+//! The splits and moves of a cluster in words, the same for every tool that shows them.
+
+use super::{ShardId, ShardStatus};
+use crate::Status;
+use crate::placement::Move;
+use crate::status::MemberStatus;
+
+impl Status {
+    /// A sentence for each change of the shards that is under way, and one for those that wait.
+    pub fn changes(&self) -> Vec<String> {
+        let Some(layout) = &self.layout else { return Vec::new() };
+        let (mut all, count) = (Vec::new(), self.shards.len());
+        if usize::from(layout.wanted_shards) > count {
+            all.push(format!("the cluster has {count} of {} shards", layout.wanted_shards));
+        }
+        all.extend(layout.progress.as_ref().map(ToString::to_string));
+        all.extend(self.begun_moves().map(ToString::to_string));
+        match layout.moves.len() - self.begun_moves().count() {
+            0 => {}
+            1 => all.push("1 move waits".to_owned()),
+            waiting => all.push(format!("{waiting} moves wait")),
+        }
+        all.extend(layout.leaving.iter().map(|name| format!("{name} is removed when it is empty")));
+        all
+    }
+
+    /// A sentence for each cause that keeps a split or a move from going on.
+    pub fn obstacles(&self) -> Vec<String> {
+        let Some(layout) = &self.layout else { return Vec::new() };
+        let of_plan = || self.hindrance(layout.split.as_ref()?.parent, &[]);
+        let of_split = layout.split_obstacle.clone().or_else(of_plan);
+        let mut all = Vec::from_iter(of_split.map(|why| format!("the split waits: {why}")));
+        all.extend(layout.obstacle.clone());
+        for Move { shard, to, .. } in self.begun_moves() {
+            let why = self.hindrance(*shard, to.as_slice());
+            all.extend(why.map(|why| format!("the move of shard {shard} waits: {why}")));
+        }
+        all.dedup();
+        all
+    }
+
+    /// The moves that the shards are to follow now.
+    pub fn begun_moves(&self) -> impl Iterator<Item = &Move> {
+        self.layout.iter().flat_map(|layout| &layout.moves).filter(|it| it.has_begun())
+    }
+
+    /// Why `group` can't copy its data to `machines`.
+    fn hindrance(&self, group: ShardId, machines: &[String]) -> Option<String> {
+        let is_unled = match group.pick(&self.shards) {
+            Some(shard) => shard.leader().is_none(),
+            None => self.leader == 0,
+        };
+        let is_silent = |it: &&MemberStatus| it.silent_ms > 0 && machines.contains(&it.id);
+        let silent = self.members.iter().find(is_silent).map(|it| &it.id);
+        let silent = silent.map(|name| format!("{name} does not answer"));
+        silent.or_else(|| is_unled.then(|| "it has no leader".to_owned()))
+    }
+}
+
+impl ShardStatus {
+    /// Its leader, if that can be reached. A learner never forgets one that has gone.
+    pub fn leader(&self) -> Option<&MemberStatus> {
+        let known = &self.known;
+        known.members.iter().find(|it| known.leader != 0 && it.node == known.leader && it.alive)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::placement::LayoutStatus;
+
+    #[test]
+    fn a_move_waits_for_a_silent_machine_or_a_leader_and_those_that_have_not_begun_are_counted() {
+        let member = |node, silent_ms| {
+            let (id, alive) = (format!("n{node}"), silent_ms == 0);
+            MemberStatus { node, id, alive, silent_ms, ..MemberStatus::default() }
+        };
+        let members = vec![member(1, 0), member(2, 0), member(3, 9)];
+        let shard = |number, leader| {
+            let known = Status { leader, members: members.clone(), ..Status::default() };
+            ShardStatus::of_member(ShardId(number), known)
+        };
+        let moves = [(1, "n2", 1), (2, "n2", 1), (3, "n3", 1), (1, "n3", 0), (2, "n3", 0)];
+        let moves = moves.map(|(shard, to, begun_in)| {
+            let (to, reason) = (Some(to.to_owned()), "so".to_owned());
+            Move { shard: ShardId(shard), from: None, to, reason, begun_in }
+        });
+        let layout = Some(LayoutStatus { moves: moves.into(), ..LayoutStatus::default() });
+        let shards = vec![shard(1, 1), shard(2, 3), shard(3, 1)];
+        let status = Status { members, shards, layout, ..Status::default() };
+        let obstacles = [
+            "the move of shard 2 waits: it has no leader",
+            "the move of shard 3 waits: n3 does not answer",
+        ];
+        assert_eq!(status.obstacles(), obstacles);
+        assert_eq!(
+            status.changes()[2..],
+            ["shard 3 gets a voter on n3, because so", "2 moves wait"]
+        );
+    }
+}

@@ -1,0 +1,162 @@
+//! The doctor's rules about where the shards are, and about the splits and moves that change that.
+
+use quorate_api::shards::by_cause;
+use quorate_api::size;
+
+use super::finding::{Finding, State};
+use super::report::{Member, Report};
+use super::shard::Shard;
+
+/// More machines than this are not named one by one.
+pub(super) const NAMED_MAX: usize = 6;
+/// About what an empty member takes.
+const MEMBER_BYTES: u64 = 16 << 20;
+
+const BALANCE: &str = "`quorate shard balance` spreads the shards, as far as the machines have \
+    room. `quorate shard balance --dry-run` only shows the moves";
+
+/// The findings of `from`, which knows the `best` view of each shard.
+pub(super) fn findings(from: &Report, best: &[&Shard]) -> Vec<Finding> {
+    const WHAT: &str = "splits and moves";
+    let advice = "they go on by themselves when the cause is gone. `quorate shard cancel` ends a \
+        split, unless the slots have been handed over";
+    let stuck = from.obstacles.iter().map(|why| Finding::new(WHAT, State::Advice, why, advice));
+    let mut findings = Vec::from_iter(stuck);
+    match from.changes.as_slice() {
+        [] if best.is_empty() => {}
+        [] => findings.extend(machines(from, best).into_iter().chain(zones(from, best))),
+        _ if !findings.is_empty() => {}
+        [only] => findings.push(Finding::well(WHAT, only)),
+        [first, ..] => {
+            findings.push(Finding::well(WHAT, format!("{first}; `quorate shard list` has all")));
+        }
+    }
+    findings
+}
+
+/// The machines that may vote in shards.
+fn hosts(from: &Report) -> Vec<&Member> {
+    let may_vote = |it: &&Member| {
+        let policy = from.policy.as_ref();
+        (it.voter || it.is_spare) && policy.is_none_or(|policy| policy.may_vote_in(&it.zone))
+    };
+    from.members.iter().filter(|it| it.alive).filter(may_vote).collect()
+}
+
+/// Whether some machine has much more than another. Shards weigh as they do in a balance.
+fn machines(from: &Report, best: &[&Shard]) -> Option<Finding> {
+    const WHAT: &str = "machines";
+    let hosts = hosts(from);
+    if best.iter().all(|it| it.placement.is_empty()) {
+        // Five voters, or one spare, are there to survive failures.
+        let needed = from.policy.as_ref().map_or(5, |policy| policy.voters + 1);
+        let found = format!("each of the {} machines has every shard", hosts.len());
+        return (hosts.len() > needed).then(|| Finding::new(WHAT, State::Advice, found, BALANCE));
+    }
+    let average = best.iter().map(|it| it.data_bytes).sum::<u64>() / best.len() as u64;
+    let weigh = |shard: &&Shard| shard.data_bytes + average.max(MEMBER_BYTES);
+    let heaviest = best.iter().map(weigh).max()?;
+    let load = |host: &Member| {
+        let own = || best.iter().filter(|it| it.placement.contains(&host.id));
+        let bytes = own().map(|it| it.data_bytes).sum::<u64>();
+        (own().map(weigh).sum::<u64>(), own().count(), bytes)
+    };
+    let mut loads = Vec::from_iter(hosts.iter().map(|host| (load(host), *host)));
+    loads.sort_by_key(|(load, _)| *load);
+    let counts = || loads.iter().map(|((_, count, _), _)| *count);
+    let mut pairs = loads.iter().flat_map(|light| loads.iter().rev().map(move |it| (light, it)));
+    let uneven = pairs.find(|(((light, ..), one), ((heavy, count, _), other))| {
+        // Zones with fewer machines have fuller ones.
+        (*light == 0 && *count > 1) || (one.zone == other.zone && *heavy > light + 2 * heaviest)
+    });
+    if let Some((((_, few, less), one), ((_, many, more), other))) = uneven {
+        let [less, more] = [*less, *more].map(size::rounded);
+        let (one, other) = (&one.id, &other.id);
+        let found = format!("{other} has {many} shards with {more}, {one} {few} with {less}");
+        return Some(Finding::new(WHAT, State::Advice, found, BALANCE));
+    }
+    if counts().min() == Some(0) && hosts.len() > 1 {
+        let found = format!("there are too few shards for all {} machines", hosts.len());
+        let advice = "`quorate shard grow 8`, or another number, makes more. Then run \
+            `quorate shard balance`";
+        return Some(Finding::new(WHAT, State::Advice, found, advice));
+    }
+    let each = span(counts())?;
+    Some(Finding::well(WHAT, format!("each votes in {each} of the {} shards", best.len())))
+}
+
+/// The least and the most of `counts`, for people.
+pub(super) fn span(counts: impl Iterator<Item = usize> + Clone) -> Option<String> {
+    let (least, most) = (counts.clone().min()?, counts.max()?);
+    Some(if least == most { least.to_string() } else { format!("{least} to {most}") })
+}
+
+/// The shards that the loss of one zone would stop. With fewer than three zones, all are, and the
+/// root's finding says so.
+fn zones(from: &Report, best: &[&Shard]) -> Vec<Finding> {
+    let hosts = hosts(from);
+    let mut zones = Vec::from_iter(hosts.iter().map(|it| &it.zone).filter(|it| !it.is_empty()));
+    zones.sort_unstable();
+    zones.dedup();
+    let is_in =
+        |name: &String, zone| from.members.iter().any(|it| it.id == *name && it.zone == zone);
+    let crowded = best.iter().filter(|it| it.placement.len() > 2 && zones.len() > 2);
+    let crowded = crowded.filter_map(|shard| {
+        let crowd = |zone| shard.placement.iter().filter(|name| is_in(name, zone)).count();
+        let zone = zones.iter().find(|zone| 2 * crowd(zone.as_str()) >= shard.placement.len())?;
+        Some((shard.shard, *zone))
+    });
+    let finding = |(zone, shards): (_, Vec<_>)| {
+        let found = format!("in {}, most voters are in {zone}", from.name_shards(&shards));
+        Finding::new("shard zones", State::Advice, found, BALANCE)
+    };
+    by_cause(crowded).into_iter().map(finding).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What is found in a cluster whose machines a, b, ... are in `zones`, and whose shards have
+    /// the voters `placement`.
+    fn found(zones: &str, placement: &[&str], more: &str) -> Vec<String> {
+        let machine = |(name, zone)| format!("member1:id={name},spare=1,alive=1,zone={zone}\n");
+        let shard =
+            |(at, names)| format!("shard{at}_raft_role:none\nshard{at}_placement:{names}\n");
+        let machines = String::from_iter(('a'..).zip(zones.chars()).map(machine));
+        let shards = String::from_iter((1..).zip(placement).map(shard));
+        let text = format!("raft_role:leader\npolicy_voters:3\n{machines}{shards}{more}");
+        let report = Report::parse(&text).unwrap();
+        let all = findings(&report, &Shard::among(&[&report])).into_iter();
+        all.map(|it| format!("{} {}", it.state.as_str(), it.found)).collect()
+    }
+
+    #[test]
+    fn a_balance_is_advised_only_if_it_would_help_and_none_is_under_way() {
+        let (same, even) = (["a,b,c"; 2], ["a,b,c", "d,e,f"]);
+        assert_eq!(found("xxxx", &["", ""], ""), [""; 0]);
+        assert_eq!(
+            found("xxxxx", &["", ""], ""),
+            ["advice each of the 5 machines has every shard"]
+        );
+        assert_eq!(found("xxxxxx", &even, ""), ["ok each votes in 1 of the 2 shards"]);
+        let uneven = "advice c has 2 shards with 0 B, d 0 with 0 B";
+        assert_eq!(found("xxxx", &same, ""), [uneven]);
+        assert_eq!(found("xxxx", &same, "layout_change0:1 move waits"), ["ok 1 move waits"]);
+        assert_eq!(
+            found("xxxxxxx", &even, ""),
+            ["advice there are too few shards for all 7 machines"]
+        );
+        assert_eq!(found("xxyyzz", &["a,c,e", "b,d,f"], "").len(), 1);
+        assert_eq!(
+            found("xxyyzz", &["a,b,e", "c,d,f"], "")[1],
+            "advice in shard 1, most voters are in x"
+        );
+    }
+
+    #[test]
+    fn a_first_split_that_waits_is_found_although_there_is_no_shard() {
+        assert_eq!(found("xxx", &[], ""), [""; 0]);
+        assert_eq!(found("xxx", &[], "layout_change0:a\nlayout_obstacle0:why"), ["advice why"]);
+    }
+}
