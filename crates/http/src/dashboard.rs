@@ -36,6 +36,7 @@ const FILES: &[(&str, &str)] = files![
     "cluster.js",
     "cluster/advice.js",
     "cluster/events.js",
+    "cluster/growth.js",
     "cluster/members.js",
     "cluster/picture.js",
     "cluster/shards.js",

@@ -68,7 +68,10 @@ import { percentEncoded } from "./bytes.js";
  * @property {number[][]} slots
  * @property {string | null} leader
  * @property {{id: string, voter: boolean, alive: boolean, lag: number | null}[]} members
- * @property {string} role
+ * @property {string[] | null} placement The machines that should vote, unless those of the root do.
+ * @property {string} role Of the node's own member; "none" if it has none.
+ * @property {boolean} moving That member is being fetched, or leaves.
+ * @property {number | null} arriving_bytes
  * @property {string | null} waits_for
  * @property {string | null} trouble
  * @property {string | null} read_only
@@ -78,7 +81,21 @@ import { percentEncoded } from "./bytes.js";
  * @property {number} keys
  * @property {number} data_bytes
  *
+ * @typedef {{parent: number, child: number, slots: string, machines: string[]}} Split
+ * @typedef {{step: string, text: string, learners: {id: string, lacks_bytes: number | null}[]}} Progress
+ * @typedef {{shard: number, from: string | null, to: string | null, text: string, begun: boolean}} Move
+ *
+ * @typedef {object} Layout
+ * @property {number} wanted_shards
+ * @property {Split | null} split
+ * @property {Progress | null} progress It outlasts the split, until the keys that are left over are gone.
+ * @property {Move[]} moves
+ * @property {string[]} leaving
+ * @property {string[]} obstacles
+ * @property {{id: string, shards: number | null, leads: number, arriving_bytes: number | null}[]} machines
+ *
  * @typedef {object} NodeOnly
+ * @property {Layout} [layout] Only with shards, and from the plan of the first split on.
  * @property {Shard[]} [shards] Only if the cluster has any.
  * @property {Alarm[]} alarms
  * @property {string | null} waits_for

@@ -120,7 +120,7 @@ function troubleOf({ id, stopped, trouble, read_only, alarms, waits_for, shards 
   const isTold = alarms.some((it) => it.kind.startsWith("disk-"));
   if (read_only && !isTold) return `${id} takes no writes: ${read_only}`;
   if (waits_for) return `${id} is waiting: ${waits_for}`;
-  const closed = shards?.find((it) => it.trouble ?? it.waits_for);
+  const closed = shards?.find((it) => !it.moving && (it.trouble ?? it.waits_for));
   return (
     closed && `${id} does not serve shard ${closed.shard}: ${closed.trouble ?? closed.waits_for}`
   );

@@ -3,11 +3,11 @@
 import { get, isProblem } from "./api.js";
 import { Advice } from "./cluster/advice.js";
 import { Events } from "./cluster/events.js";
+import { Growth } from "./cluster/growth.js";
 import { Members } from "./cluster/members.js";
 import { Picture } from "./cluster/picture.js";
-import { Shards } from "./cluster/shards.js";
 import { Summary } from "./cluster/summary.js";
-import { Everyone } from "./everyone.js";
+import { Everyone, paced } from "./everyone.js";
 import { counted } from "./format.js";
 import { loadHistory, samplesOf } from "./history.js";
 import { Card, Heading, loaded } from "./parts.js";
@@ -45,22 +45,23 @@ async function load() {
 
 /** @param {Membership & {onChange: () => void}} props */
 function Cards({ onChange, ...membership }) {
+  const { node } = membership;
   const show = (/** @type {import("./everyone.js").Answer<Sample[]>[]} */ answers) => {
     const latest = new Map(
       answers.flatMap(({ id, value }) => (value ?? []).slice(-1).map((it) => [id, it])),
     );
-    const overview = { ...membership, samples: samplesOf(membership.node.id), latest };
+    const overview = { ...membership, samples: samplesOf(node.id), latest };
     return html`
       <${Summary} ...${overview} />
+      ${node.layout && html`<${Growth} node=${node} layout=${node.layout} />`}
       <div class="overview">
         <${Card} title="Members and links"><${Picture} ...${overview} /><//>
         <${Advice} />
       </div>
       <${Members} ...${overview} onChange=${onChange} />
-      ${membership.node.shards && html`<${Shards} node=${membership.node} />`}
       <${Events} />`;
   };
-  return html`<${Everyone} node=${membership.node} load=${loadHistory} every=${1000}>${show}<//>`;
+  return html`<${Everyone} node=${node} load=${loadHistory} every=${paced(node, 1000)}>${show}<//>`;
 }
 
 /** @param {import("./app.js").ViewProps} props */

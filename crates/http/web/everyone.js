@@ -31,6 +31,15 @@ function idsOf(node, only) {
 }
 
 /**
+ * The pause between two rounds of questions to all members. A browser has only six connections, so
+ * it is longer in a large cluster.
+ *
+ * @param {NodeStatus} node
+ * @param {number} ms For up to ten members.
+ */
+export const paced = (node, ms) => ms * Math.max(1, Math.ceil(node.members.length / 10));
+
+/**
  * Asks these members once, all at the same time.
  *
  * @template T

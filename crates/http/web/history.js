@@ -9,6 +9,7 @@ import { get, pathOn } from "./api.js";
  * @property {string | null} leader
  * @property {number} reads
  * @property {number} writes
+ * @property {number} [led_writes] Only with shards: those in the groups that the node leads.
  * @property {number} errors
  * @property {number | null} latency_p50_us
  * @property {number | null} latency_p99_us
@@ -53,13 +54,16 @@ export async function loadHistory(id) {
 }
 
 /**
- * The rates of the whole cluster, from one sample of each member. Each member applies all writes,
- * but serves only its own reads.
+ * The rates of the whole cluster, from one sample of each member. Each member applies all writes
+ * of its shards, but serves only its own reads.
  *
  * @param {Sample[]} samples
  */
 export const ratesOf = (samples) => ({
   reads: samples.reduce((sum, it) => sum + it.reads, 0),
-  writes: Math.max(0, ...samples.map((it) => it.writes)),
+  writes: Math.max(
+    samples.reduce((sum, it) => sum + (it.led_writes ?? 0), 0),
+    ...samples.map((it) => it.writes),
+  ),
   errors: samples.reduce((sum, it) => sum + it.errors, 0),
 });

@@ -82,7 +82,7 @@ export class Log extends Component {
 
   render() {
     const { shard, isFollowing } = this.state;
-    const shards = this.props.node?.shards;
+    const shards = this.props.node?.shards?.filter((it) => it.role !== "none");
     const about = `What ${this.props.node?.id ?? "this node"} has in its log. Writes that arrive together share an entry.`;
     const load = () =>
       get("v1/log", { shard: shard || null, before: this.state.before, limit: 50 });

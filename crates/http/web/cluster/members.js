@@ -3,7 +3,7 @@
 
 import { isProblem, query, send } from "../api.js";
 import { ask, Field, textIn } from "../dialog.js";
-import { Everyone, Silent } from "../everyone.js";
+import { Everyone, paced, Silent } from "../everyone.js";
 import { count, duration, NONE, size } from "../format.js";
 import { Icon } from "../icons.js";
 import { Card, table } from "../parts.js";
@@ -82,7 +82,7 @@ const ACTIONS = {
   }),
   Remove: (member) => ({
     title: `Remove ${member.id}`,
-    body: html`<p>It leaves the cluster for good, and its name is never used again.</p>`,
+    body: html`<p>It leaves the cluster for good, and its name is never used again. If it has shards, they move to others first.</p>`,
     action: "Remove",
     ...forcible("DELETE", pathOf(member)),
   }),
@@ -97,6 +97,19 @@ function actionsFor({ voter, leader, spare }) {
 
 /** @type {import("../parts.js").Column<Member>} */
 const ZONE = { title: "Zone", kind: "optional", cell: (it) => it.zone ?? NONE };
+
+/**
+ * @param {import("../api.js").Layout} layout
+ * @returns {import("../parts.js").Column<Member>}
+ */
+const shardsColumn = ({ machines }) => ({
+  title: "Shards / leads",
+  kind: "number optional",
+  cell: ({ id }) => {
+    const it = machines.find((machine) => machine.id === id);
+    return it ? `${count(it.shards)} / ${it.leads}` : NONE;
+  },
+});
 
 /** @param {import("../api.js").Policy} policy */
 function describe({ voters, replace_after, forget_after, lead_in, vote_in }) {
@@ -122,7 +135,7 @@ async function loadInfo(id) {
 /** @param {Props} props */
 export function Members(props) {
   const show = (/** @type {Infos} */ infos) => html`<${Table} ...${props} infos=${infos} />`;
-  return html`<${Everyone} node=${props.node} load=${loadInfo} every=${5000}>${show}<//>`;
+  return html`<${Everyone} node=${props.node} load=${loadInfo} every=${paced(props.node, 5000)}>${show}<//>`;
 }
 
 /** @param {Props & {infos: Infos}} props */
@@ -145,7 +158,7 @@ function Table({ onChange, infos, ...overview }) {
           : html`<a href=${onMember(it, node)}><b>${it.id}</b></a>`,
     },
     {
-      title: "Role",
+      title: node.shards ? "In the root" : "Role",
       cell: (it) => {
         const role = roleOf(it, overview);
         const isJoining = role === "learner" && it.wish !== "learner";
@@ -169,6 +182,7 @@ function Table({ onChange, infos, ...overview }) {
         return html`<span title=${version}>${version?.split("+")[0] ?? NONE}</span>`;
       },
     },
+    ...(node.layout && node.shards ? [shardsColumn(node.layout)] : []),
     {
       title: "Memory",
       kind: "number optional",

@@ -9,6 +9,8 @@ import { html } from "../view.js";
 
 const [WIDTH, HEIGHT] = [480, 300];
 const NAME_MAX = 9;
+/** More members than this are drawn small, without captions. */
+const LARGE_MAX = 10;
 
 /**
  * @param {Member} member
@@ -30,6 +32,7 @@ function placed(members) {
   const start = members.length === 2 ? Math.PI : -Math.PI / 2;
   const points = members.map((_, index) => {
     const angle = start + (2 * Math.PI * index) / members.length;
+    if (members.length > LARGE_MAX) return [Math.cos(angle) * 200, Math.sin(angle) * 130];
     return [Math.cos(angle) * 165, Math.sin(angle) * (members.length === 3 ? 104 : 82)];
   });
   const ys = points.map(([, y]) => y);
@@ -71,19 +74,21 @@ function drawn(member, overview) {
   const { id, x, y, alive, lag } = member;
   const { members } = overview.cluster;
   const role = roleOf(member, overview);
-  const radius = members.length > 7 ? 18 : members.length > 4 ? 26 : 32;
+  const isSmall = members.length > LARGE_MAX;
+  const radius = isSmall ? 12 : members.length > 7 ? 18 : members.length > 4 ? 26 : 32;
   const behind =
     overview.hasLeader && lag > 0 ? `, ${counted(lag, "entry", "entries")} behind` : "";
   const caption = alive ? role + behind : `silent for ${duration(member.silent_ms)}`;
   // The ends of names differ, as in kv-0 and kv-1.
-  const name = id.length > NAME_MAX ? `…${id.slice(1 - NAME_MAX)}` : id;
+  const long = id.length > NAME_MAX ? `…${id.slice(1 - NAME_MAX)}` : id;
+  const name = isSmall ? id.slice(-3) : long;
   return html`
     <g key=${id} class="member ${alive ? role : "silent"}" transform="translate(${x} ${y})">
-      <title>${id} at ${member.addr}</title>
+      <title>${id} at ${member.addr}: ${caption}</title>
       ${role === "leader" && html`<circle class="halo" r=${radius + 7} />`}
       <circle r=${radius} />
-      <text class="name" font-size=${Math.min(15, (3.1 * radius) / name.length)}>${name}</text>
-      <text class="caption" y=${y < HEIGHT / 2 - 1 ? -radius - 17 : radius + 19}>${caption}</text>
+      <text class="name" font-size=${Math.min(isSmall ? 11 : 15, (3.1 * radius) / name.length)}>${name}</text>
+      ${!isSmall && html`<text class="caption" y=${y < HEIGHT / 2 - 1 ? -radius - 17 : radius + 19}>${caption}</text>`}
     </g>`;
 }
 

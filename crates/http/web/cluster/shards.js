@@ -1,18 +1,29 @@
 // The table of shards by machines. Each row is the view of the shard's leader, if that answers.
 
-import { get, pathOn } from "../api.js";
-import { Everyone } from "../everyone.js";
 import { count, counted, NONE, size } from "../format.js";
 import { Card, Empty, table } from "../parts.js";
 import { Component, html } from "../view.js";
 
-/** @import {Member, NodeStatus, Shard} from "../api.js" */
+/** @import {Layout, Member, NodeStatus, Shard} from "../api.js" */
 
-/** @typedef {{text: string, tone: string, about?: string | null}} Cell */
-/** @typedef {{view: Shard, cells: Cell[], alarms: string[]}} Row */
+/** @typedef {Map<string, Shard[]>} Views Each machine's own members, if it answers. */
+/** @typedef {{text: string, mark: string, tone: string, about?: string | null}} Cell */
+/** @typedef {{view: Shard, cells: (Cell | null)[], alarms: string[], origin?: string}} Row */
 
 /** Under load, every follower lacks a few entries. */
 const LAG_NOTABLE = 1000;
+/** With more machines, a cell has a mark instead of a word. */
+const WORDS_MAX = 6;
+
+const CELLS = {
+  leads: { text: "leads", mark: "L", tone: "accent" },
+  votes: { text: "votes", mark: "●", tone: "" },
+  learns: { text: "learns", mark: "○", tone: "teal" },
+  arrives: { text: "arrives", mark: "+", tone: "violet" },
+  leaves: { text: "leaves", mark: "−", tone: "violet" },
+  waits: { text: "waits", mark: "!", tone: "warn" },
+  down: { text: "down", mark: "×", tone: "bad" },
+};
 
 /**
  * Whether the node that has this view reaches the leader. A learner never forgets one that has gone.
@@ -21,109 +32,182 @@ const LAG_NOTABLE = 1000;
  */
 export const isLed = ({ leader, members }) => members.some((it) => it.id === leader && it.alive);
 
+/** @param {number[][]} slots */
+const ranges = (slots) => slots.map((it) => it.join("-")).join(", ");
+
+/** @param {number} shard */
+export const groupName = (shard) => (shard === 0 ? "the root" : `shard ${shard}`);
+
+/** @param {Member[]} members */
+const byName = (members) =>
+  members.toSorted((a, b) => a.id.localeCompare(b.id, "en", { numeric: true }));
+
 /**
  * @param {Member} machine
  * @param {Shard} view The best one.
  * @param {Shard | undefined} own That of the machine itself.
- * @returns {Cell}
+ * @param {Layout["moves"]} moves Those of this shard that have begun.
+ * @returns {Cell | null}
  */
-function cellOf(machine, view, own) {
+function cellOf(machine, view, own, moves) {
   const member = view.members.find((it) => it.id === machine.id);
-  if (own?.waits_for) return { text: "waits", tone: "warn", about: own.waits_for };
-  if (own?.trouble) return { text: "not serving", tone: "bad", about: own.trouble };
-  if (!(member ?? machine).alive) return { text: "down", tone: "bad" };
-  if (!member) return { text: "waits", tone: "warn" };
-  if (own?.read_only) return { text: "no writes", tone: "bad", about: own.read_only };
-  if (view.leader === machine.id) return { text: "leads", tone: "accent" };
+  if (!member && !own && view.placement?.includes(machine.id) === false) return null;
+  if (!machine.alive && !member?.alive) return CELLS.down;
+  if (own?.read_only) return { ...CELLS.down, text: "no writes", about: own.read_only };
+  if (view.leader === machine.id && member?.alive) return CELLS.leads;
+  if (moves.some((it) => it.to === machine.id)) return { ...CELLS.arrives, about: own?.waits_for };
+  if (own?.moving || moves.some((it) => it.from === machine.id)) return CELLS.leaves;
+  if (own?.waits_for) return { ...CELLS.waits, about: own.waits_for };
+  if (own?.trouble) return { ...CELLS.down, text: "not serving", about: own.trouble };
+  if (!member) return CELLS.waits;
+  if (!member.alive) return CELLS.down;
   const lag = Math.max(member.lag ?? 0, own ? own.commit - own.applied : 0);
-  if (lag >= LAG_NOTABLE) return { text: `${count(lag)} behind`, tone: "warn" };
-  return member.voter ? { text: "votes", tone: "" } : { text: "learns", tone: "teal" };
+  if (lag >= LAG_NOTABLE) return { ...CELLS.waits, text: `${count(lag)} behind` };
+  return member.voter ? CELLS.votes : CELLS.learns;
 }
 
 /**
  * @param {NodeStatus} node
  * @param {Member[]} machines
- * @param {Map<string, Shard[]>} views Of the machines that answer.
+ * @param {Views} views
  * @returns {Row[]}
  */
-function rowsOf(node, machines, views) {
-  return (node.shards ?? []).map((here) => {
+function rowsOf({ shards = [], layout, alarms: raised }, machines, views) {
+  /** @type {Row[]} */
+  const rows = shards.map((here) => {
     const owns = machines.map(({ id }) => views.get(id)?.find((it) => it.shard === here.shard));
     const all = owns.flatMap((it) => it ?? []);
     const leading = all.filter((it) => it.role === "leader").sort((a, b) => b.term - a.term);
-    const view = [...leading, here, ...all].find((it) => it.members.length > 0) ?? here;
-    const alarms = node.alarms.filter((it) => it.shards?.includes(here.shard)).map((it) => it.kind);
+    const best = [...leading, here, ...all].find((it) => it.members.length > 0) ?? here;
+    // The others were asked longer ago, perhaps before a split or a move.
+    const view = { ...best, slots: here.slots, placement: here.placement };
+    const alarms = raised.filter((it) => it.shards?.includes(here.shard)).map((it) => it.kind);
     if (!isLed(view) && !alarms.includes("no-leader")) alarms.unshift("no-leader");
-    return { view, cells: machines.map((it, at) => cellOf(it, view, owns[at])), alarms };
+    const moves = layout?.moves.filter((it) => it.begun && it.shard === here.shard) ?? [];
+    return { view, cells: machines.map((it, at) => cellOf(it, view, owns[at], moves)), alarms };
   });
+  const split = layout?.split;
+  if (!split) return rows;
+  const cell = (/** @type {Member} */ { id, alive }) =>
+    split.machines.includes(id) ? (alive ? CELLS.arrives : CELLS.down) : null;
+  const slots = split.slots.split(",").map((it) => it.split("-").map(Number));
+  const view = /** @type {Shard} */ ({ shard: split.child, slots });
+  const origin = `from ${groupName(split.parent)}`;
+  return [...rows, { view, cells: machines.map(cell), alarms: [], origin }];
 }
 
 /** @param {Row} row */
 const hasTrouble = ({ cells, alarms }) =>
-  alarms.length > 0 || cells.some((it) => it.tone === "bad" || it.tone === "warn");
+  alarms.length > 0 || cells.some((it) => it?.tone === "bad" || it?.tone === "warn");
+
+/** @param {Row} row */
+const changes = ({ cells }) => cells.some((it) => it?.tone === "violet");
 
 /**
+ * @param {Cell} cell
+ * @param {string} id
+ */
+function marked({ text, mark, tone, about }, id) {
+  const label = `${id}: ${text}${about ? `: ${about}` : ""}`;
+  return html`<span class="mark ${tone}" role="img" aria-label=${label} title=${label}>${mark}</span>`;
+}
+
+/**
+ * A narrow window has no room for a column of each machine, so there a row lists its own.
+ *
  * @param {Member[]} machines
  * @returns {import("../parts.js").Column<Row>[]}
  */
-const columnsOf = (machines) => [
-  {
-    title: "Shard",
-    cell: ({ view, alarms }) =>
-      html`<b>${view.shard}</b>${alarms.map((it) => html` <span class="badge bad">${it}</span>`)}`,
-  },
-  {
-    title: "Slots",
-    kind: "optional",
-    cell: ({ view }) => view.slots.map((it) => it.join("-")).join(", ") || NONE,
-  },
-  ...machines.map(({ id }, at) => ({
-    title: id,
-    cell: (/** @type {Row} */ { cells }) =>
-      html`<span class="badge ${cells[at].tone}" title=${cells[at].about}>${cells[at].text}</span>`,
-  })),
-  { title: "Keys", kind: "number", cell: ({ view }) => count(view.keys) },
-  { title: "Data", kind: "number optional", cell: ({ view }) => size(view.data_bytes) },
-];
+function columnsOf(machines) {
+  const hasWords = machines.length <= WORDS_MAX;
+  const inWords = (/** @type {Cell} */ { tone, about, text }) =>
+    html`<span class="badge ${tone}" title=${about}>${text}</span>`;
+  const listed = (/** @type {Cell | null} */ cell, /** @type {number} */ at) =>
+    cell && html`<span class="badge ${cell.tone}">${cell.mark} ${machines[at].id}</span> `;
+  return [
+    {
+      title: "Shard",
+      cell: ({ view, alarms, origin }) => html`
+        <b>${view.shard}</b>${alarms.map((it) => html` <span class="badge bad">${it}</span>`)}
+        ${origin && html` <span class="muted">${origin}</span>`}`,
+    },
+    {
+      title: "Slots",
+      kind: "slots optional",
+      cell: ({ view }) =>
+        html`<div title=${ranges(view.slots)}>${ranges(view.slots) || NONE}</div>`,
+    },
+    ...machines.map(({ id }, at) => ({
+      title: id,
+      kind: hasWords ? "optional" : "machine optional",
+      cell: (/** @type {Row} */ { cells: { [at]: cell } }) =>
+        cell && (hasWords ? inWords(cell) : marked(cell, id)),
+    })),
+    { title: "Machines", kind: "listed", cell: ({ cells }) => cells.map(listed) },
+    { title: "Keys", kind: "number", cell: ({ view }) => count(view.keys) },
+    { title: "Data", kind: "number optional", cell: ({ view }) => size(view.data_bytes) },
+  ];
+}
 
-/** @param {string} id */
-const load = async (id) => (await get(pathOn(id, "v1/cluster/shards"))).shards;
+/**
+ * @param {Row[]} rows
+ * @param {Member[]} machines
+ */
+function whoLeads(rows, machines) {
+  const leads = machines.map((_, at) => rows.filter((it) => it.cells[at] === CELLS.leads).length);
+  if (machines.length <= WORDS_MAX)
+    return machines.map(({ id }, at) => `${id} leads ${leads[at]}`).join(", ");
+  return `a machine leads ${[...new Set([Math.min(...leads), Math.max(...leads)])].join(" to ")}`;
+}
 
-/** @extends {Component<{node: NodeStatus}, {isFiltered: boolean}>} */
+/** @extends {Component<{node: NodeStatus, views: Views}, {isFiltered: boolean}>} */
 export class Shards extends Component {
   state = { isFiltered: false };
 
-  /** @param {import("../everyone.js").Answer<Shard[]>[]} answers */
-  card(answers) {
-    const { node } = this.props;
+  /**
+   * The page is drawn again after each answer of each member, and this has thousands of cells. The
+   * node's own status comes every second.
+   *
+   * @param {{node: NodeStatus}} props
+   * @param {{isFiltered: boolean}} state
+   */
+  shouldComponentUpdate(props, state) {
+    return props.node !== this.props.node || state.isFiltered !== this.state.isFiltered;
+  }
+
+  render() {
+    const { node, views } = this.props;
     const { isFiltered } = this.state;
-    const machines = node.members.toSorted((a, b) => a.id.localeCompare(b.id));
-    const views = new Map(answers.map(({ id, value }) => [id, value ?? []]));
-    const rows = rowsOf(node, machines, views.set(node.id, node.shards ?? []));
-    const troubled = rows.filter(hasTrouble);
-    const shown = isFiltered ? troubled : rows;
+    const machines = byName(node.members);
+    const rows = rowsOf(node, machines, views);
+    const notable = rows.filter((it) => hasTrouble(it) || changes(it));
+    const shown = isFiltered ? notable : rows;
     const toggle = () => this.setState({ isFiltered: !isFiltered });
     const tools = html`
       <label>
         <input type="checkbox" checked=${isFiltered} onChange=${toggle} />
-        Only those with trouble (${troubled.length})
+        Only those with trouble or changes (${notable.length})
       </label>`;
-    const leads = machines.map(
-      ({ id }, at) => `${id} leads ${rows.filter((it) => it.cells[at].text === "leads").length}`,
+    const hasWords = machines.length <= WORDS_MAX;
+    const legend = Object.values(CELLS).map(
+      ({ text, mark, tone }) =>
+        html`<span><span class="mark ${tone}">${mark}</span> ${text}</span>`,
     );
+    const head = (/** @type {{title: string, kind?: string}} */ { title, kind }) =>
+      html`<th scope="col" class=${kind}><span>${title}</span></th>`;
+    const grid = table(shown, columnsOf(machines), (it) => it.view.shard, head);
+    const all = node.shards?.length ?? 0;
     return html`
       <${Card} title="Shards" tools=${tools}>
         ${
           shown.length === 0
             ? html`<${Empty}>All shards are well.<//>`
-            : html`<div class="shards" tabindex="0">${table(shown, columnsOf(machines), (it) => it.view.shard)}</div>`
+            : html`<div class="shards ${hasWords ? "" : "dense"}" tabindex="0">${grid}</div>`
         }
-        <footer class="muted">${counted(rows.length, "shard")}: ${leads.join(", ")}.</footer>
+        <footer class="muted marks">
+          <p>${all > 0 ? `${counted(all, "shard")}: ${whoLeads(rows, machines)}.` : "The root still has all keys."}</p>
+          <p class=${hasWords ? "listed" : undefined}>${legend}</p>
+        </footer>
       <//>`;
-  }
-
-  render() {
-    const show = (/** @type {import("../everyone.js").Answer<Shard[]>[]} */ it) => this.card(it);
-    return html`<${Everyone} node=${this.props.node} load=${load} every=${2000}>${show}<//>`;
   }
 }

@@ -75,7 +75,7 @@ export function Summary(overview) {
       <//>
       <${Tile} title="Keys" value=${count(last?.keys)}>${node.engine.kind} engine<//>
       <${Tile} title="Memory" value=${size(last?.memory_bytes)} tone=${isFull ? "bad" : undefined}>
-        ${limit ? `of ${size(limit)}` : "no limit"}
+        ${limit ? `of ${size(limit)}` : "no limit"}${node.shards?.some((it) => it.role === "none") && `, on ${node.id}`}
       <//>
       <${Backup} node=${node} now=${last?.at_ms ?? Date.now()} />
     </div>`;
