@@ -310,12 +310,12 @@ mod tests {
             ),
         ];
         for (changes, expected) in cases {
-            let report = report(changes);
-            let found =
-                findings(&report, &[&report]).into_iter().filter(|it| it.state != State::Well);
-            let found =
-                Vec::from_iter(found.map(|it| format!("{} {}", it.state.as_str(), it.found)));
-            assert_eq!(found, expected, "{changes:?}");
+            assert_eq!(amiss(&report(changes)), expected, "{changes:?}");
         }
+    }
+
+    fn amiss(report: &Report) -> Vec<String> {
+        let found = findings(report, &[report]).into_iter().filter(|it| it.state != State::Well);
+        found.map(|it| format!("{} {}", it.state.as_str(), it.found)).collect()
     }
 }

@@ -65,7 +65,7 @@ fn a_voter_is_not_ready_before_it_votes_in_every_shard() {
 
 #[test]
 fn with_a_placement_a_node_waits_only_for_the_shards_that_lack_its_vote() {
-    let (own, others) = (World::new().node.status.id.clone(), ["a", "b", "c"].map(str::to_owned));
+    let (own, others) = (World::new().node.status.id, ["a", "b", "c"].map(str::to_owned));
     for (wanted, voters, status) in [
         (Wanted::Voter, &others[..], 200),
         (Wanted::Nothing, &others[..2], 200),
