@@ -175,7 +175,8 @@ ROUTED_MESSAGES = limit("routed-messages", "64 MiB", ONLY_RESP, "",
 VOTERS = limit("voters", "7", ONLY_HTTP, "VOTERS_MAX", row("voters, members"))
 MEMBERS = limit("members", "32", ONLY_HTTP, "MEMBERS_MAX", row("voters, members"))
 SHARDS = limit("shards", "128", ONLY_HTTP, "SHARDS_MAX", row("shards"),
-               elsewhere=("crates/shards/src/machine/placement/tests.rs::the_most_shards_fit_on_six_machines_and_no_split_makes_one_more", "it needs six machines"))
+               elsewhere=("crates/shards/src/machine/placement/tests.rs::the_most_shards_fit_on_six_machines_and_no_split_makes_one_more",
+                          "it needs six machines"))
 MACHINE_SHARDS = limit("machine-shards", "64", ONLY_HTTP, "MACHINE_SHARDS_MAX", row("one machine's shards"),
                elsewhere=("tests/processes/shards/machines.rs::the_most_shards_run_on_few_threads_and_one_more_is_refused",
                         "it needs a cluster of its own"))
