@@ -166,6 +166,8 @@ bugs! {
     RepeatOvertakes,
     /// A divided write of which a part is refused counts as not applied.
     PartIsNotApplied,
+    /// A group applies writes without a look at its slots, also behind SPLIT.
+    NoCheckAtApply,
     /// A read overtakes a change of members, and so a split.
     ReadOvertakesSplit,
     /// The learners of a split take one more entry of the parent before they fork.

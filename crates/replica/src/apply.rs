@@ -29,7 +29,7 @@ use crate::effects::{self, Changed, Effect, Stop};
 use crate::entry;
 use crate::entry::EntryCost;
 use crate::local::Local;
-use crate::observer::Applied;
+use crate::observer::{Applied, Observer};
 use crate::replica::Replica;
 
 /// Steps of freeing memory between two looks at the clock.
@@ -275,11 +275,21 @@ impl Replica {
         self.users.spread(&mut self.local, entry.index, changes);
         self.note_times(began, cleaned_since, addressees.answered);
         if let Some(observer) = &self.local.observer {
-            let applied = Applied { index: entry.index, term: entry.term, known_in: self.term() };
-            observer.applied(own, applied, self.keyspace());
+            self.show_applied(&**observer, entry, before.as_ref());
         }
         self.scrub.begin_if_due(&self.local, before_ms);
         self.hand_back(entry, before, !was_leading && self.is_leading())
+    }
+
+    /// Only a change of members has a state `before`, and can change the catalog.
+    #[inline(never)]
+    fn show_applied(&self, to: &dyn Observer, entry: &Committed, before: Option<&ClusterState>) {
+        let Local { node, machine, .. } = &self.local;
+        if before.is_some() {
+            to.has_catalog(*node, machine.catalog(), machine.configuration());
+        }
+        let applied = Applied { index: entry.index, term: entry.term, known_in: self.term() };
+        to.applied(*node, applied, machine.keyspace());
     }
 
     /// After each entry and each snapshot: tells the neighbours the new size, and hands the changes
@@ -362,6 +372,8 @@ impl Replica {
         self.local.machine.keyspace_mut().take_usage(old.keyspace());
         old.keyspace_mut().engine_mut().retire();
         if let Some(observer) = &self.local.observer {
+            let machine = &self.local.machine;
+            observer.has_catalog(self.local.node, machine.catalog(), machine.configuration());
             observer.stood(self.local.node, self.keyspace());
         }
         // Freeing a large state takes long: not on this thread.

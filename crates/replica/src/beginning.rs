@@ -81,7 +81,9 @@ impl Replica {
         let group = self.local.group.insert(group.map_err(|error| Stop(error.to_string()))?);
         if let Some(observer) = &self.local.observer {
             group.observe(Rc::<dyn Observer>::clone(observer));
-            observer.stood(self.local.node, self.local.machine.keyspace());
+            let machine = &self.local.machine;
+            observer.has_catalog(self.local.node, machine.catalog(), machine.configuration());
+            observer.stood(self.local.node, machine.keyspace());
         }
         self.await_fork()
     }

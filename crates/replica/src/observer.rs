@@ -2,9 +2,10 @@
 
 use quorate_api::shards::ShardId;
 use quorate_consensus::observer::GroupObserver;
-use quorate_consensus::{Index, NodeId, Term};
+use quorate_consensus::{Configuration, Index, NodeId, Term};
 use quorate_keyspace::{Keyspace, Spent};
 
+pub use crate::catalog::Catalog;
 pub use crate::turn::TURN_MAX;
 
 /// An entry that is applied.
@@ -22,6 +23,8 @@ pub struct Applied {
 ///
 /// Must: change nothing, because it is called in the middle of a turn.
 pub trait Observer: GroupObserver {
+    /// The state that `node` reports next has this catalog and these voters, which may be new.
+    fn has_catalog(&self, _: NodeId, _: &Catalog, _: &Configuration) {}
     /// `node` starts from this state, or has switched to it by installing a snapshot.
     fn stood(&self, node: NodeId, state: &Keyspace);
     /// `node` answers reads on its lease, without asking a quorum.

@@ -7,12 +7,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::time::Duration;
 
+use quorate_node::Config;
+
 use crate::check::live::Healing;
 use crate::check::violation::Violation;
-use crate::cluster::{Boot, Sizes};
+use crate::cluster::{Boot, NodeSpec, Sizes};
 use crate::engines::Engines;
 use crate::fault::kind::Tally;
 use crate::fault::{FaultKind, Profile};
+use crate::growth::{self, Growth};
 use crate::member;
 use crate::run::{Report, plan, run_plan};
 use crate::setup::{Disks, Leases, Lifetimes, Setup};
@@ -80,6 +83,8 @@ pub struct Outcome {
     pub setup: String,
     /// It has shards.
     pub has_shards: bool,
+    /// It grows.
+    pub grows: bool,
     /// Broken promises.
     pub violations: Vec<Violation>,
     /// The smallest run that still breaks them; empty when it was not searched for.
@@ -105,6 +110,46 @@ pub struct Outcome {
     pub branches: BTreeMap<String, u64>,
 }
 
+/// The tick of a cluster that grows to a goal.
+const SLOW_TICK: Duration = Duration::from_millis(80);
+
+/// The profiles in which a cluster grows.
+fn growing(name: &str, seed: u64, boot: Rc<Boot>) -> Option<Setup> {
+    let engines = Engines::Mixed { odd: seed.is_multiple_of(2) };
+    let usual = Setup { engines, web: true, ..Setup::new(Rc::clone(&boot)) };
+    let waves = match name {
+        "growth" => {
+            let drawn = Setup::without_shards(seed, boot);
+            let drawn = if seed.is_multiple_of(2) { drawn } else { drawn.with_shards(seed) };
+            return Some(drawn.with_growth(seed));
+        }
+        "steps" => {
+            let (shards, policy) = (u16::from(!seed.is_multiple_of(3)), seed % 4 == 3);
+            let (growth, profile) = (Growth::Drawn, Profile::steps());
+            return Some(Setup {
+                shards,
+                policy,
+                growth,
+                profile,
+                spares: 2,
+                sessions: 9,
+                ..usual
+            });
+        }
+        "nine" => growth::NINE,
+        "thirty" => growth::THIRTY,
+        _ => return None,
+    };
+    let (growth, profile) = (Growth::To(waves), Profile::long_growth());
+    let spares = waves.last()?.0 - usual.nodes;
+    // Most of the time goes to the heartbeats of hundreds of members.
+    let slowly = |_: &NodeSpec, config: &mut Config| {
+        (config.pace.tick, config.scrub_every) = (SLOW_TICK, Duration::from_mins(1));
+    };
+    let boot = member::boot_with(|_| (), slowly, |_, _| ());
+    Some(Setup { shards: 1, policy: true, growth, profile, spares, sessions: 4, boot, ..usual })
+}
+
 impl Campaign {
     /// The cluster of `seed`; `None` when there is no such profile.
     pub fn setup(&self, seed: u64) -> Option<Setup> {
@@ -119,6 +164,7 @@ impl Campaign {
                 Setup { policy: true, nodes: drawn.nodes.max(3), spares: 2, profile, ..drawn }
             }
             Some(name) if name == "shards" => Setup::without_shards(seed, boot).with_shards(seed),
+            Some(name) if let Some(setup) = growing(name, seed, Rc::clone(&boot)) => setup,
             // Members come and go, also while the shards are bootstrapped.
             Some(name) if name == "shard-members" => {
                 let mut profile = Profile::members();
@@ -193,6 +239,7 @@ impl Campaign {
             seed,
             setup: format!("{setup:?}"),
             has_shards: setup.shards > 0,
+            grows: setup.growth != Growth::None,
             violations,
             shrunk: String::new(),
             digest: report.digest,
@@ -223,6 +270,8 @@ impl Campaign {
     /// Searches for a smaller run that breaks the same promises.
     fn shrink(&self, seed: u64, outcome: &Outcome) -> String {
         let setup = self.setup(seed).filter(|_| self.shrinks && self.cut.is_none());
+        // Each run to a goal takes too long for that.
+        let setup = setup.filter(|setup| !matches!(setup.growth, Growth::To(_)));
         let Some(setup) = setup else { return String::new() };
         let properties = outcome.violations.iter().map(|violation| violation.property).collect();
         let (cut, mut text) = shrink(seed, &setup, &plan(seed, &setup), properties);
@@ -277,6 +326,8 @@ pub struct Summary {
     pub seeds: u64,
     /// How many of them had shards.
     pub seeds_with_shards: u64,
+    /// How many of them grew.
+    pub seeds_that_grow: u64,
     /// How many seeds broke a promise.
     pub failed: u64,
     /// How often each kind of fault had an effect.
@@ -295,6 +346,7 @@ impl Summary {
     pub fn add(&mut self, outcome: &Outcome) {
         self.seeds += 1;
         self.seeds_with_shards += u64::from(outcome.has_shards);
+        self.seeds_that_grow += u64::from(outcome.grows);
         self.failed += u64::from(!outcome.violations.is_empty());
         self.took += outcome.took;
         self.healing = self.healing.slower(outcome.healing);

@@ -2,7 +2,7 @@
 //! [`log_matching`], [`completeness`] and [`machine`] judge how the promises are kept; for that,
 //! members report what they do. [`whole`] looks at what members report about their disks.
 //! [`lifetime`] needs a run in which all clocks were right. [`bootstrap`], [`following`],
-//! [`ownership`] and [`removals`] are about shards.
+//! [`ownership`], [`removals`] and [`splits`] are about shards.
 //!
 //! [`witness`] and [`linearizable`] are the strongest. The first judges keys that live as long as
 //! the run, when replies contain a place in the order of writes. The second searches for an order,
@@ -32,6 +32,7 @@ pub mod quiet;
 pub mod removals;
 pub mod removed;
 pub mod replies;
+pub mod splits;
 #[cfg(test)]
 mod tests;
 pub mod turns;

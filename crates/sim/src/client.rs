@@ -58,6 +58,8 @@ pub struct Clients {
     pub stopping: Rc<Cell<bool>>,
     /// The nodes' addresses for clients.
     pub nodes: Rc<[String]>,
+    /// Clients use only so many of them. Each address without a node costs them a second.
+    pub in_use: Rc<Cell<usize>>,
     /// Put in front of every value, to make it longer.
     pub padding: Rc<str>,
     /// Some writes over HTTP have an idempotency key, and are repeated.
@@ -73,6 +75,7 @@ impl Clients {
             now,
             history: Rc::default(),
             stopping: Rc::default(),
+            in_use: Rc::new(Cell::new(nodes.len())),
             nodes: nodes.into(),
             padding: "".into(),
             names: true,
@@ -85,6 +88,10 @@ impl Clients {
     pub fn with_shards(self, shards: u16) -> Self {
         self.history.borrow_mut().has_shards = shards > 0;
         Self { tags: tags(shards).into(), ..self }
+    }
+
+    fn addresses(&self) -> &[String] {
+        self.nodes.get(..self.in_use.get()).unwrap_or(&self.nodes)
     }
 
     fn has_shards(&self) -> bool {

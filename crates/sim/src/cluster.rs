@@ -82,6 +82,8 @@ pub struct NodeSpec {
     pub engine: EngineKind,
     /// How many shards a cluster has that it bootstraps.
     pub shards: u16,
+    /// It can get shards later, as `quorate serve` can. Otherwise it is the node of a program.
+    pub may_grow: bool,
     /// Observes it.
     pub watch: Rc<Watch>,
 }
@@ -140,6 +142,7 @@ pub struct Cluster {
     members: Rc<[Member]>,
     has_zones: bool,
     shards: u16,
+    may_grow: bool,
     slots: Vec<Slot>,
     watch: Rc<Watch>,
 }
@@ -177,6 +180,7 @@ impl Cluster {
             members,
             has_zones: false,
             shards: 0,
+            may_grow: false,
             slots,
             watch: Rc::default(),
         }
@@ -192,6 +196,11 @@ impl Cluster {
     #[must_use]
     pub fn with_shards(self, shards: u16) -> Self {
         Self { shards, ..self }
+    }
+
+    /// Lets a cluster without shards get some.
+    pub fn allow_growth(&mut self) {
+        self.may_grow = true;
     }
 
     /// Lets all nodes bootstrap the cluster together, and not the first one alone.
@@ -281,6 +290,7 @@ impl Cluster {
                 }
                 return;
             }
+            Order::Shards(order) => return office.order(Request::Reshape(order)),
             Order::Succeed { old, new } => return self.succeed(world, old, new, office),
             Order::Remove(host) => (host, Leaving::ForGood),
             Order::Replace(host) => (host, Leaving::Replaced),
@@ -365,7 +375,7 @@ impl Cluster {
         let members = known.map(|(member, _)| member.clone()).collect();
         let boot = Rc::clone(&self.boot);
         let (sizes, shards, watch) = (self.sizes, self.shards, Rc::clone(&self.watch));
-        let engine = self.engines.of(member.number);
+        let (engine, may_grow) = (self.engines.of(member.number), self.may_grow);
         let zone = if self.has_zones { format!("z{}", member.number % 3) } else { String::new() };
         world.start(host, move |env| {
             boot(NodeSpec {
@@ -383,6 +393,7 @@ impl Cluster {
                 sizes,
                 engine,
                 shards,
+                may_grow,
                 watch,
             })
         });

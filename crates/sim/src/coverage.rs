@@ -1,7 +1,7 @@
 //! Coverage: a fault that never happened and a branch that was never taken prove nothing.
 
 use crate::campaign::Summary;
-use crate::fault::FaultKind;
+use crate::fault::{FaultKind, Moment};
 
 /// A campaign with this many seeds must reach everything that is not rare.
 const SEEDS_MIN: u64 = 200;
@@ -96,12 +96,28 @@ pub fn missed(summary: &Summary, strictly: bool) -> Vec<String> {
     }
     let kinds = FaultKind::ALL.iter().filter(|kind| summary.tally.count(**kind) == 0);
     let with_shards = summary.seeds_with_shards >= SEEDS_MIN;
-    let kinds = kinds.filter(|kind| with_shards || !kind.needs_shards());
+    let grows = summary.seeds_that_grow >= SEEDS_MIN;
+    let is_due = |kind: &&FaultKind| match kind.is_of_growth() {
+        true => grows,
+        false => with_shards || !kind.needs_shards(),
+    };
+    let kinds = kinds.filter(is_due);
     let kinds = kinds.map(|kind| format!("{kind:?}"));
     let all = strictly || summary.seeds >= RARE_SEEDS_MIN;
     let branches = BRANCHES.iter().chain(RARE_BRANCHES.iter().filter(|_| all));
     let branches = branches.chain(SHARD_BRANCHES.iter().filter(|_| with_shards));
     let reached = |branch: &&&str| summary.branches.keys().any(|said| said.starts_with(**branch));
     let branches = branches.filter(|branch| !reached(branch));
-    kinds.chain(branches.map(|branch| format!("{branch:?}"))).collect()
+    let steps = missed_steps(summary).into_iter().filter(|_| grows);
+    let steps = steps.map(|moment| format!("{moment:?}"));
+    kinds.chain(branches.map(|branch| format!("{branch:?}"))).chain(steps).collect()
+}
+
+/// The steps of splits and moves after which no fault has come.
+pub fn missed_steps(summary: &Summary) -> Vec<Moment> {
+    let is_missed = |moment: &Moment| {
+        let branch = format!("ambush at {moment:?}:");
+        !summary.branches.keys().any(|said| said.starts_with(&branch))
+    };
+    Moment::OF_SPLIT.into_iter().chain(Moment::OF_MOVE).filter(is_missed).collect()
 }

@@ -6,6 +6,7 @@
 //! - [`member`]: the real node as such a program. This is the only place where the product is used.
 //! - [`engines`]: engines on simulated disks, which replace the disk engine.
 //! - [`shards`]: where keys are, in a cluster with shards.
+//! - [`growth`]: whether the cluster grows, and to which size.
 //! - [`client`], [`history`]: what clients do, and the answers that they get.
 //! - [`fault`]: the faults, and why the cluster must survive them.
 //! - [`check`]: the checks, one file per property.
@@ -22,6 +23,7 @@ pub mod cluster;
 pub mod coverage;
 pub mod engines;
 pub mod fault;
+pub mod growth;
 pub mod history;
 pub mod http;
 pub mod member;

@@ -26,7 +26,9 @@ usage: quorate-sim [--seed N | --seeds A..B | --hours H [--from A]] [option ...]
   --profile NAME  three nodes and this profile (calm, first, harsh, lease, handover, answers,
                   beyond, members, power, cut, doubt, versioned, policy, all) instead of
                   the seed's; beyond-judged is beyond with lease reads judged as well, which must fail.
-                  With shards: shards (the seed's cluster and faults), groups, shard-members
+                  With shards: shards (the seed's cluster and faults), groups, shard-members.
+                  With splits and moves: growth (the seed's cluster and faults), steps,
+                  nine (from 3 machines to 9, with 12 shards), thirty (to 30, with 100)
   --lying-disks   syncs do nothing: the control, which must fail
   --toy DEFECT    a toy in the node's place: none, stale-reads, lazy-sync, lying-refusal,
                   torn-blocks, stays-down

@@ -90,6 +90,7 @@ fn config(spec: &NodeSpec) -> Config {
         cluster::JoinMode::Waits => JoinMode::Wait,
     };
     config.sharding = match (spec.shards, &config.entrance) {
+        (0, _) if spec.may_grow => Sharding::None,
         (0, _) => Sharding::Unsupported,
         (shards, JoinMode::Bootstrap | JoinMode::Expect(_)) => Sharding::Root { shards },
         (_, JoinMode::Join(_) | JoinMode::Wait) => Sharding::None,
@@ -101,9 +102,9 @@ fn config(spec: &NodeSpec) -> Config {
 async fn live(spec: NodeSpec, mut config: Config, started: Rc<Started>) {
     let env = spec.env.clone();
     let may_have_shards = config.sharding != Sharding::Unsupported;
-    let process = may_have_shards.then(|| Process::begin(spec.host, &spec.watch, &mut config));
+    let process = may_have_shards.then(|| Process::begin(&spec, &mut config));
     let observer: Rc<dyn Observer> = Rc::new(match process {
-        Some(_) => Seat::of_group(spec.host, ShardId::ROOT, &spec.watch),
+        Some(_) => Seat::of_group(spec.host, ShardId::ROOT, spec.shards, &spec.watch),
         None => Seat::new(spec.host, &spec.watch),
     });
     let config = ServerConfig {

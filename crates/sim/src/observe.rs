@@ -1,37 +1,36 @@
 //! Observation: members report what they do, and the checks look at it at once.
 
+mod seat;
+mod standing;
+
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::ops::ControlFlow;
+use std::path::Path;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use quorate_api::shards::ShardId;
 use quorate_api::{Api as _, Status};
-use quorate_consensus::observer::{Appended, GroupObserver, Moment};
-use quorate_consensus::{Index, NodeId, Term};
-use quorate_keyspace::snapshot::export;
-use quorate_keyspace::{Keyspace, Spent};
+use quorate_consensus::Index;
 use quorate_node::Node;
-use quorate_node::observer::{Applied, Observer};
 use quorate_node::shards::Layout;
 
+pub use self::seat::Seat;
 use crate::check::bootstrap::Numbers;
 use crate::check::completeness::Committed;
 use crate::check::election::Elections;
 use crate::check::following::{self, Copied};
 use crate::check::log_matching::Logs;
-use crate::check::machine::{Machines, State};
-use crate::check::ownership;
+use crate::check::machine::Machines;
 use crate::check::removals::Removals;
+use crate::check::splits::{self, Owners};
 use crate::check::violation::Violation;
 use crate::client::versioned::Versioned;
-use crate::shards::name_of;
-use crate::world::HostId;
-use crate::world::rng::fold;
+use crate::cluster::DATA_DIR;
+use crate::fault::Moment;
+use crate::world::{HostId, World};
 
-const CONTENT_EVERY: u64 = 16;
 /// How many violations of one property are reported; the others follow from them.
 const TOLD_MAX: usize = 3;
 
@@ -65,23 +64,15 @@ pub struct Watch {
     /// The newest layout of the root at the last look.
     layout: RefCell<Option<Arc<Layout>>>,
     removals: RefCell<Removals>,
+    owners: RefCell<Owners>,
+    /// A parent that has taken slots back.
+    adopted: Cell<Option<ShardId>>,
     moments: RefCell<Vec<(HostId, Moment)>>,
     leased: Cell<u64>,
     most_excess: Cell<u64>,
     hashing: Cell<Hashing>,
     /// If this is set, each node that starts runs these clients.
     pub versioned: OnceCell<Rc<Versioned>>,
-}
-
-/// The connection between one member and the checks. Checks know nodes, but faults know hosts.
-#[derive(Debug)]
-pub struct Seat {
-    host: HostId,
-    /// `None` without shards.
-    group: Option<ShardId>,
-    watch: Rc<Watch>,
-    /// The member of a shard has started without a number, and has not got one since.
-    pub(crate) lacks_number: Cell<bool>,
 }
 
 /// The checks of one Raft group.
@@ -95,6 +86,9 @@ struct Checks {
     /// With shards: the highest index that was applied, and what shards copy of the state there.
     newest: u64,
     copied: Option<Copied>,
+    has_foreign: bool,
+    /// The number of the split that has made the group.
+    made_by: Option<u64>,
 }
 
 impl fmt::Debug for Watch {
@@ -170,6 +164,12 @@ impl Watch {
         all
     }
 
+    /// With shards: how many members run on `host`.
+    pub fn count_on(&self, host: HostId) -> usize {
+        let members = self.processes.borrow().get(&host).and_then(Weak::upgrade);
+        members.map_or(0, |members| members.running.borrow().len())
+    }
+
     fn statuses(&self) -> Vec<(ShardId, Status)> {
         // The learner of a split has the table of its parent, and no row in it.
         let has_own_table = |(_, it): &(ShardId, Status)| {
@@ -206,116 +206,25 @@ impl Watch {
         all.extend(self.removals.borrow().without_reason());
         all
     }
-}
 
-fn content(state: &Keyspace) -> Option<u64> {
-    let mut hash = 0;
-    let mut take = |bytes: &[u8]| {
-        hash = fold(hash, bytes);
-        ControlFlow::Continue(())
-    };
-    export(&*state.view(), &mut take).ok()?;
-    Some(hash)
-}
-
-impl Seat {
-    /// That of a node without shards.
-    pub fn new(host: HostId, watch: &Rc<Watch>) -> Self {
-        Self { host, group: None, watch: Rc::clone(watch), lacks_number: Cell::new(false) }
-    }
-
-    /// That of the member of a shard, or of the root.
-    pub fn of_group(host: HostId, group: ShardId, watch: &Rc<Watch>) -> Self {
-        Self { group: Some(group), ..Self::new(host, watch) }
-    }
-
-    /// Runs a check of this member's group.
-    fn check(&self, check: impl FnOnce(&mut Checks) -> Option<Violation>) {
-        let groups = &mut *self.watch.groups.borrow_mut();
-        let found = check(groups.entry(self.group.unwrap_or_default()).or_default());
-        let Some(mut violation) = found else { return };
-        if let Some(group) = self.group {
-            violation.evidence = format!("{}: {}", name_of(group), violation.evidence);
+    /// What is left of splits and moves now. After the faults that must end, too.
+    pub fn left_over(&self, world: &World) -> Vec<Violation> {
+        let Some(layout) = self.layout() else { return Vec::new() };
+        let mut all = Vec::from_iter(splits::ended(&layout));
+        all.extend(self.owners.borrow().differences(&layout));
+        for (host, members) in &*self.processes.borrow() {
+            let Some(members) = members.upgrade() else { continue };
+            let names = world.disk(*host).names_in(&Path::new(DATA_DIR).join("shards"));
+            let (name, running) = (world.name(*host), members.running.borrow());
+            all.extend(splits::at_rest(&layout, name, &running, &names));
         }
-        self.watch.tell(violation);
+        all
     }
 
-    /// With shards, looks at a state that no member of the group has had before.
-    fn check_newest(&self, state: &Keyspace, looks_at_keys: bool) {
-        let Some(group) = self.group else { return };
-        self.check(|checks| {
-            if state.applied() <= checks.newest {
-                return None;
-            }
-            (checks.newest, checks.copied) = (state.applied(), Some(Copied::of(state)));
-            let map = &self.watch.layout().filter(|_| looks_at_keys)?.map;
-            // A shard that is not in the map yet may have the state of its parent.
-            let is_in = group == ShardId::ROOT || map.slots(group).is_some();
-            is_in.then(|| ownership::check(map, group, state))?
-        });
-    }
-}
-
-impl GroupObserver for Seat {
-    fn voted(&self, node: NodeId, term: Term, candidate: NodeId) {
-        self.check(|checks| checks.elections.voted(node, term, candidate));
-    }
-
-    fn elected(&self, node: NodeId, term: Term, term_at: &dyn Fn(Index) -> Option<Term>) {
-        self.check(|checks| checks.elections.elected(node, term));
-        self.check(|checks| checks.committed.elected(node, term, term_at));
-    }
-
-    fn appended(&self, _: NodeId, entry: Appended) {
-        self.check(|checks| checks.logs.appended(entry));
-    }
-
-    fn at(&self, _: NodeId, moment: Moment) {
-        self.watch.moments.borrow_mut().push((self.host, moment));
-    }
-}
-
-impl Observer for Seat {
-    fn stood(&self, node: NodeId, state: &Keyspace) {
-        let held = State { digest: state.digest(), content: content(state) };
-        self.check(|checks| match self.lacks_number.take() {
-            true => checks.numbers.begins(node),
-            false => checks.numbers.goes_on(node),
-        });
-        self.check(|checks| checks.machines.stood(node, Index(state.applied()), held));
-        self.check_newest(state, true);
-    }
-
-    fn forks(&self, node: NodeId, parent: ShardId, state: &Keyspace) {
-        let held = State { digest: state.digest(), content: content(state) };
-        let of_parent = Self::of_group(self.host, parent, &self.watch);
-        of_parent.check(|checks| checks.machines.stood(node, Index(state.applied()), held));
-    }
-
-    fn leased(&self, _: NodeId) {
-        self.watch.leased.set(self.watch.leased.get() + 1);
-    }
-
-    fn turned(&self, node: NodeId, spent: Spent) {
-        self.watch.most_excess.update(|most| most.max(spent.excess));
-        if let Some(violation) = crate::check::turns::check(node, spent) {
-            self.check(|_| Some(violation));
-        }
-    }
-
-    fn applied(&self, node: NodeId, entry: Applied, state: &Keyspace) {
-        let Applied { index, term, known_in } = entry;
-        let looks = match self.watch.hashing.get() {
-            Hashing::Never => false,
-            Hashing::Sometimes => index.0.is_multiple_of(CONTENT_EVERY),
-            Hashing::Always => true,
-        };
-        let content = if looks { content(state) } else { None };
-        let held = State { digest: state.digest(), content };
-        self.check(|checks| {
-            checks.committed.applied(index, term, known_in);
-            checks.machines.applied(node, index, term, held)
-        });
-        self.check_newest(state, looks);
+    /// A violation if a parent has taken slots back. For runs in which nobody orders that.
+    pub fn adoption(&self) -> Option<Violation> {
+        let evidence =
+            format!("{} has taken the slots of a split back", self.adopted.get()?.name());
+        Some(Violation::new("never undone", evidence))
     }
 }

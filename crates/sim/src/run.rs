@@ -1,6 +1,8 @@
 //! One seed's run: a calm beginning, a time with faults ("storm"), then peace, in which the cluster
 //! must serve again.
 
+mod growing;
+
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -13,19 +15,21 @@ use crate::check::judgement::Judgement;
 use crate::check::live::Healing;
 use crate::check::versioned::{self, Clocks};
 use crate::check::violation::Violation;
-use crate::check::{following, judge, lifetime, live, panics, quiet, removed, votes, whole};
-use crate::client::operator::{Office, Request, Verdict, Vote, operator};
+use crate::check::{judge, lifetime, live, panics, quiet, removed, votes, whole};
+use crate::client::operator::{Office, Request, Reshaping, Verdict, Vote, operator};
 use crate::client::probe::{Progress, Roll, probe};
 use crate::client::versioned::Versioned;
-use crate::client::workload::session;
+use crate::client::workload::{TAGS_IN_GROWTH, session};
 use crate::client::{Clients, Trust, shards, web};
 use crate::cluster::Cluster;
 use crate::fault::kind::Tally;
-use crate::fault::{Act, Ambush, Effects, FaultKind, Plan, Step};
+use crate::fault::{Act, Ambush, Effects, FaultKind, Moment, Plan, Step};
+use crate::growth::{Growth, Way};
 use crate::history::History;
 use crate::observe::{Hashing, Watch};
 use crate::setup::{Disks, Leases, Lifetimes, Setup};
-use crate::world::{Chance, Ending, HostId, Kill, Recording, SimTime, World};
+use crate::shards::tags_of;
+use crate::world::{Chance, Ending, HostId, Kill, Listener, Recording, SimTime, World};
 
 /// At the end, sessions have this much time to finish what they have begun.
 const LAST_REPLIES: Duration = Duration::from_secs(4);
@@ -97,6 +101,7 @@ pub fn run_plan(seed: u64, setup: &Setup, plan: &Plan, recording: Recording) -> 
     run.play(setup);
     run.violations.extend(quiet::check(run.world.is_exhausted()));
     run.violations.extend(run.cluster.watch().violations());
+    run.violations.extend(run.cluster.watch().adoption());
     let leased = run.cluster.watch().leased();
     run.effects.gather(run.world, &run.cluster.hosts());
     if let Some(clients) = run.cluster.watch().versioned.get() {
@@ -154,19 +159,28 @@ struct Run<'a> {
     restarts: Chance,
     /// Faults that wait for their moment, and their place in the plan.
     waiting: Vec<(Ambush, (usize, FaultKind))>,
+    /// Hears the moments that only the logs show.
+    listener: Listener,
+    /// When the checks have last looked at the members.
+    looked: SimTime,
+    way: Option<Way>,
 }
 
 impl<'a> Run<'a> {
     fn new(world: &'a mut World, setup: &Setup, plan: &Plan) -> Self {
         let boot = Rc::clone(&setup.boot);
-        let cluster = Cluster::new(world, setup.nodes, setup.spares, boot, setup.sizes)
+        let mut cluster = Cluster::new(world, setup.nodes, setup.spares, boot, setup.sizes)
             .with_engines(setup.engines)
             .with_shards(setup.shards);
         if world.chance("content").one_in(CONTENT_SEEDS) {
             cluster.watch().set_hashing(Hashing::Always);
         }
-        let mut clients =
-            Clients::new(world.clock(), cluster.addresses()).with_shards(setup.shards);
+        let mut tags = setup.shards;
+        if setup.growth != Growth::None {
+            cluster.allow_growth();
+            tags = TAGS_IN_GROWTH;
+        }
+        let mut clients = Clients::new(world.clock(), cluster.addresses()).with_shards(tags);
         clients.names = plan.rests() < NAMES_LAST;
         clients.padding = "x".repeat(setup.padding).into();
         if setup.versioned {
@@ -181,6 +195,9 @@ impl<'a> Run<'a> {
         let agenda = numbered.map(|(number, (at, step))| ((at, number), step)).collect();
         Self {
             restarts: world.chance("restarts"),
+            listener: world.listen_for(Moment::LOGGED.map(|(_, words)| words).into()),
+            looked: SimTime::ZERO,
+            way: Way::of(setup.growth),
             numbers,
             world,
             cluster,
@@ -230,7 +247,7 @@ impl<'a> Run<'a> {
         let office = self.office.clone();
         self.list_members();
         self.world.start(host, move |env| operator(office, env));
-        if setup.shards > 0 {
+        if setup.may_have_shards() {
             for (name, main) in
                 [("admin", shards::administrator as Main), ("pub", shards::publisher)]
             {
@@ -241,6 +258,7 @@ impl<'a> Run<'a> {
             }
         }
         self.storm();
+        self.violations.extend(self.way.as_ref().and_then(Way::check));
         self.make_peace();
         self.prove_healing(setup);
     }
@@ -251,6 +269,7 @@ impl<'a> Run<'a> {
         while self.world.now() < self.ends {
             self.carry_out_due();
             self.hear_operator();
+            self.go_on_growing();
             let look = (self.world.now() + LOOK).min(self.ends);
             let next = self.agenda.first_key_value().map_or(look, |((at, _), _)| look.min(*at));
             self.pass(next);
@@ -310,7 +329,10 @@ impl<'a> Run<'a> {
                 }
                 Verdict::Voted(Vote::Given) => self.clients.now.count("a vote was given"),
                 Verdict::Voted(Vote::Taken) => self.clients.now.count("a vote was taken"),
-                Verdict::HandedOver => {}
+                Verdict::Reshaped(Reshaping::Balance) => {
+                    self.way.iter_mut().for_each(Way::has_balanced);
+                }
+                Verdict::HandedOver | Verdict::Reshaped(_) => {}
                 Verdict::Stays(host) => self.cluster.stays(host),
             }
         }
@@ -332,8 +354,11 @@ impl<'a> Run<'a> {
     fn spring(&mut self) {
         let now = self.world.now();
         self.waiting.retain(|(ambush, _)| ambush.until > now);
-        for (host, moment) in self.cluster.watch().take_moments() {
-            let due = self.waiting.iter().position(|(ambush, _)| ambush.moment == moment);
+        let logged = self.listener.take().into_iter();
+        let logged = logged.filter_map(|(host, words)| Some((host, Moment::of_words(words)?)));
+        for (host, moment) in self.cluster.watch().take_moments().into_iter().chain(logged) {
+            let is_due = |(ambush, _): &mut (Ambush, _)| ambush.is_due_at(moment);
+            let due = self.waiting.iter_mut().position(is_due);
             let Some((ambush, of)) = due.map(|due| self.waiting.remove(due)) else { continue };
             self.clients.now.count(&ambush.branch());
             self.world.note(Some(host), &format!("{moment:?}: {:?}", ambush.strike));
@@ -349,8 +374,16 @@ impl<'a> Run<'a> {
     /// moment has come that a fault may wait for.
     fn pass(&mut self, until: SimTime) {
         let (watch, waits) = (self.cluster.watch(), !self.waiting.is_empty());
-        let passed = self.world.run_until_or(until, || waits && watch.has_moments());
-        watch.look();
+        let has_come = || waits && (watch.has_moments() || self.listener.has_heard());
+        let passed = self.world.run_until_or(until, has_come);
+        if self.world.now() >= self.looked + LOOK / 2 {
+            self.looked = self.world.now();
+            if self.way.is_some() {
+                // The limit is for a few machines and a minute.
+                self.world.forget_steps();
+            }
+            watch.look();
+        }
         self.spring();
         if passed {
             return;
@@ -404,7 +437,11 @@ impl<'a> Run<'a> {
         self.office.order(Request::CheckVotes);
         let host = self.world.add_host("probe");
         let progress = Rc::new(Cell::new(Progress::default()));
-        let (clients, roll, seen) = (self.clients.clone(), self.roll.clone(), Rc::clone(&progress));
+        let (mut clients, roll) = (self.clients.clone(), self.roll.clone());
+        let (layout, seen) = (self.cluster.watch().layout(), Rc::clone(&progress));
+        if let Some(layout) = layout.filter(|layout| layout.map.count() > 0) {
+            clients.tags = tags_of(&layout.map).into();
+        }
         self.world.start(host, move |env| probe(clients, roll, env, seen));
         let (office, roll) = (self.office.clone(), self.roll.clone());
         let settled = self.wait(live::EVERYTHING, || office.is_idle());
@@ -415,7 +452,7 @@ impl<'a> Run<'a> {
         self.healing = Healing::new(asked, progress.get(), orders);
         let is_excused = before.iter().all(|(words, times)| self.world.times_said(words) > *times);
         // With shards, the group without a leader need not be the one that got the first write.
-        let lacks_leader = setup.shards > 0 && !(settled && progress.get().done);
+        let lacks_leader = setup.may_have_shards() && !(settled && progress.get().done);
         if is_excused && (self.healing.first_write.is_none() || lacks_leader) {
             return;
         }
@@ -430,9 +467,7 @@ impl<'a> Run<'a> {
         let running = gone.into_iter().filter(|host| self.world.is_up(*host));
         let running: Vec<String> = running.map(|host| self.world.name(host).to_owned()).collect();
         self.violations.extend(removed::check(running));
-        let watch = self.cluster.watch();
-        self.wait(following::WITHIN, || watch.differences().is_empty());
-        self.violations.extend(watch.differences());
+        self.prove_rest_of_shards(setup);
     }
 
     /// Waits until `done`, but at most for `limit`, and restarts nodes that have ended.

@@ -7,11 +7,12 @@ use std::time::Duration;
 use crate::cluster::{Boot, Sizes};
 use crate::engines::Engines;
 use crate::fault::{Profile, Scene};
+use crate::growth::Growth;
 use crate::world::Chance;
 
 /// The seeds below this one have no policy for members: planted bugs must be found among them.
 const POLICY_SEEDS_FROM: u64 = 400;
-/// The seeds below this one have no shards.
+/// The seeds below this one have no shards, and get none.
 const SHARDS_SEEDS_FROM: u64 = 1_000;
 
 /// The settings of a run.
@@ -38,6 +39,8 @@ pub struct Setup {
     pub policy: bool,
     /// How many shards the cluster begins with; 0: none.
     pub shards: u16,
+    /// Whether shards split and move.
+    pub growth: Growth,
     /// All nodes bootstrap the cluster together. Otherwise they join the first one.
     pub together: bool,
     /// How many bytes are added to each value. A torn write then loses more of them.
@@ -102,6 +105,7 @@ impl Setup {
             versioned: false,
             policy: false,
             shards: 0,
+            growth: Growth::None,
             together: false,
             padding: 0,
             sizes: Sizes::default(),
@@ -117,7 +121,33 @@ impl Setup {
     pub fn drawn(seed: u64, boot: Rc<Boot>) -> Self {
         let has_shards = seed >= SHARDS_SEEDS_FROM && Chance::new(seed, "has shards").one_in(3);
         let drawn = Self::without_shards(seed, boot);
-        if has_shards { drawn.with_shards(seed) } else { drawn }
+        let drawn = if has_shards { drawn.with_shards(seed) } else { drawn };
+        let grows = seed >= SHARDS_SEEDS_FROM && Chance::new(seed, "grows").one_in(3);
+        if grows { drawn.with_growth(seed) } else { drawn }
+    }
+
+    /// The same cluster with splits, more machines and moves.
+    #[must_use]
+    pub fn with_growth(self, seed: u64) -> Self {
+        let profile = if self.shards == 0 { self.profile.with_shards() } else { self.profile };
+        let nodes = self.nodes.min(5);
+        // Without a policy, a balance gives each shard three voters. Two of five disks may be
+        // damaged.
+        let policy = self.policy || nodes > 3;
+        let spares = Chance::new(seed, "growth").within(1..4);
+        Self {
+            growth: Growth::Drawn,
+            profile: profile.with_growth(),
+            nodes,
+            policy,
+            spares,
+            ..self
+        }
+    }
+
+    /// True if the cluster has shards, or may get some.
+    pub fn may_have_shards(&self) -> bool {
+        self.shards > 0 || self.growth != Growth::None
     }
 
     /// The same cluster with shards, and with the faults that need them.
@@ -174,7 +204,7 @@ impl Setup {
     /// added to the world.
     pub fn scene(&self) -> Scene {
         let scene = Scene::new(self.nodes, self.spares, self.sessions.into(), self.lease);
-        Scene { shards: self.shards, ..scene }
+        Scene { shards: self.shards, growth: self.growth, ..scene }
     }
 }
 
@@ -182,7 +212,7 @@ impl fmt::Debug for Setup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} nodes and {} spares, {} sessions{}{}{}{}{}{}, {:?}, {:?}",
+            "{} nodes and {} spares, {} sessions{}{}{}{}{}{}{}, {:?}, {:?}",
             self.nodes,
             self.spares,
             self.sessions,
@@ -195,6 +225,7 @@ impl fmt::Debug for Setup {
             if self.versioned { ", versioned keys" } else { "" },
             if self.policy { ", a policy" } else { "" },
             if self.shards > 0 { format!(", {} shards", self.shards) } else { String::new() },
+            if self.growth == Growth::None { "" } else { ", growing" },
             if self.together { ", bootstrapped together" } else { "" },
             self.sizes,
             self.engines

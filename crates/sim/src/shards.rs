@@ -14,7 +14,11 @@ pub fn tags(shards: u16) -> Vec<String> {
     if shards == 0 {
         return vec![String::new()];
     }
-    let map = ShardMap::even(shards);
+    tags_of(&ShardMap::even(shards))
+}
+
+/// For each shard of `map`, a hash tag of one of its slots.
+pub fn tags_of(map: &ShardMap) -> Vec<String> {
     let tag = |shard| {
         let mut all = (0_u32..).map(|number| format!("{{t{number}}}"));
         all.find(|tag| map.shard_of(slot(tag.as_bytes())) == shard)

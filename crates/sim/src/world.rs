@@ -42,6 +42,7 @@ use self::host::Life;
 pub use self::host::{Ending, HostId, Kill, Pause};
 use self::lane_queue::LaneQueue;
 use self::lock::lock;
+pub use self::logs::Listener;
 use self::net::{SimNet, WireControl};
 pub use self::rng::Chance;
 use self::rng::SimRng;
@@ -137,6 +138,8 @@ pub struct World {
     polls: u64,
     /// Events and polls so far.
     steps: u64,
+    /// Polls so far.
+    all_polls: u64,
 }
 
 impl fmt::Debug for World {
@@ -150,7 +153,7 @@ impl World {
     pub fn new(seed: u64, recording: Recording) -> Self {
         let shared = Arc::new(Shared::new(seed, recording));
         let executor = Executor::new(seed, Arc::clone(&shared.ready));
-        Self { shared, executor, machines: BTreeMap::new(), polls: 0, steps: 0 }
+        Self { shared, executor, machines: BTreeMap::new(), polls: 0, steps: 0, all_polls: 0 }
     }
 
     /// Adds a machine without a process. Others reach it by `name`.
@@ -364,6 +367,11 @@ impl World {
         self.steps
     }
 
+    /// How often a task was polled so far.
+    pub fn all_polls(&self) -> u64 {
+        self.all_polls
+    }
+
     /// As [`World::run_until`], for `duration` from now on.
     pub fn run_for(&mut self, duration: Duration) -> bool {
         self.run_until(self.now() + duration)
@@ -385,6 +393,7 @@ impl World {
         if let Some((task, host)) = self.executor.pick(runs) {
             lock(&self.shared.trace).count(task);
             self.polls += 1;
+            self.all_polls += 1;
             self.poll(task, host);
             self.shared.advance_to(self.now() + POLL_COST);
             if self.polls > POLLS_MAX {
@@ -573,6 +582,11 @@ impl World {
     /// The text of the trace, if it was recorded.
     pub fn trace_text(&self) -> String {
         lock(&self.shared.trace).text().to_owned()
+    }
+
+    /// Listens for log messages that have one of these `words`. There is one listener at a time.
+    pub fn listen_for(&self, words: Vec<&'static str>) -> Listener {
+        Listener::new(&self.shared, words)
     }
 
     /// Until the result is dropped, log messages of the real code on this thread go into the trace,

@@ -1,6 +1,7 @@
 //! Real nodes in the simulator, with enough seeds to see that they work there; CI runs many more
 //! with the binary.
 
+use quorate_sim::campaign::Campaign;
 use quorate_sim::engines::Engines;
 use quorate_sim::fault::{FaultKind, Plan};
 use quorate_sim::member::boot;
@@ -26,6 +27,15 @@ fn three_real_nodes_keep_their_promises() {
     }
 }
 
+#[test]
+fn three_machines_and_one_shard_grow_to_nine_and_twelve_under_faults() {
+    let campaign = Campaign { profile: Some("nine".to_owned()), ..Campaign::default() };
+    let (outcome, _) = campaign.run(0, Recording::Digest).expect("a profile");
+    assert_eq!(outcome.violations, [], "{}", campaign.command(0));
+    assert!(outcome.branches.contains_key("it ended with 9 machines, 12 shards"));
+    assert!(outcome.tally.total() > 10 && outcome.operations.0 > 300, "{outcome:#?}");
+}
+
 fn has(plan: &Plan, kinds: &[FaultKind]) -> bool {
     plan.faults.iter().any(|fault| kinds.contains(&fault.kind))
 }
@@ -35,7 +45,7 @@ type Fits = dyn Fn(&Setup, &Plan) -> bool;
 
 #[test]
 fn same_seed_gives_same_bytes_whatever_it_draws() {
-    let wanted: [(&str, &Fits); 7] = [
+    let wanted: [(&str, &Fits); 8] = [
         ("one node", &|setup, _| setup.nodes == 1),
         ("five nodes, leases", &|setup, _| setup.nodes == 5 && setup.lease),
         ("seven nodes", &|setup, _| setup.nodes == 7),
@@ -48,6 +58,10 @@ fn same_seed_gives_same_bytes_whatever_it_draws() {
         }),
         ("shards", &|setup, plan| {
             setup.shards == 2 && setup.nodes == 3 && has(plan, &[FaultKind::CutGroup])
+        }),
+        ("splits and moves", &|setup, plan| {
+            let has_both = has(plan, &[FaultKind::AtSplit]) && has(plan, &[FaultKind::AtMove]);
+            setup.shards == 0 && setup.nodes == 3 && has_both
         }),
         ("everybody rests", &|_, plan| !plan.rests().is_zero()),
     ];

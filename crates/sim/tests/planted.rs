@@ -74,7 +74,7 @@ const ELSEWHERE: &[Planted] = &[
     Planted::HealsOnOwnWord,
     Planted::LeaderCopiesNothing,
     Planted::ReadOvertakesSplit,
-    Planted::ForkOneEntryLate,
+    Planted::NoCheckAtApply,
     Planted::SlotsBackAfterTimeout,
     Planted::RemovalBeforeSplitEnds,
 ];
@@ -94,6 +94,7 @@ const PROFILES: &[&str] = &[
     "policy",
     "shards",
     "shard-members",
+    "steps",
 ];
 
 /// The promises that clients notice.
@@ -113,6 +114,9 @@ const fn place(bug: Planted) -> Place {
         Planted::ShardsKeepVotes => Place { properties: &["shard votes"], ..groups },
         Planted::LeadsStay => {
             Place { profile: Some("shard-members"), properties: &["leads"], ..groups }
+        }
+        Planted::ForkOneEntryLate => {
+            Place { profile: Some("steps"), properties: &["fork"], ..groups }
         }
         Planted::AnsweredBeforeCopy => Place { properties: &["every shard"], ..groups },
         Planted::AnswersOvertake => Place { properties: &["replies"], ..groups },

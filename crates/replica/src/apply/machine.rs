@@ -550,7 +550,7 @@ impl Machine {
 
     #[inline]
     fn check(&self, parts: &Parts<'_>, part: &Part) -> Result<(), Error> {
-        if planted::is(Planted::MisroutedWriteApplied) {
+        if planted::is(Planted::MisroutedWriteApplied) || planted::is(Planted::NoCheckAtApply) {
             return Ok(());
         }
         rights::check(&self.keyspace, &self.catalog, parts, part)

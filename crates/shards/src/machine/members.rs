@@ -160,6 +160,7 @@ async fn leave(machine: Machine, member: Member) -> bool {
     }
     member.retire().await;
     member.ask(|node| async move { node.drain_archive().await }).await;
+    tracing::info!("the member of shard {} has retired, and asks to be removed", member.shard());
     while member.end().is_none()
         && member.ask(|node| async move { node.leave_shard().await }).await.is_some()
     {

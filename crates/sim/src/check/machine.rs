@@ -56,6 +56,18 @@ impl Machines {
             let evidence = format!("node {} applied {index} after {last:?}", node.0);
             return Some(Violation::new("state machine safety", evidence));
         }
+        self.inherited(node, index, term, state)
+    }
+
+    /// The same for a member of a group that has forked from this one, or will. Its number may be
+    /// that of a member here.
+    pub fn inherited(
+        &mut self,
+        node: NodeId,
+        index: Index,
+        term: Term,
+        state: State,
+    ) -> Option<Violation> {
         let first = *self.terms.entry(index).or_insert(term);
         if first != term {
             let evidence =
@@ -70,7 +82,8 @@ impl Machines {
         self.states.get(&index).map(|first| first.state.digest)
     }
 
-    fn compare(&mut self, node: NodeId, index: Index, state: State) -> Option<Violation> {
+    /// `node` has this state at `index`.
+    pub fn compare(&mut self, node: NodeId, index: Index, state: State) -> Option<Violation> {
         let first = self.states.entry(index).or_insert(First { node, state });
         first.state.content = first.state.content.or(state.content);
         let differs = first.state.digest != state.digest

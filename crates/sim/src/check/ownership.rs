@@ -1,21 +1,22 @@
-//! No Raft group holds a key that the root's map gives to another one (`docs/decisions/0071`).
+//! No Raft group holds a key outside the slots of its own record (`docs/decisions/0071`).
 //!
 //! A read that the wrong shard answers leaves no trace in a state. It finds nothing, which the
-//! checks of the history notice.
+//! checks of the history notice. The foreign keys of a split are hidden until their removal has
+//! ended, so whatever that has missed is found then.
 
-use quorate_api::shards::{ShardId, ShardMap};
+use quorate_api::shards::{ShardId, Slots};
 use quorate_api::slot::slot;
 use quorate_api::{OwnedCall, Reply};
 use quorate_keyspace::{Budget, Keyspace, Read};
 
 use super::violation::Violation;
 
-/// Judges a state of `group`.
-pub fn check(map: &ShardMap, group: ShardId, state: &Keyspace) -> Option<Violation> {
+/// Judges a state of `group`, which has these `slots` there.
+pub fn check(group: ShardId, slots: &Slots, state: &Keyspace) -> Option<Violation> {
     let wrong = |what: String| {
         Some(Violation::new("ownership", format!("at {} it has {what}", state.applied())))
     };
-    let has_databases = group == ShardId::FIRST || map.count() == 0;
+    let has_databases = group <= ShardId::FIRST && slots.count() > 0;
     if let Some(other) = state.databases().iter().find(|it| it.db != 0 && !has_databases) {
         return wrong(format!("keys in database {}", other.db));
     }
@@ -24,6 +25,6 @@ pub fn check(map: &ShardMap, group: ShardId, state: &Keyspace) -> Option<Violati
     let Ok(Read::Reply(Reply::Array(keys))) = read else {
         return wrong(format!("no list of its keys: {read:?}"));
     };
-    let is_own = |key: &Reply| matches!(key, Reply::Bulk(key) if map.shard_of(slot(key)) == group);
+    let is_own = |key: &Reply| matches!(key, Reply::Bulk(key) if slots.contains(slot(key)));
     wrong(format!("the key {:?}", keys.iter().find(|key| !is_own(key))?))
 }

@@ -29,6 +29,9 @@ const RETRY: Duration = Duration::from_millis(300);
 /// is given up.
 const ATTEMPTS_MAX: u32 = 8;
 
+/// So many changes of the shards wait, and each is tried so often.
+const RESHAPINGS_MAX: usize = 3;
+
 /// A node is not a member if this many answers in a row say so.
 const ABSENT: u32 = 12;
 
@@ -48,6 +51,19 @@ pub enum Vote {
     Given,
     /// It loses it.
     Taken,
+}
+
+/// A change of the shards.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reshaping {
+    /// Split until there are so many.
+    Grow(u16),
+    /// Give this slot a shard of its own.
+    SplitSlot(u16),
+    /// Cancel the split under way.
+    Cancel,
+    /// Spread the shards over the machines.
+    Balance,
 }
 
 /// An order to the operator.
@@ -89,6 +105,8 @@ pub enum Request {
     Forget(String),
     /// Transfer leadership, to the member with this name or to any suitable one.
     Transfer(Option<String>),
+    /// Change the shards, if that is possible soon.
+    Reshape(Reshaping),
 }
 
 /// The result of an order.
@@ -104,6 +122,8 @@ pub enum Verdict {
     Voted(Vote),
     /// Leadership was transferred.
     HandedOver,
+    /// A change of the shards was accepted.
+    Reshaped(Reshaping),
     /// It is still a member.
     Stays(HostId),
 }
@@ -128,11 +148,16 @@ pub struct Office {
 }
 
 impl Office {
-    /// Adds an order. A transfer of leadership is meant for now or never, so at most one of them
-    /// waits.
+    /// Adds an order. A transfer of leadership and a change of the shards are meant for now or
+    /// never, so few of them wait.
     pub fn order(&self, request: Request) {
         let is_transfer = |request: &Request| matches!(request, Request::Transfer(_));
         if is_transfer(&request) && self.orders.borrow().iter().any(is_transfer) {
+            return;
+        }
+        let is_of_shards = |request: &&Request| matches!(request, Request::Reshape(_));
+        let waiting = self.orders.borrow().iter().filter(is_of_shards).count();
+        if is_of_shards(&&request) && waiting >= RESHAPINGS_MAX {
             return;
         }
         self.orders.borrow_mut().push_back(request);
@@ -214,6 +239,7 @@ async fn carry_out(request: &Request, env: &Env, office: &Office) -> Option<Verd
             let done = matches!(ask_anyone(env, office, &words).await, Answer::Done);
             return done.then_some(Verdict::HandedOver);
         }
+        Request::Reshape(order) => return reshape(env, office, *order).await,
         Request::Forget(name) => {
             forget(env, office, name).await;
             return None;
@@ -258,6 +284,24 @@ async fn carry_out(request: &Request, env: &Env, office: &Office) -> Option<Verd
         }
         env.clock.sleep(RETRY).await;
     }
+}
+
+/// The checks follow the root's layout, so the outcome need not be certain.
+async fn reshape(env: &Env, office: &Office, order: Reshaping) -> Option<Verdict> {
+    let words = match order {
+        Reshaping::Grow(shards) => format!("GROW {shards} FORCE"),
+        Reshaping::SplitSlot(slot) => format!("SPLIT {slot}"),
+        Reshaping::Cancel => "CANCEL".to_owned(),
+        Reshaping::Balance => "BALANCE".to_owned(),
+    };
+    for _ in 0..RESHAPINGS_MAX {
+        match ask_anyone(env, office, &Vec::from_iter(words.split(' '))).await {
+            Answer::Done | Answer::Members(_) => return Some(Verdict::Reshaped(order)),
+            Answer::Unknown => break,
+            Answer::Refused(_) | Answer::NotApplied => env.clock.sleep(RETRY).await,
+        }
+    }
+    None
 }
 
 /// Repeats the order until the new node has a vote: instead of the old one, or beside it if that

@@ -14,6 +14,8 @@ use crate::world::SimTime;
 
 /// The probe's session number.
 const SESSION: u32 = 1_000;
+/// Each node is asked for so many shards. The next one goes on with others.
+const SHARDS_MAX: usize = 12;
 /// The pause between two attempts.
 const RETRY: Duration = Duration::from_millis(50);
 
@@ -84,7 +86,8 @@ pub fn probe(clients: Clients, roll: Roll, env: Env, progress: Rc<Cell<Progress>
                 env.clock.sleep(RETRY).await;
                 continue;
             };
-            for tag in clients.tags.iter() {
+            let count = clients.tags.len().min(SHARDS_MAX);
+            for tag in clients.tags.iter().cycle().skip(served.len() * count).take(count) {
                 let (key, there) =
                     (probe_key(&format!("{}{tag}", served.len())), || roll.has(&node));
                 let mut attempt = 0;

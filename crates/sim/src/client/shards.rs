@@ -82,7 +82,7 @@ impl Client {
 
     /// A connection to any node.
     async fn connect(&self) -> Option<Connection> {
-        Connection::open(&self.env, self.pick(&self.clients.nodes)?, 0, Trust::Quorum).await
+        Connection::open(&self.env, self.pick(self.clients.addresses())?, 0, Trust::Quorum).await
     }
 
     async fn ask(&self, connection: &mut Connection, words: &[&str]) -> Option<Frame> {

@@ -125,7 +125,7 @@ struct Session {
 
 /// The main task of session `number`.
 pub fn session(clients: Clients, number: u32, trust: Trust, env: Env) -> Task {
-    let node = usize::try_from(env.rng.below(clients.nodes.len().max(1) as u64)).unwrap_or(0);
+    let node = usize::try_from(env.rng.below(clients.addresses().len().max(1) as u64)).unwrap_or(0);
     let (seen, connection) = (BTreeMap::new(), None);
     let session = Session { number, trust, clients, env, values: 0, seen, node, connection };
     Box::pin(session.run())
@@ -179,8 +179,8 @@ impl Session {
     /// The present connection, or a new one to the next node.
     async fn connected(&mut self) -> Option<&mut Connection> {
         if self.connection.is_none() {
-            self.node = (self.node + 1) % self.clients.nodes.len().max(1);
-            let addr = self.clients.nodes.get(self.node).cloned()?;
+            self.node = (self.node + 1) % self.clients.addresses().len().max(1);
+            let addr = self.clients.addresses().get(self.node).cloned()?;
             self.connection = Connection::open(&self.env, &addr).await;
         }
         self.connection.as_mut()

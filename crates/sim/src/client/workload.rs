@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use quorate_api::slot::slot;
 use quorate_env::tasks::Task;
 use quorate_env::{Env, Mono};
 
@@ -16,7 +17,7 @@ use super::{Clients, Trust};
 use crate::check::model::EXPIRES;
 use crate::check::witness;
 use crate::history::{Command, Key, OperationId, Outcome, Reply, Value};
-use crate::shards::in_database;
+use crate::shards::{in_database, tags};
 
 /// How long the keys of a round are used.
 const ROUND: Duration = Duration::from_secs(4);
@@ -52,6 +53,18 @@ pub(super) fn register(clients: &Clients, env: &Env) -> Key {
     format!("{}{tag}{}", witness::REGISTERS, env.rng.below(REGISTERS)).into()
 }
 
+/// In a cluster that grows, clients have the tags of an even map of so many shards. They stay the
+/// same, whatever the real map becomes.
+pub const TAGS_IN_GROWTH: u16 = 4;
+
+/// In a cluster that grows: the slots of the keys that live as long as the run.
+pub fn busy_slots() -> Vec<u16> {
+    let tags = tags(TAGS_IN_GROWTH);
+    let counters = (0..COUNTERS).map(|number| format!("{}{number}", witness::COUNTERS));
+    let keys = tags.first().into_iter().chain(tags.last()).cloned().chain(counters);
+    keys.map(|key| slot(key.as_bytes())).collect()
+}
+
 /// One client.
 #[derive(Debug)]
 struct Session {
@@ -74,11 +87,11 @@ pub fn session(clients: Clients, number: u32, trust: Trust, env: Env) -> Task {
 
 impl Session {
     async fn run(mut self) {
-        let mut node = self.env.rng.below(self.clients.nodes.len().max(1) as u64);
+        let mut node = self.env.rng.below(self.clients.addresses().len().max(1) as u64);
         while !self.clients.stopping.get() {
-            node = (node + 1) % self.clients.nodes.len().max(1) as u64;
+            node = (node + 1) % self.clients.addresses().len().max(1) as u64;
             let index = usize::try_from(node).unwrap_or(0);
-            let Some(addr) = self.clients.nodes.get(index).cloned() else { return };
+            let Some(addr) = self.clients.addresses().get(index).cloned() else { return };
             if let Some(connection) =
                 Connection::open(&self.env, &addr, self.number, self.trust).await
             {

@@ -9,7 +9,7 @@ use quorate_node::shards::directory_of;
 use super::ambush::{Ambush, Strike};
 use super::area;
 use super::partition::Link;
-use crate::client::operator::Office;
+use crate::client::operator::{Office, Reshaping};
 use crate::cluster::{Cluster, DATA_DIR};
 use crate::world::net::Label;
 use crate::world::{Chance, HostId, Kill, Pause, World};
@@ -107,13 +107,15 @@ pub enum Order {
     Demote(HostId),
     /// Transfer leadership, to the node on this host or to any suitable one.
     Transfer(Option<HostId>),
+    /// Change the shards.
+    Shards(Reshaping),
 }
 
 impl Act {
     /// The hosts that it affects.
     pub fn hosts(&self) -> Vec<HostId> {
         match self {
-            Self::Rest(_) | Self::Order(Order::Transfer(None)) => Vec::new(),
+            Self::Rest(_) | Self::Order(Order::Transfer(None) | Order::Shards(_)) => Vec::new(),
             Self::Cut(links)
             | Self::Heal(links)
             | Self::CutGroup(_, links)
@@ -121,11 +123,12 @@ impl Act {
                 links.iter().flat_map(|(from, to)| [*from, *to]).collect()
             }
             Self::Wait(Ambush { strike, .. }) => match strike {
-                Strike::Deafen(hosts) | Strike::Delay(hosts, _) | Strike::PowerOffAll(hosts) => {
-                    hosts.clone()
-                }
+                Strike::Deafen(hosts)
+                | Strike::Isolate(hosts)
+                | Strike::Delay(hosts, _)
+                | Strike::PowerOffAll(hosts) => hosts.clone(),
                 Strike::Cut(links) => links.iter().flat_map(|(from, to)| [*from, *to]).collect(),
-                Strike::PowerOff => Vec::new(),
+                Strike::PowerOff | Strike::PowerOffAfter(_) | Strike::FailSync => Vec::new(),
             },
             Self::BreakBetween(one, two)
             | Self::BreakLate(one, two, _)

@@ -3,10 +3,8 @@
 
 use std::time::Duration;
 
-use quorate_consensus::observer::Moment;
-
-use super::Act;
 use super::partition::{self, Link};
+use super::{Act, Moment};
 use crate::world::{HostId, Kill, SimTime};
 
 /// About the time that a message takes to another host.
@@ -17,6 +15,8 @@ const UNDER_WAY: Duration = Duration::from_millis(2);
 pub struct Ambush {
     /// The moment.
     pub moment: Moment,
+    /// How often it lets that moment pass first. A step comes to the leader before the others.
+    pub skips: u64,
     /// How long after that moment it happens.
     pub after: Duration,
     /// What happens.
@@ -41,6 +41,12 @@ pub enum Strike {
     PowerOff,
     /// The power of all of these fails.
     PowerOffAll(Vec<HostId>),
+    /// It is cut off from these hosts, in both directions.
+    Isolate(Vec<HostId>),
+    /// Its power fails after this many disk operations.
+    PowerOffAfter(u64),
+    /// Its next sync fails.
+    FailSync,
 }
 
 impl Strike {
@@ -52,11 +58,24 @@ impl Strike {
             Self::Delay(..) => "answers are late",
             Self::PowerOff => "the power of one fails",
             Self::PowerOffAll(_) => "the power of all fails",
+            Self::Isolate(_) => "cut off",
+            Self::PowerOffAfter(_) => "the power fails at a disk operation",
+            Self::FailSync => "a sync fails",
         }
     }
 }
 
 impl Ambush {
+    /// `moment` has come. True if this is the one that it waits for.
+    pub fn is_due_at(&mut self, moment: Moment) -> bool {
+        if moment != self.moment {
+            return false;
+        }
+        let skips = self.skips;
+        self.skips = skips.saturating_sub(1);
+        skips == 0
+    }
+
     /// The branch that counts as reached when it happens.
     pub fn branch(&self) -> String {
         format!("ambush at {:?}: {}", self.moment, self.strike.name())
@@ -79,6 +98,11 @@ impl Ambush {
                     (end, Act::HastenLinks(host, *factor)),
                 ];
             }
+            Strike::Isolate(others) => partition::around(host, others),
+            Strike::PowerOffAfter(ahead) => {
+                return vec![(begin, Act::FailPowerAfter(host, *ahead))];
+            }
+            Strike::FailSync => return vec![(begin, Act::FailSyncs(host, 1))],
             Strike::PowerOff => return power_off(host).into(),
             Strike::PowerOffAll(hosts) => {
                 return hosts.iter().copied().flat_map(power_off).collect();

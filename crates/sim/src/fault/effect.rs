@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::kind::{FaultKind, Tally};
 use super::plan::Step;
-use crate::client::operator::{Leaving, Verdict, Vote};
+use crate::client::operator::{Leaving, Reshaping, Verdict, Vote};
 use crate::world::disk::Struck;
 use crate::world::{HostId, World};
 
@@ -52,6 +52,10 @@ impl Effects {
             Verdict::Voted(Vote::Given) => FaultKind::PromoteNode,
             Verdict::Voted(Vote::Taken) => FaultKind::DemoteNode,
             Verdict::HandedOver => FaultKind::Transfer,
+            Verdict::Reshaped(Reshaping::Grow(_)) => FaultKind::Grow,
+            Verdict::Reshaped(Reshaping::SplitSlot(_)) => FaultKind::SplitSlot,
+            Verdict::Reshaped(Reshaping::Cancel) => FaultKind::CancelSplit,
+            Verdict::Reshaped(Reshaping::Balance) => FaultKind::Balance,
             Verdict::Stays(_) => return,
         });
     }

@@ -122,6 +122,18 @@ kinds! {
     /// With shards: the directory of one shard disappears. Only a minority of the disks is
     /// affected.
     LoseShard,
+    /// The cluster grows to more shards, also from none.
+    Grow,
+    /// One slot with much traffic gets a shard of its own.
+    SplitSlot,
+    /// A split is cancelled.
+    CancelSplit,
+    /// The shards are spread over the machines.
+    Balance,
+    /// A fault comes right after a step of a split.
+    AtSplit,
+    /// A fault comes right after a step of a move.
+    AtMove,
     /// A process ended by itself (it is started again).
     Exit,
 }
@@ -137,7 +149,12 @@ impl FaultKind {
 
     /// True for kinds that only a cluster with shards can have.
     pub fn needs_shards(self) -> bool {
-        matches!(self, Self::CutGroup | Self::LoseShard)
+        matches!(self, Self::CutGroup | Self::LoseShard) || self.is_of_growth()
+    }
+
+    /// True for kinds that only a cluster that grows can have.
+    pub fn is_of_growth(self) -> bool {
+        (Self::Grow..=Self::AtMove).contains(&self)
     }
 
     /// True for kinds that make a clock wrong.

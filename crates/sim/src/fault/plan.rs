@@ -1,16 +1,19 @@
 //! The plan: the faults of a run and their times, chosen from the seed before the run begins.
 
+mod growth;
+
 use std::time::Duration;
 
 use quorate_api::shards::ShardId;
-use quorate_consensus::observer::Moment;
 
 use super::act::{Act, Order};
 use super::ambush::{Ambush, Strike};
 use super::kind::FaultKind;
+use super::moment::Moment;
 use super::partition::{self, Link};
 use super::profile::Profile;
 use super::scene::Scene;
+use crate::growth::Growth;
 use crate::world::{Chance, HostId, Kill, Pause, SimTime};
 
 /// The faults of a run and their times.
@@ -39,14 +42,18 @@ impl Plan {
         let kinds = profile.draw_kinds(chance);
         // Each seed has its own pace: some have few faults, some many in quick succession.
         let haste = u32::try_from(chance.within(1..6)).unwrap_or(1);
+        let haste = if matches!(scene.growth, Growth::To(_)) { 1 } else { haste };
         let spares = scene.spares.iter().rev().copied().collect();
         let removable = scene.nodes.len().saturating_sub(1) / 2;
-        let (demoted, acts) = (Vec::new(), Vec::new());
-        let mut drawing = Drawing { chance, scene, profile, spares, removable, demoted, acts };
+        let (demoted, acts, shards) = (Vec::new(), Vec::new(), scene.shards);
+        let mut drawing =
+            Drawing { chance, scene, profile, spares, removable, demoted, shards, acts };
         let mut faults = Vec::new();
         let mut at = begins;
         while at < ends {
-            if let Some(kind) = drawing.chance.pick(&kinds).copied() {
+            // Whatever kinds the seed has left out, a cluster that grows has a split.
+            let first = (scene.growth == Growth::Drawn && at == begins).then_some(FaultKind::Grow);
+            if let Some(kind) = first.or_else(|| drawing.chance.pick(&kinds).copied()) {
                 drawing.draw(at, kind);
                 let mut acts = std::mem::take(&mut drawing.acts);
                 acts.retain(|(at, _)| *at < ends);
@@ -98,6 +105,7 @@ impl Step {
         match self.kind {
             FaultKind::LoseSector => matches!(self.act, Act::LoseSector(_)),
             FaultKind::LoseShard => matches!(self.act, Act::LoseShard(..)),
+            FaultKind::Balance | FaultKind::AtMove => !matches!(self.act, Act::Enlist(_)),
             FaultKind::FailRead | FaultKind::PowerAtRecovery | FaultKind::PowerAtOperation => false,
             _ => true,
         }
@@ -114,6 +122,8 @@ struct Drawing<'a> {
     removable: usize,
     /// Hosts of nodes that were told to give up their votes.
     demoted: Vec<HostId>,
+    /// How many shards there are when all orders so far are carried out.
+    shards: u16,
     acts: Vec<(SimTime, Act)>,
 }
 
@@ -125,7 +135,12 @@ impl Drawing<'_> {
     fn draw(&mut self, at: SimTime, kind: FaultKind) {
         // Spare hosts are affected, too, but less often.
         let all = self.scene.all_nodes();
-        let hosts = if self.chance.one_in(4) { &all } else { &self.scene.nodes };
+        let is_any = self.chance.one_in(if self.scene.growth == Growth::None { 4 } else { 2 });
+        let hosts = if is_any || matches!(self.scene.growth, Growth::To(_)) {
+            &all
+        } else {
+            &self.scene.nodes
+        };
         let Some(host) = self.chance.pick(hosts).copied() else { return };
         let lasting = self.chance.duration(self.profile.lasting.clone());
         let over = at + lasting;
@@ -138,12 +153,7 @@ impl Drawing<'_> {
                 let ahead = self.chance.within(1..200);
                 self.add(at, Act::FailPowerAfter(host, ahead));
             }
-            FaultKind::PowerAtRecovery => {
-                self.add(at, Act::Kill(host, Kill::Power));
-                let ahead = self.chance.within(1..60);
-                self.add(over, Act::FailPowerAfter(host, ahead));
-                self.add(over, Act::Start(host));
-            }
+            FaultKind::PowerAtRecovery => self.fail_recovery(at, over, host),
             FaultKind::Isolate
             | FaultKind::CutOneWay
             | FaultKind::Deafen
@@ -177,9 +187,7 @@ impl Drawing<'_> {
             | FaultKind::LateAnswers
             | FaultKind::SplitAtChange
             | FaultKind::PowerAtChange
-            | FaultKind::PowerAtCut => {
-                self.ambush(at, over, kind);
-            }
+            | FaultKind::PowerAtCut => self.ambush(at, over, kind),
             FaultKind::AddNode
             | FaultKind::RemoveNode
             | FaultKind::ReplaceNode
@@ -189,12 +197,22 @@ impl Drawing<'_> {
             | FaultKind::Transfer => self.members(at, host, kind),
             FaultKind::CutGroup => self.cut_group(at, over, host),
             FaultKind::LoseShard => self.lose_shard(at, over),
+            FaultKind::Grow | FaultKind::SplitSlot | FaultKind::CancelSplit => self.split(at, kind),
+            FaultKind::Balance => self.balance(at),
+            FaultKind::AtSplit | FaultKind::AtMove => self.ambush_step(at, over, kind),
             FaultKind::Exit => {}
         }
     }
 
     fn crash(&mut self, at: SimTime, over: SimTime, host: HostId, how: Kill) {
         self.add(at, Act::Kill(host, how));
+        self.add(over, Act::Start(host));
+    }
+
+    fn fail_recovery(&mut self, at: SimTime, over: SimTime, host: HostId) {
+        self.add(at, Act::Kill(host, Kill::Power));
+        let ahead = self.chance.within(1..60);
+        self.add(over, Act::FailPowerAfter(host, ahead));
         self.add(over, Act::Start(host));
     }
 
@@ -208,7 +226,8 @@ impl Drawing<'_> {
     /// Some pauses last minutes, some hours. After a while, nothing new happens on the other nodes.
     /// So for most of a long pause they rest, too, which takes no computing time.
     fn pause(&mut self, at: SimTime, lasting: Duration, host: HostId, what: Pause) {
-        if !self.chance.one_in(LONG_PAUSE_ONE_IN) {
+        // After a rest, clients repeat no named write. One rest would decide that for a long run.
+        if !self.chance.one_in(LONG_PAUSE_ONE_IN) || matches!(self.scene.growth, Growth::To(_)) {
             return self.add(at, Act::Pause(host, lasting, what));
         }
         let (least, most) = *self.chance.pick(&LONG_PAUSES).unwrap_or(&LONG_PAUSES[0]);
@@ -290,7 +309,7 @@ impl Drawing<'_> {
 
     /// A number from `least` up to that of the last shard.
     fn shard(&mut self, least: u64) -> ShardId {
-        let number = self.chance.within(least..u64::from(self.scene.shards) + 1);
+        let number = self.chance.within(least..u64::from(self.shards).max(least) + 1);
         ShardId(u16::try_from(number).unwrap_or(0))
     }
 
@@ -447,7 +466,7 @@ impl Drawing<'_> {
         };
         let after = Duration::from_micros(self.chance.below(most));
         let lasting = over - at;
-        self.add(at, Act::Wait(Ambush { moment, after, strike, lasting, until }));
+        self.add(at, Act::Wait(Ambush { moment, skips: 0, after, strike, lasting, until }));
     }
 
     fn members(&mut self, at: SimTime, host: HostId, kind: FaultKind) {
@@ -548,9 +567,9 @@ mod tests {
 
     #[test]
     fn every_kind_is_drawn_by_some_seed() {
-        let scene = Scene { shards: 2, ..Scene::new(5, 2, 4, false) };
+        let scene = Scene { shards: 2, growth: Growth::Drawn, ..Scene::new(5, 2, 4, false) };
         let drawn = |seed| {
-            let profile = Profile::all().with_shards();
+            let profile = Profile::all().with_shards().with_growth();
             let plan = Plan::draw(&mut Chance::new(seed, "plan"), &profile, &scene);
             plan.faults.into_iter().map(|fault| fault.kind)
         };

@@ -229,6 +229,28 @@ impl Profile {
         Self { kinds, left_out_in_ten: 0..2, storm, ..Self::first() }.with_shards()
     }
 
+    /// For a short time, splits and moves with faults right after their steps.
+    pub fn steps() -> Self {
+        let kinds = vec![FaultKind::Kill, FaultKind::Isolate, FaultKind::RemoveNode];
+        let lasting = Duration::from_millis(50)..Duration::from_secs(2);
+        let every = Duration::from_secs(1)..Duration::from_secs(4);
+        let mut profile = Self { kinds, lasting, every, ..Self::groups() }.with_growth();
+        profile.kinds.push(FaultKind::CutGroup);
+        profile
+    }
+
+    /// Faults for a long run of many machines. They end when it has reached its goal.
+    pub fn long_growth() -> Self {
+        let mut profile = Self::first();
+        // These would stop most of the cluster for most of the time.
+        profile.kinds.retain(|it| ![FaultKind::PowerOffAll, FaultKind::CutAtRandom].contains(it));
+        profile.kinds.extend([FaultKind::FailSync, FaultKind::Split, FaultKind::CutGroup]);
+        profile.kinds.extend([[FaultKind::AtSplit; 4], [FaultKind::AtMove; 4]].concat());
+        let storm = Duration::from_mins(20)..Duration::from_mins(21);
+        let lasting = Duration::from_millis(50)..Duration::from_secs(4);
+        Self { left_out_in_ten: 0..1, storm, lasting, ..profile }
+    }
+
     /// No faults, for the same time.
     pub fn calm() -> Self {
         Self { kinds: Vec::new(), ..Self::first() }
@@ -260,6 +282,24 @@ impl Profile {
     pub fn with_shards(mut self) -> Self {
         self.kinds.extend([FaultKind::CutGroup; 5]);
         self.kinds.extend([FaultKind::LoseShard; 2]);
+        self
+    }
+
+    /// Adds the orders that change the shards, and the faults that wait for their steps.
+    #[must_use]
+    pub fn with_growth(mut self) -> Self {
+        // They are about a third of all.
+        let times = self.kinds.len().div_ceil(20);
+        for (kind, weight) in [
+            (FaultKind::Grow, 1),
+            (FaultKind::SplitSlot, 1),
+            (FaultKind::CancelSplit, 1),
+            (FaultKind::Balance, 1),
+            (FaultKind::AtSplit, 4),
+            (FaultKind::AtMove, 3),
+        ] {
+            self.kinds.extend(std::iter::repeat_n(kind, weight * times));
+        }
         self
     }
 

@@ -1,5 +1,6 @@
 //! Scenes: the hosts that a plan can affect.
 
+use crate::growth::Growth;
 use crate::world::HostId;
 
 /// The hosts of a run. Their numbers are right if the cluster is the first thing that was added to
@@ -16,6 +17,8 @@ pub struct Scene {
     pub lease: bool,
     /// How many shards there are at first.
     pub shards: u16,
+    /// Who orders splits and moves.
+    pub growth: Growth,
 }
 
 impl Scene {
@@ -32,6 +35,7 @@ impl Scene {
             clients: clients.into(),
             lease,
             shards: 0,
+            growth: Growth::None,
         }
     }
 

@@ -13,6 +13,7 @@ use quorate_node::shards::{ShardStarter, Starting};
 use quorate_node::{Config, Node, StartError};
 
 use crate::check::whole;
+use crate::cluster::NodeSpec;
 use crate::observe::{Members, Seat, Watch};
 use crate::world::HostId;
 use crate::world::net::Labelled;
@@ -27,16 +28,18 @@ thread_local! {
 pub(super) struct Process {
     number: u64,
     host: HostId,
+    first_shards: u16,
     watch: Rc<Watch>,
     pub(super) members: Rc<Members>,
 }
 
 impl Process {
     /// From now on, the members of shards that are started with `config` are observed.
-    pub(super) fn begin(host: HostId, watch: &Rc<Watch>, config: &mut Config) -> Rc<Self> {
+    pub(super) fn begin(spec: &NodeSpec, config: &mut Config) -> Rc<Self> {
         let number = LAST_NUMBER.replace(LAST_NUMBER.get() + 1);
+        let (host, first_shards, watch) = (spec.host, spec.shards, Rc::clone(&spec.watch));
         let members = watch.members_on(host);
-        let process = Rc::new(Self { number, host, watch: Rc::clone(watch), members });
+        let process = Rc::new(Self { number, host, first_shards, watch, members });
         PROCESSES.with_borrow_mut(|all| all.insert(number, Rc::downgrade(&process)));
         config.shard_starter = Some(Arc::new(Starter(number)));
         process
@@ -70,7 +73,8 @@ impl ShardStarter for Starter {
         let shard = ShardId(config.sharding.shard());
         let env = Env { net: Arc::new(Labelled(Arc::clone(&env.net), shard.0)), ..env.clone() };
         Box::pin(async move {
-            let seat = Rc::new(Seat::of_group(process.host, shard, &process.watch));
+            let Process { host, first_shards, watch, .. } = &*process;
+            let seat = Rc::new(Seat::of_group(*host, shard, *first_shards, watch));
             let observer = Rc::<Seat>::clone(&seat);
             let started = Node::start_async_observed(&env, config, Some(observer)).await;
             match &started {

@@ -26,7 +26,7 @@ use quorate_env::{Disk, DiskFile, OpenMode};
 
 pub use self::control::{DiskControl, DiskCopy};
 use self::device::Device;
-pub use self::device::Struck;
+pub use self::device::{Failure, Struck};
 use self::file::SimFile;
 use super::host::{HostId, Life};
 use super::lock::lock;
@@ -55,6 +55,7 @@ impl Shared {
         let device = disks.hosts.get_mut(&life.host).ok_or(io::ErrorKind::NotFound)?;
         device.operations += 1;
         self.detail(Some(life.host), what);
+        device.strike_if_aimed_at(what)?;
         if device.power_fails_at != Some(device.operations) {
             return operation(device);
         }

@@ -2,6 +2,7 @@
 
 use std::any::Any;
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -35,7 +36,13 @@ impl Ready {
             }
             index -= tasks.len();
         }
-        Some(self.hosts.get_mut(&host?)?.remove(index))
+        let Entry::Occupied(mut tasks) = self.hosts.entry(host?) else { return None };
+        let task = tasks.get_mut().remove(index);
+        // Otherwise each step would take longer with each host.
+        if tasks.get().is_empty() {
+            tasks.remove();
+        }
+        Some(task)
     }
 
     fn add(&mut self, host: HostId, task: u64) {

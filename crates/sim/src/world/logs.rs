@@ -9,6 +9,7 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::subscriber::{DefaultGuard, Interest};
 use tracing::{Event, Level, Metadata, Subscriber};
 
+use super::host::HostId;
 use super::lock::lock;
 use super::shared::Shared;
 use super::trace::Recording;
@@ -28,6 +29,32 @@ pub(crate) fn capture(shared: &Arc<Shared>) -> DefaultGuard {
     let recording = lock(&shared.trace).recording();
     let (spans, entered) = Default::default();
     tracing::subscriber::set_default(Logs { shared: Arc::clone(shared), recording, spans, entered })
+}
+
+/// Hears chosen messages, while logs are captured.
+pub struct Listener(Arc<Shared>);
+
+impl fmt::Debug for Listener {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Listener")
+    }
+}
+
+impl Listener {
+    pub(crate) fn new(shared: &Arc<Shared>, awaited: Vec<&'static str>) -> Self {
+        *lock(&shared.awaited) = awaited;
+        Self(Arc::clone(shared))
+    }
+
+    /// True if [`Listener::take`] has something.
+    pub fn has_heard(&self) -> bool {
+        !lock(&self.0.heard).is_empty()
+    }
+
+    /// The awaited words that have come since the last call, and their hosts.
+    pub fn take(&self) -> Vec<(HostId, &'static str)> {
+        std::mem::take(&mut *lock(&self.0.heard))
+    }
 }
 
 struct Line {
@@ -93,6 +120,9 @@ impl Subscriber for Logs {
         lock(&self.shared.trace).log(self.shared.now(), host, &line.text);
         if *metadata.level() <= Level::INFO {
             self.shared.count(&line.message);
+            let awaited = lock(&self.shared.awaited);
+            let words = awaited.iter().copied().find(|words| line.message.contains(words));
+            lock(&self.shared.heard).extend(host.zip(words));
         }
     }
 

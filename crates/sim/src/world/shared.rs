@@ -37,6 +37,10 @@ pub(crate) struct Shared {
     pub(crate) trace: Mutex<Trace>,
     /// The log messages of the real code, and how often each came.
     pub(crate) said: Mutex<BTreeMap<String, u64>>,
+    /// Parts of messages that somebody waits for.
+    pub(crate) awaited: Mutex<Vec<&'static str>>,
+    /// Those that have come, with their hosts.
+    pub(crate) heard: Mutex<Vec<(HostId, &'static str)>>,
     pub(crate) ready: Arc<Mutex<Ready>>,
 }
 
@@ -54,6 +58,8 @@ impl Shared {
             current: Mutex::default(),
             trace: Mutex::new(Trace::new(seed, recording)),
             said: Mutex::default(),
+            awaited: Mutex::default(),
+            heard: Mutex::default(),
             ready: Arc::default(),
         }
     }

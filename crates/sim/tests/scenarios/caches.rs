@@ -15,6 +15,7 @@ use quorate_sim::resp::{Frame, Reader, encode_request};
 use quorate_sim::world::Kill;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use crate::growth_faults::{grow_under_faults, growable};
 use crate::sim::{Sim, ok};
 
 /// The counters. Those with high numbers are written rarely.
@@ -36,6 +37,8 @@ enum Fault {
     LeaderKilled,
     /// The table is so small that most keys are evicted.
     SmallTable,
+    /// The cluster gets shards and machines, and any process is killed meanwhile.
+    Growth,
 }
 
 type Cache = Rc<RefCell<BTreeMap<String, i64>>>;
@@ -193,8 +196,8 @@ struct Scene {
 }
 
 impl Scene {
-    fn new(mut sim: Sim) -> Self {
-        let (book, mut caches) = (Book { has_shards: sim.shards() > 0, ..Book::default() }, vec![]);
+    fn new(mut sim: Sim, has_shards: bool) -> Self {
+        let (book, mut caches) = (Book { has_shards, ..Book::default() }, vec![]);
         sim.look_at("filler");
         for addr in sim.cluster.addresses().to_vec() {
             for begin in CLIENTS.into_iter().chain([&[][..]]) {
@@ -274,6 +277,11 @@ impl Scene {
                 self.sim.start(leader);
                 self.watch_for(2 * patience);
             }
+            Fault::Growth => {
+                let seed = self.sim.world.digest();
+                grow_under_faults(seed, self, |scene| &mut scene.sim, Self::watch_for);
+                self.watch_for(2 * patience);
+            }
             Fault::SmallTable => {
                 let set = ["CONFIG", "SET", "tracking-table-max-keys", "5"];
                 (1..=3).for_each(|node| assert_eq!(self.sim.ask(node, &set).0, ok()));
@@ -290,7 +298,10 @@ fn overstay(seed: u64, engine: EngineKind, shards: u16, fault: Fault) -> Option<
     let adjust = move |_: &NodeSpec, config: &mut Config| {
         (config.entries_kept, config.pace.tick) = (8, tick);
     };
-    let mut scene = Scene::new(Sim::of_three(seed, engine, shards, adjust));
+    let mut scene = match fault {
+        Fault::Growth => Scene::new(growable(seed, engine, shards, adjust), true),
+        _ => Scene::new(Sim::of_three(seed, engine, shards, adjust), shards > 0),
+    };
     scene.watch_for(Duration::from_secs(2));
     let [some, all] = scene.book.told.get();
     assert!(some > 100 && all == 0, "without faults: {some} keys, {all} times everything");
@@ -313,6 +324,7 @@ fn no_outdated_value_stays_in_a_cache_whatever_happens_to_its_node() {
         (5, EngineKind::Memory, 0, Fault::SmallTable),
         (6, EngineKind::Memory, 2, Fault::CutOff),
         (7, EngineKind::Disk, 2, Fault::Snapshot),
+        (8, EngineKind::Disk, 0, Fault::Growth),
     ] {
         assert_eq!(
             overstay(seed, engine, shards, fault),

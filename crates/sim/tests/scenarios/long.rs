@@ -72,11 +72,15 @@ fn sim() -> (Sim, u64, u64) {
 
 pub(crate) const ENGINES: [EngineKind; 2] = [EngineKind::Memory, EngineKind::Disk];
 
+pub(crate) fn slow_down(spec: &mut NodeSpec, lanes: &'static [&'static str]) {
+    spec.env.tasks = Arc::new(SlowLanes(SlowTasks(spec.env.clone(), TAKES), lanes));
+}
+
 /// Three nodes whose `lanes` are slow; their leader, and a follower.
 pub(crate) fn slow_sim(engine: EngineKind, lanes: &'static [&'static str]) -> (Sim, u64, u64) {
     let look = move |spec: &mut NodeSpec| {
         spec.engine = engine;
-        spec.env.tasks = Arc::new(SlowLanes(SlowTasks(spec.env.clone(), TAKES), lanes));
+        slow_down(spec, lanes);
     };
     let sim = Sim::with(1, 3, look, |_, _| (), |_| ());
     let leader = sim.leader().unwrap();

@@ -13,6 +13,7 @@ use quorate_sim::resp::{Frame, Reader, encode_request};
 use quorate_sim::world::{Kill, Pause};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use crate::growth_faults::{grow_under_faults, growable};
 use crate::sim::{Sim, is_not_applied, ok};
 
 const WORKERS: u64 = 3;
@@ -24,6 +25,8 @@ enum Fault {
     CutOff,
     /// They are killed, and their clients lose their connections.
     Killed,
+    /// The cluster gets shards and machines, and any process is killed meanwhile.
+    Growth,
 }
 
 #[derive(Clone, Default)]
@@ -132,10 +135,29 @@ async fn work(env: Env, addr: String, book: Book) {
     book.at_work.set(book.at_work.get() - 1);
 }
 
+fn fail_leader(sim: &mut Sim, fault: Fault) {
+    sim.run_for(Duration::from_millis(700));
+    let Some(leader) = sim.leader() else { return };
+    let others = [leader % 3 + 1, (leader + 1) % 3 + 1];
+    if fault == Fault::Killed {
+        sim.stop(leader, Kill::Process);
+        sim.run_for(Duration::from_millis(900));
+        sim.start(leader);
+    } else {
+        others.iter().for_each(|other| sim.cut_both_ways(leader, *other));
+        sim.run_for(Duration::from_millis(1_200));
+        others.iter().for_each(|other| sim.heal_both_ways(leader, *other));
+    }
+}
+
 /// Makes leaders fail one after the other, and checks what became of the elements.
 fn play(seed: u64, engine: EngineKind, shards: u16, fault: Fault) -> (Queues, Vec<Violation>) {
-    let mut sim = Sim::of_three(seed, engine, shards, |_, _| ());
-    let keys = ["first", if shards == 0 { "second" } else { "{first}second" }];
+    let grows = fault == Fault::Growth;
+    let mut sim = match grows {
+        true => growable(seed, engine, shards, |_, _| ()),
+        false => Sim::of_three(seed, engine, shards, |_, _| ()),
+    };
+    let keys = ["first", if shards == 0 && !grows { "second" } else { "{first}second" }];
     let book = Book { keys, ..Book::default() };
     sim.look_at("first");
     for number in 1..=3 {
@@ -158,19 +180,9 @@ fn play(seed: u64, engine: EngineKind, shards: u16, fault: Fault) -> (Queues, Ve
             start(&mut sim, Box::new(move |env| Box::pin(work(env, at, of))));
         }
     }
-    for _ in 0..4 {
-        sim.run_for(Duration::from_millis(700));
-        let Some(leader) = sim.leader() else { continue };
-        let others = [leader % 3 + 1, (leader + 1) % 3 + 1];
-        if fault == Fault::Killed {
-            sim.stop(leader, Kill::Process);
-            sim.run_for(Duration::from_millis(900));
-            sim.start(leader);
-        } else {
-            others.iter().for_each(|other| sim.cut_both_ways(leader, *other));
-            sim.run_for(Duration::from_millis(1_200));
-            others.iter().for_each(|other| sim.heal_both_ways(leader, *other));
-        }
+    match fault {
+        Fault::Growth => grow_under_faults(seed, &mut sim, |sim| sim, Sim::run_for),
+        _ => (0..4).for_each(|_| fail_leader(&mut sim, fault)),
     }
     sim.run_for(Duration::from_secs(1));
     book.is_over.set(true);
@@ -197,6 +209,7 @@ fn each_element_is_popped_once_and_none_is_lost_while_leaders_change() {
         (2, EngineKind::Disk, 0, Fault::CutOff),
         (3, EngineKind::Memory, 2, Fault::CutOff),
         (4, EngineKind::Disk, 2, Fault::Killed),
+        (5, EngineKind::Memory, 0, Fault::Growth),
     ] {
         let (queues, violations) = play(seed, engine, shards, fault);
         assert_eq!(violations, [], "{engine:?}, {shards} shards, {fault:?}");

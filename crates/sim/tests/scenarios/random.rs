@@ -24,7 +24,7 @@ const SHARDS: u16 = 2;
 /// What a run has found wrong.
 type Verdict = Result<(), String>;
 
-fn ensure(holds: bool, otherwise: impl FnOnce() -> String) -> Verdict {
+pub(crate) fn ensure(holds: bool, otherwise: impl FnOnce() -> String) -> Verdict {
     if holds { Ok(()) } else { Err(otherwise()) }
 }
 
@@ -40,7 +40,7 @@ fn check_seeds(name: &str, count: u64, play: impl Fn(u64) -> Verdict) {
 
 /// True if one of the `seeds` finds `bug`. That seed must pass without it.
 #[cfg(feature = "planted-bugs")]
-fn finds(
+pub(crate) fn finds(
     bug: quorate_consensus::planted::Planted,
     mut seeds: impl Iterator<Item = u64>,
     play: impl Fn(u64) -> Verdict,

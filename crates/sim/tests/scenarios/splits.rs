@@ -69,7 +69,7 @@ fn wait<T>(sim: &mut Sim, work: impl Future<Output = T>) -> T {
 
 /// As [`Sim::until`], but it stops right at the moment.
 #[track_caller]
-fn right_when(sim: &mut Sim, what: &str, done: impl Fn(&Sim) -> bool) {
+pub(crate) fn right_when(sim: &mut Sim, what: &str, done: impl Fn(&Sim) -> bool) {
     let limit = sim.world.now() + LONG;
     while !done(sim) {
         assert!(sim.world.now() < limit, "{what}: not within {LONG:?}");
@@ -82,7 +82,7 @@ fn members(sim: &Sim, group: ShardId) -> Vec<Node> {
     all.map(|(.., node)| node).filter(|node| node.status().stopped.is_none()).collect()
 }
 
-fn stages(sim: &Sim, group: ShardId) -> Vec<Stage> {
+pub(crate) fn stages(sim: &Sim, group: ShardId) -> Vec<Stage> {
     let all = sim.cluster.watch().members().into_iter().filter(|(_, of, _)| *of == group);
     all.filter_map(|(.., node)| Some(node.split_report()?.stage)).collect()
 }

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::device::{Copied, Device, Stray, Struck};
+use super::device::{Aim, Copied, Device, Failure, Stray, Struck};
 use crate::world::host::HostId;
 use crate::world::lock::lock;
 use crate::world::shared::Shared;
@@ -54,7 +54,20 @@ impl<'a> DiskControl<'a> {
         self.with(|device| device.power_fails_at = Some(device.operations + ahead));
     }
 
-    /// Cancels the effects of [`DiskControl::fail_power_after`], [`DiskControl::fail_syncs`],
+    /// Lets so many operations on `dir` and on what it has pass, and makes the next one fail.
+    pub fn fail_in(self, dir: &Path, passing: u64, failure: Failure) {
+        let prefix = dir.display().to_string();
+        self.note(format_args!("{failure:?} after {passing} disk operations in {prefix}"));
+        self.with(|device| device.aim = Some(Aim { prefix, passing, failure }));
+    }
+
+    /// How many operations [`DiskControl::fail_in`] still lets pass; `None` once it has struck.
+    pub fn still_passing(self) -> Option<u64> {
+        self.with(|device| Some(device.aim.as_ref()?.passing))
+    }
+
+    /// Cancels the effects of [`DiskControl::fail_in`], [`DiskControl::fail_power_after`],
+    /// [`DiskControl::fail_syncs`],
     /// [`DiskControl::fail_writes`], [`DiskControl::fail_reads`], [`DiskControl::stray_writes`],
     /// [`DiskControl::fill`] and [`DiskControl::slow`].
     pub fn repair(self) {
@@ -64,6 +77,7 @@ impl<'a> DiskControl<'a> {
             device.failing_writes = 0;
             device.failing_reads = 0;
             device.stray = None;
+            device.aim = None;
             device.full.end_all();
             device.slow.end_all();
         });
@@ -145,6 +159,11 @@ impl<'a> DiskControl<'a> {
     pub fn hasten(self, factor: u32) {
         self.note(format_args!("disk no longer {factor} times as slow"));
         self.with(|device| device.slow.end(factor));
+    }
+
+    /// The names in `dir`, if it exists. Those of directories end with a slash.
+    pub fn names_in(self, dir: &Path) -> Vec<String> {
+        self.with(|device| device.names.list(dir).unwrap_or_default())
     }
 
     /// Every file.

@@ -41,6 +41,7 @@ pub(crate) struct Device {
     /// How many of the next reads will fail.
     pub(crate) failing_reads: u32,
     pub(crate) stray: Option<Stray>,
+    pub(crate) aim: Option<Aim>,
     /// For each log, the last write to a file, if it went to a wrong place: its bytes and offset.
     last_strays: BTreeMap<PathBuf, (InodeId, Vec<u8>, u64)>,
     pub(crate) slow: Overlap<u32>,
@@ -60,6 +61,24 @@ pub struct Struck {
     pub reads: u64,
     /// Writes that went to a wrong place, by the directory of their file.
     pub strays: BTreeMap<PathBuf, u64>,
+}
+
+/// How an operation fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Failure {
+    /// The power fails in it.
+    Power,
+    /// It returns an error. A write may have written a part, and a sync may have lost data.
+    Error,
+}
+
+/// A failure that waits for an operation on certain paths.
+pub(crate) struct Aim {
+    /// How these paths begin.
+    pub(crate) prefix: String,
+    /// How many operations on them pass first.
+    pub(crate) passing: u64,
+    pub(crate) failure: Failure,
 }
 
 /// Writes that will go to a wrong place.
@@ -112,11 +131,32 @@ impl Device {
             failing_writes: 0,
             failing_reads: 0,
             stray: None,
+            aim: None,
             last_strays: BTreeMap::new(),
             slow: Overlap::default(),
             struck: Struck::default(),
             lies: false,
         }
+    }
+
+    /// Is called before each operation, with its line of the trace.
+    pub(crate) fn strike_if_aimed_at(&mut self, what: fmt::Arguments<'_>) -> io::Result<()> {
+        let Some(aim) = &mut self.aim else { return Ok(()) };
+        let what = what.to_string();
+        if !what.contains(&aim.prefix) {
+            return Ok(());
+        }
+        if let Some(fewer) = aim.passing.checked_sub(1) {
+            aim.passing = fewer;
+            return Ok(());
+        }
+        match (self.aim.take().map(|aim| aim.failure), what.split(' ').next()) {
+            (Some(Failure::Power), _) => self.power_fails_at = Some(self.operations),
+            (_, Some("sync")) => self.failing_syncs += 1,
+            (_, Some("write")) => self.failing_writes += 1,
+            _ => return Err(device_error()),
+        }
+        Ok(())
     }
 
     pub(crate) fn open(&mut self, path: &Path, mode: OpenMode) -> io::Result<InodeId> {

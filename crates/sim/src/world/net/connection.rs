@@ -274,7 +274,8 @@ impl Wire {
         let taken = bytes.get(..len).unwrap_or_default();
         if !taken.is_empty() {
             other.inbox.outstanding += len;
-            *self.writes.entry(this.host).or_default() += 1;
+            let (writes, bytes) = self.writes.entry(this.host).or_default();
+            (*writes, *bytes) = (*writes + 1, *bytes + len as u64);
             let link = (side == Side::Dialer).then_some((this.host, other.host));
             self.send(turn, id, side, Packet::Data(taken.to_vec()));
             let late = link.and_then(|link| Some((link, self.late.remove(&link)?)));

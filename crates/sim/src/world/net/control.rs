@@ -138,7 +138,12 @@ impl<'a> WireControl<'a> {
 
     /// How often `host` has written to a connection.
     pub fn writes_of(self, host: HostId) -> u64 {
-        self.shared.turn(|wire, _| wire.writes.get(&host).copied().unwrap_or_default())
+        self.shared.turn(|wire, _| wire.writes.get(&host).map_or(0, |(writes, _)| *writes))
+    }
+
+    /// How many bytes `host` has written to connections.
+    pub fn bytes_of(self, host: HostId) -> u64 {
+        self.shared.turn(|wire, _| wire.writes.get(&host).map_or(0, |(_, bytes)| *bytes))
     }
 
     /// Resets the last connection that `from` has opened to `to`.

@@ -43,8 +43,8 @@ pub(crate) struct Wire {
     pub(super) repeats: BTreeMap<(HostId, HostId, Label), Vec<u8>>,
     /// How often that has happened.
     pub(super) repeated: u64,
-    /// How often each host has written to a connection.
-    pub(super) writes: BTreeMap<HostId, u64>,
+    /// How often each host has written to a connection, and how many bytes.
+    pub(super) writes: BTreeMap<HostId, (u64, u64)>,
 }
 
 impl Wire {

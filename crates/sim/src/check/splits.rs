@@ -1,0 +1,113 @@
+//! Splits (`docs/decisions/0074`).
+//!
+//! | property | promise |
+//! | --- | --- |
+//! | `one owner` | at no moment do two groups serve a slot. After the faults, each has the slots that the map gives it |
+//! | `fork` | a learner forks at SPLIT. Up to there, it is checked as a member of the parent |
+//! | `never undone` | slots go back to a parent only by an operator's order |
+//! | `splits end` | after the faults, no split is planned or open, and all roots have one layout |
+//! | `left over` | after the faults, no member has foreign keys, and no machine has a directory without a member of a shard |
+
+use std::collections::BTreeMap;
+
+use quorate_api::shards::{ShardId, Slots};
+use quorate_node::Node;
+use quorate_node::shards::{Layout, Stage};
+
+use super::violation::Violation;
+
+/// The slots of each group, in the newest state that any member has had.
+#[derive(Debug, Default)]
+pub struct Owners(BTreeMap<ShardId, Slots>);
+
+impl Owners {
+    /// `group` serves these `slots` now. A child does so from its first commit on.
+    pub fn see(&mut self, group: ShardId, slots: &Slots) -> Option<Violation> {
+        if self.0.get(&group) == Some(slots) {
+            return None;
+        }
+        self.0.insert(group, slots.clone());
+        self.0.iter().filter(|(other, _)| **other != group).find_map(|(other, its)| {
+            let both = slots.filter(|slot| its.contains(slot));
+            let evidence = || format!("it serves {both}, and so does {}", other.name());
+            (both.count() > 0).then(|| Violation::new("one owner", evidence()))
+        })
+    }
+
+    /// After the faults. The map gives each slot to exactly one group.
+    pub fn differences(&self, layout: &Layout) -> Option<Violation> {
+        let of_root = if layout.map.count() == 0 { Slots::all() } else { Slots::default() };
+        let mut due = [(ShardId::ROOT, &of_root)].into_iter().chain(layout.map.iter());
+        let (group, slots) = due.find(|(group, slots)| self.0.get(group) != Some(slots))?;
+        let (name, own) = (group.name(), self.0.get(&group));
+        Some(Violation::new("one owner", format!("{name} has {own:?}, and in the map {slots}")))
+    }
+}
+
+/// A learner forks from a state at `index`, which has this `stage`.
+pub fn fork(stage: Option<Stage>, index: u64) -> Option<Violation> {
+    let is_at_split = matches!(stage, Some(Stage::Made { at, .. }) if at.0 == index);
+    let evidence = || format!("a learner forks at {index}, and its split is {stage:?}");
+    (!is_at_split).then(|| Violation::new("fork", evidence()))
+}
+
+/// Judges the root's newest layout after the faults.
+pub fn ended(layout: &Layout) -> Option<Violation> {
+    let (count, Layout { split, wish, wanted_shards, .. }) = (layout.map.count(), layout);
+    let evidence = || format!("{count} of {wanted_shards} shards, and {wish:?} {split:?}");
+    (split.is_some() || count < *wanted_shards).then(|| Violation::new("splits end", evidence()))
+}
+
+/// Judges a machine after the faults, by its `members` and the `names` below its `shards`.
+pub fn at_rest(
+    layout: &Layout,
+    machine: &str,
+    members: &BTreeMap<ShardId, Node>,
+    names: &[String],
+) -> Vec<Violation> {
+    let mut found = Vec::new();
+    let mut tell =
+        |property, what| found.push(Violation::new(property, format!("{machine} {what}")));
+    for (group, node) in members {
+        let (name, split) = (group.name(), node.split_report());
+        if *group == ShardId::ROOT {
+            let version = node.layout().map(|layout| layout.version);
+            if version != Some(layout.version) {
+                tell("splits end", format!("has layout {version:?}, not {}", layout.version));
+            }
+        } else if layout.map.slots(*group).is_none() || !node.shard_report().serves {
+            tell("left over", format!("has a member of {name} that does not serve"));
+        }
+        if let Some(split) = split.filter(|it| it.stage.is_open() || it.has_foreign) {
+            let property = if split.stage.is_open() { "splits end" } else { "left over" };
+            tell(property, format!("has in {name}: {split:?}"));
+        }
+    }
+    let has_member = |name: &&String| members.keys().any(|group| **name == format!("{group}/"));
+    if let Some(name) = names.iter().find(|name| !has_member(name)) {
+        tell("left over", format!("has shards/{name}"));
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use quorate_api::shards::ShardMap;
+
+    use super::*;
+
+    #[test]
+    fn a_slot_with_two_owners_or_with_none_is_found() {
+        let layout = Layout { map: Arc::new(ShardMap::even(2)), ..Layout::default() };
+        let half = |shard| layout.map.slots(ShardId(shard)).unwrap();
+        let mut owners = Owners::default();
+        assert!(owners.see(ShardId::ROOT, &Slots::default()).is_none());
+        assert!(owners.see(ShardId(1), half(1)).is_none());
+        assert!(owners.differences(&layout).is_some(), "the child has not begun");
+        assert!(owners.see(ShardId(2), half(2)).is_none());
+        assert!(owners.differences(&layout).is_none());
+        assert!(owners.see(ShardId(1), &Slots::all()).is_some());
+    }
+}

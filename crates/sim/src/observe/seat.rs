@@ -1,0 +1,243 @@
+//! Takes what one member reports to the checks of the right group.
+//!
+//! A child's history begins with its parent's. So a state is compared in the group that its own
+//! catalog names, which for a learner is the parent until FORK.
+
+use std::cell::{Cell, RefCell};
+use std::ops::ControlFlow;
+use std::rc::Rc;
+
+use quorate_api::shards::ShardId;
+use quorate_consensus::observer::{self, Appended, GroupObserver};
+use quorate_consensus::{Configuration, Index, NodeId, Term};
+use quorate_keyspace::snapshot::export;
+use quorate_keyspace::{Keyspace, Spent};
+use quorate_node::observer::{Applied, Catalog, Observer};
+use quorate_node::shards::Stage;
+
+use super::standing::Standing;
+use super::{Checks, Hashing, Watch};
+use crate::check::following::Copied;
+use crate::check::machine::State;
+use crate::check::violation::Violation;
+use crate::check::{ownership, splits};
+use crate::fault::Moment;
+use crate::shards::name_of;
+use crate::world::HostId;
+use crate::world::rng::fold;
+
+const CONTENT_EVERY: u64 = 16;
+/// A member that is more entries behind its group only replays a step.
+const LAG_MAX: u64 = 8;
+
+/// The connection between one member and the checks. Checks know nodes, but faults know hosts.
+#[derive(Debug)]
+pub struct Seat {
+    host: HostId,
+    /// `None` without shards.
+    group: Option<ShardId>,
+    /// How many shards the cluster has begun with. All others come from splits.
+    first_shards: u16,
+    watch: Rc<Watch>,
+    /// The member of a shard has started without a number, and has not got one since.
+    pub(crate) lacks_number: Cell<bool>,
+    standing: RefCell<Standing>,
+    /// The standing before the state that is reported next, if that may have another.
+    before: RefCell<Option<Standing>>,
+}
+
+fn content(state: &Keyspace) -> Option<u64> {
+    let mut hash = 0;
+    let mut take = |bytes: &[u8]| {
+        hash = fold(hash, bytes);
+        ControlFlow::Continue(())
+    };
+    export(&*state.view(), &mut take).ok()?;
+    Some(hash)
+}
+
+impl Seat {
+    /// That of a node without shards.
+    pub fn new(host: HostId, watch: &Rc<Watch>) -> Self {
+        let (lacks_number, standing, before) = Default::default();
+        let watch = Rc::clone(watch);
+        Self { host, group: None, first_shards: 0, watch, lacks_number, standing, before }
+    }
+
+    /// That of the member of a shard or of the root, in a cluster that has begun with
+    /// `first_shards`.
+    pub fn of_group(host: HostId, group: ShardId, first_shards: u16, watch: &Rc<Watch>) -> Self {
+        Self { group: Some(group), first_shards, ..Self::new(host, watch) }
+    }
+
+    fn own(&self) -> ShardId {
+        self.group.unwrap_or_default()
+    }
+
+    fn is_bootstrapped(&self) -> bool {
+        self.own().0 <= self.first_shards
+    }
+
+    /// True unless its state is still one of a forebear.
+    fn has_own_state(&self) -> bool {
+        self.is_bootstrapped() || self.standing.borrow().group == self.group
+    }
+
+    /// Runs a check of this member's group.
+    fn check(&self, check: impl FnOnce(&mut Checks) -> Option<Violation>) {
+        self.check_in(self.own(), check);
+    }
+
+    /// Runs a check of the group that this member's state belongs to.
+    fn check_state(&self, check: impl FnOnce(&mut Checks) -> Option<Violation>) {
+        if let Some(group) = self.standing.borrow().group {
+            self.check_in(group, check);
+        }
+    }
+
+    fn check_in(&self, group: ShardId, check: impl FnOnce(&mut Checks) -> Option<Violation>) {
+        let groups = &mut *self.watch.groups.borrow_mut();
+        let Some(mut violation) = check(groups.entry(group).or_default()) else { return };
+        if self.group.is_some() {
+            violation.evidence = format!("{}: {}", name_of(group), violation.evidence);
+        }
+        self.watch.tell(violation);
+    }
+
+    /// With shards, looks at a state that no member of its group has had before.
+    fn check_newest(&self, state: &Keyspace, looks_at_keys: bool) {
+        let Standing { group, slots, stage, .. } = &*self.standing.borrow();
+        let Some(group) = self.group.and(*group) else { return };
+        self.check_in(group, |checks| {
+            if state.applied() <= checks.newest {
+                return None;
+            }
+            (checks.newest, checks.copied) = (state.applied(), Some(Copied::of(state)));
+            let had_foreign = std::mem::replace(&mut checks.has_foreign, state.has_foreign());
+            let looks = looks_at_keys || (had_foreign && !checks.has_foreign);
+            let serves = *stage != Some(Stage::Forked { at: Index(state.applied()) });
+            let twice = serves.then(|| self.watch.owners.borrow_mut().see(group, slots));
+            twice.flatten().or_else(|| looks.then(|| ownership::check(group, slots, state))?)
+        });
+    }
+
+    /// With shards, notes the step of a split or a move that the entry at `index` is.
+    fn note_step(&self, index: Index, before: Option<&Standing>) {
+        let now = &*self.standing.borrow();
+        let begins = matches!(now.stage, Some(Stage::Forked { at }) if at.next() == index);
+        let moment = begins.then_some(Moment::ChildCommits).or_else(|| now.moment_since(before?));
+        let Some((moment, group)) = moment.zip(self.group.and(now.group)) else { return };
+        if now.stage == Some(Stage::Cancelled) && before.is_some_and(Standing::is_made) {
+            self.watch.adopted.set(Some(group));
+        }
+        let newest = self.watch.groups.borrow().get(&group).map_or(0, |checks| checks.newest);
+        if index.0 + LAG_MAX >= newest {
+            self.note(moment);
+        }
+    }
+
+    fn note(&self, moment: Moment) {
+        self.watch.moments.borrow_mut().push((self.host, moment));
+    }
+}
+
+impl GroupObserver for Seat {
+    fn voted(&self, node: NodeId, term: Term, candidate: NodeId) {
+        self.check(|checks| checks.elections.voted(node, term, candidate));
+    }
+
+    fn elected(&self, node: NodeId, term: Term, term_at: &dyn Fn(Index) -> Option<Term>) {
+        self.check(|checks| checks.elections.elected(node, term));
+        self.check(|checks| checks.committed.elected(node, term, term_at));
+    }
+
+    fn appended(&self, _: NodeId, entry: Appended) {
+        // Otherwise the entry may be of any forebear. It is compared when it is applied.
+        if self.has_own_state() {
+            self.check(|checks| checks.logs.appended(entry));
+        }
+    }
+
+    fn at(&self, _: NodeId, moment: observer::Moment) {
+        self.note(moment.into());
+    }
+}
+
+impl Observer for Seat {
+    fn has_catalog(&self, _: NodeId, catalog: &Catalog, configuration: &Configuration) {
+        let now = Standing::of((self.own(), self.first_shards), catalog, configuration);
+        let split = matches!(now.stage, Some(Stage::Forked { .. })).then_some(now.split);
+        self.before.replace(Some(self.standing.replace(now)));
+        self.check_state(|checks| {
+            // The number of a child that was given up goes to the next one.
+            if checks.made_by.is_some() && split > checks.made_by {
+                *checks = Checks::default();
+            }
+            checks.made_by = checks.made_by.max(split);
+            None
+        });
+    }
+
+    fn stood(&self, node: NodeId, state: &Keyspace) {
+        let held = State { digest: state.digest(), content: content(state) };
+        let (index, is_own) = (Index(state.applied()), self.has_own_state());
+        self.before.take();
+        // A learner has its number from the parent, and the next plan may have another one.
+        if self.is_bootstrapped() {
+            self.check(|checks| match self.lacks_number.take() {
+                true => checks.numbers.begins(node),
+                false => checks.numbers.goes_on(node),
+            });
+        }
+        self.check_state(|checks| match is_own {
+            true => checks.machines.stood(node, index, held),
+            false => checks.machines.compare(node, index, held),
+        });
+        self.check_newest(state, true);
+    }
+
+    fn forks(&self, node: NodeId, parent: ShardId, state: &Keyspace) {
+        let held = State { digest: state.digest(), content: content(state) };
+        let (index, stage) = (state.applied(), self.standing.borrow().stage);
+        self.check_in(parent, |checks| checks.machines.compare(node, Index(index), held));
+        self.check(|_| splits::fork(stage, index));
+        self.note(Moment::Forks);
+    }
+
+    fn leased(&self, _: NodeId) {
+        self.watch.leased.set(self.watch.leased.get() + 1);
+    }
+
+    fn turned(&self, node: NodeId, spent: Spent) {
+        self.watch.most_excess.update(|most| most.max(spent.excess));
+        if let Some(violation) = crate::check::turns::check(node, spent) {
+            self.check(|_| Some(violation));
+        }
+    }
+
+    fn applied(&self, node: NodeId, entry: Applied, state: &Keyspace) {
+        let (Applied { index, term, known_in }, before) = (entry, self.before.take());
+        let (now, is_own) = (self.standing.borrow().stage, self.has_own_state());
+        let has_forked = now == Some(Stage::Forked { at: index });
+        let is_split = matches!(now, Some(Stage::Made { at, .. }) if at == index);
+        let looks = match self.watch.hashing.get() {
+            Hashing::Never => false,
+            Hashing::Sometimes => index.0.is_multiple_of(CONTENT_EVERY) || is_split || has_forked,
+            Hashing::Always => true,
+        };
+        let content = if looks { content(state) } else { None };
+        let held = State { digest: state.digest(), content };
+        self.check_state(|checks| {
+            if !is_own {
+                return checks.machines.inherited(node, index, term, held);
+            }
+            checks.committed.applied(index, term, known_in);
+            match has_forked {
+                true => checks.machines.stood(node, index, held),
+                false => checks.machines.applied(node, index, term, held),
+            }
+        });
+        self.check_newest(state, looks);
+        self.note_step(index, before.as_ref());
+    }
+}

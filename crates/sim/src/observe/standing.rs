@@ -1,0 +1,81 @@
+//! What the catalog of a member's state says about shards, and the moments at which that changes.
+
+use quorate_api::shards::{ShardId, Slots};
+use quorate_consensus::Configuration;
+use quorate_node::observer::Catalog;
+use quorate_node::shards::Stage;
+
+use crate::fault::Moment;
+
+/// What the checks need of a catalog.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Standing {
+    /// The group whose history the state is a part of. A member that a split has made passes
+    /// through the states of its forebears. `None`: the state does not tell yet.
+    pub(super) group: Option<ShardId>,
+    pub(super) slots: Slots,
+    /// The number of the group's last split.
+    pub(super) split: u64,
+    pub(super) stage: Option<Stage>,
+    has_all_learners: bool,
+    /// In a root: the number of the split that is planned, and that of the shards.
+    planned: Option<u64>,
+    shards: u16,
+    members: usize,
+    voters: usize,
+}
+
+impl Standing {
+    /// For a member of `own`, in a cluster that has begun with `first_shards`.
+    pub(super) fn of(
+        (own, first_shards): (ShardId, u16),
+        catalog: &Catalog,
+        configuration: &Configuration,
+    ) -> Self {
+        let (record, layout) = (catalog.split(), catalog.layout());
+        let stage = record.map(|record| record.stage);
+        let has_given = matches!(stage, Some(Stage::Made { .. } | Stage::Ended));
+        let (group, slots) = match catalog.ownership() {
+            Some(owner) => (Some(owner.shard), owner.slots.clone()),
+            None if first_shards > 0 => ((own.0 <= first_shards).then_some(own), Slots::default()),
+            None => (Some(ShardId::ROOT), if has_given { Slots::default() } else { Slots::all() }),
+        };
+        let learners = catalog.members().forking().count();
+        Self {
+            group,
+            slots,
+            split: record.map_or(0, |record| record.plan.number),
+            stage,
+            has_all_learners: record.is_some_and(|record| record.plan.machines.len() == learners),
+            planned: layout.and_then(|layout| Some(layout.split.as_ref()?.number)),
+            shards: layout.map_or(0, |layout| layout.map.count()),
+            members: catalog.members().iter().count(),
+            voters: configuration.voters.len(),
+        }
+    }
+
+    pub(super) fn is_made(&self) -> bool {
+        matches!(self.stage, Some(Stage::Made { .. }))
+    }
+
+    /// The moment that an entry is, if it has led from `before` to this.
+    pub(super) fn moment_since(&self, before: &Self) -> Option<Moment> {
+        let is_new = self.stage != before.stage;
+        let is_shard = self.group == before.group && self.group > Some(ShardId::ROOT);
+        let all = [
+            (self.planned.is_some() && self.planned != before.planned, Moment::Planned),
+            (self.shards > before.shards, Moment::MapChanged),
+            (self.has_all_learners && !before.has_all_learners, Moment::LearnersJoined),
+            (is_new && self.is_made(), Moment::SplitApplied),
+            (
+                is_new && matches!(self.stage, Some(Stage::Ended | Stage::Cancelled)),
+                Moment::SplitEnded,
+            ),
+            (is_shard && self.members > before.members, Moment::Added),
+            (is_shard && self.members < before.members, Moment::Removed),
+            (is_shard && self.voters > before.voters, Moment::Promoted),
+            (is_shard && self.voters < before.voters, Moment::Demoted),
+        ];
+        all.into_iter().find(|(is_so, _)| *is_so).map(|(_, moment)| moment)
+    }
+}

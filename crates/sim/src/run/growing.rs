@@ -1,0 +1,58 @@
+//! The part of a run that is about shards: the way to a goal, and their rest at the end.
+
+use std::time::Duration;
+
+use quorate_api::shards::ShardId;
+
+use super::{LOOK, Run};
+use crate::check::following;
+use crate::client::operator::Request;
+use crate::growth::{self, Growth, Next};
+use crate::setup::Setup;
+
+impl Run<'_> {
+    /// Takes the next step to the goal, if there is one. The faults end when it is reached.
+    pub(super) fn go_on_growing(&mut self) {
+        // One look for each stop of the world would be far more than needed.
+        let Some(way) = self.way.as_mut().filter(|_| self.looked == self.world.now()) else {
+            return;
+        };
+        self.clients.in_use.set(self.cluster.staying().len());
+        let watch = self.cluster.watch();
+        let Some(layout) = watch.layout().filter(|_| self.office.is_idle()) else { return };
+        let roots = watch.members().into_iter().filter(|(_, group, _)| *group == ShardId::ROOT);
+        let reported = roots.map(|(.., root)| root.table().loads.len()).max().unwrap_or(0);
+        match way.next(&layout, reported as u64) {
+            Next::Machines(count) => {
+                let count = usize::try_from(count).unwrap_or(usize::MAX);
+                for host in self.cluster.hosts().into_iter().take(count) {
+                    if self.cluster.enlist(host) {
+                        self.cluster.start(self.world, host);
+                    }
+                }
+            }
+            Next::Order(order) => self.office.order(Request::Reshape(order)),
+            Next::Wait => {}
+            Next::Rest => self.ends = self.world.now(),
+        }
+    }
+
+    /// The shards follow the root, and nothing is left of splits and moves.
+    pub(super) fn prove_rest_of_shards(&mut self, setup: &Setup) {
+        let more = if setup.growth == Growth::None { Duration::ZERO } else { growth::ENDS_WITHIN };
+        let (watch, until) = (self.cluster.watch(), self.world.now() + following::WITHIN + more);
+        loop {
+            watch.look();
+            let left = [watch.differences(), watch.left_over(self.world)].concat();
+            if left.is_empty() || self.world.now() >= until {
+                self.violations.extend(left);
+                break;
+            }
+            self.wait(LOOK, || false);
+        }
+        if let Some(layout) = watch.layout().filter(|_| setup.growth != Growth::None) {
+            let (machines, shards) = (self.cluster.staying().len(), layout.map.count());
+            self.clients.now.count(&format!("it ended with {machines} machines, {shards} shards"));
+        }
+    }
+}

@@ -1,0 +1,308 @@
+//! Splits and moves with faults at chosen points: at each disk operation, and where a planted bug
+//! would show.
+
+use std::path::Path;
+use std::time::Duration;
+
+use quorate_api::Api as _;
+use quorate_api::shards::{ShardId, Slots, Split};
+use quorate_engine::EngineKind;
+use quorate_node::Config;
+use quorate_node::shards::{Layout, Stage};
+use quorate_sim::cluster::{NodeSpec, OPERATOR_PORT};
+use quorate_sim::resp::Frame;
+use quorate_sim::world::disk::Failure;
+use quorate_sim::world::{Chance, Kill};
+
+use crate::healing::{in_zones, join, members, order};
+use crate::long::{ENGINES, bulk, many, slow_down};
+use crate::sim::{LONG, Sim, ok};
+use crate::splits::{change_layout, right_when, stages};
+
+const STEP: Duration = Duration::from_millis(50);
+const KEYS: usize = 40;
+/// A key in the upper half of the slots, which the second shard gets.
+const MOVES: &str = "k0";
+/// Without `QUORATE_TEST_ALL`, each engine and failure gets one operation in so many, and together
+/// they get all.
+const STRIDE: usize = 4;
+
+/// Three machines that may grow, and hosts for two more.
+pub(crate) fn growable(
+    seed: u64,
+    engine: EngineKind,
+    shards: u16,
+    adjust: impl Fn(&NodeSpec, &mut Config) + 'static,
+) -> Sim {
+    let look =
+        move |it: &mut NodeSpec| (it.engine, it.shards, it.may_grow) = (engine, shards, true);
+    in_zones(seed, 2, look, adjust)
+}
+
+/// The same with keys. The log of a shard is cut, so that a learner begins with a snapshot.
+fn with_keys(seed: u64, engine: EngineKind, shards: u16) -> Sim {
+    let mut sim = growable(seed, engine, shards, move |_, config| {
+        config.scrub_every = Duration::from_hours(24);
+        if shards > 0 {
+            (config.entries_kept, config.snapshot_log_bytes) = (0, 1024);
+        }
+    });
+    for key in (0..KEYS).map(|number| format!("k{number}")) {
+        assert_eq!(sim.ask(1, &["SET", &key, &key]).0, ok());
+    }
+    sim
+}
+
+/// How many of the keys n1 does not answer with their values.
+fn lost_keys(sim: &mut Sim) -> usize {
+    let keys = (0..KEYS).map(|number| format!("k{number}"));
+    keys.filter(|key| sim.ask(1, &["GET", key]).0 != bulk(key)).count()
+}
+
+/// Starts the machines that end, until there are so many shards and nothing is left to do. The
+/// leads may be uneven.
+#[track_caller]
+fn comes_to_rest_with(sim: &mut Sim, shards: u16) {
+    let (watch, limit) = (sim.cluster.watch(), sim.world.now() + LONG);
+    loop {
+        sim.cluster.start_all(&mut sim.world);
+        sim.run_for(STEP);
+        watch.look();
+        let mut left = [watch.differences(), watch.left_over(&sim.world)].concat();
+        left.retain(|violation| violation.property != "leads");
+        let count = watch.layout().map(|layout| layout.map.count());
+        let roots = watch.members().into_iter().filter(|(_, group, _)| *group == ShardId::ROOT);
+        if left.is_empty() && count == Some(shards) && roots.count() == sim.cluster.staying().len()
+        {
+            break;
+        }
+        assert!(sim.world.now() < limit, "{count:?} shards: {left:#?}");
+    }
+    assert_eq!(watch.violations(), []);
+}
+
+/// What is done to a cluster while one disk fails.
+struct Change {
+    words: &'static str,
+    /// The directory whose operations count.
+    dir: &'static str,
+    /// They count only from when the machine has stopped a member.
+    is_of_deletion: bool,
+    shards_after: u16,
+}
+
+impl Change {
+    /// Lets the operation after the first `passing` ones fail at `victim`. Returns how many there
+    /// were, if not so many.
+    fn play(&self, mut sim: Sim, victim: u64, passing: u64, failure: Failure) -> Option<u64> {
+        let host = sim.host(victim);
+        let (watch, limit) = (sim.cluster.watch(), sim.world.now() + LONG);
+        let before = watch.count_on(host);
+        sim.say_at(&format!("n1:{OPERATOR_PORT}"), &Vec::from_iter(self.words.split(' ')));
+        if self.is_of_deletion {
+            assert!(!sim.world.run_until_or(limit, || watch.count_on(host) < before));
+        }
+        sim.world.disk(host).fail_in(Path::new(self.dir), passing, failure);
+        comes_to_rest_with(&mut sim, self.shards_after);
+        let left = sim.world.disk(host).still_passing();
+        // What the failure has left must also survive the next one.
+        sim.world.disk(host).repair();
+        sim.stop(victim, Kill::Power);
+        comes_to_rest_with(&mut sim, self.shards_after);
+        assert_eq!(lost_keys(&mut sim), 0);
+        left.map(|left| passing - left)
+    }
+
+    #[expect(clippy::print_stderr, reason = "a failure must show its case")]
+    fn fail_each_operation(&self, begin: impl Fn(EngineKind) -> Sim, victims: &[u64]) {
+        let stride = if std::env::var_os("QUORATE_TEST_ALL").is_some() { 1 } else { STRIDE };
+        let cases = ENGINES.map(|engine| [Failure::Power, Failure::Error].map(|it| (engine, it)));
+        for (first, (engine, failure)) in cases.into_iter().flatten().enumerate() {
+            let each = (first % stride..).step_by(stride).zip(victims.iter().cycle());
+            let count = each.into_iter().find_map(|(passing, victim)| {
+                eprintln!("{engine:?}: {failure:?} at n{victim} after {passing} operations");
+                self.play(begin(engine), *victim, passing as u64, failure)
+            });
+            assert!(count > Some(10), "only {count:?} operations in {}", self.dir);
+        }
+    }
+}
+
+#[test]
+fn the_first_split_ends_whichever_disk_operation_of_a_learner_fails() {
+    let change =
+        Change { words: "GROW 1", dir: "/data/shards", is_of_deletion: false, shards_after: 1 };
+    change.fail_each_operation(|engine| with_keys(1, engine, 0), &[1, 2, 3]);
+}
+
+#[test]
+fn a_shard_splits_whichever_disk_operation_of_a_learner_fails() {
+    let change =
+        Change { words: "GROW 2", dir: "/data/shards/2", is_of_deletion: false, shards_after: 2 };
+    change.fail_each_operation(|engine| with_keys(1, engine, 1), &[3, 1, 2]);
+}
+
+#[test]
+fn a_member_is_deleted_whichever_disk_operation_fails() {
+    let begin = |engine| {
+        let mut sim = with_keys(1, engine, 2);
+        assert_eq!(order(&mut sim, "BALANCE"), Frame::Array(Vec::new()));
+        join(&mut sim, 4);
+        sim.until("it has reported", |sim| sim.node(1).table().loads.len() == 4);
+        sim
+    };
+    // n4 is in the zone of n1, and so takes a shard from that.
+    let change =
+        Change { words: "BALANCE", dir: "/data/shards", is_of_deletion: true, shards_after: 2 };
+    change.fail_each_operation(begin, &[1]);
+}
+
+/// Lets a [`growable`] cluster without shards get four, on five machines. A process is killed
+/// during each change. `pass` lets time pass.
+pub(crate) fn grow_under_faults<Scene>(
+    seed: u64,
+    scene: &mut Scene,
+    sim: fn(&mut Scene) -> &mut Sim,
+    pass: fn(&mut Scene, Duration),
+) {
+    let mut chance = Chance::new(seed, "growth");
+    let mut some = |ms_max| Duration::from_millis(chance.below(ms_max));
+    for (words, victim, shards) in
+        [("GROW 2 FORCE", 2, 2), ("GROW 4", 1, 4), ("BALANCE", 3, 4), ("BALANCE", 1, 4)]
+    {
+        let answer = order(sim(scene), words);
+        assert!(!matches!(answer, Frame::Error(_)), "{words}: {answer:?}");
+        pass(scene, some(1_000));
+        sim(scene).stop(victim, Kill::Process);
+        pass(scene, some(1_000));
+        sim(scene).start(victim);
+        if victim == 3 {
+            [4, 5].into_iter().for_each(|number| join(sim(scene), number));
+        }
+        pass(scene, Duration::from_secs(3));
+        comes_to_rest_with(sim(scene), shards);
+    }
+    let (sim, name) = (sim(scene), "n5".to_owned());
+    assert_eq!(members(sim).len(), 5);
+    assert!(sim.cluster.watch().layout().unwrap().placement.iter().any(|it| it.contains(&name)));
+}
+
+fn until_split(sim: &mut Sim) {
+    let is_made = |stage: &Stage| matches!(stage, Stage::Made { .. });
+    right_when(sim, "SPLIT", |sim| stages(sim, ShardId::FIRST).iter().any(is_made));
+}
+
+fn cut_group(sim: &Sim, group: u16, ones: &[u64]) {
+    for (one, other) in ones.iter().flat_map(|one| (1..=3).map(move |other| (*one, other))) {
+        sim.world.wire().cut_for(Some(group), sim.host(one), sim.host(other));
+        sim.world.wire().cut_for(Some(group), sim.host(other), sim.host(one));
+    }
+}
+
+/// Clients on all machines push without waiting for replies. At SPLIT the parent's member on n3 is
+/// cut off for a moment, while its learner goes on. True if each list has what was acknowledged, in
+/// the order in which it was sent.
+fn pushes_keep_their_order(seed: u64) -> bool {
+    let mut sim = with_keys(seed, EngineKind::Memory, 1);
+    let elements = Vec::from_iter((0..1_200).map(|number: u32| number.to_string()));
+    assert_eq!(order(&mut sim, "GROW 2"), ok());
+    let asked = [1, 2, 3].map(|number| {
+        let list = format!("{{{MOVES}}}{number}");
+        let pushes = Vec::from_iter(elements.iter().map(|it| ["RPUSH", &list, it]));
+        let pushes = Vec::from_iter(pushes.iter().map(|words| &words[..]));
+        (sim.begin_in_parts(number, &pushes, Duration::from_millis(1)), list)
+    });
+    until_split(&mut sim);
+    assert!(!asked[0].0.is_answered(), "the clients are done before SPLIT");
+    cut_group(&sim, 1, &[3]);
+    sim.run_for(2 * STEP);
+    sim.world.wire().heal_all();
+    asked.into_iter().all(|(asked, list)| {
+        let answers = sim.answers(asked).into_iter().zip(&elements);
+        let done = answers.filter(|((reply, _), _)| matches!(reply, Frame::Int(_)));
+        let done = Vec::from_iter(done.map(|(_, element)| bulk(element)));
+        let Frame::Array(mut stored) = sim.ask(1, &["LRANGE", &list, "0", "-1"]).0 else {
+            panic!()
+        };
+        stored.retain(|element| done.contains(element));
+        done.len() > elements.len() / 2 && stored == done
+    })
+}
+
+/// n3 misses a long entry and the first split behind it, and takes long to apply them. True unless
+/// it answers a read from the state before.
+fn a_late_member_reads_nothing_old(seed: u64) -> bool {
+    let look = |spec: &mut NodeSpec| {
+        spec.may_grow = true;
+        if spec.number == 3 {
+            slow_down(spec, &["long-entries"]);
+        }
+    };
+    let mut sim = in_zones(seed, 0, look, |_, _| ());
+    assert_eq!(sim.ask(1, &["SET", "a", "old"]).0, ok());
+    [1, 2].into_iter().for_each(|other| sim.cut_both_ways(3, other));
+    sim.run_for(Duration::from_secs(3));
+    assert_eq!(sim.ask(1, &Vec::from_iter(many().iter().map(String::as_str))).0, ok());
+    let (parent, child, slots) = (ShardId::ROOT, ShardId::FIRST, Slots::all());
+    let plan = Split { number: 0, parent, child, slots, machines: vec!["n1".into(), "n2".into()] };
+    change_layout(&mut sim, |layout: &mut Layout| layout.split = Some(plan.clone()));
+    sim.until("the map", |sim| sim.node(1).layout().is_some_and(|it| it.map.count() == 1));
+    assert_eq!(sim.ask(1, &["SET", "a", "new"]).0, ok());
+    sim.world.wire().heal_all();
+    sim.until("it has the entries", |sim| sim.status(3).commit == sim.status(1).commit);
+    assert!(sim.node(3).status().applied < sim.status(1).applied, "it has applied them");
+    sim.ask(3, &["GET", "a"]).0 != bulk("old")
+}
+
+/// The members of the child don't reach each other for ten seconds after SPLIT.
+fn with_a_child_that_cannot_begin(seed: u64) -> Sim {
+    let mut sim = with_keys(seed, EngineKind::Memory, 1);
+    assert_eq!(order(&mut sim, "GROW 2"), ok());
+    until_split(&mut sim);
+    cut_group(&sim, 2, &[1, 2, 3]);
+    sim.run_for(Duration::from_secs(10));
+    sim
+}
+
+fn no_timeout_gives_slots_back(seed: u64) -> bool {
+    with_a_child_that_cannot_begin(seed).cluster.watch().adoption().is_none()
+}
+
+fn an_adoption_finds_all_keys(seed: u64) -> bool {
+    let mut sim = with_a_child_that_cannot_begin(seed);
+    assert_eq!(order(&mut sim, "ADOPT"), ok());
+    comes_to_rest_with(&mut sim, 1);
+    lost_keys(&mut sim) == 0
+}
+
+#[test]
+fn a_pipeline_keeps_its_order_and_its_writes_across_a_split() {
+    (1..=3).for_each(|seed| assert!(pushes_keep_their_order(seed), "seed {seed}"));
+}
+
+#[test]
+fn no_read_overtakes_a_split() {
+    assert!(a_late_member_reads_nothing_old(1));
+}
+
+#[test]
+fn the_parent_keeps_the_keys_and_not_the_slots_of_a_child_that_cannot_begin() {
+    assert!(no_timeout_gives_slots_back(1) && an_adoption_finds_all_keys(1));
+}
+
+#[cfg(feature = "planted-bugs")]
+#[test]
+fn the_planted_bugs_of_splits_are_found() {
+    use quorate_consensus::planted::Planted;
+
+    for (bug, holds) in [
+        (Planted::NoCheckAtApply, pushes_keep_their_order as fn(u64) -> bool),
+        (Planted::RepeatOvertakes, pushes_keep_their_order),
+        (Planted::ReadOvertakesSplit, a_late_member_reads_nothing_old),
+        (Planted::SlotsBackAfterTimeout, no_timeout_gives_slots_back),
+        (Planted::RemovalBeforeSplitEnds, an_adoption_finds_all_keys),
+    ] {
+        let play = |seed| crate::random::ensure(holds(seed), || "a promise is broken".to_owned());
+        assert!(crate::random::finds(bug, 1..30, play), "{bug:?} was not found");
+    }
+}
