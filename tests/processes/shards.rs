@@ -4,6 +4,7 @@ mod backups;
 mod clients;
 mod import;
 mod machines;
+mod orders;
 mod seen;
 
 use serde_json::Value;

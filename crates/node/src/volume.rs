@@ -87,6 +87,12 @@ impl Volume {
         self.results.run(&*self.lane, move || Finished::Measured(measure(&*disk, &data_dir)));
     }
 
+    /// The free bytes for a report; `None` until the first measurement has ended. A volume that
+    /// can't be measured counts as full.
+    pub(crate) fn room(&self) -> Option<u64> {
+        self.free_bytes.or((self.asked_at.is_some() && !self.is_asking).then_some(0))
+    }
+
     /// A measurement has ended.
     pub(crate) fn measured(&mut self, replica: &mut Replica, measured: io::Result<Measured>) {
         self.is_asking = false;

@@ -15,6 +15,7 @@ use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
 use serde_json::{Value, json};
 
+use crate::commands::shard::changes::{self, CHANGES};
 use crate::failure::Failure;
 use crate::flags::table::CommandTable;
 use crate::output::advice::Advice;
@@ -316,13 +317,19 @@ async fn wait(
             _ => Value::Null,
         };
         let part = |name: &str| arriving.get(name).and_then(Value::as_u64);
-        if let Some(bytes) = part("bytes") {
+        // A successor gets its place in the root only when the shards have given it theirs.
+        let changes =
+            if follows { self::view(env, server, CHANGES, others).await } else { Value::Null };
+        let sizes = changes.get("machines").filter(|all| all.get(0).is_some());
+        if sizes.is_some() {
+            progress.show_with(|| format!("{name} gets its shards; {}", changes::line(&changes)));
+        } else if let Some(bytes) = part("bytes") {
             let what = format!("of a snapshot received by {name}");
             progress.show(&what, Unit::Bytes, bytes, part("total"));
         } else if let Some(matched) = matched {
             progress.show(&format!("at {name}"), Unit::Entries, matched, last);
         }
-        let far = json!([matched, arriving]);
+        let far = json!([matched, arriving, sizes]);
         if far != told {
             (told, moved_at) = (far, env.clock.now());
         }

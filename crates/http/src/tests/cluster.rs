@@ -191,3 +191,26 @@ fn a_policy_is_set_as_it_is_shown_and_a_wrong_one_changes_nothing() {
     assert_eq!(world.get("DELETE /v1/cluster/policy").exact(), (204, ""));
     assert_eq!(world.node.administered, [Some(policy), None].map(AdminRequest::SetPolicy));
 }
+
+#[test]
+fn orders_about_shards_reach_the_node_and_wrong_ones_do_not() {
+    use quorate_api::growth::Order;
+
+    let mut world = World::new();
+    for (path, body, is_right) in [
+        ("grow", r#"{"shards":0}"#, false),
+        ("grow", r#"{"shards":129}"#, false),
+        ("split", r#"{"slots":"9-1"}"#, false),
+        ("adopt", "", false),
+        ("grow", r#"{"shards":4,"force":true}"#, true),
+        ("split", r#"{"slots":"7"}"#, true),
+        ("cancel", "", true),
+        ("adopt?force=true", "", true),
+    ] {
+        let answer = world.post(&format!("POST /v1/cluster/shards/{path}"), body);
+        assert_eq!(answer.status, if is_right { 204 } else { 400 }, "{path} {body}");
+    }
+    let grow = Order::Grow { shards: 4, is_forced: true };
+    let orders = [grow, Order::Split("7".parse().unwrap()), Order::Cancel, Order::Adopt];
+    assert_eq!(world.node.administered, orders.map(AdminRequest::Shards));
+}

@@ -48,8 +48,8 @@ pub(crate) struct Machines {
     obstacles: BTreeMap<NodeId, (bool, u64)>,
     /// The limit of each for the data, and the free bytes of its volume.
     rooms: BTreeMap<NodeId, (u64, u64)>,
-    /// Those of this member's volume.
-    pub(crate) free_disk_bytes: u64,
+    /// Those of this member's volume, once it is measured.
+    pub(crate) free_disk_bytes: Option<u64>,
     /// The load in this member's last report.
     told: Option<MachineLoad>,
     /// The leader at that time. Others may have heard only an older one.
@@ -74,7 +74,9 @@ impl Machines {
         }
         if replica.format() >= FIRST_FORMAT && replica.is_without_shards() && !local.is_shard() {
             let CrossSlot { count, last_ms, names } = replica.cross_slot();
-            put(ROOM, &[replica.own_memory_limit(), self.free_disk_bytes]);
+            if let Some(free_bytes) = self.free_disk_bytes {
+                put(ROOM, &[replica.own_memory_limit(), free_bytes]);
+            }
             put(OBSTACLES, &[can_run_shards(local).into(), count, last_ms, names.len() as u64]);
             names.iter().for_each(|name| put_bytes(&mut out, name.as_bytes()));
         }
@@ -126,10 +128,10 @@ impl Machines {
 
     /// Without shards: the limits of the members that have told theirs. All have the same data.
     pub(crate) fn rooms(&self, replica: &Replica) -> Vec<placement::MachineLoad> {
-        let own = (replica.own_memory_limit(), self.free_disk_bytes);
+        let own = self.free_disk_bytes.map(|free_bytes| (replica.own_memory_limit(), free_bytes));
         let root_bytes = replica.keyspace().engine().stats().memory_bytes;
         let loads = replica.members().iter().filter_map(|(node, member)| {
-            let room = if node == replica.node() { &own } else { self.rooms.get(&node)? };
+            let room = if node == replica.node() { own.as_ref() } else { self.rooms.get(&node) }?;
             let (name, &(max_memory_bytes, free_disk_bytes)) = (member.name.clone(), room);
             let load = placement::MachineLoad { name, root_bytes, ..<_>::default() };
             Some(placement::MachineLoad { max_memory_bytes, free_disk_bytes, ..load })

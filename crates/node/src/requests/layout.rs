@@ -44,7 +44,8 @@ pub(super) fn check_first_split(
     let is_away = |node| node != replica.node() && !replica.is_reachable(node);
     if let Some((_, away)) = replica.members().iter().find(|(node, _)| is_away(*node)) {
         return refused(format!(
-            "{} can't be reached, and the first split needs all members: bring it back, or remove it",
+            "{} can't be reached, and the first split needs all members: bring it back, or \
+             remove it",
             away.name
         ));
     }
@@ -53,20 +54,22 @@ pub(super) fn check_first_split(
             "{name} runs inside of a program, and can't have shards: replace it by `quorate serve`"
         ));
     }
-    if let Some(name) = unheard.first() {
-        return Err(Error::not_applied(format!("{name} has not said yet whether it runs shards")));
+    let loads = machines.rooms(replica);
+    let mut names = replica.members().iter().map(|(_, member)| &member.name);
+    let without_load = names.find(|name| loads.iter().all(|load| load.name != **name));
+    if let Some(name) = unheard.first().or(without_load) {
+        return Err(Error::not_applied(format!("{name} has not reported yet; retry")));
     }
     if !(is_forced || cross_slot.names.is_empty()) {
         let ago = local.env.clock.wall_ms().saturating_sub(cross_slot.last_ms);
         return refused(format!(
             "programs have used keys of several slots at once, the last time {} ago: {}. With \
              shards that gets CROSSSLOT. Give such keys one {{tag}}, or move the programs to a \
-             database other than 0; then repeat this with --force",
+             database other than 0; then force the split",
             duration::rounded(Duration::from_millis(ago)),
             cross_slot.names.join(", ")
         ));
     }
-    let loads = machines.rooms(replica);
     Ok(AdminReply::Layout(Box::new(LayoutStatus { loads, ..LayoutStatus::default() })))
 }
 

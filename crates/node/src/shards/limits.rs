@@ -60,7 +60,7 @@ impl Driver {
     /// On each tick: follows the number of members in this process, and the loads of the machines.
     pub(crate) fn follow_neighbours(&mut self) {
         let Self { local, replica, membership, inbox, tracking, health, volume, .. } = self;
-        health.gossip.machines.free_disk_bytes = volume.free_bytes.unwrap_or(0);
+        health.gossip.machines.free_disk_bytes = volume.room();
         let Some(share) = replica.neighbours().map(Neighbours::share) else { return };
         if share != local.config.share {
             local.config.share = share;

@@ -175,12 +175,11 @@ impl Node {
         progress: Option<SplitProgress>,
     ) {
         let Driver { replica, health, volume, .. } = &mut *self.driver.borrow_mut();
-        let load = MachineLoad {
-            max_memory_bytes: replica.own_memory_limit(),
-            free_disk_bytes: volume.free_bytes.unwrap_or(0),
-            ..load
-        };
-        let loads = BTreeMap::from([(load.name.clone(), load)]);
+        let max_memory_bytes = replica.own_memory_limit();
+        let with_limits =
+            |free_disk_bytes| MachineLoad { max_memory_bytes, free_disk_bytes, ..load };
+        let loads =
+            volume.room().map(with_limits).into_iter().map(|it| (it.name.clone(), it)).collect();
         let report = Table { loads, shards, progress, ..Table::default() };
         if replica.is_leading() {
             health.reports.merge(report, replica.now());

@@ -72,14 +72,17 @@ pub(crate) async fn follow(
 async fn await_reports(env: &Env, root: &Node) {
     let deadline = env.clock.now() + REPORT_TIME;
     let lacks_one = |facts: Facts| {
-        let mut alive = facts.root.members.iter().filter(|it| it.alive);
-        facts.shards().any(|it| !facts.table.shards.contains_key(&it))
-            || (facts.layout.version != 0
-                && alive.any(|it| !facts.table.loads.contains_key(&it.id)))
+        facts.shards().any(|it| !facts.table.shards.contains_key(&it)) || lacks_load(&facts)
     };
     while lacks_one(Facts::of(root)) && env.clock.now() < deadline {
         env.clock.sleep(REPORT_EVERY).await;
     }
+}
+
+/// True if a machine answers, and has not reported yet.
+fn lacks_load(Facts { root, layout, table, .. }: &Facts) -> bool {
+    let mut heard = root.members.iter().filter(|it| it.silent_ms == 0);
+    layout.version != 0 && heard.any(|it| !table.loads.contains_key(&it.id))
 }
 
 /// The layout that wants so many `shards`, or why they can't be made.
@@ -237,6 +240,7 @@ fn plan_next(machine: &Machine, facts: &Facts) -> Result<(), String> {
         Ok(machines) => machines,
         Err(_) if facts.shards().any(is_cleaning) && has_all_leaders(facts) => return Ok(()),
         Err(_) if is_in_split(machine.root().split_report().as_ref()) => return Ok(()),
+        Err(_) if lacks_load(facts) => return Ok(()),
         Err(why) => return Err(why),
     };
     let (theirs, layout) = (machine.clone(), facts.layout.clone());

@@ -188,9 +188,13 @@ impl Cluster {
     /// What some other machines lack for `shard`, when each has the load that `load` says.
     fn lacks(&self, shard: &Shard, load: impl Fn(&str) -> Load) -> Option<String> {
         let lack = |(name, host): (&str, &Host)| {
-            Some(format!("{name} {}", host.lack(load(name), shard.bytes)?))
+            Some((host.lack(load(name), shard.bytes)?, name.to_owned()))
         };
-        let lacks = Vec::from_iter(self.others(shard).filter_map(lack).take(3));
+        let mut all = Vec::from_iter(self.others(shard).filter_map(lack));
+        all.sort_by_key(|(why, _)| Reverse(*why));
+        // The machines that are full must not hide the one that is silent.
+        let some = all.chunk_by(|one, next| one.0 == next.0).flat_map(|same| same.iter().take(3));
+        let lacks = Vec::from_iter(some.map(|(why, name)| format!("{name} {why}")));
         (!lacks.is_empty()).then(|| lacks.join(", "))
     }
 

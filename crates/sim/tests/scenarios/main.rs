@@ -19,6 +19,7 @@ mod eviction;
 mod failover;
 mod far_shards;
 mod full_disk;
+mod growing;
 mod growth_faults;
 mod handshakes;
 mod healing;

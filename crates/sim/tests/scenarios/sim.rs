@@ -277,8 +277,13 @@ impl Sim {
     /// The same with a client of its own; the answers are read later.
     pub(crate) fn begin(&mut self, number: u64, commands: &[&[&str]]) -> Asked {
         let addr = self.cluster.addresses()[usize::try_from(number - 1).unwrap()].clone();
+        self.begin_anywhere(&addr, commands)
+    }
+
+    /// The same at any address.
+    pub(crate) fn begin_anywhere(&mut self, addr: &str, commands: &[&[&str]]) -> Asked {
         let client = self.world.add_host("another client");
-        self.begin_at(client, &addr, commands)
+        self.begin_at(client, addr, commands)
     }
 
     /// The same with a pause after each command; does not wait for anything.

@@ -41,7 +41,7 @@ fn without_snapshots(config: &mut Config) {
 
 impl Sim {
     #[track_caller]
-    fn run<R: Request>(&mut self, number: u64, request: &R) -> R::Response {
+    pub(crate) fn run<R: Request>(&mut self, number: u64, request: &R) -> R::Response {
         let (mut session, limit) = (self.node(number).open(), self.world.now() + LONG);
         session.submit(request.call().as_call());
         loop {
@@ -85,7 +85,7 @@ impl Wake for Woken {
 }
 
 /// A stream that is polled only after it was woken, so that a lost wake-up shows.
-struct Consumer(Box<dyn WatchStream>, Arc<Woken>);
+pub(crate) struct Consumer(Box<dyn WatchStream>, Arc<Woken>);
 
 impl Consumer {
     fn under(sim: &Sim, number: u64, acl_version: AclVersion) -> Self {
@@ -93,7 +93,7 @@ impl Consumer {
     }
 
     /// Watches all keys from now on.
-    fn of_all(sim: &mut Sim, number: u64) -> Self {
+    pub(crate) fn of_all(sim: &mut Sim, number: u64) -> Self {
         let mut consumer = Self::under(sim, number, AclVersion::TRUSTED);
         let request = WatchRequest { prev_kv: true, ..WatchRequest::new(KeyRange::all()) };
         consumer.0.create(None, request).unwrap();
@@ -122,7 +122,7 @@ impl Consumer {
 
     /// The next `count` events. Other notices that end nothing are skipped.
     #[track_caller]
-    fn events(&mut self, sim: &mut Sim, count: usize) -> Vec<Arc<Event>> {
+    pub(crate) fn events(&mut self, sim: &mut Sim, count: usize) -> Vec<Arc<Event>> {
         let mut all = Vec::new();
         while all.len() < count {
             match self.next(sim) {

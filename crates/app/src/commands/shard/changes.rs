@@ -70,7 +70,7 @@ impl Watch<'_> {
                     progress::say(&format!("waiting: {why}"));
                 }
                 waits_for = obstacle;
-                progress.show_with(|| plain(&line(changes)));
+                progress.show_with(|| line(changes));
                 if told.get(0) != changes.get("version") {
                     // Machines may have come or gone.
                     self.view(MEMBERS).await;
@@ -86,7 +86,7 @@ impl Watch<'_> {
                 let why = match waits_for {
                     _ if changes.is_null() => "no member answers, or none leads".to_owned(),
                     Some(why) => why,
-                    None => plain(&line(changes)),
+                    None => line(changes),
                 };
                 return Err(Failure::Other(format!(
                     "nothing has moved for {}: {why}. The change is still ordered, and goes on \
@@ -105,7 +105,7 @@ pub(super) fn plain(text: &str) -> String {
 }
 
 /// What is under way.
-fn line(changes: &Value) -> String {
+pub(crate) fn line(changes: &Value) -> String {
     let (count, mut parts) = (items(&changes["slots"]).count(), Vec::new());
     if changes["wanted_shards"] != count {
         parts.push(format!("{count} of {} shards", changes["wanted_shards"]));
@@ -124,7 +124,7 @@ fn line(changes: &Value) -> String {
     if arriving > 0 {
         parts.push(format!("{} of snapshots received", size::rounded(arriving)));
     }
-    parts.join("; ")
+    plain(&parts.join("; "))
 }
 
 #[cfg(test)]

@@ -115,7 +115,11 @@ async fn grow(
     waits: bool,
 ) -> Result<Value, Failure> {
     let body = json!({ "shards": shards, "force": force });
-    watch.order("POST /v1/cluster/shards/grow", &body).await?;
+    let with_flag = |failure| match failure {
+        Failure::Other(why) => Failure::Other(why.replace("force the split", "give --force")),
+        failure => failure,
+    };
+    watch.order("POST /v1/cluster/shards/grow", &body).await.map_err(with_flag)?;
     let warning = (count(before) == 0).then_some(FOR_GOOD);
     warning.into_iter().for_each(progress::say);
     let mut now = count(before);

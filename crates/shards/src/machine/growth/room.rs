@@ -49,10 +49,12 @@ impl Room {
         let shard = self.cluster.shards.get(&parent).unwrap_or(&self.root);
         self.cluster.machines_for_child(shard).map_err(|lacks| {
             let way_out = match (parent, self.has_placement) {
-                _ if lacks.ends_with("does not answer") => "Bring it back, or replace it",
+                _ if lacks.contains("does not answer") && !lacks.contains(" has ") => {
+                    "Bring it back, or replace it"
+                }
                 (ShardId::ROOT, _) => {
                     "Until then every member has all keys, so more machines don't help: make room, \
-                     raise --max-memory, or replace the members by larger ones"
+                     raise the memory limit, or replace the members by larger ones"
                 }
                 (_, false) => "Make room, or run `quorate shard balance` and let new machines join",
                 (_, true) => "Make room, or let new machines join",
