@@ -448,7 +448,8 @@ impl<'a> Run<'a> {
         let orders = settled.then(|| self.world.now());
         roll.settle();
         let spent = self.world.now() - asked;
-        self.wait(live::EVERYTHING.saturating_sub(spent), || progress.get().done);
+        let limit = live::EVERYTHING + self.time_for_more_keys();
+        self.wait(limit.saturating_sub(spent), || progress.get().done);
         self.healing = Healing::new(asked, progress.get(), orders);
         let is_excused = before.iter().all(|(words, times)| self.world.times_said(words) > *times);
         // With shards, the group without a leader need not be the one that got the first write.

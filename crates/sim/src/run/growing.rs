@@ -10,7 +10,16 @@ use crate::client::operator::Request;
 use crate::growth::{self, Growth, Next};
 use crate::setup::Setup;
 
+/// Several times what the probe takes to connect and to read a key through a link.
+const PER_KEY: Duration = Duration::from_millis(30);
+
 impl Run<'_> {
+    /// A run to a goal lasts for minutes, and leaves the probe thousands of keys to read.
+    pub(super) fn time_for_more_keys(&self) -> Duration {
+        let keys = self.way.as_ref().map_or(0, |_| self.clients.history.borrow().keys().len());
+        PER_KEY * u32::try_from(keys).unwrap_or(u32::MAX)
+    }
+
     /// Takes the next step to the goal, if there is one. The faults end when it is reached.
     pub(super) fn go_on_growing(&mut self) {
         // One look for each stop of the world would be far more than needed.
