@@ -168,7 +168,8 @@ impl MemoryShare {
     /// Tells the neighbours what this member's data take with and without foreign keys, and what
     /// its engine takes.
     pub(crate) fn tell(&mut self, [used_bytes, own_bytes]: [u64; 2], memory_bytes: u64) {
-        self.data.set(used_bytes + self.arriving_bytes);
+        // The snapshot becomes the state before the next tick says that it has arrived.
+        self.data.set(used_bytes.max(self.arriving_bytes));
         self.of_root.iter_mut().for_each(|[data, _]| data.set(own_bytes));
         self.memory.set(memory_bytes);
     }
@@ -331,6 +332,18 @@ mod tests {
         assert_eq!(ask_all(held, |it, own| it.level(own).used), [900; 5]);
         assert_eq!(ask_all(held, |it, own| it.level(own).free), [20; 5]);
         assert_eq!(ask_all([100, 300, 300, 300, 1], |it, own| it.level(own).free), [0; 5]);
+    }
+
+    #[test]
+    fn a_first_snapshot_counts_once_when_it_has_become_the_state() {
+        let neighbours = Neighbours::default();
+        let (parent, _) = member(&neighbours, true, 400);
+        let (mut learner, _counted) = member(&neighbours, false, 0);
+        learner.arriving_bytes = 390 * MIB;
+        for (held, left) in [(0, 610), (400, 600)] {
+            learner.tell([held * MIB; 2], 0);
+            assert_eq!(parent.limit(false) / MIB, left);
+        }
     }
 
     #[test]
