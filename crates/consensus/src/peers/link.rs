@@ -138,9 +138,11 @@ pub(super) async fn run(link: Rc<Link>, parts: Parts) {
             }
             Err(error) => {
                 let text = error.to_string();
-                if text != last_error
-                    && matches!(error, DialError::Refused(_) | DialError::Stranger(_))
-                {
+                let is_trouble = match &error {
+                    DialError::Refused(reason) => !reason.starts_with(super::IN_A_SPLIT),
+                    error => matches!(error, DialError::Stranger(_)),
+                };
+                if is_trouble && text != last_error {
                     tracing::warn!(
                         node = link.to.node.0,
                         addr = link.to.addr,

@@ -10,6 +10,10 @@ use super::dial::take_message;
 use super::{ClusterId, Hello};
 use crate::codec::{DecodeError, Reader, put_varint};
 
+/// How a refusal begins that every split has: the members of the parent and the learners do not
+/// take its steps at one moment.
+pub const IN_A_SPLIT: &str = "in a split, ";
+
 /// A node's part in a cluster with shards.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Sharding {

@@ -6,7 +6,7 @@
 
 use quorate_api::shards::ShardId;
 use quorate_api::{AdminReply, Error};
-use quorate_consensus::peers::{ClusterId, NodeInfo, Sharding};
+use quorate_consensus::peers::{ClusterId, IN_A_SPLIT, NodeInfo, Sharding};
 use quorate_consensus::{Change, MemberChange, NodeId};
 use quorate_replica::Replica;
 use quorate_replica::members::{DesiredRole, Note};
@@ -68,10 +68,10 @@ pub(super) fn check_caller(
     caller: &NodeInfo,
 ) -> Result<(), String> {
     if is_unknown_learner(replica, caller) {
-        return Err("the caller is no learner of a split that this node knows".to_owned());
+        return Err(format!("{IN_A_SPLIT}the caller is no learner that this node knows"));
     }
     if local.is_parent(caller) && !replica.is_forking() {
-        return Err("this learner has become a member of the new shard".to_owned());
+        return Err(format!("{IN_A_SPLIT}this learner has become a member of the new shard"));
     }
     // A learner gets its number from the parent, and any other member from its own shard.
     let may_add = match replica.is_forking() {
