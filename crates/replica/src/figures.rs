@@ -153,8 +153,7 @@ impl Replica {
         status.databases = databases.map(|row| (row.db, row.keys, row.expiring)).collect();
         status.writes = self.machine.writes;
         status.entries = self.machine.entries;
-        status.expired_keys = counters.expired;
-        status.evicted_keys = counters.evicted;
+        (status.expired_keys, status.evicted_keys) = self.expired_and_evicted();
         status.eviction = keyspace.eviction_settings();
         status.holds_expiry = keyspace.holds_expiry();
         status.imports_versioned = keyspace.versioned().is_importing;

@@ -45,6 +45,13 @@ impl Local {
         }
     }
 
+    /// The keys that have expired, and that were evicted, in this member's own group.
+    pub(crate) fn expired_and_evicted(&self) -> (u64, u64) {
+        let all = self.keyspace().counters();
+        let parents = if self.is_forking() { all } else { self.counted_for_parent };
+        (all.expired.saturating_sub(parents.expired), all.evicted.saturating_sub(parents.evicted))
+    }
+
     /// True if this learner could not take part in the child's first election yet.
     pub(crate) fn misses_learners(&self) -> bool {
         let is_linked =
@@ -93,6 +100,7 @@ impl Replica {
             );
             *forks_into = None;
             group.forked(now);
+            self.local.counted_for_parent = self.local.keyspace().counters();
             return Ok(());
         }
         // The learner of a plan that was cancelled may still get entries.

@@ -16,7 +16,7 @@ use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{Configuration, Group, GroupId, GroupRole, Index, NodeId, SharedLog, Term};
 use quorate_engine::Background;
 use quorate_env::{Env, Mono};
-use quorate_keyspace::{Keyspace, Spent};
+use quorate_keyspace::{Counters, Keyspace, Spent};
 
 use crate::apply::lag::{Cause, Lag, PATIENCE_TIMES};
 use crate::apply::machine::{HELD_BYTES_MAX, Machine};
@@ -68,6 +68,8 @@ pub struct Local {
     pub(crate) epoch: u64,
     /// In the learner of a split, until it has forked: the shard that it becomes a member of.
     pub(crate) forks_into: Option<ShardId>,
+    /// What it had counted when it forked. The parent's member has counted the same.
+    pub(crate) counted_for_parent: Counters,
     /// The state of removed members.
     pub(crate) leavers: Leavers,
     /// The smallest memory limit of all members; with shards, this replica's share of it.
