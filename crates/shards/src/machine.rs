@@ -104,6 +104,7 @@ struct Parts {
     next_transfer: Cell<Mono>,
     changes: watch::Sender<()>,
     ends: RefCell<Ends>,
+    samples: RefCell<growth::Samples>,
     connections: Connections,
     /// Limits the requests to shards on other machines.
     asking: Semaphore,
@@ -143,11 +144,14 @@ impl Machine {
             next_transfer: Cell::default(),
             changes: watch::Sender::new(()),
             ends: RefCell::default(),
+            samples: RefCell::default(),
             connections: Connections::default(),
             asking: Semaphore::new(requests::ASKED_MAX),
             end: watch::Sender::new(None),
         }));
         machine.start_members();
+        // At the first split it has none, and the root serves on.
+        machine.0.is_loading.set(machine.directories() > 0);
         env.tasks.spawn(Box::pin(Rounds::new(machine.clone()).run(woken)));
         env.tasks.spawn(Box::pin(machine.clone().keep_ends()));
         env.tasks.spawn(Box::pin(events::pass_on(machine.clone())));

@@ -18,12 +18,12 @@ const MEASURED_MAX: usize = 8;
 
 impl Frozen {
     /// The highest of `slots` that together have about half of their bytes: neither none nor all
-    /// of them. `None` if there are fewer than two slots. It may miss a few very large keys that
-    /// share their slots with many small ones.
+    /// of them. With them come the bytes of all `slots`. `None` if there are fewer than two slots.
+    /// It may miss a few very large keys that share their slots with many small ones.
     ///
     /// # Errors
     /// The engine failed.
-    pub fn upper_half(&self, slots: &Slots) -> Result<Option<Slots>, EngineError> {
+    pub fn upper_half(&self, slots: &Slots) -> Result<Option<(Slots, u64)>, EngineError> {
         let (mut starts, mut sum) = (Vec::new(), 0);
         for slot in slots.ranges().iter().cloned().flatten() {
             starts.push((slot, sum));
@@ -31,7 +31,8 @@ impl Frozen {
             sum += 1 + self.look(0, |on| bytes_of_slot(on, slot))?;
         }
         let middle = starts.into_iter().skip(1).min_by_key(|(_, below)| (2 * below).abs_diff(sum));
-        Ok(middle.map(|(first, _)| slots.filter(|slot| slot >= first)))
+        let bytes = u64::try_from(sum).unwrap_or(u64::MAX);
+        Ok(middle.map(|(first, _)| (slots.filter(|slot| slot >= first), bytes)))
     }
 }
 

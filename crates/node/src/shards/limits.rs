@@ -40,12 +40,12 @@ impl Node {
         }
     }
 
-    /// The highest of `slots` that have about half of their data; `None` if they are fewer than
-    /// two. It reads a few keys of each slot, which takes seconds on a disk.
+    /// The highest of `slots` that have about half of their data, and the bytes of all; `None` if
+    /// they are fewer than two. It reads a few keys of each slot, which takes seconds on a disk.
     ///
     /// # Errors
     /// The data can't be read.
-    pub async fn upper_half(&self, slots: Slots) -> Result<Option<Slots>, Error> {
+    pub async fn upper_half(&self, slots: Slots) -> Result<Option<(Slots, u64)>, Error> {
         let (state, lane) =
             self.with(|it| (it.replica.keyspace().freeze(), it.local.env.tasks.lane("halves")));
         let (found, answer) = oneshot::channel();

@@ -4,6 +4,7 @@
 //! so a growth goes on whoever dies. Before the first split there is only the root.
 
 mod room;
+mod sizes;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,18 +21,15 @@ use quorate_node::Node;
 use quorate_node::shards::{Layout, NO_SHARDS, SplitReport, SplitWish, Stage};
 
 use self::room::Room;
+pub(super) use self::sizes::Samples;
 use super::facts::Facts;
 use super::moves::change_layout;
-use super::requests::{ShardRequest, codec};
 use super::status::describe_layout;
 use super::{Machine, Work, run_on};
 use crate::member::REPORT_EVERY;
 
 type Outcome = Result<AdminReply, Error>;
 
-/// A shard with less than this is judged and halved by its slots. Its keys say little about those
-/// that will come.
-const SMALL_BYTES: u64 = 1 << 20;
 /// How long an order waits for the first reports of new machines and shards.
 const REPORT_TIME: Duration = Duration::from_secs(3);
 
@@ -189,10 +187,13 @@ async fn cancel(machine: &Machine) -> Outcome {
 
 /// On the root's leader: plans the next split, or says why it waits.
 pub(super) fn steer(machine: &Machine, facts: &Facts) {
+    let (root, layout) = (machine.root(), &facts.layout);
+    if layout.map.count() >= layout.wanted_shards {
+        machine.0.samples.take();
+    }
     if facts.root.role != Role::Leader {
         return;
     }
-    let (root, layout) = (machine.root(), &facts.layout);
     let obstacle = match &layout.split {
         Some(plan) => watch(machine, facts, plan),
         None if layout.map.count() < layout.wanted_shards => plan_next(machine, facts).err(),
@@ -223,10 +224,8 @@ fn watch(machine: &Machine, facts: &Facts, plan: &Split) -> Option<String> {
 
 fn plan_next(machine: &Machine, facts: &Facts) -> Result<(), String> {
     let is_cleaning = |shard| facts.table.shards.get(&shard).is_none_or(|row| row.is_in_split);
-    let weight = |shard| {
-        let bytes = facts.table.shards.get(&shard).map(|row| row.status.engine_payload_bytes);
-        bytes.filter(|bytes| *bytes >= SMALL_BYTES)
-    };
+    let Some(sizes) = sizes::of(machine, facts)? else { return Ok(()) };
+    let weight = |shard| sizes.get(&shard).copied();
     let divisible = facts.layout.map.iter().filter(|(_, slots)| slots.count() > 1);
     let largest = divisible.max_by_key(|(it, slots)| (weight(*it), slots.count(), u16::MAX - it.0));
     let (parent, slots) = largest.map_or((ShardId::ROOT, Slots::all()), |it| (it.0, it.1.clone()));
@@ -278,13 +277,6 @@ impl Machine {
             _ => self.member(parent)?.status().role,
         };
         progress_of(self.split_report(parent).filter(|_| role == Role::Leader)?)
-    }
-
-    /// The highest of `slots` that have about half of the data of `shard`.
-    async fn upper_half(&self, shard: ShardId, slots: Slots) -> Result<Slots, Error> {
-        let request = ShardRequest::Middle(slots.clone());
-        let middle = codec::decode_slot(self.ask_for_piece(shard, request).await?)?;
-        Ok(slots.filter(|slot| slot >= middle))
     }
 }
 

@@ -32,7 +32,8 @@ pub(crate) enum ShardRequest {
     Admin(AdminRequest),
     /// The pieces are for [`Node::hear_key_events`], and never end.
     KeyEvents(Start),
-    /// Its one piece is the one of these slots that has about half of their data below it.
+    /// Its one piece has the one of these slots that has about half of their data below it, and
+    /// the bytes of all.
     Middle(Slots),
     /// Its part of a backup or of an export.
     Part(PartRequest),
@@ -99,10 +100,11 @@ impl ShardRequest {
                 let node = node.clone();
                 Box::pin(async move {
                     let half = node.upper_half(slots).await?;
-                    let first = half.and_then(|half| Some(*half.ranges().first()?.start()));
-                    let first =
-                        first.ok_or_else(|| Error::not_applied("one slot has no halves"))?;
-                    outlet.put(codec::encode_slot(first)).await
+                    let middle = half
+                        .and_then(|(half, bytes)| Some((*half.ranges().first()?.start(), bytes)));
+                    let middle =
+                        middle.ok_or_else(|| Error::not_applied("one slot has no halves"))?;
+                    outlet.put(codec::encode_middle(middle)).await
                 })
             }
             Self::Part(request) => Box::pin(request.serve(node.clone(), outlet)),

@@ -350,6 +350,29 @@ fn the_first_split_is_refused_while_anything_speaks_against_it() {
     until_at_rest(sim, 2);
 }
 
+#[test]
+fn a_growth_goes_by_the_data_that_splits_divide_and_counts_each_expiry_once() {
+    let sim = &mut three(1, 0, |_, config| config.scrub_every = Duration::from_hours(24));
+    sim.cluster.watch().set_hashing(Hashing::Never);
+    let lines = [Line::to(sim, 1), Line::after(sim, 1, &["SELECT 1"])];
+    for (line, key) in lines.iter().flat_map(|line| (0..32).map(move |key| (line, key))) {
+        assert_eq!(line.ask(sim, &[&format!("SETRANGE k{key} 99999 x")]), [Frame::Int(100_000)]);
+    }
+    assert_eq!(order(sim, "GROW 4"), ok());
+    let (mut brief, limit) = (0, sim.world.now() + LONG);
+    while !is_at_rest(sim, 4) {
+        assert!(sim.world.now() < limit, "{:?}", layout(sim));
+        assert_eq!(lines[0].ask(sim, &[&format!("SET brief{brief} v PX 1")]), [ok()]);
+        brief += 1;
+    }
+    watch_for(sim, 3);
+    let table = sim.node(sim.leader().unwrap()).table();
+    let keys = Vec::from_iter(table.shards.values().map(|row| row.status.keys() % 32));
+    assert!(keys.iter().all(|keys| (7..=9).contains(keys)), "{keys:?}");
+    let stats = format!("{:?}", lines[0].ask(sim, &["INFO stats"]));
+    assert!(stats.contains(&format!("expired_keys:{brief}\\r")), "{brief}: {stats}");
+}
+
 /// Machines whose memory is filled to more than a half, most of it in the upper slots.
 fn more_than_half_full(shards: u16) -> Sim {
     let mut sim = three(1, shards, |_, config| {

@@ -110,6 +110,7 @@ fn backups_that_meet_splits_have_each_key_once() {
     until("a backup has four shards", 2 * LONG, || {
         fs::remove_file(&file).unwrap_or_default();
         let made = run(&["backup", "create", &file, "--addr", addr]);
+        assert!(!made.err.contains("LOADING"), "{}", made.err);
         // A node that is slow may take too long for the end of a split.
         if made.code != Some(0) {
             return Err(made.err);

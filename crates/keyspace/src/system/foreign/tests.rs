@@ -317,7 +317,9 @@ fn the_record_has_its_documented_bytes() {
 #[test]
 fn the_upper_half_has_about_half_of_the_bytes() {
     let mut play = Play::in_format(4);
-    let upper = |play: &Play, slots: &Slots| play.keyspace.freeze().upper_half(slots).unwrap();
+    let upper = |play: &Play, slots: &Slots| {
+        play.keyspace.freeze().upper_half(slots).unwrap().map(|(half, _)| half)
+    };
     assert_eq!(upper(&play, &range(100, 199)), Some(range(150, 199)));
     assert_eq!(upper(&play, &range(7, 7)), None);
 

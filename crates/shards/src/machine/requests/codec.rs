@@ -130,14 +130,16 @@ pub(super) fn decode_item(bytes: Bytes) -> Item {
     }
 }
 
-pub(super) fn encode_slot(slot: u16) -> Bytes {
+pub(super) fn encode_middle((slot, bytes): (u16, u64)) -> Bytes {
     let mut out = Vec::new();
     put_varint(&mut out, slot.into());
+    put_varint(&mut out, bytes);
     out.into()
 }
 
-pub(in crate::machine) fn decode_slot(bytes: Bytes) -> Result<u16, Error> {
-    read_size(&mut Reader::new(bytes)).map_err(unreadable)
+pub(in crate::machine) fn decode_middle(bytes: Bytes) -> Result<(u16, u64), Error> {
+    let reader = &mut Reader::new(bytes);
+    Ok((read_size(reader).map_err(unreadable)?, reader.varint().map_err(unreadable)?))
 }
 
 pub(super) fn encode_reply(reply: AdminReply) -> Bytes {

@@ -1,0 +1,64 @@
+//! How much data a split of each shard would divide. Its reported size won't do: the files of the
+//! disk engine shrink long after a split, and the databases 1 to 15 stay whole. A growth would
+//! halve the same shard again and again, and shards are never merged.
+
+use std::collections::BTreeMap;
+
+use quorate_api::Error;
+use quorate_api::shards::{ShardId, Slots};
+
+use crate::machine::facts::Facts;
+use crate::machine::requests::{ShardRequest, codec};
+use crate::machine::{Machine, Work};
+
+/// A shard with less than this is judged and halved by its slots. Its keys say little about those
+/// that will come.
+const SMALL_BYTES: u64 = 1 << 20;
+
+/// The bytes that the root's leader has found in this growth, by a shard and the number of its
+/// slots. So only the two halves of a split are asked again.
+pub(in crate::machine) type Samples = BTreeMap<(ShardId, usize), u64>;
+
+/// The bytes of the shards that are not small.
+pub(super) type Sizes = BTreeMap<ShardId, u64>;
+
+/// `None` while shards are asked.
+pub(super) fn of(machine: &Machine, facts: &Facts) -> Result<Option<Sizes>, String> {
+    let (mut sizes, mut lacking) = (Sizes::new(), Vec::new());
+    let status = |shard| facts.table.shards.get(&shard).map(|row| &row.status);
+    for (shard, slots) in facts.layout.map.iter().filter(|(_, slots)| slots.count() > 1) {
+        match machine.0.samples.borrow().get(&(shard, slots.count())) {
+            Some(&bytes) => sizes.extend((bytes >= SMALL_BYTES).then_some((shard, bytes))),
+            None if status(shard).is_some_and(|it| it.engine_payload_bytes < SMALL_BYTES) => {}
+            None => lacking.push((shard, slots.clone())),
+        }
+    }
+    if lacking.is_empty() {
+        return Ok(Some(sizes));
+    }
+    let mut shards = lacking.iter().map(|(shard, _)| *shard);
+    let leaderless = shards.find(|shard| status(*shard).is_some_and(|it| it.leader == 0));
+    let theirs = machine.clone();
+    machine.begin(Work::Layout, async move {
+        for (shard, slots) in lacking {
+            let found = theirs.middle(shard, &slots).await;
+            tracing::debug!(?found, "the middle and the size of shard {shard}");
+            let Ok((_, bytes)) = found else { return false };
+            theirs.0.samples.borrow_mut().insert((shard, slots.count()), bytes);
+        }
+        true
+    });
+    leaderless.map_or(Ok(None), |shard| Err(format!("shard {shard} has no leader")))
+}
+
+impl Machine {
+    /// The highest of `slots` that have about half of the data of `shard`.
+    pub(super) async fn upper_half(&self, shard: ShardId, slots: Slots) -> Result<Slots, Error> {
+        let (middle, _) = self.middle(shard, &slots).await?;
+        Ok(slots.filter(|slot| slot >= middle))
+    }
+
+    async fn middle(&self, shard: ShardId, slots: &Slots) -> Result<(u16, u64), Error> {
+        codec::decode_middle(self.ask_for_piece(shard, ShardRequest::Middle(slots.clone())).await?)
+    }
+}
