@@ -172,7 +172,10 @@ impl Session {
             // There is no leader, or the outcome is unknown. Workers of job queues exit when they
             // get an error. After a broken connection they reconnect, and know that an element may
             // have been removed.
-            Err(Error::Stopped { .. } | Error::Unknown { .. } | Error::NotApplied { .. }) => {
+            Err(
+                error @ (Error::Stopped { .. } | Error::Unknown { .. } | Error::NotApplied { .. }),
+            ) => {
+                tracing::debug!(addr = %self.profile.addr, %error, "closed: its wait has failed");
                 self.ending = true;
             }
             // A client that waits without a timeout is not prepared for a nil.

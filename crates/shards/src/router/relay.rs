@@ -237,6 +237,11 @@ impl Relay {
             });
         }
         let is_late = self.leaving.as_mut().is_some_and(|it| it.as_mut().poll(cx).is_ready());
+        if is_late && !is_closed {
+            let unanswered: usize =
+                self.clients.iter().flatten().map(|it| it.unanswered.len()).sum();
+            tracing::warn!(unanswered, "a router has not left this member in time, and is cut off");
+        }
         if is_closed || is_late { Poll::Ready(()) } else { Poll::Pending }
     }
 
