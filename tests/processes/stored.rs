@@ -103,9 +103,10 @@ fn body_of(text: &str) -> Value {
 
 /// Requests that were made under a name get their first answer again, and another one under that
 /// name gets none.
-fn answers_named_requests_again(case: &Case, cluster: &Cluster) {
+fn answers_named_requests_again(case: &Case, cluster: &Cluster, has_shards: bool) {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    for request in case.requests() {
+    // That route was given keys of several slots.
+    for request in case.requests().iter().filter(|it| !(has_shards && it[1] == "/key")) {
         let (line, body) = (format!("{} {}", text(&request[0]), text(&request[1])), &request[2]);
         let headers = request[3].as_object().unwrap();
         let headers: Vec<_> =
@@ -148,7 +149,7 @@ fn opens_whole(case: &Case) {
         cluster.wait_until_equal();
         assert_eq!(&members(&cluster), case.members(), "{case}");
     }
-    answers_named_requests_again(case, &cluster);
+    answers_named_requests_again(case, &cluster, false);
     let engine = other(&nodes[0].engine);
     match case.backup() {
         Some((file, contents)) => restores(case, &file, &contents, engine),
@@ -170,13 +171,36 @@ fn opens_whole(case: &Case) {
     removed_nodes_stay_away(case, &mut cluster);
 }
 
-fn open_all(kind: &str) {
+/// The first split takes what the older version has stored, and the second one halves that.
+fn splits_whole(case: &Case) {
+    let mut cluster = start(case);
+    until(&format!("{case} has two shards"), LONG, || {
+        // It is refused until the cluster has taken the new format.
+        let ended =
+            crate::quorate::run(&["shard", "grow", "2", "--force", "--addr", cluster.addr(0)]);
+        if ended.code == Some(0) { Ok(()) } else { Err(ended.err) }
+    });
+    answers_named_requests_again(case, &cluster, true);
+    // The log of a shard begins with entries of the older version.
+    let everybody = cluster.running();
+    cluster.kill(&everybody);
+    everybody.iter().for_each(|&node| cluster.restart(node));
+    cluster.wait_until_ready();
+    case.contents().assert_in(&cluster, 0, &format!("{case}, split"));
+    crate::shards::wait_until_equal(&cluster);
+}
+
+fn unpack_all(kind: &str) -> Vec<Case> {
     if !tool::is_there(&["zstd", "--version"]) || !tool::is_there(&["tar", "--version"]) {
-        return;
+        return Vec::new();
     }
     let cases = Case::all(kind);
     assert!(!cases.is_empty(), "no {kind}");
-    cases.iter().for_each(opens_whole);
+    cases
+}
+
+fn open_all(kind: &str) {
+    unpack_all(kind).iter().for_each(opens_whole);
 }
 
 #[test]
@@ -198,6 +222,16 @@ fn clusters_of_an_older_version_open_whole_with_all_that_was_acknowledged() {
 fn requests_that_an_older_version_has_answered_are_answered_alike() {
     open_all("later-*");
     open_all("recovered");
+}
+
+#[test]
+fn what_an_older_version_has_stored_is_split_into_shards() {
+    let kinds: &[&str] = if std::env::var_os("QUORATE_TEST_ALL").is_some() {
+        &["later-*", "recovered", "three-*", "one-*-stopped", "one-*-killed"]
+    } else {
+        &["later-*"]
+    };
+    kinds.iter().flat_map(|kind| unpack_all(kind)).for_each(|case| splits_whole(&case));
 }
 
 #[test]
