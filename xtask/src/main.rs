@@ -59,6 +59,7 @@ cargo xtask <command>
   limits [--only A,B] [--shards N]     every stated limit, on three nodes, through each protocol; see `limits --help`
   life [--minutes M]                   what applications do all day, on a small volume, on both engines
   month [--jumps N] [--shards N]       clients that log in once, while the clocks jump through a month; needs rq, etcdctl
+  growth [--kills | --waits]           clients, while three machines grow to nine and back; needs redis-py, Node.js
   fuzz [--seconds S] [TARGET ...]      every fuzz target (or these) under libFuzzer; needs cargo-fuzz
   instructions [--record]              counts the instructions of the hot paths, and compares them with the baseline
   chart                                draws the chart of docs/reference/performance.md from its table
@@ -104,6 +105,7 @@ fn run(arguments: &[&str]) -> Outcome {
         ["etcd-suites", options @ ..] => packages::etcd_suites(options),
         ["limits", options @ ..] => packages::limits(options),
         ["month", options @ ..] => packages::month(options),
+        ["growth", options @ ..] => packages::growth(options),
         ["life", options @ ..] => soak::LIFE.run(options),
         [] | ["help" | "--help" | "-h"] => {
             println!("{USAGE}");

@@ -40,6 +40,12 @@ pub(crate) fn month(options: &[&str]) -> Outcome {
     build_and_run(&line.variable("QUORATE_TEST_BINARY", BUILT))
 }
 
+/// Clients, while three machines grow to nine and back.
+pub(crate) fn growth(options: &[&str]) -> Outcome {
+    let line = CommandLine::of(&[&["tests/growth/run"], options].concat());
+    build_and_run(&line.variable("QUORATE_TEST_BINARY", BUILT))
+}
+
 fn build_and_run(trial: &CommandLine) -> Outcome {
     let build = CommandLine::new(BUILD);
     println!("$ {build}");

@@ -1,0 +1,1 @@
+"""Splits and moves of real machines, as their clients see them."""

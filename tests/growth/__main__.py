@@ -1,0 +1,39 @@
+"""Three machines without shards grow to nine and back, while clients work. With --waits, it measures how long commands wait instead."""
+
+import argparse
+import os
+import random
+import sys
+
+from kit import Dead, Failed
+
+from . import journey, waits
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="tests/growth/run", description=__doc__)
+    parser.add_argument("--kills", action="store_true", help="kill -9 a node and the waiting command at each step")
+    parser.add_argument("--waits", action="store_true", help="measure the longest wait of a command in splits and moves")
+    parser.add_argument("--rate", type=int, default=30_000, help="with --waits: at most so many writes a second")
+    parser.add_argument("--engine", choices=["memory", "disk"], default="memory")
+    parser.add_argument("--seed", type=int, default=int(os.environ.get("QUORATE_TEST_SEED", random.getrandbits(32))))
+    options, binary = parser.parse_args(), os.path.abspath(os.environ["QUORATE_TEST_BINARY"])
+    if not os.access(binary, os.X_OK):
+        parser.error(f"{binary} is missing: run cargo build --release")
+    if options.waits and options.kills:
+        parser.error("waits are measured without kills")
+    mode = f"--waits --rate {options.rate}" if options.waits else f"{'--kills ' * options.kills}--seed {options.seed}"
+    line = f"tests/growth/run {mode} --engine {options.engine}"
+    print(line)
+    try:
+        if options.waits:
+            faults = waits.measure(binary, options.engine, options.rate)
+        else:
+            faults = journey.travel(binary, options.engine, random.Random(options.seed), options.kills)
+    except (Dead, Failed) as failure:
+        faults = [str(failure)]
+    print(*faults, f"FAILED: {line}" if faults else "passed", sep="\n")
+    return 1 if faults else 0
+
+
+sys.exit(main())
