@@ -25,7 +25,7 @@ const OF_GROUP: [(&str, Read); 14] = [
 ];
 
 /// Each shard's part of a sum. They have names of their own, so that no query counts twice.
-const PARTS: [(&str, Kind, &str, Read); 4] = [
+const PARTS: [(&str, Kind, &str, Read); 6] = [
     ("shard_keys", Kind::Gauge, "Keys of each shard.", Status::keys),
     (
         "shard_data_bytes",
@@ -35,6 +35,12 @@ const PARTS: [(&str, Kind, &str, Read); 4] = [
     ),
     ("shard_writes_total", Kind::Counter, "Write commands applied in each shard.", |it| it.writes),
     ("shard_reads_total", Kind::Counter, "Read commands served by each shard.", |it| it.reads),
+    ("shard_expired_keys_total", Kind::Counter, "Keys that have expired in each shard.", |it| {
+        it.expired_keys
+    }),
+    ("shard_evicted_keys_total", Kind::Counter, "Keys that were evicted in each shard.", |it| {
+        it.evicted_keys
+    }),
 ];
 
 pub(super) fn describe(figures: &mut Figures, status: &Status) {
