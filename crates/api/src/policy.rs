@@ -114,7 +114,9 @@ impl MemberPolicy {
         if voters.len() < self.voters {
             unmet.push((found, "let more nodes join, in zones that may vote".to_owned()));
         } else if voters.len() > self.voters {
-            let advice = "the policy never lowers that number: `quorate member demote NAME`";
+            let advice = "without shards, `quorate member demote NAME` lowers that number. With \
+                shards it falls by itself once `quorate shard balance` has run; a demoted machine \
+                would keep a copy of every shard";
             unmet.push((found, advice.to_owned()));
         }
         let outside = voters.iter().filter(|(_, zone)| !self.may_vote_in(zone));
@@ -191,6 +193,7 @@ mod tests {
             "no voter is in a",
         ];
         assert_eq!(Vec::from_iter(found), expected);
-        assert!(policy.unmet(&[("n", "a"); 4])[0].1.contains("member demote"));
+        let advice = &policy.unmet(&[("n", "a"); 4])[0].1;
+        assert!(advice.starts_with("without shards, `quorate member demote"), "{advice}");
     }
 }

@@ -36,6 +36,7 @@ pub(super) fn findings(from: &Report, answered: &[&Report]) -> Vec<Finding> {
         Finding { found: format!("in {}, {}", from.name_shards(&shards), finding.found), ..finding }
     }));
     findings.extend(spread::findings(from, &best));
+    findings.extend(answered.iter().filter_map(|report| spread::learner(report, &best)));
     findings.extend(sizes(&best).or_else(|| large(from, &best)));
     findings.extend(load(&best, answered));
     findings.extend(cores(answered));

@@ -1,5 +1,6 @@
 //! The doctor's rules about where the shards are, and about the splits and moves that change that.
 
+use quorate_api::limits::MACHINE_SHARDS_MAX;
 use quorate_api::shards::by_cause;
 use quorate_api::size;
 
@@ -18,8 +19,8 @@ const BALANCE: &str = "`quorate shard balance` spreads the shards, as far as the
 /// The findings of `from`, which knows the `best` view of each shard.
 pub(super) fn findings(from: &Report, best: &[&Shard]) -> Vec<Finding> {
     const WHAT: &str = "splits and moves";
-    let advice = "they go on by themselves when the cause is gone. `quorate shard cancel` ends a \
-        split, unless the slots have been handed over";
+    let advice = "they go on by themselves when the cause is gone. `quorate shard cancel` takes \
+        splits and the moves of a balance back, unless slots or votes have been handed over";
     let stuck = from.obstacles.iter().map(|why| Finding::new(WHAT, State::Advice, why, advice));
     let mut findings = Vec::from_iter(stuck);
     match from.changes.as_slice() {
@@ -83,6 +84,31 @@ fn machines(from: &Report, best: &[&Shard]) -> Option<Finding> {
     }
     let each = span(counts())?;
     Some(Finding::well(WHAT, format!("each votes in {each} of the {} shards", best.len())))
+}
+
+/// What the machine of `report` lacks, if it is a learner or a standby. Those get shards whether
+/// they have room or not.
+pub(super) fn learner(report: &Report, best: &[&Shard]) -> Option<Finding> {
+    let (id, limit) = (&report.id, report.memory.1);
+    let is_unplaced = |it: &Shard| !it.placement.is_empty() && !it.placement.contains(id);
+    report.shards.iter().find(|it| it.has_member() && !it.is_moving && is_unplaced(it))?;
+    let bytes = best.iter().take(MACHINE_SHARDS_MAX).map(|it| it.data_bytes).sum::<u64>();
+    let (found, advice) = if limit > 0 && bytes > limit - limit / 10 {
+        let [bytes, limit] = [bytes, limit].map(size::rounded);
+        (
+            format!("as a learner it copies every shard, {bytes}, and its limit is {limit}"),
+            "while it is full, all its shards refuse writes or evict. Give it more memory or the \
+             disk engine, or remove it",
+        )
+    } else if best.len() > MACHINE_SHARDS_MAX {
+        (
+            format!("as a learner it has only {MACHINE_SHARDS_MAX} of the {} shards", best.len()),
+            "no machine can have more, so it can't take over as a standby: rely on backups",
+        )
+    } else {
+        return None;
+    };
+    Some(Finding::new(&format!("{id} room"), State::Advice, found, advice))
 }
 
 /// The least and the most of `counts`, for people.
@@ -152,6 +178,23 @@ mod tests {
             found("xxyyzz", &["a,b,e", "c,d,f"], "")[1],
             "advice in shard 1, most voters are in x"
         );
+    }
+
+    #[test]
+    fn a_learner_is_told_if_it_cannot_hold_all_shards() {
+        let found = |id: &str, limit: u64, shards: u16, more: &str| {
+            let lines = ["raft_role:learner", "placement:a", "data_bytes:100", more];
+            let shard = |at| String::from_iter(lines.map(|line| format!("shard{at}_{line}\n")));
+            let shards = String::from_iter((1..=shards).map(shard));
+            let text = format!("raft_role:learner\nnode_id:{id}\nmaxmemory:{limit}\n{shards}");
+            let report = Report::parse(&text).unwrap();
+            learner(&report, &Shard::among(&[&report])).map(|it| it.found).unwrap_or_default()
+        };
+        assert_eq!(found("b", 1000, 9, ""), "");
+        assert!(found("b", 999, 10, "").ends_with("every shard, 1000 B, and its limit is 999 B"));
+        assert_eq!(found("a", 999, 10, ""), "", "a voter");
+        assert_eq!(found("b", 999, 10, "moving:1"), "", "its members are leaving");
+        assert!(found("b", 0, 65, "").ends_with("only 64 of the 65 shards"));
     }
 
     #[test]
