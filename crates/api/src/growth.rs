@@ -17,7 +17,7 @@ pub enum Order {
     },
     /// Give these slots of one shard to a new one.
     Split(Slots),
-    /// Plan no more splits, begin no more moves of a balance, and give the split under way up.
+    /// Plan no more splits, take the moves of a balance back, and give the split under way up.
     Cancel,
     /// Give the slots of the split under way back to its parent, because its child is lost.
     Adopt,

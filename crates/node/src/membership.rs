@@ -96,10 +96,7 @@ impl Membership {
                 let awaits = Awaits::Change;
                 self.await_change(replica, PendingChange { index, term, awaits, asker, since });
             }
-            Err(ProposeError::Busy) => {
-                let text = "another change of members is under way; retry when it is done";
-                give(asker, Err(Error::not_applied(text)));
-            }
+            Err(ProposeError::Busy) => give(asker, Err(Error::not_applied(crate::shards::BUSY))),
             Err(error) => give(asker, Err(Error::not_applied(error.to_string()))),
         }
         replica.wake();

@@ -47,6 +47,8 @@ pub use splits::{LearnerReport, SplitReport};
 
 /// The end of the answer to a removal that has to wait for the shards.
 pub const STILL_VOTES: &str = "still has a vote in a shard";
+/// The answer to a change of the members or of the layout while another one is not committed.
+pub const BUSY: &str = "another change of members is under way; retry when it is done";
 
 /// The answer to a request that needs shards.
 pub const NO_SHARDS: &str = "the cluster has no shards";

@@ -209,6 +209,10 @@ impl Machine {
                 Box::pin(removal::demote(self.clone(), member, caution))
             }
             AdminRequest::Promote { member } => Box::pin(removal::promote(self.clone(), member)),
+            AdminRequest::SetPolicy(_) => {
+                let machine = self.clone();
+                Box::pin(async move { machine.ask_root(request).await })
+            }
             AdminRequest::Shards(order) => {
                 let (env, root) = (self.0.env.clone(), self.root().clone());
                 Box::pin(growth::follow(env, root, Some(self.clone()), order))

@@ -96,9 +96,9 @@ fn an_append_only_file_goes_on_after_one_shard_was_full_and_runs_no_command_twic
         Import::start(&cluster, &args).fails_with(&["config set max-memory", "the same command"]);
     }
     cluster.tell(0, &["CONFIG", "SET", "maxmemory", "1gb"]);
-    // Both parts of the shard of `b`, and the new one, go on from where that shard was.
+    // Both halves of the largest shard go on from where that shard was.
     until("the shard is split", LONG, || {
-        let ended = quorate::run(&["shard", "split", "--key", "b", "--addr", addr]);
+        let ended = quorate::run(&["shard", "grow", "5", "--force", "--addr", addr]);
         if super::shards(&cluster, 0)?.len() == 5 { Ok(()) } else { Err(ended.err) }
     });
     until("the shards know the new limit", LONG, || {

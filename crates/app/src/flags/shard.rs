@@ -53,8 +53,8 @@ pub(super) const GROW: CommandTable = table(
             Flag::word("number", "NUMBER", "How many shards there should be."),
             Flag::switch(
                 "force",
-                "Make the first shard even though programs have used commands across slots. These \
-                 then fail with CROSSSLOT.",
+                "Split even though programs have used commands across slots, which then fail with \
+                 CROSSSLOT; though a full cache has to evict keys; and though it stops an import.",
             )
             .on_command_line_only(),
             NO_WAIT,

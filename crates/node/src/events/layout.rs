@@ -27,7 +27,32 @@ pub(super) fn differences(before: &Layout, after: &Layout) -> Vec<Difference> {
     for it in after.moves.iter().filter(|it| it.has_begun() && !before.moves.contains(it)) {
         tell(EventKind::ShardMoving, it.from.as_ref().or(it.to.as_ref()), it.to_string());
     }
+    if let Some(text) = dropped(before, after) {
+        tell(EventKind::ShardMoved, None, text);
+    }
     found
+}
+
+/// The moves that have waited and will never begin. A cancellation drops hundreds at once.
+fn dropped(before: &Layout, after: &Layout) -> Option<String> {
+    let is_kept = |it: &Move| {
+        let is_same =
+            |other: &Move| (other.shard, &other.from, &other.to) == (it.shard, &it.from, &it.to);
+        it.has_begun() || is_placed(it, after) || after.moves.iter().any(is_same)
+    };
+    let mut dropped = before.moves.iter().filter(|it| !is_kept(it));
+    let (first, count) = (dropped.next()?, 1 + dropped.count());
+    let moves = if count == 1 { "1 move is" } else { &format!("{count} moves are") };
+    Some(format!(
+        "{moves} dropped, by an operator or because a machine has no room or has gone. The first \
+         was: {first}"
+    ))
+}
+
+/// True if the placement has the result of a move.
+fn is_placed(Move { shard, from, to, .. }: &Move, layout: &Layout) -> bool {
+    let votes = |name: &String| shard.pick(&layout.placement).is_some_and(|it| it.contains(name));
+    !from.iter().any(votes) && to.iter().all(votes)
 }
 
 fn planned(Split { parent, child, slots, machines, .. }: &Split, layout: &Layout) -> String {
@@ -51,12 +76,10 @@ fn end_of(plan: &Split, wish: SplitWish, after: &Layout) -> (EventKind, String) 
     }
 }
 
-fn moved(Move { shard, from, to, .. }: &Move, after: &Layout) -> String {
-    let is_placed =
-        |name: &String| shard.pick(&after.placement).is_some_and(|it| it.contains(name));
+fn moved(it @ Move { shard, from, to, .. }: &Move, after: &Layout) -> String {
     match (from, to) {
-        _ if from.iter().any(is_placed) || !to.iter().all(is_placed) => {
-            format!("a move of shard {shard} is given up for a later one")
+        _ if !is_placed(it, after) => {
+            format!("a move of shard {shard} is given up, by an operator or for a later one")
         }
         (Some(from), Some(to)) => format!("shard {shard} has moved from {from} to {to}"),
         (Some(from), None) => format!("shard {shard} has left {from}"),
@@ -85,7 +108,11 @@ mod tests {
         let moves = vec![Move { shard: child, from, to, reason: "so".to_owned(), begun_in: 2 }];
         let placed = Layout { placement: vec![vec!["b".to_owned()]], ..none.clone() };
         let moving = Layout { moves, ..placed.clone() };
+        let moves = vec![Move { begun_in: 0, ..moving.moves[0].clone() }];
+        let waiting = Layout { moves, ..none.clone() };
         for (before, after, text) in [
+            (&waiting, &moving, "shard-moving: shard 1 moves"),
+            (&waiting, &none, "shard-moved: 1 move is dropped"),
             (&none, &plan, "split-planned: shard 1 gets the slots 0-16383 of the root, on a,"),
             (&plan, &Layout { made_by: vec![1], ..none.clone() }, "split-ended: shard 1 serves"),
             (&plan, &none, "split-cancelled: the split of the root is cancelled"),

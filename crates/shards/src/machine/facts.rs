@@ -161,6 +161,7 @@ impl Facts {
         } else {
             Fitness::Fit
         };
+        let is_unheard = machine.silent_ms == 0 && load.is_none();
         let load = load.cloned().unwrap_or_default();
         // A cache is always full, and its shards make room for another one.
         let eviction = self.root.eviction.policy;
@@ -170,6 +171,7 @@ impl Facts {
         Host {
             zone: machine.zone.clone(),
             fitness,
+            is_unheard,
             successor,
             memory_bytes: memory_bytes.saturating_sub(load.root_bytes),
             disk_bytes: load.free_disk_bytes.saturating_add(load.disk_bytes),

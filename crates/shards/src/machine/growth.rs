@@ -6,32 +6,38 @@
 mod room;
 mod sizes;
 
+use std::cmp::Reverse;
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_api::api::Administering;
 use quorate_api::growth::{Order, SplitProgress, SplitStep};
 use quorate_api::limits::SHARDS_MAX;
-use quorate_api::placement::Move;
 use quorate_api::shards::{ShardId, Slots, Split};
 use quorate_api::status::Role;
-use quorate_api::{AdminReply, AdminRequest, Api as _, Error};
-use quorate_env::Env;
+use quorate_api::{AdminReply, AdminRequest, Api as _, CommandId, Consistency, Error};
+use quorate_api::{OwnedArgs, OwnedCall, Reply, command};
+use quorate_env::{Env, Mono};
 use quorate_node::Node;
 use quorate_node::shards::{Layout, NO_SHARDS, SplitReport, SplitWish, Stage};
 
 use self::room::Room;
 pub(super) use self::sizes::Samples;
+use self::sizes::Sizes;
 use super::facts::Facts;
-use super::moves::change_layout;
+use super::moves::{self, change_layout};
 use super::status::describe_layout;
 use super::{Machine, Work, run_on};
 use crate::member::REPORT_EVERY;
 
 type Outcome = Result<AdminReply, Error>;
 
-/// How long an order waits for the first reports of new machines and shards.
+/// How long an order waits for reports: the first of new machines and shards, or of more room.
 const REPORT_TIME: Duration = Duration::from_secs(3);
+
+const IMPORTING: &str = "an import has not ended, and a split would stop it. Let it finish, or \
+    give it up with IMPORT END";
 
 /// Carries `order` out. `machine` is `None` until the root has a layout.
 pub(crate) async fn follow(
@@ -47,13 +53,16 @@ pub(crate) async fn follow(
             Ok(AdminReply::Layout(Box::new(layout)))
         }
         (Order::Grow { shards, is_forced }, _) => {
-            await_reports(&env, &root).await;
             let grow = async |facts: &Facts| grown(&env, &root, facts, shards, is_forced).await;
-            change_layout(&env, &root, grow).await
+            order_splits(&env, &root, grow).await
         }
-        (Order::Split(slots), Some(machine)) => {
-            await_reports(&env, &root).await;
-            machine.change_layout(|facts| set_apart(facts, &slots)).await
+        (Order::Split(slots), Some(_)) => {
+            let is_importing = is_importing(&root).await?;
+            let split = |facts: &Facts| match set_apart(facts, &slots)? {
+                next if is_importing && next != *facts.layout => Err(IMPORTING.to_owned()),
+                next => Ok(next),
+            };
+            order_splits(&env, &root, async |facts: &Facts| Ok(split(facts))).await
         }
         (Order::Cancel, Some(machine)) => cancel(&machine).await,
         (Order::Adopt, Some(machine)) => machine.adopt_split().await,
@@ -65,6 +74,21 @@ pub(crate) async fn follow(
             }
         }
     }
+}
+
+/// The operator may have just made the room that a refusal has asked for, and reports lag behind.
+async fn order_splits(
+    env: &Env,
+    root: &Node,
+    change: impl AsyncFn(&Facts) -> Result<Result<Layout, String>, Error>,
+) -> Outcome {
+    await_reports(env, root).await;
+    match change_layout(env, root, &change).await? {
+        AdminReply::Refused(why) if why.contains("has too little") => {}
+        reply => return Ok(reply),
+    }
+    env.clock.sleep(REPORT_TIME).await;
+    change_layout(env, root, &change).await
 }
 
 async fn await_reports(env: &Env, root: &Node) {
@@ -81,6 +105,14 @@ async fn await_reports(env: &Env, root: &Node) {
 fn lacks_load(Facts { root, layout, table, .. }: &Facts) -> bool {
     let mut heard = root.members.iter().filter(|it| it.silent_ms == 0);
     layout.version != 0 && heard.any(|it| !table.loads.contains_key(&it.id))
+}
+
+/// True from the first step of an import to its end, also if its process has died.
+async fn is_importing(root: &Node) -> Result<bool, Error> {
+    let (mut session, spec) = (root.open(), command::spec(CommandId::ImportStatus));
+    let (args, consistency) = (OwnedArgs::new([spec.name]), Consistency::Linearizable);
+    session.submit(OwnedCall { spec, db: 0, args, consistency, idempotency: None }.as_call());
+    Ok(matches!(poll_fn(|cx| session.poll_answer(cx)).await?, Reply::Array(_)))
 }
 
 /// The layout that wants so many `shards`, or why they can't be made.
@@ -107,7 +139,7 @@ async fn grown(
     next.wanted_shards = shards;
     let mut facts = facts.clone();
     if count == 0 {
-        match root.check_first_split(is_forced).await? {
+        match root.check_first_split(true).await? {
             // Only machines report, and there are none yet.
             AdminReply::Layout(found) => {
                 let loads = found.loads.into_iter().map(|load| (load.name.clone(), load));
@@ -117,9 +149,29 @@ async fn grown(
             other => return Err(Error::not_applied(format!("the leader has answered {other:?}"))),
         }
     }
-    let room = Room::of(&facts);
-    let forecast = run_on(&*env.tasks.lane("placement"), move || room.check_growth(shards)).await;
-    Ok(forecast.map(|()| next))
+    let (room, unevicted) = (Room::of(&facts), Room::without_eviction(&facts));
+    let forecast = move || room.check_growth(shards).map(|()| unevicted.check_growth(shards));
+    let evicts = match run_on(&*env.tasks.lane("placement"), forecast).await {
+        Ok(unevicted) => unevicted.err(),
+        Err(why) => return Ok(Err(why)),
+    };
+    if is_forced {
+        return Ok(Ok(next));
+    }
+    // Force overrules all of these, so the operator must have seen them all.
+    let mut harms = Vec::new();
+    if count == 0
+        && let AdminReply::Refused(why) = root.check_first_split(false).await?
+    {
+        harms.push(why);
+    }
+    harms.extend(
+        evicts.map(|why| format!("{why}. Or force the split, which evicts up to half of the keys")),
+    );
+    if is_importing(root).await? {
+        harms.push(format!("{IMPORTING}. Or force the split, and run the import again"));
+    }
+    Ok(if harms.is_empty() { Ok(next) } else { Err(harms.join(". Also, ")) })
 }
 
 /// The layout with a plan that gives `slots` to a new shard, or why there can't be one.
@@ -153,10 +205,14 @@ fn machines_for_child(facts: &Facts, parent: ShardId) -> Result<Vec<String>, Str
     if parent != ShardId::ROOT && !facts.table.shards.contains_key(&parent) {
         return Err(format!("no member of shard {parent} has reported"));
     }
-    if facts.layout.moves.iter().any(|it| it.shard == parent && it.has_begun()) {
+    if is_moving(facts, parent) {
         return Err(format!("shard {parent} is moving, and can be split after that"));
     }
     Room::of(facts).machines_for_child(parent)
+}
+
+fn is_moving(facts: &Facts, shard: ShardId) -> bool {
+    facts.layout.moves.iter().any(|it| it.shard == shard && it.has_begun())
 }
 
 fn with_plan(layout: &Layout, parent: ShardId, slots: Slots, machines: Vec<String>) -> Layout {
@@ -165,15 +221,12 @@ fn with_plan(layout: &Layout, parent: ShardId, slots: Slots, machines: Vec<Strin
 }
 
 async fn cancel(machine: &Machine) -> Outcome {
-    let before = machine.current_facts().await?.layout;
+    let facts = machine.current_facts().await?;
+    let before = &facts.layout;
     let has_more = before.wanted_shards > before.map.count() + u16::from(before.split.is_some())
-        || !before.moves.iter().all(Move::has_begun);
+        || moves::cancelled(&facts).moves != before.moves;
     if has_more {
-        let stop = |facts: &Facts| {
-            let mut next = Layout { wanted_shards: 0, ..Layout::clone(&facts.layout) };
-            next.moves.retain(Move::has_begun);
-            Ok(next)
-        };
+        let stop = |facts: &Facts| Ok(Layout { wanted_shards: 0, ..moves::cancelled(facts) });
         match machine.change_layout(stop).await? {
             AdminReply::Done => {}
             refusal => return Ok(refusal),
@@ -181,12 +234,18 @@ async fn cancel(machine: &Machine) -> Outcome {
     }
     match machine.cancel_split().await? {
         AdminReply::Refused(_) if has_more => Ok(AdminReply::Done),
+        AdminReply::Refused(why) if !before.moves.is_empty() => Ok(AdminReply::Refused(format!(
+            "{why}, and the moves can't be taken back: they have given a vote already, or can't be \
+             avoided. Those to a machine end when it is removed"
+        ))),
         reply => Ok(reply),
     }
 }
 
-/// On the root's leader: plans the next split, or says why it waits.
-pub(super) fn steer(machine: &Machine, facts: &Facts) {
+/// On the root's leader: plans the next split, or says why it waits. Reports lag, so it says that
+/// only when it has been unable to plan for a while, `since` that time.
+pub(super) fn steer(machine: &Machine, facts: &Facts, since: &mut Option<Mono>) {
+    let (now, before) = (machine.0.env.clock.now(), since.take());
     let (root, layout) = (machine.root(), &facts.layout);
     if layout.map.count() >= layout.wanted_shards {
         machine.0.samples.take();
@@ -196,7 +255,10 @@ pub(super) fn steer(machine: &Machine, facts: &Facts) {
     }
     let obstacle = match &layout.split {
         Some(plan) => watch(machine, facts, plan),
-        None if layout.map.count() < layout.wanted_shards => plan_next(machine, facts).err(),
+        None if layout.map.count() < layout.wanted_shards => {
+            let why = plan_next(machine, facts).err();
+            why.filter(|_| now.since(*since.insert(before.unwrap_or(now))) >= REPORT_TIME)
+        }
         None => None,
     };
     if let Some(why) = obstacle.as_ref().filter(|_| facts.table.split_obstacle.is_none()) {
@@ -222,14 +284,24 @@ fn watch(machine: &Machine, facts: &Facts, plan: &Split) -> Option<String> {
     plan.machines.iter().find(is_silent).map(|name| format!("{name} does not answer"))
 }
 
+/// The largest shard. While that moves, one that the growth would halve later anyway.
+fn next_parent<'a>(facts: &'a Facts, sizes: &Sizes) -> Option<(ShardId, &'a Slots)> {
+    let Layout { map, wanted_shards, .. } = &*facts.layout;
+    let size = |(shard, slots): &(ShardId, &Slots)| (sizes.get(shard).copied(), slots.count());
+    let mut all = Vec::from_iter(map.iter().filter(|(_, slots)| slots.count() > 1));
+    all.sort_by_key(|it| Reverse(size(it)));
+    let (bytes, slots) = size(all.first()?);
+    let due = all.iter().take(wanted_shards.saturating_sub(map.count()).into());
+    let mut due = due.filter(|it| size(it) > (bytes.map(|bytes| bytes / 2), slots / 2));
+    due.find(|(shard, _)| !is_moving(facts, *shard)).or(all.first()).copied()
+}
+
 fn plan_next(machine: &Machine, facts: &Facts) -> Result<(), String> {
     let is_cleaning = |shard| facts.table.shards.get(&shard).is_none_or(|row| row.is_in_split);
     let Some(sizes) = sizes::of(machine, facts)? else { return Ok(()) };
-    let weight = |shard| sizes.get(&shard).copied();
-    let divisible = facts.layout.map.iter().filter(|(_, slots)| slots.count() > 1);
-    let largest = divisible.max_by_key(|(it, slots)| (weight(*it), slots.count(), u16::MAX - it.0));
+    let largest = next_parent(facts, &sizes);
     let (parent, slots) = largest.map_or((ShardId::ROOT, Slots::all()), |it| (it.0, it.1.clone()));
-    let is_large = weight(parent).is_some();
+    let is_large = sizes.contains_key(&parent);
     // Foreign keys count as data until they are removed: it may not be the largest, and there may
     // be room in a moment.
     if is_large && is_cleaning(parent) {
@@ -323,5 +395,37 @@ pub(crate) fn administer(env: &Env, root: &Node, request: AdminRequest) -> Admin
     match request {
         AdminRequest::Shards(order) => Box::pin(follow(env.clone(), root.clone(), None, order)),
         request => root.administer(request),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_api::placement::Move;
+    use quorate_api::shards::ShardMap;
+
+    use super::*;
+    use crate::machine::votes::tests::facts;
+
+    #[test]
+    fn while_the_largest_shard_moves_another_is_split_if_that_changes_only_the_order() {
+        let parent = |wanted_shards, moving: &[u16]| {
+            let begun = |it: &u16| Move { shard: ShardId(*it), begun_in: 1, ..Move::default() };
+            let (map, moves) = (ShardMap::even(4).into(), moving.iter().map(begun).collect());
+            let layout = Layout { map, wanted_shards, moves, ..Layout::default() }.into();
+            next_parent(&Facts { layout, ..Facts::default() }, &Sizes::new()).unwrap().0.0
+        };
+        assert_eq!([parent(8, &[]), parent(8, &[1, 2]), parent(8, &[1, 2, 3, 4])], [1, 3, 1]);
+        assert_eq!(parent(6, &[1, 2]), 1, "shard 3 would never be split");
+    }
+
+    #[test]
+    fn a_machine_that_has_not_reported_is_not_taken_for_silent() {
+        let why = |root| Room::of(&facts(root, "")).machines_for_child(ShardId::FIRST).unwrap_err();
+        assert!(
+            why("A").ends_with("but a has not reported yet. Retry in a moment"),
+            "{}",
+            why("A")
+        );
+        assert!(why("A!").contains("but a does not answer. Bring it back"), "{}", why("A!"));
     }
 }

@@ -11,7 +11,7 @@ use quorate_api::status::Role;
 use quorate_api::{AdminReply, AdminRequest, Api as _, Caution, Error, MemberPolicy};
 use quorate_env::Env;
 use quorate_node::Node;
-use quorate_node::shards::{Layout, NO_SHARDS};
+use quorate_node::shards::{BUSY, Layout, NO_SHARDS};
 
 use super::facts::Facts;
 use super::placement::{Cluster, Moment};
@@ -60,6 +60,21 @@ impl Machine {
             Ok(next)
         };
         done(self.change_layout(order).await?).map(|()| moves)
+    }
+
+    /// Passes an operator's request to the root. Each step of a split or a move is a change of its
+    /// members, too, and there is one at a time, so the request waits for its turn.
+    pub(super) async fn ask_root(&self, request: AdminRequest) -> Result<AdminReply, Error> {
+        let clock = &self.0.env.clock;
+        let deadline = clock.now() + PATIENCE;
+        loop {
+            match self.root().administer(request.clone()).await {
+                Err(Error::NotApplied { reason, .. })
+                    if reason == BUSY && clock.now() < deadline => {}
+                outcome => return outcome,
+            }
+            clock.sleep(REPORT_EVERY / 4).await;
+        }
     }
 
     /// Sets the layout that `change` makes of the current one, or refuses with its reason.
@@ -150,6 +165,23 @@ fn next_layout(facts: &Facts) -> (Layout, Option<String>) {
     }
     (next.placement, next.moves) = (now.placement(), [begun, waiting].concat());
     (next, repaired.obstacle(|_| true))
+}
+
+/// The layout without the moves that wait, and with those taken back that have brought no vote yet.
+/// Moves that can't be avoided stay: they would be planned again at once.
+pub(super) fn cancelled(facts: &Facts) -> Layout {
+    let (mut next, mut cluster) = (Layout::clone(&facts.layout), facts.cluster());
+    let mut take_back = |it: &Move| {
+        let row = facts.table.shards.get(&it.shard);
+        let votes = |name: &String| row.and_then(|row| row.member(name)).is_some_and(|it| it.voter);
+        it.from.as_ref().zip(it.to.as_ref()).is_some_and(|(from, to)| votes(from) && !votes(to))
+            && cluster.apply(&Move { from: it.to.clone(), to: it.from.clone(), ..it.clone() })
+    };
+    next.moves.retain(|it| it.has_begun() && !take_back(it));
+    if facts.has_placement() {
+        next.placement = cluster.placement();
+    }
+    next
 }
 
 /// Changes the placement of `now` by `it`, if that can begin. True if it has.

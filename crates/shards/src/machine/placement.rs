@@ -20,6 +20,8 @@ use quorate_api::size;
 const MEMBER_BYTES: u64 = 16 << 20;
 /// What an empty member needs on the disk.
 const MEMBER_DISK_BYTES: u64 = 32 << 20;
+/// What a machine lacks in its first second.
+pub(super) const UNHEARD: &str = "has not reported yet";
 
 /// Whether a machine may have votes. A text is the reason why not.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,6 +41,8 @@ pub(super) enum Fitness {
 pub(super) struct Host {
     pub(super) zone: String,
     pub(super) fitness: Fitness,
+    /// It answers, but its limits are not known yet.
+    pub(super) is_unheard: bool,
     /// The machine that is to replace it.
     pub(super) successor: Option<String>,
     /// What the data of its shards may take.
@@ -106,6 +110,7 @@ impl Host {
         // Two snapshots, and the smallest log.
         let disk_bytes = 2 * bytes + bytes / 4 + count * MEMBER_DISK_BYTES;
         let lacks = [
+            (self.is_unheard, UNHEARD),
             (self.fitness != Fitness::Fit, "does not answer"),
             (count > MACHINE_SHARDS_MAX as u64, "has as many shards as a machine can have"),
             (bytes > self.memory_bytes, "has too little memory"),
@@ -215,6 +220,14 @@ impl Cluster {
             let why = self.why_none(shard);
             Some(format!("shard {id} can't leave {name}: {why}"))
         })
+    }
+
+    /// What a machine that answers lacks for all the shards that a learner gets.
+    pub(super) fn lack_as_learner(&self, name: &str) -> Option<&'static str> {
+        let mut sizes = self.shards.values().take(MACHINE_SHARDS_MAX).map(|shard| shard.bytes);
+        let first = sizes.next()?;
+        let others = Load { count: sizes.len() as u64, bytes: sizes.sum() };
+        self.hosts.get(name).filter(|host| host.fitness == Fitness::Fit)?.lack(others, first)
     }
 
     /// True if the machine that gets a vote by `it` has room: now, or else when the shards have

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use quorate_api::{AdminReply, AdminRequest, Api as _, Caution, Error};
+use quorate_api::{AdminReply, AdminRequest, Caution, Error};
 use quorate_node::shards::{Layout, STILL_VOTES};
 
 use super::Machine;
@@ -26,14 +26,14 @@ pub(super) async fn remove(machine: Machine, member: String, caution: Caution) -
     let facts = machine.facts();
     let is_there = facts.has_placement() && facts.machine(&member).is_some();
     if caution == Caution::Force && (has_failed || (outcome.is_err() && is_there)) {
-        return machine.root().administer(AdminRequest::Leave { member, caution }).await;
+        return machine.ask_root(AdminRequest::Leave { member, caution }).await;
     }
     outcome
 }
 
 async fn remove_carefully(machine: &Machine, member: &str) -> Outcome {
-    let (root, clock, caution) = (machine.root(), &machine.0.env.clock, Caution::KeepMajority);
-    let leave = || root.administer(AdminRequest::Leave { member: member.to_owned(), caution });
+    let (clock, caution) = (&machine.0.env.clock, Caution::KeepMajority);
+    let leave = || machine.ask_root(AdminRequest::Leave { member: member.to_owned(), caution });
     match leave().await {
         Err(Error::NotApplied { reason, .. }) if reason.ends_with(STILL_VOTES) => {}
         outcome => return outcome,
@@ -41,7 +41,7 @@ async fn remove_carefully(machine: &Machine, member: &str) -> Outcome {
     if machine.current_facts().await?.has_placement() {
         return empty(machine, member).await;
     }
-    match root.administer(AdminRequest::Demote { member: member.to_owned(), caution }).await {
+    match machine.ask_root(AdminRequest::Demote { member: member.to_owned(), caution }).await {
         Ok(AdminReply::Done) => {}
         outcome => return outcome,
     }
@@ -99,14 +99,24 @@ fn check_room(facts: &Facts, name: &str) -> Result<(), String> {
     cluster.obstacle(|it| it == name).map_or(Ok(()), Err)
 }
 
-/// A learner votes in no shard, so the others must have room.
+/// A learner that is full would stop the writes of all shards.
+fn check_room_of_learner(facts: &Facts, name: &str) -> Result<(), String> {
+    let Some(lack) = facts.cluster().lack_as_learner(name) else { return Ok(()) };
+    Err(format!(
+        "a learner has a copy of every shard, and {name} {lack} for that: make room, or take it \
+         out with `quorate member remove {name}`"
+    ))
+}
+
+/// A learner votes in no shard and copies all, so both it and the others must have room.
 pub(super) async fn demote(machine: Machine, member: String, caution: Caution) -> Outcome {
     let facts = machine.facts();
     let row = facts.machine(&member).filter(|_| facts.has_placement() && caution != Caution::Force);
-    if let Some(why) = row.and_then(|row| check_room(&facts, &row.id).err()) {
+    let check = |name| check_room(&facts, name).and_then(|()| check_room_of_learner(&facts, name));
+    if let Some(why) = row.and_then(|row| check(row.id.as_str()).err()) {
         return Ok(AdminReply::Refused(why));
     }
-    machine.root().administer(AdminRequest::Demote { member, caution }).await
+    machine.ask_root(AdminRequest::Demote { member, caution }).await
 }
 
 /// Also takes back the removal of a machine that is being emptied.
@@ -114,7 +124,7 @@ pub(super) async fn promote(machine: Machine, member: String) -> Outcome {
     let facts = machine.facts();
     let Some(row) = facts.machine(&member).filter(|it| facts.layout.leaving.contains(&it.node))
     else {
-        return machine.root().administer(AdminRequest::Promote { member }).await;
+        return machine.ask_root(AdminRequest::Promote { member }).await;
     };
     let keep = |facts: &Facts| {
         let mut next = Layout::clone(&facts.layout);

@@ -42,14 +42,16 @@ pub(super) struct Rounds {
     /// Since when the root reaches each machine.
     reachable: BTreeMap<String, Mono>,
     release: Release,
+    /// Since when the next split can't be planned.
+    unplanned: Option<Mono>,
     /// Since when a shard is behind the root, and has stayed at this revision.
     uncopied: BTreeMap<(ShardId, u64), Mono>,
 }
 
 impl Rounds {
     pub(super) fn new(machine: Machine) -> Self {
-        let (told, reported, reachable, release, uncopied) = Default::default();
-        Self { machine, told, reported, reachable, release, uncopied }
+        let (told, reported, reachable, release, unplanned, uncopied) = Default::default();
+        Self { machine, told, reported, reachable, release, unplanned, uncopied }
     }
 
     pub(super) async fn run(mut self, mut news: mpsc::Receiver<()>) {
@@ -83,7 +85,7 @@ impl Rounds {
         facts.table = machine.root().table();
         self.release.round(&machine, &facts);
         moves::steer(&machine, &facts);
-        growth::steer(&machine, &facts);
+        growth::steer(&machine, &facts, &mut self.unplanned);
         members::follow(&machine, &facts);
         self.follow_root(&facts, &rows);
         if !planted::is(Planted::LeadsStay) {

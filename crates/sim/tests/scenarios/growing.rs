@@ -389,8 +389,40 @@ fn more_than_half_full(shards: u16) -> Sim {
 }
 
 #[test]
+fn a_full_cluster_is_told_the_limit_for_its_first_split_and_a_cache_evicts_if_forced() {
+    let sim = &mut more_than_half_full(0);
+    is_refused(sim, "GROW 2 FORCE", "`quorate config set max-memory 24mb`");
+    Line::after(sim, 1, &["CONFIG SET maxmemory-policy allkeys-lru"]);
+    watch_for(sim, 1);
+    is_refused(sim, "GROW 2", "evicts up to half of the keys");
+    assert_eq!(order(sim, "GROW 2 FORCE"), ok());
+    until_at_rest(sim, 2);
+    let keys = sim.ask(1, &["DBSIZE"]).0;
+    assert!(matches!(keys, Frame::Int(45..=90)), "{keys:?}");
+}
+
+#[test]
+fn room_that_was_just_made_counts() {
+    let sim = &mut more_than_half_full(0);
+    (1..=3).for_each(|number| drop(Line::after(sim, number, &["CONFIG SET maxmemory 24mb"])));
+    assert_eq!(order(sim, "GROW 2"), ok());
+    until_at_rest(sim, 2);
+    assert_eq!(sim.ask(1, &["DBSIZE"]).0, Frame::Int(90));
+}
+
+#[test]
+fn no_split_is_ordered_during_an_import() {
+    let sim = &mut three(1, 1, |_, _| ());
+    Line::after(sim, 2, &["IMPORT STEP 0 1 start"]);
+    for words in ["GROW 2", "SPLIT 1"] {
+        is_refused(sim, words, "an import has not ended");
+    }
+    Line::after(sim, 2, &["IMPORT END"]);
+    assert_eq!(order(sim, "GROW 2"), ok());
+}
+
+#[test]
 fn a_shard_without_room_for_a_copy_is_halved_by_size_onto_new_machines() {
-    is_refused(&mut more_than_half_full(0), "GROW 1", "raise the memory limit");
     let sim = &mut more_than_half_full(1);
     is_refused(
         sim,

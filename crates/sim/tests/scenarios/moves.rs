@@ -231,6 +231,13 @@ fn a_machine_is_replaced_demoted_and_promoted_with_its_shards_and_the_policy_set
 }
 
 #[test]
+fn an_order_about_members_waits_for_a_change_that_is_under_way() {
+    let mut sim = placed(1, &[4, 5, 6], |_, _| ());
+    let asked = ["n4", "n5", "n6"].map(|name| sim.begin_anywhere("n1:7001", &[&["DEMOTE", name]]));
+    expect_no_error(&mut sim, asked);
+}
+
+#[test]
 fn a_machine_is_not_removed_or_demoted_if_the_others_have_no_room() {
     let mut sim = placed(1, &[4], |_, _| ());
     sim.world.disk(sim.host(4)).fill(16 << 20);
@@ -240,6 +247,8 @@ fn a_machine_is_not_removed_or_demoted_if_the_others_have_no_room() {
         let says = |why: &str| why.starts_with("REFUSED") && why.contains("n4 has too little disk");
         assert!(matches!(&answer, Frame::Error(why) if says(why)), "{answer:?}");
     }
+    let answer = order(&mut sim, "DEMOTE n4");
+    assert!(matches!(&answer, Frame::Error(why) if why.contains("copy of every")), "{answer:?}");
     assert_eq!(settle(&mut sim, [1, 2, 3, 4]), [4, 4, 4, 0]);
 }
 
@@ -264,6 +273,19 @@ fn a_shard_keeps_its_voters_until_their_successors_have_caught_up() {
     assert_eq!(Vec::from_iter(leaders.filter(|it| it.role == Role::Leader).map(voters)), [3; 5]);
     sim.world.wire().heal_all();
     assert_eq!(settle(&mut sim, [1, 2, 3, 4, 5, 6]), [2; 6]);
+}
+
+#[test]
+fn moves_that_cannot_end_are_cancelled() {
+    let mut sim = move_to_machines_that_are_cut_off();
+    assert!(sim.cluster.watch().layout().unwrap().moves.iter().any(|it| it.begun_in != 0));
+    assert_eq!(order(&mut sim, "CANCEL"), ok());
+    assert_eq!(settle(&mut sim, [1, 2, 3, 4, 5, 6]), [4, 4, 4, 0, 0, 0]);
+    sim.world.wire().heal_all();
+    assert_eq!(balance(&mut sim, "BALANCE"), 6);
+    until(&mut sim, "a copy has begun", |sim| !directories(sim, 4).is_empty());
+    assert_eq!(order(&mut sim, "CANCEL"), ok());
+    assert_eq!(settle(&mut sim, [1, 2, 3, 4, 5, 6]).iter().sum::<usize>(), 12);
 }
 
 /// Only the root's leader misses n3. Returns how many shards n3 keeps.

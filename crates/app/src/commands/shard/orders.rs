@@ -158,6 +158,12 @@ async fn balance(mut watch: Watch<'_>, dry_run: bool, waits: bool) -> Result<Val
     let planned = &watch.order(&line, &Value::Null).await?;
     if waits && !dry_run {
         watch.until(|it| items(&it["moves"]).next().is_none()).await?;
+        if let missing @ 1.. = unmade(planned, &watch.view("GET /v1/cluster/shards").await) {
+            return Err(Failure::Other(format!(
+                "not all moves were made: {missing} cancelled, or dropped because a machine had no \
+                 room or has gone. `quorate shard balance` plans anew"
+            )));
+        }
     }
     let done = match (items(&planned["moves"]).next(), dry_run, waits) {
         (None, ..) => "no move would spread the shards better",
@@ -168,6 +174,16 @@ async fn balance(mut watch: Watch<'_>, dry_run: bool, waits: bool) -> Result<Val
     Ok(json!({ "done": done, "moves": planned["moves"] }))
 }
 
+/// How many of the `planned` moves have not brought their shard to its new machine.
+fn unmade(planned: &Value, listed: &Value) -> usize {
+    let is_unmade = |it: &&Value| {
+        let shard = items(&listed["shards"]).find(|shard| shard["shard"] == it["shard"]);
+        let lacks = |shard: &Value| items(&shard["placement"]).all(|name| *name != it["to"]);
+        !it["to"].is_null() && shard.is_some_and(lacks)
+    };
+    items(&planned["moves"]).filter(is_unmade).count()
+}
+
 async fn give_up(mut watch: Watch<'_>, line: &str) -> Result<Value, Failure> {
     watch.order(line, &Value::Null).await?;
     let changes = &watch.until(|_| true).await?;
@@ -176,7 +192,7 @@ async fn give_up(mut watch: Watch<'_>, line: &str) -> Result<Value, Failure> {
         done.push(format!("shard {child} has got its slots, so that split goes on"));
     }
     if items(&changes["moves"]).next().is_some() {
-        done.push("the moves that have begun go on".to_owned());
+        done.push("the moves that have given a vote, or can't be avoided, go on".to_owned());
     }
     Ok(json!({ "done": done.join("; "), "shards": count(changes) }))
 }
@@ -191,6 +207,14 @@ mod tests {
         let parsed = cli::parse(args.split(' ').map(std::ffi::OsString::from)).unwrap();
         let defaults = Layer::of_defaults(parsed.table);
         order(&Layers::new(parsed.table, vec![parsed.flags, defaults])).ok()
+    }
+
+    #[test]
+    fn a_balance_knows_the_moves_that_were_not_made() {
+        let to = |name| json!({ "shard": 1, "to": name });
+        let planned = json!({ "moves": [to(Some("a")), to(Some("b")), to(None)] });
+        let listed = |names| json!({ "shards": [{ "shard": 1, "placement": names }] });
+        assert_eq!([["a", "b"], ["a", "c"]].map(|names| unmade(&planned, &listed(names))), [0, 1]);
     }
 
     #[test]

@@ -1,11 +1,12 @@
 //! Whether the machines have room for splits: pure functions of sizes and limits.
 
+use quorate_api::alarm::raising_memory;
 use quorate_api::limits::SHARDS_MAX;
 use quorate_api::shards::ShardId;
 use quorate_api::size;
 
 use crate::machine::facts::{Facts, size_of};
-use crate::machine::placement::{Cluster, Shard};
+use crate::machine::placement::{Cluster, Shard, UNHEARD};
 
 /// The machines that may get the child of a split, and what they have.
 #[derive(Clone, Debug, Default)]
@@ -33,6 +34,13 @@ impl Room {
         Self { cluster, root, has_placement: facts.has_placement() }
     }
 
+    /// The same if no key could be evicted to make room.
+    pub(super) fn without_eviction(facts: &Facts) -> Self {
+        let mut facts = facts.clone();
+        facts.root.eviction = <_>::default();
+        Self::of(&facts)
+    }
+
     /// Why the machine `name` should get no vote, now or later.
     pub(super) fn fault(&self, name: &str) -> Option<String> {
         match self.cluster.hosts.get(name) {
@@ -49,12 +57,19 @@ impl Room {
         let shard = self.cluster.shards.get(&parent).unwrap_or(&self.root);
         self.cluster.machines_for_child(shard).map_err(|lacks| {
             let way_out = match (parent, self.has_placement) {
+                _ if lacks.contains(UNHEARD) => "Retry in a moment",
                 _ if lacks.contains("does not answer") && !lacks.contains(" has ") => {
                     "Bring it back, or replace it"
                 }
+                (ShardId::ROOT, _) if lacks.contains("memory") => &format!(
+                    "Until then every member has all keys, so more machines don't help. Raise the \
+                     memory limit for the time of the growth, with {}. If the machines lack that \
+                     memory, replace them by larger ones, or by nodes with the disk engine",
+                    raising_memory(2 * shard.bytes, 0)
+                ),
                 (ShardId::ROOT, _) => {
                     "Until then every member has all keys, so more machines don't help: make room, \
-                     raise the memory limit, or replace the members by larger ones"
+                     or replace the members by larger ones"
                 }
                 (_, false) => "Make room, or run `quorate shard balance` and let new machines join",
                 (_, true) => "Make room, or let new machines join",
