@@ -276,7 +276,8 @@ mod tests {
         let capacity = Capacity::new(&quorate_env::real::env(), 0);
         for shards in [0, 3, 1] {
             capacity.make_for_shards(shards);
-            assert_eq!(capacity.members.most.get(), (shards + 1) * MEMBER_LINKS_MAX);
+            let of_shards = shards * (MEMBER_LINKS_MAX + SHARD_LINKS_MAX);
+            assert_eq!(capacity.members.most.get(), MEMBER_LINKS_MAX + of_shards);
         }
     }
 

@@ -257,7 +257,7 @@ fn commands_that_go_to_the_wrong_shard_do_no_harm() {
     for seed in 0..2 {
         let (outcome, _) = campaign.run(seed, Recording::Digest).expect("a profile");
         assert_eq!(outcome.violations, [], "seed {seed}");
-        let refused = outcome.branches.keys().any(|said| said.contains("the shard that"));
+        let refused = outcome.branches.keys().any(|said| said.contains("this member does not"));
         assert!(refused, "seed {seed}: {:#?}", outcome.branches);
     }
 }
