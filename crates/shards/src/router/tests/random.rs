@@ -125,7 +125,7 @@ impl Modelled {
                 }
                 _ if self.has_failed => {}
                 (Ok(Reply::Error(one)), Reply::Error(other)) => {
-                    assert_eq!(one.message[..9], other.message[..9])
+                    assert_eq!(one.message[..9], other.message[..9]);
                 }
                 (Ok(Reply::Array(keys)), Reply::Array(all)) if call.spec.id == Id::Keys => {
                     assert!(keys.len() == all.len() && all.iter().all(|key| keys.contains(key)));
