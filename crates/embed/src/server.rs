@@ -382,7 +382,17 @@ impl Server {
     /// Runs until `shutdown` resolves or the member has to stop. On shutdown, it transfers
     /// leadership and finishes what it has begun.
     pub async fn run(&self, shutdown: impl Future<Output = ()>) -> End {
-        let of_shards = async { self.member.with_shards().await.ended().await };
+        let of_shards = async {
+            let machine = self.member.with_shards().await;
+            // A machine that is removed ends a moment later. A command that is under way then would
+            // have an unknown outcome, and an element that was popped for it would be lost.
+            let removal = async {
+                machine.removed().await;
+                self.dismiss_clients();
+                std::future::pending().await
+            };
+            first(machine.ended(), removal).await
+        };
         let mut living = pin!(first(self.live(), of_shards));
         let mut ending = pin!(async {
             shutdown.await;
@@ -392,11 +402,7 @@ impl Server {
                 Some(machine) => machine.drain().await,
                 None => self.node.drain().await,
             }
-            // Order matters: clients dial again as soon as they are dismissed. They repeat that if
-            // the port is closed, but many programs end at an error in place of their login.
-            self.listening.send_replace(());
-            self.resp.drain();
-            self.http.shutdown.send_replace(true);
+            self.dismiss_clients();
             self.wait_for_connections().await;
             if let Some(machine) = machine {
                 machine.close().await;
@@ -410,6 +416,15 @@ impl Server {
             ending.as_mut().poll(cx).map(|()| End::ShutDown)
         })
         .await
+    }
+
+    /// Closes the ports, and each connection when it has finished what it has begun.
+    fn dismiss_clients(&self) {
+        // Order matters: clients dial again as soon as they are dismissed. They repeat that if
+        // the port is closed, but many programs end at an error in place of their login.
+        self.listening.send_replace(());
+        self.resp.drain();
+        self.http.shutdown.send_replace(true);
     }
 
     /// Runs the member until it has to stop, and returns the reason.

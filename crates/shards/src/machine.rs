@@ -231,8 +231,8 @@ impl Machine {
         }
     }
 
-    /// Signals when the layout has changed, a member has come, has begun to serve or has gone, or a
-    /// shard has got another leader or has lost it.
+    /// Signals when the layout has changed, a member has come, has begun to serve or has gone, a
+    /// shard has got another leader or has lost it, or the machine was removed.
     pub fn changes(&self) -> watch::Receiver<()> {
         self.0.changes.subscribe()
     }
@@ -269,6 +269,13 @@ impl Machine {
         let mut end = self.0.end.subscribe();
         let why = end.wait_for(Option::is_some).await.ok().and_then(|why| why.clone());
         why.unwrap_or_default()
+    }
+
+    /// Resolves when the root has removed this machine.
+    pub async fn removed(&self) {
+        let mut changes = self.changes();
+        // The machine has the sender.
+        while !self.root().was_removed() && changes.changed().await.is_ok() {}
     }
 
     /// As [`Node::drain`], for all members at once.

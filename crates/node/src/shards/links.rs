@@ -10,6 +10,7 @@ use quorate_env::Stream;
 
 use crate::admission::PeerAdmission;
 use crate::node::Node;
+use crate::registration::LINGER;
 
 pub use crate::pubsub::kept_events::{EventReader, Position, Start};
 pub use crate::requests::codec::{decode_outcome, decode_request, encode_outcome, encode_request};
@@ -44,11 +45,20 @@ impl Node {
         Some((stream, Some(Visitor { shard: ShardId(shard), info: hello.info })))
     }
 
-    /// Resolves when the visitor has left the cluster, or has started again.
+    /// Resolves when the visitor has started again, or has left the cluster and has had the time
+    /// to finish the commands of its clients.
     pub async fn turns_away(&self, visitor: &Visitor) {
         let admission = PeerAdmission(std::rc::Rc::downgrade(&self.driver));
         let mut changes = self.topology_changes();
         while admission.listens_to(&visitor.info) && changes.changed().await.is_ok() {}
+        let lingering = self.with(|it| {
+            let is_gone = it.membership.is_gone(&it.replica, visitor.info.node);
+            // It hears of its removal a little later than this machine.
+            is_gone.then(|| it.local.env.clock.sleep(2 * LINGER))
+        });
+        if let Some(lingering) = lingering {
+            lingering.await;
+        }
     }
 
     /// True if the link to the member `name` is up.

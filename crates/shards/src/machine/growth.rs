@@ -91,7 +91,7 @@ async fn order_splits(
     change_layout(env, root, &change).await
 }
 
-async fn await_reports(env: &Env, root: &Node) {
+pub(super) async fn await_reports(env: &Env, root: &Node) {
     let deadline = env.clock.now() + REPORT_TIME;
     let lacks_one = |facts: Facts| {
         facts.shards().any(|it| !facts.table.shards.contains_key(&it)) || lacks_load(&facts)

@@ -14,6 +14,7 @@ use quorate_node::Node;
 use quorate_node::shards::{BUSY, Layout, NO_SHARDS};
 
 use super::facts::Facts;
+use super::growth::await_reports;
 use super::placement::{Cluster, Moment};
 use super::{Machine, Work, run_on};
 use crate::member::REPORT_EVERY;
@@ -30,6 +31,9 @@ impl Machine {
     /// # Errors
     /// The root can't be read or changed, or a shard has not been reported yet.
     pub async fn balance(&self, dry_run: bool) -> Result<Vec<Move>, Error> {
+        self.root().catch_up().await?;
+        // The plan would leave out a machine that has just joined.
+        await_reports(&self.0.env, self.root()).await;
         let facts = self.current_facts().await?;
         if facts.shards().next().is_none() {
             return Err(Error::not_applied(NO_SHARDS));
@@ -153,8 +157,9 @@ fn next_layout(facts: &Facts) -> (Layout, Option<String>) {
     waiting.retain(|it| planned.apply(it));
     let mut repaired = planned.clone();
     repaired.repair();
-    for repair in planned.moves_to(&repaired) {
-        begin(facts, &mut now, &mut begun, &repair);
+    let repairs = planned.moves_to(&repaired);
+    for repair in &repairs {
+        begin(facts, &mut now, &mut begun, repair);
     }
     waiting.retain(|it| {
         begun.iter().any(|other| other.shard == it.shard) || !begin(facts, &mut now, &mut begun, it)
@@ -164,7 +169,24 @@ fn next_layout(facts: &Facts) -> (Layout, Option<String>) {
         waiting.retain(|it| now.has_room(it, Moment::Later));
     }
     (next.placement, next.moves) = (now.placement(), [begun, waiting].concat());
-    (next, repaired.obstacle(|_| true))
+    let of_move = || next.moves.iter().chain(&repairs).find_map(|it| hindrance(facts, it));
+    let obstacle = repaired.obstacle(|_| true).or_else(of_move);
+    (next, obstacle)
+}
+
+/// Why `it` waits until a machine comes back or is given up. An election alone is no such cause.
+/// The words are those of `Status::obstacles`, so that it is not listed twice.
+fn hindrance(facts: &Facts, Move { shard, to, .. }: &Move) -> Option<String> {
+    let is_silent = |name: &String| facts.machine(name).is_some_and(|it| it.silent_ms > 0);
+    let status = &facts.table.shards.get(shard)?.status;
+    let why = match to {
+        Some(to) if is_silent(to) => format!("{to} does not answer"),
+        _ if status.leader == 0 && status.members.iter().any(|it| is_silent(&it.id)) => {
+            "it has no leader".to_owned()
+        }
+        _ => return None,
+    };
+    Some(format!("the move of shard {shard} waits: {why}"))
 }
 
 /// The layout without the moves that wait, and with those taken back that have brought no vote yet.

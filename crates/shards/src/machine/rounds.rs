@@ -29,6 +29,9 @@ const FAILED_TRANSFER_PAUSE: Duration = Duration::from_secs(30);
 const COPY_TIME: Duration = Duration::from_secs(3);
 /// How often a machine reports to the root's leader, unless leaders or members have changed.
 const TABLE_EVERY: Duration = Duration::from_secs(1);
+/// The learner of a machine that was removed stays for so long. It answers the last writes of its
+/// clients when it applies them, and gets no entries once it has left.
+const LAST_ANSWERS: Duration = Duration::from_secs(1);
 
 type Rows = BTreeMap<ShardId, Row>;
 
@@ -102,7 +105,7 @@ impl Rounds {
         let serving = machine.members().into_iter().filter(Member::serves);
         let own = serving.map(|member| (member.shard(), member.status().leader));
         let now = (facts.layout.version, leaders.collect(), own.collect());
-        if std::mem::replace(&mut self.told, now) != self.told {
+        if std::mem::replace(&mut self.told, now) != self.told || machine.root().was_removed() {
             machine.0.changes.send_replace(());
         }
     }
@@ -260,6 +263,9 @@ async fn change_members(machine: Machine, member: Member, shard: Arc<Status>) ->
     }
     let step = votes::next_step(&machine.facts(), member.shard(), &shard.members);
     let Some((step, row)) = step else { return true };
+    if step == votes::Step::Remove && row.alive && !row.voter {
+        machine.0.env.clock.sleep(LAST_ANSWERS).await;
+    }
     ask_leader(member, step.request(row), Some(row.node)).await
 }
 

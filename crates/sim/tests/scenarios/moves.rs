@@ -1,13 +1,16 @@
 //! Shards that move between machines: by a balance, a removal, a replacement, and healing.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::rc::Rc;
 use std::time::Duration;
 
 use quorate_api::shards::ShardId;
 use quorate_api::status::Role;
 use quorate_api::{Api as _, Status};
 use quorate_engine::EngineKind;
+use quorate_env::tasks::Task;
 use quorate_node::{Config, JoinMode};
 use quorate_sim::cluster::{DATA_DIR, NodeSpec};
 use quorate_sim::fault::area;
@@ -16,6 +19,7 @@ use quorate_sim::shards::tags;
 use quorate_sim::world::Kill;
 
 use crate::healing::{in_zones, join, members, order};
+use crate::queues::Connection;
 use crate::shards::watch_for;
 use crate::sim::{Asked, LONG, Sim, ok};
 
@@ -159,6 +163,93 @@ fn four_shards_go_from_three_machines_to_six_and_back() {
     }
     assert_eq!(settle(&mut sim, [1, 2, 3, 4, 5, 6]), [4, 4, 4, 0, 0, 0]);
     expect_no_error(&mut sim, writes);
+}
+
+#[test]
+fn a_balance_uses_the_machines_that_have_just_joined() {
+    let mut sim = placed(1, &[], |_, _| ());
+    [4, 5, 6].into_iter().for_each(|number| join(&mut sim, number));
+    sim.until("they have joined", |sim| members(sim).len() == 6);
+    assert_eq!(balance(&mut sim, "BALANCE"), 6);
+}
+
+/// Repeats a command through the machine `number` until the connection ends. Counts the replies.
+fn repeat(sim: &mut Sim, number: usize, words: &[&str]) -> Rc<Cell<i64>> {
+    let (addr, replies) = (sim.cluster.addresses()[number - 1].clone(), Rc::new(Cell::new(0)));
+    let (words, count) = (Vec::from_iter(words.iter().map(|&it| it.to_owned())), replies.clone());
+    let client = sim.world.add_host("a busy client");
+    sim.world.start(client, move |env| -> Task {
+        Box::pin(async move {
+            let mut connection = Connection::open(&env, &addr).await;
+            let words = Vec::from_iter(words.iter().map(String::as_str));
+            while let Some(reply) = connection.ask(&words).await {
+                assert!(!matches!(reply, Frame::Error(_)), "{words:?}: {reply:?}");
+                count.update(|count| count + 1);
+            }
+            std::future::pending::<()>().await;
+        })
+    });
+    replies
+}
+
+/// Removes n4 under its clients. They must get the replies to all that it has executed.
+fn remove_under_clients(mut sim: Sim) {
+    let clients = Vec::from_iter(tags(SHARDS).into_iter().map(|tag| {
+        let [pushed, popped] = ["a", "b"].map(|name| format!("{tag}{name}"));
+        let fill = [&["RPUSH", &popped][..], &["x"; 9000]].concat();
+        assert_eq!(sim.ask(1, &fill).0, Frame::Int(9000));
+        let pushes = repeat(&mut sim, 4, &["RPUSH", &pushed, "x"]);
+        let pops = repeat(&mut sim, 4, &["BLPOP", &popped, "0"]);
+        [(pushed, 0, pushes), (popped, 9000, pops)]
+    }));
+    assert_eq!(order(&mut sim, "LEAVE n4"), ok());
+    until(&mut sim, "it ends", |sim| !sim.world.is_up(sim.host(4)));
+    for (list, before, replies) in clients.into_iter().flatten() {
+        assert!(replies.get() > 0);
+        let expected = Frame::Int(i64::abs(before - replies.get()));
+        assert_eq!(sim.ask(1, &["LLEN", &list]).0, expected, "{list}");
+    }
+}
+
+#[test]
+fn a_machine_that_has_every_shard_answers_its_clients_when_it_is_removed() {
+    let mut sim = three(1, |_, _| ());
+    add(&mut sim, &[4]);
+    remove_under_clients(sim);
+}
+
+#[test]
+fn a_machine_that_was_emptied_answers_its_clients_when_it_is_removed() {
+    let mut sim = placed(1, &[4], |_, _| ());
+    balance(&mut sim, "BALANCE");
+    assert_ne!(settle(&mut sim, [4]), [0]);
+    remove_under_clients(sim);
+}
+
+#[test]
+fn a_removal_says_for_which_machine_or_shard_it_waits() {
+    let mut sim = three(1, |_, _| ());
+    assert_eq!(balance(&mut sim, "BALANCE"), 0);
+    add(&mut sim, &[4, 5, 6]);
+    let waits = |sim: &mut Sim, why: &str| {
+        let says = |sim: &Sim, it| sim.node(it).table().obstacle.iter().any(|it| it.ends_with(why));
+        until(sim, why, |sim| sim.leader().is_some_and(|it| says(sim, it)));
+    };
+    sim.stop(6, Kill::Power);
+    sim.say_at("n1:7001", &["LEAVE", "n3"]);
+    waits(&mut sim, "n6 does not answer");
+    sim.start(6);
+    until(&mut sim, "it is removed", |sim| members(sim).len() == 5);
+    balance(&mut sim, "BALANCE");
+    assert_eq!(settle(&mut sim, [1, 2, 4, 5, 6]), [2, 2, 2, 2, 4]);
+    // The root has its majority without these two, and some shards have not.
+    let spare = members(&sim).into_iter().find(|it| it.is_spare && it.id != "n6").unwrap().id;
+    for number in [6, spare[1..].parse().unwrap()] {
+        sim.stop(number, Kill::Power);
+    }
+    watch_for(&mut sim, 3);
+    sim.say_at("n1:7001", &["LEAVE", &spare]);
+    waits(&mut sim, "it has no leader");
 }
 
 #[test]
