@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Wake, Waker};
 use std::time::Duration;
 
@@ -215,7 +215,10 @@ impl Drop for Exchange {
 #[derive(Debug)]
 pub(super) struct Signal {
     index: usize,
-    exchange: Arc<Exchange>,
+    /// Weak, because loads wait in it. An exchange that ends with some would be kept for ever.
+    exchange: Weak<Exchange>,
+    /// [`Exchange::untaken_bytes`].
+    all_untaken_bytes: Arc<AtomicUsize>,
     untaken_bytes: AtomicUsize,
     /// The relay waits until something is taken.
     is_paused: AtomicBool,
@@ -224,7 +227,9 @@ pub(super) struct Signal {
 impl Signal {
     pub(super) fn new(exchange: &Arc<Exchange>, index: usize) -> Arc<Self> {
         let (untaken_bytes, is_paused) = Default::default();
-        Arc::new(Self { index, exchange: Arc::clone(exchange), untaken_bytes, is_paused })
+        let all_untaken_bytes = Arc::clone(&exchange.untaken_bytes);
+        let exchange = Arc::downgrade(exchange);
+        Arc::new(Self { index, exchange, all_untaken_bytes, untaken_bytes, is_paused })
     }
 
     /// True while less than `bytes_max` are not taken. Otherwise the relay is woken when some are.
@@ -241,7 +246,7 @@ impl Signal {
     /// Counts `bytes` until the load is dropped.
     pub(super) fn put(self: &Arc<Self>, bytes: usize) -> Load {
         self.untaken_bytes.fetch_add(bytes, Ordering::SeqCst);
-        self.exchange.untaken_bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.all_untaken_bytes.fetch_add(bytes, Ordering::Relaxed);
         Load { signal: Arc::clone(self), bytes, is_of_read: false, is_on_machine: true }
     }
 
@@ -259,7 +264,8 @@ impl Wake for Signal {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        self.exchange.change(|state| {
+        let Some(exchange) = self.exchange.upgrade() else { return };
+        exchange.change(|state| {
             state.woken.push(self.index);
             state.relay.take()
         });
@@ -280,7 +286,7 @@ impl Load {
     /// From now on the bytes count only for their session.
     pub(super) fn leave_machine(&mut self) {
         if std::mem::take(&mut self.is_on_machine) {
-            self.signal.exchange.untaken_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+            self.signal.all_untaken_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
         }
     }
 }

@@ -23,6 +23,7 @@ pub(super) trait Group {
     fn report(&self) -> Report;
     fn has_leader(&self) -> bool;
     fn is_loading(&self) -> bool;
+    fn was_removed(&self) -> bool;
     fn patience(&self) -> Duration;
     fn consistency(&self) -> Consistency;
     fn shared_revision(&self) -> u64;
@@ -47,6 +48,10 @@ impl Group for Node {
 
     fn is_loading(&self) -> bool {
         Api::is_loading(self)
+    }
+
+    fn was_removed(&self) -> bool {
+        Self::was_removed(self)
     }
 
     fn patience(&self) -> Duration {

@@ -16,7 +16,7 @@ use quorate_api::limits::{OUTPUT_BYTES_PAUSE, UNREAD_BYTES_FREE};
 use quorate_api::scope::{Scope, ScopedSession};
 use quorate_api::tracking::{INVALIDATIONS_BYTES_MAX, Invalidation, Invalidations, Tracker};
 use quorate_api::versioned::first;
-use quorate_api::{Answer, Args, Call, Transaction};
+use quorate_api::{Answer, Args, Call, Error, Transaction};
 use quorate_env::Env;
 use quorate_env::clock::Sleep;
 use quorate_keyspace::reply_size::bytes_of;
@@ -452,6 +452,10 @@ impl Client {
         member: &dyn Group,
         exchange: &Exchange,
     ) -> Answered {
+        // Its shard has moved while this machine stood still, and the machine itself goes on.
+        if matches!(answer, Err(Error::Stopped { .. })) && member.was_removed() {
+            return Err(Error::moved()).into();
+        }
         let (took, bytes) = (self.session.execution_time(0), answer.as_ref().map_or(0, bytes_of));
         if bytes < WEIGHED_BYTES_MIN {
             return Answered { answer, took, load: None };

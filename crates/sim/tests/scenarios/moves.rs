@@ -16,7 +16,7 @@ use quorate_sim::cluster::{DATA_DIR, NodeSpec};
 use quorate_sim::fault::area;
 use quorate_sim::resp::Frame;
 use quorate_sim::shards::tags;
-use quorate_sim::world::Kill;
+use quorate_sim::world::{Kill, Pause};
 
 use crate::healing::{in_zones, join, members, order};
 use crate::queues::Connection;
@@ -412,4 +412,17 @@ fn machines_that_move_shards_too_early_are_found() {
     let kept = lose_one_link_of_the_root();
     plant(None);
     assert!(kept < 4);
+}
+
+#[test]
+fn a_machine_whose_shards_have_moved_while_it_stood_still_repeats_its_reads_elsewhere() {
+    let mut sim = placed(1, &[4], |_, _| ());
+    let (host, tags) = (sim.host(3), tags(SHARDS));
+    sim.world.pause(host, Duration::from_secs(18), Pause::Process);
+    sim.run_for(Duration::from_millis(17_900));
+    let asked = Vec::from_iter(tags.iter().map(|tag| sim.begin(3, &[&["GET", tag]])));
+    for asked in asked {
+        assert_eq!(sim.answers(asked)[0].0, Frame::Bulk("v".to_owned()));
+    }
+    assert_eq!(settle(&mut sim, [3, 4]), [0, 4]);
 }

@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll};
 
+use quorate_api::Error;
 use quorate_api::audit::{Audit, AuditStats, Outcome, Record, Sink};
 use quorate_api::limits::ENTRY_COMMANDS_MAX;
 
@@ -204,6 +205,9 @@ impl Far {
                     *weight += bytes;
                     large
                 });
+                // The client's own machine goes on, and repeats the command at another member.
+                let is_stopped = matches!(answer, Err(Error::Stopped { .. }));
+                let answer = if is_stopped { Err(Error::moved()) } else { answer };
                 Told::Answer { answer, took, large }
             }
             Event::Resolved(ids) => Told::Resolved(ids),

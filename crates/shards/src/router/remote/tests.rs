@@ -425,6 +425,27 @@ fn both_ends_notice_silence_while_a_client_waits_or_tracks() {
 }
 
 #[test]
+fn a_link_that_breaks_frees_the_answers_that_wait_at_either_end() {
+    let mut link = Link::new();
+    let counts = [&link.router, &link.relay].map(|it| Arc::clone(&it.untaken_bytes));
+    let (signal, value) = (Signal::new(&link.relay, ID.index), Reply::bulk(&[0; 5000]));
+    let large = || Answered { load: Some(signal.put(5000)), ..Ok(value.clone()).into() };
+    let arrived = link.answer(large());
+    link.router.lock().events.push((ID, Event::Answer(arrived)));
+    link.relay.lock().events.push((ID, Event::Answer(large())));
+    let counted = || counts.each_ref().map(|it| it.load(Ordering::Relaxed));
+    assert_eq!(counted(), [5000, 5000]);
+    drop(link);
+    assert_eq!(counted(), [0, 0]);
+}
+
+#[test]
+fn what_a_member_sends_away_at_its_shutdown_is_repeated_elsewhere() {
+    let stopped = Error::Stopped { reason: "this node is shutting down".into() };
+    assert_eq!(Link::new().answer(Err(stopped).into()).answer, Err(Error::moved()));
+}
+
+#[test]
 fn a_link_ends_when_the_router_drops_it() {
     let mut link = Link::new();
     link.pass(9);

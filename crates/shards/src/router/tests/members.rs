@@ -238,6 +238,10 @@ struct MemberSession {
 }
 
 impl Group for Member {
+    fn was_removed(&self) -> bool {
+        false
+    }
+
     fn open_scoped(&self) -> Box<dyn ScopedSession> {
         let state = Rc::new(RefCell::new(State { shard: self.1, ..State::default() }));
         self.0.sessions.borrow_mut().push(Rc::downgrade(&state));
