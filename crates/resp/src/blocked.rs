@@ -113,16 +113,7 @@ impl Session {
                 self.blocked = Blocked::No;
                 return true;
             }
-            Blocked::Waiting { .. } => {
-                let waits = !self.replies.all_answered();
-                let is_waiting = waits && self.node.is_waiting();
-                self.profile.blocked.set(is_waiting);
-                self.profile.in_wait.set(is_waiting);
-                if !waits {
-                    self.blocked = Blocked::No;
-                }
-                return !waits;
-            }
+            Blocked::Waiting { .. } => return self.poll_waiting(),
             Blocked::Pause(sleep) => {
                 let is_over = self.server.pause.get().is_none();
                 if !is_over && sleep.as_mut().poll(cx).is_pending() {
@@ -162,6 +153,27 @@ impl Session {
             self.send(None, answer, Due::Write);
         }
         true
+    }
+
+    /// Looks at a blocking command. True if it has ended, or may have an answer now.
+    fn poll_waiting(&mut self) -> bool {
+        let waits = !self.replies.all_answered();
+        // A node sends its blocked clients away, but not those that wait on other machines.
+        if let Blocked::Waiting { ended: ended @ None } = &mut self.blocked
+            && waits
+            && self.server.is_draining()
+        {
+            *ended = Some(Unblocked::Close);
+            self.node.cut_short();
+            return true;
+        }
+        let is_waiting = waits && self.node.is_waiting();
+        self.profile.blocked.set(is_waiting);
+        self.profile.in_wait.set(is_waiting);
+        if !waits {
+            self.blocked = Blocked::No;
+        }
+        !waits
     }
 
     /// The answer of a command that may have waited.
