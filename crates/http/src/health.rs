@@ -9,7 +9,8 @@ use axum::response::Response;
 use axum::routing::get;
 use quorate_api::limits::VOTERS_MAX;
 use quorate_api::placement::Wanted;
-use quorate_api::shards::ShardStatus;
+use quorate_api::shards::{ShardStatus, Slots};
+use quorate_api::slot::slot;
 use quorate_api::status::{Role, Wish};
 use quorate_api::{Consistency, Error, Status};
 
@@ -92,15 +93,32 @@ async fn readiness(client: &Client, uri: &Uri) -> Result<Response, Problem> {
 /// Whether this node can answer a read that sees every write acknowledged so far. After a restart,
 /// a node does not know by itself how many writes it has missed.
 async fn current(client: &Client, status: &Status) -> Check {
-    // DBSIZE goes to every shard.
-    let read: &[&str] = if status.shards.is_empty() { &["GET", ""] } else { &["DBSIZE"] };
+    // A shard that has no leader on other machines fails through every node. If that made all of
+    // them unready, no client would reach the other shards.
+    let (lost, led): (Vec<_>, Vec<_>) =
+        status.shards.iter().partition(|it| it.member.is_none() && it.known.leader == 0);
+    let read = match (lost.is_empty(), led.is_empty()) {
+        (true, true) => vec![b"GET".to_vec(), Vec::new()],
+        // It goes to every shard.
+        (true, false) | (false, true) => vec![b"DBSIZE".to_vec()],
+        (false, false) => {
+            [b"EXISTS".to_vec()].into_iter().chain(led.iter().map(|it| key_in(&it.slots))).collect()
+        }
+    };
     let (ok, detail) = match client.read(read, Consistency::Linearizable).await {
-        Ok(_) => (true, "reads see every write".to_owned()),
+        Ok(_) if lost.is_empty() || led.is_empty() => (true, "reads see every write".to_owned()),
+        Ok(_) => (true, "reads see every write, in the shards that have a leader".to_owned()),
         Err(problem) => {
             (false, format!("a linearizable read was not served: {}", problem.detail()))
         }
     };
     Check { name: "current", ok, detail }
+}
+
+/// A key in one of `slots`. Every slot has keys of two bytes.
+fn key_in(slots: &Slots) -> Vec<u8> {
+    let mut keys = (0..=u16::MAX).map(u16::to_be_bytes);
+    keys.find(|key| slots.contains(slot(key))).map(Vec::from).unwrap_or_default()
 }
 
 /// Whether this node is ready in all shards that count on its vote. It names the first in which it

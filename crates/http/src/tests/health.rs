@@ -1,9 +1,10 @@
 //! Health, metrics, the index and its documents.
 
 use quorate_api::placement::{LayoutStatus, Wanted};
-use quorate_api::shards::{ShardId, ShardStatus};
+use quorate_api::shards::{ShardId, ShardStatus, Slots};
+use quorate_api::slot::slot;
 use quorate_api::status::{MemberStatus, Role};
-use quorate_api::{Error, Status};
+use quorate_api::{Error, Reply, Status};
 
 use super::world::World;
 use crate::Refusal;
@@ -81,6 +82,26 @@ fn with_a_placement_a_node_waits_only_for_the_shards_that_lack_its_vote() {
         let placement = vec![others.to_vec()];
         world.node.status.layout = Some(LayoutStatus { placement, ..LayoutStatus::default() });
         assert_eq!(world.get("GET /readyz").status, status, "{wanted:?} {voters:?}");
+    }
+}
+
+#[test]
+fn a_shard_without_a_leader_on_other_machines_keeps_no_client_from_the_rest() {
+    for (leaders, read) in [([1, 1], "DBSIZE"), ([0, 1], "EXISTS 0a"), ([0, 0], "DBSIZE")] {
+        let mut world = World::new();
+        let shard = |(number, leader)| ShardStatus {
+            shard: ShardId(number),
+            slots: Slots::all().filter(|it| (it == slot(b"0a")) == (number == 2)),
+            known: Status { leader, ..Status::default() }.into(),
+            wanted: Wanted::Nothing,
+            ..ShardStatus::default()
+        };
+        world.node.status.shards = (1..).zip(leaders).map(shard).collect();
+        let placement = vec![vec!["other".to_owned()]; 2];
+        world.node.status.layout = Some(LayoutStatus { placement, ..LayoutStatus::default() });
+        world.node.reply = Some(Reply::Int(0));
+        assert_eq!(world.get("GET /readyz").status, 200);
+        assert_eq!(world.node.calls, [read]);
     }
 }
 
