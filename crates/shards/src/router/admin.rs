@@ -32,6 +32,14 @@ fn shards(machine: &Machine) -> impl Iterator<Item = ShardId> + use<> {
     (1..=machine.layout().map_or(0, |layout| layout.map.count())).map(ShardId)
 }
 
+/// True if this machine lacks `shard`, and that has three voters or more. Then whatever it has
+/// answered is on a member besides its leader, also if it has lost a voter since its last report.
+fn has_a_replica_elsewhere(machine: &Machine, shard: ShardId) -> bool {
+    let table = machine.root().table();
+    let members = table.shards.get(&shard).into_iter().flat_map(|row| &row.status.members);
+    machine.member(shard).is_none() && members.filter(|it| it.voter).count() >= 3
+}
+
 /// The fewest replicas that any group has. `index` is the root's. A shard waits for all that the
 /// member which is asked has applied, and that a link has answered. That includes every write that
 /// was answered on this machine.
@@ -48,6 +56,11 @@ pub(super) fn wait(
     for (shard, index) in machine.connections().used() {
         // The learner of a split belongs to no shard yet.
         if index == 1 && !shards(machine).any(|it| it == shard) {
+            continue;
+        }
+        // A connection for each call would use up the ports of a machine whose clients always wait.
+        if replicas <= 1 && has_a_replica_elsewhere(machine, shard) {
+            requests.push(Box::pin(async { Ok(AdminReply::Replicas(1)) }));
             continue;
         }
         let (env, machine) = (env.clone(), machine.clone());

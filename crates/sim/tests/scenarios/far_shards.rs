@@ -104,6 +104,16 @@ fn commands_scripts_and_requests_reach_a_shard_on_other_machines() {
 }
 
 #[test]
+fn a_wait_for_one_replica_needs_no_connection_to_a_shard_on_other_machines() {
+    let mut sim = with_a_far_shard();
+    assert_eq!(sim.ask(4, &["SET", KEY, "v"]).0, ok());
+    sim.run_for(3 * SECOND);
+    // Only the shard itself knows of the second one.
+    let counts = ["1", "2"].map(|replicas| sim.ask(4, &["WAIT", replicas, "0"]).0);
+    assert_eq!(counts, [1, 2].map(Frame::Int));
+}
+
+#[test]
 fn nothing_is_popped_for_the_client_of_a_machine_that_has_died_silently() {
     let mut sim = with_a_far_shard();
     let served = sim.begin(4, &[&["BLPOP", KEY, "0"]]);
