@@ -149,10 +149,13 @@ async fn grown(
             other => return Err(Error::not_applied(format!("the leader has answered {other:?}"))),
         }
     }
-    let (room, unevicted) = (Room::of(&facts), Room::without_eviction(&facts));
-    let forecast = move || room.check_growth(shards).map(|()| unevicted.check_growth(shards));
-    let evicts = match run_on(&*env.tasks.lane("placement"), forecast).await {
-        Ok(unevicted) => unevicted.err(),
+    let (mut room, mut unevicted) = (Room::of(&facts), Room::without_eviction(&facts));
+    let forecast = move || {
+        room.check_growth(shards)?;
+        Ok((unevicted.check_growth(shards).err(), room.check_parts().err()))
+    };
+    let (evicts, crowds) = match run_on(&*env.tasks.lane("placement"), forecast).await {
+        Ok(harms) => harms,
         Err(why) => return Ok(Err(why)),
     };
     if is_forced {
@@ -168,6 +171,7 @@ async fn grown(
     harms.extend(
         evicts.map(|why| format!("{why}. Or force the split, which evicts up to half of the keys")),
     );
+    harms.extend(crowds.map(|why| format!("{why}. Or force the split")));
     if is_importing(root).await? {
         harms.push(format!("{IMPORTING}. Or force the split, and run the import again"));
     }
@@ -197,7 +201,10 @@ fn set_apart(facts: &Facts, slots: &Slots) -> Result<Layout, String> {
              slots of one shard"
         ));
     }
-    let machines = machines_for_child(facts, parent)?;
+    let (machines, mut room) = (machines_for_child(facts, parent)?, Room::of(facts));
+    let all = map.slots(parent).map_or(0, Slots::count);
+    room.divide(parent, (slots.count() as u64, all as u64), &machines);
+    room.check_parts()?;
     Ok(with_plan(&facts.layout, parent, slots.clone(), machines))
 }
 
