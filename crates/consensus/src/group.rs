@@ -16,6 +16,7 @@ mod compaction;
 mod followers;
 mod fork;
 mod guard;
+mod handover;
 mod members;
 mod reads;
 mod spare;
@@ -291,6 +292,7 @@ pub struct Group {
     starting: bool,
     /// For how many ticks no node has led us, while raft-rs did not count them yet.
     unled_ticks: usize,
+    early_order: Option<Box<handover::EarlyOrder>>,
     /// The owner has more committed entries than it can apply, so no more are accepted.
     crowded: bool,
     /// Its part of [`UNCOMMITTED_BYTES`]. Proposals wait beyond it.
@@ -380,6 +382,7 @@ impl Group {
             elections_won: 0,
             starting: true,
             unled_ticks: whole_ticks(start.now.since(start.since), start.pace.tick),
+            early_order: None,
             crowded: false,
             uncommitted_max: share.of(UNCOMMITTED_BYTES),
             starved: Cell::new(false),
@@ -448,6 +451,7 @@ impl Group {
 
     /// Counts one tick.
     pub fn tick(&mut self) {
+        self.age_order();
         if self.is_loading() {
             let is_led = self.raw.raft.leader_id != INVALID_ID;
             self.unled_ticks = if is_led { 0 } else { self.unled_ticks.saturating_add(1) };
@@ -520,11 +524,15 @@ impl Group {
             let Some(taken) = self.before_fork(message) else { return Ok(()) };
             message = taken;
         }
-        let early = message.get_msg_type() == MessageType::MsgTimeoutNow && self.is_loading();
+        let is_order = message.get_msg_type() == MessageType::MsgTimeoutNow;
+        let early = is_order && self.is_loading();
         let let_in = !early && self.guard.lets_in(&message, self.raw.raft.state, now);
         if let_in && self.has_space_for(&message) {
             self.note_answer(&message);
             self.note_acknowledged(&message);
+            if is_order {
+                self.keep_order(&message);
+            }
             if let Err(error) = self.raw.step(message) {
                 tracing::debug!(%error, from = from.0, "message ignored");
             }

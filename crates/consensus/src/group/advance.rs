@@ -29,6 +29,9 @@ impl Group {
     /// # Errors
     /// The log refuses something that raft already relies on: the node must stop.
     pub fn advance(&mut self, out: &mut Output) -> Result<bool, LogFailed> {
+        if self.early_order.is_some() {
+            self.follow_order();
+        }
         self.settle_doubt()?;
         self.lead_alone()?;
         self.follow_commit();

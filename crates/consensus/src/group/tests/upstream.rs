@@ -119,3 +119,24 @@ fn a_member_that_still_replays_its_log_starts_no_campaign_even_if_the_leader_han
     deliver(&mut group, &hand_over);
     assert_eq!(group.role(), GroupRole::Candidate);
 }
+
+/// raft-rs drops the order, and the leader would take no writes for an election timeout.
+#[test]
+fn a_handover_that_comes_with_the_commit_of_a_change_of_members_is_followed() {
+    for (ticks, role) in
+        [(0, GroupRole::Candidate), (Pace::default().election_ticks / 2, GroupRole::Follower)]
+    {
+        let (mut leader, mut follower) = pair();
+        let steps = vec![MemberChange::Promote(LEADER)];
+        leader.change(&Change { steps, context: Bytes::new() }).unwrap();
+        leader.transfer(FOLLOWER);
+        deliver(&mut follower, &sent(&mut leader, FOLLOWER));
+        deliver(&mut leader, &sent(&mut follower, LEADER));
+        deliver(&mut follower, &sent(&mut leader, FOLLOWER));
+        assert_eq!(follower.role(), GroupRole::Follower, "before the change is applied");
+
+        (0..ticks).for_each(|_| follower.tick());
+        sent(&mut follower, LEADER);
+        assert_eq!(follower.role(), role, "applied after {ticks} ticks");
+    }
+}

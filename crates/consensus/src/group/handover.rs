@@ -1,0 +1,56 @@
+//! A leader's order to campaign, which comes before this member has applied what is committed.
+//!
+//! raft-rs ignores the order while a change of members is committed and not applied. The leader
+//! does not repeat it, and takes no writes for an election timeout. A shard often hands its lead
+//! over right after such a change, so the order is kept until the entries are applied.
+
+use raft::StateRole;
+use raft::eraftpb::Message;
+
+use super::Group;
+
+/// An order that has had no effect yet.
+#[derive(Debug)]
+pub(super) struct EarlyOrder {
+    message: Message,
+    /// The leader takes writes again soon, and a campaign would then only disturb it.
+    ticks_left: u32,
+}
+
+impl Group {
+    /// Keeps an order that raft-rs is about to get, if it may ignore that.
+    pub(super) fn keep_order(&mut self, message: &Message) {
+        let order =
+            EarlyOrder { message: message.clone(), ticks_left: self.pace.election_ticks / 2 };
+        self.early_order = self.has_unapplied().then(|| Box::new(order));
+    }
+
+    fn has_unapplied(&self) -> bool {
+        let log = &self.raw.raft.raft_log;
+        log.applied < log.committed
+    }
+
+    pub(super) fn age_order(&mut self) {
+        self.early_order.take_if(|order| {
+            order.ticks_left = order.ticks_left.saturating_sub(1);
+            order.ticks_left == 0
+        });
+    }
+
+    /// Follows the order once all is applied, unless a campaign has begun.
+    #[cold]
+    pub(super) fn follow_order(&mut self) {
+        if self.has_unapplied() {
+            return;
+        }
+        let Some(order) = self.early_order.take() else { return };
+        let raft = &self.raw.raft;
+        let is_open = raft.state == StateRole::Follower && raft.term == order.message.term;
+        if is_open && !self.is_loading() && self.guard.may_ask() {
+            if let Err(error) = self.raw.step(order.message) {
+                tracing::debug!(%error, "the order to campaign is ignored");
+            }
+            self.redraw_timeout();
+        }
+    }
+}
