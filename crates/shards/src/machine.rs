@@ -56,6 +56,8 @@ enum Work {
     Leave(ShardId),
     /// As the root's leader, it changes the layout.
     Layout,
+    /// As the root's leader, it asks shards for their sizes. That takes long, and no move may wait.
+    Sample,
     /// As the root's leader, it removes a machine that has been emptied.
     Remove(u64),
 }

@@ -37,9 +37,9 @@ pub(super) fn of(machine: &Machine, facts: &Facts) -> Result<Option<Sizes>, Stri
         return Ok(Some(sizes));
     }
     let mut shards = lacking.iter().map(|(shard, _)| *shard);
-    let leaderless = shards.find(|shard| status(*shard).is_some_and(|it| it.leader == 0));
+    let leaderless = shards.find(|shard| status(*shard).is_none_or(|it| it.leader == 0));
     let theirs = machine.clone();
-    machine.begin(Work::Layout, async move {
+    machine.begin(Work::Sample, async move {
         for (shard, slots) in lacking {
             let found = theirs.middle(shard, &slots).await;
             tracing::debug!(?found, "the middle and the size of shard {shard}");

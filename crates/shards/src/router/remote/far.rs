@@ -149,6 +149,7 @@ impl Far {
                     state.relay.take()
                 });
             }
+            Up::Rest if self.has_said_leaving => {}
             Up::Rest => self.pump.connection.rest(),
             Up::Wake => {
                 self.pump.connection.wake();
@@ -180,7 +181,10 @@ impl Far {
             queued_bytes.load(Ordering::Relaxed) + unanswered_bytes.load(Ordering::Relaxed);
         let (mut down, mut weight) =
             (Down { held_bytes, applied, ..std::mem::take(&mut self.news) }, 0);
-        self.has_said_leaving = down.is_leaving;
+        // A member that leaves waits for this link, so it must notice a machine that is gone.
+        if !std::mem::replace(&mut self.has_said_leaving, down.is_leaving) && down.is_leaving {
+            self.pump.connection.wake();
+        }
         while weight < LARGE_BYTES
             && down.events.len() < EVENTS_MAX
             && let Some((id, event)) = self.events.pop_front()

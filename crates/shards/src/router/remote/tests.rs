@@ -411,6 +411,22 @@ fn an_idle_link_sends_nothing_and_no_write_goes_to_a_machine_that_has_died_meanw
 }
 
 #[test]
+fn a_member_that_retires_does_not_wait_for_a_resting_link_whose_machine_is_gone() {
+    let mut link = Link::new();
+    link.pass(6);
+    link.network.cut(&["near"], &["far"]);
+    link.pass(100);
+    assert_eq!(link.tasks.len(), 2);
+    link.relay.change(|state| {
+        state.is_retiring = true;
+        state.router.take()
+    });
+    link.settle();
+    link.pass(6);
+    assert_eq!(link.tasks.len(), 1, "the member's end goes on");
+}
+
+#[test]
 fn both_ends_notice_silence_while_a_client_waits_or_tracks() {
     for batch in [call(&[b"BLPOP", b"k", b"0"]), others([Other::BeginTracking])] {
         let mut link = Link::new();
