@@ -36,7 +36,11 @@ impl Group {
 
     /// A snapshot file is now durable, so followers may get it.
     pub fn snapshot_made(&mut self, mark: SnapshotMark) {
-        self.raw.mut_store().snapshot = Some(mark);
+        let store = self.raw.mut_store();
+        store.snapshot = Some(mark);
+        // Followers have asked all the while it was written. That would make a second one at once,
+        // which removes this file. If this one does not suit them, they ask again.
+        store.snapshot_wanted.set(false);
     }
 
     /// Cuts the log up to and including `index`.

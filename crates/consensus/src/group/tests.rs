@@ -194,6 +194,20 @@ fn who_offers_a_snapshot_hears_whether_it_will_be_installed() {
     assert_eq!(out.install.map(|mark| mark.index), Some(Index(9)));
 }
 
+#[test]
+fn a_request_for_a_snapshot_ends_when_one_is_made_and_comes_again_if_that_does_not_suit() {
+    let mut group = started(1, Duration::ZERO);
+    let is_refused = |group: &Group, to| raft::Storage::snapshot(group.raw.store(), 0, to).is_err();
+    let voters = (1..=3).map(NodeId).collect();
+    let configuration = Configuration { voters, ..Configuration::default() };
+    assert!(is_refused(&group, 2));
+    group.snapshot_made(SnapshotMark { index: Index(1), term: Term(1), configuration });
+    assert!(!is_refused(&group, 2));
+    assert!(!group.take_snapshot_wanted());
+    assert!(is_refused(&group, 4), "it was added after the snapshot");
+    assert!(group.take_snapshot_wanted());
+}
+
 fn elected() -> Group {
     let mut group = started(1, Duration::ZERO);
     replay(&mut group);
