@@ -15,20 +15,24 @@ use crate::machine::{Machine, Work};
 /// that will come.
 const SMALL_BYTES: u64 = 1 << 20;
 
-/// The bytes that the root's leader has found in this growth, by a shard and the number of its
-/// slots. So only the two halves of a split are asked again.
-pub(in crate::machine) type Samples = BTreeMap<(ShardId, usize), u64>;
+/// The bytes that the root's leader has found in this growth, or why it could not, by a shard and
+/// the number of its slots. So only the two halves of a split are asked again.
+pub(in crate::machine) type Samples = BTreeMap<(ShardId, usize), Result<u64, Error>>;
 
 /// The bytes of the shards that are not small.
 pub(super) type Sizes = BTreeMap<ShardId, u64>;
 
 /// `None` while shards are asked.
 pub(super) fn of(machine: &Machine, facts: &Facts) -> Result<Option<Sizes>, String> {
-    let (mut sizes, mut lacking) = (Sizes::new(), Vec::new());
+    let (mut sizes, mut lacking, mut failure) = (Sizes::new(), Vec::new(), None);
     let status = |shard| facts.table.shards.get(&shard).map(|row| &row.status);
     for (shard, slots) in facts.layout.map.iter().filter(|(_, slots)| slots.count() > 1) {
         match machine.0.samples.borrow().get(&(shard, slots.count())) {
-            Some(&bytes) => sizes.extend((bytes >= SMALL_BYTES).then_some((shard, bytes))),
+            Some(&Ok(bytes)) => sizes.extend((bytes >= SMALL_BYTES).then_some((shard, bytes))),
+            Some(Err(error)) => {
+                failure = Some(format!("the size of shard {shard} can't be found: {error}"));
+                lacking.push((shard, slots.clone()));
+            }
             None if status(shard).is_some_and(|it| it.engine_payload_bytes < SMALL_BYTES) => {}
             None => lacking.push((shard, slots.clone())),
         }
@@ -43,12 +47,17 @@ pub(super) fn of(machine: &Machine, facts: &Facts) -> Result<Option<Sizes>, Stri
         for (shard, slots) in lacking {
             let found = theirs.middle(shard, &slots).await;
             tracing::debug!(?found, "the middle and the size of shard {shard}");
-            let Ok((_, bytes)) = found else { return false };
+            let has_failed = found.is_err();
+            let bytes = found.map(|(_, bytes)| bytes);
             theirs.0.samples.borrow_mut().insert((shard, slots.count()), bytes);
+            if has_failed {
+                return false;
+            }
         }
         true
     });
-    leaderless.map_or(Ok(None), |shard| Err(format!("shard {shard} has no leader")))
+    let leaderless = leaderless.map(|shard| format!("shard {shard} has no leader"));
+    leaderless.or(failure).map_or(Ok(None), Err)
 }
 
 impl Machine {
