@@ -150,11 +150,16 @@ class Journey:
         first, more = bulk("first", FIRST_BYTES), bulk("more", 2 * MAX_MEMORY - FIRST_BYTES)
         self.store(more)
         self.read(first + more)
-        print("    MiB on each:", *(it["memory_bytes"] // MIB for it in self.machines.status()["layout"]["machines"]))
+        print("    MiB on each:", *(size // MIB for size in self.memory()))
         link = self.anchor.resp()
         for keys in more:
             link.must("DEL", *keys)
-        until("the machines have room again", lambda: all(it["memory_bytes"] < MAX_MEMORY / 3 for it in self.machines.status()["layout"]["machines"]))
+        # With the disk engine, that memory is caches: they stay, and no limit counts them.
+        if "disk" not in self.machines.flags:
+            until("the machines have room again", lambda: max(self.memory()) < MAX_MEMORY / 3)
+
+    def memory(self) -> list[int]:
+        return [it["memory_bytes"] for it in self.machines.status()["layout"]["machines"]]
 
     def finish(self) -> None:
         for user in self.users:
