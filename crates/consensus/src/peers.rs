@@ -43,7 +43,7 @@ pub use inbox::{Event, Inbox};
 pub use incoming::accept;
 pub use node_info::{Formats, NodeInfo};
 pub use secret::Secret;
-pub use sharding::{IN_A_SPLIT, Sharding, named_shard};
+pub use sharding::{IN_A_SPLIT, PASSING_REFUSAL, Sharding, named_shard};
 
 /// One of the two links to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -256,7 +256,8 @@ pub(crate) async fn bootstrap_together(node: Node, nodes: usize) {
             Step::Join(addr) => {
                 if let Err(error) = ask_to_be_added(&node, &addr).await {
                     node.with(|driver| {
-                        driver.local.join_status.was_not_added(&mut driver.replica, &addr, &error);
+                        let status = &mut driver.local.join_status;
+                        status.was_not_added(&mut driver.replica, (&addr, &error), false);
                     });
                 }
             }

@@ -57,7 +57,11 @@ impl Driver {
         if self.replica.stopped().is_some() {
             return;
         }
-        tracing::warn!(node = self.local.identity.name, %reason, "stopped");
+        if self.local.is_shard() && self.local.identity.removed {
+            tracing::info!(%reason, "this member has left its shard");
+        } else {
+            tracing::warn!(node = self.local.identity.name, %reason, "stopped");
+        }
         let stopped = Error::Stopped { reason: reason.clone().into() };
         let unknown = Error::unknown(format!("this node stopped: {reason}"));
         self.replica.end(reason, &stopped, &unknown);

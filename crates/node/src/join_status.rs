@@ -47,11 +47,16 @@ impl JoinStatus {
         self.logged.clear();
     }
 
-    /// The node at `addr` has not added this node.
-    pub(crate) fn was_not_added(&mut self, replica: &mut Replica, addr: &str, error: &DialError) {
+    /// The node at `addr` has not added this node. `is_usual`: that is no reason to warn yet.
+    pub(crate) fn was_not_added(
+        &mut self,
+        replica: &mut Replica,
+        (addr, error): (&str, &DialError),
+        is_usual: bool,
+    ) {
         let reason = error.to_string();
         replica.set_waits_for(format!("{addr}: {reason}"));
-        if self.logged.get(addr) != Some(&reason) {
+        if !is_usual && self.logged.get(addr) != Some(&reason) {
             tracing::warn!(addr, error = reason, "not added yet");
             self.logged.insert(addr.to_owned(), reason);
         }

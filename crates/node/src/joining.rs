@@ -5,7 +5,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use quorate_api::limits::MEMBERS_MAX;
-use quorate_consensus::peers::{DialError, Hello, NodeInfo, Purpose, Welcome, all_addrs, dial};
+use quorate_consensus::peers::{
+    DialError, Hello, NodeInfo, PASSING_REFUSAL, Purpose, Welcome, all_addrs, dial,
+};
 use quorate_env::Env;
 use tokio::sync::mpsc;
 
@@ -74,7 +76,7 @@ pub(crate) async fn join(node: Node) {
              `quorate serve --bootstrap`"
         );
     }
-    let mut addrs: VecDeque<String> = VecDeque::new();
+    let (mut addrs, began) = (VecDeque::<String>::new(), env.clock.now());
     loop {
         {
             let driver = node.driver.borrow();
@@ -93,8 +95,9 @@ pub(crate) async fn join(node: Node) {
             continue;
         };
         if let Err(error) = ask_to_be_added(&node, &addr).await {
-            node.with(|driver| {
-                driver.local.join_status.was_not_added(&mut driver.replica, &addr, &error);
+            let is_usual = is_shard && env.clock.now().since(began) < PASSING_REFUSAL;
+            node.with(|it| {
+                it.local.join_status.was_not_added(&mut it.replica, (&addr, &error), is_usual);
             });
         } else {
             // It has added us and will connect. If it does not, we ask it again.

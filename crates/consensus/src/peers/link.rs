@@ -16,6 +16,7 @@ use super::beat::Beat;
 use super::dial::{DialError, dial};
 use super::frame::{Deframer, TURN_BYTES_MAX};
 use super::outbox::Outbox;
+use super::sharding::PASSING_REFUSAL;
 use super::{Admission, Event, FrameKind, Hello, Inbox, LinkKind, Purpose, Secret, Welcome};
 use crate::{NodeId, Share};
 
@@ -116,6 +117,8 @@ impl Link {
 pub(super) async fn run(link: Rc<Link>, parts: Parts) {
     let mut backoff = BACKOFF_MIN;
     let mut last_error = String::new();
+    let mut down_since = parts.env.clock.now();
+    let is_shard = || parts.admission.info_for(link.to.node).sharding.shard() != 0;
     while !link.closed.get() {
         match dial_once(&link, &parts).await {
             Ok(stream) => {
@@ -127,6 +130,7 @@ pub(super) async fn run(link: Rc<Link>, parts: Parts) {
                 let stretch = || parts.admission.stretch(link.to.node);
                 let ended = pump(&link, stream, beat, &stretch).await;
                 link.up.set(false);
+                down_since = parts.env.clock.now();
                 // These frames will never reach the peer, so they must not take memory while it is
                 // away.
                 link.queue.take();
@@ -136,6 +140,7 @@ pub(super) async fn run(link: Rc<Link>, parts: Parts) {
                     "link down"
                 );
             }
+            Err(_) if parts.env.clock.now().since(down_since) < PASSING_REFUSAL && is_shard() => {}
             Err(error) => {
                 let text = error.to_string();
                 let is_trouble = match &error {

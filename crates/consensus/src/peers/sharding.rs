@@ -1,6 +1,7 @@
 //! What a handshake says about shards, and so which of a machine's members a connection is for.
 
 use std::io;
+use std::time::Duration;
 
 use quorate_env::Stream;
 use quorate_env::mux::{PEER_MAGIC, replay};
@@ -13,6 +14,10 @@ use crate::codec::{DecodeError, Reader, put_varint};
 /// How a refusal begins that every split has: the members of the parent and the learners do not
 /// take its steps at one moment.
 pub const IN_A_SPLIT: &str = "in a split, ";
+
+/// The member of a shard warns only of refusals that last longer. Every move has shorter ones,
+/// because the machines learn of its steps one after another.
+pub const PASSING_REFUSAL: Duration = Duration::from_secs(10);
 
 /// A node's part in a cluster with shards.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
