@@ -135,8 +135,8 @@ mod tests {
     use crate::status::MemberStatus;
 
     #[test]
-    fn a_member_has_20_series_and_a_leader_two_more_for_each_and_another_shard_one() {
-        for (role, each) in [(Role::Follower, 20), (Role::Leader, 20 + 2 * MEMBERS_MAX)] {
+    fn a_member_has_22_series_and_a_leader_two_more_for_each_and_another_shard_one() {
+        for (role, each) in [(Role::Follower, 22), (Role::Leader, 22 + 2 * MEMBERS_MAX)] {
             let members = vec![MemberStatus { matched: 1, ..MemberStatus::default() }; MEMBERS_MAX];
             let member = Status { role, members, ..Status::default() };
             let mut shards = vec![ShardStatus::of_member(ShardId(1), member); MACHINE_SHARDS_MAX];
