@@ -58,7 +58,7 @@ impl Local {
             |node| node == self.node || (self.is_reachable(node) && self.has_bulk_link(node));
         let linked = self.members().forking().filter(|(node, _)| is_linked(*node));
         let planned = self.catalog().split().map(|record| record.plan.machines.len());
-        planned != Some(linked.count())
+        planned != Some(linked.count()) || !self.knows_clocks
     }
 }
 
@@ -68,6 +68,12 @@ impl Replica {
     pub fn fork_into(&mut self, child: Option<ShardId>) {
         let own = self.catalog().ownership().map(|owner| owner.shard);
         self.local.forks_into = child.filter(|_| child != own);
+    }
+
+    /// A learner that forked before it knew the others' clocks could ask for no votes, and the
+    /// child's slots would wait for an election timeout.
+    pub fn set_knows_clocks(&mut self, knows: bool) {
+        self.local.knows_clocks = knows;
     }
 
     /// The group has just started.
@@ -118,8 +124,9 @@ impl Replica {
     }
 
     /// On the parent's leader: asks the learners to say when they have applied all that is
-    /// committed, and reach each other. For a while, no entry for them is held back. The members
-    /// that keep up are asked, too: their machines must have a router before the root's SPLIT.
+    /// committed, and could elect a leader. For a while, no entry for them is held back. The
+    /// members that keep up are asked, too: their machines must have a router before the root's
+    /// SPLIT.
     pub fn ask_learners(&mut self) {
         let (now, index, on) = (self.now(), self.applied(), &mut self.local);
         let Some(group) = on.group() else { return };

@@ -68,6 +68,8 @@ pub struct Local {
     pub(crate) epoch: u64,
     /// In the learner of a split, until it has forked: the shard that it becomes a member of.
     pub(crate) forks_into: Option<ShardId>,
+    /// It has compared its wall clock with those of the voters, and so knows whether it may lead.
+    pub(crate) knows_clocks: bool,
     /// What it had counted when it forked. The parent's member has counted the same.
     pub(crate) counted_for_parent: Counters,
     /// The state of removed members.

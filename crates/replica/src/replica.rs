@@ -171,6 +171,7 @@ impl Replica {
             name,
             epoch: 0,
             forks_into: None,
+            knows_clocks: false,
             counted_for_parent: quorate_keyspace::Counters::default(),
             leavers: Leavers::default(),
             memory_limit: 0,

@@ -173,7 +173,6 @@ impl Replica {
             Frame::Tickets { message } => self.tickets.hear(on, from, message),
             Frame::Trying { number } => writes.wait_on(number, on.now()),
             Frame::Executed { number, us } => writes.executed(number, Duration::from_micros(us)),
-            Frame::UsersAsk { .. } if on.is_forking() && on.misses_learners() => {}
             Frame::UsersAsk { index } => self.users.asked(from, index),
             Frame::UsersHave { index } => {
                 self.users.had(from, index);

@@ -121,6 +121,12 @@ impl UserChanges {
         if self.asked.is_empty() && self.spreading.is_empty() {
             return false;
         }
+        // The answer of a split's learner also says that it could fork now. Only the last question
+        // still matters then.
+        if on.is_forking() && on.misses_learners() {
+            self.asked.drain(..self.asked.len().saturating_sub(1));
+            return false;
+        }
         let (applied, now) = (on.applied(), on.now());
         for (node, index) in
             self.asked.extract_if(.., |(_, index)| *index <= applied).collect::<Vec<_>>()

@@ -303,7 +303,11 @@ impl Gossip {
             false => group.configuration().voters,
         };
         let (clocks, witness) = self.judge(local.identity.node, &voters, now, wall_ms);
+        // Until it has its snapshot, a learner does not know with whom it will fork.
+        let clocks =
+            if replica.is_forking() && voters.is_empty() { Clocks::Unknown } else { clocks };
         replica.set_may_lead(clocks.may_lead());
+        replica.set_knows_clocks(clocks != Clocks::Unknown);
         // If only a voter that may not lead had the last entries, nobody could succeed this leader.
         if voters.iter().any(|voter| *voter != local.identity.node && self.is_lagging(*voter)) {
             replica.hurry_all();

@@ -204,7 +204,7 @@ fn cut_group(sim: &Sim, group: u16, ones: &[u64]) {
 /// the order in which it was sent.
 fn pushes_keep_their_order(seed: u64) -> bool {
     let mut sim = with_keys(seed, EngineKind::Memory, 1);
-    let elements = Vec::from_iter((0..1_200).map(|number: u32| number.to_string()));
+    let elements = Vec::from_iter((0..2_400).map(|number: u32| number.to_string()));
     assert_eq!(order(&mut sim, "GROW 2"), ok());
     sim.until("the plan", |sim| sim.node(1).layout().is_some_and(|it| it.split.is_some()));
     let asked = [1, 2, 3].map(|number| {
