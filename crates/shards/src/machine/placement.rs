@@ -113,6 +113,7 @@ impl Host {
             (self.is_unheard, UNHEARD),
             (self.fitness != Fitness::Fit, "does not answer"),
             (count > MACHINE_SHARDS_MAX as u64, "has as many shards as a machine can have"),
+            // An order for a split looks for "has too little", to try again when reports lag.
             (bytes > self.memory_bytes, "has too little memory"),
             (disk_bytes > self.disk_bytes, "has too little disk space"),
         ];
