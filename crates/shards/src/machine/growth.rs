@@ -27,6 +27,7 @@ pub(super) use self::sizes::Samples;
 use self::sizes::Sizes;
 use super::facts::Facts;
 use super::moves::{self, change_layout};
+use super::placement::{LACKS_DISK, LACKS_MEMORY};
 use super::status::describe_layout;
 use super::{Machine, Work, run_on};
 use crate::member::REPORT_EVERY;
@@ -84,7 +85,7 @@ async fn order_splits(
 ) -> Outcome {
     await_reports(env, root).await;
     match change_layout(env, root, &change).await? {
-        AdminReply::Refused(why) if why.contains("has too little") => {}
+        AdminReply::Refused(why) if why.contains(LACKS_MEMORY) || why.contains(LACKS_DISK) => {}
         reply => return Ok(reply),
     }
     env.clock.sleep(REPORT_TIME).await;

@@ -22,6 +22,8 @@ const MEMBER_BYTES: u64 = 16 << 20;
 const MEMBER_DISK_BYTES: u64 = 32 << 20;
 /// What a machine lacks in its first second.
 pub(super) const UNHEARD: &str = "has not reported yet";
+pub(super) const LACKS_MEMORY: &str = "has too little memory";
+pub(super) const LACKS_DISK: &str = "has too little disk space";
 
 /// Whether a machine may have votes. A text is the reason why not.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -113,9 +115,8 @@ impl Host {
             (self.is_unheard, UNHEARD),
             (self.fitness != Fitness::Fit, "does not answer"),
             (count > MACHINE_SHARDS_MAX as u64, "has as many shards as a machine can have"),
-            // An order for a split looks for "has too little", to try again when reports lag.
-            (bytes > self.memory_bytes, "has too little memory"),
-            (disk_bytes > self.disk_bytes, "has too little disk space"),
+            (bytes > self.memory_bytes, LACKS_MEMORY),
+            (disk_bytes > self.disk_bytes, LACKS_DISK),
         ];
         lacks.into_iter().find(|(is_so, _)| *is_so).map(|(_, why)| why)
     }

@@ -6,7 +6,7 @@ use quorate_api::shards::ShardId;
 use quorate_api::size;
 
 use crate::machine::facts::{Facts, size_of};
-use crate::machine::placement::{Cluster, Fitness, Shard, UNHEARD};
+use crate::machine::placement::{Cluster, Fitness, LACKS_MEMORY, Shard, UNHEARD};
 
 /// The machines that may get the child of a split, and what they have.
 #[derive(Clone, Debug, Default)]
@@ -64,7 +64,7 @@ impl Room {
                 _ if lacks.contains("does not answer") && !lacks.contains(" has ") => {
                     "Bring it back, or replace it"
                 }
-                (ShardId::ROOT, _) if lacks.contains("memory") => &format!(
+                (ShardId::ROOT, _) if lacks.contains(LACKS_MEMORY) => &format!(
                     "Until then every member has all keys, so more machines don't help. Raise the \
                      memory limit for the time of the growth, with {}. If the machines lack that \
                      memory, replace them by larger ones, or by nodes with the disk engine",
