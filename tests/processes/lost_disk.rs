@@ -150,6 +150,10 @@ fn a_member_that_runs_is_not_replaced_by_a_node_of_its_name() {
 fn without_a_majority_nobody_is_replaced_and_the_last_member_says_who_answers() {
     let mut cluster = bootstrapped(&["--replace-lost"]);
     cluster.tell(0, &["SET", "k", "v"]);
+    // The first state has no addresses, so a node may serve before it has met all the others.
+    until("n1 has met n3", LONG, || {
+        cluster.status(0)?.is_alive("n3").then_some(()).ok_or_else(|| "not yet".to_owned())
+    });
     cluster.kill(&[1]);
     lose_disk(&mut cluster, 2);
     until("the last member knows no leader", LONG, || {

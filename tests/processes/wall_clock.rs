@@ -238,13 +238,18 @@ fn clocks_that_drift_apart_change_no_time_to_live() {
     let started = Instant::now();
     let (leader, follower) = (world.cluster.leader(), world.cluster.followers()[0]);
     // One runs half as fast again, one at half speed, until they are 3 seconds apart.
-    while started.elapsed() < Duration::from_secs(3) {
-        let drift = i64::try_from(started.elapsed().as_millis()).unwrap() / 2;
+    let mut drift = 0;
+    while drift < 1_500 {
+        drift = (i64::try_from(started.elapsed().as_millis()).unwrap() / 2).min(1_500);
         world.clocks[leader].set_ahead(drift);
         world.clocks[follower].set_ahead(-drift);
         std::thread::sleep(Duration::from_millis(20));
     }
-    assert!(ahead_ms(&world.cluster, leader) > 1_000, "it has not drifted");
+    // An answer that is late seems to come from a clock that is less far ahead.
+    until("it has drifted", LONG, || match ahead_ms(&world.cluster, leader) {
+        1_001.. => Ok(()),
+        ahead => Err(format!("{ahead} ms")),
+    });
     load.go_on(40);
     world.check();
     world.check_new_key(follower);

@@ -191,6 +191,8 @@ fn no_machine_needs_all_shards_for_a_backup_an_export_the_archive_or_a_recovery(
     let dir = tempfile::tempdir().unwrap();
     let place = dir.path().to_str().unwrap();
     let mut cluster = spread(&with_archive(place));
+    // A move may have failed the first attempt.
+    shown(&cluster, 0, "a backup", |it| it["last"].is_object());
     // Its part has several blocks.
     KEYS.iter().for_each(|key| cluster.tell(3, &["SETRANGE", key, "3000000", "v"]));
     let [file, rdb] = ["all.qbk", "all.rdb"].map(|it| cluster.dir().join(it).display().to_string());
