@@ -46,6 +46,10 @@ pub(crate) fn in_group(shard: ShardId, error: Error) -> Error {
         Error::NotApplied { reason, .. } | Error::Unknown { reason } => {
             Error::not_applied(format!("{}: {reason}", shard.name()))
         }
+        // Its own reason would say that this node was removed from the cluster.
+        Error::Stopped { .. } if shard != ShardId::ROOT => {
+            Error::not_applied(format!("{}: its member has moved or stopped; retry", shard.name()))
+        }
         error => error,
     }
 }
