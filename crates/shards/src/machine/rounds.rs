@@ -275,7 +275,12 @@ async fn ask_leader(member: Member, request: AdminRequest, about: Option<u64>) -
     let asking = member.ask(move |node| async move {
         let status = node.status();
         let is_there = about.is_none_or(|about| status.members.iter().any(|it| it.node == about));
-        if status.role != Role::Leader || !is_there {
+        // The report that named a successor may be from before its machine began to shut down.
+        let is_fit = match &request {
+            AdminRequest::Transfer { to: Some(to) } => node.shard_report().successors.contains(to),
+            _ => true,
+        };
+        if status.role != Role::Leader || !is_there || !is_fit {
             return true;
         }
         let outcome = node.administer(request.clone()).await;
