@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_api::api::Administering;
 use quorate_api::shards::ShardId;
-use quorate_api::{AdminReply, AdminRequest, Api, Error};
+use quorate_api::{AdminReply, AdminRequest, Api, Error, Status};
 use quorate_env::Env;
 
 use crate::Machine;
@@ -32,12 +32,15 @@ fn shards(machine: &Machine) -> impl Iterator<Item = ShardId> + use<> {
     (1..=machine.layout().map_or(0, |layout| layout.map.count())).map(ShardId)
 }
 
-/// True if this machine lacks `shard`, and that has three voters or more. Then whatever it has
-/// answered is on a member besides its leader, also if it has lost a voter since its last report.
+/// True if this machine has no vote in `shard`, and that has three voters or more. Then whatever it
+/// has answered is on a member besides its leader, also if it has lost a voter since its last
+/// report. A learner here may be about to leave, and would then never get the leader's answer.
 fn has_a_replica_elsewhere(machine: &Machine, shard: ShardId) -> bool {
     let table = machine.root().table();
     let members = table.shards.get(&shard).into_iter().flat_map(|row| &row.status.members);
-    machine.member(shard).is_none() && members.filter(|it| it.voter).count() >= 3
+    let votes = |own: &Status| own.members.iter().any(|it| it.node == own.node && it.voter);
+    !machine.member(shard).is_some_and(|member| votes(&member.status()))
+        && members.filter(|it| it.voter).count() >= 3
 }
 
 /// The fewest replicas that any group has. `index` is the root's. A shard waits for all that the
