@@ -18,6 +18,9 @@ use crate::answer;
 use crate::client::{Client, Through};
 use crate::error::{Check, Problem, ProblemKind};
 
+/// A machine that is silent for so long is not just being dialled by a node that has restarted.
+const GONE_AFTER_MS: u64 = 5000;
+
 /// Its routes.
 pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new().route("/livez", get(livez)).route("/readyz", get(readyz))
@@ -93,10 +96,7 @@ async fn readiness(client: &Client, uri: &Uri) -> Result<Response, Problem> {
 /// Whether this node can answer a read that sees every write acknowledged so far. After a restart,
 /// a node does not know by itself how many writes it has missed.
 async fn current(client: &Client, status: &Status) -> Check {
-    // A shard that has no leader on other machines fails through every node. If that made all of
-    // them unready, no client would reach the other shards.
-    let (lost, led): (Vec<_>, Vec<_>) =
-        status.shards.iter().partition(|it| it.member.is_none() && it.known.leader == 0);
+    let (lost, led): (Vec<_>, Vec<_>) = status.shards.iter().partition(|it| is_lost(status, it));
     let read = match (lost.is_empty(), led.is_empty()) {
         (true, true) => vec![b"GET".to_vec(), Vec::new()],
         // It goes to every shard.
@@ -115,6 +115,18 @@ async fn current(client: &Client, status: &Status) -> Check {
     Check { name: "current", ok, detail }
 }
 
+/// True if `shard` has no leader, and this node can't help that. It fails through every node. If
+/// that made all of them unready, no client would reach the other shards.
+fn is_lost(root: &Status, shard: &ShardStatus) -> bool {
+    let is_gone = |name: &String| {
+        root.members.iter().any(|it| it.id == *name && it.silent_ms >= GONE_AFTER_MS)
+    };
+    let voters = shard.known.members.iter().filter(|it| it.voter);
+    let gone = voters.clone().filter(|it| is_gone(&it.id)).count();
+    let lacks_majority = gone > 0 && 2 * gone >= voters.count();
+    shard.known.leader == 0 && shard.member.as_ref().is_none_or(|it| lacks_majority && !it.loading)
+}
+
 /// A key in one of `slots`. Every slot has keys of two bytes.
 fn key_in(slots: &Slots) -> Vec<u8> {
     let mut keys = (0..=u16::MAX).map(u16::to_be_bytes);
@@ -124,18 +136,21 @@ fn key_in(slots: &Slots) -> Vec<u8> {
 /// Whether this node is ready in all shards that count on its vote. It names the first in which it
 /// is not. A member that is being fetched or leaves does not matter: others answer for its shard.
 fn shards(status: &Status) -> Option<Check> {
-    let failure = status.shards.iter().find_map(|shard| {
-        let member = shard.member.as_deref();
-        let votes =
-            member.is_some_and(|of| of.members.iter().any(|it| it.node == of.node && it.voter));
-        if !votes && !counts_on(status, shard) {
-            return None;
-        }
-        let failed = member.into_iter().flat_map(checks).find(|check| !check.ok);
-        let lacks_vote = || (!votes).then(|| "this node has no vote yet".to_owned());
-        let why = failed.map(|check| check.detail).or_else(lacks_vote)?;
-        Some(format!("shard {}: {why}", shard.shard))
-    });
+    let failure =
+        status.shards.iter().filter(|it| it.member.is_none() || !is_lost(status, it)).find_map(
+            |shard| {
+                let member = shard.member.as_deref();
+                let votes = member
+                    .is_some_and(|of| of.members.iter().any(|it| it.node == of.node && it.voter));
+                if !votes && !counts_on(status, shard) {
+                    return None;
+                }
+                let failed = member.into_iter().flat_map(checks).find(|check| !check.ok);
+                let lacks_vote = || (!votes).then(|| "this node has no vote yet".to_owned());
+                let why = failed.map(|check| check.detail).or_else(lacks_vote)?;
+                Some(format!("shard {}: {why}", shard.shard))
+            },
+        );
     let (count, ok) = (status.shards.len(), failure.is_none());
     let detail = failure.unwrap_or_else(|| format!("all {count} are ready"));
     (count > 0 && !status.loading).then_some(Check { name: "shards", ok, detail })

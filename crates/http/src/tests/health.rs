@@ -55,6 +55,31 @@ fn a_node_is_not_ready_while_its_member_of_one_shard_is_not() {
 }
 
 #[test]
+fn the_last_voter_of_a_shard_is_ready_for_the_others_once_the_rest_has_been_gone_for_a_while() {
+    for (silent_ms, code) in [([100, 100], 503), ([9000, 100], 503), ([9000, 9000], 200)] {
+        let mut world = World::new();
+        let ready = world.node.status.clone();
+        let voter = |(id, silent_ms): (&str, u64)| MemberStatus {
+            id: id.to_owned(),
+            node: 7,
+            voter: true,
+            silent_ms,
+            ..MemberStatus::default()
+        };
+        let others = Vec::from_iter(["a", "b"].into_iter().zip(silent_ms).map(voter));
+        let own = MemberStatus { node: ready.node, ..voter((&ready.id, 0)) };
+        let members = [&others[..], &[own]].concat();
+        let unled = Status { leader: 0, members: members.clone(), ..ready.clone() };
+        let led = Status { members, ..ready };
+        let shard = |(number, member)| ShardStatus::of_member(ShardId(number), member);
+        world.node.status.shards = (1..).zip([led, unled]).map(shard).collect();
+        world.node.status.members.extend(others);
+        world.node.reply = Some(Reply::Int(0));
+        assert_eq!(world.get("GET /readyz").status, code, "{silent_ms:?}");
+    }
+}
+
+#[test]
 fn a_voter_is_not_ready_before_it_votes_in_every_shard() {
     let mut world = World::new();
     let mut member = world.node.status.clone();
