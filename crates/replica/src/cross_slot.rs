@@ -78,7 +78,9 @@ impl CrossSlots {
             self.sample(kind).filter(|_| is_refused())
         };
         if let Some(count) = count {
-            self.requests().note(command::spec(id).name, count, at_ms());
+            // No program sends this command by its own name.
+            let name = if id == CommandId::Revisions { "WATCH" } else { command::spec(id).name };
+            self.requests().note(name, count, at_ms());
         }
     }
 }

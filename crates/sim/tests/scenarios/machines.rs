@@ -138,6 +138,7 @@ fn what_shards_would_refuse_is_counted_and_nothing_else() {
         "MOVE a 1",
         "SORT_RO l BY w*",
         "WATCH a; MULTI; INCR b; EXEC",
+        "WATCH a b",
         "MULTI; DEL a b; EXEC",
         "MULTI; DBSIZE; EXEC",
         "EVAL return(1) 2 a b",
@@ -147,7 +148,7 @@ fn what_shards_would_refuse_is_counted_and_nothing_else() {
         assert_eq!(counted(refused), 1, "{refused}");
     }
     let Frame::Bulk(info) = sim.ask(2, &["INFO", "stats"]).0 else { panic!() };
-    assert!(info.contains("cross_slot_names:MSET;SUNION;MOVE;"));
+    assert!(info.contains("cross_slot_names:MSET;SUNION;MOVE;") && info.contains(";WATCH;"));
 }
 
 #[test]
