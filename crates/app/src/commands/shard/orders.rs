@@ -130,7 +130,10 @@ async fn grow(
         };
         now = count(&watch.until(is_over).await?);
         if now < shards {
-            return Err(Failure::Other(format!("an operator has cancelled it, and {}", has(now))));
+            return Err(Failure::Other(format!(
+                "an operator has cancelled it or asked for fewer shards, and {}",
+                has(now)
+            )));
         }
     }
     let done = if now < shards { format!("{}, and grows to {shards}", has(now)) } else { has(now) };
@@ -160,8 +163,8 @@ async fn balance(mut watch: Watch<'_>, dry_run: bool, waits: bool) -> Result<Val
         watch.until(|it| items(&it["moves"]).next().is_none()).await?;
         if let missing @ 1.. = unmade(planned, &watch.view("GET /v1/cluster/shards").await) {
             return Err(Failure::Other(format!(
-                "not all moves were made: {missing} cancelled, or dropped because a machine had no \
-                 room or has gone. `quorate shard balance` plans anew"
+                "not all moves were made: {missing} cancelled, replaced by a later balance, or \
+                 dropped because a machine had no room or has gone. `quorate shard balance` plans anew"
             )));
         }
     }
