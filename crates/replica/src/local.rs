@@ -28,7 +28,7 @@ use crate::lanes::Lanes;
 use crate::links::{COMMITTED_FORMAT, Links};
 use crate::listeners::Listeners;
 use crate::members::Members;
-use crate::memory_share::{Level, MachineLoad, MemoryShare, Neighbours};
+use crate::memory_share::{Evictable, Holding, Level, MachineLoad, MemoryShare, Neighbours};
 use crate::observer::Observer;
 use crate::session::{Pipeline, Waiter};
 use crate::settings::Settings;
@@ -517,30 +517,44 @@ impl Local {
 impl Local {
     /// Takes the smallest memory limit of all members.
     pub(crate) fn take_smallest_limit(&mut self, smallest_bytes: u64) {
-        (self.memory_limit, self.memory_reserve) = (smallest_bytes, reserve(smallest_bytes));
         let views_bytes = (reserve(self.settings.max_memory_bytes) / 2).min(HELD_BYTES_MAX);
         self.views_bytes_max = self.settings.share.of_u64(views_bytes);
         let own_bytes = self.own_memory_limit();
         if let Some(share) = &mut self.memory_share {
             (share.smallest_bytes, share.machine_bytes) = (smallest_bytes, own_bytes);
+            self.share_memory();
+        } else {
+            (self.memory_limit, self.memory_reserve) = (smallest_bytes, reserve(smallest_bytes));
         }
-        self.tell_neighbours();
     }
 
     /// With shards: tells the other members of the process what this one holds, and takes the
     /// limit that they leave it.
     #[inline]
     pub(crate) fn tell_neighbours(&mut self) {
-        let Some(share) = &mut self.memory_share else { return };
-        let keyspace = self.machine.keyspace();
-        let used_bytes = keyspace.used_bytes();
-        let own_bytes = if keyspace.has_foreign() { keyspace.own_bytes() } else { used_bytes };
-        share.tell([used_bytes, own_bytes], keyspace.engine().stats().memory_bytes);
-        let (evicts, whole) = (keyspace.eviction_policy().evicts(), reserve(share.smallest_bytes));
-        if evicts {
-            share.tell_eviction(keyspace.can_evict(), keyspace.has_garbage());
+        if self.memory_share.is_some() {
+            self.share_memory();
         }
-        self.memory_limit = share.limit(evicts);
+    }
+
+    fn share_memory(&mut self) {
+        let (is_leading, keyspace) = (self.is_leading(), self.machine.keyspace());
+        let Some(share) = &mut self.memory_share else { return };
+        let (used_bytes, policy) = (keyspace.used_bytes(), keyspace.eviction_policy());
+        let own_bytes = if keyspace.has_foreign() { keyspace.own_bytes() } else { used_bytes };
+        let evictable = match keyspace.can_evict() {
+            true if !policy.is_volatile() => Evictable::All,
+            can_evict if can_evict || keyspace.has_garbage() => Evictable::Some,
+            _ => Evictable::Nothing,
+        };
+        let memory_bytes = keyspace.engine().stats().memory_bytes;
+        share.tell(Holding { used_bytes, own_bytes, evictable }, memory_bytes);
+        let (evicts, whole) = (policy.evicts(), reserve(share.smallest_bytes));
+        self.memory_limit = if evicts && is_leading {
+            share.leaders_limit(self.memory_limit)
+        } else {
+            share.limit(evicts)
+        };
         self.memory_reserve = if evicts { self.settings.share.of_u64(whole) } else { whole };
     }
 
@@ -585,7 +599,8 @@ impl Local {
             Some(share) if !keyspace.eviction_policy().evicts() => {
                 share.level(keyspace.used_bytes())
             }
-            _ => Level::own(keyspace.own_bytes(), self.memory_limit),
+            Some(share) => share.level_of_part(keyspace.own_bytes(), self.memory_limit),
+            None => Level::own(keyspace.own_bytes(), self.memory_limit),
         }
     }
 
@@ -593,12 +608,6 @@ impl Local {
     pub(crate) fn is_over_memory(&self) -> bool {
         let Level { used, limit, .. } = self.level();
         used > limit
-    }
-
-    /// The limit that a machine needs for this member to hold `own_bytes`.
-    pub fn machine_bytes_for(&self, own_bytes: u64) -> u64 {
-        let evicts = self.keyspace().eviction_policy().evicts();
-        self.memory_share.as_ref().map_or(own_bytes, |it| it.machine_bytes_for(own_bytes, evicts))
     }
 
     /// True if keys can be evicted, or the elements of the last ones are still being freed.

@@ -28,6 +28,9 @@ use crate::write::own::{own_rights, put_own};
 /// A round goes this fraction below the limit, so that not every write needs one.
 const SLACK_SHARE: u64 = 128;
 const SLACK_BYTES_MAX: u64 = 1024 * 1024;
+/// A shard's limit sways with the data of the others. Falling back by this fraction is not taken
+/// for a lowering, which lets an entry go at once.
+const SWAY_SHARE: u64 = 32;
 /// How long a data size reported by another member stays valid.
 const SIZE_LIFETIME: Duration = Duration::from_secs(1);
 
@@ -60,7 +63,7 @@ pub(crate) struct Eviction {
     told: Option<Size>,
     /// Up to this entry, memory was being freed. A size from before it is too high.
     freed_until: Index,
-    /// The memory limit, and the lowest usage at which an entry was proposed under that limit.
+    /// The memory limit, and the lowest usage at which an entry was proposed since it was lowered.
     lowest: Option<(u64, u64)>,
     /// The current memory usage, if the next entry may grow the data.
     pub(crate) admits_at: Option<u64>,
@@ -201,7 +204,11 @@ impl Eviction {
 
         // After the limit is lowered, usage may be far above it. An entry may then go whenever
         // usage has reached a new low.
-        let lowest = self.lowest.filter(|(of, _)| *of == limit).unwrap_or((limit, u64::MAX));
+        let lowest = match self.lowest {
+            Some((of, lowest)) if limit > of.saturating_add(of / SWAY_SHARE) => (limit, lowest),
+            Some((of, lowest)) if limit >= of => (of, lowest),
+            _ => (limit, u64::MAX),
+        };
         self.lowest = Some(lowest);
         if taken < limit.saturating_add(reserve / 2).max(lowest.1) {
             (self.admits_at, self.behind_since) = (Some(taken), None);

@@ -153,10 +153,10 @@ async fn grown(
     let (mut room, mut unevicted) = (Room::of(&facts), Room::without_eviction(&facts));
     let forecast = move || {
         room.check_growth(shards)?;
-        Ok((unevicted.check_growth(shards).err(), room.check_parts().err()))
+        Ok(unevicted.check_growth(shards).err())
     };
-    let (evicts, crowds) = match run_on(&*env.tasks.lane("placement"), forecast).await {
-        Ok(harms) => harms,
+    let evicts = match run_on(&*env.tasks.lane("placement"), forecast).await {
+        Ok(harm) => harm,
         Err(why) => return Ok(Err(why)),
     };
     if is_forced {
@@ -172,7 +172,6 @@ async fn grown(
     harms.extend(
         evicts.map(|why| format!("{why}. Or force the split, which evicts up to half of the keys")),
     );
-    harms.extend(crowds.map(|why| format!("{why}. Or force the split")));
     if is_importing(root).await? {
         harms.push(format!("{IMPORTING}. Or force the split, and run the import again"));
     }
@@ -202,10 +201,7 @@ fn set_apart(facts: &Facts, slots: &Slots) -> Result<Layout, String> {
              slots of one shard"
         ));
     }
-    let (machines, mut room) = (machines_for_child(facts, parent)?, Room::of(facts));
-    let all = map.slots(parent).map_or(0, Slots::count);
-    room.divide(parent, (slots.count() as u64, all as u64), &machines);
-    room.check_parts()?;
+    let machines = machines_for_child(facts, parent)?;
     Ok(with_plan(&facts.layout, parent, slots.clone(), machines))
 }
 

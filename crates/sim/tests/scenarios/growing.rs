@@ -402,6 +402,24 @@ fn a_full_cluster_is_told_the_limit_for_its_first_split_and_a_cache_evicts_if_fo
 }
 
 #[test]
+fn while_the_machines_have_room_a_shard_that_stays_large_neither_evicts_nor_refuses_writes() {
+    for policy in ["volatile-lru", "allkeys-lru"] {
+        let sim = &mut more_than_half_full(0);
+        (1..=3).for_each(|number| drop(Line::after(sim, number, &["CONFIG SET maxmemory 28mb"])));
+        let policy = format!("CONFIG SET maxmemory-policy {policy}");
+        // No split divides this database.
+        let line = Line::after(sim, 1, &[&policy, "SWAPDB 0 1", "SELECT 1", "SET lock 1 EX 9999"]);
+        let mut load = Load::start(sim);
+        assert_eq!(load.order(sim, 2, "GROW 4 FORCE"), ok());
+        load.until_at_rest(sim, 4);
+        load.check(sim);
+        assert_eq!(line.ask(sim, &["SET more 1", "EXISTS lock"]), [ok(), Frame::Int(1)]);
+        let stats = format!("{:?}", line.ask(sim, &["INFO stats"]));
+        assert!(stats.contains("evicted_keys:0\\r"), "{policy}: {stats}");
+    }
+}
+
+#[test]
 fn room_that_was_just_made_counts() {
     let sim = &mut more_than_half_full(0);
     (1..=3).for_each(|number| drop(Line::after(sim, number, &["CONFIG SET maxmemory 24mb"])));

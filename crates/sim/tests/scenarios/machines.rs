@@ -80,29 +80,34 @@ fn a_small_machine_holds_the_shards_to_its_limit_but_not_long_after_it_has_died(
 }
 
 #[test]
-fn the_parts_of_a_cache_follow_the_machine_that_has_the_most_members() {
-    let mut sim = with_limits([1, 1, 1]);
+fn one_shard_of_a_cache_fills_the_smallest_machine_until_another_needs_its_half() {
+    let mut sim = with_limits([4, 4, 1]);
     assert_eq!(sim.ask(1, &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]).0, ok());
-    (0..60).for_each(|n| assert!(!is_oom(&write(&mut sim, 1, &format!("{}{n}", TAGS[0])))));
-    sim.group = ShardId(1);
-    let leader = sim.leader().unwrap();
-    let holds = |sim: &Sim, parts: u64| {
-        let status = sim.status(leader);
-        let part = LIMIT * 7 / 8 / parts..=LIMIT / parts;
-        part.contains(&status.max_memory_bytes) && status.keys() * VALUE_BYTES <= *part.end()
+    let held = |sim: &mut Sim| {
+        sim.run_for(Duration::from_secs(1));
+        [1, 2].map(|shard| {
+            sim.group = ShardId(shard);
+            sim.status(3).keys() * VALUE_BYTES * 100 / LIMIT
+        })
     };
-    sim.until("it has a half", |sim| holds(sim, 2));
+    for (tag, percents) in [(TAGS[0], [85..100, 0..1]), (TAGS[1], [40..50, 40..50])] {
+        for n in 0..LIMIT * 5 / 4 / VALUE_BYTES {
+            assert!(matches!(write(&mut sim, 1, &format!("{tag}{n}")), Frame::Int(_)));
+        }
+        let held = held(&mut sim);
+        assert!(percents.iter().zip(&held).all(|(range, it)| range.contains(it)), "{held:?}");
+    }
+}
 
-    // The settings of a member count for it, also while it loads its data.
-    let (follower, group) = (leader % 3 + 1, std::mem::take(&mut sim.group));
-    let more = [3, 4].map(|shard| sim.node(follower).config_of_shard(ShardId(shard)));
-    sim.group = group;
-    sim.until("it has a quarter", |sim| holds(sim, 4));
-    assert!(sim.status(leader).keys() * VALUE_BYTES > LIMIT / 6, "no more is evicted than needed");
-    let members = |sim: &Sim| [leader, follower].map(|it| sim.node(it).share().members());
-    assert_eq!(members(&sim), [3, 5]);
+#[test]
+fn a_member_counts_on_its_machine_from_its_settings_on_and_no_longer_than_those() {
+    let mut sim = with_limits([1, 1, 1]);
+    let more = [3, 4].map(|shard| sim.node(2).config_of_shard(ShardId(shard)));
+    sim.group = ShardId(1);
+    let members = |sim: &Sim| [1, 2].map(|it| sim.node(it).share().members());
+    sim.until("they count", |sim| members(sim) == [3, 5]);
     drop(more);
-    sim.until("it has a half again", |sim| holds(sim, 2) && members(sim) == [3, 3]);
+    sim.until("they count no more", |sim| members(sim) == [3, 3]);
 }
 
 /// Three nodes without shards. The third runs inside of a program.

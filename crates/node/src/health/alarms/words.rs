@@ -199,15 +199,11 @@ fn memory_full(
     let limit = fullest.iter().map(|(_, load)| load.limit_bytes).min().unwrap_or(smallest);
     let lowest = if limit == smallest { "the lowest " } else { "" };
     let others = fullest.iter().map(|(_, load)| load.others_bytes).max().unwrap_or(0);
-    let needed = stats.map_or(0, |it| {
-        replica.machine_bytes_for(it.memory_bytes).max(it.memory_bytes.saturating_add(others))
-    });
+    let needed = stats.map_or(0, |it| it.memory_bytes.saturating_add(others));
     let raise = raising_memory(needed, limit);
-    // Each shard evicts alone, so the machine may be far from its limit.
-    let part = if local.is_shard() && policy.evicts() { "a shard's part of " } else { "" };
     let limit = size::rounded(limit);
     (
-        format!("the data has reached {part}{lowest}max-memory, {limit} on {who}{eviction}"),
+        format!("the data has reached {lowest}max-memory, {limit} on {who}{eviction}"),
         format!("delete keys, or run {raise} if the machines have that much memory{or_else}"),
     )
 }

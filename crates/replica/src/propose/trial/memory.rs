@@ -46,8 +46,8 @@ impl Run<'_, '_, '_, '_> {
     fn too_large(&self) -> Reply {
         let Some(part) = self.inputs.space.part else { return too_large() };
         let text = format!(
-            "nothing was changed: this does not fit into the {} that each shard has of 'maxmemory' \
-             while keys are evicted; do less at a time, or raise the limit",
+            "nothing was changed: this does not fit into the {} of 'maxmemory' that the other \
+             shards leave; do less at a time, or raise the limit",
             size::rounded(part)
         );
         Reply::error(ErrorCode::Oom, text)

@@ -6,7 +6,7 @@ use quorate_api::shards::ShardId;
 use quorate_api::size;
 
 use crate::machine::facts::{Facts, size_of};
-use crate::machine::placement::{Cluster, Fitness, LACKS_MEMORY, Shard, UNHEARD};
+use crate::machine::placement::{Cluster, LACKS_MEMORY, Shard, UNHEARD};
 
 /// The machines that may get the child of a split, and what they have.
 #[derive(Clone, Debug, Default)]
@@ -15,8 +15,6 @@ pub(super) struct Room {
     /// The parent of the first split.
     root: Shard,
     has_placement: bool,
-    /// Each shard has an equal part of a machine's memory, and can't evict every key to fit it.
-    has_parts: bool,
 }
 
 impl Room {
@@ -33,8 +31,7 @@ impl Room {
             }
         }
         let root = Shard { bytes: size_of(&facts.root), voters, ..Shard::default() };
-        let has_parts = facts.root.eviction.policy.is_volatile();
-        Self { cluster, root, has_placement: facts.has_placement(), has_parts }
+        Self { cluster, root, has_placement: facts.has_placement() }
     }
 
     /// The same if no key could be evicted to make room.
@@ -110,41 +107,6 @@ impl Room {
         }
         Ok(())
     }
-
-    /// Gives `taken` of the `slots` of `parent` to a child with these `voters`, as if all slots had
-    /// the same size.
-    pub(super) fn divide(
-        &mut self,
-        parent: ShardId,
-        (taken, slots): (u64, u64),
-        voters: &[String],
-    ) {
-        let Some(shard) = self.cluster.shards.get_mut(&parent) else { return };
-        let bytes = shard.bytes / slots.max(1) * taken;
-        shard.bytes -= bytes;
-        let child = ShardId(self.cluster.shards.keys().last().map_or(0, |last| last.0) + 1);
-        let voters = voters.to_vec();
-        self.cluster.shards.insert(child, Shard { bytes, voters, ..Shard::default() });
-    }
-
-    /// Fails if a shard would refuse writes beyond its part, although its machine has room.
-    pub(super) fn check_parts(&self) -> Result<(), String> {
-        let hosts = self.cluster.hosts.iter().filter(|(_, host)| host.fitness == Fitness::Fit);
-        for (name, host) in hosts.filter(|_| self.has_parts) {
-            let own = self.cluster.shards.iter().filter(|(_, shard)| shard.voters.contains(name));
-            let part = host.memory_bytes / own.clone().count().max(1) as u64;
-            if let Some((id, shard)) = own.into_iter().find(|(_, shard)| shard.bytes > part) {
-                return Err(format!(
-                    "with eviction, each shard on {name} would have room for {}, but shard {id} \
-                     would have {}, and refuse writes. Grow to more shards, or raise the memory \
-                     limit",
-                    size::rounded(part),
-                    size::rounded(shard.bytes)
-                ));
-            }
-        }
-        Ok(())
-    }
 }
 
 #[cfg(test)]
@@ -171,19 +133,6 @@ mod tests {
         let why = room(3, GIB).check_growth(65).unwrap_err();
         assert!(why.starts_with("only 64 shards") && why.contains("as many shards as"), "{why}");
         assert_eq!(room(6, GIB).check_growth(128), Ok(()));
-    }
-
-    #[test]
-    fn with_a_volatile_policy_no_shard_may_be_left_with_more_than_its_part() {
-        let mut room = Room { has_parts: true, ..room(3, 4 * GIB) };
-        let voters = room.machines_for_child(ShardId::FIRST).unwrap();
-        room.divide(ShardId::FIRST, (1, 16_384), &voters);
-        assert_eq!(room.check_parts(), Ok(()));
-        room.divide(ShardId::FIRST, (1, 16_383), &voters);
-        let why = room.check_parts().unwrap_err();
-        assert!(why.contains("on n1 would have room for 3.3 GiB, but shard 1 would"), "{why}");
-        assert_eq!(Room { has_parts: false, ..room.clone() }.check_parts(), Ok(()));
-        assert_eq!(room.check_growth(4).and_then(|()| room.check_parts()), Ok(()));
     }
 
     #[test]

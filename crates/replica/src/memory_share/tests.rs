@@ -1,0 +1,230 @@
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::sample::Index;
+
+use super::*;
+
+const MIB: u64 = 1 << 20;
+const LIMIT: u64 = 1000 * MIB;
+
+fn holding(held: u64, evictable: Evictable) -> Holding {
+    Holding { used_bytes: held * MIB, own_bytes: held * MIB, evictable }
+}
+
+/// A member of `neighbours` that holds `held` MiB, and has keys to evict unless it is the root.
+fn member(neighbours: &Neighbours, is_root: bool, held: u64) -> (MemoryShare, Option<SharedLoad>) {
+    let counted = (!is_root).then(|| neighbours.count_member());
+    let mut member = MemoryShare::new(neighbours.clone(), is_root, LIMIT);
+    member.tell(holding(held, if is_root { Evictable::Nothing } else { Evictable::All }), 0);
+    member.tell_files(0, LIMIT);
+    (member, counted)
+}
+
+/// What `ask` says, in MiB, about the root and four shards, which hold `held` MiB in this
+/// order.
+fn ask_all(held: [u64; 5], ask: impl Fn(&MemoryShare, u64) -> u64) -> [u64; 5] {
+    let neighbours = Neighbours::default();
+    let members: [_; 5] = std::array::from_fn(|at| member(&neighbours, at == 0, held[at]));
+    std::array::from_fn(|at| ask(&members[at].0, held[at] * MIB) / MIB)
+}
+
+#[test]
+fn a_member_may_take_all_that_the_others_leave_but_only_its_part_at_once() {
+    let held = [100, 700, 100, 0, 0];
+    assert_eq!(ask_all(held, |it, _| it.limit(false)), [200, 800, 200, 100, 100]);
+    assert_eq!(ask_all(held, |it, own| it.level(own).used), [900; 5]);
+    assert_eq!(ask_all(held, |it, own| it.level(own).free), [20; 5]);
+    assert_eq!(ask_all([100, 300, 300, 300, 1], |it, own| it.level(own).free), [0; 5]);
+}
+
+#[test]
+fn a_first_snapshot_counts_once_when_it_has_become_the_state() {
+    let neighbours = Neighbours::default();
+    let (parent, _) = member(&neighbours, true, 400);
+    let (mut learner, _counted) = member(&neighbours, false, 0);
+    learner.arriving_bytes = 390 * MIB;
+    for (held, left) in [(0, 610), (400, 600)] {
+        learner.tell(holding(held, Evictable::All), 0);
+        assert_eq!(parent.limit(false) / MIB, left);
+    }
+}
+
+#[test]
+fn with_eviction_only_the_largest_shards_make_room_and_a_full_cache_has_equal_parts() {
+    let parts = |held| ask_all(held, |it, _| it.limit(true));
+    assert_eq!(parts([200, 700, 0, 0, 0]), [225, 750, 378, 378, 378]);
+    assert_eq!(parts([200, 500, 300, 100, 0]), [225, 343, 328, 256, 221]);
+    assert_eq!(parts([200, 192, 193, 200, 700]), [225, 193, 193, 193, 193]);
+}
+
+#[test]
+fn with_eviction_a_member_grows_only_into_what_the_others_can_give_up() {
+    let neighbours = Neighbours::default();
+    let (root, mut shard) = (member(&neighbours, true, 100), member(&neighbours, false, 900));
+    for (evictable, expected) in
+        [(Evictable::Nothing, 100), (Evictable::Some, 100), (Evictable::All, 125)]
+    {
+        shard.0.tell(holding(900, evictable), 0);
+        assert_eq!(root.0.limit(true) / MIB, expected);
+    }
+}
+
+#[test]
+fn a_root_that_has_the_keys_evicts_only_what_the_learner_beside_it_needs() {
+    let neighbours = Neighbours::default();
+    let (mut root, _) = member(&neighbours, true, 990);
+    root.tell(holding(990, Evictable::All), 0);
+    assert_eq!(root.limit(true) / MIB, 1000);
+    let (child, _counted) = member(&neighbours, false, 500);
+    assert_eq!([root.limit(true) / MIB, child.limit(true) / MIB], [500; 2]);
+    // After the split its keys are foreign.
+    root.tell(Holding { own_bytes: 0, ..holding(500, Evictable::Nothing) }, 0);
+    assert_eq!(child.limit(true) / MIB, 968);
+}
+
+/// A shard in [`Machine`]: what it holds without and with a TTL, and its limit.
+#[derive(Debug)]
+struct Shard {
+    share: MemoryShare,
+    _counted: SharedLoad,
+    lasting: u64,
+    cached: u64,
+    limit: u64,
+}
+
+impl Shard {
+    fn held(&self) -> u64 {
+        self.lasting + self.cached
+    }
+
+    /// What it does after each entry and at each tick.
+    fn look(&mut self) {
+        let evictable = if self.cached > 0 { Evictable::Some } else { Evictable::Nothing };
+        self.share.tell(Holding { used_bytes: self.held(), own_bytes: self.held(), evictable }, 0);
+        self.limit = self.share.leaders_limit(self.limit);
+    }
+}
+
+/// An empty root, and shards that lead.
+struct Machine {
+    _root: MemoryShare,
+    shards: Vec<Shard>,
+}
+
+impl Machine {
+    fn new(count: usize) -> Self {
+        let neighbours = Neighbours::default();
+        let shard = |_| {
+            let (share, counted) = member(&neighbours, false, 0);
+            Shard { share, _counted: counted.unwrap(), lasting: 0, cached: 0, limit: u64::MAX }
+        };
+        let (root, shards) = (member(&neighbours, true, 0).0, (0..count).map(shard).collect());
+        let mut machine = Self { _root: root, shards };
+        machine.shards.iter_mut().for_each(Shard::look);
+        machine
+    }
+
+    fn held(&self) -> u64 {
+        self.shards.iter().map(Shard::held).sum()
+    }
+
+    /// A shard takes as much of `bytes` as it may, or else evicts up to `pace`.
+    fn write(&mut self, at: usize, bytes: u64, has_ttl: bool, pace: u64) {
+        let shard = &mut self.shards[at];
+        shard.look();
+        let taken = bytes.min(shard.limit.saturating_sub(shard.held()));
+        *(if has_ttl { &mut shard.cached } else { &mut shard.lasting }) += taken;
+        shard.cached -= shard.held().saturating_sub(shard.limit).min(pace).min(shard.cached);
+        shard.look();
+    }
+}
+
+proptest! {
+    #[test]
+    fn however_fast_shards_write_and_slowly_they_evict_none_is_held_back_before_the_machine_is_full(
+        count in 1..=16_usize,
+        pace in 0..20 * MIB,
+        writes in vec((any::<Index>(), 0..LIMIT / 4, any::<bool>()), 0..200),
+    ) {
+        let mut machine = Machine::new(count);
+        for (at, bytes, has_ttl) in writes {
+            machine.write(at.index(count), bytes, has_ttl, pace);
+            machine.shards.iter_mut().for_each(Shard::look);
+            let held = machine.held();
+            prop_assert!(held <= LIMIT + reserve(LIMIT), "{held}: {:?}", machine.shards);
+            // The planner of splits and moves keeps a tenth free, and relies on this.
+            let have_room = machine.shards.iter().all(|it| it.held() < it.limit);
+            prop_assert!(have_room || held > LIMIT - LIMIT / 10, "{held}: {:?}", machine.shards);
+        }
+    }
+
+    #[test]
+    fn caches_that_go_on_writing_end_with_equal_parts_of_the_limit_whoever_came_first(
+        firsts in vec(0..LIMIT, 1..=8),
+    ) {
+        let mut machine = Machine::new(firsts.len());
+        for (at, bytes) in firsts.iter().enumerate() {
+            machine.write(at, *bytes, true, 0);
+        }
+        for at in (0..firsts.len()).cycle().take(200 * firsts.len()) {
+            machine.write(at, 20 * MIB, true, 10 * MIB);
+        }
+        let (held, sizes) = (machine.held(), Vec::from_iter(machine.shards.iter().map(Shard::held)));
+        prop_assert!((LIMIT - LIMIT / 10..=LIMIT).contains(&held), "{sizes:?}");
+        prop_assert!(sizes.iter().all(|it| *it == sizes[0]), "{sizes:?}");
+    }
+}
+
+#[test]
+fn a_member_that_goes_leaves_its_memory_its_part_and_its_volume_to_the_others() {
+    let neighbours = Neighbours::default();
+    let (stays, goes) = (member(&neighbours, false, 0), member(&neighbours, false, 300));
+    let limits = || {
+        let of = &stays.0;
+        [of.limit(false), of.limit(true), of.volume().unwrap().bytes()].map(|it| it / MIB)
+    };
+    assert_eq!((limits(), neighbours.share().members()), ([700, 682, 108], 3));
+    drop(goes);
+    assert_eq!((limits(), neighbours.share().members()), ([1000, 968, 500], 2));
+}
+
+#[test]
+fn a_leader_judges_by_the_fullest_machine_and_each_machine_by_its_own_limit() {
+    let neighbours = Neighbours::default();
+    let (mut leader, _other) = (member(&neighbours, false, 50), member(&neighbours, false, 600));
+    let load = |limit, others, part, shards| MachineLoad {
+        limit_bytes: limit * MIB,
+        others_bytes: others * MIB,
+        part_bytes: part * MIB,
+        shards,
+    };
+    let (small, full) = (load(500, 0, 300, 1), load(4000, 3900, 400, 9));
+    leader.0.hear([small].into_iter());
+    assert_eq!(leader.0.limit(false), 400 * MIB);
+    leader.0.hear([small, full].into_iter());
+    let level = Level { used: 3950 * MIB, limit: 4000 * MIB, free: 5 * MIB };
+    assert_eq!((leader.0.level(50 * MIB), leader.0.limit(true)), (level, 300 * MIB));
+    assert_eq!(leader.0.steady_part() / MIB, 444);
+
+    // The same change is news only on a machine that is nearly full.
+    let is_news = |it: MachineLoad| {
+        it.differs(MachineLoad { others_bytes: it.others_bytes + 5 * MIB, ..it }, 50 * MIB, false)
+    };
+    assert!(is_news(full) && !is_news(small) && !is_news(MachineLoad::unknown(u64::MAX)));
+}
+
+#[test]
+fn no_limit_stays_none() {
+    let neighbours = Neighbours::default();
+    let _other = member(&neighbours, false, 600);
+    let member = MemoryShare::new(neighbours, false, u64::MAX);
+    assert_eq!([member.limit(false), member.limit(true), member.steady_part()], [u64::MAX; 3]);
+}
+
+#[test]
+fn a_large_shard_has_the_disk_space_for_its_snapshot_and_a_small_one_still_has_some() {
+    let parts = |held| ask_all(held, |it, _| it.volume().unwrap().bytes());
+    assert_eq!(parts([0; 5]), [200; 5]);
+    assert_eq!(parts([0, 200, 0, 0, 0]), [110, 560, 110, 110, 110]);
+    assert_eq!(parts([0, 400, 200, 0, 0]), [50, 550, 300, 50, 50]);
+}
