@@ -4,7 +4,7 @@
 //! ```text
 //! 1 | limit | the other members' data | part with eviction | shards          with shards
 //! 2 | can run shards u8 | requests across slots | last, Unix ms | list of names      without
-//! 3 | limit for the data | free bytes of the volume                                  without
+//! 3 | limit for the data | free bytes of the volume | memory of the engine           without
 //! ```
 
 use std::collections::BTreeMap;
@@ -46,9 +46,9 @@ pub(crate) struct Machines {
     loads: BTreeMap<NodeId, (Mono, MachineLoad)>,
     /// Whether each can run shards, and its count of requests across slots.
     obstacles: BTreeMap<NodeId, (bool, u64)>,
-    /// The limit of each for the data, and the free bytes of its volume.
-    rooms: BTreeMap<NodeId, (u64, u64)>,
-    /// Those of this member's volume, once it is measured.
+    /// The limit of each for the data, the free bytes of its volume, and what its engine takes.
+    rooms: BTreeMap<NodeId, [u64; 3]>,
+    /// The free bytes of this member's volume, once it is measured.
     pub(crate) free_disk_bytes: Option<u64>,
     /// The load in this member's last report.
     told: Option<MachineLoad>,
@@ -74,8 +74,8 @@ impl Machines {
         }
         if replica.format() >= FIRST_FORMAT && replica.is_without_shards() && !local.is_shard() {
             let CrossSlot { count, last_ms, names } = replica.cross_slot();
-            if let Some(free_bytes) = self.free_disk_bytes {
-                put(ROOM, &[replica.own_memory_limit(), free_bytes]);
+            if let Some(room) = self.own_room(replica) {
+                put(ROOM, &room);
             }
             put(OBSTACLES, &[can_run_shards(local).into(), count, last_ms, names.len() as u64]);
             names.iter().for_each(|name| put_bytes(&mut out, name.as_bytes()));
@@ -112,7 +112,9 @@ impl Machines {
                     replica.hear_of_cross_slot(&CrossSlot { count, last_ms, names });
                     self.obstacles.insert(from, (can_run, count));
                 }
-                ROOM => drop(self.rooms.insert(from, (reader.varint()?, reader.varint()?))),
+                ROOM => {
+                    self.rooms.insert(from, [reader.varint()?, reader.varint()?, reader.varint()?]);
+                }
                 _ => break,
             }
         }
@@ -126,13 +128,18 @@ impl Machines {
         self.rooms.retain(|node, _| members.contains(node));
     }
 
-    /// Without shards: the limits of the members that have told theirs. All have the same data.
+    fn own_room(&self, replica: &Replica) -> Option<[u64; 3]> {
+        let memory_bytes = replica.keyspace().engine().stats().memory_bytes;
+        Some([replica.own_memory_limit(), self.free_disk_bytes?, memory_bytes])
+    }
+
+    /// Without shards: the limits and sizes of the members that have told theirs.
     pub(crate) fn rooms(&self, replica: &Replica) -> Vec<placement::MachineLoad> {
-        let own = self.free_disk_bytes.map(|free_bytes| (replica.own_memory_limit(), free_bytes));
-        let root_bytes = replica.keyspace().engine().stats().memory_bytes;
+        let own = self.own_room(replica);
         let loads = replica.members().iter().filter_map(|(node, member)| {
             let room = if node == replica.node() { own.as_ref() } else { self.rooms.get(&node) }?;
-            let (name, &(max_memory_bytes, free_disk_bytes)) = (member.name.clone(), room);
+            let (name, &[max_memory_bytes, free_disk_bytes, root_bytes]) =
+                (member.name.clone(), room);
             let load = placement::MachineLoad { name, root_bytes, ..<_>::default() };
             Some(placement::MachineLoad { max_memory_bytes, free_disk_bytes, ..load })
         });

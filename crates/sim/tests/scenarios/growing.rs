@@ -420,6 +420,25 @@ fn while_the_machines_have_room_a_shard_that_stays_large_neither_evicts_nor_refu
 }
 
 #[test]
+fn a_leader_with_the_disk_engine_checks_the_first_split_by_what_the_others_have_in_memory() {
+    let sim = &mut three(2, 0, |_, config| config.max_memory_bytes = 4 * MIB);
+    sim.cluster.watch().set_hashing(Hashing::Never);
+    // Small keys take much more in memory than their bytes.
+    for round in 0..24 {
+        let pairs = Vec::from_iter((0..1000).map(|it| format!("{round}:{it} 1")));
+        Line::after(sim, 1, &["SELECT 1", &format!("MSET {}", pairs.join(" "))]);
+    }
+    let held = sim.status(1).engine_memory_bytes;
+    let limit = format!("CONFIG SET maxmemory {}", 2 * held);
+    [1, 3].into_iter().for_each(|number| drop(Line::after(sim, number, &[&limit])));
+    sim.stop(2, Kill::Power);
+    sim.start(2);
+    watch_for(sim, 4);
+    assert_eq!(order(sim, "TRANSFER n2"), ok());
+    is_refused(sim, "GROW 2", "n1 has too little memory");
+}
+
+#[test]
 fn room_that_was_just_made_counts() {
     let sim = &mut more_than_half_full(0);
     (1..=3).for_each(|number| drop(Line::after(sim, number, &["CONFIG SET maxmemory 24mb"])));

@@ -30,7 +30,10 @@ impl Room {
                 host.memory_bytes = least;
             }
         }
-        let root = Shard { bytes: size_of(&facts.root), voters, ..Shard::default() };
+        // This member may have the disk engine, which does not know what the data take in memory.
+        let in_memory = facts.table.loads.values().filter(|it| it.max_memory_bytes < u64::MAX);
+        let bytes = in_memory.map(|it| it.root_bytes).fold(size_of(&facts.root), u64::max);
+        let root = Shard { bytes, voters, ..Shard::default() };
         Self { cluster, root, has_placement: facts.has_placement() }
     }
 
