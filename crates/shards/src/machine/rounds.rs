@@ -42,8 +42,10 @@ pub(super) struct Rounds {
     told: (u64, Vec<u64>, Vec<(ShardId, u64)>),
     /// When it has last reported, and what of that can't wait.
     reported: (Mono, Vec<u64>),
-    /// Since when the root reaches each machine.
+    /// Since when the root reaches each machine, and that has lost no lead.
     reachable: BTreeMap<String, Mono>,
+    /// The last known leader of each shard.
+    leaders: BTreeMap<ShardId, String>,
     release: Release,
     /// Since when the next split can't be planned.
     unplanned: Option<Mono>,
@@ -53,8 +55,8 @@ pub(super) struct Rounds {
 
 impl Rounds {
     pub(super) fn new(machine: Machine) -> Self {
-        let (told, reported, reachable, release, unplanned, uncopied) = Default::default();
-        Self { machine, told, reported, reachable, release, unplanned, uncopied }
+        let (told, reported, reachable, leaders, release, unplanned, uncopied) = Default::default();
+        Self { machine, told, reported, reachable, leaders, release, unplanned, uncopied }
     }
 
     pub(super) async fn run(mut self, mut news: mpsc::Receiver<()>) {
@@ -190,6 +192,12 @@ impl Rounds {
         let now = parts.env.clock.now();
         let alive = root.members.iter().filter(|machine| machine.alive);
         self.reachable = since(&self.reachable, alive.map(|machine| machine.id.clone()), now);
+        // A machine that shuts down gives its leads away before it says so, and then has the fewest.
+        for (shard, leader) in facts.shards().filter_map(|it| Some((it, leader(facts, rows, it)?)))
+        {
+            let before = self.leaders.insert(shard, leader.to_owned()).filter(|it| it != leader);
+            before.and_then(|it| self.reachable.get_mut(&it)).into_iter().for_each(|at| *at = now);
+        }
         let is_changing = parts.working.borrow().iter().any(|it| matches!(it, Work::Shard(_)));
         let is_unled = |it: &Status| it.leader == 0 && it.role != Role::Learner;
         if now < parts.next_transfer.get()
@@ -226,20 +234,22 @@ impl Rounds {
     ) -> Option<leads::Shard<'a>> {
         let now = self.machine.0.env.clock.now();
         let rows = own.get(&shard).into_iter().chain(facts.table.shards.get(&shard));
-        let leader = rows.clone().flat_map(|row| &row.status.members).find(|it| it.leader)?;
+        let leader = leader(facts, own, shard)?;
         let is_fit = |name: &&str| {
             self.reachable.get(*name).is_some_and(|at| now.since(*at) >= STEADY)
                 && facts.machine(name).is_some_and(|it| facts.wanted(it, shard) == Wanted::Voter)
                 && !facts.is_being_split(shard)
         };
-        let of_leader = rows.filter(|row| row.status.id == leader.id).take(1);
+        let of_leader = rows.filter(|row| row.status.id == leader).take(1);
         let successors = of_leader.flat_map(|row| &row.successors).map(String::as_str);
-        Some(leads::Shard {
-            shard,
-            leader: &leader.id,
-            successors: successors.filter(is_fit).collect(),
-        })
+        Some(leads::Shard { shard, leader, successors: successors.filter(is_fit).collect() })
     }
+}
+
+/// The machine that leads `shard`, by this machine's member or else by the table.
+fn leader<'a>(facts: &'a Facts, own: &'a Rows, shard: ShardId) -> Option<&'a str> {
+    let rows = own.get(&shard).into_iter().chain(facts.table.shards.get(&shard));
+    rows.flat_map(|row| &row.status.members).find(|it| it.leader).map(|it| it.id.as_str())
 }
 
 /// Since when each of `present` has been so, without a break.

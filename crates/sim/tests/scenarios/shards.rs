@@ -1,9 +1,11 @@
 //! Machines of which one Raft group is cut off, and so knows less than the others, and
 //! machines that join beside dead ones.
 
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use quorate_api::shards::ShardId;
+use quorate_api::{AdminRequest, Api as _};
 use quorate_sim::cluster::OPERATOR_PORT;
 use quorate_sim::resp::Frame;
 use quorate_sim::world::Kill;
@@ -146,4 +148,23 @@ fn machines_that_act_on_old_knowledge_or_not_at_all_are_found() {
         plant(None);
         assert!(found.contains(&property), "{bug:?}: only {found:?}");
     }
+}
+
+#[test]
+fn a_machine_that_has_just_given_a_lead_away_gets_none_in_return_until_it_has_stayed() {
+    let mut sim = in_zones(1, 1, |spec| spec.shards = 3, |_, _| ());
+    let leaders = |sim: &mut Sim, seconds| {
+        watch_for(sim, seconds);
+        [1, 2, 3].map(|shard| {
+            sim.group = ShardId(shard);
+            sim.leader().unwrap()
+        })
+    };
+    let [first, _, last] = leaders(&mut sim, 10);
+    // A machine does the same when it shuts down.
+    let to = Some(format!("n{first}"));
+    let mut asked = sim.node(last).administer(AdminRequest::Transfer { to });
+    assert!(asked.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    assert!(!leaders(&mut sim, 2).contains(&last));
+    assert!(leaders(&mut sim, 3).contains(&last));
 }
