@@ -28,7 +28,7 @@ use crate::lanes::Lanes;
 use crate::links::{COMMITTED_FORMAT, Links};
 use crate::listeners::Listeners;
 use crate::members::Members;
-use crate::memory_share::{Evictable, Holding, Level, MachineLoad, MemoryShare, Neighbours};
+use crate::memory_share::{Holding, Level, MachineLoad, MemoryShare, Neighbours};
 use crate::observer::Observer;
 use crate::session::{Pipeline, Waiter};
 use crate::settings::Settings;
@@ -541,21 +541,17 @@ impl Local {
         let (is_leading, keyspace) = (self.is_leading(), self.machine.keyspace());
         let Some(share) = &mut self.memory_share else { return };
         let (used_bytes, policy) = (keyspace.used_bytes(), keyspace.eviction_policy());
-        let own_bytes = if keyspace.has_foreign() { keyspace.own_bytes() } else { used_bytes };
-        let evictable = match keyspace.can_evict() {
-            true if !policy.is_volatile() => Evictable::All,
-            can_evict if can_evict || keyspace.has_garbage() => Evictable::Some,
-            _ => Evictable::Nothing,
-        };
-        let memory_bytes = keyspace.engine().stats().memory_bytes;
-        share.tell(Holding { used_bytes, own_bytes, evictable }, memory_bytes);
-        let (evicts, whole) = (policy.evicts(), reserve(share.smallest_bytes));
-        self.memory_limit = if evicts && is_leading {
-            share.leaders_limit(self.memory_limit)
+        let holding = if share.is_root() && !keyspace.can_evict() {
+            Holding { used_bytes, kept_bytes: keyspace.own_bytes(), evicts: false }
         } else {
-            share.limit(evicts)
+            Holding { used_bytes, kept_bytes: keyspace.spared_bytes(), evicts: true }
         };
-        self.memory_reserve = if evicts { self.settings.share.of_u64(whole) } else { whole };
+        share.tell(holding, keyspace.engine().stats().memory_bytes);
+        let (evicts, whole) = (policy.evicts(), reserve(share.smallest_bytes));
+        self.memory_limit = share.take_limit(evicts, is_leading);
+        // One shard may have most data, and then its snapshot holds most of the evicted values.
+        let part = self.settings.share.of_u64(whole).max(self.memory_limit / RESERVE_SHARE);
+        self.memory_reserve = if evicts { part } else { whole };
     }
 
     /// The other members of its process, if it has shards.

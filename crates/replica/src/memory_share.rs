@@ -11,8 +11,8 @@ mod tests;
 
 use quorate_consensus::Share;
 
+pub(crate) use self::parts::Holding;
 use self::parts::{Claims, Part};
-pub(crate) use self::parts::{Evictable, Holding};
 use crate::line::Line;
 use crate::local::reserve;
 use crate::scale::{SharedLoad, SharedScale};
@@ -124,6 +124,8 @@ pub(crate) struct MemoryShare {
     pub(crate) neighbours: Neighbours,
     data: SharedLoad,
     part: Part,
+    /// Its last limit, while it leads and evicts.
+    granted_bytes: Option<u64>,
     is_root: bool,
     memory: SharedLoad,
     files: SharedLoad,
@@ -131,6 +133,11 @@ pub(crate) struct MemoryShare {
     volume_bytes: Option<u64>,
     /// What has come of its first snapshot.
     pub(crate) arriving_bytes: u64,
+    /// The most that has come of one, until the member has caught up. A snapshot that had no room
+    /// is sent again, and the others must go on evicting meanwhile.
+    fetched_bytes: u64,
+    /// Its data may be long gone, as after a restart. No key must be evicted for those.
+    pub(crate) is_behind: bool,
     /// The limit of its machine, and the smallest one of all machines of its group.
     pub(crate) machine_bytes: u64,
     pub(crate) smallest_bytes: u64,
@@ -144,13 +151,16 @@ impl MemoryShare {
     pub(crate) fn new(neighbours: Neighbours, is_root: bool, limit_bytes: u64) -> Self {
         Self {
             data: neighbours.data.put(0),
-            part: neighbours.claims.join(is_root),
+            part: neighbours.claims.join(),
+            granted_bytes: None,
             is_root,
             memory: neighbours.memory.put(0),
             files: neighbours.files.put(0),
             neighbours,
             volume_bytes: None,
             arriving_bytes: 0,
+            fetched_bytes: 0,
+            is_behind: true,
             machine_bytes: limit_bytes,
             smallest_bytes: limit_bytes,
             fullest: MachineLoad::unknown(u64::MAX),
@@ -168,7 +178,11 @@ impl MemoryShare {
         let used_bytes = holding.used_bytes.max(self.arriving_bytes);
         self.data.set(used_bytes);
         self.memory.set(memory_bytes);
-        self.part.tell(Holding { used_bytes, ..holding }, self.machine_bytes, self.members());
+        self.fetched_bytes =
+            if self.is_behind { self.fetched_bytes.max(self.arriving_bytes) } else { 0 };
+        let holding = Holding { used_bytes: used_bytes.max(self.fetched_bytes), ..holding };
+        let counts = !self.is_behind || self.fetched_bytes > 0;
+        self.part.tell(holding, counts, self.machine_bytes, self.members());
     }
 
     /// Takes the loads of the other machines of its group.
@@ -237,16 +251,18 @@ impl MemoryShare {
         self.part.bytes(self.machine_bytes, self.members())
     }
 
-    /// With eviction: the limit of a leader whose last one was `before`. The others go beyond their
-    /// parts while they evict, so half of the reserve counts as free.
-    pub(crate) fn leaders_limit(&self, before: u64) -> u64 {
+    /// The limit from now on. With eviction, that of a leader may be below its part. The others go
+    /// beyond their parts while they evict, so half of the reserve counts as free for it.
+    pub(crate) fn take_limit(&mut self, evicts: bool, is_leading: bool) -> u64 {
+        let (limit, before) = (self.limit(evicts), self.granted_bytes.take().unwrap_or(u64::MAX));
         let fullest @ MachineLoad { limit_bytes, shards, .. } = self.fullest();
-        if limit_bytes == u64::MAX {
-            return self.limit(true);
+        if !evicts || !is_leading || limit_bytes == u64::MAX {
+            return limit;
         }
         let room = fullest.room(false) + i128::from(reserve(limit_bytes) / 2);
         let room = u64::try_from(room).unwrap_or(0);
-        self.limit(true).min(self.part.granted(before, room, limit_bytes, shards + 1))
+        let granted = self.part.granted(before, room, limit_bytes, shards + 1);
+        *self.granted_bytes.insert(limit.min(granted))
     }
 
     /// With eviction: the level of a member that holds `own_bytes`, and may hold `limit`.

@@ -69,6 +69,7 @@ impl Driver {
             membership.addresses.peers.iter().for_each(|peers| peers.keep_to(share));
             tracking.keep_to(share, local.is_shard());
         }
+        replica.set_catching_up(health.isolation.catching_up.has(replica, replica.node()));
         health.gossip.follow_loads(local, replica);
     }
 }

@@ -22,18 +22,10 @@ const STEPS: u64 = 64;
 pub(crate) struct Holding {
     /// With foreign keys, and with a snapshot that arrives.
     pub(crate) used_bytes: u64,
-    pub(crate) own_bytes: u64,
-    pub(crate) evictable: Evictable,
-}
-
-/// How much of its data eviction could free.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Evictable {
-    #[default]
-    Nothing,
-    /// The keys that have a TTL.
-    Some,
-    All,
+    /// What eviction can't free of its own keys.
+    pub(crate) kept_bytes: u64,
+    /// False for a root that has no key to evict.
+    pub(crate) evicts: bool,
 }
 
 /// What a member asks of its machine, in bytes.
@@ -47,6 +39,19 @@ struct Claim {
     most: u64,
 }
 
+impl Holding {
+    /// What it asks of a machine that has `limit` for so many `members`.
+    fn claim(self, limit: u64, members: u64) -> Claim {
+        let Self { used_bytes: used, kept_bytes: kept, evicts } = self;
+        if !evicts {
+            let least = kept + limit.saturating_sub(kept) / ROOT_GROWTH_PART;
+            return Claim { kept, least, most: least };
+        }
+        let growth = limit / members / GROWTH_PART;
+        Claim { kept, least: kept + growth, most: used + used / SLACK_PART + growth }
+    }
+}
+
 /// The claims of all members of a process. A clone is the same table.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Claims(Arc<Mutex<BTreeMap<u64, Claim>>>);
@@ -56,11 +61,11 @@ impl Claims {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn join(&self, is_root: bool) -> Part {
+    pub(super) fn join(&self) -> Part {
         let mut all = self.lock();
         let number = all.last_key_value().map_or(0, |(last, _)| last + 1);
         all.insert(number, Claim::default());
-        Part { claims: self.clone(), number, own: Claim::default(), is_root, has_keys: false }
+        Part { claims: self.clone(), number, own: Holding::default() }
     }
 }
 
@@ -69,32 +74,15 @@ impl Claims {
 pub(super) struct Part {
     claims: Claims,
     number: u64,
-    own: Claim,
-    is_root: bool,
-    /// False for a root that has nothing to evict.
-    has_keys: bool,
+    own: Holding,
 }
 
 impl Part {
-    /// Tells the others what it holds, on a machine that has `limit` for so many `members`.
-    pub(super) fn tell(&mut self, holding: Holding, limit: u64, members: u64) {
-        let Holding { used_bytes, own_bytes, evictable } = holding;
-        let kept = match evictable {
-            Evictable::Nothing => own_bytes,
-            // Nothing counts the bytes of the keys without a TTL, so the last certain size stays.
-            Evictable::Some => own_bytes.min(self.own.kept),
-            Evictable::All => 0,
-        };
-        self.has_keys = !self.is_root || evictable != Evictable::Nothing;
-        self.own = if self.has_keys {
-            let growth = limit / members / GROWTH_PART;
-            let most = used_bytes.max(own_bytes);
-            Claim { kept, least: kept + growth, most: most + most / SLACK_PART + growth }
-        } else {
-            let least = kept + limit.saturating_sub(kept) / ROOT_GROWTH_PART;
-            Claim { kept, least, most: least }
-        };
-        self.claims.lock().insert(self.number, self.own);
+    /// Notes what it holds. The others make room for that only if it `counts`.
+    pub(super) fn tell(&mut self, holding: Holding, counts: bool, limit: u64, members: u64) {
+        self.own = holding;
+        let claim = if counts { holding.claim(limit, members) } else { Claim::default() };
+        self.claims.lock().insert(self.number, claim);
     }
 
     /// The most that its data may take, once the others have evicted what they must.
@@ -109,20 +97,22 @@ impl Part {
             taken.fold(size, u64::saturating_add) <= limit
         };
         // A bisection for the largest common size, in steps.
-        let (mut low, mut high) = (0, if self.has_keys { limit / step } else { 0 });
+        let (mut low, mut high) = (0, if self.own.evicts { limit / step } else { 0 });
         while low < high {
             let middle = high - (high - low) / 2;
             (low, high) = if fits(middle * step) { (middle, high) } else { (low, middle - 1) };
         }
         let left = others().fold(limit, |left, it| left.saturating_sub(it.kept));
-        (low * step).max(self.own.least - self.own.least % step).min(left).max(1)
+        let least = self.own.claim(limit, members).least;
+        (low * step).max(least - least % step).min(left).max(1)
     }
 
-    /// The most that a leader may fill now, if that was `before`, and the others leave it `room`.
+    /// The most that a leader may fill now, if that was `before`, and its fullest machine has
+    /// `room` for it.
     /// It can write faster than they evict, so it grows only into memory that is free. But it gives
     /// nothing up for them: each shard would evict as much as all of them must.
     pub(super) fn granted(&self, before: u64, room: u64, limit: u64, members: u64) -> u64 {
-        let granted = before.min(self.own.most).max(room);
+        let granted = before.min(self.own.claim(limit, members).most).max(room);
         (granted - granted % step(limit, members)).max(1)
     }
 }

@@ -7,15 +7,17 @@ use super::*;
 const MIB: u64 = 1 << 20;
 const LIMIT: u64 = 1000 * MIB;
 
-fn holding(held: u64, evictable: Evictable) -> Holding {
-    Holding { used_bytes: held * MIB, own_bytes: held * MIB, evictable }
+/// What a shard has that holds `held` MiB, and can't evict `kept` of them.
+fn holding(held: u64, kept: u64) -> Holding {
+    Holding { used_bytes: held * MIB, kept_bytes: kept * MIB, evicts: true }
 }
 
 /// A member of `neighbours` that holds `held` MiB, and has keys to evict unless it is the root.
 fn member(neighbours: &Neighbours, is_root: bool, held: u64) -> (MemoryShare, Option<SharedLoad>) {
     let counted = (!is_root).then(|| neighbours.count_member());
     let mut member = MemoryShare::new(neighbours.clone(), is_root, LIMIT);
-    member.tell(holding(held, if is_root { Evictable::Nothing } else { Evictable::All }), 0);
+    member.is_behind = false;
+    member.tell(Holding { evicts: !is_root, ..holding(held, if is_root { held } else { 0 }) }, 0);
     member.tell_files(0, LIMIT);
     (member, counted)
 }
@@ -44,7 +46,7 @@ fn a_first_snapshot_counts_once_when_it_has_become_the_state() {
     let (mut learner, _counted) = member(&neighbours, false, 0);
     learner.arriving_bytes = 390 * MIB;
     for (held, left) in [(0, 610), (400, 600)] {
-        learner.tell(holding(held, Evictable::All), 0);
+        learner.tell(holding(held, 0), 0);
         assert_eq!(parent.limit(false) / MIB, left);
     }
 }
@@ -61,10 +63,8 @@ fn with_eviction_only_the_largest_shards_make_room_and_a_full_cache_has_equal_pa
 fn with_eviction_a_member_grows_only_into_what_the_others_can_give_up() {
     let neighbours = Neighbours::default();
     let (root, mut shard) = (member(&neighbours, true, 100), member(&neighbours, false, 900));
-    for (evictable, expected) in
-        [(Evictable::Nothing, 100), (Evictable::Some, 100), (Evictable::All, 125)]
-    {
-        shard.0.tell(holding(900, evictable), 0);
+    for (kept, expected) in [(900, 100), (890, 110), (0, 125)] {
+        shard.0.tell(holding(900, kept), 0);
         assert_eq!(root.0.limit(true) / MIB, expected);
     }
 }
@@ -73,13 +73,41 @@ fn with_eviction_a_member_grows_only_into_what_the_others_can_give_up() {
 fn a_root_that_has_the_keys_evicts_only_what_the_learner_beside_it_needs() {
     let neighbours = Neighbours::default();
     let (mut root, _) = member(&neighbours, true, 990);
-    root.tell(holding(990, Evictable::All), 0);
+    root.tell(holding(990, 0), 0);
     assert_eq!(root.limit(true) / MIB, 1000);
     let (child, _counted) = member(&neighbours, false, 500);
     assert_eq!([root.limit(true) / MIB, child.limit(true) / MIB], [500; 2]);
     // After the split its keys are foreign.
-    root.tell(Holding { own_bytes: 0, ..holding(500, Evictable::Nothing) }, 0);
+    root.tell(Holding { evicts: false, ..holding(500, 0) }, 0);
     assert_eq!(child.limit(true) / MIB, 968);
+}
+
+#[test]
+fn room_is_made_for_a_new_member_until_it_has_arrived_but_not_for_one_that_replays() {
+    let neighbours = Neighbours::default();
+    let (stays, mut other) = (member(&neighbours, false, 800), member(&neighbours, false, 0));
+    other.0.is_behind = true;
+    for (held, arriving, expected) in [(800, 0, 999), (0, 300, 682), (0, 0, 682)] {
+        other.0.arriving_bytes = arriving * MIB;
+        other.0.tell(holding(held, 0), 0);
+        assert_eq!(stays.0.limit(true) / MIB, expected);
+    }
+}
+
+#[test]
+fn a_leader_with_the_disk_engine_grows_only_into_what_is_free_on_the_other_machines() {
+    let mut leader = MemoryShare::new(Neighbours::default(), false, u64::MAX);
+    leader.tell(holding(0, 0), 0);
+    let (limit_bytes, others_bytes, part_bytes) = (LIMIT, 950 * MIB, 480 * MIB);
+    leader.hear([MachineLoad { limit_bytes, others_bytes, part_bytes, shards: 2 }].into_iter());
+    assert_eq!(leader.take_limit(true, true) / MIB, 109);
+}
+
+#[test]
+fn shards_that_begin_to_evict_far_beyond_the_limit_keep_equal_parts() {
+    let neighbours = Neighbours::default();
+    let (mut one, _other) = (member(&neighbours, false, 2000), member(&neighbours, false, 2000));
+    assert_eq!([false, true].map(|evicts| one.0.take_limit(evicts, true) / MIB), [0, 499]);
 }
 
 /// A shard in [`Machine`]: what it holds without and with a TTL, and its limit.
@@ -99,9 +127,9 @@ impl Shard {
 
     /// What it does after each entry and at each tick.
     fn look(&mut self) {
-        let evictable = if self.cached > 0 { Evictable::Some } else { Evictable::Nothing };
-        self.share.tell(Holding { used_bytes: self.held(), own_bytes: self.held(), evictable }, 0);
-        self.limit = self.share.leaders_limit(self.limit);
+        let (used_bytes, kept_bytes) = (self.held(), self.lasting);
+        self.share.tell(Holding { used_bytes, kept_bytes, evicts: true }, 0);
+        self.limit = self.share.take_limit(true, true);
     }
 }
 
@@ -185,7 +213,7 @@ fn a_member_that_goes_leaves_its_memory_its_part_and_its_volume_to_the_others() 
     };
     assert_eq!((limits(), neighbours.share().members()), ([700, 682, 108], 3));
     drop(goes);
-    assert_eq!((limits(), neighbours.share().members()), ([1000, 968, 500], 2));
+    assert_eq!((limits(), neighbours.share().members()), ([1000, 1000, 500], 2));
 }
 
 #[test]

@@ -219,6 +219,13 @@ impl Replica {
         on.take_smallest_limit(on.smallest_memory_bytes());
     }
 
+    /// With shards: tells it whether it may lack entries that were committed a while ago.
+    pub fn set_catching_up(&mut self, is_catching_up: bool) {
+        let on = &mut self.local;
+        let replays = on.group().is_none_or(|group| on.applied() < group.committed_at_start());
+        on.memory_share.iter_mut().for_each(|it| it.is_behind = is_catching_up || replays);
+    }
+
     /// With shards: sets the loads of the machines of the other members. They count from the next
     /// [`Replica::set_cluster_limits`] on.
     pub fn set_other_machines(&mut self, loads: impl Iterator<Item = MachineLoad>) {

@@ -99,6 +99,48 @@ fn one_shard_of_a_cache_fills_the_smallest_machine_until_another_needs_its_half(
     }
 }
 
+/// Writes three quarters of [`LIMIT`] with `tag`, none of which may be refused.
+fn write_most(sim: &mut Sim, tag: &str) -> Vec<String> {
+    let keys = Vec::from_iter((0..LIMIT * 3 / 4 / VALUE_BYTES).map(|n| format!("{tag}{n}")));
+    keys.iter().for_each(|key| assert!(matches!(write(sim, 1, key), Frame::Int(_)), "{key}"));
+    keys
+}
+
+#[test]
+fn keys_that_have_got_a_ttl_later_make_room_for_another_shard() {
+    let mut sim = with_limits([1, 1, 1]);
+    assert_eq!(sim.ask(1, &["CONFIG", "SET", "maxmemory-policy", "volatile-lru"]).0, ok());
+    let keys = write_most(&mut sim, TAGS[0]);
+    send(&mut sim, 1, keys.iter().map(|key| format!("EXPIRE {key} 9999")));
+    sim.run_for(Duration::from_secs(1));
+    // It grows as fast as the other one makes room.
+    for n in 0..keys.len() {
+        assert!(matches!(write(&mut sim, 1, &format!("{}{n}", TAGS[1])), Frame::Int(_)), "{n}");
+        sim.run_for(Duration::from_millis(400));
+    }
+}
+
+#[test]
+fn nothing_is_evicted_for_the_old_data_of_a_machine_that_comes_back() {
+    let mut sim = with_limits([1, 1, 1]);
+    assert_eq!(sim.ask(1, &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]).0, ok());
+    write_most(&mut sim, TAGS[0]);
+    sim.run_for(Duration::from_secs(1));
+    sim.stop(3, Kill::Power);
+    sim.run_for(Duration::from_secs(31));
+    assert_eq!(sim.ask(1, &["FLUSHALL"]).0, ok());
+    sim.run_for(Duration::from_secs(1));
+    let keys = write_most(&mut sim, TAGS[1]);
+    // Its member of the first shard keeps the old keys, while that of the second catches up.
+    for other in [1, 2] {
+        sim.world.wire().cut_for(Some(1), sim.host(3), sim.host(other));
+        sim.world.wire().cut_for(Some(1), sim.host(other), sim.host(3));
+    }
+    sim.start(3);
+    sim.run_for(Duration::from_secs(5));
+    assert_eq!(sim.ask(1, &["DBSIZE"]).0, Frame::Int(keys.len().try_into().unwrap()));
+}
+
 #[test]
 fn a_member_counts_on_its_machine_from_its_settings_on_and_no_longer_than_those() {
     let mut sim = with_limits([1, 1, 1]);
