@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_api::scope::{self, CrossSlot};
-use quorate_api::{Args, Call, CommandId, Spec, Transaction, command};
+use quorate_api::{Args, Call, CommandId, Spec, Transaction};
 use quorate_script::sha1_hex;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -78,9 +78,7 @@ impl CrossSlots {
             self.sample(kind).filter(|_| is_refused())
         };
         if let Some(count) = count {
-            // No program sends this command by its own name.
-            let name = if id == CommandId::Revisions { "WATCH" } else { command::spec(id).name };
-            self.requests().note(name, count, at_ms());
+            self.requests().note(CrossSlot::name_of(id), count, at_ms());
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Without shards: which requests would be refused with them.
 
 use super::{Need, Rule, Scope, is_divided, is_of_import, rule};
-use crate::command::Keys;
+use crate::command::{self, Keys};
 use crate::{Args, CommandId as Id, Spec, Watch};
 
 /// Each member tells its names to all others once a second, so there are few, and they are short.
@@ -22,6 +22,11 @@ pub struct CrossSlot {
 impl CrossSlot {
     /// The command by whose name transactions go.
     pub const TRANSACTION: Id = Id::Multi;
+
+    /// The name by which programs know the command `id`.
+    pub fn name_of(id: Id) -> &'static str {
+        if id == Id::Revisions { "WATCH" } else { command::spec(id).name }
+    }
 
     /// Adds `count` requests of the kind `name`.
     pub fn note(&mut self, name: &str, count: u64, at_ms: u64) {
