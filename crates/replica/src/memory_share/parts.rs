@@ -108,9 +108,8 @@ impl Part {
     }
 
     /// The most that a leader may fill now, if that was `before`, and its fullest machine has
-    /// `room` for it.
-    /// It can write faster than they evict, so it grows only into memory that is free. But it gives
-    /// nothing up for them: each shard would evict as much as all of them must.
+    /// `room` for it. It can write faster than the others evict, so it grows only into memory that
+    /// is free. But it gives nothing up for them: each shard would evict as much as all must.
     pub(super) fn granted(&self, before: u64, room: u64, limit: u64, members: u64) -> u64 {
         let granted = before.min(self.own.claim(limit, members).most).max(room);
         (granted - granted % step(limit, members)).max(1)

@@ -1,3 +1,5 @@
+//! How members share a machine: examples, and random writers that are faster than eviction.
+
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;

@@ -192,9 +192,9 @@ impl Rounds {
         let now = parts.env.clock.now();
         let alive = root.members.iter().filter(|machine| machine.alive);
         self.reachable = since(&self.reachable, alive.map(|machine| machine.id.clone()), now);
-        // A machine that shuts down gives its leads away before it says so, and then has the fewest.
-        for (shard, leader) in facts.shards().filter_map(|it| Some((it, leader(facts, rows, it)?)))
-        {
+        // A machine that shuts down gives its leads away before it says so. It must get no new one.
+        for shard in facts.shards() {
+            let Some(leader) = leader(facts, rows, shard) else { continue };
             let before = self.leaders.insert(shard, leader.to_owned()).filter(|it| it != leader);
             before.and_then(|it| self.reachable.get_mut(&it)).into_iter().for_each(|at| *at = now);
         }

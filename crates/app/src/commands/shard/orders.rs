@@ -164,7 +164,8 @@ async fn balance(mut watch: Watch<'_>, dry_run: bool, waits: bool) -> Result<Val
         if let missing @ 1.. = unmade(planned, &watch.view("GET /v1/cluster/shards").await) {
             return Err(Failure::Other(format!(
                 "not all moves were made: {missing} cancelled, replaced by a later balance, or \
-                 dropped because a machine had no room or has gone. `quorate shard balance` plans anew"
+                 dropped because a machine had no room or has gone. `quorate shard balance` plans \
+                 anew"
             )));
         }
     }
