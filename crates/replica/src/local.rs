@@ -541,10 +541,12 @@ impl Local {
         let (is_leading, keyspace) = (self.is_leading(), self.machine.keyspace());
         let Some(share) = &mut self.memory_share else { return };
         let (used_bytes, policy) = (keyspace.used_bytes(), keyspace.eviction_policy());
-        let holding = if share.is_root() && !keyspace.can_evict() {
+        let can_evict = keyspace.can_evict();
+        let kept_bytes = share.spared(keyspace.spared_bytes(), can_evict);
+        let holding = if share.is_root() && !can_evict {
             Holding { used_bytes, kept_bytes: keyspace.own_bytes(), evicts: false }
         } else {
-            Holding { used_bytes, kept_bytes: keyspace.spared_bytes(), evicts: true }
+            Holding { used_bytes, kept_bytes, evicts: true }
         };
         share.tell(holding, keyspace.engine().stats().memory_bytes);
         let (evicts, whole) = (policy.evicts(), reserve(share.smallest_bytes));

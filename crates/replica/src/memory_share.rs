@@ -138,6 +138,10 @@ pub(crate) struct MemoryShare {
     fetched_bytes: u64,
     /// Its data may be long gone, as after a restart. No key must be evicted for those.
     pub(crate) is_behind: bool,
+    /// It has lost its leader for a while, and so can't evict.
+    pub(crate) is_cut_off: bool,
+    /// What its data took when it last had no key to evict.
+    spared_bytes: u64,
     /// The limit of its machine, and the smallest one of all machines of its group.
     pub(crate) machine_bytes: u64,
     pub(crate) smallest_bytes: u64,
@@ -161,6 +165,8 @@ impl MemoryShare {
             arriving_bytes: 0,
             fetched_bytes: 0,
             is_behind: true,
+            is_cut_off: false,
+            spared_bytes: 0,
             machine_bytes: limit_bytes,
             smallest_bytes: limit_bytes,
             fullest: MachineLoad::unknown(u64::MAX),
@@ -180,9 +186,25 @@ impl MemoryShare {
         self.memory.set(memory_bytes);
         self.fetched_bytes =
             if self.is_behind { self.fetched_bytes.max(self.arriving_bytes) } else { 0 };
-        let holding = Holding { used_bytes: used_bytes.max(self.fetched_bytes), ..holding };
-        let counts = !self.is_behind || self.fetched_bytes > 0;
+        let kept_bytes = if self.is_cut_off { holding.used_bytes } else { holding.kept_bytes };
+        let used_bytes = used_bytes.max(self.fetched_bytes);
+        let holding = Holding { used_bytes, kept_bytes, ..holding };
+        let counts = self.is_recent() || self.is_cut_off;
         self.part.tell(holding, counts, self.machine_bytes, self.members());
+    }
+
+    fn is_recent(&self) -> bool {
+        !self.is_behind || self.fetched_bytes > 0
+    }
+
+    /// What its policy spares, from an `estimate` that is exact unless it `can_evict`. With many
+    /// small keys without a TTL, that is far too high. The last exact size is too high after keys
+    /// have got a TTL. So the lower one counts.
+    pub(crate) fn spared(&mut self, estimate: u64, can_evict: bool) -> u64 {
+        if !can_evict {
+            self.spared_bytes = estimate;
+        }
+        estimate.min(self.spared_bytes)
     }
 
     /// Takes the loads of the other machines of its group.
@@ -214,9 +236,10 @@ impl MemoryShare {
         self.memory.others()
     }
 
-    /// That of its own machine.
+    /// That of its own machine. While it is behind, a neighbour may still be cut off with old data.
     pub(crate) fn load(&self) -> MachineLoad {
-        MachineLoad { part_bytes: self.part(), ..self.load_without_eviction() }
+        let part_bytes = if self.is_recent() { self.part() } else { self.machine_bytes };
+        MachineLoad { part_bytes, ..self.load_without_eviction() }
     }
 
     fn load_without_eviction(&self) -> MachineLoad {

@@ -69,7 +69,9 @@ impl Driver {
             membership.addresses.peers.iter().for_each(|peers| peers.keep_to(share));
             tracking.keep_to(share, local.is_shard());
         }
-        replica.set_catching_up(health.isolation.catching_up.has(replica, replica.node()));
+        let isolation = &health.isolation;
+        let is_cut_off = isolation.is_cut_off() && isolation.last_leader().is_some();
+        replica.set_standing(isolation.catching_up.has(replica, replica.node()), is_cut_off);
         health.gossip.follow_loads(local, replica);
     }
 }

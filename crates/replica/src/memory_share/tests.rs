@@ -112,6 +112,17 @@ fn shards_that_begin_to_evict_far_beyond_the_limit_keep_equal_parts() {
     assert_eq!([false, true].map(|evicts| one.0.take_limit(evicts, true) / MIB), [0, 499]);
 }
 
+#[test]
+fn the_others_share_what_a_member_without_a_leader_leaves() {
+    let neighbours = Neighbours::default();
+    let (first, _second) = (member(&neighbours, false, 300), member(&neighbours, false, 300));
+    let mut stuck = member(&neighbours, false, 0);
+    (stuck.0.is_behind, stuck.0.is_cut_off) = (true, true);
+    stuck.0.tell(holding(700, 0), 0);
+    assert_eq!(first.0.limit(true) / MIB, 144);
+    assert_eq!(stuck.0.load().part_bytes, LIMIT);
+}
+
 /// A shard in [`Machine`]: what it holds without and with a TTL, and its limit.
 #[derive(Debug)]
 struct Shard {

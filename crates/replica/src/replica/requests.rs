@@ -219,11 +219,14 @@ impl Replica {
         on.take_smallest_limit(on.smallest_memory_bytes());
     }
 
-    /// With shards: tells it whether it may lack entries that were committed a while ago.
-    pub fn set_catching_up(&mut self, is_catching_up: bool) {
+    /// With shards: tells it whether it may lack entries that were committed a while ago, and
+    /// whether it has lost its leader for a while.
+    pub fn set_standing(&mut self, is_catching_up: bool, is_cut_off: bool) {
         let on = &mut self.local;
         let replays = on.group().is_none_or(|group| on.applied() < group.committed_at_start());
-        on.memory_share.iter_mut().for_each(|it| it.is_behind = is_catching_up || replays);
+        if let Some(share) = &mut on.memory_share {
+            (share.is_behind, share.is_cut_off) = (is_catching_up || replays, is_cut_off);
+        }
     }
 
     /// With shards: sets the loads of the machines of the other members. They count from the next

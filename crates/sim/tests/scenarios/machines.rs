@@ -121,6 +121,19 @@ fn keys_that_have_got_a_ttl_later_make_room_for_another_shard() {
 }
 
 #[test]
+fn many_small_keys_without_a_ttl_do_not_protect_the_large_ones_that_have_one() {
+    let mut sim = with_limits([1, 1, 1]);
+    assert_eq!(sim.ask(1, &["CONFIG", "SET", "maxmemory-policy", "volatile-lru"]).0, ok());
+    send(&mut sim, 1, (0..2000).map(|n| format!("SET {}small{n} 1", TAGS[0])));
+    let value = "x".repeat(100_000);
+    for (tag, n) in TAGS.into_iter().flat_map(|tag| (0..90).map(move |n| (tag, n))) {
+        assert_eq!(sim.ask(1, &["SET", &format!("{tag}{n}"), &value, "EX", "9999"]).0, ok());
+    }
+    sim.group = ShardId(2);
+    assert!(sim.status(1).keys() * VALUE_BYTES > LIMIT / 3, "{}", sim.status(1).keys());
+}
+
+#[test]
 fn nothing_is_evicted_for_the_old_data_of_a_machine_that_comes_back() {
     let mut sim = with_limits([1, 1, 1]);
     assert_eq!(sim.ask(1, &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]).0, ok());
