@@ -33,32 +33,37 @@ fn a_node_that_reads_its_data_back_lives_and_says_that_it_is_not_ready() {
         for n in 0..20 {
             cluster.tell(0, &["SET", &format!("k{n}"), &"v".repeat(10_000)]);
         }
-        cluster.kill(&[0]);
-        cluster.recipe_mut(0).wrapper = SLOWLY.map(str::to_owned).to_vec();
-        cluster.restart(0);
-        let addr = cluster.addr(0).to_owned();
-        let mut early =
-            until("the port is open", LONG, || connect(&addr).map_err(|error| error.to_string()));
-        let mut told = 0;
-        until("the node is ready", LONG, || {
-            let asked = Instant::now();
-            let live = http::get(&addr, "/livez").unwrap();
-            assert!(live.status == 200 && asked.elapsed() < PROBE, "{:?}", asked.elapsed());
-            let value = http::get(&addr, "/v1/kv/k0").unwrap();
-            let pong = command(&["PING"]).query::<String>(&mut early);
-            let ready = http::get(&addr, "/readyz").unwrap();
-            if ready.text().contains("reading its data back") {
-                // It was doing so all the time.
-                assert_eq!((value.status, ready.status), (503, 503));
-                assert!(value.text().contains("reading its data back"), "{}", value.text());
-                assert!(pong.unwrap_err().to_string().contains("reading its data back"));
-                told += 1;
-            }
-            if ready.status == 200 { Ok(()) } else { Err(ready.text()) }
-        });
-        assert!(told > 0, "nobody was told");
-        // Who came early is served now.
-        let length: usize = command(&["STRLEN", "k19"]).query(&mut early).unwrap();
-        assert_eq!(length, 10_000);
+        // On a busy machine, the data may be read before the first question.
+        assert!((0..5).any(|_| is_told_at_a_restart(&mut cluster)), "nobody was told");
     }
+}
+
+fn is_told_at_a_restart(cluster: &mut Cluster) -> bool {
+    cluster.kill(&[0]);
+    cluster.recipe_mut(0).wrapper = SLOWLY.map(str::to_owned).to_vec();
+    cluster.restart(0);
+    let addr = cluster.addr(0).to_owned();
+    let mut early =
+        until("the port is open", LONG, || connect(&addr).map_err(|error| error.to_string()));
+    let mut told = 0;
+    until("the node is ready", LONG, || {
+        let asked = Instant::now();
+        let live = http::get(&addr, "/livez").unwrap();
+        assert!(live.status == 200 && asked.elapsed() < PROBE, "{:?}", asked.elapsed());
+        let value = http::get(&addr, "/v1/kv/k0").unwrap();
+        let pong = command(&["PING"]).query::<String>(&mut early);
+        let ready = http::get(&addr, "/readyz").unwrap();
+        if ready.text().contains("reading its data back") {
+            // It was doing so all the time.
+            assert_eq!((value.status, ready.status), (503, 503));
+            assert!(value.text().contains("reading its data back"), "{}", value.text());
+            assert!(pong.unwrap_err().to_string().contains("reading its data back"));
+            told += 1;
+        }
+        if ready.status == 200 { Ok(()) } else { Err(ready.text()) }
+    });
+    // Who came early is served now.
+    let length: usize = command(&["STRLEN", "k19"]).query(&mut early).unwrap();
+    assert_eq!(length, 10_000);
+    told > 0
 }

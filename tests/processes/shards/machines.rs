@@ -237,7 +237,7 @@ fn one_shard_may_fill_the_memory_of_the_machine_and_all_together_no_more() {
 fn with_eviction_a_value_that_would_displace_its_whole_shard_is_refused_with_the_reason() {
     let cluster = alone(&["--shards", "4", "--max-memory", "40mb"]);
     cluster.tell(0, &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
-    cluster.tell(0, &["SET", "foo", &"x".repeat(20 << 20)]);
+    cluster.tell(0, &["SET", "bar", &"x".repeat(20 << 20)]);
     cluster.tell(0, &["SET", "{one}fits", &"x".repeat(6 << 20)]);
     let mut connection = crate::client::connect(cluster.addr(0)).unwrap();
     let large = crate::client::command(&["SET", "{one}large", &"x".repeat(24 << 20)]);
