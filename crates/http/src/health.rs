@@ -136,21 +136,19 @@ fn key_in(slots: &Slots) -> Vec<u8> {
 /// Whether this node is ready in all shards that count on its vote. It names the first in which it
 /// is not. A member that is being fetched or leaves does not matter: others answer for its shard.
 fn shards(status: &Status) -> Option<Check> {
-    let failure =
-        status.shards.iter().filter(|it| it.member.is_none() || !is_lost(status, it)).find_map(
-            |shard| {
-                let member = shard.member.as_deref();
-                let votes = member
-                    .is_some_and(|of| of.members.iter().any(|it| it.node == of.node && it.voter));
-                if !votes && !counts_on(status, shard) {
-                    return None;
-                }
-                let failed = member.into_iter().flat_map(checks).find(|check| !check.ok);
-                let lacks_vote = || (!votes).then(|| "this node has no vote yet".to_owned());
-                let why = failed.map(|check| check.detail).or_else(lacks_vote)?;
-                Some(format!("shard {}: {why}", shard.shard))
-            },
-        );
+    let mut all = status.shards.iter().filter(|it| it.member.is_none() || !is_lost(status, it));
+    let failure = all.find_map(|shard| {
+        let member = shard.member.as_deref();
+        let votes =
+            member.is_some_and(|of| of.members.iter().any(|it| it.node == of.node && it.voter));
+        if !votes && !counts_on(status, shard) {
+            return None;
+        }
+        let failed = member.into_iter().flat_map(checks).find(|check| !check.ok);
+        let lacks_vote = || (!votes).then(|| "this node has no vote yet".to_owned());
+        let why = failed.map(|check| check.detail).or_else(lacks_vote)?;
+        Some(format!("shard {}: {why}", shard.shard))
+    });
     let (count, ok) = (status.shards.len(), failure.is_none());
     let detail = failure.unwrap_or_else(|| format!("all {count} are ready"));
     (count > 0 && !status.loading).then_some(Check { name: "shards", ok, detail })

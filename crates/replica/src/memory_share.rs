@@ -236,7 +236,8 @@ impl MemoryShare {
         self.memory.others()
     }
 
-    /// That of its own machine. While it is behind, a neighbour may still be cut off with old data.
+    /// That of its own machine. A member that is behind tells no part, because a neighbour may
+    /// still claim old data.
     pub(crate) fn load(&self) -> MachineLoad {
         let part_bytes = if self.is_recent() { self.part() } else { self.machine_bytes };
         MachineLoad { part_bytes, ..self.load_without_eviction() }

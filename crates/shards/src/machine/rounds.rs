@@ -42,7 +42,7 @@ pub(super) struct Rounds {
     told: (u64, Vec<u64>, Vec<(ShardId, u64)>),
     /// When it has last reported, and what of that can't wait.
     reported: (Mono, Vec<u64>),
-    /// Since when the root reaches each machine, and that has lost no lead.
+    /// Since when each machine has been reachable, and has lost no lead.
     reachable: BTreeMap<String, Mono>,
     /// The last known leader of each shard.
     leaders: BTreeMap<ShardId, String>,
