@@ -178,6 +178,18 @@ fn same(words: &[Vec<u8>], ours: &Reply, theirs: &Reply, reference: Reference) -
     }
 }
 
+/// True for a command that Valkey may answer otherwise than Redis, and so is not asked.
+fn valkey_differs(words: &[Vec<u8>]) -> bool {
+    // Valkey takes no hexadecimal numbers.
+    let is_hexadecimal = words.iter().any(|word| word.ends_with(b"0x10"));
+    // A negative offset selects nothing, but in a large sorted set Valkey counts it from the end:
+    // https://github.com/valkey-io/valkey/pull/4637
+    let has_negative_offset =
+        [&b"ZRANGE"[..], b"ZREVRANGE"].iter().any(|it| words[0].starts_with(it))
+            && words.windows(2).any(|pair| pair[0] == b"LIMIT" && pair[1].starts_with(b"-"));
+    is_hexadecimal || has_negative_offset
+}
+
 /// Chance's next command: `k` is a key, `v` a value, `n` a number, `t` a time to live in seconds
 /// that none outlives, `m` the same in milliseconds, `j` the place of a bit and `g` the type of a
 /// field of bits, `lon` and `lat` a place on the earth; a slash separates choices, and `?` in
@@ -580,10 +592,7 @@ fn play(seed: u64, (commands, test): (&[&str], &str), ours: &str, server: &Serve
     assert_eq!(ours.ask(&flush), theirs.ask(&flush));
     let mut said: Vec<String> = Vec::new();
     for commands in (0..ROUND).flat_map(|_| drawn(&mut random, commands)) {
-        // Valkey takes no hexadecimal numbers.
-        if reference == Reference::Valkey
-            && commands.iter().flatten().any(|it| it.ends_with(b"0x10"))
-        {
+        if reference == Reference::Valkey && commands.iter().any(|it| valkey_differs(it)) {
             continue;
         }
         let (one, two) = (ask(ours, &commands), ask(theirs, &commands));
@@ -602,20 +611,21 @@ fn play(seed: u64, (commands, test): (&[&str], &str), ours: &str, server: &Serve
             |it: &String| it.contains("expired ") || (may_fail && it.contains(":setbit "));
         heard_one.retain(|event| !differs(event));
         heard_two.retain(|event| !differs(event));
-        // A transaction with SORT is tried like a script: its writes that change nothing are not
-        // logged, and so have no events.
-        let is_tried = commands.len() > 1 && commands.iter().any(|words| words[0] == b"SORT");
+        // A transaction with SORT or SORT_RO is tried like a script: its writes that change nothing
+        // are not logged, and so have no events.
+        let is_tried = commands.len() > 1 && commands.iter().any(|it| it[0].starts_with(b"SORT"));
         let mut of_theirs = heard_two.iter();
         let hears_same = heard_one == heard_two
             || (is_tried && heard_one.iter().all(|event| of_theirs.any(|it| it == event)));
         let (one, two) = ((one, heard_one), (two, heard_two));
+        // The seed comes first, because CI's summary keeps only the start of the first line.
         assert!(
             is_same && hears_same,
-            "{}: Quorate says {one:?}, {reference:?} {two:?}\nbefore:\n{}\nagain: {} {SECONDS}=1 cargo test -p \
-             quorate --test processes {test}",
+            "{} {SECONDS}=1 cargo test -p quorate --test processes {test}: {}: Quorate says \
+             {one:?}, {reference:?} {two:?}\nbefore:\n{}",
+            seed::assignment(seed),
             said[said.len() - 1],
             said.iter().rev().take(12).rev().cloned().collect::<Vec<_>>().join("\n"),
-            seed::assignment(seed)
         );
     }
 }
