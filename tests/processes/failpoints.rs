@@ -87,7 +87,10 @@ fn walk_through(mut walk: Walk, scenarios: &[Scenario], elsewhere: &[&str]) -> M
                 end = scenario.play(&mut walk, Some(&point));
             }
         }
-        assert_eq!(end, End::Died, "{scenario:?} no longer passes {point:?}");
+        if end == End::Survived {
+            // On a busy machine, work in the background ends long after the scenario that began it.
+            walk.wait_for(&format!("{scenario:?} passes {point:?}"), |_| Err("it lives".into()));
+        }
         walk.come_back();
         if matches!(scenario, Scenario::Joining | Scenario::Damage) {
             assert_eq!(wait_for_the_vote(&mut walk), End::Survived);

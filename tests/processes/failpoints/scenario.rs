@@ -185,7 +185,12 @@ pub(super) fn left_behind(walk: &mut Walk) -> End {
     walk.cluster.kill(&[walk.victim]);
     leave_behind(&walk.cluster);
     walk.cluster.restart(walk.victim);
-    survived(walk, &[Walk::wait_until_it_serves, |walk| walk.write_some(3)])
+    survived(
+        walk,
+        &[Walk::wait_until_it_serves, Walk::wait_for_the_old_state_to_go, |walk| {
+            walk.write_some(3)
+        }],
+    )
 }
 
 pub(super) fn damage(walk: &mut Walk) -> End {

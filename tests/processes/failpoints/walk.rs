@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::PathBuf;
 
@@ -221,6 +222,17 @@ impl Walk {
         self.wait_for("a snapshot is made", move |cluster| {
             let index = cluster.status(victim)?.number("/snapshot/index");
             if index > began_at { Ok(()) } else { Err(format!("{index}, not after {began_at}")) }
+        })
+    }
+
+    /// A disk engine removes in the background the state that a snapshot has replaced.
+    pub(super) fn wait_for_the_old_state_to_go(&mut self) -> End {
+        let dir = self.cluster.recipe(self.victim).data_dir.join("engine");
+        self.wait_for("the old state is removed", |_| {
+            // The memory engine has no such directory.
+            let names = fs::read_dir(&dir).into_iter().flatten().map(|it| it.unwrap().file_name());
+            let states = Vec::from_iter(names.filter(|it| it.as_bytes().starts_with(b"state-")));
+            if states.len() <= 1 { Ok(()) } else { Err(format!("{states:?}")) }
         })
     }
 
