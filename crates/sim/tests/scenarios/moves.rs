@@ -192,6 +192,33 @@ fn repeat(sim: &mut Sim, number: usize, words: &[&str]) -> Rc<Cell<i64>> {
     replies
 }
 
+#[test]
+fn a_wait_for_one_replica_is_not_held_up_by_a_member_that_leaves_its_machine() {
+    let mut sim = placed(1, &[4, 5, 6], |_, _| ());
+    let longest = [1, 2, 3].map(|number| {
+        let addr = sim.cluster.addresses()[number - 1].clone();
+        let longest = Rc::new(Cell::new(None::<Duration>));
+        let (client, noted) = (sim.world.add_host("a careful client"), Rc::clone(&longest));
+        sim.world.start(client, move |env| -> Task {
+            Box::pin(async move {
+                let mut connection = Connection::open(&env, &addr).await;
+                for tag in tags(SHARDS).iter().cycle() {
+                    assert_eq!(connection.ask(&["SET", tag, "v"]).await, Some(ok()));
+                    let began = env.clock.now();
+                    let reply = connection.ask(&["WAIT", "1", "0"]).await;
+                    assert!(matches!(reply, Some(Frame::Int(1..))), "{reply:?}");
+                    noted.set(noted.get().max(Some(env.clock.now().since(began))));
+                }
+            })
+        });
+        longest
+    });
+    assert_eq!(balance(&mut sim, "BALANCE"), 6);
+    until(&mut sim, "they have moved", |sim| (1..=3).all(|it| directories(sim, it).len() == 2));
+    let longest = longest.map(|it| it.get().unwrap());
+    assert!(longest.iter().all(|it| *it < Duration::from_millis(200)), "{longest:?}");
+}
+
 /// Removes n4 under its clients. They must get the replies to all that it has executed.
 fn remove_under_clients(mut sim: Sim) {
     let clients = Vec::from_iter(tags(SHARDS).into_iter().map(|tag| {
