@@ -255,6 +255,7 @@ impl Sim {
                 }
             }
         }
+        assert!(!self.world.is_exhausted(), "too many steps; a long test calls `forget_steps`");
     }
 
     /// Lets time pass until `done` is true.
