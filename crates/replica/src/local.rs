@@ -28,7 +28,7 @@ use crate::lanes::Lanes;
 use crate::links::{COMMITTED_FORMAT, Links};
 use crate::listeners::Listeners;
 use crate::members::Members;
-use crate::memory_share::{Holding, Level, MachineLoad, MemoryShare, Neighbours};
+use crate::memory_share::{Data, Level, MachineLoad, MemoryShare, Neighbours};
 use crate::observer::Observer;
 use crate::session::{Pipeline, Waiter};
 use crate::settings::Settings;
@@ -540,15 +540,10 @@ impl Local {
     fn share_memory(&mut self) {
         let (is_leading, keyspace) = (self.is_leading(), self.machine.keyspace());
         let Some(share) = &mut self.memory_share else { return };
-        let (used_bytes, policy) = (keyspace.used_bytes(), keyspace.eviction_policy());
-        let can_evict = keyspace.can_evict();
-        let kept_bytes = share.spared(keyspace.spared_bytes(), can_evict);
-        let holding = if share.is_root() && !can_evict {
-            Holding { used_bytes, kept_bytes: keyspace.own_bytes(), evicts: false }
-        } else {
-            Holding { used_bytes, kept_bytes, evicts: true }
-        };
-        share.tell(holding, keyspace.engine().stats().memory_bytes);
+        let (used_bytes, own_bytes) = (keyspace.used_bytes(), keyspace.own_bytes());
+        let (can_evict, policy) = (keyspace.can_evict(), keyspace.eviction_policy());
+        let data = Data { used_bytes, own_bytes, can_evict, is_volatile: policy.is_volatile() };
+        share.tell(data, keyspace.engine().stats().memory_bytes);
         let (evicts, whole) = (policy.evicts(), reserve(share.smallest_bytes));
         self.memory_limit = share.take_limit(evicts, is_leading);
         // One shard may have most data, and then its snapshot holds most of the evicted values.

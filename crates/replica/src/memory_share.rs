@@ -9,10 +9,12 @@ mod parts;
 #[cfg(test)]
 mod tests;
 
-use quorate_consensus::Share;
+use std::time::Duration;
 
-pub(crate) use self::parts::Holding;
-use self::parts::{Claims, Part};
+use quorate_consensus::Share;
+use quorate_env::Mono;
+
+use self::parts::{Claims, Holding, Part};
 use crate::line::Line;
 use crate::local::reserve;
 use crate::scale::{SharedLoad, SharedScale};
@@ -27,6 +29,23 @@ const EQUAL_PART: u64 = 4;
 /// by this, unless that is only a few bytes. So reports get more frequent as a machine fills.
 const TOLD_PART: u64 = 16;
 const TOLD_BYTES_MIN: u64 = 16 * 1024;
+/// What a member can't evict is known only while it has no key to evict. That counts for at most
+/// so long: the data may shrink or get a TTL, and a member that keeps them would never find out.
+const KEPT_LIFETIME: Duration = Duration::from_secs(2);
+/// The members of a machine that starts or comes back find their leaders one by one. For so long,
+/// the first ones make no room for the old data of the others.
+const RETURN_TIME: Duration = Duration::from_secs(30);
+
+/// How far a member's data are those of its shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Standing {
+    /// It is up to date.
+    Recent,
+    /// It replays or catches up. Its data may be long gone, so no key is evicted for them.
+    Behind,
+    /// It has had no leader for a while, and so can't evict.
+    CutOff,
+}
 
 /// What the members of a process count together. Each gets a clone.
 #[derive(Clone, Debug, Default)]
@@ -101,6 +120,17 @@ impl MachineLoad {
     }
 }
 
+/// What a member's keyspace has.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Data {
+    /// With foreign keys, and without them.
+    pub(crate) used_bytes: u64,
+    pub(crate) own_bytes: u64,
+    pub(crate) can_evict: bool,
+    /// True with a policy that spares the keys without a TTL.
+    pub(crate) is_volatile: bool,
+}
+
 /// The data that a limit applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Level {
@@ -126,6 +156,8 @@ pub(crate) struct MemoryShare {
     part: Part,
     /// Its last limit, while it leads and evicts.
     granted_bytes: Option<u64>,
+    /// With the disk engine: the size by which it evicts, which is that on the other members.
+    pub(crate) told_bytes: u64,
     is_root: bool,
     memory: SharedLoad,
     files: SharedLoad,
@@ -136,12 +168,14 @@ pub(crate) struct MemoryShare {
     /// The most that has come of one, until the member has caught up. A snapshot that had no room
     /// is sent again, and the others must go on evicting meanwhile.
     fetched_bytes: u64,
-    /// Its data may be long gone, as after a restart. No key must be evicted for those.
-    pub(crate) is_behind: bool,
-    /// It has lost its leader for a while, and so can't evict.
-    pub(crate) is_cut_off: bool,
-    /// What its data took when it last had no key to evict.
-    spared_bytes: u64,
+    standing: Standing,
+    /// When it first was up to date, after its start or after it was cut off.
+    returned_at: Option<Mono>,
+    /// False if it has no key to evict.
+    can_evict: bool,
+    /// What its data took when it last had none, and when that is forgotten.
+    kept_bytes: u64,
+    kept_until: Option<Mono>,
     /// The limit of its machine, and the smallest one of all machines of its group.
     pub(crate) machine_bytes: u64,
     pub(crate) smallest_bytes: u64,
@@ -157,6 +191,7 @@ impl MemoryShare {
             data: neighbours.data.put(0),
             part: neighbours.claims.join(),
             granted_bytes: None,
+            told_bytes: 0,
             is_root,
             memory: neighbours.memory.put(0),
             files: neighbours.files.put(0),
@@ -164,9 +199,11 @@ impl MemoryShare {
             volume_bytes: None,
             arriving_bytes: 0,
             fetched_bytes: 0,
-            is_behind: true,
-            is_cut_off: false,
-            spared_bytes: 0,
+            standing: Standing::Behind,
+            returned_at: None,
+            can_evict: false,
+            kept_bytes: 0,
+            kept_until: None,
             machine_bytes: limit_bytes,
             smallest_bytes: limit_bytes,
             fullest: MachineLoad::unknown(u64::MAX),
@@ -178,33 +215,45 @@ impl MemoryShare {
         self.is_root
     }
 
+    /// On each tick, before [`MemoryShare::tell`].
+    pub(crate) fn on_tick(&mut self, now: Mono, standing: Standing) {
+        self.standing = standing;
+        self.returned_at = match standing {
+            Standing::Recent => self.returned_at.or(Some(now)),
+            Standing::Behind => self.returned_at,
+            Standing::CutOff => None,
+        };
+        self.part.heeds_cut_off = self.returned_at.is_some_and(|at| now.since(at) >= RETURN_TIME);
+        if self.kept_until.is_none_or(|until| now >= until) {
+            (self.kept_bytes, self.kept_until) = (0, Some(now + KEPT_LIFETIME));
+        }
+    }
+
     /// Tells the neighbours what this member's data take, and what its engine takes.
-    pub(crate) fn tell(&mut self, holding: Holding, memory_bytes: u64) {
+    pub(crate) fn tell(&mut self, data: Data, memory_bytes: u64) {
         // The snapshot becomes the state before the next tick says that it has arrived.
-        let used_bytes = holding.used_bytes.max(self.arriving_bytes);
+        let used_bytes = data.used_bytes.max(self.arriving_bytes);
         self.data.set(used_bytes);
         self.memory.set(memory_bytes);
+        let is_behind = self.standing != Standing::Recent;
         self.fetched_bytes =
-            if self.is_behind { self.fetched_bytes.max(self.arriving_bytes) } else { 0 };
-        let kept_bytes = if self.is_cut_off { holding.used_bytes } else { holding.kept_bytes };
+            if is_behind { self.fetched_bytes.max(self.arriving_bytes) } else { 0 };
+        self.can_evict = data.can_evict;
+        self.kept_bytes = match data {
+            Data { is_volatile: false, .. } => 0,
+            Data { can_evict: false, .. } => data.own_bytes,
+            _ => data.own_bytes.min(self.kept_bytes),
+        };
+        let is_cut_off = self.standing == Standing::CutOff && self.fetched_bytes == 0;
+        let evicts = data.can_evict || !self.is_root;
+        let kept_bytes = if evicts && !is_cut_off { self.kept_bytes } else { data.own_bytes };
         let used_bytes = used_bytes.max(self.fetched_bytes);
-        let holding = Holding { used_bytes, kept_bytes, ..holding };
-        let counts = self.is_recent() || self.is_cut_off;
-        self.part.tell(holding, counts, self.machine_bytes, self.members());
+        let holding = Holding { used_bytes, kept_bytes, evicts, is_cut_off };
+        self.part.tell(holding, self.is_recent() || is_cut_off, self.machine_bytes, self.members());
     }
 
     fn is_recent(&self) -> bool {
-        !self.is_behind || self.fetched_bytes > 0
-    }
-
-    /// What its policy spares, from an `estimate` that is exact unless it `can_evict`. With many
-    /// small keys without a TTL, that is far too high. The last exact size is too high after keys
-    /// have got a TTL. So the lower one counts.
-    pub(crate) fn spared(&mut self, estimate: u64, can_evict: bool) -> u64 {
-        if !can_evict {
-            self.spared_bytes = estimate;
-        }
-        estimate.min(self.spared_bytes)
+        self.standing == Standing::Recent || self.fetched_bytes > 0
     }
 
     /// Takes the loads of the other machines of its group.
@@ -264,10 +313,13 @@ impl MemoryShare {
 
     /// The most that this member's data may take now.
     pub(crate) fn limit(&self, evicts: bool) -> u64 {
-        if evicts {
-            return self.part().min(self.fullest.part_bytes);
+        if !evicts {
+            return u64::try_from(self.fullest().room(false)).unwrap_or(0).max(1);
         }
-        u64::try_from(self.fullest().room(false)).unwrap_or(0).max(1)
+        // The other machines learn a tick later that a shard has no key left to evict. Meanwhile
+        // their parts would refuse its writes. Their free memory still holds it back.
+        let is_told = self.can_evict || self.is_root;
+        self.part().min(if is_told { self.fullest.part_bytes } else { u64::MAX })
     }
 
     /// With eviction: the most that this member's data may take on its machine.
@@ -285,7 +337,8 @@ impl MemoryShare {
         }
         let room = fullest.room(false) + i128::from(reserve(limit_bytes) / 2);
         let room = u64::try_from(room).unwrap_or(0);
-        let granted = self.part.granted(before, room, limit_bytes, shards + 1);
+        let held = self.data.bytes().max(self.told_bytes);
+        let granted = parts::granted(before, held, room, limit_bytes, shards + 1);
         *self.granted_bytes.insert(limit.min(granted))
     }
 

@@ -35,19 +35,6 @@ impl Keyspace {
             && self.store.system.databases.get().rows().any(|(_, row)| eviction.candidates(row) > 0)
     }
 
-    /// Estimates the memory of the keys that a `volatile-` policy spares, by their number. It is
-    /// exact when no other key is left, and 0 with any other policy.
-    pub fn spared_bytes(&self) -> u64 {
-        if !self.eviction_policy().is_volatile() {
-            return 0;
-        }
-        let rows = self.store.system.databases.get().rows();
-        let (keys, expiring) =
-            rows.fold((0, 0), |sum, (_, row)| (sum.0 + row.keys, sum.1 + row.expiring));
-        let spared = u128::from(self.own_bytes()) * u128::from(keys.saturating_sub(expiring));
-        u64::try_from(spared / u128::from(keys.max(1))).unwrap_or(u64::MAX)
-    }
-
     /// How keys are used, if the policy needs to know.
     pub fn usage(&self) -> Option<&Arc<Usage>> {
         self.store.system.eviction.usage.as_ref()

@@ -70,8 +70,8 @@ impl Driver {
             tracking.keep_to(share, local.is_shard());
         }
         let isolation = &health.isolation;
-        let is_cut_off = isolation.is_cut_off() && isolation.last_leader().is_some();
-        replica.set_standing(isolation.catching_up.has(replica, replica.node()), is_cut_off);
+        let is_catching_up = isolation.catching_up.has(replica, replica.node());
+        replica.set_standing(is_catching_up, isolation.is_cut_off());
         health.gossip.follow_loads(local, replica);
     }
 }

@@ -19,13 +19,15 @@ const STEPS: u64 = 64;
 
 /// What a member holds.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Holding {
+pub(super) struct Holding {
     /// With foreign keys, and with a snapshot that arrives.
-    pub(crate) used_bytes: u64,
+    pub(super) used_bytes: u64,
     /// What eviction can't free of its own keys.
-    pub(crate) kept_bytes: u64,
+    pub(super) kept_bytes: u64,
     /// False for a root that has no key to evict.
-    pub(crate) evicts: bool,
+    pub(super) evicts: bool,
+    /// It has no leader.
+    pub(super) is_cut_off: bool,
 }
 
 /// What a member asks of its machine, in bytes.
@@ -37,18 +39,19 @@ struct Claim {
     least: u64,
     /// What it gets if there is room: all that it holds, and room to grow.
     most: u64,
+    is_cut_off: bool,
 }
 
 impl Holding {
     /// What it asks of a machine that has `limit` for so many `members`.
     fn claim(self, limit: u64, members: u64) -> Claim {
-        let Self { used_bytes: used, kept_bytes: kept, evicts } = self;
+        let Self { used_bytes: used, kept_bytes: kept, evicts, is_cut_off } = self;
         if !evicts {
             let least = kept + limit.saturating_sub(kept) / ROOT_GROWTH_PART;
-            return Claim { kept, least, most: least };
+            return Claim { kept, least, most: least, is_cut_off };
         }
-        let growth = limit / members / GROWTH_PART;
-        Claim { kept, least: kept + growth, most: used + used / SLACK_PART + growth }
+        let least = kept + limit / members / GROWTH_PART;
+        Claim { kept, least, most: with_room_to_grow(used, limit, members), is_cut_off }
     }
 }
 
@@ -65,7 +68,7 @@ impl Claims {
         let mut all = self.lock();
         let number = all.last_key_value().map_or(0, |(last, _)| last + 1);
         all.insert(number, Claim::default());
-        Part { claims: self.clone(), number, own: Holding::default() }
+        Part { claims: self.clone(), number, own: Holding::default(), heeds_cut_off: false }
     }
 }
 
@@ -75,6 +78,8 @@ pub(super) struct Part {
     claims: Claims,
     number: u64,
     own: Holding,
+    /// True if it makes room for members that have no leader.
+    pub(super) heeds_cut_off: bool,
 }
 
 impl Part {
@@ -91,7 +96,10 @@ impl Part {
             return limit;
         }
         let (all, step) = (self.claims.lock(), step(limit, members));
-        let others = || all.iter().filter(|(it, _)| **it != self.number).map(|(_, claim)| claim);
+        let others = || {
+            let others = all.iter().filter(|(it, _)| **it != self.number).map(|(_, claim)| claim);
+            others.filter(|claim| self.heeds_cut_off || !claim.is_cut_off)
+        };
         let fits = |size: u64| {
             let taken = others().map(|it| size.min(it.most).max(it.least));
             taken.fold(size, u64::saturating_add) <= limit
@@ -106,14 +114,19 @@ impl Part {
         let least = self.own.claim(limit, members).least;
         (low * step).max(least - least % step).min(left).max(1)
     }
+}
 
-    /// The most that a leader may fill now, if that was `before`, and its fullest machine has
-    /// `room` for it. It can write faster than the others evict, so it grows only into memory that
-    /// is free. But it gives nothing up for them: each shard would evict as much as all must.
-    pub(super) fn granted(&self, before: u64, room: u64, limit: u64, members: u64) -> u64 {
-        let granted = before.min(self.own.claim(limit, members).most).max(room);
-        (granted - granted % step(limit, members)).max(1)
-    }
+/// The most that a leader may fill now, if that was `before`, it holds `held`, and its fullest
+/// machine has `room` for it. It can write faster than the others evict, so it grows only into
+/// memory that is free. But it gives nothing up for them: each shard would evict as much as all
+/// must.
+pub(super) fn granted(before: u64, held: u64, room: u64, limit: u64, members: u64) -> u64 {
+    let granted = before.min(with_room_to_grow(held, limit, members)).max(room);
+    (granted - granted % step(limit, members)).max(1)
+}
+
+fn with_room_to_grow(used: u64, limit: u64, members: u64) -> u64 {
+    used + used / SLACK_PART + limit / members / GROWTH_PART
 }
 
 fn step(limit: u64, members: u64) -> u64 {

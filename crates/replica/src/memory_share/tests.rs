@@ -9,17 +9,21 @@ use super::*;
 const MIB: u64 = 1 << 20;
 const LIMIT: u64 = 1000 * MIB;
 
-/// What a shard has that holds `held` MiB, and can't evict `kept` of them.
-fn holding(held: u64, kept: u64) -> Holding {
-    Holding { used_bytes: held * MIB, kept_bytes: kept * MIB, evicts: true }
+/// So many MiB under a `volatile` policy.
+fn data(held: u64, can_evict: bool) -> Data {
+    Data { used_bytes: held * MIB, own_bytes: held * MIB, can_evict, is_volatile: true }
+}
+
+fn at(seconds: u64) -> Mono {
+    Mono::default() + Duration::from_secs(seconds)
 }
 
 /// A member of `neighbours` that holds `held` MiB, and has keys to evict unless it is the root.
 fn member(neighbours: &Neighbours, is_root: bool, held: u64) -> (MemoryShare, Option<SharedLoad>) {
     let counted = (!is_root).then(|| neighbours.count_member());
     let mut member = MemoryShare::new(neighbours.clone(), is_root, LIMIT);
-    member.is_behind = false;
-    member.tell(Holding { evicts: !is_root, ..holding(held, if is_root { held } else { 0 }) }, 0);
+    member.on_tick(at(0), Standing::Recent);
+    member.tell(data(held, !is_root), 0);
     member.tell_files(0, LIMIT);
     (member, counted)
 }
@@ -48,7 +52,7 @@ fn a_first_snapshot_counts_once_when_it_has_become_the_state() {
     let (mut learner, _counted) = member(&neighbours, false, 0);
     learner.arriving_bytes = 390 * MIB;
     for (held, left) in [(0, 610), (400, 600)] {
-        learner.tell(holding(held, 0), 0);
+        learner.tell(data(held, true), 0);
         assert_eq!(parent.limit(false) / MIB, left);
     }
 }
@@ -66,7 +70,8 @@ fn with_eviction_a_member_grows_only_into_what_the_others_can_give_up() {
     let neighbours = Neighbours::default();
     let (root, mut shard) = (member(&neighbours, true, 100), member(&neighbours, false, 900));
     for (kept, expected) in [(900, 100), (890, 110), (0, 125)] {
-        shard.0.tell(holding(900, kept), 0);
+        shard.0.tell(data(kept, false), 0);
+        shard.0.tell(data(900, true), 0);
         assert_eq!(root.0.limit(true) / MIB, expected);
     }
 }
@@ -74,13 +79,13 @@ fn with_eviction_a_member_grows_only_into_what_the_others_can_give_up() {
 #[test]
 fn a_root_that_has_the_keys_evicts_only_what_the_learner_beside_it_needs() {
     let neighbours = Neighbours::default();
-    let (mut root, _) = member(&neighbours, true, 990);
-    root.tell(holding(990, 0), 0);
+    let (mut root, _) = member(&neighbours, true, 0);
+    root.tell(data(990, true), 0);
     assert_eq!(root.limit(true) / MIB, 1000);
     let (child, _counted) = member(&neighbours, false, 500);
     assert_eq!([root.limit(true) / MIB, child.limit(true) / MIB], [500; 2]);
     // After the split its keys are foreign.
-    root.tell(Holding { evicts: false, ..holding(500, 0) }, 0);
+    root.tell(Data { own_bytes: 0, ..data(500, false) }, 0);
     assert_eq!(child.limit(true) / MIB, 968);
 }
 
@@ -88,10 +93,10 @@ fn a_root_that_has_the_keys_evicts_only_what_the_learner_beside_it_needs() {
 fn room_is_made_for_a_new_member_until_it_has_arrived_but_not_for_one_that_replays() {
     let neighbours = Neighbours::default();
     let (stays, mut other) = (member(&neighbours, false, 800), member(&neighbours, false, 0));
-    other.0.is_behind = true;
+    other.0.on_tick(at(0), Standing::Behind);
     for (held, arriving, expected) in [(800, 0, 999), (0, 300, 682), (0, 0, 682)] {
         other.0.arriving_bytes = arriving * MIB;
-        other.0.tell(holding(held, 0), 0);
+        other.0.tell(data(held, true), 0);
         assert_eq!(stays.0.limit(true) / MIB, expected);
     }
 }
@@ -99,10 +104,13 @@ fn room_is_made_for_a_new_member_until_it_has_arrived_but_not_for_one_that_repla
 #[test]
 fn a_leader_with_the_disk_engine_grows_only_into_what_is_free_on_the_other_machines() {
     let mut leader = MemoryShare::new(Neighbours::default(), false, u64::MAX);
-    leader.tell(holding(0, 0), 0);
+    leader.tell(data(0, true), 0);
     let (limit_bytes, others_bytes, part_bytes) = (LIMIT, 950 * MIB, 480 * MIB);
     leader.hear([MachineLoad { limit_bytes, others_bytes, part_bytes, shards: 2 }].into_iter());
     assert_eq!(leader.take_limit(true, true) / MIB, 109);
+    // It gives up nothing of what the shard takes there, although its own size says less.
+    (leader.granted_bytes, leader.told_bytes) = (Some(LIMIT), 300 * MIB);
+    assert_eq!(leader.take_limit(true, true) / MIB, 312);
 }
 
 #[test]
@@ -113,14 +121,49 @@ fn shards_that_begin_to_evict_far_beyond_the_limit_keep_equal_parts() {
 }
 
 #[test]
-fn the_others_share_what_a_member_without_a_leader_leaves() {
+fn what_a_shard_could_not_evict_is_forgotten_unless_it_is_seen_again() {
     let neighbours = Neighbours::default();
-    let (first, _second) = (member(&neighbours, false, 300), member(&neighbours, false, 300));
+    let (other, mut large) = (member(&neighbours, false, 100), member(&neighbours, false, 0));
+    for (seconds, can_evict, left) in
+        [(0, false, 88), (1, true, 88), (2, true, 499), (9, false, 88)]
+    {
+        large.0.on_tick(at(seconds), Standing::Recent);
+        large.0.tell(data(900, can_evict), 0);
+        assert_eq!(other.0.limit(true) / MIB, left, "after {seconds} s");
+    }
+    large.0.tell(Data { is_volatile: false, ..data(900, false) }, 0);
+    assert_eq!(other.0.limit(true) / MIB, 499, "a policy that comes next may evict all");
+}
+
+#[test]
+fn a_leader_that_has_nothing_left_to_evict_does_not_wait_until_the_others_know_that() {
+    let (mut leader, _counted) = member(&Neighbours::default(), false, 700);
+    let (limit_bytes, others_bytes, part_bytes) = (LIMIT, 290 * MIB, 500 * MIB);
+    leader.hear([MachineLoad { limit_bytes, others_bytes, part_bytes, shards: 2 }].into_iter());
+    assert_eq!(leader.take_limit(true, true) / MIB, 500);
+    leader.tell(data(700, false), 0);
+    assert_eq!(leader.take_limit(true, true) / MIB, 770);
+}
+
+#[test]
+fn the_others_share_what_a_member_without_a_leader_leaves_but_not_when_they_have_just_returned() {
+    let neighbours = Neighbours::default();
+    let (mut first, _second) = (member(&neighbours, false, 300), member(&neighbours, false, 300));
     let mut stuck = member(&neighbours, false, 0);
-    (stuck.0.is_behind, stuck.0.is_cut_off) = (true, true);
-    stuck.0.tell(holding(700, 0), 0);
-    assert_eq!(first.0.limit(true) / MIB, 144);
+    stuck.0.on_tick(at(0), Standing::CutOff);
+    stuck.0.tell(data(700, true), 0);
     assert_eq!(stuck.0.load().part_bytes, LIMIT);
+    let (recent, cut_off) = (Standing::Recent, Standing::CutOff);
+    for (seconds, standing, part) in [
+        (29, recent, 683),
+        (30, recent, 144),
+        (40, cut_off, 683),
+        (99, recent, 683),
+        (129, recent, 144),
+    ] {
+        first.0.on_tick(at(seconds), standing);
+        assert_eq!(first.0.limit(true) / MIB, part, "after {seconds} s");
+    }
 }
 
 /// A shard in [`Machine`]: what it holds without and with a TTL, and its limit.
@@ -140,8 +183,8 @@ impl Shard {
 
     /// What it does after each entry and at each tick.
     fn look(&mut self) {
-        let (used_bytes, kept_bytes) = (self.held(), self.lasting);
-        self.share.tell(Holding { used_bytes, kept_bytes, evicts: true }, 0);
+        let (used_bytes, own_bytes) = (self.held(), self.held());
+        self.share.tell(Data { used_bytes, own_bytes, ..data(0, self.cached > 0) }, 0);
         self.limit = self.share.take_limit(true, true);
     }
 }

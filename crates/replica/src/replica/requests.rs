@@ -14,7 +14,7 @@ use quorate_env::Mono;
 use super::Replica;
 use crate::effects::Stop;
 use crate::links::Transport;
-use crate::memory_share::{MachineLoad, MemoryShare, Neighbours};
+use crate::memory_share::{MachineLoad, MemoryShare, Neighbours, Standing};
 use crate::observer::Observer;
 use crate::session::{Owned, Pipeline};
 use crate::snapshots::disk_share::Measured;
@@ -219,13 +219,20 @@ impl Replica {
         on.take_smallest_limit(on.smallest_memory_bytes());
     }
 
-    /// With shards: tells it whether it may lack entries that were committed a while ago, and
-    /// whether it has lost its leader for a while.
+    /// With shards, on each tick: tells it whether it may lack entries that were committed a while
+    /// ago, and whether it has had no leader for a while.
     pub fn set_standing(&mut self, is_catching_up: bool, is_cut_off: bool) {
         let on = &mut self.local;
         let replays = on.group().is_none_or(|group| on.applied() < group.committed_at_start());
+        let standing = match (replays, is_cut_off, is_catching_up) {
+            (false, true, _) => Standing::CutOff,
+            (false, false, false) => Standing::Recent,
+            _ => Standing::Behind,
+        };
+        let (now, told_bytes) = (on.now(), self.eviction.told_bytes(on));
         if let Some(share) = &mut on.memory_share {
-            (share.is_behind, share.is_cut_off) = (is_catching_up || replays, is_cut_off);
+            share.told_bytes = told_bytes;
+            share.on_tick(now, standing);
         }
     }
 

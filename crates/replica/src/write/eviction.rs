@@ -116,6 +116,11 @@ impl Eviction {
         Some(self.is_behind(on, writes, bytes) && (work.grows || work.scripts > 0))
     }
 
+    /// With the disk engine: the size that a member with the data in memory has told last.
+    pub(crate) fn told_bytes(&self, on: &Local) -> u64 {
+        self.told.filter(|_| on.keyspace().may_be_cold()).map_or(0, |told| told.bytes)
+    }
+
     pub(crate) fn has_victims(&self) -> bool {
         matches!(self.step, EvictionStep::Chosen(_))
     }

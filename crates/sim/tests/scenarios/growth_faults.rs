@@ -62,7 +62,7 @@ fn lost_keys(sim: &mut Sim) -> usize {
 /// Starts the machines that end, until there are so many shards and nothing is left to do. The
 /// leads may be uneven.
 #[track_caller]
-fn comes_to_rest_with(sim: &mut Sim, shards: u16) {
+pub(crate) fn comes_to_rest_with(sim: &mut Sim, shards: u16) {
     let (watch, limit) = (sim.cluster.watch(), sim.world.now() + LONG);
     loop {
         sim.cluster.start_all(&mut sim.world);

@@ -10,6 +10,7 @@ mod lists;
 mod machines;
 mod model;
 mod promises;
+mod shared_memory;
 
 use std::time::Duration;
 

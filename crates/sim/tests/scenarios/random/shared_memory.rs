@@ -1,0 +1,267 @@
+//! A cache whose shards share the memory of their machines (`docs/decisions/0073`), while it is
+//! filled unevenly, emptied, split, moved and restarted.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use quorate_api::Api as _;
+use quorate_engine::EngineKind;
+use quorate_sim::cluster::NodeSpec;
+use quorate_sim::observe::Hashing;
+use quorate_sim::resp::Frame;
+use quorate_sim::world::{Chance, Kill};
+
+use super::{Verdict, check_seeds, ensure, strike};
+use crate::growth_faults::comes_to_rest_with;
+use crate::healing::{in_zones, join, order};
+use crate::memory::{RESERVE, send};
+use crate::sim::{Sim, ok};
+
+const SECOND: Duration = Duration::from_secs(1);
+const LIMIT: u64 = 16 << 20;
+const VALUE_BYTES: usize = 64 << 10;
+/// So many values would take all of [`LIMIT`].
+const FULL: usize = 256;
+/// With so many, a tenth of it is still free, as the manual asks.
+const ROOMY: usize = FULL * 85 / 100;
+/// No cache that had to evict is left with fewer. A split may leave half of that.
+const KEPT_MIN: usize = FULL * 2 / 3;
+const LASTING_MAX: usize = FULL * 5 / 8;
+/// They outnumber the values, and take next to nothing.
+const SMALL_KEYS: usize = 3_000;
+/// Between two writes. A faster writer may have to wait until other shards have evicted.
+const PAUSE: Duration = Duration::from_millis(10);
+const TAGS: usize = 6;
+const STEPS: usize = 24;
+
+struct Cache {
+    sim: Sim,
+    chance: Chance,
+    shards: u16,
+    machines: u64,
+    /// The machine that is down or cut off.
+    away: Option<u64>,
+    /// With a `volatile` policy.
+    spares_lasting: bool,
+    /// The keys that were there after the last step, and those written since.
+    keys: BTreeSet<String>,
+    /// Those of them without a TTL.
+    lasting: BTreeSet<String>,
+    written: usize,
+}
+
+impl Cache {
+    fn new(seed: u64) -> Self {
+        let mut chance = Chance::new(seed, "cache");
+        let (shards, on_disk) = ([1, 2, 4][chance.index(3)], chance.within(1..10));
+        let look = move |spec: &mut NodeSpec| {
+            (spec.shards, spec.may_grow) = (shards, true);
+            spec.engine =
+                if spec.number == on_disk { EngineKind::Disk } else { EngineKind::Memory };
+        };
+        let mut sim = in_zones(seed, 1, look, |_, config| {
+            (config.max_memory_bytes, config.scrub_every) = (LIMIT, Duration::from_hours(24));
+            (config.segment_bytes, config.snapshot_log_bytes) = (16 << 20, 16 << 20);
+        });
+        sim.cluster.watch().set_hashing(Hashing::Never);
+        let spares_lasting = chance.one_in(2);
+        let policy = if spares_lasting { "volatile-lru" } else { "allkeys-lru" };
+        assert_eq!(sim.ask(1, &["CONFIG", "SET", "maxmemory-policy", policy]).0, ok());
+        assert_eq!(order(&mut sim, "BALANCE"), Frame::Array(Vec::new()));
+        let (keys, lasting) = Default::default();
+        Self {
+            sim,
+            chance,
+            shards,
+            machines: 3,
+            away: None,
+            spares_lasting,
+            keys,
+            lasting,
+            written: 0,
+        }
+    }
+
+    /// Some of the keys of one hash tag.
+    fn some_keys(&mut self) -> Vec<String> {
+        let (tag, count) = (format!("{{{}}}", self.chance.index(TAGS)), self.chance.index(FULL));
+        self.keys.iter().filter(|key| key.starts_with(&tag)).take(count).cloned().collect()
+    }
+
+    /// A machine that clients can use.
+    fn some_machine(&mut self) -> u64 {
+        let near = Vec::from_iter((1..=self.machines).filter(|it| self.away != Some(*it)));
+        near[self.chance.index(near.len())]
+    }
+
+    /// Writes to one hash tag, one key at a time. None may be refused.
+    fn write(&mut self) -> Verdict {
+        let (tag, count) = (self.chance.index(TAGS), 1 + self.chance.index(FULL * 3 / 4));
+        let (number, value) = (self.some_machine(), "x".repeat(VALUE_BYTES));
+        let lasting_in_four = [0, 0, 3, 4][self.chance.index(4)];
+        for _ in 0..count {
+            self.written += 1;
+            let key = format!("{{{tag}}}{}", self.written);
+            let lasts = self.chance.below(4) < lasting_in_four && self.lasting.len() < LASTING_MAX;
+            let words = &["SET", &key, &value, "EX", "99999"][..if lasts { 3 } else { 5 }];
+            let reply = self.sim.ask(number, words).0;
+            ensure(reply == ok(), || format!("{key} beside {} keys: {reply:?}", self.keys.len()))?;
+            self.lasting.extend(lasts.then(|| key.clone()));
+            self.keys.insert(key);
+            self.sim.run_for(PAUSE);
+        }
+        Ok(())
+    }
+
+    /// Sends `command` with some keys of one hash tag, at most `count`, and returns those.
+    fn change(&mut self, command: &str, count: usize) -> Vec<String> {
+        let (mut keys, number) = (self.some_keys(), self.some_machine());
+        keys.truncate(count);
+        let lines = keys.iter().map(|key| command.replace("KEY", key));
+        let replies = send(&mut self.sim, number, lines);
+        assert!(replies.iter().all(|it| matches!(it, Frame::Int(_))), "{replies:?}");
+        keys
+    }
+
+    fn flush(&mut self) {
+        let number = self.some_machine();
+        assert_eq!(self.sim.ask(number, &["FLUSHALL"]).0, ok());
+        (self.keys, self.lasting) = Default::default();
+    }
+
+    /// Cuts `victim` off in `groups`, and in no others.
+    fn cut(&self, victim: u64, groups: &[u16]) {
+        let (wire, victim) = (self.sim.world.wire(), self.sim.host(victim));
+        wire.heal_all();
+        for (group, other) in groups.iter().flat_map(|it| (1..=4).map(move |other| (*it, other))) {
+            wire.cut_for(Some(group), victim, self.sim.host(other));
+            wire.cut_for(Some(group), self.sim.host(other), victim);
+        }
+    }
+
+    /// The data change while a machine is down or cut off. Its members come back one by one.
+    fn miss_writes(&mut self) -> Verdict {
+        let (victim, mut groups) = (self.some_machine(), Vec::from_iter(0..=self.shards));
+        self.away = Some(victim);
+        self.cut(victim, &groups);
+        if self.chance.one_in(2) {
+            self.sim.stop(victim, Kill::Power);
+        }
+        // For 30 seconds the machine counts with what it held.
+        self.sim.run_for(35 * SECOND);
+        if !self.chance.one_in(4) {
+            self.flush();
+        }
+        self.write()?;
+        self.sim.cluster.start_all(&mut self.sim.world);
+        while !groups.is_empty() {
+            groups.swap_remove(self.chance.index(groups.len()));
+            self.cut(victim, &groups);
+            self.sim.run_for(self.chance.duration(Duration::ZERO..4 * SECOND));
+        }
+        self.away = None;
+        Ok(())
+    }
+
+    /// Returns what it has done, and how many copies of the keys that may have needed.
+    fn step(&mut self) -> Result<(&'static str, usize), String> {
+        match self.chance.below(18) {
+            0 => {
+                for key in self.change("DEL KEY", FULL) {
+                    self.keys.remove(&key);
+                    self.lasting.remove(&key);
+                }
+                Ok(("a deletion", 1))
+            }
+            1 => {
+                let keys = self.change("PERSIST KEY", LASTING_MAX - self.lasting.len());
+                self.lasting.extend(keys);
+                Ok(("PERSIST", 1))
+            }
+            2 | 3 => {
+                for key in self.change("EXPIRE KEY 99999", FULL) {
+                    self.lasting.remove(&key);
+                }
+                Ok(("EXPIRE", 1))
+            }
+            4 => {
+                self.flush();
+                Ok(("FLUSHALL", 1))
+            }
+            5 => {
+                send(&mut self.sim, 1, (0..SMALL_KEYS).map(|it| format!("SET small{it} 1")));
+                Ok(("small keys without a TTL", 1))
+            }
+            6 => {
+                strike(&mut self.sim, &mut self.chance, None);
+                Ok(("a fault", 1))
+            }
+            7 => {
+                let all = 1..=self.machines;
+                all.clone().for_each(|number| self.sim.stop(number, Kill::Power));
+                all.for_each(|number| self.sim.start(number));
+                Ok(("a restart of all", 1))
+            }
+            8 | 9 => self.miss_writes().map(|()| ("writes that a machine misses", 1)),
+            // A split that has no room for its copy may evict, or refuse writes.
+            10 | 11 if self.lasting.len() < FULL / 8 => {
+                let answer = order(&mut self.sim, &format!("GROW {}", self.shards + 1));
+                self.shards += u16::from(answer == ok());
+                self.write().map(|()| ("writes in a split", 2))
+            }
+            12 if self.machines == 3 => {
+                join(&mut self.sim, 4);
+                self.machines = 4;
+                self.sim.until("it has reported", |sim| sim.node(1).table().loads.len() == 4);
+                order(&mut self.sim, "BALANCE");
+                self.write().map(|()| ("writes while a fourth machine is filled", 1))
+            }
+            _ => self.write().map(|()| ("writes", 1)),
+        }
+    }
+
+    /// Looks at what is left after a step that had `copies` of the keys.
+    fn check(&mut self, copies: usize) -> Verdict {
+        self.sim.run_for(SECOND);
+        comes_to_rest_with(&mut self.sim, self.shards);
+        self.sim.run_for(2 * SECOND);
+        let found = match self.sim.ask(1, &["KEYS", "{*"]).0 {
+            Frame::Array(found) => found,
+            other => return Err(format!("KEYS: {other:?}")),
+        };
+        let before = self.keys.len();
+        self.keys.retain(|key| found.contains(&Frame::Bulk(key.clone())));
+        let after = self.keys.len();
+        ensure(after == found.len(), || "a key has come back".to_owned())?;
+        ensure(after == before || (before * copies > ROOMY && after * copies >= KEPT_MIN), || {
+            format!("{after} of {before} keys are left, and {FULL} fit")
+        })?;
+        ensure(!self.spares_lasting || self.lasting.is_subset(&self.keys), || {
+            "a key without a TTL is gone".to_owned()
+        })?;
+        self.lasting.retain(|key| self.keys.contains(key));
+        let members = self.sim.cluster.watch().members();
+        (1..=self.machines).map(|number| self.sim.host(number)).try_for_each(|host| {
+            let statuses = members.iter().filter(|it| it.0 == host).map(|it| it.2.status());
+            let in_memory = statuses.filter(|status| status.engine_disk_bytes == 0);
+            let held: u64 = in_memory.map(|status| status.engine_payload_bytes).sum();
+            ensure(held <= LIMIT + RESERVE, || format!("{host:?} holds {held} bytes"))
+        })
+    }
+}
+
+fn play(seed: u64) -> Verdict {
+    let mut cache = Cache::new(seed);
+    for nth in 0..STEPS {
+        cache.sim.world.forget_steps();
+        let (what, copies) = cache.step().map_err(|wrong| format!("step {nth}: {wrong}"))?;
+        eprintln!("{what}: {} keys, {} shards", cache.keys.len(), cache.shards);
+        cache.check(copies).map_err(|wrong| format!("step {nth}, {what}: {wrong}"))?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_cache_with_shards_evicts_and_refuses_only_when_a_machine_is_full() {
+    check_seeds("a_cache_with_shards_evicts", 2, play);
+}
