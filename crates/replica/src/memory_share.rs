@@ -29,9 +29,9 @@ const EQUAL_PART: u64 = 4;
 /// by this, unless that is only a few bytes. So reports get more frequent as a machine fills.
 const TOLD_PART: u64 = 16;
 const TOLD_BYTES_MIN: u64 = 16 * 1024;
-/// What a member can't evict is known only while it has no key to evict. That counts for at most
-/// so long: the data may shrink or get a TTL, and a member that keeps them would never find out.
-const KEPT_LIFETIME: Duration = Duration::from_secs(2);
+/// What a member can't evict is known only while it has no key to evict. That counts for so long
+/// afterwards: the data may shrink or get a TTL, and a member that keeps them would never find out.
+const KEPT_LIFETIME: Duration = Duration::from_secs(10);
 /// The members of a machine that starts or comes back find their leaders one by one. For so long,
 /// the first ones make no room for the old data of the others.
 const RETURN_TIME: Duration = Duration::from_secs(30);
@@ -156,8 +156,9 @@ pub(crate) struct MemoryShare {
     part: Part,
     /// Its last limit, while it leads and evicts.
     granted_bytes: Option<u64>,
-    /// With the disk engine: the size by which it evicts, which is that on the other members.
-    pub(crate) told_bytes: u64,
+    /// With the disk engine and eviction: what the data take on the members that have them in
+    /// memory. Parts are in that measure, and the size of files can be far above or below it.
+    pub(crate) told_bytes: Option<u64>,
     is_root: bool,
     memory: SharedLoad,
     files: SharedLoad,
@@ -191,7 +192,7 @@ impl MemoryShare {
             data: neighbours.data.put(0),
             part: neighbours.claims.join(),
             granted_bytes: None,
-            told_bytes: 0,
+            told_bytes: None,
             is_root,
             memory: neighbours.memory.put(0),
             files: neighbours.files.put(0),
@@ -224,8 +225,8 @@ impl MemoryShare {
             Standing::CutOff => None,
         };
         self.part.heeds_cut_off = self.returned_at.is_some_and(|at| now.since(at) >= RETURN_TIME);
-        if self.kept_until.is_none_or(|until| now >= until) {
-            (self.kept_bytes, self.kept_until) = (0, Some(now + KEPT_LIFETIME));
+        if now >= *self.kept_until.get_or_insert(now + KEPT_LIFETIME) {
+            self.kept_bytes = 0;
         }
     }
 
@@ -238,7 +239,8 @@ impl MemoryShare {
         let is_behind = self.standing != Standing::Recent;
         self.fetched_bytes =
             if is_behind { self.fetched_bytes.max(self.arriving_bytes) } else { 0 };
-        self.can_evict = data.can_evict;
+        (self.can_evict, self.kept_until) =
+            (data.can_evict, self.kept_until.filter(|_| data.can_evict));
         self.kept_bytes = match data {
             Data { is_volatile: false, .. } => 0,
             Data { can_evict: false, .. } => data.own_bytes,
@@ -313,13 +315,14 @@ impl MemoryShare {
 
     /// The most that this member's data may take now.
     pub(crate) fn limit(&self, evicts: bool) -> u64 {
+        let room = |load: MachineLoad| u64::try_from(load.room(false)).unwrap_or(0);
         if !evicts {
-            return u64::try_from(self.fullest().room(false)).unwrap_or(0).max(1);
+            return room(self.fullest()).max(1);
         }
         // The other machines learn a tick later that a shard has no key left to evict. Meanwhile
-        // their parts would refuse its writes. Their free memory still holds it back.
-        let is_told = self.can_evict || self.is_root;
-        self.part().min(if is_told { self.fullest.part_bytes } else { u64::MAX })
+        // their parts alone would refuse its writes.
+        let free = if self.can_evict || self.is_root { 0 } else { room(self.fullest) };
+        self.part().min(self.fullest.part_bytes.max(free))
     }
 
     /// With eviction: the most that this member's data may take on its machine.
@@ -337,14 +340,14 @@ impl MemoryShare {
         }
         let room = fullest.room(false) + i128::from(reserve(limit_bytes) / 2);
         let room = u64::try_from(room).unwrap_or(0);
-        let held = self.data.bytes().max(self.told_bytes);
+        let held = self.told_bytes.unwrap_or(self.data.bytes());
         let granted = parts::granted(before, held, room, limit_bytes, shards + 1);
         *self.granted_bytes.insert(limit.min(granted))
     }
 
     /// With eviction: the level of a member that holds `own_bytes`, and may hold `limit`.
     pub(crate) fn level_of_part(&self, own_bytes: u64, limit: u64) -> Level {
-        let whole = Level::own(own_bytes, limit);
+        let whole = Level::own(self.told_bytes.unwrap_or(own_bytes), limit);
         Level { free: whole.free.div_ceil(self.members()), ..whole }
     }
 

@@ -109,7 +109,7 @@ fn a_leader_with_the_disk_engine_grows_only_into_what_is_free_on_the_other_machi
     leader.hear([MachineLoad { limit_bytes, others_bytes, part_bytes, shards: 2 }].into_iter());
     assert_eq!(leader.take_limit(true, true) / MIB, 109);
     // It gives up nothing of what the shard takes there, although its own size says less.
-    (leader.granted_bytes, leader.told_bytes) = (Some(LIMIT), 300 * MIB);
+    (leader.granted_bytes, leader.told_bytes) = (Some(LIMIT), Some(300 * MIB));
     assert_eq!(leader.take_limit(true, true) / MIB, 312);
 }
 
@@ -124,9 +124,14 @@ fn shards_that_begin_to_evict_far_beyond_the_limit_keep_equal_parts() {
 fn what_a_shard_could_not_evict_is_forgotten_unless_it_is_seen_again() {
     let neighbours = Neighbours::default();
     let (other, mut large) = (member(&neighbours, false, 100), member(&neighbours, false, 0));
-    for (seconds, can_evict, left) in
-        [(0, false, 88), (1, true, 88), (2, true, 499), (9, false, 88)]
-    {
+    for (seconds, can_evict, left) in [
+        (9, false, 88),
+        (10, true, 88),
+        (19, true, 88),
+        (20, true, 499),
+        (21, false, 88),
+        (22, true, 88),
+    ] {
         large.0.on_tick(at(seconds), Standing::Recent);
         large.0.tell(data(900, can_evict), 0);
         assert_eq!(other.0.limit(true) / MIB, left, "after {seconds} s");
@@ -142,7 +147,7 @@ fn a_leader_that_has_nothing_left_to_evict_does_not_wait_until_the_others_know_t
     leader.hear([MachineLoad { limit_bytes, others_bytes, part_bytes, shards: 2 }].into_iter());
     assert_eq!(leader.take_limit(true, true) / MIB, 500);
     leader.tell(data(700, false), 0);
-    assert_eq!(leader.take_limit(true, true) / MIB, 770);
+    assert_eq!(leader.take_limit(true, true) / MIB, 710, "all that is free there, and no more");
 }
 
 #[test]

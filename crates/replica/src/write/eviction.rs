@@ -104,7 +104,7 @@ impl Eviction {
         let (applied, now) = (on.applied(), on.now());
         let own =
             on.keyspace().evictable_bytes().map(|bytes| Size { applied, bytes, heard_at: now });
-        let live = own.or(self.told.filter(|told| now.since(told.heard_at) < SIZE_LIFETIME));
+        let live = own.or(self.told_lately(now));
         if let Some(live) = live {
             self.begin_round(on, cleanup, live, is_busy);
         }
@@ -116,9 +116,13 @@ impl Eviction {
         Some(self.is_behind(on, writes, bytes) && (work.grows || work.scripts > 0))
     }
 
-    /// With the disk engine: the size that a member with the data in memory has told last.
-    pub(crate) fn told_bytes(&self, on: &Local) -> u64 {
-        self.told.filter(|_| on.keyspace().may_be_cold()).map_or(0, |told| told.bytes)
+    fn told_lately(&self, now: Mono) -> Option<Size> {
+        self.told.filter(|told| now.since(told.heard_at) < SIZE_LIFETIME)
+    }
+
+    /// With the disk engine: the size that a member with the data in memory has told lately.
+    pub(crate) fn told_bytes(&self, on: &Local) -> Option<u64> {
+        self.told_lately(on.now()).filter(|_| on.keyspace().may_be_cold()).map(|told| told.bytes)
     }
 
     pub(crate) fn has_victims(&self) -> bool {

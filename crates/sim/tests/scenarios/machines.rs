@@ -12,7 +12,7 @@ use quorate_sim::observe::Hashing;
 use quorate_sim::resp::Frame;
 use quorate_sim::world::Kill;
 
-use crate::memory::{LIMIT, is_oom, send};
+use crate::memory::{LIMIT, is_oom, limited_with_shards, send};
 use crate::sim::{Sim, ok};
 
 /// Hash tags of the first and of the second of two shards.
@@ -111,12 +111,62 @@ fn keys_that_have_got_a_ttl_later_make_room_for_another_shard() {
     let mut sim = with_limits([1, 1, 1]);
     assert_eq!(sim.ask(1, &["CONFIG", "SET", "maxmemory-policy", "volatile-lru"]).0, ok());
     let keys = write_most(&mut sim, TAGS[0]);
+    send(&mut sim, 1, (0..2000).map(|n| format!("SET {}small{n} 1", TAGS[0])));
     send(&mut sim, 1, keys.iter().map(|key| format!("EXPIRE {key} 9999")));
-    sim.run_for(Duration::from_secs(1));
-    // It grows as fast as the other one makes room.
+    sim.run_for(Duration::from_secs(11));
     for n in 0..keys.len() {
         assert!(matches!(write(&mut sim, 1, &format!("{}{n}", TAGS[1])), Frame::Int(_)), "{n}");
-        sim.run_for(Duration::from_millis(400));
+        sim.run_for(Duration::from_millis(20));
+    }
+}
+
+#[test]
+fn keys_without_a_ttl_keep_to_the_limit_of_a_follower() {
+    let mut sim = with_limits([1, 1, 1]);
+    assert_eq!(sim.ask(1, &["CONFIG", "SET", "maxmemory-policy", "volatile-lru"]).0, ok());
+    sim.group = ShardId(1);
+    let leader = sim.leader().unwrap();
+    let more = (4 * LIMIT).to_string();
+    assert_eq!(sim.ask(leader, &["CONFIG", "SET", "maxmemory", &more]).0, ok());
+    sim.run_for(Duration::from_secs(2));
+    let taken = fill(&mut sim, leader, &TAGS[..1]);
+    assert!((LIMIT * 3 / 4..=LIMIT + VALUE_BYTES).contains(&taken), "{taken}");
+}
+
+#[test]
+fn a_leader_with_the_disk_engine_fills_a_cache_by_what_the_data_take_in_memory() {
+    let (mut sim, _) = limited_with_shards(EngineKind::Disk, 2);
+    assert_eq!(sim.ask(1, &["CONFIG", "SET", "maxmemory-policy", "volatile-lru"]).0, ok());
+    sim.run_for(Duration::from_secs(5));
+    let leaders = [1, 2].map(|shard| {
+        sim.group = ShardId(shard);
+        sim.leader()
+    });
+    let own = leaders.iter().position(|it| *it == Some(1)).unwrap();
+    // Small members take much more in memory than their bytes.
+    let refused = (0..400).any(|round| {
+        let members = Vec::from_iter((0..1000).map(|it| format!("{it} {round}.{it}")));
+        sim.run_for(Duration::from_millis(50));
+        is_oom(&send(&mut sim, 1, [format!("ZADD {} {}", TAGS[own], members.join(" "))])[0])
+    });
+    sim.group = ShardId(u16::try_from(own).unwrap() + 1);
+    let held = sim.status(2).engine_memory_bytes;
+    assert!(refused && (LIMIT * 9 / 10..LIMIT * 11 / 10).contains(&held), "{held}");
+}
+
+#[test]
+fn the_largest_shard_of_a_full_cache_keeps_a_new_lock() {
+    let mut sim = with_limits([1, 1, 1]);
+    assert_eq!(sim.ask(1, &["CONFIG", "SET", "maxmemory-policy", "volatile-lru"]).0, ok());
+    write_most(&mut sim, TAGS[0]);
+    let (lock, value) = (format!("{}lock", TAGS[0]), "x".repeat(100_000));
+    for n in 0..40 {
+        assert_eq!(sim.ask(1, &["SET", &format!("{}{n}", TAGS[1]), &value, "EX", "9999"]).0, ok());
+    }
+    for _ in 0..3 {
+        assert_eq!(sim.ask(1, &["SET", &lock, "mine", "EX", "99"]).0, ok());
+        sim.run_for(Duration::from_secs(9));
+        assert_eq!(sim.ask(1, &["DEL", &lock]).0, Frame::Int(1));
     }
 }
 

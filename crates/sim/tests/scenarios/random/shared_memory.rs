@@ -14,7 +14,7 @@ use quorate_sim::world::{Chance, Kill};
 use super::{Verdict, check_seeds, ensure, strike};
 use crate::growth_faults::comes_to_rest_with;
 use crate::healing::{in_zones, join, order};
-use crate::memory::{RESERVE, send};
+use crate::memory::{RESERVE, is_oom, send};
 use crate::sim::{Sim, ok};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -94,17 +94,26 @@ impl Cache {
         near[self.chance.index(near.len())]
     }
 
-    /// Writes to one hash tag, one key at a time. None may be refused.
+    /// Writes to one hash tag, one key at a time. In a full cache, one write may be refused: a late
+    /// report can keep the other shards from making room in time.
     fn write(&mut self) -> Verdict {
         let (tag, count) = (self.chance.index(TAGS), 1 + self.chance.index(FULL * 3 / 4));
         let (number, value) = (self.some_machine(), "x".repeat(VALUE_BYTES));
         let lasting_in_four = [0, 0, 3, 4][self.chance.index(4)];
+        let mut was_refused = false;
         for _ in 0..count {
             self.written += 1;
             let key = format!("{{{tag}}}{}", self.written);
             let lasts = self.chance.below(4) < lasting_in_four && self.lasting.len() < LASTING_MAX;
             let words = &["SET", &key, &value, "EX", "99999"][..if lasts { 3 } else { 5 }];
-            let reply = self.sim.ask(number, words).0;
+            let mut reply = self.sim.ask(number, words).0;
+            if is_oom(&reply)
+                && self.keys.len() > ROOMY
+                && !std::mem::replace(&mut was_refused, true)
+            {
+                self.sim.run_for(SECOND);
+                reply = self.sim.ask(number, words).0;
+            }
             ensure(reply == ok(), || format!("{key} beside {} keys: {reply:?}", self.keys.len()))?;
             self.lasting.extend(lasts.then(|| key.clone()));
             self.keys.insert(key);
@@ -121,6 +130,18 @@ impl Cache {
         let replies = send(&mut self.sim, number, lines);
         assert!(replies.iter().all(|it| matches!(it, Frame::Int(_))), "{replies:?}");
         keys
+    }
+
+    /// Writes keys without a TTL again. That needs no room, so none may be refused.
+    fn overwrite(&mut self) -> Verdict {
+        let (number, value) = (self.some_machine(), "y".repeat(VALUE_BYTES));
+        // Any other policy may evict them meanwhile.
+        let keys = self.lasting.iter().filter(|_| self.spares_lasting);
+        keys.cycle().take(FULL / 2).try_for_each(|key| {
+            self.sim.run_for(PAUSE);
+            let reply = self.sim.ask(number, &["SET", key, &value]).0;
+            ensure(reply == ok(), || format!("{key} again: {reply:?}"))
+        })
     }
 
     fn flush(&mut self) {
@@ -165,7 +186,7 @@ impl Cache {
 
     /// Returns what it has done, and how many copies of the keys that may have needed.
     fn step(&mut self) -> Result<(&'static str, usize), String> {
-        match self.chance.below(18) {
+        match self.chance.below(20) {
             0 => {
                 for key in self.change("DEL KEY", FULL) {
                     self.keys.remove(&key);
@@ -182,6 +203,8 @@ impl Cache {
                 for key in self.change("EXPIRE KEY 99999", FULL) {
                     self.lasting.remove(&key);
                 }
+                // For ten seconds they may still count as keys without a TTL.
+                self.sim.run_for(10 * SECOND);
                 Ok(("EXPIRE", 1))
             }
             4 => {
@@ -216,6 +239,7 @@ impl Cache {
                 order(&mut self.sim, "BALANCE");
                 self.write().map(|()| ("writes while a fourth machine is filled", 1))
             }
+            13 | 14 => self.overwrite().map(|()| ("the same keys again", 1)),
             _ => self.write().map(|()| ("writes", 1)),
         }
     }
