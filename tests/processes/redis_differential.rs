@@ -14,6 +14,8 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
+use quorate_api::command::Flags;
+
 use self::reference::{Reference, Server};
 use crate::cluster::{Cluster, ENGINES};
 use crate::patience::say;
@@ -611,9 +613,11 @@ fn play(seed: u64, (commands, test): (&[&str], &str), ours: &str, server: &Serve
             |it: &String| it.contains("expired ") || (may_fail && it.contains(":setbit "));
         heard_one.retain(|event| !differs(event));
         heard_two.retain(|event| !differs(event));
-        // A transaction with SORT or SORT_RO is tried like a script: its writes that change nothing
-        // are not logged, and so have no events.
-        let is_tried = commands.len() > 1 && commands.iter().any(|it| it[0].starts_with(b"SORT"));
+        // A transaction with a script or a SORT is tried: its writes that change nothing are not
+        // logged, and so have no events.
+        let mut specs = commands.iter().filter_map(|words| quorate_api::command::lookup(&words[0]));
+        let is_tried =
+            commands.len() > 1 && specs.any(|it| it.flags.has(Flags::TRIED | Flags::SEEKS));
         let mut of_theirs = heard_two.iter();
         let hears_same = heard_one == heard_two
             || (is_tried && heard_one.iter().all(|event| of_theirs.any(|it| it == event)));

@@ -91,7 +91,7 @@ const DIFFERENCES: &str = "
   the first is 0, and the second an error.
 - `SETBIT` and `BITFIELD` write nothing where they change no bit, so `OBJECT ENCODING` of a short string stays `int` or `embstr`. Redis
   turns it into `raw`.
-- In a script, or in a transaction with a script or `SORT`, a write that changes nothing emits no keyspace event. Redis emits `ltrim`, for example.
+- In a script, or in a transaction with a script, `SORT` or `SORT_RO`, a write that changes nothing emits no keyspace event. Redis emits `ltrim`, for example.
 - `RANDOMKEY` is nearly uniform. If very many keys share a hash tag, each of them comes up less often.
 - `SORT` with `ALPHA` compares bytes, whatever the locale. What it returns, and what it compares for that, may have 256 MiB together. A list
   that it stores may be as large as the writes of a script, see below.
