@@ -239,8 +239,9 @@ impl MemoryShare {
         let is_behind = self.standing != Standing::Recent;
         self.fetched_bytes =
             if is_behind { self.fetched_bytes.max(self.arriving_bytes) } else { 0 };
-        (self.can_evict, self.kept_until) =
-            (data.can_evict, self.kept_until.filter(|_| data.can_evict));
+        self.can_evict = data.can_evict;
+        // All members of a shard see this at the same entry, and so forget it together.
+        self.kept_until = self.kept_until.filter(|_| data.can_evict);
         self.kept_bytes = match data {
             Data { is_volatile: false, .. } => 0,
             Data { can_evict: false, .. } => data.own_bytes,

@@ -113,6 +113,7 @@ fn keys_that_have_got_a_ttl_later_make_room_for_another_shard() {
     let keys = write_most(&mut sim, TAGS[0]);
     send(&mut sim, 1, (0..2000).map(|n| format!("SET {}small{n} 1", TAGS[0])));
     send(&mut sim, 1, keys.iter().map(|key| format!("EXPIRE {key} 9999")));
+    // For ten seconds they still count as keys without a TTL.
     sim.run_for(Duration::from_secs(11));
     for n in 0..keys.len() {
         assert!(matches!(write(&mut sim, 1, &format!("{}{n}", TAGS[1])), Frame::Int(_)), "{n}");
