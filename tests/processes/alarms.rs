@@ -57,7 +57,7 @@ fn raises_alert(cluster: &Cluster, page: &str, kind: &str) {
         "exp_samples": [{"labels": "{}", "value": 1}],
     });
     let tests = json!({
-        "rule_files": [concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/monitoring/alerts.yml")],
+        "rule_files": [concat!(env!("CARGO_MANIFEST_DIR"), "/../../packaging/monitoring/alerts.yml")],
         "tests": [{"interval": "1m", "input_series": Vec::from_iter(series), "promql_expr_test": [fires]}],
     });
     let file = cluster.dir().join("alerts_test.yml");

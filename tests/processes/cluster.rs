@@ -144,9 +144,9 @@ impl Cluster {
         let test =
             std::thread::current().name().filter(|name| name.contains("::")).map(str::to_owned);
         let features = if cfg!(feature = "failpoints") { " --features failpoints" } else { "" };
-        let command = format!("cargo test -p quorate{features} --test processes --");
+        let command = format!("cargo test -p quorate-processes{features}");
         let again = match test {
-            Some(test) => format!("{} {command} --exact {test}", seed::assignment(seed)),
+            Some(test) => format!("{} {command} {test} -- --exact", seed::assignment(seed)),
             None => format!("{} {command} (the test at {place})", seed::assignment(seed)),
         };
         Self {

@@ -8,6 +8,7 @@ use std::process::{Output, Stdio};
 use crate::client::{command, connect};
 use crate::cluster::Cluster;
 use crate::patience::LONG;
+use crate::quorate::binary;
 use crate::{quorate, tool};
 
 fn fed(args: &[&str], input: &[u8]) -> Output {
@@ -90,13 +91,9 @@ fn at_a_terminal_the_shell_completes_and_remembers_all_but_passwords() {
         return;
     }
     let cluster = Cluster::of(1);
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/processes/terminal.py");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/terminal.py");
     let home = cluster.dir().to_str().unwrap();
-    tool::output_of(
-        &["python3", script, env!("CARGO_BIN_EXE_quorate"), cluster.addr(0), home],
-        "",
-        3 * LONG,
-    );
+    tool::output_of(&["python3", script, binary(), cluster.addr(0), home], "", 3 * LONG);
     let history = std::fs::read_to_string(cluster.dir().join(".quorate_history")).unwrap();
     assert!(history.contains("incrby n 5") && !history.contains("hunter2"), "{history}");
 }

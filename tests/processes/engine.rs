@@ -1,8 +1,8 @@
 //! The disk engine in real processes: killed, mixed with the memory engine, fed by snapshots both
 //! ways.
 //!
-//! All other tests run on it, too: `QUORATE_TEST_ENGINE=disk cargo test -p quorate --test
-//! processes`, or `mixed` for every other node.
+//! All other tests run on it, too: `QUORATE_TEST_ENGINE=disk cargo test -p quorate-processes`,
+//! or `mixed` for every other node.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};

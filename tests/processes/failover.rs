@@ -5,10 +5,11 @@ use std::time::Duration;
 use crate::client::{command, connect};
 use crate::cluster::Cluster;
 use crate::patience::{LONG, say, until};
+use crate::quorate::binary;
 use crate::tool;
 use crate::wire::Wire;
 
-const TRIAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/processes/failover/trial.py");
+const TRIAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/failover/trial.py");
 const CLIENTS: [&str; 3] = ["redis-py/sentinel", "django-redis/sentinel", "redis-py/cluster"];
 const LIMIT: Duration = Duration::from_secs(400);
 
@@ -17,7 +18,7 @@ fn clients_go_on(fault: &str, security: &str) {
     if !has_clients || !tool::is_there(&["redis-cli", "-v"]) || Wire::between(1, 0).is_none() {
         return;
     }
-    let trial = ["python3", TRIAL, env!("CARGO_BIN_EXE_quorate")];
+    let trial = ["python3", TRIAL, binary()];
     let options = ["--faults", fault, "--security", security, "--only"];
     say(&tool::output_of(&[&trial[..], &options, &CLIENTS].concat(), "", LIMIT));
 }

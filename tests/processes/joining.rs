@@ -5,6 +5,7 @@ use std::time::Instant;
 use crate::cluster::{Cluster, JoinMode};
 use crate::http;
 use crate::patience::{LONG, measured};
+use crate::quorate::binary;
 use crate::tool;
 use crate::writer::Load;
 
@@ -77,7 +78,7 @@ fn how_far_a_newcomer_is_shows_on_a_terminal_and_nowhere_else() {
         cluster.wait_for_log(newcomer, "listening on");
         let words = ["member", "add", cluster.addr(newcomer), "--addr", &addr];
         if on_terminal {
-            let command = format!("{} {}", env!("CARGO_BIN_EXE_quorate"), words.join(" "));
+            let command = format!("{} {}", binary(), words.join(" "));
             let said = tool::output_of(&["script", "-qec", &command, "/dev/null"], "", LONG);
             let (bar, done) =
                 said.rsplit_once("\r\u{1b}[K").expect("a bar that is gone in the end");

@@ -8,7 +8,7 @@ use crate::gate::Gate;
 use crate::patience::{LONG, until};
 
 fn file(name: &str) -> String {
-    let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/tls/tests/data");
+    let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/tls/tests/data");
     data.join(name).display().to_string()
 }
 

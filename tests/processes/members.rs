@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::cluster::{Cluster, JoinMode, ON_DISK};
 use crate::http;
 use crate::patience::{LONG, say, until};
-use crate::quorate::{done, json, refused};
+use crate::quorate::{binary, done, json, refused};
 use crate::writer::Load;
 
 /// Lines of a stream of events, read beside the test.
@@ -300,7 +300,7 @@ fn a_node_that_was_started_as_a_learner_stays_one_and_does_not_count() {
 fn status_can_be_watched_and_the_doctor_finds_what_is_wrong() {
     let mut cluster = Cluster::of(3);
     let addr = cluster.addr(0).to_owned();
-    let mut watch = std::process::Command::new(env!("CARGO_BIN_EXE_quorate"))
+    let mut watch = std::process::Command::new(binary())
         .args(["status", "--watch", "--output", "json", "--addr", &addr])
         .stdout(std::process::Stdio::piped())
         .spawn()

@@ -10,6 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::patience::until;
+use crate::quorate::binary;
 use crate::tool;
 
 const LIMIT: Duration = Duration::from_secs(150);
@@ -60,7 +61,7 @@ fn the_commands_for_operators_work() {
     if !tool::is_there(&["curl", "--version"]) {
         return;
     }
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/operate/practise.md");
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/operate/practise.md");
     let script = commands(&fs::read_to_string(page).unwrap(), "```sh");
     for command in ["quorate recover", "quorate member replace", "quorate backup restore"] {
         assert!(script.contains(command), "{command}: {script}");
@@ -68,7 +69,7 @@ fn the_commands_for_operators_work() {
     let script = script.replace("740", &ports(1_000));
     let dir = TempDir::with_prefix("quorate-operations-").unwrap();
     let nodes = Nodes(dir.path());
-    let binary = Path::new(env!("CARGO_BIN_EXE_quorate")).parent().unwrap();
+    let binary = Path::new(binary()).parent().unwrap();
     let path = format!("{}:{}", binary.display(), std::env::var("PATH").unwrap());
     let output = fs::File::create(dir.path().join("said")).unwrap();
     let mut child = Command::new("sh")

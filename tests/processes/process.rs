@@ -10,6 +10,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::patience::until;
+use crate::quorate::binary;
 use crate::seed::Random;
 use crate::wall_clock;
 
@@ -53,7 +54,7 @@ impl Recipe {
     }
 
     fn command(&self) -> Command {
-        let binary = env!("CARGO_BIN_EXE_quorate");
+        let binary = binary();
         let mut command = match self.disk_bytes {
             None => {
                 let words: Vec<_> =

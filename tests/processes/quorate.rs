@@ -1,6 +1,10 @@
 //! Commands of the binary itself, run to their end.
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::io::ErrorKind;
+use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -18,10 +22,34 @@ pub(crate) struct Ended {
     pub(crate) err: String,
 }
 
+/// Returns the path of the program under test: `QUORATE_TEST_BINARY` (absolute, or relative to the
+/// repository root) if it is set, and otherwise this package's binary.
+///
+/// The path is a symbolic link named `quorate`, because the manual's scripts look up that name in
+/// `PATH`, and usage messages contain it.
+pub(crate) fn binary() -> &'static str {
+    static LINK: LazyLock<String> = LazyLock::new(|| {
+        let program = std::env::var_os("QUORATE_TEST_BINARY")
+            .unwrap_or_else(|| env!("CARGO_BIN_EXE_quorate-under-test").into());
+        let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(program);
+        assert!(program.is_file(), "{} does not exist", program.display());
+        // Concurrent runs share a link only if they test the same program.
+        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&program);
+        let dir = format!("{}/bin-{hash:016x}", env!("CARGO_TARGET_TMPDIR"));
+        std::fs::create_dir_all(&dir).unwrap();
+        let link = format!("{dir}/quorate");
+        if let Err(error) = std::os::unix::fs::symlink(&program, &link) {
+            assert_eq!(error.kind(), ErrorKind::AlreadyExists, "{link}: {error}");
+        }
+        link
+    });
+    &LINK
+}
+
 /// `quorate` with `args`, and without the variables of these tests, which it would take for its
 /// own.
 pub(crate) fn command(args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    let mut command = Command::new(binary());
     for (name, _) in std::env::vars_os() {
         if name.as_encoded_bytes().starts_with(b"QUORATE_") {
             command.env_remove(name);

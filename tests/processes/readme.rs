@@ -9,6 +9,7 @@ use tempfile::TempDir;
 
 use crate::operations::{commands, ports};
 use crate::patience::{LONG, until};
+use crate::quorate::binary;
 use crate::tool;
 
 const README: &str = include_str!("../../README.md");
@@ -25,7 +26,7 @@ impl Drop for Demo {
 }
 
 fn quorate() -> Command {
-    Command::new(env!("CARGO_BIN_EXE_quorate"))
+    Command::new(binary())
 }
 
 #[test]
@@ -55,7 +56,7 @@ fn the_first_commands_of_the_readme_work() {
             }
             // CI has run it before this test.
             "cargo test" => {
-                let ci = concat!(env!("CARGO_MANIFEST_DIR"), "/.ci/run");
+                let ci = concat!(env!("CARGO_MANIFEST_DIR"), "/../../.ci/run");
                 assert!(fs::read_to_string(ci).unwrap().lines().any(|it| it.starts_with(line)));
             }
             line if line.starts_with("etcdctl") && !tool::is_there(&["etcdctl", "version"]) => {}
@@ -93,7 +94,7 @@ fn the_nodes_of_the_readme_have_settings_that_can_be() {
 #[test]
 fn the_readme_is_short_and_names_every_part_of_the_manual() {
     assert!(README.len() <= 8 * 1024, "{} bytes", README.len());
-    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
+    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
     for entry in fs::read_dir(docs).unwrap() {
         let name = entry.unwrap().file_name().into_string().unwrap();
         // `cargo xtask tidy` checks that the table of contents has each page.

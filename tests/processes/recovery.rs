@@ -7,7 +7,7 @@ use std::path::Path;
 use crate::cluster::{Cluster, ENGINES, JoinMode};
 use crate::http;
 use crate::patience::{LONG, until};
-use crate::quorate::{done, json, refused, run};
+use crate::quorate::{binary, done, json, refused, run};
 use crate::tool;
 
 /// Every file below `dir`, with its bytes.
@@ -71,7 +71,7 @@ fn how_far_it_is_shows_on_a_terminal(dir: &str) {
     if !tool::is_there(&["script", "--version"]) {
         return;
     }
-    let command = format!("{} recover --data-dir {dir} --dry-run", env!("CARGO_BIN_EXE_quorate"));
+    let command = format!("{} recover --data-dir {dir} --dry-run", binary());
     let said = tool::output_of(&["script", "-qec", &command, "/dev/null"], "", LONG);
     let (bar, found) = said.rsplit_once("\r\u{1b}[K").expect("a bar that is gone in the end");
     assert!(bar.contains("of the snapshot read") || bar.contains("of the log applied"), "{said:?}");

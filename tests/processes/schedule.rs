@@ -17,6 +17,7 @@ use self::s3::{KEY, PREFIX, Proxy, SECRET, Server, certificate};
 use crate::client::{command, connect};
 use crate::cluster::{Cluster, ENGINES, JoinMode, ON_DISK};
 use crate::patience::{LONG, until};
+use crate::quorate::binary;
 use crate::{http, quorate};
 
 /// Waits until `backup` in the node's status is as `wanted`, and returns it.
@@ -193,7 +194,7 @@ fn after_a_flush_the_good_backup_is_shown_advised_and_kept() {
     assert!(restore.err.contains("far more keys: 3 at"), "{restore:?}");
     let advice = restore.err.lines().last().unwrap().trim().strip_prefix("quorate").unwrap();
     let mut shell = std::process::Command::new("sh");
-    shell.args(["-c", &format!("\"$0\"{advice}"), env!("CARGO_BIN_EXE_quorate")]).env_clear();
+    shell.args(["-c", &format!("\"$0\"{advice}"), binary()]).env_clear();
     let advised = shell.output().unwrap();
     assert!(advised.stderr.is_empty(), "{advised:?}");
     assert!(String::from_utf8_lossy(&advised.stdout).contains(&good), "{advised:?}");

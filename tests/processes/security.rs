@@ -8,6 +8,7 @@ use std::time::Duration;
 use crate::cluster::{Cluster, JoinMode};
 use crate::operations::commands;
 use crate::patience::{LONG, until};
+use crate::quorate::binary;
 use crate::{quorate, tool};
 
 const PAGE: &str = concat!(
@@ -17,7 +18,7 @@ const PAGE: &str = concat!(
 const LIMIT: Duration = Duration::from_secs(60);
 
 fn data(name: &str) -> String {
-    format!("{}/crates/tls/tests/data/{name}", env!("CARGO_MANIFEST_DIR"))
+    format!("{}/../../crates/tls/tests/data/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 
 fn set_mode(path: &Path, mode: u32) {
@@ -27,7 +28,7 @@ fn set_mode(path: &Path, mode: u32) {
 /// Runs `script` in `dir`, with a umask that hides nothing; it must succeed.
 #[track_caller]
 fn shell(dir: &Path, script: &str) -> String {
-    let binary = Path::new(env!("CARGO_BIN_EXE_quorate")).parent().unwrap().display();
+    let binary = Path::new(binary()).parent().unwrap().display();
     let script = format!("cd '{}'; umask 0; PATH='{binary}':$PATH\n{script}", dir.display());
     tool::output_of(&["sh", "-eu", "-c", &script], "", LIMIT)
 }

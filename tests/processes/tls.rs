@@ -18,13 +18,14 @@ use tokio::sync::mpsc;
 
 use crate::cluster::{Cluster, JoinMode};
 use crate::patience::{LONG, measured, until};
+use crate::quorate::binary;
 use crate::writer::Load;
 use crate::{audit, tool};
 
 const LIMIT: Duration = Duration::from_secs(30);
 
 pub(crate) fn file(name: &str) -> String {
-    let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/tls/tests/data");
+    let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/tls/tests/data");
     data.join(name).display().to_string()
 }
 
@@ -45,7 +46,7 @@ fn redis_cli_and_curl_and_our_own_commands_speak_tls_at_the_port_for_all() {
     assert_eq!(say(&["redis-cli", "-p", port, "GET", "k"]), "v\n");
     let url = format!("https://{addr}/v1/kv/k");
     assert_eq!(say(&["curl", "--silent", "--cacert", &ca, &url]), "v");
-    let status = [env!("CARGO_BIN_EXE_quorate"), "status", "--addr", addr];
+    let status = [binary(), "status", "--addr", addr];
     for how in [&["--tls-ca", &ca][..], &["--tls-ca", &ca, "--tls-name", "localhost"], &[]] {
         assert!(say(&[&status[..], how].concat()).contains("n1"), "{how:?}");
     }

@@ -5,7 +5,7 @@ use std::fs;
 use crate::cluster::{Cluster, JoinMode};
 use crate::patience::{LONG, until};
 use crate::process::free_addr;
-use crate::quorate::{done, refused, run};
+use crate::quorate::{binary, done, refused, run};
 use crate::seed::Random;
 use crate::tool;
 
@@ -83,7 +83,7 @@ fn follow_advice_on_memory(config: &str) {
     assert!(printed("status").ends_with(config));
     refused(&on(&["set", "k", "v"]));
     let pasted = printed("doctor").replacen("quorate", "\"$0\"", 1);
-    tool::output_of(&["sh", "-c", &pasted, env!("CARGO_BIN_EXE_quorate")], "", LONG);
+    tool::output_of(&["sh", "-c", &pasted, binary()], "", LONG);
     until("a write", LONG, || {
         let ended = run(&on(&["set", "k", "v"]));
         if ended.code == Some(0) { Ok(()) } else { Err(ended.err) }

@@ -12,6 +12,7 @@ use crate::client::{command, connect};
 use crate::cluster::{Cluster, ENGINES, JoinMode};
 use crate::http_commands::post;
 use crate::patience::{LONG, until};
+use crate::quorate::binary;
 use crate::tool;
 
 fn say(connection: &mut Connection, line: &str) -> RedisResult<Value> {
@@ -200,8 +201,7 @@ fn our_own_commands_log_in_as_any_user() {
     for words in [&["status"][..], &["member", "list"], &["backup", "create", &backup]] {
         for user in ["default", "operator"] {
             let flags = ["--addr", cluster.addr(0), "--user", user, "--password-file", &file];
-            let said =
-                tool::run(&[&[env!("CARGO_BIN_EXE_quorate")], words, &flags].concat(), "", LONG);
+            let said = tool::run(&[&[binary()], words, &flags].concat(), "", LONG);
             assert_eq!(said.success, user == "operator", "{words:?}: {}", said.text);
         }
     }

@@ -11,6 +11,7 @@ use crate::cluster::Cluster;
 use crate::http_versioned::{done, put_once, wait_for_waiters};
 use crate::patience::{LONG, until};
 use crate::quorate;
+use crate::quorate::binary;
 
 /// A command in the background, whose output goes to a file. It ends with its owner.
 struct Running {
@@ -104,7 +105,7 @@ fn lock_gives_the_command_its_token_and_has_its_exit_code() {
     let signalled = "trap 'exit 9' USR1; kill -USR1 $PPID; while :; do sleep 0.05; done";
     assert_eq!(lock(&["--", "sh", "-c", signalled]).code, Some(9));
     let mut nohup = std::process::Command::new("nohup");
-    nohup.args([env!("CARGO_BIN_EXE_quorate"), "lock", "job", "--addr", addr, "--", "sh", "-c"]);
+    nohup.args([binary(), "lock", "job", "--addr", addr, "--", "sh", "-c"]);
     assert!(nohup.arg("kill -HUP $PPID $$").output().unwrap().status.success());
     assert_eq!(lock(&["--", "/no/such/program"]).code, Some(127));
     assert_eq!(lock(&["--ttl", "30s", "--wait", "1m", "--", "true"]).code, Some(0));

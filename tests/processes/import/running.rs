@@ -186,7 +186,7 @@ fn writes_that_are_lost_or_refused_end_the_import_for_good() {
 #[test]
 fn a_replica_with_tls_and_a_user_is_followed_and_its_primary_is_paused() {
     let Some(program) = servers::old() else { return };
-    let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/tls/tests/data");
+    let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/tls/tests/data");
     let [certificate, key, ca] =
         ["server.pem", "server.key", "authority.pem"].map(|name| text(&data.join(name)));
     let start = |more: &[&str]| {

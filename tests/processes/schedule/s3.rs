@@ -20,7 +20,7 @@ pub(super) const SECRET: &str = "the/secret+of+the+test";
 pub(super) const PREFIX: &str = "s3://bucket/our backups/a+b";
 
 pub(super) fn certificate(name: &str) -> String {
-    format!("{}/crates/tls/tests/data/{name}", env!("CARGO_MANIFEST_DIR"))
+    format!("{}/../../crates/tls/tests/data/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 
 /// `rclone serve s3` over a directory. It connects to nothing.

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use super::contents::Contents;
 use crate::tool;
 
-const DATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data");
+const DATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../data");
 const UNPACKING: Duration = Duration::from_secs(60);
 /// What `inspect` says of files, which may be laid out differently, and of what a disk engine only
 /// estimates.
