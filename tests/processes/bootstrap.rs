@@ -210,14 +210,13 @@ fn a_name_stands_for_all_nodes_and_is_looked_up_again_when_one_has_moved() {
     cluster.wait_until_equal();
 }
 
-fn move_elsewhere(cluster: &mut Cluster, node: usize, random: &mut Random) {
-    cluster.recipe_mut(node).addr = free_addr(random);
+fn move_elsewhere(cluster: &mut Cluster, node: usize) {
+    cluster.recipe_mut(node).addr = free_addr();
 }
 
 #[test]
 fn one_member_that_moved_and_then_all_at_once_are_the_same_cluster() {
     let mut cluster = expecting(3);
-    let mut random = Random::new(cluster.seed() ^ 1);
     (0..3).for_each(|node| cluster.restart(node));
     cluster.wait_for_voters(3);
     cluster.tell(0, &["SET", "k", "v"]);
@@ -225,7 +224,7 @@ fn one_member_that_moved_and_then_all_at_once_are_the_same_cluster() {
 
     // One moves, and the others are told nothing.
     cluster.terminate(1);
-    move_elsewhere(&mut cluster, 1, &mut random);
+    move_elsewhere(&mut cluster, 1);
     cluster.restart(1);
     let stands_there = |cluster: &Cluster, node: usize| {
         let (name, addr) = (cluster.recipe(node).name.clone(), cluster.addr(node).to_owned());
@@ -244,7 +243,7 @@ fn one_member_that_moved_and_then_all_at_once_are_the_same_cluster() {
 
     // All move at once: they have each other's new addresses from --peers.
     (0..3).for_each(|node| cluster.kill(&[node]));
-    (0..3).for_each(|node| move_elsewhere(&mut cluster, node, &mut random));
+    (0..3).for_each(|node| move_elsewhere(&mut cluster, node));
     tell_peers(&mut cluster, 3);
     (0..3).for_each(|node| cluster.restart(node));
     cluster.wait_for_voters(3);
@@ -254,7 +253,7 @@ fn one_member_that_moved_and_then_all_at_once_are_the_same_cluster() {
 
     // And once more, when one of them alone is told of one other: that is enough.
     (0..3).for_each(|node| cluster.kill(&[node]));
-    (0..3).for_each(|node| move_elsewhere(&mut cluster, node, &mut random));
+    (0..3).for_each(|node| move_elsewhere(&mut cluster, node));
     let second = cluster.addr(1).to_owned();
     cluster.recipe_mut(0).flags = vec!["--peers".to_owned(), second.clone()];
     cluster.recipe_mut(1).flags = Vec::new();

@@ -14,7 +14,7 @@ use crate::client::{Link, Outcome};
 use crate::http;
 use crate::patience::{LONG, say, until};
 use crate::process::{Process, Recipe, free_addr, tail};
-use crate::seed::{self, Random};
+use crate::seed;
 
 /// A shutdown hands leadership over and lets connections finish.
 const SHUTDOWN: Duration = Duration::from_secs(15);
@@ -112,7 +112,6 @@ pub(crate) struct Cluster {
     nodes: Vec<Node>,
     flags: Vec<String>,
     seed: u64,
-    random: Random,
     /// What repeats the test.
     again: String,
 }
@@ -139,7 +138,7 @@ impl Cluster {
     /// No node yet.
     #[track_caller]
     pub(crate) fn empty(flags: &[&str]) -> Self {
-        let seed = seed::draw();
+        let seed = seed::get();
         let place = Location::caller();
         let test =
             std::thread::current().name().filter(|name| name.contains("::")).map(str::to_owned);
@@ -154,7 +153,6 @@ impl Cluster {
             nodes: Vec::new(),
             flags: flags.iter().map(|&flag| flag.to_owned()).collect(),
             seed,
-            random: Random::new(seed),
             again,
         }
     }
@@ -228,7 +226,7 @@ impl Cluster {
         self.start(recipe)
     }
 
-    fn next_recipe(&mut self, name: &str, entrance: JoinMode) -> Recipe {
+    fn next_recipe(&self, name: &str, entrance: JoinMode) -> Recipe {
         let mut flags = self.flags.clone();
         match entrance {
             JoinMode::Bootstrap => flags.push("--bootstrap".to_owned()),
@@ -239,7 +237,7 @@ impl Cluster {
         let directory = format!("{}-{name}", self.nodes.len() + 1);
         Recipe {
             name: name.to_owned(),
-            addr: free_addr(&mut self.random),
+            addr: free_addr(),
             data_dir: self.dir.path().join(&directory),
             log: self.dir.path().join(directory + ".log"),
             flags,

@@ -13,7 +13,7 @@ const WARM: usize = 60;
 
 /// A cluster of three on a wire of its own, and what to do with it.
 fn on_a_wire(test: fn(&mut Cluster, &mut Wire)) {
-    let Some(mut wire) = Wire::between(NODES, crate::seed::draw()) else { return };
+    let Some(mut wire) = Wire::between(NODES, crate::seed::get()) else { return };
     wire.run(|wire| {
         let mut cluster = Cluster::empty(&[]);
         for _ in 0..NODES {

@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::patience::until;
 use crate::quorate::binary;
-use crate::seed::Random;
+use crate::seed::{self, Random};
 use crate::wall_clock;
 
 /// What a node is started with; the same at every start.
@@ -152,8 +152,11 @@ static GIVEN: Mutex<Vec<u16>> = Mutex::new(Vec::new());
 
 /// A free loopback address. Its port lies below those which systems give to outgoing connections:
 /// otherwise one of those could take it while its node is down.
-pub(crate) fn free_addr(random: &mut Random) -> String {
+///
+/// The port does not depend on the test's seed, or concurrent runs would choose the same ports.
+pub(crate) fn free_addr() -> String {
     const PORTS: std::ops::Range<u16> = 10_000..32_000;
+    let mut random = Random::new(seed::fresh());
     let mut given = GIVEN.lock().unwrap();
     loop {
         let offset = u16::try_from(random.below(PORTS.len())).unwrap();

@@ -208,7 +208,7 @@ fn commands_on_collections_answer_as_redis_does_through_any_node() {
     if servers.is_empty() {
         return;
     }
-    let seed = seed::draw();
+    let seed = seed::get();
     let flags = ENGINES[usize::try_from(seed % 2).unwrap()];
     let cluster = Cluster::with_flags(3, flags);
     let node = if seed % 4 < 2 { cluster.leader() } else { cluster.followers()[0] };

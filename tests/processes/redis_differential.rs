@@ -483,7 +483,7 @@ fn shown(words: &[Vec<u8>]) -> String {
 
 #[test]
 fn commands_by_chance_answer_as_redis_does() {
-    let seed = seed::draw();
+    let seed = seed::get();
     let flags = ENGINES[usize::try_from(seed % 2).unwrap()];
     for server in reference::servers() {
         let cluster = Cluster::with_flags(1, flags);

@@ -122,7 +122,7 @@ const RELEASES: &[&str] = &[
 #[test]
 fn groups_hold_and_release_entries_as_in_redis() {
     let Some(redis) = Reference::Redis.start() else { return };
-    let seed = seed::draw();
+    let seed = seed::get();
     let cluster = Cluster::with_flags(1, ENGINES[usize::try_from(seed % 2).unwrap()]);
     for commands in [REFERENCES, RELEASES] {
         play_rounds(seed, (commands, "groups_hold_and_release"), cluster.addr(0), &redis);
@@ -157,12 +157,12 @@ fn who_waits_with_claim_gets_an_entry_when_it_has_become_idle_or_is_given_back()
 fn the_lag_of_a_group_is_what_redis_says() {
     let Some(redis) = Reference::Redis.start() else { return };
     let cluster = Cluster::with_flags(1, &[]);
-    play_for_a_while(seed::draw(), (LAG, "the_lag_of_a_group"), cluster.addr(0), &redis);
+    play_for_a_while(seed::get(), (LAG, "the_lag_of_a_group"), cluster.addr(0), &redis);
 }
 
 #[test]
 fn commands_on_streams_answer_as_redis_does() {
-    let seed = seed::draw();
+    let seed = seed::get();
     let flags = ENGINES[usize::try_from(seed % 2).unwrap()];
     for server in reference::servers() {
         let cluster = Cluster::with_flags(1, flags);

@@ -3,17 +3,26 @@
 use std::hash::{BuildHasher, RandomState};
 
 const VARIABLE: &str = "QUORATE_TEST_SEED";
+const DEFAULT: u64 = 1;
 
 /// A generator (SplitMix64).
 #[derive(Clone, Debug)]
 pub(crate) struct Random(u64);
 
-/// The seed of this run: from the environment, or a new one.
-pub(crate) fn draw() -> u64 {
-    match std::env::var(VARIABLE) {
-        Ok(text) => text.parse().unwrap_or_else(|_| panic!("{VARIABLE} is no number: {text}")),
-        Err(_) => RandomState::new().hash_one(std::process::id()),
-    }
+/// Returns `QUORATE_TEST_SEED`, or a fixed default so that every run makes the same choices.
+pub(crate) fn get() -> u64 {
+    configured().unwrap_or(DEFAULT)
+}
+
+/// Returns `QUORATE_TEST_SEED` if it is set.
+pub(crate) fn configured() -> Option<u64> {
+    let text = std::env::var(VARIABLE).ok()?;
+    Some(text.parse().unwrap_or_else(|_| panic!("{VARIABLE} is not a number: {text}")))
+}
+
+/// Returns a new random number on every call. Only soak tests and port selection may use it.
+pub(crate) fn fresh() -> u64 {
+    RandomState::new().hash_one(std::process::id())
 }
 
 /// What sets the seed, for a command line.

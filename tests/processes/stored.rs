@@ -21,7 +21,6 @@ use crate::cluster::Cluster;
 use crate::http;
 use crate::patience::{LONG, until};
 use crate::process::{Recipe, free_addr};
-use crate::seed::{self, Random};
 use crate::tool;
 
 /// For nodes that are made on the way.
@@ -240,7 +239,7 @@ fn a_demo_of_an_older_version_goes_on() {
         return;
     }
     for case in Case::all("demo") {
-        let addr = free_addr(&mut Random::new(seed::draw()));
+        let addr = free_addr();
         let dir = case.dir().join("demo");
         // Its nodes are where this file says.
         fs::write(dir.join("port"), addr.split(':').next_back().unwrap()).unwrap();

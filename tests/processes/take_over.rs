@@ -65,7 +65,7 @@ fn assert_the_old_region_ends(cluster: &mut Cluster, new: &str) {
 
 #[test]
 fn a_region_that_was_cut_off_stops_when_it_returns_and_keeps_the_writes_that_were_lost() {
-    let Some(mut wire) = Wire::between(4, crate::seed::draw()) else { return };
+    let Some(mut wire) = Wire::between(4, crate::seed::get()) else { return };
     wire.run(|wire| {
         let mut cluster = two_regions(wire, ENGINES[0]);
         between_regions(wire, Rule::CUT);
@@ -91,7 +91,7 @@ fn a_region_that_was_cut_off_stops_when_it_returns_and_keeps_the_writes_that_wer
 
 #[test]
 fn a_region_that_starts_again_stops_and_its_machines_join_the_new_cluster() {
-    let Some(mut wire) = Wire::between(4, crate::seed::draw()) else { return };
+    let Some(mut wire) = Wire::between(4, crate::seed::get()) else { return };
     wire.run(|wire| {
         let mut cluster = two_regions(wire, ENGINES[1]);
         cluster.kill(&OLD);

@@ -6,7 +6,6 @@ use crate::cluster::{Cluster, JoinMode};
 use crate::patience::{LONG, until};
 use crate::process::free_addr;
 use crate::quorate::{binary, done, refused, run};
-use crate::seed::Random;
 use crate::tool;
 
 #[test]
@@ -37,7 +36,7 @@ fn of_several_addresses_one_that_serves_is_asked() {
 fn every_command_takes_the_port_for_http_clients_and_the_nodes_own_file() {
     for own in ["http-listen", "resp-listen"] {
         let mut cluster = Cluster::empty(&[]);
-        let apart = free_addr(&mut Random::new(cluster.seed() ^ 1));
+        let apart = free_addr();
         let path = |name: &str| cluster.dir().join(name).display().to_string();
         let (config, password) = (path("quorate.toml"), path("password"));
         let node = cluster.plan(&["--config", &config]);

@@ -139,7 +139,7 @@ fn number(name: &str) -> Option<u64> {
 
 fn short(nodes: usize, engine: Option<&str>) -> Plan {
     let engine = variable(ENGINE).or(engine.map(str::to_owned));
-    Plan { seed: seed::draw(), nodes, storm: SHORT_STORM, engine }
+    Plan { seed: seed::get(), nodes, storm: SHORT_STORM, engine }
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn five_nodes_keep_every_promise_through_a_storm_of_faults() {
 fn as_long_as_it_is_told_to() {
     let minutes = number(MINUTES).unwrap_or(0);
     let ends = Instant::now() + Duration::from_secs(60 * minutes);
-    let first = seed::draw();
+    let first = seed::configured().unwrap_or_else(seed::fresh);
     for seed in first.. {
         let drawn = if seed % 2 == 0 { 3 } else { 5 };
         let nodes = number(NODES).map_or(drawn, |nodes| usize::try_from(nodes).unwrap());

@@ -11,7 +11,6 @@ use quorate_etcd::{Client, Code, Method, Status};
 use super::{assert_refused, bytes, connect, get, put, put_op, put_request, run};
 use crate::cluster::{Cluster, ENGINES, JoinMode};
 use crate::process::free_addr;
-use crate::seed::Random;
 
 async fn range(client: &Client, request: RangeRequest) -> Result<RangeResponse, Status> {
     let all = RangeRequest { key: bytes("\0"), range_end: bytes("\0"), ..request };
@@ -120,7 +119,7 @@ fn members_and_status_name_the_cluster_and_other_calls_name_our_commands() {
 #[test]
 fn a_separate_port_for_http_takes_grpc_and_is_in_the_member_list() {
     let mut cluster = Cluster::empty(&[]);
-    let http = free_addr(&mut Random::new(cluster.seed() ^ 1));
+    let http = free_addr();
     cluster.add_with_flags(JoinMode::Bootstrap, &["--http-listen", &http]);
     crate::patience::until("the node listens", crate::patience::LONG, || {
         std::net::TcpStream::connect(&http).map_err(|error| error.to_string())

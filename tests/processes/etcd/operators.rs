@@ -218,7 +218,7 @@ fn a_node_that_is_cut_off_sends_away_who_needs_a_leader_and_answers_serializable
 fn no_session_loses_its_lease_while_a_follower_is_cut_off() {
     const SESSIONS: usize = 24;
     const TTL: Duration = Duration::from_secs(10);
-    let Some(mut wire) = Wire::between(3, crate::seed::draw()) else { return };
+    let Some(mut wire) = Wire::between(3, crate::seed::get()) else { return };
     wire.run(|wire| {
         let mut cluster = Cluster::empty(&[]);
         for _ in 0..3 {

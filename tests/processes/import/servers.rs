@@ -11,7 +11,6 @@ use crate::client::{command, connect};
 use crate::patience::{LONG, until};
 use crate::process::free_addr;
 use crate::redis_differential::reference::Reference;
-use crate::seed::{self, Random};
 use crate::tool;
 
 /// The server on the PATH, which is Redis 7.0 on Debian.
@@ -28,7 +27,7 @@ pub(crate) fn all() -> Vec<String> {
 }
 
 pub(crate) fn free_port() -> String {
-    free_addr(&mut Random::new(seed::draw())).rsplit(':').next().unwrap().to_owned()
+    free_addr().rsplit(':').next().unwrap().to_owned()
 }
 
 /// A server that ends with its owner.

@@ -6,7 +6,7 @@
 //! byte for byte, the digest among them. From there on a mirror applies what follows to both, and
 //! compares every read.
 //!
-//! `QUORATE_MIRROR_SEED=7 QUORATE_MIRROR_LIVES=200 cargo test -p quorate-keyspace --test all mirror
+//! `QUORATE_TEST_SEED=7 QUORATE_MIRROR_LIVES=200 cargo test -p quorate-keyspace --test all mirror
 //! --
 //! --nocapture`
 
@@ -26,7 +26,7 @@ use quorate_engine::{
 };
 use quorate_keyspace::{Access, Budget, CLUSTER_FORMAT, Keyspace, Moment, Read, WatchRef};
 
-const SEED: &str = "QUORATE_MIRROR_SEED";
+const SEED: &str = "QUORATE_TEST_SEED";
 const LIVES: &str = "QUORATE_MIRROR_LIVES";
 /// Set for the process that is killed: the directory.
 const CHILD: &str = "QUORATE_MIRROR_CHILD";
@@ -741,8 +741,7 @@ fn the_disk_engine_is_the_memory_engine_through_any_number_of_kills() {
     if let Ok(dir) = std::env::var(CHILD) {
         return live(Path::new(&dir), number_of(SEED, 0));
     }
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
-    let seed = number_of(SEED, u64::from(now.subsec_nanos()));
+    let seed = number_of(SEED, 1);
     let lives = number_of(LIVES, LIVES_DEFAULT);
     println!("{SEED}={seed} {LIVES}={lives} cargo test -p quorate-keyspace --test all mirror");
     let dir = tempfile::tempdir().unwrap();

@@ -1,6 +1,6 @@
 //! Random requests and faults, for the promises that need other clients than a campaign has.
 //!
-//! `QUORATE_TEST_SEED=7` runs one seed of a test, and `QUORATE_TEST_SEEDS=500` so many.
+//! `QUORATE_TEST_SEED=7` sets a test's first seed, and `QUORATE_TEST_SEEDS=500` the number of seeds.
 
 #![allow(clippy::print_stderr, reason = "a failure must show its seed")]
 
@@ -31,8 +31,8 @@ pub(crate) fn ensure(holds: bool, otherwise: impl FnOnce() -> String) -> Verdict
 
 fn check_seeds(name: &str, count: u64, play: impl Fn(u64) -> Verdict) {
     let given = |name| std::env::var(name).ok().map(|number| number.parse::<u64>().unwrap());
-    let all = 0..given("QUORATE_TEST_SEEDS").unwrap_or(count);
-    for seed in given("QUORATE_TEST_SEED").map_or(all, |seed| seed..seed + 1) {
+    let first = given("QUORATE_TEST_SEED").unwrap_or(0);
+    for seed in first..first + given("QUORATE_TEST_SEEDS").unwrap_or(count) {
         // Before the run, which may panic.
         eprintln!("QUORATE_TEST_SEED={seed} cargo test -p quorate-sim --test scenarios {name}");
         play(seed).unwrap_or_else(|wrong| panic!("seed {seed}: {wrong}"));

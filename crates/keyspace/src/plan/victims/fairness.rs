@@ -31,7 +31,7 @@ const DEADLINES: [(&str, Deadlines); 5] = [
 
 fn dice() -> Dice {
     let given = std::env::var("QUORATE_TEST_SEED").ok().map(|seed| seed.parse().unwrap());
-    let seed = given.unwrap_or_else(|| std::time::UNIX_EPOCH.elapsed().unwrap().as_secs());
+    let seed = given.unwrap_or(1);
     println!("QUORATE_TEST_SEED={seed} cargo test -p quorate-keyspace fairness");
     Dice(seed)
 }

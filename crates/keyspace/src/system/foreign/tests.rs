@@ -220,7 +220,7 @@ fn compare_with_model(seed: u64) {
 #[test]
 fn random_splits_show_what_a_model_shows_and_leave_no_foreign_record() {
     let given = std::env::var("QUORATE_TEST_SEED").ok().map(|seed| seed.parse().unwrap());
-    let first = given.unwrap_or_else(|| std::time::UNIX_EPOCH.elapsed().unwrap().as_secs());
+    let first: u64 = given.unwrap_or(1);
     let seeds = if std::env::var("QUORATE_TEST_ALL").is_ok() { 60 } else { 6 };
     for seed in first..first + seeds {
         println!("QUORATE_TEST_SEED={seed} cargo test -p quorate-keyspace random_splits");

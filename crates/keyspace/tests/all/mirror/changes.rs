@@ -11,8 +11,7 @@ use quorate_keyspace::{
 use super::{Dice, SEED, any_command, apply, call, number_of, timestamp_of};
 
 fn seed() -> u64 {
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
-    let seed = number_of(SEED, u64::from(now.subsec_nanos()));
+    let seed = number_of(SEED, 1);
     println!("{SEED}={seed} cargo test -p quorate-keyspace --test all mirror changes");
     seed
 }

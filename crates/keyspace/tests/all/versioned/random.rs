@@ -258,8 +258,7 @@ impl World {
 #[test]
 fn random_requests_are_answered_as_the_model_does_and_leave_nothing_behind() {
     let given = std::env::var("QUORATE_TEST_SEED").ok().map(|seed| seed.parse().unwrap());
-    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
-    let seed = given.unwrap_or(now);
+    let seed = given.unwrap_or(1);
     println!("QUORATE_TEST_SEED={seed} cargo test -p quorate-keyspace --test all versioned random");
     let nodes = [Node::in_memory(), Node::on_disk()];
     let mut world = World { seed, model: Model::new(), nodes, clock_ms: 0, dry_runs: [0; 2] };

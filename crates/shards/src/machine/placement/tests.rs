@@ -161,8 +161,8 @@ fn check(before: &Cluster, after: &Cluster) -> Result<(), String> {
 
 #[test]
 fn any_cluster_is_repaired_and_spread_within_its_limits_and_then_rests() {
-    let seed = std::env::var("QUORATE_TEST_SEED").ok().map(|seed| seed.parse().unwrap());
-    for seed in seed.map_or(0..200, |seed| seed..seed + 1) {
+    let first: u64 = std::env::var("QUORATE_TEST_SEED").map_or(0, |seed| seed.parse().unwrap());
+    for seed in first..first + 200 {
         let before = random(seed);
         let found = check(&before, &after(&before, Cluster::balance));
         let command = format!("QUORATE_TEST_SEED={seed} cargo test -p quorate-shards any_cluster");

@@ -273,11 +273,11 @@ fn check_the_end(world: &World, models: &[(u64, Data)]) {
 
 #[test]
 fn each_client_is_told_what_one_server_would_tell_it_in_order() {
-    let chosen = std::env::var("QUORATE_TEST_SEED").ok().map(|seed| seed.parse().unwrap());
-    let last = if std::env::var("QUORATE_TEST_ALL").is_ok() { 2000 } else { 60 };
-    let refusals = chosen.map_or(1..=last, |seed| seed..=seed).map(|seed| {
+    let first: u64 = std::env::var("QUORATE_TEST_SEED").map_or(1, |seed| seed.parse().unwrap());
+    let count = if std::env::var("QUORATE_TEST_ALL").is_ok() { 2000 } else { 60 };
+    let refusals = (first..first + count).map(|seed| {
         println!("QUORATE_TEST_SEED={seed} cargo test -p quorate-shards each_client");
         run(seed)
     });
-    assert!(refusals.sum::<usize>() > 100 || chosen.is_some(), "hardly anything was repeated");
+    assert!(refusals.sum::<usize>() > 100, "hardly anything was repeated");
 }
