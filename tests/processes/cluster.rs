@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use crate::client::{Link, Outcome};
 use crate::http;
-use crate::patience::{LONG, say, until};
+use crate::patience::{LONG, check_time, say, until};
 use crate::process::{Process, Recipe, free_addr, tail};
 use crate::seed;
 
@@ -339,7 +339,10 @@ impl Cluster {
     #[track_caller]
     pub(crate) fn terminate(&mut self, node: usize) -> ExitStatus {
         self.process(node).signal(Signal::TERM);
-        self.wait_for_end(node, SHUTDOWN)
+        let signalled = Instant::now();
+        let status = self.wait_for_end(node, 2 * LONG);
+        check_time("the shutdown", signalled.elapsed(), SHUTDOWN);
+        status
     }
 
     /// Waits until a node ends by itself; how it did.

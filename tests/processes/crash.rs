@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::cluster::Cluster;
-use crate::patience::measured;
+use crate::patience::{check_time, measured};
 use crate::writer::Load;
 
 const CLIENTS: usize = 4;
@@ -22,7 +22,7 @@ fn killed_under_load(nodes: usize, choose: fn(leader: usize, followers: &[usize]
     cluster.kill(&victims);
     let resumed = load.resumed_after(killed);
     measured(&format!("{nodes} nodes, {} killed: writes resumed after", victims.len()), &resumed);
-    assert!(resumed < RESUME_MAX, "writes resumed only after {resumed:?}");
+    check_time("resuming writes", resumed, RESUME_MAX);
     load.go_on(WARM);
     for &victim in &victims {
         cluster.restart(victim);

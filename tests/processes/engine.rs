@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use crate::client::{command, connect};
 use crate::cluster::{Cluster, JoinMode, ON_DISK};
-use crate::patience::{LONG, measured, say, until};
+use crate::patience::{LONG, check_time, measured, say, until};
 use crate::process::Recipe;
 use crate::strace::{Strace, is_permitted};
 use crate::writer::Load;
@@ -196,7 +196,7 @@ fn a_read_that_waits_for_the_device_delays_no_other() {
     measured("four reads of what is on a slow device took", &cold);
     measured("the slowest read of what is in memory beside them", &slowest);
     assert!(cold >= WAIT, "the control: nothing was read from the device");
-    assert!(slowest < WAIT / 2, "it waited for {slowest:?}");
+    check_time("a read from memory", slowest, WAIT / 2);
     drop(slow);
 }
 

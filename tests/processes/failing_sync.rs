@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::client::{Link, Outcome, command, connect};
 use crate::cluster::Cluster;
-use crate::patience::{LONG, measured};
+use crate::patience::{LONG, check_time, measured};
 use crate::seed::Random;
 use crate::strace::{LOG_WRITER, Strace, is_permitted};
 use crate::writer::Load;
@@ -125,7 +125,7 @@ fn reads_of_a_lone_node_do_not_wait_for_a_slow_fsync() {
     let writes = while_syncs_are_under_way(&addr, || {
         let slowest = slowest(&addr, &["GET", "k"], false);
         measured("slowest of 100 linearizable reads beside a slow fsync", &slowest);
-        assert!(slowest < PROMPT, "a read took {slowest:?}");
+        check_time("a read", slowest, PROMPT);
     });
     // The control: writes do wait.
     assert!(!writes.is_empty() && writes.iter().all(|took| *took >= SLOW), "{writes:?}");
@@ -145,12 +145,12 @@ fn a_member_with_a_slow_fsync_answers_at_once_what_needs_no_new_entry() {
             for (words, stale) in [(["PING"].as_slice(), false), (&["GET", "k"], true)] {
                 let slowest = slowest(&addr, words, stale);
                 measured(&format!("slowest of 100 {words:?} (stale: {stale})"), &slowest);
-                assert!(slowest < PROMPT, "{words:?} took {slowest:?}");
+                check_time(&words.join(" "), slowest, PROMPT);
             }
         });
         assert!(!writes.is_empty());
         drop(slow);
         cluster.wait_until_ready();
-        assert!(slowest(&addr, &["GET", "k"], false) < PROMPT, "it is well again");
+        check_time("a read after the slow syncs", slowest(&addr, &["GET", "k"], false), PROMPT);
     }
 }

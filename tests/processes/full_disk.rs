@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use crate::client::{Link, Outcome, connect};
 use crate::cluster::{Cluster, ENGINES, JoinMode, SHARDS};
-use crate::patience::{LONG, measured, say, until};
+use crate::patience::{LONG, check_time, measured, say, until};
 use crate::sessions::Sessions;
 use crate::{alarms, http, tool};
 
@@ -196,7 +196,7 @@ fn refuses_serves_and_resumes(flags: &[&str]) {
     let filler = fill_the_leader(&cluster);
     let (outcome, took) = cluster.try_once(0, &["SET", "small", "v"]);
     assert!(matches!(outcome, Outcome::Done(_) | Outcome::NotApplied(_)), "{outcome:?}");
-    assert!(took < REFUSAL_MAX, "{took:?}: {outcome:?}");
+    check_time("refusing a write", took, REFUSAL_MAX);
     assert_eq!(cluster.ask::<String>(0, &["GET", "before"]), "it was full");
     let ready = http::get(cluster.addr(0), "/readyz?verbose").unwrap();
     assert!(ready.status == 200 && ready.text().contains("full"), "{}", ready.text());
@@ -265,7 +265,7 @@ fn refuses_what_it_can_not_see_through(cluster: &Cluster, node: usize) {
             matches!(&outcome, Outcome::NotApplied(why) if why.contains("full")),
             "{outcome:?}"
         );
-        assert!(took < Duration::from_secs(2), "{took:?}");
+        check_time("refusing a write", took, Duration::from_secs(2));
         assert_eq!(cluster.ask::<i64>(cluster.leader(), &["EXISTS", &key]), 0);
         let ready = http::get(cluster.addr(node), "/readyz").unwrap();
         let is_told = ready.status == 503 && ready.text().contains("full");
@@ -289,7 +289,7 @@ fn passes_to_the_leader_what_it_can_not_know(cluster: &Cluster, node: usize) {
     let values: Vec<redis::Value> = pipeline.query(&mut connection).unwrap();
     let took = asked.elapsed();
     measured("22 reads of what it has missed went through the full node in", &took);
-    assert!(took < REFUSAL_MAX, "{took:?}");
+    check_time("reading through the full node", took, REFUSAL_MAX);
     let v = redis::Value::BulkString(b"v".to_vec());
     assert!(values[..20].iter().all(|value| *value == v), "{values:?}");
     assert_eq!(values[20], redis::Value::Array(vec![v, redis::Value::Nil]));

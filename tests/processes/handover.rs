@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use crate::client::{Link, Outcome};
 use crate::cluster::{Cluster, SHARDS};
-use crate::patience::{LONG, measured, say, until};
+use crate::patience::{LONG, check_time, measured, say, until};
 use crate::quorate::done;
 
 /// No node is leaving.
@@ -262,7 +262,7 @@ fn a_leader_hands_over_when_fsyncs_take(delay: Duration) {
     let (outcome, took) = cluster.try_once(new, &["SET", "k", "x"]);
     assert!(matches!(outcome, Outcome::Done(_)), "{outcome:?}");
     measured("  then a write took", &took);
-    assert!(took < Duration::from_secs(1), "{took:?}");
+    check_time("a write after the handover", took, Duration::from_secs(1));
     assert!(cluster.log_text(leader).contains("disk-slow"), "it does not say why");
     // It does not get the lead back while its disk is slow.
     let name = cluster.recipe(leader).name.clone();

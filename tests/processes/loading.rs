@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use crate::client::{command, connect};
 use crate::cluster::{Cluster, ENGINES};
 use crate::http;
-use crate::patience::{LONG, until};
+use crate::patience::{LONG, check_time, until};
 use crate::strace;
 
 /// Has every read of a file take longer, from the first one on: as if there were much to read.
@@ -49,7 +49,8 @@ fn is_told_at_a_restart(cluster: &mut Cluster) -> bool {
     until("the node is ready", LONG, || {
         let asked = Instant::now();
         let live = http::get(&addr, "/livez").unwrap();
-        assert!(live.status == 200 && asked.elapsed() < PROBE, "{:?}", asked.elapsed());
+        assert_eq!(live.status, 200);
+        check_time("the liveness probe", asked.elapsed(), PROBE);
         let value = http::get(&addr, "/v1/kv/k0").unwrap();
         let pong = command(&["PING"]).query::<String>(&mut early);
         let ready = http::get(&addr, "/readyz").unwrap();

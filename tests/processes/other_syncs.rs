@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use crate::client::{Link, Outcome, command, connect};
 use crate::cluster::{Cluster, JoinMode, ON_DISK};
 use crate::http;
-use crate::patience::{LONG, measured, say, until};
+use crate::patience::{LONG, check_time, measured, say, until};
 use crate::seed::Random;
 use crate::strace::{
     COMPACTER, FLUSHER, IDENTITY_WRITER, LOG_KEEPER, SNAPSHOT_MAKER, SNAPSHOT_RECEIVER, Strace,
@@ -389,7 +389,7 @@ fn reads_stay_prompt_while_syncs_are_slow(flags: &[&str], threads: &[Slowness]) 
         measured(&format!("{thread}: slowest of {count} reads beside syncs of {by:?}"), &slowest);
         // The control: there were some.
         assert!(strace.injected() >= syncs, "{thread} did not sync");
-        assert!(slowest < read_max, "{thread}: a read took {slowest:?}");
+        check_time(&format!("{thread}: a read"), slowest, read_max);
         drop((heavy, strace));
         load.go_on(WARM);
     }

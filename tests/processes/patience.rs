@@ -33,6 +33,17 @@ pub(crate) fn until<T>(
     }
 }
 
+/// Asserts that `took` is below `limit`, but only if `QUORATE_TEST_TIMING=1`, which the full CI run
+/// sets. A busy machine can exceed any limit, so other runs only report the excess.
+#[track_caller]
+pub(crate) fn check_time(what: &str, took: Duration, limit: Duration) {
+    if took >= limit {
+        let message = format!("{what} took {took:?}, and the limit is {limit:?}");
+        assert!(!std::env::var("QUORATE_TEST_TIMING").is_ok_and(|it| it == "1"), "{message}");
+        say(&format!("slow: {message}"));
+    }
+}
+
 /// A figure for whoever reads the run's output; libtest does not swallow it.
 pub(crate) fn measured(what: &str, figure: &impl std::fmt::Debug) {
     say(&format!("measured: {what}: {figure:?}"));

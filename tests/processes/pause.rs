@@ -8,7 +8,7 @@ use redis::Value;
 use crate::client::{Link, Outcome, command, connect};
 use crate::cluster::Cluster;
 use crate::http;
-use crate::patience::{LONG, measured, say, until};
+use crate::patience::{LONG, check_time, measured, say, until};
 use crate::sessions::Sessions;
 use crate::writer::Load;
 
@@ -21,7 +21,7 @@ fn refused_over_http(cluster: &Cluster, node: usize, line: &str) -> serde_json::
     let answer = http::request(cluster.addr(node), line, &[], b"v").unwrap();
     let took = asked.elapsed();
     assert_eq!(answer.status, 503, "{line}: {}", answer.text());
-    assert!(took < REFUSAL_MAX, "{line} took {took:?}");
+    check_time(line, took, REFUSAL_MAX);
     measured(&format!("without a majority, {line} is refused after"), &took);
     answer.json()
 }
@@ -35,7 +35,7 @@ fn assert_refuses_what_needs_a_majority(cluster: &Cluster, node: usize) {
             Outcome::Done(_) | Outcome::Lost(_) => false,
         };
         assert!(refused, "{words:?}: {outcome:?}");
-        assert!(took < REFUSAL_MAX, "{words:?} took {took:?}");
+        check_time(&words.join(" "), took, REFUSAL_MAX);
         measured(&format!("without a majority, {words:?} is refused after"), &took);
     }
     refused_over_http(cluster, node, "GET /v1/kv/before");
@@ -52,7 +52,7 @@ fn assert_serves_stale_reads(cluster: &Cluster, node: usize) {
     assert_eq!(found.as_deref(), Some("the cut"));
     let path = "/v1/kv/before?consistency=stale";
     assert_eq!(http::get(cluster.addr(node), path).unwrap().text(), "the cut");
-    assert!(asked.elapsed() < Duration::from_secs(2), "stale reads took {:?}", asked.elapsed());
+    check_time("stale reads", asked.elapsed(), Duration::from_secs(2));
     assert_eq!(http::get(cluster.addr(node), "/livez").unwrap().status, 200);
     assert_eq!(http::get(cluster.addr(node), "/readyz").unwrap().status, 503);
     // READWRITE takes the permission back.

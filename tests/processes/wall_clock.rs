@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::cluster::{Cluster, JoinMode};
-use crate::patience::{LONG, measured, until};
+use crate::patience::{LONG, check_time, measured, until};
 use crate::quorate::{done, run};
 use crate::tool;
 use crate::writer::Load;
@@ -171,7 +171,7 @@ impl Clocks {
         measured("a key with 1,500 ms was gone after", &took);
         // Unless leadership changed in between, no earlier than timestamps may run.
         let limit = Duration::from_millis(TTL_MS * 2 + BOUND_MS);
-        assert!(took < limit, "it lived for {took:?}");
+        check_time("the expiry of the key", took, limit);
     }
 }
 
