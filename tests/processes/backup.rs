@@ -74,7 +74,7 @@ fn a_backup_becomes_a_new_cluster(flags: &[&str]) {
     let engine = if flags == ON_DISK { "disk" } else { "memory" };
     let dir = tempfile::tempdir().unwrap();
     let (file, data) = (path(dir.path(), "backup"), path(dir.path(), "n1"));
-    let old = Cluster::with_flags(3, flags);
+    let old = Cluster::with_stable_leader(3, flags);
     for n in 0..50 {
         old.tell(n % 3, &["SET", &format!("k{n}"), &"v".repeat(n * 1000)]);
     }

@@ -135,6 +135,13 @@ impl Cluster {
         cluster
     }
 
+    /// Like [`Self::with_flags`], with an election timeout of 1.8 s instead of 360 ms. Use it if an
+    /// unplanned election on a busy machine would fail the test.
+    #[track_caller]
+    pub(crate) fn with_stable_leader(nodes: usize, flags: &[&str]) -> Self {
+        Self::with_flags(nodes, &[flags, &["--tick-ms", "150"]].concat())
+    }
+
     /// No node yet.
     #[track_caller]
     pub(crate) fn empty(flags: &[&str]) -> Self {

@@ -108,7 +108,7 @@ fn commands_on_keys_answer_as_redis_does_on_leader_and_follower() {
         return;
     }
     for engine in ENGINES {
-        let cluster = Cluster::with_flags(3, engine);
+        let cluster = Cluster::with_stable_leader(3, engine);
         for node in [cluster.leader(), cluster.followers()[0]] {
             for (name, script) in SCRIPTS {
                 let played = play(cluster.addr(node), script);
@@ -123,7 +123,7 @@ fn commands_on_keys_answer_as_redis_does_on_leader_and_follower() {
 fn commands_on_versioned_keys_answer_as_etcd_does_through_a_follower() {
     let script = include_str!("scripts/versioned.resp");
     for engine in ENGINES {
-        let cluster = Cluster::with_flags(3, engine);
+        let cluster = Cluster::with_stable_leader(3, engine);
         assert_eq!(play(cluster.addr(cluster.followers()[0]), script), script, "{engine:?}");
     }
 }

@@ -19,7 +19,7 @@ use tokio::runtime::Builder;
 use tokio::task::LocalSet;
 
 use crate::cluster::Cluster;
-use crate::patience::say;
+use crate::patience::{LONG, say, until};
 use crate::seed::Random;
 
 /// After the sessions are told to stop, the last replies may still come.
@@ -90,6 +90,10 @@ impl Sessions {
     /// As [`Self::judged`], by every running node; nothing may be wrong.
     #[track_caller]
     pub(crate) fn prove(self, cluster: &Cluster) {
+        until("the sessions complete enough operations to check", LONG, || match self.done() {
+            done @ ..=20 => Err(format!("they completed {done}")),
+            _ => Ok(()),
+        });
         let addrs = cluster.running().into_iter().map(|node| cluster.addr(node).to_owned());
         let verdict = self.judged(addrs.collect());
         say(&format!(

@@ -43,7 +43,7 @@ fn five_nodes_restarted_one_after_the_other_lose_nothing() {
 
 #[test]
 fn a_leader_that_shuts_down_hands_over_and_exits_with_0() {
-    let mut cluster = Cluster::of(3);
+    let mut cluster = Cluster::with_stable_leader(3, &[]);
     let leader = cluster.leader();
     let follower = cluster.followers()[0];
     let terms_before = cluster.status(follower).unwrap().number("/term");

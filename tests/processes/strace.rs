@@ -8,7 +8,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::NamedTempFile;
 
-use crate::patience::until;
+use crate::patience::{LONG, until};
 use crate::tool;
 
 /// The node's thread that writes and syncs the log.
@@ -27,8 +27,6 @@ pub(crate) const FLUSHER: &str = "engine-flush";
 pub(crate) const COMPACTER: &str = "engine-compact";
 /// What makes bytes durable.
 const SYNCS: &str = "fsync,fdatasync";
-/// It attaches within milliseconds, on a machine that has time.
-const LIMIT: Duration = Duration::from_secs(5);
 
 /// An strace at work.
 pub(crate) struct Strace {
@@ -74,7 +72,7 @@ impl Strace {
         let mut strace = Self { child: strace.unwrap(), seen };
         let status = |task| fs::read_to_string(format!("/proc/{process}/task/{task}/status"));
         let pid = format!("TracerPid:\t{}", strace.child.id());
-        until("strace is attached", LIMIT, || {
+        until("strace is attached", LONG, || {
             let text: String = tasks.iter().flat_map(status).collect();
             match strace.child.try_wait().unwrap() {
                 // It ends well when the thread has ended meanwhile, and badly when it could not

@@ -20,7 +20,7 @@ async fn range(client: &Client, request: RangeRequest) -> Result<RangeResponse, 
 #[test]
 fn keys_are_written_through_a_follower_and_read_at_their_revisions() {
     for engine in ENGINES {
-        let cluster = Cluster::with_flags(3, engine);
+        let cluster = Cluster::with_stable_leader(3, engine);
         run(async {
             let client = connect(cluster.addr(cluster.followers()[0])).await;
             assert_eq!(put(&client, "a", "1").await, Ok(2));

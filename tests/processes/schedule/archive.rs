@@ -97,7 +97,7 @@ fn a_flush_is_undone_into_the_other_engine_although_the_uploader_was_killed() {
     for (engine, other) in ENGINES.into_iter().zip([ON_DISK, &[]]) {
         let dir = tempfile::tempdir().unwrap();
         let place = dir.path().to_str().unwrap();
-        let mut cluster = Cluster::with_flags(3, &[&flags(place), engine].concat());
+        let mut cluster = Cluster::with_stable_leader(3, &[&flags(place), engine].concat());
         undo_a_flush(&mut cluster, &[place], other, |cluster, node| cluster.kill(&[node]));
     }
 }
