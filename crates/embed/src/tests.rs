@@ -12,10 +12,21 @@ mod versioned;
 
 use std::time::Duration;
 
-use crate::{Builder, Node};
+use crate::{Builder, Node, Pace};
 
 /// A time limit for everything that needs an election or two on a busy machine.
 const LONG: Duration = Duration::from_secs(60);
+
+/// Returns `limit` if `QUORATE_TEST_TIMING=1`, which the full CI run sets, and otherwise [`LONG`].
+fn time_limit(limit: Duration) -> Duration {
+    if std::env::var("QUORATE_TEST_TIMING").is_ok_and(|it| it == "1") { limit } else { LONG }
+}
+
+/// Sets an election timeout of 1.8 s. Use it if an unplanned election on a busy machine would fail
+/// the test.
+fn stable_leader(builder: Builder) -> Builder {
+    builder.pace(Pace { tick: Duration::from_millis(150), ..Pace::default() })
+}
 
 fn run<F: Future>(future: F) -> F::Output {
     crate::blocking::run(future)

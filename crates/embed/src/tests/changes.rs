@@ -34,7 +34,10 @@ fn told(
     let administer = move |request| -> Administering {
         asked.asked.borrow_mut().push(request);
         let answer = asked.answers.borrow_mut().pop_front();
-        Box::pin(std::future::ready(answer.expect("no question beyond the script")))
+        match answer {
+            Some(answer) => Box::pin(std::future::ready(answer)),
+            None => Box::pin(std::future::pending()),
+        }
     };
     let node = Rc::new(Stub { administer: Box::new(administer), ..Stub::default() });
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -76,6 +79,12 @@ fn what_is_in_doubt_or_refused_is_asked_for_once() {
     assert_eq!((answer, asked), (Err(Error::unknown("the answer was lost")), 2));
     let refused = || AdminReply::Refused("it has a vote".to_owned());
     assert_eq!(told([Ok(refused())], LONG), (Ok(refused()), 1));
+}
+
+#[test]
+fn a_request_that_the_node_never_answers_ends_at_the_timeout() {
+    let (answer, asked) = told(VecDeque::new(), Duration::from_millis(1));
+    assert!(matches!(answer, Err(Error::Unknown { .. })) && asked == 1, "{answer:?}");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Messages between handles on different nodes.
 
-use super::{alone, run};
+use super::{alone, run, stable_leader};
 use crate::testkit::Cluster;
 use crate::{Error, ErrorKind, Message};
 
@@ -14,7 +14,7 @@ fn shown(message: &Message) -> String {
 #[test]
 fn a_message_reaches_subscribers_of_every_node_in_order() {
     run(async {
-        let cluster = Cluster::start(3).await.unwrap();
+        let cluster = Cluster::start_with(3, stable_leader).await.unwrap();
         let names: Vec<_> = cluster.names().map(str::to_owned).collect();
         let (first, last) = (cluster.store(&names[0]), cluster.store(&names[2]));
         let mut named = last.subscribe(["a", "b"]).await.unwrap();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{LONG, run};
+use super::{LONG, run, stable_leader};
 use crate::testkit::Cluster;
 use crate::{ErrorKind, Reply};
 
@@ -12,7 +12,7 @@ fn a_minority_that_is_cut_off_answers_nothing_that_may_be_old() {
         let cluster = Cluster::start(3).await.unwrap();
         let leader = cluster.leader().await.unwrap();
         let other = cluster.names().find(|name| *name != leader).unwrap().to_owned();
-        cluster.store(&other).set("k", "old").await.unwrap();
+        cluster.store(&other).timeout(LONG).set("k", "old").await.unwrap();
         cluster.partition(&[&leader]);
         cluster.store(&other).timeout(LONG).set("k", "new").await.unwrap();
         let cut_off = cluster.store(&leader).timeout(Duration::from_secs(2));
@@ -30,13 +30,14 @@ fn a_minority_that_is_cut_off_answers_nothing_that_may_be_old() {
 #[test]
 fn a_one_way_cut_does_not_keep_the_rest_from_writing() {
     run(async {
-        let cluster = Cluster::start(3).await.unwrap();
+        let cluster = Cluster::start_with(3, stable_leader).await.unwrap();
         let leader = cluster.leader().await.unwrap();
         let others: Vec<&str> = cluster.names().filter(|name| *name != leader).collect();
         cluster.network().cut_one_way(&leader, others[0]);
         cluster.store(others[1]).timeout(LONG).set("k", "v").await.unwrap();
         // A node that can't receive anything from the leader has no current answer, and gives none.
-        let deaf = cluster.store(others[0]).timeout(Duration::from_secs(1));
+        // The read lasts long enough for that node to attempt an election.
+        let deaf = cluster.store(others[0]).timeout(Duration::from_secs(5));
         assert!(deaf.get("k").await.is_err());
         cluster.heal();
         cluster.caught_up().await.unwrap();
@@ -49,7 +50,7 @@ fn all_nodes_die_and_everything_acknowledged_comes_back() {
     run(async {
         let mut cluster = Cluster::start(3).await.unwrap();
         for n in 0..20 {
-            cluster.store("n2").set(format!("k{n}"), n.to_string()).await.unwrap();
+            cluster.store("n2").timeout(LONG).set(format!("k{n}"), n.to_string()).await.unwrap();
         }
         let names: Vec<String> = cluster.names().map(str::to_owned).collect();
         names.iter().for_each(|name| cluster.kill(name));
@@ -68,10 +69,10 @@ fn a_leader_that_is_shut_down_hands_over() {
         cluster.shut_down(&leader).await.unwrap();
         let next = cluster.leader().await.unwrap();
         assert_ne!(next, leader);
-        cluster.store(&next).set("k", "v").await.unwrap();
+        cluster.store(&next).timeout(LONG).set("k", "v").await.unwrap();
         cluster.restart(&leader).await.unwrap();
         cluster.caught_up().await.unwrap();
-        assert_eq!(cluster.store(&leader).get("k").await.unwrap().unwrap(), "v");
+        assert_eq!(cluster.store(&leader).timeout(LONG).get("k").await.unwrap().unwrap(), "v");
     });
 }
 

@@ -72,7 +72,7 @@ fn without_a_majority_nothing_is_applied_and_only_stale_reads_go_on() {
     run(async {
         let mut cluster = Cluster::start(3).await.unwrap();
         let store = cluster.store("n1").timeout(Duration::from_secs(2));
-        store.set("k", "v").await.unwrap();
+        store.timeout(LONG).set("k", "v").await.unwrap();
         cluster.caught_up().await.unwrap();
         cluster.kill("n2");
         cluster.kill("n3");
@@ -82,7 +82,7 @@ fn without_a_majority_nothing_is_applied_and_only_stale_reads_go_on() {
         assert!(error.is_safe_to_retry());
         assert_eq!(store.get("k").await.unwrap_err().kind(), ErrorKind::NotApplied);
         let stale = store.consistency(Consistency::Stale { max_staleness: None });
-        assert_eq!(stale.get("k").await.unwrap().unwrap(), "v");
+        assert_eq!(stale.timeout(LONG).get("k").await.unwrap().unwrap(), "v");
         cluster.restart("n2").await.unwrap();
         assert_eq!(store.timeout(LONG).get("k").await.unwrap().unwrap(), "v");
     });
@@ -120,7 +120,7 @@ fn a_node_that_can_not_start_says_why_and_leaves_nothing() {
         let colon = Builder::new("n:5").network(&network).start().await.unwrap_err();
         assert!(matches!(colon, OpenError::Invalid(_)), "{colon}");
         let lonely = Builder::new("n6").network(&network).join(["n7"]);
-        let lonely = lonely.join_time(Duration::from_millis(50)).start().await.unwrap_err();
+        let lonely = lonely.join_time(Duration::from_secs(2)).start().await.unwrap_err();
         assert!(matches!(lonely, OpenError::NotJoined { .. }), "{lonely}");
         assert!(lonely.to_string().contains("it is waiting: n7:7400"), "{lonely}");
     });

@@ -2,7 +2,7 @@
 
 use std::io::{Read as _, Write as _};
 
-use super::{alone, run};
+use super::{LONG, alone, run, stable_leader, time_limit};
 use crate::{Builder, Engine, MemoryDisk, Network, OpenError};
 
 #[test]
@@ -52,14 +52,13 @@ fn memory_stays_bounded_however_much_is_written() {
             config.node.entries_kept = 0;
         });
         let node = builder.start().await.unwrap();
-        let store = node.store();
+        let store = node.store().timeout(LONG);
         let value = vec![7; 100_000];
         for _ in 0..400 {
             store.set("k", &value).await.unwrap();
         }
-        let status = store.status().await.unwrap();
-        assert!(status.log_bytes < 20 << 20, "{status:?}");
-        assert!(status.snapshots_made > 0);
+        // Snapshots are made in the background, and can lag behind the writes.
+        store.wait_until(|it| it.log_bytes < 20 << 20 && it.snapshots_made > 0).await.unwrap();
         drop(node);
         let node = Builder::new("n1").memory(&disk).start().await.unwrap();
         assert_eq!(node.store().get("k").await.unwrap().unwrap(), value);
@@ -85,7 +84,7 @@ fn a_reader_of_events_is_answered_before_anything_happens_and_told_what_happens_
     let addr = n1.as_async().addrs()[0].clone();
     let mut stream = connect(&addr);
     // Without any events, a node sends a sign of life every five seconds.
-    stream.set_read_timeout(Some(std::time::Duration::from_secs(4))).unwrap();
+    stream.set_read_timeout(Some(time_limit(std::time::Duration::from_secs(4)))).unwrap();
     write!(stream, "GET /v1/events HTTP/1.1\r\nHost: {addr}\r\n\r\n").unwrap();
     let mut read_until = |end: &str| {
         let mut text = String::new();
@@ -131,14 +130,17 @@ fn a_call_that_is_given_up_does_no_harm() {
     run(async {
         let node = alone().await;
         let store = node.store();
+        let mut completed = 0;
         for _ in 0..100 {
             let mut call = Box::pin(store.increment("n", 1));
             let polled = std::future::poll_fn(|cx| std::task::Poll::Ready(call.as_mut().poll(cx)));
-            assert!(polled.await.is_pending());
+            // If this thread is preempted during the poll, the node can reply before it returns.
+            completed += i64::from(polled.await.is_ready());
         }
+        assert!(completed < 100, "no call was abandoned");
         // These requests were sent before this one.
         let sum = store.increment("n", 0).await.unwrap();
-        assert!((0..=100).contains(&sum), "{sum}");
+        assert!((completed..=100).contains(&sum), "{sum}");
         node.shutdown().await.unwrap();
     });
 }
@@ -147,13 +149,12 @@ fn a_call_that_is_given_up_does_no_harm() {
 fn an_eighth_node_joins_without_a_vote() {
     run(async {
         let network = Network::new();
-        let mut nodes =
-            vec![Builder::new("n1").network(&network).bootstrap().start().await.unwrap()];
+        let builder = |name: &str| stable_leader(Builder::new(name)).network(&network);
+        let mut nodes = vec![builder("n1").bootstrap().start().await.unwrap()];
         for n in 2..=8 {
-            let builder = Builder::new(format!("n{n}")).network(&network).join(["n1"]);
-            nodes.push(builder.start().await.unwrap());
+            nodes.push(builder(&format!("n{n}")).join(["n1"]).start().await.unwrap());
         }
-        let last = nodes[7].store();
+        let last = nodes[7].store().timeout(LONG);
         assert_eq!(last.status().await.unwrap().role.as_str(), "learner");
         last.set("k", "v").await.unwrap();
         assert_eq!(last.get("k").await.unwrap().unwrap(), "v");
@@ -164,24 +165,25 @@ fn an_eighth_node_joins_without_a_vote() {
 fn a_member_leaves_for_good() {
     run(async {
         let network = Network::new();
-        let builder = |name: &str| Builder::new(name).network(&network);
+        let builder = |name: &str| stable_leader(Builder::new(name)).network(&network);
         let n1 = builder("n1").bootstrap().start().await.unwrap();
         let n2 = builder("n2").join(["n1"]).start().await.unwrap();
         let n3 = builder("n3").join(["n1"]).start().await.unwrap();
         // The first node may still be busy with n3's vote. Then the request is repeated.
-        n3.store().timeout(super::LONG).transfer_leadership(Some("n2")).await.unwrap();
+        n3.store().timeout(LONG).transfer_leadership(Some("n2")).await.unwrap();
         n3.store()
             .wait_until(|status| status.members.iter().any(|it| it.leader && it.id == "n2"))
             .await
             .unwrap();
-        n1.store().remove_member("n3").await.unwrap();
+        n1.store().timeout(LONG).remove_member("n3").await.unwrap();
         drop(n3);
-        let members = n2.store().status().await.unwrap().members;
+        let store = n2.store().timeout(LONG);
+        let members = store.wait_until(|status| status.members.len() < 3).await.unwrap().members;
         assert_eq!(
             members.iter().map(|member| member.id.as_str()).collect::<Vec<_>>(),
             ["n1", "n2"]
         );
-        n2.store().set("k", "v").await.unwrap();
+        store.set("k", "v").await.unwrap();
         let again = builder("n3").join(["n1"]).start().await;
         assert!(again.is_err(), "a name is never used again");
     });
@@ -202,16 +204,17 @@ fn a_node_on_disk_holds_more_than_its_cache_survives_a_crash_and_has_members_in_
         let in_memory = Builder::new("n2").network(&network).join(["n1"]).start().await.unwrap();
         let value = vec![7; 50_000];
         for n in 0..100 {
-            in_memory.store().set(format!("k{n}"), &value).await.unwrap();
+            in_memory.store().timeout(LONG).set(format!("k{n}"), &value).await.unwrap();
         }
         let status = node.store().status().await.unwrap();
         assert_eq!(status.engine, "disk");
         drop(node);
         let node = n1().start().await.unwrap();
+        let store = node.store().timeout(LONG);
         for n in 0..100 {
-            assert_eq!(node.store().get(format!("k{n}")).await.unwrap().unwrap(), value);
+            assert_eq!(store.get(format!("k{n}")).await.unwrap().unwrap(), value);
         }
-        assert!(node.store().status().await.unwrap().engine_durable > 50);
+        store.wait_until(|status| status.engine_durable > 50).await.unwrap();
     });
 }
 

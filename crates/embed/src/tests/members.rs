@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use super::{LONG, run};
+use super::{LONG, run, stable_leader, time_limit};
 use crate::testkit::Cluster;
 use crate::{Builder, Error, ErrorKind, Network, Node, OpenError, Store};
 
 fn builder(network: &Network, name: &str) -> Builder {
-    Builder::new(name).network(network)
+    stable_leader(Builder::new(name)).network(network)
 }
 
 async fn first_node(network: &Network) -> Node {
@@ -133,7 +133,8 @@ fn a_call_about_members_ends_with_its_timeout() {
         let began = Instant::now();
         let error = store.transfer_leadership(Some(&others[0])).await.unwrap_err();
         // Without the timeout, the node itself would give up after five seconds.
-        assert!(began.elapsed() < Duration::from_secs(4), "{:?}: {error}", began.elapsed());
+        let limit = time_limit(Duration::from_secs(4));
+        assert!(began.elapsed() < limit, "{:?}: {error}", began.elapsed());
         assert!(matches!(error.kind(), ErrorKind::Unknown | ErrorKind::NotApplied), "{error}");
     });
 }

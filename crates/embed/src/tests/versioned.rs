@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_api::versioned::{first, lock};
 
-use super::{LONG, alone, run};
+use super::{LONG, alone, run, stable_leader};
 use crate::ErrorKind;
 use crate::testkit::Cluster;
 use crate::versioned::{
@@ -168,7 +168,7 @@ fn a_slow_observer_sees_every_leader() {
 
 #[test]
 fn a_lock_has_one_holder_and_growing_tokens_while_the_leader_dies() {
-    let mut cluster = run(Cluster::start(3)).unwrap();
+    let mut cluster = run(Cluster::start_with(3, stable_leader)).unwrap();
     assert_eq!(run(cluster.leader()).unwrap(), "n1");
     let (is_held, highest) = (AtomicBool::new(false), AtomicI64::new(0));
     let contend = async |keys: Versioned| {
