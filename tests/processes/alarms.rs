@@ -56,8 +56,9 @@ fn raises_alert(cluster: &Cluster, page: &str, kind: &str) {
         "eval_time": "20m",
         "exp_samples": [{"labels": "{}", "value": 1}],
     });
+    let rules = concat!(env!("CARGO_MANIFEST_DIR"), "/../../packaging/monitoring/alerts.yml");
     let tests = json!({
-        "rule_files": [concat!(env!("CARGO_MANIFEST_DIR"), "/../../packaging/monitoring/alerts.yml")],
+        "rule_files": [rules],
         "tests": [{"interval": "1m", "input_series": Vec::from_iter(series), "promql_expr_test": [fires]}],
     });
     let file = cluster.dir().join("alerts_test.yml");

@@ -1,6 +1,6 @@
 //! Random requests and faults, for the promises that need other clients than a campaign has.
 //!
-//! `QUORATE_TEST_SEED=7` sets a test's first seed, and `QUORATE_TEST_SEEDS=500` the number of seeds.
+//! `QUORATE_TEST_SEED=7` sets the first seed, and `QUORATE_TEST_SEEDS=500` the number of seeds.
 
 #![allow(clippy::print_stderr, reason = "a failure must show its seed")]
 
