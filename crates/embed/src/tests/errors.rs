@@ -70,14 +70,19 @@ fn calls_on_an_ended_node_say_that_it_has_stopped() {
 #[test]
 fn without_a_majority_nothing_is_applied_and_only_stale_reads_go_on() {
     run(async {
-        let mut cluster = Cluster::start(3).await.unwrap();
+        // A call starts no attempt within the node's patience of its deadline. With 3 s, even a
+        // starved node rejects the last attempt before the deadline makes its outcome unknown.
+        let start = Cluster::start_with(3, |builder| {
+            builder.configure(|config| config.node.patience = Duration::from_secs(3))
+        });
+        let mut cluster = start.await.unwrap();
         let store = cluster.store("n1").timeout(Duration::from_secs(2));
         store.timeout(LONG).set("k", "v").await.unwrap();
         cluster.caught_up().await.unwrap();
         cluster.kill("n2");
         cluster.kill("n3");
         store.timeout(LONG).wait_until(|status| status.leader == 0).await.unwrap();
-        let error = store.set("k", "w").await.unwrap_err();
+        let error = store.timeout(Duration::from_secs(8)).set("k", "w").await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::NotApplied, "{error}");
         assert!(error.is_safe_to_retry());
         assert_eq!(store.get("k").await.unwrap_err().kind(), ErrorKind::NotApplied);
