@@ -9,7 +9,7 @@ use crate::command::CommandLine;
 use crate::outcome::{Outcome, Verdict};
 
 /// The commit of the last release.
-const RELEASED: &str = "3269e728";
+const RELEASED: &str = "b901d0c6";
 /// Needs a clean checkout, because files that are not committed will not be published.
 const PACKAGE: &str = "cargo package --workspace --exclude quorate-sim --exclude xtask";
 pub(crate) const BUILD: &str = "cargo build --profile sim -p quorate --bin quorate";

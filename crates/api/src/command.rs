@@ -33,8 +33,8 @@ pub use cost::Cost;
 pub use id::CommandId;
 pub use spec::{Family, Flags, Keys, Spec, arity_fits};
 
-/// The first cluster format whose log may hold a command. Give a new command the newest, unreleased
-/// format, because members of a released version stop at a command that they don't know.
+/// The first cluster format whose log may hold a command. A new command needs a format higher than
+/// any in `command/released.txt`, because a node of a released version stops at an unknown command.
 struct Format(u64);
 
 /// No command has a higher format.

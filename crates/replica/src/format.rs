@@ -9,6 +9,8 @@ use quorate_consensus::codec::{DecodeError, Reader, put_varint};
 use quorate_consensus::peers::Formats;
 
 /// The formats that this version works with.
+///
+/// Formats 1 to 4 are released and must not change. Any change to replicated state needs format 5.
 pub const FORMATS: Formats = Formats { lowest: 1, highest: 4 };
 
 /// The record's name in the system space; without it the format is 1.

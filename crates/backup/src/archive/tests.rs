@@ -94,7 +94,7 @@ fn a_restore_jumps_beyond_every_cluster_in_the_place() {
 
 /// A copy of a real backup and the first two files of its archive, and those files.
 fn real() -> (tempfile::TempDir, Directory, Vec<(Run, File)>) {
-    let from = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/archives/0.4.0-dev");
+    let from = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/archives/0.4.0");
     let (stored, dir) = (Directory::new(&from), tempfile::tempdir().unwrap());
     let (name, backup) = crate::backups_among(&stored.list(Name::PREFIX).unwrap()).remove(0);
     let files = Vec::from_iter(runs_after(&stored, &name.cluster, 0).take(2).map(Result::unwrap));
