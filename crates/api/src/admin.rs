@@ -36,7 +36,7 @@ pub enum AdminRequest {
         caution: Caution,
     },
     /// Transfer leadership, to `to` or to the most advanced voter; resolves when the new leader is
-    /// known.
+    /// known. Fails as not applied if a third member is elected instead of `to`.
     Transfer {
         /// The name of the new leader.
         to: Option<String>,

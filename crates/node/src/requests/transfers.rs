@@ -14,6 +14,8 @@ use crate::outcome::{Outcome, give, handover_time, refused};
 #[derive(Debug)]
 struct Transfer {
     to: NodeId,
+    /// True if the caller named `to`. Otherwise any other leader satisfies the request.
+    is_named: bool,
     /// The term that is to end.
     of: Term,
     asker: oneshot::Sender<Outcome>,
@@ -21,6 +23,19 @@ struct Transfer {
     /// When the transfer was last tried. Raft gives up after an election timeout, so it is
     /// repeated.
     tried_at: Option<Mono>,
+}
+
+impl Transfer {
+    /// The reply to the caller after leadership has moved from this node to `leader`.
+    fn outcome(&self, replica: &Replica, leader: NodeId) -> Outcome {
+        if leader == self.to || !self.is_named {
+            return Ok(AdminReply::Done);
+        }
+        let (leader, target) = (replica.name_of(leader), replica.name_of(self.to));
+        Err(Error::not_applied(format!(
+            "{leader} was elected instead of {target}; retry the transfer"
+        )))
+    }
 }
 
 /// The transfers under way.
@@ -70,7 +85,8 @@ impl Transfers {
         };
         healing.announce_choice(replica);
         let (of, since) = (replica.term(), replica.now());
-        let transfer = Transfer { to: target, of, asker, since, tried_at: None };
+        let transfer =
+            Transfer { to: target, is_named: to.is_some(), of, asker, since, tried_at: None };
         self.waiting.push(transfer);
         self.settle_transfers(replica, gossip);
         replica.wake();
@@ -80,8 +96,14 @@ impl Transfers {
         let (now, term, leader) = (replica.now(), replica.term(), replica.leader());
         let attempt = replica.election_timeout() * 2;
         for mut waits in std::mem::take(&mut self.waiting) {
-            if term > waits.of && leader.is_some() {
-                give(waits.asker, Ok(AdminReply::Done));
+            // The target can lose the election that the transfer starts. If this node is elected
+            // again, the transfer is retried below.
+            if term > waits.of
+                && let Some(leader) = leader
+                && leader != replica.node()
+            {
+                let outcome = waits.outcome(replica, leader);
+                give(waits.asker, outcome);
                 continue;
             }
             if now.since(waits.since) > handover_time(replica.pace()) {

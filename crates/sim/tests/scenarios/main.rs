@@ -52,6 +52,7 @@ mod staging;
 mod subscribers;
 mod succession;
 mod take_over;
+mod transfers;
 mod turns;
 mod users;
 mod versioned;
