@@ -236,8 +236,13 @@ impl Gossip {
         // Also report to senders that are not in our configuration. A node that is new or behind
         // learns of them only from a leader, and they can't ask for votes without knowing its
         // clock.
-        let unlisted = self.heard.extract_if(.., |node, _| !members.contains(node));
-        let unlisted: Vec<_> = unlisted.map(|(node, _)| node).collect();
+        let unlisted = self.heard.keys().copied().filter(|node| !members.contains(node));
+        let unlisted: Vec<_> = unlisted.collect();
+        // A joining node has no configuration until its snapshot arrives. It must keep the clocks
+        // from the handshakes, because it may be asked to lead before the next reports arrive.
+        if !members.is_empty() {
+            self.heard.retain(|node, _| members.contains(node));
+        }
         self.update_replica(replica);
         // An alarm counts only while its report is fresh.
         let facts = (replica.own_memory_limit(), self.alarms);

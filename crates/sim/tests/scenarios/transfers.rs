@@ -1,4 +1,4 @@
-//! Leadership transfers whose target loses the election that the transfer starts.
+//! Leadership transfers to a new voter, and to a member that loses the resulting election.
 
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -33,6 +33,25 @@ fn transfer_with_stall(
         }
         assert!(sim.world.now() < deadline, "the transfer has no reply");
         sim.run_for(Duration::from_millis(1));
+    }
+}
+
+/// The example of `Store::transfer_leadership`. The new voter had discarded the leader's clock, so
+/// it either ignored the transfer or raised its term without requesting votes.
+#[test]
+fn a_voter_that_has_just_joined_takes_over_at_the_first_attempt() {
+    for seed in 1..=12 {
+        let mut sim = Sim::new(seed, 2);
+        // The new voter compares the clocks at its next tick.
+        sim.run_for(Duration::from_millis(50));
+        let term = sim.status(1).term;
+        let request = AdminRequest::Transfer { to: Some("n2".to_owned()) };
+        let mut reply = sim.node(1).administer(request);
+        let mut cx = Context::from_waker(Waker::noop());
+        assert!(reply.as_mut().poll(&mut cx).is_pending());
+        sim.run_for(Duration::from_millis(300));
+        assert_eq!((sim.leader(), sim.status(2).term), (Some(2), term + 1), "seed {seed}");
+        assert_eq!(reply.as_mut().poll(&mut cx), Poll::Ready(Ok(AdminReply::Done)), "seed {seed}");
     }
 }
 
