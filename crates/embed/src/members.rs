@@ -178,7 +178,9 @@ impl Store {
         self.change(request, Box::new(|_| true)).await
     }
 
-    /// Transfers leadership to the member called `to`, or to the most suitable one.
+    /// Transfers leadership to the member called `to`, or to the most suitable one. Returns when
+    /// that member has been elected. If another member wins the election, the transfer is retried
+    /// within [`Store::timeout`]. Like any leader, the new leader can lose a later election.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -210,7 +212,11 @@ impl Store {
     /// n1.store().set_member_policy(Some(MemberPolicy { voters: 3, ..Default::default() })).await?;
     /// let joining = |name| Builder::new(name).network(&network).join(["n1"]).start();
     /// let nodes = [joining("n2").await?, joining("n3").await?, joining("n4").await?];
-    /// assert!(n1.store().status().await?.members[3].is_spare);
+    /// // The leader assigns the votes in the background.
+    /// n1.store().wait_until(|status| {
+    ///     let voters = status.members.iter().filter(|it| it.voter).count();
+    ///     voters == 3 && status.members.iter().any(|it| it.is_spare)
+    /// }).await?;
     /// # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
     /// ```
     ///

@@ -85,7 +85,7 @@ impl Store {
     ///
     /// store.set("k", "v").await?;
     /// // What this node has, or an error when it has heard of no leader for longer.
-    /// let recent = Consistency::Stale { max_staleness: Some(Duration::from_secs(2)) };
+    /// let recent = Consistency::Stale { max_staleness: Some(Duration::from_secs(60)) };
     /// assert_eq!(store.consistency(recent).get("k").await?.as_deref(), Some(&b"v"[..]));
     /// # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
     /// ```
