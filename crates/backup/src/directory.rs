@@ -193,6 +193,7 @@ mod tests {
 
     #[test]
     fn the_disk_below_a_mount_point_is_refused_but_a_later_mount_is_not() {
+        #[cfg(target_os = "linux")]
         assert_eq!(mount_point_of(Path::new("/proc/self/fd")).unwrap(), Path::new("/proc"));
         let dir = tempfile::tempdir().unwrap();
         let directory = Directory::new(dir.path().join("new"));

@@ -4,6 +4,7 @@ mod clock;
 mod disk;
 mod executor;
 mod net;
+mod platform;
 mod removal;
 mod rng;
 mod tasks;
@@ -28,7 +29,7 @@ pub fn env() -> Env {
         clock: Arc::new(clock::RealClock),
         rng: Arc::new(rng::RealRng::default()),
         net: Arc::new(net::RealNet),
-        disk: Arc::new(disk::RealDisk),
+        disk: Arc::new(disk::RealDisk::<platform::Native>::new()),
         tasks: Arc::new(tasks::RealTasks),
     }
 }

@@ -30,6 +30,7 @@ fn peak_bytes() -> usize {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn nothing_is_copied_before_the_limit_is_checked() {
     let mut machine = Interpreter::new(LIMITS);
     let before = peak_bytes();

@@ -3,27 +3,29 @@
 use std::cell::Cell;
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, IoSlice};
+use std::marker::PhantomData;
 use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Once;
 
-use rustix::fs::{Advice, FallocateFlags, IFlags, OFlags};
 use rustix::io::Errno;
 
+use super::platform::Platform;
 use super::removal;
 use crate::blocks::{BLOCK_BYTES, Blocks};
 use crate::disk::{DirLock, Disk, DiskFile, OpenMode};
 
 #[derive(Debug)]
-pub(super) struct RealDisk;
+pub(super) struct RealDisk<P>(PhantomData<P>);
 
 #[derive(Debug)]
-pub(super) struct RealFile {
+pub(super) struct RealFile<P> {
     file: File,
     /// Whether the file bypasses the page cache. It stays so until the other kind of access comes,
     /// because each switch takes two system calls.
     is_direct: Cell<bool>,
+    platform: PhantomData<P>,
 }
 
 /// The lock ends when the file is closed, by us or by the kernel.
@@ -41,10 +43,8 @@ const FILL_BLOCKS: usize = 128 * 1024 / BLOCK_BYTES;
 const UNIT_BYTES: u64 = 512;
 /// Zeros that are written at once if blocks can't be reserved.
 const ZEROS: &[u8] = &[0; 64 * 1024];
-/// The types of the file systems tmpfs and ramfs on Linux.
-const IN_MEMORY: [u64; 2] = [0x0102_1994, 0x8584_58f6];
 
-impl DiskFile for RealFile {
+impl<P: Platform> DiskFile for RealFile<P> {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         self.set_direct(false)?;
         let mut done = 0;
@@ -81,9 +81,9 @@ impl DiskFile for RealFile {
             return Ok(());
         }
         if old == 0 {
-            write_in_place(&self.file);
+            P::disable_copy_on_write(&self.file);
         }
-        let reserved = reserve(&self.file, len);
+        let reserved = P::reserve(&self.file, len);
         match reserved {
             // Reserved blocks are marked as unwritten. The first write to each changes metadata,
             // and the following sync then commits the file system's journal. Filled with zeros
@@ -101,8 +101,8 @@ impl DiskFile for RealFile {
     }
 
     fn begin_allocation(&self, len: u64) -> io::Result<()> {
-        write_in_place(&self.file);
-        match reserve(&self.file, len) {
+        P::disable_copy_on_write(&self.file);
+        match P::reserve(&self.file, len) {
             Ok(()) => Ok(()),
             // The zeros will take the space.
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => self.file.set_len(len),
@@ -120,7 +120,7 @@ impl DiskFile for RealFile {
     /// Reserved blocks that were never written stay with this file when it is copied.
     fn reserve(&self, len: u64) -> io::Result<()> {
         let old = self.len()?;
-        match reserve(&self.file, len) {
+        match P::reserve(&self.file, len) {
             Ok(()) => Ok(()),
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => self.fill(old, len),
             Err(error) => {
@@ -139,8 +139,7 @@ impl DiskFile for RealFile {
     }
 
     fn forget_copies(&self) {
-        // Only a hint: readers get the written data in any case.
-        rustix::fs::fadvise(&self.file, 0, None, Advice::DontNeed).unwrap_or_default();
+        P::drop_cached_pages(&self.file);
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -152,9 +151,9 @@ impl DiskFile for RealFile {
     }
 }
 
-impl RealFile {
+impl<P: Platform> RealFile<P> {
     pub(super) fn new(file: File) -> Self {
-        Self { file, is_direct: Cell::new(false) }
+        Self { file, is_direct: Cell::new(false), platform: PhantomData }
     }
 
     fn write_all(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
@@ -207,9 +206,7 @@ impl RealFile {
 
     fn set_direct(&self, direct: bool) -> io::Result<()> {
         if self.is_direct.get() != direct {
-            let flags = rustix::fs::fcntl_getfl(&self.file)?;
-            let flags = if direct { flags | OFlags::DIRECT } else { flags - OFlags::DIRECT };
-            rustix::fs::fcntl_setfl(&self.file, flags)?;
+            P::set_direct(&self.file, direct)?;
             self.is_direct.set(direct);
         }
         Ok(())
@@ -243,15 +240,6 @@ impl RealFile {
     }
 }
 
-fn reserve(file: &File, len: u64) -> Result<(), Errno> {
-    loop {
-        match rustix::fs::fallocate(file, FallocateFlags::empty(), 0, len) {
-            Err(Errno::INTR) => {}
-            result => return result,
-        }
-    }
-}
-
 /// A used-up quota is treated as a full disk: there may be space again later, and written data is
 /// intact.
 fn failed(error: Errno) -> io::Error {
@@ -279,15 +267,6 @@ fn sync_directory(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Copy-on-write file systems write changed blocks to a new place, so reserved space would not
-/// help. btrfs overwrites in place if this is requested while the file is empty. Other file systems
-/// don't know the request, or don't need it.
-fn write_in_place(file: &File) {
-    let flags = rustix::fs::ioctl_getflags(file);
-    let set = flags.and_then(|flags| rustix::fs::ioctl_setflags(file, flags | IFlags::NOCOW));
-    set.unwrap_or_default();
-}
-
 /// The directory of `path`; the current one for a name without a directory.
 fn parent(path: &Path) -> PathBuf {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
@@ -298,7 +277,13 @@ fn parent(path: &Path) -> PathBuf {
 const FILE_MODE: u32 = 0o600;
 const DIRECTORY_MODE: u32 = 0o700;
 
-impl Disk for RealDisk {
+impl<P> RealDisk<P> {
+    pub(super) fn new() -> Self {
+        Self(PhantomData)
+    }
+}
+
+impl<P: Platform> Disk for RealDisk<P> {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>> {
         let mut options = OpenOptions::new();
         options.read(true);
@@ -311,7 +296,7 @@ impl Disk for RealDisk {
                 options.write(true).create_new(true).mode(FILE_MODE);
             }
         }
-        Ok(Box::new(RealFile::new(removal::keep_whole(options.open(path)?, path)?)))
+        Ok(Box::new(RealFile::<P>::new(removal::keep_whole(options.open(path)?, path)?)))
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
@@ -390,8 +375,7 @@ impl Disk for RealDisk {
     }
 
     fn is_in_memory(&self, dir: &Path) -> bool {
-        let stats = rustix::fs::statfs(dir);
-        stats.is_ok_and(|it| u64::try_from(it.f_type).is_ok_and(|kind| IN_MEMORY.contains(&kind)))
+        P::is_in_memory(dir)
     }
 
     /// Counts reserved space, too. Opens no file, so it works even when no more files can be

@@ -17,6 +17,9 @@ use crate::net::{Connecting, Listener, Net, Resolving, Stream};
 /// clients try again only after a second or more.
 const BACKLOG: u32 = 4096;
 
+/// macOS can reject an open file limit above this value even if the hard limit is unlimited.
+const OPEN_MAX: u64 = 10_240;
+
 /// After this many unanswered checks a connection is closed.
 const KEEP_ALIVE_QUESTIONS: u32 = 3;
 
@@ -66,17 +69,19 @@ impl Net for RealNet {
 
     fn files_max(&self, wanted: usize) -> Option<usize> {
         let limit = getrlimit(Resource::Nofile);
-        let wanted = wanted as u64;
-        let mut current = limit.current?;
-        if current < wanted {
-            let possible = limit.maximum.map_or(wanted, |maximum| maximum.min(wanted));
-            let raised = Rlimit { current: Some(possible), ..limit };
-            if possible > current && setrlimit(Resource::Nofile, raised).is_ok() {
-                current = possible;
-            }
-        }
+        let possible = limit.maximum.unwrap_or(u64::MAX).min(wanted as u64);
+        let current = raise_limit(limit.current?, possible, |files| {
+            setrlimit(Resource::Nofile, Rlimit { current: Some(files), ..limit }).is_ok()
+        });
         Some(usize::try_from(current).unwrap_or(usize::MAX))
     }
+}
+
+/// Raises the open file limit from `current` towards `wanted`, and returns the resulting limit.
+/// `try_set` returns whether the system has accepted a value.
+pub(super) fn raise_limit(current: u64, wanted: u64, try_set: impl Fn(u64) -> bool) -> u64 {
+    let candidates = [wanted, wanted.min(OPEN_MAX)];
+    candidates.into_iter().find(|&files| files > current && try_set(files)).unwrap_or(current)
 }
 
 /// Binds with `SO_REUSEADDR`, so that a restarted node gets its port back at once. It does not

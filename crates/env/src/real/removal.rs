@@ -70,8 +70,7 @@ fn rest_after(step: Duration, so_far: Duration) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::disk::{Disk as _, OpenMode};
-    use crate::real::disk::RealDisk;
+    use crate::disk::OpenMode;
 
     const BYTES: u64 = 5 * STEP_BYTES + 1;
 
@@ -102,7 +101,7 @@ mod tests {
     #[test]
     fn a_file_stays_whole_for_who_has_it_open() {
         let (_dir, path) = large_file();
-        let open = RealDisk.open(&path, OpenMode::Read).unwrap();
+        let open = crate::real::env().disk.open(&path, OpenMode::Read).unwrap();
         remove_gently(&path).unwrap();
         assert!(!path.exists());
         assert_eq!(open.len().unwrap(), BYTES);

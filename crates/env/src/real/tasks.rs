@@ -6,13 +6,10 @@ use std::sync::mpsc::{Sender, channel};
 use std::task::{Context, Waker};
 use std::thread::{self, JoinHandle, ScopedJoinHandle};
 
+use super::platform::{Native, Platform as _};
 use super::usage;
 use crate::tasks::{Job, Lane, Task, Tasks};
 use crate::usage::Usage;
-
-/// The priority of a background thread: beside one busy thread, it gets about a tenth of the
-/// processor.
-const BACKGROUND_NICE: i32 = 10;
 
 #[derive(Debug)]
 pub(super) struct RealTasks;
@@ -78,9 +75,7 @@ impl Tasks for RealTasks {
 
     fn background_lane(&self, name: &str) -> Box<dyn Lane> {
         Box::new(RealLane::start(name, || {
-            // On Linux this changes only the calling thread. If it is refused, the thread keeps its
-            // normal priority.
-            if let Err(error) = rustix::process::setpriority_process(None, BACKGROUND_NICE) {
+            if let Err(error) = Native::lower_thread_priority() {
                 tracing::debug!(%error, "a background thread keeps its normal priority");
             }
         }))

@@ -45,12 +45,13 @@ fn a_file_without_reserved_blocks_is_filled_with_zeros() {
     let path = dir.path().join("file");
     let file =
         std::fs::File::options().read(true).write(true).create_new(true).open(&path).unwrap();
-    let file = super::disk::RealFile::new(file);
+    let file = super::disk::RealFile::<super::platform::Native>::new(file);
     file.fill(0, 200_001).unwrap();
     assert_eq!(std::fs::read(&path).unwrap(), vec![0; 200_001]);
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn a_directory_that_its_file_system_can_not_sync_is_no_failure() {
     let dir = std::path::Path::new("/proc/self");
     let refused = std::fs::File::open(dir).unwrap().sync_all().unwrap_err();
@@ -59,6 +60,7 @@ fn a_directory_that_its_file_system_can_not_sync_is_no_failure() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn a_directory_in_memory_is_told_from_one_on_a_disk() {
     let disk = env().disk;
     assert!(disk.is_in_memory(std::path::Path::new("/dev/shm")));
@@ -187,6 +189,16 @@ fn a_port_is_taken_once_and_free_again_at_once() {
         env.net.listen(&addr).unwrap();
         drop(here);
     });
+}
+
+#[test]
+fn a_rejected_file_limit_falls_back_to_a_lower_one_but_never_decreases() {
+    use super::net::raise_limit;
+    let like_macos = |files| files <= 10_240;
+    assert_eq!(raise_limit(256, 30_000, |_| true), 30_000);
+    assert_eq!(raise_limit(256, 30_000, like_macos), 10_240);
+    assert_eq!(raise_limit(20_000, 30_000, like_macos), 20_000);
+    assert_eq!(raise_limit(256, 0, |_| true), 256);
 }
 
 #[test]

@@ -77,6 +77,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn what_this_process_uses_grows_as_it_works() {
         let before = usage().unwrap();
         assert_eq!(before.process_id, std::process::id());

@@ -1,0 +1,64 @@
+//! Fallbacks that need only POSIX.
+//!
+//! Syncing needs no fallback: on macOS, the standard library implements both `sync_data` and
+//! `sync_all` with `F_FULLFSYNC`, which also flushes the drive's cache.
+
+use std::fs::File;
+use std::io;
+use std::path::Path;
+
+use rustix::io::Errno;
+
+use super::Platform;
+
+#[derive(Debug)]
+pub(in crate::real) struct Portable;
+
+impl Platform for Portable {
+    /// rustix emulates `fallocate` on macOS, but the emulation truncates a file that is longer than
+    /// `len`. So the caller writes zeros, unless they would fill the volume and still not fit.
+    fn reserve(file: &File, len: u64) -> Result<(), Errno> {
+        let old_len = u64::try_from(rustix::fs::fstat(file)?.st_size).unwrap_or(0);
+        let volume = rustix::fs::fstatvfs(file)?;
+        if len.saturating_sub(old_len) > volume.f_bavail.saturating_mul(volume.f_frsize) {
+            return Err(Errno::NOSPC);
+        }
+        Err(Errno::OPNOTSUPP)
+    }
+
+    fn set_direct(_: &File, direct: bool) -> io::Result<()> {
+        if direct { Err(io::ErrorKind::InvalidInput.into()) } else { Ok(()) }
+    }
+
+    fn drop_cached_pages(_: &File) {}
+
+    fn disable_copy_on_write(_: &File) {}
+
+    fn is_in_memory(_: &Path) -> bool {
+        false
+    }
+
+    /// `setpriority` would slow down the whole process, including a program that embeds a node.
+    fn lower_thread_priority() -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::real::disk::RealDisk;
+
+    #[test]
+    fn the_portable_disk_keeps_the_contract() {
+        let dir = tempfile::tempdir().unwrap();
+        crate::suite::check(&RealDisk::<Portable>::new(), dir.path());
+    }
+
+    #[test]
+    fn a_reservation_larger_than_the_free_space_fails_without_writing() {
+        let file = tempfile::tempfile().unwrap();
+        assert_eq!(Portable::reserve(&file, 1 << 60), Err(Errno::NOSPC));
+        assert_eq!(file.metadata().unwrap().len(), 0);
+    }
+}
