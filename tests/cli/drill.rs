@@ -4,7 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::Stdio;
 
-use rustix::process::{Pid, Signal, getpid, kill_process, set_child_subreaper};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -69,7 +69,8 @@ impl Demo {
 #[test]
 fn other_sites_can_neither_read_nor_act_and_a_paused_node_ends_with_the_demo() {
     // The system wakes a stopped process whose parent dies, but not if this process adopts it.
-    set_child_subreaper(Some(getpid())).unwrap();
+    #[cfg(target_os = "linux")]
+    rustix::process::set_child_subreaper(Some(rustix::process::getpid())).unwrap();
     let mut demo = Demo::start();
     let (status, text) = request(&demo.page, "GET /", "");
     assert_eq!(status, 200);

@@ -8,6 +8,7 @@ mod demo;
 mod failure;
 mod flags;
 mod output;
+mod platform;
 mod private;
 mod serve;
 mod settings;

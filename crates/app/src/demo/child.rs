@@ -16,11 +16,12 @@ use std::time::Duration;
 
 use quorate::{Env, Server};
 use quorate_node::trace::{self, Trace};
-use rustix::process::{Signal, getpid, kill_process, set_parent_process_death_signal};
+use rustix::process::{Signal, getpid, kill_process};
 use tokio::sync::watch;
 
 use super::pipe::{self, Member, Message, Orders, Sample, State};
 use crate::failure::Failure;
+use crate::platform;
 use crate::serve::allocator;
 use crate::serve::{self, Harness};
 use crate::settings::layers::Layer;
@@ -57,7 +58,7 @@ pub(crate) fn run(flags: Layer, version: &'static str, out: &mut dyn Write) -> R
     allocator::tune();
     let failed = |error: io::Error| Failure::Other(format!("can't connect to the demo: {error}"));
     // If the demo is killed while this node is paused, the node must wake up to see that.
-    set_parent_process_death_signal(Some(Signal::CONT)).map_err(|error| failed(error.into()))?;
+    platform::resume_when_parent_exits().map_err(failed)?;
     // A node that is restarted while it is cut off must know that before it dials.
     let first = next_orders()
         .ok_or_else(|| Failure::other("only `quorate demo` starts this; use `quorate serve`"))?;

@@ -18,6 +18,7 @@ use super::plan::Plan;
 use crate::commands::{inspect, shard};
 use crate::failure::Failure;
 use crate::flags::SERVE;
+use crate::platform;
 
 /// If a node on this machine takes longer, it counts as not answering.
 const PATIENCE: Duration = Duration::from_millis(500);
@@ -144,10 +145,7 @@ impl Node {
         if self.has_ended {
             return Process::Down;
         }
-        // The state follows the program's name, which may contain anything.
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.pid)).unwrap_or_default();
-        let is_stopped = stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with('T'));
-        if is_stopped { Process::Paused } else { Process::Running }
+        if platform::is_paused(&self.child) { Process::Paused } else { Process::Running }
     }
 
     /// Sends a signal to the process.

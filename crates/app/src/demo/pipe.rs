@@ -118,7 +118,7 @@ impl Pipes {
 
     /// Sends `orders` unless the node has them. If the pipe is full, the next call tries again.
     pub(super) fn send(&mut self, orders: &Orders) {
-        // A pipe takes a write below 4 KiB completely or not at all.
+        // A pipe write is atomic up to PIPE_BUF: 4 KiB on Linux, and 512 bytes on macOS.
         if self.sent.as_ref() != Some(orders) && self.input.write_all(&line(orders)).is_ok() {
             self.sent = Some(orders.clone());
         }

@@ -12,7 +12,6 @@ use std::ffi::{OsStr, OsString};
 use std::io;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
-use std::time::Duration;
 
 use quorate_env::Env;
 
@@ -30,9 +29,6 @@ const LITTLE_MEMORY_BYTES: u64 = 1 << 30;
 const ARENAS: u32 = 4;
 /// Without this file, the kernel has no huge pages.
 const HUGE_PAGES_POLICY: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
-/// New huge pages may take the process so far beyond `--max-memory`, as a fraction of it.
-const SPARE_SHARE: u64 = 8;
-const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// Starts again if the options are missing. If that fails, the process goes on: it is only slower,
 /// and gives memory back later.
@@ -77,6 +73,11 @@ fn start_again(options: &OsStr) -> io::Result<Infallible> {
 #[cfg(target_os = "linux")]
 pub(crate) fn limit_huge_pages(env: &Env, max_memory_bytes: u64) {
     use nix::sys::prctl::{get_thp_disable, set_thp_disable};
+    use std::time::Duration;
+
+    /// New huge pages may take the process so far beyond `--max-memory`, as a fraction of it.
+    const SPARE_SHARE: u64 = 8;
+    const LOOK_EVERY: Duration = Duration::from_millis(250);
 
     // Whoever has started the process may have turned them off for good.
     let (Some(empty), Ok(false)) = (env.tasks.usage(), get_thp_disable()) else { return };

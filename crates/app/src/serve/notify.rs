@@ -1,9 +1,10 @@
 //! Reports the state of this process to systemd, if it was started with `Type=notify`.
 
-use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::{env, io};
+
+use crate::platform;
 
 /// The state to report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +26,7 @@ pub(crate) fn tell(state: State) {
 /// A name that begins with `@` is not a file.
 fn send(socket: &[u8], state: State) -> io::Result<()> {
     let address = match socket.strip_prefix(b"@") {
-        Some(name) => SocketAddr::from_abstract_name(name)?,
+        Some(name) => platform::abstract_socket_addr(name)?,
         None => SocketAddr::from_pathname(std::ffi::OsStr::from_bytes(socket))?,
     };
     let text: &[u8] = match state {
@@ -36,6 +37,7 @@ fn send(socket: &[u8], state: State) -> io::Result<()> {
 }
 
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use super::*;
 
@@ -44,7 +46,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("notify");
         let name = format!("quorate-test-{}", std::process::id());
-        let named = SocketAddr::from_abstract_name(&name).unwrap();
+        let named = platform::abstract_socket_addr(name.as_bytes()).unwrap();
         for (listener, socket) in [
             (UnixDatagram::bind(&file).unwrap(), file.as_os_str().as_bytes().to_vec()),
             (UnixDatagram::bind_addr(&named).unwrap(), format!("@{name}").into_bytes()),
