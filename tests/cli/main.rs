@@ -11,6 +11,7 @@
 mod cluster;
 mod config;
 mod demo;
+mod development_build;
 mod directory;
 mod drill;
 mod newcomer;

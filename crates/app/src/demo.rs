@@ -41,6 +41,9 @@ const START_TIME: Duration = Duration::from_secs(60);
 /// How often the nodes are checked.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
 
+const DEVELOPMENT_BUILD: &str =
+    "This is a development build. For an optimized build, run `cargo run --release -- demo`.";
+
 /// Runs the command.
 ///
 /// # Errors
@@ -48,6 +51,9 @@ const LOOK_PAUSE: Duration = Duration::from_millis(100);
 pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let env = Layer::of_env(DEMO, |name| std::env::var_os(name))?;
     let plan = Plan::make(&Layers::new(DEMO, vec![flags, env, Layer::of_defaults(DEMO)]))?;
+    if cfg!(debug_assertions) {
+        writeln!(std::io::stderr(), "{DEVELOPMENT_BUILD}")?;
+    }
     let stop = stop::on_signals(false, None)?;
     let executor = Executor::new()?;
     executor.run(play(plan, &stop, out))

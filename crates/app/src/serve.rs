@@ -88,6 +88,13 @@ pub(crate) fn run_in(
     let server = fake_formats(server)?;
     let refilter = logging::start(logging);
     allocator::tune();
+    // Order matters: `tune` may execute the binary again, which would repeat the line. The demo
+    // prints one notice for all of its nodes.
+    if cfg!(debug_assertions) && harness.is_none() {
+        tracing::warn!(
+            "this is a development build; for an optimized build, run `cargo build --release`"
+        );
+    }
     let strange = variables::strange();
     if !strange.is_empty() {
         tracing::warn!("not settings of this version, ignored: {}", strange.join(", "));
