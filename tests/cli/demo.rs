@@ -60,11 +60,13 @@ fn a_demo_starts_sees_a_node_come_and_go_survives_its_leader_and_resumes() {
     n4.signal(Signal::KILL);
     n4.wait();
     kill_process(leader(&text), Signal::KILL).unwrap();
-    let text = demo.says("is leader now");
-    assert!(
-        text.contains("was killed by signal 9") && text.contains("to start it again:"),
-        "{text}"
-    );
+    demo.says("was killed by signal 9");
+    demo.says("to start it again:");
+    // On a busy machine, the new leader may have missed the demo's previous status request.
+    until("the demo reports a new leader", || {
+        let text = demo.text();
+        (text.contains("is leader now") || text.contains("answers again: leader")).then_some(())
+    });
     assert_eq!(demo.terminate(), Some(0), "{}", demo.text());
     assert!((0..3).all(|at| is_free(port + at)), "a node is left behind");
 

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// A machine that does much else may be slow.
-const DEADLINE: Duration = Duration::from_secs(60);
+/// Only ends a test that hangs. It is far longer than any step needs, even on a busy machine.
+pub(crate) const DEADLINE: Duration = Duration::from_secs(180);
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// The binary, without settings that the developer's environment may have.
@@ -96,11 +96,12 @@ impl Process {
     pub(crate) fn says(&mut self, words: &str) -> String {
         let deadline = Instant::now() + DEADLINE;
         loop {
+            // Order matters: the process may print `words` and exit between these two calls.
+            let ended = self.child.try_wait().unwrap();
             let text = self.text();
             if text.contains(words) {
                 return text;
             }
-            let ended = self.child.try_wait().unwrap();
             assert!(ended.is_none(), "ended ({ended:?}) without saying {words:?}: {text}");
             assert!(Instant::now() < deadline, "did not say {words:?}: {text}");
             std::thread::sleep(PAUSE);

@@ -3,11 +3,10 @@
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixDatagram;
 use std::process::Stdio;
-use std::time::Duration;
 
 use rustix::process::Signal;
 
-use crate::process::{Node, quorate};
+use crate::process::{DEADLINE, Node, quorate};
 
 #[test]
 fn sigterm_and_sigint_end_a_node_with_0() {
@@ -103,7 +102,7 @@ fn a_service_takes_its_password_from_systemd_and_tells_it_when_it_is_ready_and_w
     std::fs::create_dir(&credentials).unwrap();
     std::fs::write(credentials.join("quorate_password"), "s3cret\n").unwrap();
     let systemd = UnixDatagram::bind(&socket).unwrap();
-    systemd.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    systemd.set_read_timeout(Some(DEADLINE)).unwrap();
     let heard = || {
         let mut buffer = [0; 64];
         let bytes = systemd.recv(&mut buffer).unwrap();

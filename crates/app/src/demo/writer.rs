@@ -30,8 +30,9 @@ const PENDING_MAX: usize = 4;
 const WRITE_PATIENCE: Duration = Duration::from_secs(40);
 /// A read can be repeated, so it need not wait long for a leader that is cut off.
 const READ_PATIENCE: Duration = Duration::from_secs(4);
-/// The demo's end waits this long for the key to be deleted.
-const CLEAN_UP_PATIENCE: Duration = Duration::from_secs(1);
+/// How long the demo waits at shutdown for the key to be deleted. On a busy machine, one sync of
+/// the log can take more than a second.
+const CLEAN_UP_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Starts the tasks that write and read.
 pub(super) fn start(env: &Env, drill: &SharedDrill) {
