@@ -30,12 +30,12 @@ async fn recover_one_shard(env: &Env, dir: &Path) -> Result<NewCluster, RecoverE
 fn a_member_policy_is_set_and_removed() -> Outcome {
     let policy = MemberPolicy {
         voters: 5,
-        forget_after: Some(Duration::from_secs(3600)),
+        forget_after: Some(Duration::from_hours(1)),
         lead_in: Some("a".to_owned()),
         vote_in: vec!["a".to_owned(), "b".to_owned()],
         ..MemberPolicy::default()
     };
-    assert_eq!(policy.replace_after, Duration::from_secs(300));
+    assert_eq!(policy.replace_after, Duration::from_mins(5));
     assert!(policy.check().is_ok() && policy.may_vote_in("b") && !policy.may_vote_in("c"));
     run(async {
         let node = Builder::new("n1").zone("a").start().await?;
@@ -77,7 +77,7 @@ fn a_survivor_takes_over_and_keeps_its_data() -> Outcome {
         let survivor = recover::look(&env, &first, &mut |_| ())?;
         assert_eq!((survivor.taken_over_by, survivor.shard), (None::<String>, 0_u16));
         assert!(survivor.shards.is_empty() && survivor.missing.is_empty());
-        let _notes: Vec<String> = survivor.notes;
+        assert_eq!(survivor.notes, Vec::<String>::new());
         let cluster: NewCluster = recover::take_over(&env, &first, &mut |_| ()).await?;
         assert_ne!(cluster.cluster, survivor.cluster);
         assert_eq!((cluster.stops, cluster.shards), (Vec::<String>::new(), 0_u16));
