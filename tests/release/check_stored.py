@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
 """check_stored.py BINARY: does it open, whole, the data of every type that releases have stored in tests/data/*/types?
 And does a replay of their logs come to the same digest? If not, members of two versions would stop over it.
-The same for the backups and archived logs in tests/data/archives.
+The same for the backups and archived logs in tests/data/archives, and for the sharded clusters in tests/data/*/shards.
 
 One line for each thing that is not as it was, then a last line; the exit code is 0 when there was none, else 1.
 
 check_stored.py --make BINARY FOLDER: adds the archives that FOLDER lacks, with the binary of a release.
+check_stored.py --shards BINARY FOLDER: stores a sharded cluster of each engine, with encrypted backups, in the new FOLDER.
 check_stored.py --archive BINARY FOLDER: makes a backup and an archived log of every command in the new FOLDER."""
 
 import glob
@@ -19,7 +20,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 import exchanges
-from kit import HERE, Dead, Failed, Node, ReplyError, Resp, home, http_, run, until
+from kit import ALONE, HERE, Dead, Failed, Node, ReplyError, Resp, concurrently, home, http_, output_of, until
 
 ENGINES = ("memory", "disk")
 FAR_MS = 4_000_000_000_000
@@ -30,6 +31,7 @@ KEEP_HISTORY = ["--history-time", "36500d"]
 # `stopped` and `killed` have every type, small and large; `stopped` also has a backup. `commands` is a log of every
 # command, of which only the digest is compared.
 CASES = [(engine, kind) for engine in ENGINES for kind in ("stopped", "killed", "commands")]
+SHARDS = 3
 Command = Sequence[str | bytes | float]
 
 
@@ -60,9 +62,9 @@ def collections(name: str, size: int) -> Iterator[Command]:
     yield "PEXPIREAT", f"set:{name}", FAR_MS
 
 
-def fill(node: Node) -> None:
+def fill(node: Node, large: int = 9000) -> None:
     link = node.resp()
-    send(link, [*collections("small", 8), *collections("middle", 300), *collections("large", 9000)])
+    send(link, [*collections("small", 8), *collections("middle", 300), *collections("large", large)])
     send(link, [
         ("SET", b"bytes \x00\xff", bytes(range(256))), ("SETBIT", "bits", 3_000_000, 1), ("GEOADD", "places", 13.4, 52.5, "here"),
         ("SADD", "long member", "m" * 200_000), ("SCRIPT", "LOAD", SCRIPT), ("CONFIG", "SET", "notify-keyspace-events", "Ex"),
@@ -174,27 +176,25 @@ def read_format_3(node: Node) -> dict[str, Any]:
     return found
 
 
-def output_of(*command: str) -> bytes:
-    code, text, trouble = run(*command, limit=600)
-    if code:
-        raise Failed(f"{' '.join(command)}: {trouble.decode().strip()}")
-    return text
-
-
 def unpack(data: str, name: str) -> str:
     folder = home()
     output_of("tar", "-xf", os.path.join(data, name + ".tar.zst"), "-C", folder)
     return folder
 
 
-def replay(binary: str, folder: str) -> dict[str, Any]:
-    said = json.loads(output_of(binary, "inspect", "engine", "--data-dir", os.path.join(folder, "n1"), "--output", "json"))
+def replay(binary: str, folder: str, *flags: str) -> dict[str, Any]:
+    said = json.loads(output_of(binary, "inspect", "engine", "--data-dir", os.path.join(folder, "n1"), "--output", "json", *flags))
     return {key: said[key] for key in ("applied", "digest")}
 
 
 def load(data: str, name: str) -> dict[str, Any]:
     with open(os.path.join(data, name)) as file:
         return json.load(file)
+
+
+def save(data: str, name: str, value: dict[str, Any]) -> None:
+    with open(os.path.join(data, name), "w") as file:
+        file.write(json.dumps(value, indent=1, sort_keys=True) + "\n")
 
 
 def make(binary: str, data: str) -> None:
@@ -220,9 +220,8 @@ def make(binary: str, data: str) -> None:
                 node.kill()
             output_of("tar", "-I", "zstd -19", "--sparse", "--exclude=n1.log", "-cf", archive, "-C", folder, ".")
         digests[name] = replay(binary, unpack(data, name))
-    for name, value in (("manifest.json", manifest), ("digests.json", digests)):
-        with open(os.path.join(data, name), "w") as file:
-            file.write(json.dumps(value, indent=1, sort_keys=True) + "\n")
+    save(data, "manifest.json", manifest)
+    save(data, "digests.json", digests)
 
 
 def send_other_entries(binary: str, node: Node) -> None:
@@ -263,15 +262,97 @@ def replay_archive(binary: str, place: str, engine: str) -> dict[str, Any]:
 
 def make_archive(binary: str, data: str) -> None:
     place = os.path.join(home(), "place")
-    flags = ["--backup-to", place, "--backup-every", "999999d", "--archive-every", "5s"]
+    flags = ["--backup-to", place, "--backup-every", "999999d", "--archive-every", "1s"]
     node = Node(binary, "n1", os.path.join(home(), "n1"), *flags).start("--bootstrap").ready()
     until("a backup", lambda: glob.glob(os.path.join(glob.escape(place), "*.qbk")))
     send_other_entries(binary, node)
     send_every_command(node)
     node.stop()
     shutil.copytree(place, data)
-    with open(os.path.join(data, "digests.json"), "w") as file:
-        file.write(json.dumps(replay_archive(binary, data, "memory"), indent=1, sort_keys=True) + "\n")
+    save(data, "digests.json", replay_archive(binary, data, "memory"))
+
+
+def request_json(node: Node, path: str, body: dict[str, Any] | None = None) -> Any:
+    """Sends a GET, or a POST if there is a body. Returns the JSON response without etcd's header."""
+    response = http_("GET", node.port, path) if body is None else http_("POST", node.port, path, json.dumps(body))
+    if response.status != 200:
+        raise Failed(f"{path}: {response.body}")
+    return {name: value for name, value in response.json().items() if name != "header"}
+
+
+def read_sharded(node: Node) -> dict[str, Any]:
+    """Reads the state that a backup of a sharded cluster preserves."""
+    found = read(node) | read_format_3(node)
+    found["slots"] = request_json(node, "/v1/cluster/shards/changes")["slots"]
+    found["role"] = request_json(node, "/v3/auth/role/get", {"role": "services"})
+    found["roles of a user"] = request_json(node, "/v3/auth/user/get", {"name": "operator"})
+    return found
+
+
+def read_configuration(node: Node) -> dict[str, Any]:
+    """Reads the settings that an operator has stored in the node and its cluster."""
+    policy = request_json(node, "/v1/cluster/policy")
+    return {
+        "stored setting": next(row["value"] for row in request_json(node, "/v1/settings")["settings"] if row["name"] == "max-memory"),
+        "member policy": [policy[name] for name in ("voters", "replace_after", "forget_after", "lead_in", "vote_in")],
+        "alarms": request_json(node, "/v3/maintenance/alarm", {}),
+    }
+
+
+def sharded_node(binary: str, folder: str, engine: str) -> Node:
+    return Node(binary, "n1", os.path.join(folder, "n1"), *ALONE, *KEEP_HISTORY, "--engine", engine, "--zone", "a")
+
+
+def key_flag(folder: str) -> list[str]:
+    return ["--backup-key-file", os.path.join(folder, "key")]
+
+
+def archived_flushes(binary: str, folder: str) -> list[str]:
+    """Returns SHARD:INDEX of each FLUSHALL in the archive."""
+    lines = output_of(binary, "backup", "log", os.path.join(folder, "backups"), "--command", "flushall", *key_flag(folder))
+    return [line.split()[0] for line in lines.decode().splitlines()]
+
+
+def replay_shards(binary: str, folder: str) -> dict[str, Any]:
+    """Replays the log of the root group and of each shard."""
+    shards = {f"shard {number}": replay(binary, folder, "--shard", str(number)) for number in range(1, SHARDS + 1)}
+    return {"root": replay(binary, folder), **shards}
+
+
+def make_sharded(binary: str, data: str, engine: str) -> dict[str, Any]:
+    """Stores a node that was split and then killed, its encrypted backups and archive, and their key. Returns the expected contents."""
+    folder, kept = home(), home()
+    backups = os.path.join(kept, "backups")
+    output_of(binary, "backup", "keygen", os.path.join(kept, "key"))
+    flags = ["--backup-to", backups, "--backup-every", "999999d", "--archive-every", "1s", *key_flag(kept)]
+    node = sharded_node(binary, folder, engine).start(*flags).ready()
+    until("a backup", lambda: glob.glob(os.path.join(glob.escape(backups), "*.qbk*")))
+    # Smaller than in the other cases, because encrypted files do not compress.
+    fill(node, large=1500)
+    for line in (f"shard grow {SHARDS} --force", "shard balance", "config set max-memory 777mb",
+                 "member policy --voters 5 --replace-after 7m --forget-after 2d --lead-in a --vote-in a,b"):
+        output_of(binary, *line.split(), "--addr", node.addr)
+    request_json(node, "/v3/auth/role/add", {"name": "services"})
+    request_json(node, "/v3/auth/role/grant", {"name": "services", "perm": {"permType": "READWRITE", "key": "Lw==", "range_end": "MA=="}})
+    request_json(node, "/v3/auth/user/add", {"name": "operator", "password": "sesame"})
+    request_json(node, "/v3/auth/user/grant", {"user": "operator", "role": "services"})
+    output_of(binary, "backup", "create", backups + "/", *key_flag(kept), "--addr", node.addr)
+    # A restore finds these writes only in the archive.
+    send(node.resp(), [*collections("after the backup", 8), *[("SET", f"after the backup {n}", n) for n in range(20)]])
+    request_json(node, "/v3/maintenance/alarm", {"action": "ACTIVATE", "alarm": "NOSPACE"})
+    expected: dict[str, Any] = {"contents": read_sharded(node), "configuration": read_configuration(node)}
+    node.kill()
+    output_of("cp", "-a", "--sparse=always", node.dir, kept)
+    node.start(*flags).ready().resp().must("FLUSHALL")
+    until("the flush of every shard is archived", lambda: len(archived_flushes(binary, kept)) >= SHARDS)
+    node.stop()
+    output_of("tar", "-I", "zstd -19", "--sparse", "-cf", os.path.join(data, engine + ".tar.zst"), "-C", kept, ".")
+    return expected | {"digests": replay_shards(binary, kept), "flushes": archived_flushes(binary, kept)}
+
+
+def make_shards(binary: str, data: str) -> None:
+    os.makedirs(data)
+    save(data, "manifest.json", {engine: make_sharded(binary, data, engine) for engine in ENGINES})
 
 
 def differences(where: str, wanted: dict[str, Any], found: dict[str, Any]) -> Iterator[str]:
@@ -280,13 +361,17 @@ def differences(where: str, wanted: dict[str, Any], found: dict[str, Any]) -> It
             yield f"{where}{key} was {wanted.get(key)}, is {found.get(key)}"
 
 
+def other_engine(engine: str) -> str:
+    return next(one for one in ENGINES if one != engine)
+
+
 def check_case(binary: str, data: str, engine: str, kind: str) -> Iterator[str]:
     name = f"{engine}-{kind}"
     folder = unpack(data, name)
     yield from differences("after a replay, ", load(data, "digests.json")[name], replay(binary, folder))
     nodes = {"": Node(binary, "n1", os.path.join(folder, "n1"), "--engine", engine)}
     if kind == "stopped":
-        other = next(one for one in ENGINES if one != engine)
+        other = other_engine(engine)
         node = nodes[f"restored into {other}, "] = Node(binary, "r1", os.path.join(folder, "r1"), "--engine", other)
         output_of(binary, "backup", "restore", os.path.join(folder, "backup"), "--id", "r1", "--data-dir", node.dir, "--engine", other)
     for where, node in nodes.items():
@@ -303,21 +388,51 @@ def check_archive(binary: str, place: str, engine: str) -> Iterator[str]:
     yield from differences("after a replay, ", load(place, "digests.json"), replay_archive(binary, place, engine))
 
 
+def check_sharded(binary: str, data: str, engine: str) -> Iterator[str]:
+    folder, wanted, other = unpack(data, engine), load(data, "manifest.json")[engine], other_engine(engine)
+    yield from differences("after a replay, ", wanted["digests"], replay_shards(binary, folder))
+    node = sharded_node(binary, folder, engine).start().ready()
+    yield from differences("", wanted["contents"] | wanted["configuration"], read_sharded(node) | read_configuration(node))
+    node.kill()
+
+    yield from differences("in the archive, ", {"flushes": wanted["flushes"]}, {"flushes": archived_flushes(binary, folder)})
+    source = [os.path.join(folder, "backups"), *key_flag(folder), "--engine", other]
+    # This replays the archive from before the first split, and fails unless it reproduces the digest in every file.
+    output_of(binary, "backup", "verify", *source, "--replay")
+    node = Node(binary, "r1", os.path.join(folder, "r1"), "--engine", other)
+    output_of(binary, "backup", "restore", *source, "--before", wanted["flushes"][0], "--id", "r1", "--data-dir", node.dir)
+    # A restore compacts the history.
+    found = read_sharded(node.start().ready()) | {"history": wanted["contents"]["history"]}
+    yield from differences(f"restored into {other}, ", wanted["contents"], found)
+    node.kill()
+
+
+def folders_in_data(pattern: str) -> list[tuple[str, str]]:
+    """Returns the relative name and the path of each matching folder in tests/data."""
+    data = os.path.join(os.path.dirname(HERE), "data")
+    names = sorted(glob.glob(pattern, root_dir=data))
+    if not names:
+        sys.exit(f"FAILED: there is no tests/data/{pattern}")
+    return [(name, os.path.join(data, name)) for name in names]
+
+
 def check(binary: str) -> bool:
-    data = os.path.join(glob.escape(os.path.dirname(HERE)), "data")
-    folders, places = (sorted(glob.glob(os.path.join(data, *pattern))) for pattern in (("*", "types"), ("archives", "*")))
-    if not folders or not places:
-        sys.exit("FAILED: there is no tests/data/*/types, or no tests/data/archives/*")
-    checks = {
-        f"{os.path.basename(os.path.dirname(folder))}/{engine}-{kind}": check_case(binary, folder, engine, kind)
-        for folder in folders for engine, kind in CASES
-    } | {f"archives/{os.path.basename(place)}, {engine}": check_archive(binary, place, engine) for place in places for engine in ENGINES}
-    wrong = 0
-    for name, found in checks.items():
+    # The checks are generators, so each one starts when a worker thread consumes it. The longest come first.
+    checks: dict[str, Iterator[str]] = {}
+    for pattern, check_folder in (("*/shards", check_sharded), ("archives/*", check_archive)):
+        for name, folder in folders_in_data(pattern):
+            checks |= {f"{name}, {engine}": check_folder(binary, folder, engine) for engine in ENGINES}
+    for name, folder in folders_in_data("*/types"):
+        checks |= {f"{name}/{engine}-{kind}": check_case(binary, folder, engine, kind) for engine, kind in CASES}
+
+    def findings(name: str) -> list[str]:
         try:
-            lines = list(found)
+            return list(checks[name])
         except (Dead, Failed, OSError, subprocess.TimeoutExpired) as error:
-            lines = [f"can't be opened: {error}"]
+            return [f"can't be opened: {error}"]
+
+    wrong = 0
+    for name, lines in concurrently(findings, list(checks)):
         wrong += len(lines)
         for line in lines:
             print(f"{name}: {line}", flush=True)
@@ -329,6 +444,8 @@ def main() -> None:
     match sys.argv[1:]:
         case ["--make", binary, data]:
             make(os.path.abspath(binary), os.path.abspath(data))
+        case ["--shards", binary, data]:
+            make_shards(os.path.abspath(binary), os.path.abspath(data))
         case ["--archive", binary, data]:
             make_archive(os.path.abspath(binary), os.path.abspath(data))
         case [binary] if not binary.startswith("-"):

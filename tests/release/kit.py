@@ -6,7 +6,6 @@ import hashlib
 import http.client
 import json
 import os
-import random
 import select
 import shutil
 import signal
@@ -16,14 +15,18 @@ import sys
 import tempfile
 import time
 import urllib.parse
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from typing import TypeVar
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 FIRST, LAST = map(int, os.environ.get("RELEASED_PORTS", "25000-25999").split("-"))
 PATIENCE = float(os.environ.get("RELEASED_PATIENCE", "60"))
 ALONE = ["--bootstrap", "--max-memory", "1gb"]
 LIVING: list[subprocess.Popen[bytes]] = []
-USED: set[int] = set()
+JOBS = int(os.environ.get("RELEASED_JOBS", "4"))
+RESERVATIONS: list[socket.socket] = []
+Result = TypeVar("Result")
 
 
 def home():
@@ -44,13 +47,25 @@ def is_free(port):
             return False
 
 
-def port():
-    for _ in range(10000):
-        number = random.randint(FIRST, LAST)
-        if number not in USED and is_free(number):
-            USED.add(number)
+def port() -> int:
+    """Returns a free port. An abstract Unix socket reserves it against other threads and scripts until this script exits."""
+    for number in range(FIRST, LAST + 1):
+        reservation = socket.socket(socket.AF_UNIX)
+        try:
+            reservation.bind(f"\0quorate-release-port-{number}")
+        except OSError:
+            reservation.close()
+            continue
+        RESERVATIONS.append(reservation)
+        if is_free(number):
             return number
     sys.exit("no free port: set RELEASED_PORTS=FIRST-LAST")
+
+
+def concurrently(task: Callable[[str], Result], names: list[str]) -> Iterator[tuple[str, Result]]:
+    """Runs `task` for each name, JOBS at a time, and yields the results in the order of the names."""
+    with ThreadPoolExecutor(JOBS) as pool:
+        yield from zip(names, pool.map(task, names), strict=True)
 
 
 def until(what, question, limit=None):
@@ -322,6 +337,14 @@ def run(*command, limit=120, **options):
     done = subprocess.run(command, capture_output=True, timeout=limit,
                           stdin=options.pop("stdin", subprocess.DEVNULL), **options)
     return done.returncode, done.stdout, done.stderr
+
+
+def output_of(*command: str) -> bytes:
+    """Returns the standard output of a command that must succeed."""
+    code, text, trouble = run(*command, limit=600)
+    if code:
+        raise Failed(f"{' '.join(command)}: {trouble.decode().strip()}")
+    return text
 
 
 def first_bytes(command: list[str], is_enough: Callable[[bytes], bool]) -> bytes:
