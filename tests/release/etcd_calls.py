@@ -4,6 +4,7 @@ the messages: a field of a request is written as its number and its name, and a 
 Recordings know a call by its number, so add new ones at the end."""
 
 import base64
+import hashlib
 import json
 import os
 from typing import Any, NamedTuple
@@ -33,6 +34,14 @@ def lease(method: str, request: Message) -> Call:
 
 def election(method: str, request: Message, streamed: int = 0) -> Call:
     return Call(f"v3electionpb.Election/{method}", f"election/{method.lower()}", request, streamed)
+
+
+def auth(method: str, gateway: str, request: Message) -> Call:
+    return Call(f"etcdserverpb.Auth/{method}", f"auth/{gateway}", request)
+
+
+def maintenance(method: str, request: Message) -> Call:
+    return Call(f"etcdserverpb.Maintenance/{method}", "maintenance/" + {"MoveLeader": "transfer-leadership"}.get(method, method.lower()), request)
 
 
 def watch(request: Message, streamed: int) -> Call:
@@ -88,11 +97,36 @@ CALLS = [
     Call("etcdserverpb.Maintenance/Defragment", "maintenance/defragment", {}),
     Call("etcdserverpb.Auth/AuthStatus", "auth/status", {}),
     Call("etcdserverpb.Auth/Authenticate", "auth/authenticate", {"1 name": "root", "2 password": "wrong"}),
+    auth("RoleAdd", "role/add", {"1 name": "reader"}),
+    auth("RoleAdd", "role/add", {"1 name": "reader"}),
+    auth("RoleGrantPermission", "role/grant", {"1 name": "reader", "2 perm": {"1 permType": 2, "2 key": b"/", "3 range_end": b"0"}}),
+    auth("RoleGet", "role/get", {"1 role": "reader"}),
+    auth("RoleList", "role/list", {}),
+    auth("UserAdd", "user/add", {"1 name": "app", "2 password": "sesame"}),
+    auth("UserAdd", "user/add", {"1 name": "certified", "3 options": {"1 no_password": True}}),
+    auth("UserChangePassword", "user/changepw", {"1 name": "app", "2 password": "other"}),
+    auth("UserGrantRole", "user/grant", {"1 user": "app", "2 role": "reader"}),
+    auth("UserGet", "user/get", {"1 name": "app"}),
+    auth("UserList", "user/list", {}),
+    auth("UserRevokeRole", "user/revoke", {"1 name": "app", "2 role": "reader"}),
+    auth("UserDelete", "user/delete", {"1 name": "app"}),
+    auth("UserGet", "user/get", {"1 name": "app"}),
+    auth("RoleRevokePermission", "role/revoke", {"1 role": "reader", "2 key": b"/", "3 range_end": b"0"}),
+    auth("RoleDelete", "role/delete", {"1 role": "reader"}),
+    auth("RoleGet", "role/get", {"1 role": "reader"}),
+    maintenance("Alarm", {"1 action": 1, "3 alarm": 1}),
+    kv("Put", {"1 key": b"/a", "2 value": b"3"}),
+    maintenance("Alarm", {"1 action": 2, "3 alarm": 1}),
+    maintenance("Hash", {}),
+    maintenance("HashKV", {"1 revision": 5}),
+    maintenance("MoveLeader", {"1 targetID": 99}),
+    auth("AuthEnable", "enable", {}),
+    auth("AuthDisable", "disable", {}),
 ]
 LOGIN = Call("etcdserverpb.Auth/Authenticate", "auth/authenticate", {"1 name": "root", "2 password": PASSWORD})
 HEALTH = Call("grpc.health.v1.Health/Check", "", {})
-# Their numbers are sizes, indexes and what is left of a time.
-WITH_FIGURES = ("lease/timetolive", "maintenance/status")
+# Their numbers are sizes, indexes, hashes and what is left of a time.
+WITH_FIGURES = ("lease/timetolive", "maintenance/status", "maintenance/hash")
 
 
 def varint(number: int) -> bytes:
@@ -125,8 +159,8 @@ def take_varint(rest: bytearray) -> int:
     return byte if byte < 0x80 else byte & 0x7F | take_varint(rest) << 7
 
 
-def fields(body: bytes) -> Message:
-    """The values of each field by its number. Bytes that begin as only a field can are a message."""
+def fields(body: bytes, nested: bool = True) -> Message:
+    """The values of each field by its number. With `nested`, bytes that begin as only a field can are a message."""
     found: Message = {}
     rest = bytearray(body)
     while rest:
@@ -134,7 +168,7 @@ def fields(body: bytes) -> Message:
         value: Any = number
         if tag & 7 == 2:
             inner, rest = bytes(rest[:number]), rest[number:]
-            value = fields(inner) if inner[:1] < b" " or inner[:1] == b'"' else inner.decode("latin-1")
+            value = fields(inner) if nested and (inner[:1] < b" " or inner[:1] == b'"') else inner.decode("latin-1")
         found.setdefault(str(tag >> 3), []).append(value)
     return found
 
@@ -145,7 +179,7 @@ def frames(stream: bytes) -> list[bytes]:
     return [stream[5:end], *frames(stream[end:])] if len(stream) >= end else []
 
 
-def over_grpc(node: Node, call: Call, token: str) -> Message:
+def over_grpc(node: Node, call: Call, token: str, nested: bool = True) -> Message:
     request, headers, body = node.dir + ".request", node.dir + ".headers", as_protobuf(call.request)
     with open(request, "wb") as file:
         file.write(b"\0" + len(body).to_bytes(4, "big") + body)
@@ -155,7 +189,7 @@ def over_grpc(node: Node, call: Call, token: str) -> Message:
             "-D", headers, *data, f"http://{node.addr}/{call.grpc}"]
     if call.streamed:
         return {"responses": [fields(one) for one in frames(first_bytes(curl, lambda text: len(frames(text)) >= call.streamed))]}
-    responses = [fields(one) for one in frames(run(*curl)[1])]
+    responses = [fields(one, nested) for one in frames(run(*curl)[1])]
     with open(headers) as lines:
         status = dict(line.strip().split(": ", 1) for line in lines if line.startswith(("grpc-status", "grpc-message")))
     return {"responses": responses, **status}
@@ -168,6 +202,14 @@ def over_json(node: Node, call: Call, token: str) -> Message:
     body, status = run(*curl, "-w", "\n%{http_code}")[1].rsplit(b"\n", 1)
     response = json.loads(body)
     return {"responses": [response | {"reason": "for people"} if "reason" in response else response], "status": status.decode()}
+
+
+def snapshot(node: Node, token: str) -> Message:
+    """Saves a snapshot over gRPC, as `etcdctl snapshot save` does, and verifies the file."""
+    response = over_grpc(node, maintenance("Snapshot", {}), token, nested=False)
+    saved = "".join(blob for message in response["responses"] for blob in message.get("3", [])).encode("latin-1")
+    return {"grpc-status": response["grpc-status"], "ends with its SHA-256": hashlib.sha256(saved[:-32]).digest() == saved[-32:],
+            "backup verify": run(node.binary, "backup", "verify", "-", stdin=None, input=saved)[0]}
 
 
 def etcd(binary: str, folder: str) -> Message:
@@ -184,8 +226,11 @@ def etcd(binary: str, folder: str) -> Message:
         for number, call in enumerate(CALLS, 1):
             answer = send(node, call, token)
             if call.gateway in WITH_FIGURES:
-                answer["responses"] = without_figures(answer["responses"]) if way == "grpc" else without_numbers(answer["responses"])
+                responses = without_figures(answer["responses"])
+                answer["responses"] = responses if way == "grpc" else without_numbers(responses)
             said[f"{way} {number:02}: {call.gateway}"] = answer
         said[f"{way} health"] = over_grpc(node, HEALTH, "") if way == "grpc" else json.loads(run("curl", "-s", f"{node.addr}/health")[1])
+        if way == "grpc":
+            said["grpc snapshot"] = snapshot(node, token)
         node.kill()
     return said
