@@ -10,7 +10,9 @@ ENV RUSTUP_TOOLCHAIN=${RUST_VERSION}
 # The tools for a profile-guided build. With PGO=no the build takes half the time, and the nodes are slower.
 ARG PGO=yes
 RUN [ "$PGO" = no ] || { rustup component add llvm-tools && apt-get update && apt-get install -y redis-tools curl; }
+RUN command -v python3 || { apt-get update && apt-get install -y python3; }
 COPY . .
+RUN mkdir /image && python3 packaging/licenses.py >/image/LICENSES.txt
 # For `quorate --version`: the repository is not copied.
 ARG SOURCE_COMMIT
 RUN if [ "$PGO" = no ]; then packaging/pgo/build --or-plain; else packaging/pgo/build; fi \
@@ -21,6 +23,7 @@ RUN [ ! -e /etc/ssl/certs/ca-certificates.crt ] || cp /etc/ssl/certs/ca-certific
 
 FROM ${RUNTIME}
 COPY --from=build /image/quorate /usr/bin/quorate
+COPY --from=build /image/LICENSES.txt /usr/share/doc/quorate/copyright
 COPY --from=build /image/certs /etc/ssl/certs
 # Numbers, so that the image needs no entry in /etc/passwd and an orchestrator can see that this is not root.
 COPY --from=build --chown=65532:65532 /image/data /data
