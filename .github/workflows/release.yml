@@ -1,37 +1,94 @@
+# docs/internals/releasing.md describes this workflow and its one-time setup.
 name: release
 
 on:
+  # A tag builds the downloads and attaches them to a draft release.
   push:
     tags: ['v*']
+  # Publishing the draft pushes the image, the chart and the crates.
+  release:
+    types: [published]
+  # These build everything and publish nothing.
+  workflow_dispatch:
+  pull_request:
+    paths: [.github/workflows/release.yml, 'packaging/release/**', 'packaging/pgo/**']
 
 permissions:
   contents: read
 
+defaults:
+  run:
+    shell: bash
+
+env:
+  RUSTUP_TOOLCHAIN: 1.95.0
+  HELM_VERSION: v4.2.0
+  IMAGE: ghcr.io/${{ github.repository }}
+  REPOSITORY: ${{ github.server_url }}/${{ github.repository }}
+
 jobs:
+  version:
+    runs-on: ubuntu-24.04
+    outputs:
+      version: ${{ steps.read.outputs.version }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: read
+        run: |
+          version=$(packaging/release/version "$TAG")
+          echo "version=$version" >>"$GITHUB_OUTPUT"
+        env:
+          TAG: ${{ github.ref_type == 'tag' && github.ref_name || '' }}
+
   build:
+    if: github.event_name != 'release'
+    needs: version
     strategy:
       matrix:
-        # Their C library is older than that of Debian 12, so the binary also runs there, and in the image.
-        runner: [ubuntu-22.04, ubuntu-22.04-arm]
+        # The compiler runs in a container, so the runner's glibc does not affect the binary.
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 90
-    env:
-      RUSTUP_TOOLCHAIN: 1.95.0
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component llvm-tools
-      - run: sudo apt-get update && sudo apt-get install -y dpkg-dev redis-tools curl
+      - run: sudo apt-get update && sudo apt-get install -y dpkg-dev podman
       - run: cargo install mdbook --locked --version 0.5.2
       - run: packaging/release/build
-      # A tag that is not the version in Cargo.toml must publish nothing.
-      - run: test -f "target/downloads/quorate-${GITHUB_REF_NAME#v}-linux-$(uname -m).tar.gz"
+        env:
+          # GitHub uses this label to link the image to the repository.
+          BUILD_FLAGS: --label org.opencontainers.image.source=${{ env.REPOSITORY }}
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.runner }}
           path: target/downloads
+          if-no-files-found: error
 
-  publish:
-    needs: build
+  chart-and-crates:
+    if: github.event_name != 'release'
+    needs: version
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    env:
+      VERSION: ${{ needs.version.outputs.version }}
+    steps:
+      - uses: actions/checkout@v4
+      - uses: azure/setup-helm@v4
+        with:
+          version: ${{ env.HELM_VERSION }}
+      - run: packaging/release/chart target/downloads "$VERSION" "$IMAGE"
+      - uses: actions/upload-artifact@v4
+        with:
+          name: chart
+          path: target/downloads
+          if-no-files-found: error
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - run: cargo fetch --locked && python3 packaging/release/crates.py check
+      - run: python3 packaging/release/crates.py dry-run "$REPOSITORY"
+
+  draft:
+    if: github.event_name == 'push'
+    needs: [build, chart-and-crates]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
@@ -40,7 +97,46 @@ jobs:
         with:
           merge-multiple: true
       - run: sha256sum --check -- *.sha256
-      # A draft, so that somebody looks at it before people download it.
-      - run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --draft --verify-tag --title "$GITHUB_REF_NAME" --notes "See CHANGELOG.md." -- *
+      - run: >-
+          gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --draft --prerelease="$PRERELEASE" --verify-tag
+          --title "$GITHUB_REF_NAME" --notes "See CHANGELOG.md." -- *
         env:
           GH_TOKEN: ${{ github.token }}
+          PRERELEASE: ${{ contains(github.ref_name, '-') }}
+
+  publish-image-and-chart:
+    if: github.event_name == 'release'
+    needs: version
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    permissions:
+      contents: read
+      packages: write
+    env:
+      VERSION: ${{ needs.version.outputs.version }}
+    steps:
+      - uses: actions/checkout@v4
+      - uses: azure/setup-helm@v4
+        with:
+          version: ${{ env.HELM_VERSION }}
+      - run: sudo apt-get update && sudo apt-get install -y podman
+      - run: |
+          gh release download "v$VERSION" --dir target/downloads
+          podman login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+        env:
+          GH_TOKEN: ${{ github.token }}
+      - run: packaging/release/push target/downloads "$VERSION" "$IMAGE"
+
+  # This job runs last because a published crate can't be replaced.
+  publish-crates:
+    needs: publish-image-and-chart
+    runs-on: ubuntu-24.04
+    # The first release waits about three hours for the rate limit on new crates.
+    timeout-minutes: 300
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - run: python3 packaging/release/crates.py publish "$REPOSITORY"
+        env:
+          CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}

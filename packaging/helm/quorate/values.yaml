@@ -1,6 +1,7 @@
 # docs/reference/helm.md explains these values. values.schema.json refuses all others.
 
-# Required: the image that `make image` builds, in your registry, with a tag or a digest.
+# The image, with a tag or a digest. A released chart defaults to the image of that release.
+# With the chart from the source tree, run `make image` and push the result to your registry.
 image: ""
 imagePullSecrets: []
 
