@@ -22,16 +22,17 @@ pub(crate) struct Ended {
     pub(crate) err: String,
 }
 
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+
 /// Returns the path of the program under test: `QUORATE_TEST_BINARY` (absolute, or relative to the
-/// repository root) if it is set, and otherwise this package's binary.
+/// repository root) if it is set, and otherwise a development build of this checkout.
 ///
 /// The path is a symbolic link named `quorate`, because the manual's scripts look up that name in
 /// `PATH`, and usage messages contain it.
 pub(crate) fn binary() -> &'static str {
     static LINK: LazyLock<String> = LazyLock::new(|| {
-        let program = std::env::var_os("QUORATE_TEST_BINARY")
-            .unwrap_or_else(|| env!("CARGO_BIN_EXE_quorate-under-test").into());
-        let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(program);
+        let program = std::env::var("QUORATE_TEST_BINARY").unwrap_or_else(|_| build());
+        let program = Path::new(ROOT).join(program);
         assert!(program.is_file(), "{} does not exist", program.display());
         // Concurrent runs share a link only if they test the same program.
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&program);
@@ -44,6 +45,26 @@ pub(crate) fn binary() -> &'static str {
         link
     });
     &LINK
+}
+
+/// Builds the binary and returns its path. Cargo does not build another package's binary for a
+/// test, so a binary that already exists could be stale.
+fn build() -> String {
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args(["build", "--bin", "quorate", "--message-format", "json-render-diagnostics"]);
+    if cfg!(feature = "failpoints") {
+        cargo.args(["--features", "failpoints"]);
+    }
+    // ring's build script watches the variables that cargo sets for a test, and would run again.
+    for (name, _) in std::env::vars() {
+        if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {
+            cargo.env_remove(name);
+        }
+    }
+    let output = cargo.current_dir(ROOT).stderr(Stdio::inherit()).output().unwrap();
+    assert!(output.status.success(), "building the binary failed");
+    let mut messages = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
+    messages.find_map(|message| Some(message.unwrap()["executable"].as_str()?.to_owned())).unwrap()
 }
 
 /// `quorate` with `args`, and without the variables of these tests, which it would take for its

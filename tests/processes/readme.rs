@@ -40,7 +40,7 @@ fn the_first_commands_of_the_readme_work() {
     let mut demo = None;
     for line in commands(README, "```sh").lines() {
         match line {
-            "cargo run --release -- demo" => {
+            "cargo run -- demo" => {
                 let mut command = quorate();
                 command.args(["demo", "--port", &format!("{ports}0")]).current_dir(&dir);
                 let said = fs::File::create(dir.path().join("said")).unwrap();

@@ -65,10 +65,10 @@ const CRATES: &[Row] = &[
         "quorate-sim",
         &["env", "engine", "api", "keyspace", "consensus", "node", "offline", "backup", "embed"],
     ),
-    // The package that people install and depend on. Its tests run real processes, with the clients
-    // and checks of the simulator. That does not make any part of the product depend on the
-    // simulator.
-    Row { tests_see_all: true, ..row(PUBLISHED, "quorate", &["embed", "app"]) },
+    row(PUBLISHED, "quorate", &["embed", "app"]),
+    // The process tests use the clients and checks of the simulator.
+    Row { tests_see_all: true, ..row("processes", "quorate-processes", &[]) },
+    row("workspace-hack", "quorate-workspace-hack", &[]),
     row("xtask", "xtask", &[]),
 ];
 
@@ -257,7 +257,8 @@ mod tests {
 
     #[test]
     fn only_tests_of_real_processes_are_judged_by_sim() {
-        assert!(check(&workspace("quorate", "quorate-sim", Scope::Tests)).is_empty());
+        assert!(check(&workspace("quorate-processes", "quorate-sim", Scope::Tests)).is_empty());
+        assert_eq!(check(&workspace("quorate", "quorate-sim", Scope::Tests)).len(), 1);
         assert_eq!(check(&workspace("quorate", "quorate-sim", Scope::Product)).len(), 1);
     }
 
@@ -265,7 +266,7 @@ mod tests {
     fn tests_follow_the_arrows_but_for_env() {
         assert!(check(&workspace("quorate-engine", "quorate-env", Scope::Tests)).is_empty());
         assert_eq!(check(&workspace("quorate-engine", "quorate-api", Scope::Tests)).len(), 1);
-        assert!(check(&workspace("quorate", "quorate-engine", Scope::Tests)).is_empty());
+        assert!(check(&workspace("quorate-processes", "quorate-engine", Scope::Tests)).is_empty());
         assert_eq!(check(&workspace("quorate", "quorate-engine", Scope::Product)).len(), 1);
     }
 

@@ -1,7 +1,7 @@
 //! Clusters of real `quorate serve` processes on loopback, killed, paused, starved of disk, cut off
 //! from power and restarted under load, and spoken to by stock clients.
 //!
-//! `cargo test -p quorate-processes -- --test-threads=2`. A failure prints the seed and the
+//! `cargo xtask test --test processes -- --test-threads=2`. A failure prints the seed and the
 //! command that repeats it, and the end of every node's log. A missing tool (redis-cli, curl, ...)
 //! is a skip that says so; with `CI=true` it is a failure, but for power loss, see there.
 
