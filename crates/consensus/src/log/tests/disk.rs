@@ -18,15 +18,21 @@ enum Change {
     Length(usize),
 }
 
+/// `Vec::resize` writes byte by byte in an unoptimized build, which would dominate these tests.
+fn resize(bytes: &mut Vec<u8>, length: usize) {
+    bytes.truncate(length);
+    bytes.extend_from_slice(&vec![0; length - bytes.len()]);
+}
+
 impl Change {
     fn apply(&self, bytes: &mut Vec<u8>) {
         match self {
             Self::Write(at, data) => {
                 let end = at + data.len();
-                bytes.resize(bytes.len().max(end), 0);
+                resize(bytes, bytes.len().max(end));
                 bytes[*at..end].copy_from_slice(data);
             }
-            Self::Length(length) => bytes.resize(*length, 0),
+            Self::Length(length) => resize(bytes, *length),
         }
     }
 }
@@ -336,7 +342,10 @@ impl DiskFile for File {
     fn write_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
         let mut state = self.disk.state();
         state.operation()?;
-        let data: Vec<u8> = parts.iter().flat_map(|part| part.iter().copied()).collect();
+        let mut data = Vec::new();
+        for part in parts {
+            data.extend_from_slice(part);
+        }
         if let Some(kind) = state.fail_writes {
             return Err(kind.into());
         }
