@@ -3,8 +3,8 @@
 use quorate_etcd::messages::{
     AlarmRequest, AlarmResponse, AlarmType, CompactionRequest, Compare, CompareTarget, Done, Empty,
     LeaseGrantRequest, LeaseId, LeaseResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
-    MemberListRequest, MemberListResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
-    RequestOp, SortOrder, StatusResponse, TxnRequest, TxnResponse,
+    MemberListRequest, MemberListResponse, MoveLeaderRequest, PutRequest, PutResponse,
+    RangeRequest, RangeResponse, RequestOp, SortOrder, StatusResponse, TxnRequest, TxnResponse,
 };
 use quorate_etcd::{Client, Code, Method, Status};
 
@@ -171,5 +171,20 @@ fn without_a_majority_a_call_ends_at_its_deadline_or_says_that_nothing_was_appli
         followers.iter().for_each(|node| cluster.resume(*node));
         cluster.leader();
         assert_eq!(get(&client, "never").await, Ok(None));
+    });
+}
+
+#[test]
+fn a_failed_leadership_transfer_names_the_unreachable_target() {
+    let mut cluster = Cluster::with_stable_leader(3, &[]);
+    let (leader, target) = (cluster.leader(), cluster.followers()[0]);
+    let request = MoveLeaderRequest { target_id: cluster.status(target).unwrap().number("/node") };
+    cluster.kill(&[target]);
+    run(async {
+        let client = connect(cluster.addr(leader)).await;
+        let moved: Result<Done, Status> = client.call(Method::MoveLeader, &request).await;
+        let error = moved.unwrap_err();
+        assert!(!error.is(&Status::NO_LEADER), "{error}");
+        assert!(error.to_string().contains("can't be reached"), "{error}");
     });
 }

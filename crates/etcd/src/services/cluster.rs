@@ -2,7 +2,7 @@
 
 use quorate_api::audit::{Record, Subject};
 use quorate_api::status::{MemberStatus, Role};
-use quorate_api::{AdminReply, AdminRequest};
+use quorate_api::{AdminReply, AdminRequest, Error};
 
 use super::{alarms, at, done};
 use crate::call::Call;
@@ -11,7 +11,7 @@ use crate::messages::{
     MoveLeaderRequest, ServingStatus, StatusResponse,
 };
 use crate::server::{Server, header_of};
-use crate::status::Status;
+use crate::status::{Code, Status};
 use crate::wire::Wire;
 use crate::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
 
@@ -89,9 +89,14 @@ pub(super) async fn move_leader(call: &Call, wire: &dyn Wire) -> Result<(), Stat
     let to = target.ok_or_else(|| Status::BAD_TRANSFEREE.because("no voter has this id"))?.id;
     let record = Record::new(Subject::Members, "transfer").on([&to]);
     let transfer = async {
-        match call.server.api.administer(AdminRequest::Transfer { to: Some(to) }).await? {
-            AdminReply::Refused(why) => Err(Status::BAD_TRANSFEREE.because(why)),
-            _ => Ok(()),
+        match call.server.api.administer(AdminRequest::Transfer { to: Some(to) }).await {
+            Ok(AdminReply::Refused(why)) => Err(Status::BAD_TRANSFEREE.because(why)),
+            Ok(_) => Ok(()),
+            // The usual translation is "no leader", which would hide why the transfer failed.
+            Err(error @ Error::NotApplied { .. }) if call.server.api.status().leader != 0 => {
+                Err(Status::new(Code::Unavailable, error.to_string()))
+            }
+            Err(error) => Err(error.into()),
         }
     };
     call.administer(record, transfer).await?;
