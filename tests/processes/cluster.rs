@@ -149,8 +149,7 @@ impl Cluster {
         let place = Location::caller();
         let test =
             std::thread::current().name().filter(|name| name.contains("::")).map(str::to_owned);
-        let features = if cfg!(feature = "failpoints") { " --features failpoints" } else { "" };
-        let command = format!("cargo test -p quorate-processes{features}");
+        let command = "cargo xtask test --test processes";
         let again = match test {
             Some(test) => format!("{} {command} {test} -- --exact", seed::assignment(seed)),
             None => format!("{} {command} (the test at {place})", seed::assignment(seed)),

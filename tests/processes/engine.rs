@@ -1,7 +1,7 @@
 //! The disk engine in real processes: killed, mixed with the memory engine, fed by snapshots both
 //! ways.
 //!
-//! All other tests run on it, too: `QUORATE_TEST_ENGINE=disk cargo test -p quorate-processes`,
+//! All other tests run on it, too: `QUORATE_TEST_ENGINE=disk cargo xtask test --test processes`,
 //! or `mixed` for every other node.
 
 use std::sync::atomic::{AtomicBool, Ordering};

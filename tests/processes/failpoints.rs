@@ -7,7 +7,7 @@
 //! dies at each of these points and is started again. [`points`] lists all that there are: one that
 //! is not reached any more fails the test, and so does one that is not listed.
 //!
-//! `cargo test -p quorate-processes --features failpoints failpoints`. Every point is
+//! `cargo xtask test --test processes failpoints`. Every point is
 //! walked in one scenario, which the seed draws; with `QUORATE_TEST_ALL=1` in all of them. Not
 //! walked: what recovery does on a full disk, where it writes to the same place instead.
 

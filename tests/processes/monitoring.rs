@@ -103,7 +103,7 @@ fn the_manual_has_every_metric_and_dashboard_and_alerts_use_no_others() {
     if std::env::var_os("QUORATE_BLESS").is_some() {
         return fs::write(path("docs/reference/metrics.md"), fresh).unwrap();
     }
-    let advice = "QUORATE_BLESS=1 cargo test -p quorate-processes monitoring";
+    let advice = "QUORATE_BLESS=1 cargo xtask test --test processes monitoring";
     assert!(manual == fresh, "docs/reference/metrics.md is out of date: {advice}");
 }
 

@@ -54,5 +54,5 @@ pub(crate) fn say(text: &str) {
     let mut line = String::new();
     writeln!(line, "{text}").unwrap();
     // Nobody may be reading.
-    drop(std::io::stderr().write_all(line.as_bytes()));
+    drop(std::io::stdout().write_all(line.as_bytes()));
 }

@@ -625,7 +625,7 @@ fn play(seed: u64, (commands, test): (&[&str], &str), ours: &str, server: &Serve
         // The seed comes first, because CI's summary keeps only the start of the first line.
         assert!(
             is_same && hears_same,
-            "{} {SECONDS}=1 cargo test -p quorate-processes {test}: {}: Quorate says \
+            "{} {SECONDS}=1 cargo xtask test --test processes {test}: {}: Quorate says \
              {one:?}, {reference:?} {two:?}\nbefore:\n{}",
             seed::assignment(seed),
             said[said.len() - 1],

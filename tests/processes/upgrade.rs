@@ -79,7 +79,7 @@ fn upgrade(cluster: &mut Cluster) {
 
 #[test]
 fn a_rolling_upgrade_raises_the_format_when_the_last_member_knows_it_and_not_before() {
-    let mut cluster = Cluster::of(3);
+    let mut cluster = Cluster::with_stable_leader(3, &[]);
     upgrade(&mut cluster);
 
     // Now there is no way back: not for a member, and not for a node that comes in.

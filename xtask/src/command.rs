@@ -14,23 +14,30 @@ const SKIPPED_CODE: i32 = 77;
 #[derive(Clone, Debug)]
 pub(crate) struct CommandLine {
     variables: Vec<(String, String)>,
+    /// Variables that all commands of a run share. Printing them would bury each command.
+    unprinted_variables: Vec<(String, String)>,
     words: Vec<String>,
 }
 
 impl CommandLine {
     /// Takes a line without quotes, and splits it at white space.
     pub(crate) fn new(line: &str) -> Self {
-        Self { variables: Vec::new(), words: line.split_whitespace().map(str::to_owned).collect() }
+        Self::of(&Vec::from_iter(line.split_whitespace()))
     }
 
     /// Takes words that may contain white space, such as paths.
     pub(crate) fn of(words: &[&str]) -> Self {
-        Self { variables: Vec::new(), words: words.iter().map(|&word| word.to_owned()).collect() }
+        let words = words.iter().map(|&word| word.to_owned()).collect();
+        Self { variables: Vec::new(), unprinted_variables: Vec::new(), words }
     }
 
     pub(crate) fn variable(mut self, name: &str, value: &str) -> Self {
         self.variables.push((name.to_owned(), value.to_owned()));
         self
+    }
+
+    pub(crate) fn set_unprinted_variable(&mut self, name: &str, value: &str) {
+        self.unprinted_variables.push((name.to_owned(), value.to_owned()));
     }
 
     pub(crate) fn run(&self) -> Outcome {
@@ -109,7 +116,8 @@ impl CommandLine {
                 command.env_remove(&name);
             }
         }
-        command.args(arguments).envs(self.variables.iter().map(|(name, value)| (name, value)));
+        command.args(arguments);
+        command.envs(self.unprinted_variables.iter().chain(&self.variables).cloned());
         Ok(command)
     }
 }

@@ -6,7 +6,6 @@
 //! plain copy of the database, this creates such a directory below `target/`, with a link to the
 //! copy in it.
 
-use std::env;
 use std::error::Error;
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -14,6 +13,7 @@ use std::path::{Path, PathBuf};
 
 use crate::command::CommandLine;
 use crate::outcome::{Outcome, Verdict};
+use crate::variables;
 
 /// The variable with a directory that has the files of github.com/rustsec/advisory-db, with or
 /// without its git history.
@@ -29,6 +29,25 @@ const DIRECTORY: &str = "advisory-db-3157b0e258782691";
 const INSTALL: &str = "cargo install cargo-deny --locked";
 
 pub(crate) fn run() -> Outcome {
+    Ok(policy()?.and(advisories()?))
+}
+
+/// Checks the rules that only a change to the repository can break.
+pub(crate) fn policy() -> Outcome {
+    check("bans licenses sources", FETCHED)
+}
+
+/// Checks the advisory database. A new advisory can fail any commit, so this is not in the gate.
+pub(crate) fn advisories() -> Outcome {
+    let Some(root) = database()? else {
+        println!("skipped: run `cargo deny fetch db`, or set {COPY_VARIABLE} to a copy of it");
+        return Ok(Verdict::Skipped);
+    };
+    println!("advisories from {}", root.origin);
+    check("advisories", root.db_path)
+}
+
+fn check(which: &str, db_path: &str) -> Outcome {
     if !CommandLine::new("cargo deny --version").succeeds_quietly() {
         return Err(format!("cargo-deny is not installed: {INSTALL}").into());
     }
@@ -38,25 +57,11 @@ pub(crate) fn run() -> Outcome {
     if fetch.run()? == Verdict::Failed {
         return Err(format!("`{fetch}` failed").into());
     }
-    let (line, advisories) = match database()? {
-        Some(root) => {
-            println!("advisories from {}", root.origin);
-            let line = check("advisories bans licenses sources");
-            (line.variable(PATH_VARIABLE, root.db_path), Verdict::Passed)
-        }
-        None => {
-            println!(
-                "ADVISORIES SKIPPED: no database at hand; `cargo deny fetch db` fetches one, or {COPY_VARIABLE}=<dir> names a copy"
-            );
-            (check("bans licenses sources"), Verdict::Skipped)
-        }
-    };
+    let mut line =
+        CommandLine::new(&format!("cargo deny --offline check --hide-inclusion-graph {which}"));
+    line.set_unprinted_variable(PATH_VARIABLE, db_path);
     println!("$ {line}");
-    Ok(line.run()?.and(advisories))
-}
-
-fn check(which: &str) -> CommandLine {
-    CommandLine::new(&format!("cargo deny --offline check --hide-inclusion-graph {which}"))
+    line.run()
 }
 
 struct Root {
@@ -65,7 +70,7 @@ struct Root {
 }
 
 fn database() -> Result<Option<Root>, Box<dyn Error>> {
-    if let Some(copy) = env::var_os(COPY_VARIABLE).filter(|value| !value.is_empty()) {
+    if let Some(copy) = variables::get(COPY_VARIABLE)?.filter(|value| !value.is_empty()) {
         let copy = PathBuf::from(copy);
         lay_out(&copy, Path::new(COPIED))
             .map_err(|error| format!("{COPY_VARIABLE}={}: {error}", copy.display()))?;
@@ -131,7 +136,7 @@ mod tests {
 
     #[test]
     fn copy_is_laid_out_as_if_fetched_and_can_be_laid_out_again() {
-        let root = env::temp_dir().join(format!("quorate-xtask-deny-{}", std::process::id()));
+        let root = std::env::temp_dir().join(format!("quorate-xtask-deny-{}", std::process::id()));
         let copy = root.join("copy");
         fs::create_dir_all(copy.join("crates/some")).unwrap();
         fs::write(copy.join("crates/some/RUSTSEC-2026-0001.md"), "date = \"2026-02-03\"\n")

@@ -9,8 +9,7 @@ pub(crate) fn run() -> Outcome {
     let mut verdict = Verdict::Passed;
     // Order matters: clippy's edits may need formatting.
     for line in [
-        "cargo clippy --fix --allow-dirty --allow-staged --workspace --all-targets",
-        "cargo clippy --fix --allow-dirty --allow-staged --workspace --test processes",
+        "cargo clippy --fix --allow-dirty --allow-staged --workspace --all-targets --all-features",
         "cargo fmt --all",
     ] {
         let line = CommandLine::new(line);

@@ -5,11 +5,9 @@ use std::env::consts::ARCH;
 use std::error::Error;
 use std::fs;
 
-use serde_json::Value;
-
 use crate::command::CommandLine;
-use crate::optimized;
 use crate::outcome::{Outcome, Verdict};
+use crate::{metadata, optimized};
 
 /// Its first line names the compiler and the architecture; each other line has a command and its
 /// count.
@@ -52,14 +50,7 @@ fn toolchain() -> Result<String, Box<dyn Error>> {
 }
 
 fn count() -> Result<Counts, Box<dyn Error>> {
-    let build = optimized::tests(
-        "--quiet --test scenarios --no-run --message-format json-render-diagnostics",
-    );
-    let built = String::from_utf8(CommandLine::new(&build).output()?)?;
-    let mut messages = built.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-    let test =
-        messages.find(|it| it.pointer("/target/name").is_some_and(|name| name == "scenarios"));
-    let binary = test.as_ref().and_then(|it| it.get("executable")?.as_str());
+    let artifacts = metadata::artifacts(&optimized::test("--test scenarios --no-run"))?;
     if fs::exists(COUNTS)? {
         fs::remove_dir_all(COUNTS)?;
     }
@@ -71,7 +62,7 @@ fn count() -> Result<Counts, Box<dyn Error>> {
         &format!("--callgrind-out-file={COUNTS}/out"),
         &format!("--zero-before={FUNCTION}"),
         &format!("--dump-after={FUNCTION}"),
-        binary.ok_or("cargo has not named the binary of the scenarios")?,
+        metadata::executable(&artifacts, "scenarios")?,
         "hot_paths",
         "--nocapture",
     ]);

@@ -1,4 +1,4 @@
-//! Quorate's checks and other tasks. `cargo xtask ci` runs all checks, on a developer's machine and
+//! Quorate's checks and other tasks. `cargo xtask ci` runs the checks, on a developer's machine and
 //! in CI.
 //!
 //! `ci` never changes the checkout; `fix` does. Every rule is a pure function of the files that it
@@ -24,9 +24,11 @@ mod outcome;
 mod packages;
 mod release;
 mod scripts;
+mod shared_build;
 mod sim;
 mod soak;
 mod tidy;
+mod variables;
 
 use std::env;
 use std::error::Error;
@@ -38,9 +40,13 @@ use crate::outcome::{Outcome, Verdict};
 const USAGE: &str = "\
 cargo xtask <command>
 
-  ci [--only STEP,...] [--fail-fast]   every check, as in CI; writes nothing into the checkout
+  ci [--only STEP,...] [--fail-fast]   the gate that every change must pass, with fixed seeds
+  ci --full [--resume] [--seed N]      the gate and all slow steps, with a new seed; --resume skips the steps
+                                       that have passed on this commit
+  ci --full --status                   lists all steps, and the commit on which each last passed
   ci --quick                           format, arrows, tidy, lints and unit tests: before each commit
   ci --tested CODE SECONDS OUTPUT      for .ci/run: counts a `cargo test` that is over as the step `test`
+  test --test TARGET [NAME]            `cargo test` in the optimized build; TARGET is processes or scenarios
   fix                                  what a program can correct: clippy --fix, fmt, generated docs
   arrows                               prints who may import whom, and checks it
   tidy                                 rules about files, words and links
@@ -63,11 +69,7 @@ cargo xtask <command>
   fuzz [--seconds S] [TARGET ...]      every fuzz target (or these) under libFuzzer; needs cargo-fuzz
   instructions [--record]              counts the instructions of the hot paths, and compares them with the baseline
   chart                                draws the chart of docs/reference/performance.md from its table
-  deny                                 licences, advisories, sources and bans of the dependencies
-
-steps of ci: fmt, arrows, tidy, python, shell, javascript, book, clippy, fuzz, deny, doc, package, test,
-             xtask, limits, processes, stored, surface, browser, etcd, month, deb, container, helm, sim-tests,
-             sim, instructions";
+  deny                                 licences, advisories, sources and bans of the dependencies";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = env::args().skip(1).collect();
@@ -86,6 +88,7 @@ fn run(arguments: &[&str]) -> Outcome {
     enter_workspace_root()?;
     match arguments {
         ["ci", options @ ..] => ci::run(&ci::Options::parse(options)?),
+        ["test", options @ ..] => optimized::run_with_binary(optimized::test(&options.join(" "))),
         ["fix"] => fix::run(),
         ["arrows"] => arrows::run(),
         ["tidy"] => tidy::run(),

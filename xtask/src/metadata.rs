@@ -1,6 +1,4 @@
-//! Cargo's knowledge about our own packages: names and declared dependencies.
-//!
-//! It does not resolve the dependencies, so it needs neither the network nor a lock file.
+//! Cargo's knowledge about our own packages: names, declared dependencies and build artifacts.
 
 use std::error::Error;
 
@@ -28,9 +26,35 @@ pub(crate) enum Scope {
     Tests,
 }
 
+/// Does not resolve dependencies, so it needs neither the network nor a lock file.
 pub(crate) fn workspace() -> Result<Vec<Package>, Box<dyn Error>> {
     let line = CommandLine::new("cargo metadata --no-deps --format-version 1");
     packages(&serde_json::from_slice(&line.output()?)?)
+}
+
+/// Runs a cargo command, and returns its messages about the artifacts that it built or reused.
+pub(crate) fn artifacts(command: &CommandLine) -> Result<Vec<Value>, Box<dyn Error>> {
+    let line = format!("{command} --quiet --message-format json-render-diagnostics");
+    let mut artifacts = Vec::new();
+    for line in String::from_utf8(CommandLine::new(&line).output()?)?.lines() {
+        let message: Value = serde_json::from_str(line)?;
+        if message.get("filenames").is_some() {
+            artifacts.push(message);
+        }
+    }
+    if artifacts.is_empty() {
+        return Err(format!("`{line}` reported no artifacts").into());
+    }
+    Ok(artifacts)
+}
+
+/// The path of the program or test program `name` among `artifacts`.
+pub(crate) fn executable<'a>(artifacts: &'a [Value], name: &str) -> Result<&'a str, String> {
+    artifacts
+        .iter()
+        .filter(|artifact| artifact.pointer("/target/name").is_some_and(|it| it == name))
+        .find_map(|artifact| artifact.get("executable")?.as_str())
+        .ok_or_else(|| format!("cargo did not report a program named {name}"))
 }
 
 fn packages(metadata: &Value) -> Result<Vec<Package>, Box<dyn Error>> {

@@ -6,14 +6,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::command::CommandLine;
+use crate::optimized;
 use crate::outcome::{Outcome, Verdict};
 
 /// The commit of the last release.
 const RELEASED: &str = "b901d0c6";
 /// Needs a clean checkout, because files that are not committed will not be published.
-const PACKAGE: &str = "cargo package --workspace --exclude quorate-sim --exclude xtask";
-pub(crate) const BUILD: &str = "cargo build --profile sim -p quorate --bin quorate";
-pub(crate) const BUILT: &str = "target/sim/quorate";
+pub(crate) const PACKAGE: &str = "cargo package --workspace --exclude quorate-sim \
+     --exclude quorate-processes --exclude quorate-workspace-hack --exclude xtask";
 
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Options {
@@ -47,15 +47,22 @@ pub(crate) fn run(words: &[&str]) -> Outcome {
 pub(crate) fn upgrade(words: &[&str]) -> Outcome {
     let options = Options::parse(words)?;
     let old = options.old.map_or_else(build_released, Ok)?;
-    let new = options.new.map_or_else(|| must(BUILD).map(|()| BUILT.into()), Ok)?;
+    let new = options.new.map_or_else(build_checkout, Ok)?;
     let (old, new) = (old.to_string_lossy(), new.to_string_lossy());
     told(&CommandLine::of(&["python3", "-B", "tests/release/rolling.py", &old, &new]))
+}
+
+fn build_checkout() -> Result<PathBuf, Box<dyn Error>> {
+    if optimized::build("quorate")? == Verdict::Failed {
+        return Err("the optimized build failed".into());
+    }
+    Ok(optimized::program("quorate")?.into())
 }
 
 /// The binary of the last release. It is built once, and kept below `target`.
 fn build_released() -> Result<PathBuf, Box<dyn Error>> {
     let dir = format!("target/released/{RELEASED}");
-    let binary = Path::new(&dir).join(BUILT);
+    let binary = Path::new(&dir).join("target/release/quorate");
     if !binary.is_file() {
         fs::create_dir_all(&dir)?;
         must(&format!("git archive --output {dir}.tar {RELEASED}")).map_err(|error| {
@@ -63,7 +70,7 @@ fn build_released() -> Result<PathBuf, Box<dyn Error>> {
         })?;
         must(&format!("tar -xf {dir}.tar -C {dir}"))?;
         must(&format!(
-            "{BUILD} --locked --manifest-path {dir}/Cargo.toml --target-dir {dir}/target"
+            "cargo build --release --locked --manifest-path {dir}/Cargo.toml --target-dir {dir}/target"
         ))?;
     }
     Ok(binary)

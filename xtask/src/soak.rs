@@ -3,7 +3,7 @@
 
 use std::error::Error;
 
-use crate::command::CommandLine;
+use crate::optimized::{self, PROCESSES};
 use crate::outcome::Outcome;
 
 /// A test that reads its length from its environment.
@@ -37,14 +37,11 @@ pub(crate) const LIFE: Soak = Soak {
 impl Soak {
     pub(crate) fn run(&self, options: &[&str]) -> Outcome {
         let variables = self.parse(options)?;
-        let line = CommandLine::new(&format!(
-            "cargo test -p quorate --test processes -- --ignored --nocapture --exact {}",
-            self.test
-        ));
+        let filter = format!("--ignored --nocapture --exact {}", self.test);
+        let line = optimized::test(&format!("{PROCESSES} -- {filter}"));
         let line =
             variables.into_iter().fold(line, |line, (name, value)| line.variable(name, &value));
-        println!("$ {line}");
-        line.run()
+        optimized::run_with_binary(line)
     }
 
     fn parse(&self, options: &[&str]) -> Result<Vec<(&'static str, String)>, Box<dyn Error>> {

@@ -18,6 +18,7 @@ mod pointers;
 mod ratchet;
 mod titles;
 mod tree;
+mod unrun;
 mod upward;
 mod whitespace;
 mod words;
@@ -34,6 +35,7 @@ const RULES: &[Rule] = &[
     names::check,
     layers::check,
     upward::check,
+    unrun::check,
     headers::check,
     links::check,
     locks::check,

@@ -134,7 +134,7 @@ impl Redis {
             assert!(std::env::var("CI").is_err(), "{why}, and CI must not skip");
             // Past the test harness, which shows nothing of a test that passes.
             let line = format!("SKIPPED a comparison with Redis: {why}\n");
-            std::io::stderr().write_all(line.as_bytes()).unwrap();
+            std::io::stdout().write_all(line.as_bytes()).unwrap();
             return None;
         }
         let dir = tempfile::tempdir().unwrap();

@@ -34,7 +34,7 @@ fn check_seeds(name: &str, count: u64, play: impl Fn(u64) -> Verdict) {
     let first = given("QUORATE_TEST_SEED").unwrap_or(0);
     for seed in first..first + given("QUORATE_TEST_SEEDS").unwrap_or(count) {
         // Before the run, which may panic.
-        eprintln!("QUORATE_TEST_SEED={seed} cargo test -p quorate-sim --test scenarios {name}");
+        eprintln!("QUORATE_TEST_SEED={seed} cargo xtask test --test scenarios {name}");
         play(seed).unwrap_or_else(|wrong| panic!("seed {seed}: {wrong}"));
     }
 }

@@ -1,0 +1,28 @@
+name: nightly
+
+on:
+  schedule:
+    - cron: '17 2 * * *'
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  full:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    env:
+      RUSTUP_TOOLCHAIN: 1.95.0
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      # The tests of power loss, the package, the container and the chart require root.
+      - run: sudo --preserve-env env "PATH=$PATH" .ci/run --full
+      # Fails if a step was skipped.
+      - run: sudo --preserve-env env "PATH=$PATH" cargo xtask ci --full --status

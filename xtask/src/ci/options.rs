@@ -1,0 +1,148 @@
+//! The command line of `cargo xtask ci`.
+
+use std::error::Error;
+use std::fs;
+use std::hash::{BuildHasher, RandomState};
+use std::time::Duration;
+
+use super::steps::Finished;
+use crate::outcome::Verdict;
+
+/// The set of steps to run, unless `--only` names steps.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Scope {
+    Quick,
+    #[default]
+    Gate,
+    Full,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Options {
+    pub(super) scope: Scope,
+    pub(super) only: Vec<String>,
+    pub(super) fail_fast: bool,
+    /// Skip the steps that have passed on the current commit.
+    pub(super) resume: bool,
+    /// Print where each step last passed, and run nothing.
+    pub(super) status: bool,
+    /// The seed of a full run. Other runs have none, so each test uses its fixed seed.
+    pub(super) seed: Option<u32>,
+    /// The result of `cargo test`, which `.ci/run` starts as a user would.
+    pub(super) tested: Option<Finished>,
+}
+
+impl Options {
+    pub(crate) fn parse(arguments: &[&str]) -> Result<Self, Box<dyn Error>> {
+        let mut options = Self::default();
+        let mut rest = arguments.iter().copied();
+        while let Some(argument) = rest.next() {
+            match argument {
+                "--quick" | "--full" if options.scope != Scope::Gate => {
+                    return Err("pass either --quick or --full, and only once".into());
+                }
+                "--quick" => options.scope = Scope::Quick,
+                "--full" => options.scope = Scope::Full,
+                "--fail-fast" => options.fail_fast = true,
+                "--resume" => options.resume = true,
+                "--status" => options.status = true,
+                "--seed" => {
+                    let seed = rest.next().and_then(|text| text.parse().ok());
+                    options.seed = Some(seed.ok_or("--seed requires a number below 2^32")?);
+                }
+                "--tested" => {
+                    options.tested = Some(parse_tested([rest.next(), rest.next(), rest.next()])?);
+                }
+                "--only" => {
+                    let names = rest.next().ok_or("--only requires step names: --only fmt,tidy")?;
+                    options.only.extend(names.split(',').map(str::to_owned));
+                }
+                other => {
+                    return Err(format!("unknown argument `{other}`; see `cargo xtask`").into());
+                }
+            }
+        }
+        if options.scope == Scope::Full {
+            if options.tested.is_some() {
+                return Err("--full runs `cargo test` with its own seed; remove --tested".into());
+            }
+            let random = u32::try_from(RandomState::new().hash_one(()) >> 32)?;
+            options.seed.get_or_insert(random);
+        } else if options.resume || options.status || options.seed.is_some() {
+            return Err("--resume, --status and --seed apply to the full run; add --full".into());
+        }
+        Ok(options)
+    }
+
+    /// The command that repeats this run with the same seeds.
+    pub(super) fn repeat_command(&self) -> String {
+        match (self.scope, self.seed) {
+            (_, Some(seed)) => format!("cargo xtask ci --full --seed {seed}"),
+            (Scope::Quick, None) => "cargo xtask ci --quick".to_owned(),
+            (_, None) => "cargo xtask ci".to_owned(),
+        }
+    }
+}
+
+fn parse_tested(words: [Option<&str>; 3]) -> Result<Finished, Box<dyn Error>> {
+    const USAGE: &str = "--tested requires the exit code, seconds and output file of `cargo test`";
+    let [Some(code), Some(seconds), Some(file)] = words else { return Err(USAGE.into()) };
+    let number = |text: &str| text.parse::<u64>().map_err(|_| USAGE);
+    let output = fs::read(file).map_err(|error| format!("{file}: {error}"))?;
+    Ok(Finished {
+        verdict: Verdict::passed_if(number(code)? == 0),
+        time: Duration::from_secs(number(seconds)?),
+        output: String::from_utf8_lossy(&output).into_owned(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_are_parsed() {
+        let options = Options::parse(&["--only", "fmt,tidy", "--fail-fast"]).unwrap();
+        assert_eq!(options.only, ["fmt", "tidy"]);
+        assert!(options.fail_fast);
+        assert_eq!(options.scope, Scope::Gate);
+        assert_eq!(Options::parse(&["--quick"]).unwrap().scope, Scope::Quick);
+    }
+
+    #[test]
+    fn unknown_incomplete_and_conflicting_options_are_refused() {
+        for line in [
+            "--wat",
+            "--only",
+            "--resume",
+            "--status",
+            "--seed 7",
+            "--full --seed x",
+            "--full --quick",
+            "--full --tested 0 9 Cargo.toml",
+            "--tested 0",
+            "--tested 0 9 no-such-file",
+        ] {
+            assert!(Options::parse(&Vec::from_iter(line.split(' '))).is_err(), "{line}");
+        }
+    }
+
+    #[test]
+    fn only_the_full_run_draws_a_seed_and_its_repeat_command_keeps_the_seed() {
+        assert_eq!(Options::parse(&[]).unwrap().seed, None);
+        let draw = || Options::parse(&["--full"]).unwrap().seed.unwrap();
+        assert_ne!([draw(), draw()], [draw(), draw()]);
+        let options = Options::parse(&["--full", "--resume", "--seed", "7"]).unwrap();
+        assert_eq!(options.repeat_command(), "cargo xtask ci --full --seed 7");
+    }
+
+    #[test]
+    fn exit_code_of_an_earlier_cargo_test_decides_its_verdict() {
+        for (code, verdict) in [("0", Verdict::Passed), ("101", Verdict::Failed)] {
+            let options = Options::parse(&["--tested", code, "9", "Cargo.toml"]).unwrap();
+            let tested = options.tested.unwrap();
+            assert_eq!((tested.verdict, tested.time), (verdict, Duration::from_secs(9)));
+            assert!(tested.output.starts_with("[package]"));
+        }
+    }
+}
