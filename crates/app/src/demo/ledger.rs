@@ -75,6 +75,11 @@ impl Ledger {
         self.next > self.first
     }
 
+    /// True if any write is still waiting for its reply.
+    pub(super) fn has_pending(&self) -> bool {
+        self.counts.pending > 0
+    }
+
     /// The number for a new write; `None` while too many old ones are not checked and deleted.
     pub(super) fn begin_write(&mut self) -> Option<u64> {
         let number = self.next;

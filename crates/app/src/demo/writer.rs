@@ -42,9 +42,22 @@ pub(super) fn start(env: &Env, drill: &SharedDrill) {
 
 /// Deletes the key. Without a majority it stays, until the next demo's writer deletes its content.
 pub(super) async fn clean_up(env: &Env, drill: &SharedDrill) {
-    let leader = drill.borrow().leaders().pop().filter(|_| drill.borrow().ledger.has_written());
-    if let Some((_, addr)) = leader {
-        drop(call(env, &addr, &["DEL", KEY], CLEAN_UP_PATIENCE).await);
+    if !drill.borrow().ledger.has_written() {
+        return;
+    }
+    let deadline = Instant::now() + CLEAN_UP_PATIENCE;
+    while let Some(remaining) = deadline.checked_duration_since(Instant::now()) {
+        // Order matters: each write has its own connection, so a pending write could arrive after
+        // the DEL and create the key again. A write to a paused node can stay pending, though.
+        let may_delete = !drill.borrow().ledger.has_pending() || remaining < CLEAN_UP_PATIENCE / 2;
+        let leader = drill.borrow().leaders().pop();
+        if may_delete
+            && let Some((_, addr)) = leader
+            && let Ok(Value::Int(_)) = call(env, &addr, &["DEL", KEY], remaining).await
+        {
+            return;
+        }
+        sleep(LOOK_PAUSE).await;
     }
 }
 
