@@ -358,6 +358,8 @@ fn after_a_take_over_the_shards_of_the_old_cluster_stop_with_its_root() {
     let standby = cluster.add_as(JoinMode::Join, |recipe| recipe.flags.extend(flags));
     wait_for_members(&cluster, "n1 n2 (n3)");
     set_all(&cluster, 0, "1");
+    // Shards report their state periodically, so equal reports can all predate the writes.
+    assert_eq!(values(&cluster, standby), ["1"; 4]);
     wait_until_equal(&cluster);
     cluster.kill(&[0, 1, standby]);
     let dir = cluster.recipe(standby).data_dir.display().to_string();
