@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::io;
+use std::pin::Pin;
 
 use tokio::runtime::{Builder, LocalOptions, LocalRuntime, Runtime};
 use tokio::task::LocalSet;
@@ -21,10 +22,18 @@ pub(super) fn local_runtime() -> io::Result<LocalRuntime> {
 }
 
 pub(super) fn run_on<F: Future>(runtime: LocalRuntime, work: F) -> F::Output {
-    let output = runtime.block_on(work);
+    let mut output = None;
+    run_erased(runtime, Box::pin(async { output = Some(work.await) }));
+    output.unwrap_or_else(|| unreachable!("the runtime polls the future until it completes"))
+}
+
+/// Not generic, so that tokio's scheduler loop is compiled once, at this crate's optimization level
+/// rather than at the caller's.
+#[inline(never)]
+fn run_erased(runtime: LocalRuntime, work: Pin<Box<dyn Future<Output = ()> + '_>>) {
+    runtime.block_on(work);
     // Drops the tasks, and does not wait for name lookups.
     runtime.shutdown_background();
-    output
 }
 
 /// An executor on the calling thread, with everything that [`super::env`] needs. Dropping it waits
