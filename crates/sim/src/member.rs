@@ -125,6 +125,7 @@ async fn live(spec: NodeSpec, mut config: Config, started: Rc<Started>) {
     };
     if let Some(process) = &process {
         process.members.running.borrow_mut().insert(ShardId::ROOT, server.node().clone());
+        process.members.api.replace(Some(server.api()));
     }
     let operators = match env.net.listen(&spec.operator_addr) {
         Ok(listener) => listener,

@@ -11,7 +11,7 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use quorate_api::shards::ShardId;
-use quorate_api::{Api as _, Status};
+use quorate_api::{Api, Status};
 use quorate_consensus::Index;
 use quorate_node::Node;
 use quorate_node::shards::Layout;
@@ -52,6 +52,8 @@ pub(crate) struct Members {
     pub(crate) running: RefCell<BTreeMap<ShardId, Node>>,
     /// The numbers of those that the machine has stopped since the last look.
     pub(crate) stopped: RefCell<Vec<(ShardId, u64)>>,
+    /// The API that the process serves to clients.
+    pub(crate) api: RefCell<Option<Rc<dyn Api>>>,
 }
 
 /// Observes the members of a run.
@@ -70,6 +72,7 @@ pub struct Watch {
     moments: RefCell<Vec<(HostId, Moment)>>,
     leased: Cell<u64>,
     most_excess: Cell<u64>,
+    most_voters: Cell<usize>,
     hashing: Cell<Hashing>,
     /// If this is set, each node that starts runs these clients.
     pub versioned: OnceCell<Rc<Versioned>>,
@@ -162,6 +165,16 @@ impl Watch {
             all.extend(members.into_iter().map(|(group, node)| (*host, group, node)));
         }
         all
+    }
+
+    /// The API of the process on `host`, if that process can have shards.
+    pub fn api(&self, host: HostId) -> Option<Rc<dyn Api>> {
+        self.processes.borrow().get(&host)?.upgrade()?.api.borrow().clone()
+    }
+
+    /// The most voters that any group has had. A joint configuration counts with its new voters.
+    pub fn most_voters(&self) -> usize {
+        self.most_voters.get()
     }
 
     /// With shards: how many members run on `host`.

@@ -165,6 +165,7 @@ impl GroupObserver for Seat {
 
 impl Observer for Seat {
     fn has_catalog(&self, _: NodeId, catalog: &Catalog, configuration: &Configuration) {
+        self.watch.most_voters.update(|most| most.max(configuration.voters.len()));
         let now = Standing::of((self.own(), self.first_shards), catalog, configuration);
         let split = matches!(now.stage, Some(Stage::Forked { .. })).then_some(now.split);
         self.before.replace(Some(self.standing.replace(now)));

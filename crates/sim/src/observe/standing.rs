@@ -1,5 +1,7 @@
 //! What the catalog of a member's state says about shards, and the moments at which that changes.
 
+use std::collections::BTreeSet;
+
 use quorate_api::shards::{ShardId, Slots};
 use quorate_consensus::Configuration;
 use quorate_node::observer::Catalog;
@@ -22,6 +24,7 @@ pub(super) struct Standing {
     planned: Option<u64>,
     shards: u16,
     members: usize,
+    /// In a joint configuration, this counts both the old and the new voters.
     voters: usize,
 }
 
@@ -40,6 +43,7 @@ impl Standing {
             None if first_shards > 0 => ((own.0 <= first_shards).then_some(own), Slots::default()),
             None => (Some(ShardId::ROOT), if has_given { Slots::default() } else { Slots::all() }),
         };
+        let voters = configuration.voters.iter().chain(&configuration.voters_outgoing);
         let learners = catalog.members().forking().count();
         Self {
             group,
@@ -50,7 +54,7 @@ impl Standing {
             planned: layout.and_then(|layout| Some(layout.split.as_ref()?.number)),
             shards: layout.map_or(0, |layout| layout.map.count()),
             members: catalog.members().iter().count(),
-            voters: configuration.voters.len(),
+            voters: BTreeSet::from_iter(voters).len(),
         }
     }
 

@@ -9,6 +9,7 @@ mod batches;
 mod lists;
 mod machines;
 mod model;
+mod operator;
 mod promises;
 mod shared_memory;
 

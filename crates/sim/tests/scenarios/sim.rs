@@ -182,7 +182,9 @@ impl Sim {
             started(spec, node);
         };
         let boot: Rc<Boot> = boot_with(look, adjust, watch);
-        let mut world = World::new(seed, Recording::Digest);
+        let is_traced = std::env::var_os("QUORATE_TEST_TRACE").is_some();
+        let recording = if is_traced { Recording::Story } else { Recording::Digest };
+        let mut world = World::new(seed, recording);
         let cluster = Cluster::new(&mut world, count, spares, boot, Sizes::default());
         let client = world.add_host("client");
         Self { world, cluster, nodes, client, shards, group: ShardId::ROOT }

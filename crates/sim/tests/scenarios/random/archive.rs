@@ -1,7 +1,7 @@
 //! The archive, while nodes fail and its destination hangs, fails and loses answers. Each state
 //! that it restores must have the digest that the cluster had there.
 
-mod place;
+pub(super) mod place;
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -61,11 +61,7 @@ impl Archived {
         };
         let shared = place.clone();
         let mut sim =
-            Sim::with_nodes(seed, look, adjust, move |NodeSpec { number, env, .. }, node| {
-                let errands = node.archive_errands();
-                env.tasks.spawn(Box::pin(shared.clone().store_for(*number, env.clone(), errands)));
-                env.tasks.spawn(Box::pin(shared.clone().back_up_for(env.clone(), node.clone())));
-            });
+            Sim::with_nodes(seed, look, adjust, move |spec, node| shared.serve(spec, node));
         sim.cluster.watch().set_hashing(Hashing::Never);
         sim.until("it can restore", |sim| {
             sim.statuses().iter().all(|it| of(it).restorable.is_some())

@@ -4,43 +4,46 @@
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io::{self, Read, Write};
+use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use quorate_api::backup::archive::{Errand, Gap};
-use quorate_api::backup::{History, Schedule, Success};
+use quorate_api::backup::{History, Schedule, ShardHistory, Success};
 use quorate_api::status::Role;
-use quorate_api::{Api as _, Consistency, OwnedCall};
+use quorate_api::{Api, Consistency, OwnedCall};
 use quorate_backup::{Destination, File, Name, Upload, archive};
 use quorate_env::Env;
 use quorate_node::Node;
+use quorate_offline::backup::Unpacker;
+use quorate_sim::cluster::NodeSpec;
 use quorate_sim::world::Chance;
 use tokio::sync::mpsc;
 
 #[derive(Debug, Default)]
-pub(super) struct Contents {
-    pub(super) files: BTreeMap<String, Vec<u8>>,
+pub(crate) struct Contents {
+    pub(crate) files: BTreeMap<String, Vec<u8>>,
     /// While it is there, some calls fail, before or after their effect.
-    pub(super) faults: Option<Chance>,
-    pub(super) is_down: bool,
+    pub(crate) faults: Option<Chance>,
+    pub(crate) is_down: bool,
     /// The nodes whose errands hang.
-    pub(super) hanging: Vec<u64>,
+    pub(crate) hanging: Vec<u64>,
     /// Makes the leader back up, although there is no gap.
-    pub(super) wants_backup: bool,
+    pub(crate) wants_backup: bool,
     /// Every gap that a status has shown.
-    pub(super) reported: Vec<Gap>,
+    pub(crate) reported: Vec<Gap>,
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Place(Arc<Mutex<Contents>>);
+pub(crate) struct Place(Arc<Mutex<Contents>>);
 
-pub(super) fn schedule() -> Schedule {
+pub(crate) fn schedule() -> Schedule {
     let (every, archive_every) = (Duration::from_hours(1), Some(Duration::from_secs(1)));
     Schedule { destination: "place".to_owned(), every, archive_every, ..Schedule::default() }
 }
 
 impl Place {
-    pub(super) fn contents(&self) -> MutexGuard<'_, Contents> {
+    pub(crate) fn contents(&self) -> MutexGuard<'_, Contents> {
         self.0.lock().unwrap()
     }
 
@@ -56,13 +59,16 @@ impl Place {
         if self.is_struck(25) { Err(io::Error::other("the answer was lost")) } else { Ok(outcome) }
     }
 
+    /// Starts the tasks that store the archive and the backups of a node.
+    pub(crate) fn serve(&self, spec: &NodeSpec, node: &Node) {
+        let NodeSpec { number, env, .. } = spec;
+        let errands = node.archive_errands();
+        env.tasks.spawn(Box::pin(self.clone().store_for(*number, env.clone(), errands)));
+        env.tasks.spawn(Box::pin(self.clone().back_up_for(spec.clone(), node.clone())));
+    }
+
     /// Carries out the errands of node `number`, some of them late, or with a late answer.
-    pub(super) async fn store_for(
-        self,
-        number: u64,
-        env: Env,
-        mut errands: mpsc::Receiver<Errand>,
-    ) {
+    async fn store_for(self, number: u64, env: Env, mut errands: mpsc::Receiver<Errand>) {
         let hang = || env.clock.sleep(Duration::from_millis(env.rng.below(15_000)));
         while let Some(mut errand) = errands.recv().await {
             if self.is_struck(10) {
@@ -86,34 +92,52 @@ impl Place {
         }
     }
 
-    /// Makes a backup on the leader when one is due, and records it.
-    pub(super) async fn back_up_for(self, env: Env, node: Node) {
+    /// Makes and records a backup when one is due. The leader does that, except for a gap in a
+    /// shard's archive, which only that shard's nodes know of.
+    async fn back_up_for(self, spec: NodeSpec, node: Node) {
         loop {
-            env.clock.sleep(Duration::from_millis(200)).await;
-            let status = node.status();
-            let backup = status.backup.unwrap();
-            let gap = backup.archive.unwrap().gap;
-            self.contents().reported.extend(gap);
-            let is_due =
-                backup.history.last.is_none() || gap.is_some() || self.contents().wants_backup;
-            if is_due && status.role == Role::Leader {
+            spec.env.clock.sleep(Duration::from_millis(200)).await;
+            let api = spec.watch.api(spec.host).unwrap_or_else(|| Rc::new(node.clone()));
+            let status = api.status();
+            let Some(backup) = status.backup else { return };
+            let Some(archive) = backup.archive else { continue };
+            self.contents().reported.extend(archive.gap);
+            let is_due = backup.history.last.is_none()
+                || archive.gap.is_some()
+                || self.contents().wants_backup;
+            if is_due && (status.role == Role::Leader || archive.shard_of_gap.is_some()) {
                 // If it fails, it is still due.
-                self.back_up(&node, backup.version, backup.history).await.unwrap_or_default();
+                self.back_up(&spec, &*api, &node, backup.version, backup.history)
+                    .await
+                    .unwrap_or_default();
             }
         }
     }
 
-    async fn back_up(&self, node: &Node, version: u64, mut history: History) -> Option<()> {
+    async fn back_up(
+        &self,
+        spec: &NodeSpec,
+        api: &dyn Api,
+        node: &Node,
+        version: u64,
+        mut history: History,
+    ) -> Option<()> {
         let at_ms = node.status().stamp_ms;
         let (mut backup, mut file) =
-            (node.back_up(Consistency::Linearizable).await.ok()?, Vec::new());
+            (api.back_up(Consistency::Linearizable).await.ok()?, Vec::new());
         while let Some(piece) = backup.pieces.recv().await {
             file.extend(piece.ok()?);
         }
         let (index, place) = (backup.index, schedule().place());
-        let name = Name { at_ms, index, cluster: history.cluster.clone(), shards: 0 }.to_string();
+        let contents = Unpacker::new(file.as_slice()).ok()?.contents().clone();
+        let (cluster, shards) = (history.cluster.clone(), contents.count());
+        let name = Name { at_ms, index, cluster, shards }.to_string();
+        let indexes = contents.shards.iter().map(|part| part.state.index);
+        history.shards = indexes.map(|last| ShardHistory { last, ..<_>::default() }).collect();
         self.call(|it| Some(it.files.insert(name.clone(), file))).ok()?;
-        history.last = Some(Success { at_ms, index, name, place, ..Success::default() });
+        // The log of an idle root group has no time yet, and the backup would count as overdue.
+        let (at_ms, by) = (spec.env.clock.wall_ms(), spec.name.clone());
+        history.last = Some(Success { at_ms, index, name, place, by, ..Success::default() });
         history.restorable =
             archive::restorable(self, &history.cluster, history.restorable, &|| ()).ok()?;
         let words = [

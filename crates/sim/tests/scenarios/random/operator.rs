@@ -1,0 +1,145 @@
+//! A random operator: long sequences of administrative operations, which faults interrupt at any
+//! step while clients write. [`checks`] lists what must hold after the faults have ended.
+//!
+//! Add every new administrative operation to [`Operation`], or to the operator tests in
+//! `tests/processes` if it requires the binary. `QUORATE_TEST_TRACE=1` prints the nodes' logs.
+
+mod checks;
+mod faults;
+mod fleet;
+
+use std::time::Duration;
+
+use quorate_sim::world::Chance;
+
+use self::faults::{Fault, Trigger};
+use self::fleet::{Entry, Fleet};
+use super::{Verdict, check_seeds};
+
+const SECOND: Duration = Duration::from_secs(1);
+const ROUNDS: usize = 10;
+const SHARDS_MAX: u16 = 5;
+
+#[derive(Clone, Copy, Debug)]
+enum Operation {
+    Join,
+    Remove,
+    Replace,
+    Policy,
+    Transfer,
+    Grow,
+    Split,
+    Balance,
+    Cancel,
+    Backup,
+}
+
+impl Operation {
+    /// Operations with many steps appear more than once.
+    const WEIGHTED: [Self; 15] = [
+        Self::Join,
+        Self::Join,
+        Self::Remove,
+        Self::Replace,
+        Self::Policy,
+        Self::Transfer,
+        Self::Grow,
+        Self::Grow,
+        Self::Split,
+        Self::Split,
+        Self::Balance,
+        Self::Balance,
+        Self::Balance,
+        Self::Cancel,
+        Self::Backup,
+    ];
+
+    /// Starts the operation without waiting for its reply. The cluster may refuse the operation.
+    fn start(self, fleet: &mut Fleet, chance: &mut Chance) {
+        let shards = fleet.sim.cluster.watch().layout().map_or(0, |layout| layout.map.count());
+        let command = match self {
+            Self::Join => {
+                fleet.add_node(Entry::Joins);
+                None
+            }
+            Self::Remove => fleet.choose_leaver(chance).map(|name| format!("LEAVE {name}")),
+            Self::Replace => fleet.choose_leaver(chance).and_then(|old| {
+                let new = fleet.add_node(Entry::Waits)?;
+                fleet.run_for(SECOND);
+                Some(format!("JOIN {} {} {old}", fleet.name(new), fleet.address(new)))
+            }),
+            Self::Policy => {
+                let voters = if chance.one_in(2) { 5 } else { 3 };
+                fleet.most_voters_wanted = fleet.most_voters_wanted.max(voters);
+                Some(format!("POLICY replace-after 4s voters {voters}"))
+            }
+            Self::Transfer => Some("TRANSFER".to_owned()),
+            Self::Grow | Self::Split if shards >= SHARDS_MAX => None,
+            Self::Grow => Some(format!("GROW {} FORCE", shards + 1)),
+            Self::Split => Some(format!("SPLIT {}", chance.below(16384))),
+            Self::Balance => Some("BALANCE".to_owned()),
+            Self::Cancel => Some("CANCEL".to_owned()),
+            Self::Backup => {
+                fleet.location.contents().wants_backup = true;
+                None
+            }
+        };
+        if let Some(command) = command {
+            fleet.send(chance, &command);
+        }
+    }
+
+    /// The steps at which a fault can interrupt this operation.
+    fn triggers(self) -> Vec<Trigger> {
+        match self {
+            Self::Grow | Self::Split => Trigger::of_split(),
+            Self::Join | Self::Remove | Self::Replace | Self::Policy | Self::Balance => {
+                Trigger::of_move()
+            }
+            Self::Transfer | Self::Cancel | Self::Backup => Vec::new(),
+        }
+    }
+}
+
+fn start_random_operation(fleet: &mut Fleet, chance: &mut Chance) -> Operation {
+    let operation = *chance.pick(&Operation::WEIGHTED).unwrap();
+    fleet.record(&format!("{operation:?}"));
+    operation.start(fleet, chance);
+    operation
+}
+
+fn play_rounds(fleet: &mut Fleet, chance: &mut Chance) -> Verdict {
+    for _ in 0..ROUNDS {
+        let triggers = start_random_operation(fleet, chance).triggers();
+        let fault = Fault::inject(fleet, chance, &triggers);
+        if chance.one_in(3) {
+            fleet.run_for(chance.duration(Duration::ZERO..SECOND));
+            start_random_operation(fleet, chance);
+        }
+        fault.run_to_end(fleet, chance);
+        if chance.one_in(3) {
+            fleet.run_for(chance.duration(SECOND..3 * SECOND));
+        } else {
+            checks::converges(fleet)?;
+        }
+    }
+    checks::converges(fleet)?;
+    checks::keeps_acknowledged_writes(fleet)?;
+    let verdicts = [checks::restores_or_raises_alarm(fleet), checks::swapped_voters(fleet)];
+    let failures = Vec::from_iter(verdicts.into_iter().filter_map(Result::err));
+    super::ensure(failures.is_empty(), || failures.join("\n"))
+}
+
+fn play(seed: u64) -> Verdict {
+    let mut chance = Chance::new(seed, "operator");
+    let mut fleet = Fleet::new(seed, &mut chance);
+    let _logs = fleet.sim.world.capture_logs();
+    let verdict = play_rounds(&mut fleet, &mut chance);
+    eprint!("{}", fleet.sim.world.trace_text());
+    verdict.map_err(|failure| format!("{failure}\nafter:\n{}", fleet.history.join("\n")))
+}
+
+#[test]
+fn interrupted_operations_finish_and_every_acknowledged_write_can_be_restored() {
+    check_seeds("random::operator", 8, play);
+}

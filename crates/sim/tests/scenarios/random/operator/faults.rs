@@ -1,0 +1,112 @@
+//! The faults that interrupt operations. One node has a fault at a time.
+
+use std::time::Duration;
+
+use quorate_sim::fault::Moment;
+use quorate_sim::world::{Chance, HostId, Kill};
+
+use super::SECOND;
+use super::fleet::Fleet;
+
+/// A new member has saved its node number, and has received no data yet.
+const REGISTERED: Trigger = Trigger::Logged("added to the cluster");
+
+/// A step of an operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Trigger {
+    Observed(Moment),
+    /// A node logs a message that contains this text.
+    Logged(&'static str),
+}
+
+impl Trigger {
+    fn of(moment: Moment) -> Self {
+        let logged = Moment::LOGGED.into_iter().find(|(logged, _)| *logged == moment);
+        logged.map_or(Self::Observed(moment), |(_, text)| Self::Logged(text))
+    }
+
+    pub(super) fn of_split() -> Vec<Self> {
+        let critical = [REGISTERED, Self::of(Moment::SplitProposed)].repeat(3);
+        Moment::OF_SPLIT.into_iter().map(Self::of).chain(critical).collect()
+    }
+
+    pub(super) fn of_move() -> Vec<Self> {
+        Moment::OF_MOVE.into_iter().map(Self::of).chain([REGISTERED; 4]).collect()
+    }
+
+    /// Runs the cluster until a host takes this step. Returns `None` if no host does so in time.
+    fn wait(self, fleet: &mut Fleet) -> Option<HostId> {
+        let texts = match self {
+            Self::Logged(text) => vec![text],
+            Self::Observed(_) => Vec::new(),
+        };
+        let watch = fleet.sim.cluster.watch();
+        let listener = fleet.sim.world.listen_for(texts);
+        watch.take_moments();
+        listener.take();
+        let deadline = fleet.sim.world.now() + 3 * SECOND;
+        while fleet.sim.world.now() < deadline {
+            fleet.advance(deadline, || listener.has_heard() || watch.has_moments());
+            if let Some((host, _)) = listener.take().first() {
+                return Some(*host);
+            }
+            let mut moments = watch.take_moments().into_iter();
+            if let Some((host, _)) = moments.find(|(_, moment)| Self::Observed(*moment) == self) {
+                return Some(host);
+            }
+        }
+        None
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Kind {
+    Restart,
+    /// The node is down for longer than the policy waits.
+    Absence,
+    FullDisk,
+}
+
+/// A fault in progress.
+#[derive(Debug)]
+pub(super) struct Fault {
+    kind: Kind,
+    victim: u64,
+}
+
+impl Fault {
+    /// Starts a fault at one of `triggers`, on the host that takes the step or on another host.
+    pub(super) fn inject(fleet: &mut Fleet, chance: &mut Chance, triggers: &[Trigger]) -> Self {
+        let trigger = chance.pick(triggers).copied();
+        let host = trigger.and_then(|trigger| trigger.wait(fleet));
+        let victim = match host {
+            Some(host) if trigger == Some(REGISTERED) || chance.one_in(3) => host.0.into(),
+            _ => *chance.pick(&fleet.running()).unwrap(),
+        };
+        let kinds = [Kind::Restart, Kind::Restart, Kind::Absence, Kind::Absence, Kind::FullDisk];
+        let kind = *chance.pick(&kinds).unwrap();
+        fleet.record(&format!("{kind:?} of {} at {:?}", fleet.name(victim), host.and(trigger)));
+        match kind {
+            Kind::FullDisk => fleet.sim.world.disk(fleet.sim.host(victim)).fill(0),
+            Kind::Restart | Kind::Absence => {
+                fleet.hold_down(victim, if chance.one_in(2) { Kill::Power } else { Kill::Process });
+            }
+        }
+        Self { kind, victim }
+    }
+
+    pub(super) fn run_to_end(self, fleet: &mut Fleet, chance: &mut Chance) {
+        let Self { kind, victim } = self;
+        fleet.run_for(match kind {
+            Kind::Restart => chance.duration(Duration::ZERO..2 * SECOND),
+            Kind::Absence | Kind::FullDisk => chance.duration(6 * SECOND..20 * SECOND),
+        });
+        match kind {
+            Kind::FullDisk => fleet.sim.world.disk(fleet.sim.host(victim)).repair(),
+            Kind::Restart | Kind::Absence if chance.one_in(2) => fleet.change_address(victim),
+            Kind::Restart | Kind::Absence => {}
+        }
+        fleet.record(&format!("the fault ends, and the node is at {}", fleet.address(victim)));
+        fleet.held_down = None;
+    }
+}
