@@ -6,7 +6,9 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use quorate_api::Api as _;
 use quorate_api::shards::ShardId;
+use quorate_api::status::Role;
 use quorate_env::tasks::Task;
 use quorate_sim::cluster::NodeSpec;
 use quorate_sim::observe::Hashing;
@@ -84,9 +86,12 @@ fn cost_of(sim: &mut Sim, name: &'static str, idle: Counts) -> Counts {
     let (key, voters) = (tags_of(&layout.map).remove(0), ShardId::FIRST.pick(&layout.placement));
     let mut machines = sim.cluster.hosts().into_iter().zip(sim.cluster.staying());
     let (host, (_, addr)) = machines.rfind(|(_, (it, _))| !voters.unwrap().contains(it)).unwrap();
-    // A new link goes to the leader. An old one may end at a follower, which forwards.
-    for other in sim.cluster.hosts() {
-        sim.world.wire().break_between(host, other);
+    // An old link may end at a follower, which forwards. A new link goes to the leader only if the
+    // leader's node is reachable at that moment, so the connections to that node must stay.
+    for (other, group, member) in sim.cluster.watch().members() {
+        if group == ShardId::FIRST && member.status().role != Role::Leader {
+            sim.world.wire().break_between(host, other);
+        }
     }
     sim.run_for(Duration::from_secs(3));
     assert_eq!(sim.ask_at(&addr, &[&["SET", &key, "v"]])[0].0, ok());
