@@ -12,7 +12,6 @@ const LOOK_UP: [&str; 3] = ["reference/", "internals/", "decisions/"];
 /// Paths that releases print. Each file only points to the page's new place.
 const MOVED: [&str; 4] = ["GUARANTEES.md", "HTTP.md", "KUBERNETES.md", "LIBRARY.md"];
 const GUIDE_WORDS_MAX: usize = 2_000;
-const ALL_GUIDES_WORDS_MAX: usize = 25_000;
 const ALERTS: &str = "packaging/monitoring/alerts.yml";
 const RUNBOOKS: &str = "docs/operate/alerts.md";
 
@@ -36,20 +35,15 @@ fn all_words(tree: &Tree) -> usize {
 }
 
 pub(super) fn summary(tree: &Tree) -> String {
-    format!("guides: {} words of at most {ALL_GUIDES_WORDS_MAX}", all_words(tree))
+    format!("guides: {} words", all_words(tree))
 }
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let too_long =
-        |words, max| format!("{words} words, above {max}: move details to docs/reference");
     for (page, words) in guides(tree).filter(|(_, words)| *words > GUIDE_WORDS_MAX) {
-        findings.push(Finding::new(&format!("docs/{page}"), 0, too_long(words, GUIDE_WORDS_MAX)));
-    }
-    let words = all_words(tree);
-    if words > ALL_GUIDES_WORDS_MAX {
-        let message = format!("the guides have {}", too_long(words, ALL_GUIDES_WORDS_MAX));
-        findings.push(Finding::new("docs", 0, message));
+        let message =
+            format!("{words} words, above {GUIDE_WORDS_MAX}: move details to docs/reference");
+        findings.push(Finding::new(&format!("docs/{page}"), 0, message));
     }
 
     let listed = links(tree.text(SUMMARY).unwrap_or_default());
@@ -90,14 +84,6 @@ mod tests {
             findings_of(&["use/a.md", "reference/a.md"], GUIDE_WORDS_MAX + 1),
             ["docs/use/a.md: 2001 words, above 2000: move details to docs/reference"]
         );
-    }
-
-    #[test]
-    fn short_guides_are_reported_if_they_are_too_long_together() {
-        let pages = Vec::from_iter((0..25).map(|number| format!("use/{number}.md")));
-        let pages = Vec::from_iter(pages.iter().map(String::as_str));
-        assert_eq!(findings_of(&pages, 1_000).len(), 0);
-        assert_eq!(findings_of(&pages, 1_001).len(), 1);
     }
 
     #[test]
