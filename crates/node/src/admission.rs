@@ -131,7 +131,7 @@ impl Admission for PeerAdmission {
             None => format!("another member refuses this node: {reason}"),
         };
         driver.replica.turned_away(trouble);
-        if reason == REMOVED && !driver.replica.is_forking() {
+        if reason == REMOVED {
             driver.registration.was_removed(&mut driver.local);
         }
         if let Some(by) = take_over::parse_refusal(reason) {

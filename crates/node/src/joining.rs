@@ -26,19 +26,12 @@ const SEEK_PAUSE_MAX: Duration = Duration::from_secs(8);
 
 /// Asks the node at `addr` to add this one. A node that has missed its removal learns of it here.
 pub(crate) async fn ask_to_be_added(node: &Node, addr: &str) -> Result<(), DialError> {
-    if let Some(info) = node.with(|it| it.local.info_for_parent(&it.replica)) {
-        return ask_as(node, addr, info).await;
-    }
-    let mut asked = node.peers.ask(addr, Purpose::Join).await.map(drop);
-    if matches!(&asked, Err(DialError::Refused(reason)) if reason.starts_with(NAME_IS_TAKEN))
-        && node.with(|driver| driver.local.config.replace_lost)
-    {
-        asked = ask_for_own_place(node, addr).await;
-    }
+    let asked = match node.with(info_for_open_split) {
+        Some(info) => ask_as(node, addr, info).await,
+        None => ask_own_group(node, addr).await,
+    };
     match &asked {
-        Err(DialError::Refused(reason))
-            if reason == REMOVED && !node.with(|it| it.replica.is_forking()) =>
-        {
+        Err(DialError::Refused(reason)) if reason == REMOVED => {
             node.with(|driver| driver.registration.was_removed(&mut driver.local));
         }
         // Asking again can never help. Most other refusals are temporary.
@@ -48,6 +41,47 @@ pub(crate) async fn ask_to_be_added(node: &Node, addr: &str) -> Result<(), DialE
         Err(_) | Ok(()) => {}
     }
     asked
+}
+
+/// The handshake with which the learner of a split asks the parent to add it. After the split has
+/// created its shard, that shard decides about the learner, even if the learner has not forked.
+fn info_for_open_split(driver: &mut Driver) -> Option<NodeInfo> {
+    let Driver { local, replica, .. } = driver;
+    local.info_for_parent(replica).filter(|_| !local.of_root.has_split_finished)
+}
+
+async fn ask_own_group(node: &Node, addr: &str) -> Result<(), DialError> {
+    let asked = node.peers.ask(addr, Purpose::Join).await.map(drop);
+    if matches!(&asked, Err(DialError::Refused(reason)) if reason.starts_with(NAME_IS_TAKEN))
+        && node.with(|driver| driver.local.config.replace_lost)
+    {
+        return ask_for_own_place(node, addr).await;
+    }
+    asked
+}
+
+/// True if this node has a node number, but no leader reaches it and its own member table can't
+/// explain why. The node may have been removed, or the leader may be dialling an old address.
+fn is_detached(driver: &mut Driver) -> bool {
+    let Driver { local, replica, membership, .. } = driver;
+    if replica.group().is_none() || local.identity.removed {
+        return false;
+    }
+    // A learner never forgets its last leader, so check the link as well.
+    let is_linked = |leader| leader == replica.node() || replica.is_reachable(leader);
+    let has_own_table = replica.members().get(replica.node()).is_some() && !replica.is_forking();
+    !replica.leader().is_some_and(is_linked)
+        && (!has_own_table || membership.addresses.misses_members(replica))
+}
+
+/// Repeats the join request at `addrs` until a leader replies. The leader either records this
+/// node's current address, or replies that this node was removed.
+pub(crate) async fn check_in(node: &Node, addrs: &[String]) {
+    for addr in addrs {
+        if node.was_removed() || ask_to_be_added(node, addr).await.is_ok() {
+            return;
+        }
+    }
 }
 
 /// Asks for the place of the member that has this node's name. This is never the first request,
@@ -115,7 +149,7 @@ pub(crate) async fn seek(node: Node) {
         (driver.local.env.clone(), driver.local.config.all_seeds())
     };
     if seeds.is_empty() && !node.with(|driver| driver.local.is_shard()) {
-        return;
+        return check_in_without_table(&node, &env).await;
     }
     let (mut pause, mut all_are_ours) = (SEEK_PAUSE_MIN, false);
     if node.with(|driver| driver.replica.is_closed_to_clients()) {
@@ -134,17 +168,35 @@ pub(crate) async fn seek(node: Node) {
                 || health.split.needs_a_look(replica)
                 || (replica.group().is_some() && may_be_split)
         });
-        // The learner of a split hears from its root where the machines are.
-        if !has_reason || node.with(|driver| driver.replica.is_forking()) {
+        // The learner of a split needs no probes: its root knows the addresses of all nodes.
+        let should_probe = has_reason && !node.with(|driver| driver.replica.is_forking());
+        if !should_probe && !node.with(is_detached) {
             pause = SEEK_PAUSE_MIN;
             continue;
         }
         let addrs = all_addrs(&env, &seeds).await;
-        all_are_ours = true;
-        for addr in &addrs {
-            all_are_ours &= look_at(&node, addr).await;
+        if should_probe {
+            all_are_ours = true;
+            for addr in &addrs {
+                all_are_ours &= look_at(&node, addr).await;
+            }
+            has_looked(&node, &addrs);
+        } else {
+            check_in(&node, &addrs).await;
         }
-        has_looked(&node, &addrs);
+        pause = (pause * 2).min(SEEK_PAUSE_MAX);
+    }
+}
+
+/// A node without seeds that restarts before its first snapshot knows only the node that added it.
+async fn check_in_without_table(node: &Node, env: &Env) {
+    let mut pause = SEEK_PAUSE_MIN;
+    while node.with(|it| is_detached(it) && it.replica.members().is_empty()) {
+        env.clock.sleep(pause).await;
+        if node.with(|driver| driver.replica.stopped().is_some()) {
+            return;
+        }
+        check_in(node, &node.with(|driver| driver.local.identity.peers.clone())).await;
         pause = (pause * 2).min(SEEK_PAUSE_MAX);
     }
 }
@@ -181,14 +233,13 @@ async fn look_at(node: &Node, addr: &str) -> bool {
         node.with(|driver| driver.health.split.was_silent(&driver.replica, addr));
         return false;
     };
-    let (is_ours, is_lost) = node.with(|Driver { local, replica, membership, health, .. }| {
+    let is_ours = node.with(|Driver { local, replica, membership, health, .. }| {
         health.split.answered(local, replica, addr, &info);
         health.split.update_replica(local, replica);
         membership.addresses.found(local, replica, &info);
-        let is_lost = replica.leader().is_none() && membership.addresses.misses_members(replica);
-        (info.cluster == local.identity.cluster, is_lost)
+        info.cluster == local.identity.cluster
     });
-    if is_lost {
+    if node.with(is_detached) {
         // Ask to be added, so that the member tells the leader our address. If there is no leader,
         // we ask again later. If all members that we knew have gone, this is also how we learn that
         // we were removed.

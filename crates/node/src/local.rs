@@ -36,6 +36,8 @@ pub(crate) struct OfRoot {
     pub(crate) backups: History,
     /// Only the root saves this, and tells its peers.
     pub(crate) is_taken_over: bool,
+    /// This member began as the learner of a split whose shard is now in the root's map.
+    pub(crate) has_split_finished: bool,
 }
 
 impl LocalNode {

@@ -62,7 +62,8 @@ impl Membership {
             // address.
             if same {
                 if *member != member_of(info, member.desired_role) {
-                    self.addresses.moved(info);
+                    // A node that restarted before it saved its number sends 0.
+                    self.addresses.moved(&NodeInfo { node, ..info.clone() });
                 }
                 return give(asker, Ok(AdminReply::Done));
             }
@@ -83,6 +84,10 @@ impl Membership {
                 return give(asker, refused(REMOVED));
             }
             return give(asker, Err(Error::not_applied("the node is about to leave; wait")));
+        }
+        if info.node >= members.next_node() && info.cluster.0 != 0 {
+            // A later leader has assigned that number. The node must not get a second one.
+            return give(asker, Err(replica.no_leader()));
         }
         // With shards, the root has decided about names and addresses.
         if members.name_was_used(&info.name) && !local.is_shard() {

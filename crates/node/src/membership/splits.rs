@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use crate::local::LocalNode;
 use crate::membership::Membership;
 use crate::membership::addresses::member_of;
-use crate::outcome::{NOT_THAT_NODE, Outcome, give, refused};
+use crate::outcome::{NOT_THAT_NODE, Outcome, REMOVED, give, refused};
 use crate::shards::directories::cluster_of_shard;
 
 impl LocalNode {
@@ -119,21 +119,35 @@ impl Membership {
         (info, number): (&NodeInfo, u64),
         asker: oneshot::Sender<Outcome>,
     ) {
-        let record = replica.catalog().split();
-        let record = record.filter(|it| it.plan.number == number && it.stage == Stage::Joining);
-        let Some(record) = record else {
+        let record = replica.catalog().split().filter(|it| it.plan.number == number);
+        let known = replica.members().forking().find(|(node, row)| {
+            record.is_some() && row.instance == info.instance && *node != info.lost_node
+        });
+        // The learner repeats its request, possibly from a new address.
+        if let Some((node, _)) = known.filter(|(node, _)| [0, node.0].contains(&info.node.0)) {
+            self.addresses.moved(&NodeInfo { node, ..info.clone() });
+            return give(asker, Ok(AdminReply::Done));
+        }
+        let Some(record) = record.filter(|it| it.stage == Stage::Joining) else {
             let why = "the split has not begun yet, or takes no learners any more";
             return give(asker, Err(Error::not_applied(why)));
         };
         if !record.plan.machines.contains(&info.name) {
             return give(asker, refused(format!("the split has no place for {:?}", info.name)));
         }
+        if info.node >= replica.members().next_node() {
+            // A later leader has assigned that number.
+            return give(asker, Err(replica.no_leader()));
+        }
+        if info.node.0 != 0 {
+            // The learner was dropped before SPLIT, so its node must start a new one.
+            return give(asker, refused(REMOVED));
+        }
         let row = member_of(info, DesiredRole::StaysLearner);
         let earlier = replica.members().forking().find(|(_, it)| it.name == row.name);
-        match earlier.map(|(node, it)| (node, *it == row && node != info.lost_node)) {
-            Some((_, true)) => give(asker, Ok(AdminReply::Done)),
+        match earlier.map(|(node, _)| node) {
             // That one has lost its log or its directory, unless this request is an old one.
-            Some((node, false)) => {
+            Some(node) => {
                 if !replica.is_reachable(node)
                     && let Err(error) = replica.change_members(&drop_learner(node))
                 {

@@ -3,7 +3,7 @@
 use quorate_api::{AdminReply, AdminRequest, Api as _, Caution};
 
 use crate::driver::Driver;
-use crate::joining::ask_to_be_added;
+use crate::joining::check_in;
 use crate::node::Node;
 
 impl Node {
@@ -36,10 +36,6 @@ impl Node {
         }
         // It may have been removed long ago, and all members that it knows may have moved since.
         // The present ones tell it so when it asks them to be added.
-        for addr in seeds {
-            if self.was_removed() || ask_to_be_added(self, &addr).await.is_ok() {
-                return;
-            }
-        }
+        check_in(self, &seeds).await;
     }
 }

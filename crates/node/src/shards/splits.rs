@@ -175,6 +175,7 @@ pub(super) fn follow_root(driver: &mut Driver, root: &RootReport) {
     let Driver { local, replica, membership, registration, .. } = driver;
     let Some(origin) = local.identity.origin.filter(|_| replica.is_forking()) else { return };
     let has_ended = root.layout.as_ref().is_some_and(|it| it.made_by.contains(&origin.split));
+    local.of_root.has_split_finished = has_ended;
     if has_ended && replica.is_waiting() && !registration.is_under_way() {
         // It joins the child as any other member.
         local.identity.origin = None;
