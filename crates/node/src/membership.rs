@@ -9,6 +9,7 @@ pub(crate) mod joins;
 mod policy;
 mod processes;
 pub(crate) mod splits;
+mod stalls;
 pub(crate) mod votes;
 mod zones;
 
@@ -22,6 +23,7 @@ use quorate_replica::{ClusterState, Replica, Stop};
 use tokio::sync::oneshot;
 
 use crate::events::Events;
+use crate::health::Health;
 use crate::health::gossip::Gossip;
 use crate::local::LocalNode;
 use crate::membership::addresses::AddressBook;
@@ -29,6 +31,7 @@ use crate::membership::departure::Departure;
 use crate::membership::formats::MemberFormats;
 use crate::membership::healing::Healing;
 use crate::membership::processes::Processes;
+use crate::membership::stalls::Stalls;
 use crate::membership::votes::promotion;
 use crate::membership::zones::Zones;
 use crate::outcome::{Outcome, UNCONFIRMED, give, patience};
@@ -61,6 +64,7 @@ pub(crate) struct Membership {
     pub(crate) formats: MemberFormats,
     pub(crate) processes: Processes,
     pub(crate) healing: Healing,
+    pub(crate) stalls: Stalls,
     pub(crate) zones: Zones,
     pending: Vec<PendingChange>,
     departure: Departure,
@@ -240,12 +244,16 @@ impl Membership {
         &mut self,
         local: &LocalNode,
         replica: &mut Replica,
-        gossip: &Gossip,
+        health: &Health,
         events: &mut Events,
     ) {
+        let gossip = &health.gossip;
         self.confirm_departures(replica);
         self.zones.on_tick(local, replica);
-        self.healing.observe(replica, gossip);
+        if local.is_shard() || replica.members().policy().is_some() {
+            self.stalls.observe(replica, gossip);
+        }
+        self.healing.observe(replica, health, &self.stalls);
         let now = replica.now();
         let before = self.addresses.departing.len();
         let mut departing = std::mem::take(&mut self.addresses.departing);

@@ -7,7 +7,9 @@ mod limits;
 pub mod links;
 pub(crate) mod reports;
 mod splits;
+mod swap;
 
+use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -118,6 +120,10 @@ pub struct ShardReport {
     pub voters: Option<Vec<String>>,
     /// On the leader: the voters that are fit to take the lead now.
     pub successors: Vec<String>,
+    /// On the leader: the members that have caught up and are not stalled.
+    pub caught_up: Vec<String>,
+    /// On the leader: the members that respond but make no progress, while a majority is healthy.
+    pub stalled: Vec<String>,
     /// The root's revision up to which it has copied every change.
     pub copied_revision: u64,
     /// It is a member of its own shard, and has a state. The learner of a split is not yet.
@@ -218,7 +224,8 @@ impl Node {
     /// The report of the member of a shard.
     pub fn shard_report(&self) -> ShardReport {
         let status = Arc::new(self.status());
-        let Driver { local, replica, health, .. } = &*self.driver.borrow();
+        let Driver { local, replica, health, membership, .. } = &*self.driver.borrow();
+        let stalls = &membership.stalls;
         let names = |fits: &dyn Fn(NodeId, DesiredRole) -> bool| {
             let fitting =
                 replica.members().iter().filter(|(node, it)| fits(*node, it.desired_role));
@@ -238,6 +245,8 @@ impl Node {
             status,
             voters: replica.has_state().then(|| names(&votes)),
             successors: names(&is_fit),
+            caught_up: names(&|node, _| has_caught_up(replica, node) && !stalls.is_stalled(node)),
+            stalled: names(&|node, _| stalls.is_stalled(node) && stalls.has_healthy_majority()),
             copied_revision: replica.keyspace().copied_revision(),
             serves: replica.has_state(),
             origin: local.identity.origin.map(|origin| origin.split),
@@ -274,10 +283,10 @@ impl Node {
         Ok(self.with(|it| it.replica.applied().0))
     }
 
-    /// On a root's leader: the machines that have been silent for longer than the policy allows.
-    pub fn lost_machines(&self) -> Vec<u64> {
+    /// On a root's leader: the nodes that the policy should replace, with the reasons.
+    pub fn failed_nodes(&self) -> BTreeMap<u64, String> {
         let Driver { replica, membership, .. } = &*self.driver.borrow();
-        membership.healing.lost(replica).into_iter().map(|node| node.0).collect()
+        membership.healing.failed(replica)
     }
 
     /// Its data directory.

@@ -101,6 +101,10 @@ fn describe_members(
             is_spare: is_spare(replica, node),
             wish: match member.desired_role {
                 DesiredRole::Vote => status::Wish::Vote,
+                // A shard's voter keeps this role if it was promoted by a swap.
+                DesiredRole::StaysLearner if configuration.voters.contains(&node) => {
+                    status::Wish::Vote
+                }
                 DesiredRole::StaysLearner => status::Wish::StaysLearner,
                 DesiredRole::Replaces(node) => status::Wish::Replaces(node.0),
             },

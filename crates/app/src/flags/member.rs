@@ -159,7 +159,8 @@ pub(super) const POLICY: CommandTable = table(
         setting(
             "replace-after",
             "TIME",
-            "A voter that was silent for so long swaps roles with a spare. At first: 5m.",
+            "How long a voter can be unreachable or make no progress before a spare replaces it. \
+             New policies default to 5m.",
         ),
         setting(
             "forget-after",

@@ -103,12 +103,7 @@ impl Driver {
         let addresses = &self.membership.addresses;
         self.take_over.on_tick(&self.local, &mut self.replica, addresses, &self.registration)?;
         self.requests.on_tick(&self.local, &mut self.replica, &mut self.membership, &self.health);
-        self.membership.on_tick(
-            &self.local,
-            &mut self.replica,
-            &self.health.gossip,
-            &mut self.events,
-        );
+        self.membership.on_tick(&self.local, &mut self.replica, &self.health, &mut self.events);
         if self.health.detector.check_members(&self.local, &self.replica, &mut self.events) {
             self.health.isolation.members_changed();
         }

@@ -13,9 +13,11 @@ use quorate_replica::Replica;
 use quorate_replica::frames::Frame;
 use quorate_replica::members::{DesiredRole, Member, Note};
 
-use super::policy::{Observed, Role, SPREAD_PAUSE, Situation, Step, decide};
+use super::policy::{Failure, Observed, Role, SPREAD_PAUSE, Situation, Step, decide};
+use super::stalls::Stalls;
 use crate::events::Events;
-use crate::health::gossip::{Gossip, SLOW};
+use crate::health::Health;
+use crate::health::gossip::SLOW;
 use crate::local::LocalNode;
 use crate::shards::has_placement;
 
@@ -29,6 +31,25 @@ struct Times {
     kept_up: Option<Duration>,
     fit: Option<Duration>,
     gets_snapshot: bool,
+    is_stalled: bool,
+    /// Grows while the member is unreachable or stalled, and shrinks equally fast while it works.
+    /// So this reaches its limit, `replace_after`, only if the member fails most of the time.
+    downtime: Duration,
+}
+
+impl Times {
+    /// Why the policy should replace this member, if it should.
+    fn failure(&self, replace_after: Duration) -> Option<Failure> {
+        if self.silent >= Some(replace_after) {
+            Some(Failure::Silent)
+        } else if self.downtime < replace_after {
+            None
+        } else if self.is_stalled {
+            Some(Failure::Stalled)
+        } else {
+            self.silent.map(|_| Failure::Flapping)
+        }
+    }
 }
 
 /// What a leader has observed in its term. The next leader begins anew.
@@ -102,23 +123,33 @@ impl Healing {
         seen.members.get(&node)?.silent.filter(|silent| *silent >= after)
     }
 
-    /// The members whose places the policy may give away. There are none unless a majority
-    /// answers: otherwise the leader itself may be the one that is cut off.
-    pub(crate) fn lost(&self, replica: &Replica) -> Vec<NodeId> {
-        let Some(seen) = &self.seen else { return Vec::new() };
+    /// The members that the policy should replace, with the reasons. There are none unless a
+    /// majority responds: otherwise the leader itself may be the one that is cut off.
+    pub(crate) fn failed(&self, replica: &Replica) -> BTreeMap<u64, String> {
+        let seen = self.seen.as_ref().filter(|seen| seen.term == replica.term());
+        let Some((seen, policy)) = seen.zip(replica.members().policy()) else {
+            return BTreeMap::new();
+        };
         let answers = |node| seen.members.get(&node).is_some_and(|it| it.silent.is_none());
-        let is_heard = replica.configuration().has_quorum(answers);
-        let nodes = replica.members().iter().map(|(node, _)| node);
-        nodes.filter(|node| is_heard && self.lost_for(replica, *node).is_some()).collect()
+        if !replica.configuration().has_quorum(answers) {
+            return BTreeMap::new();
+        }
+        let failed = replica.members().iter().filter_map(|(node, member)| {
+            role(replica, node, member)?;
+            let failure = seen.members.get(&node)?.failure(policy.replace_after)?;
+            Some((node.0, failure.describe(&member.name, policy)))
+        });
+        failed.collect()
     }
 
     /// On each tick.
-    pub(super) fn observe(&mut self, replica: &Replica, gossip: &Gossip) {
-        let has_work = replica.members().policy().is_some() && replica.is_leading();
-        let Some(group) = replica.group().filter(|_| has_work) else {
+    pub(super) fn observe(&mut self, replica: &Replica, health: &Health, stalls: &Stalls) {
+        let policy = replica.members().policy().filter(|_| replica.is_leading());
+        let Some((group, policy)) = replica.group().zip(policy) else {
             self.seen = None;
             return;
         };
+        let gossip = &health.gossip;
         let (term, now) = (replica.term(), replica.now());
         self.seen.take_if(|seen| seen.term != term);
         let begin = || Observations { term, at: now, ..Observations::default() };
@@ -130,18 +161,35 @@ impl Healing {
         seen.since_swap += passed;
         seen.since_handover = seen.since_handover.map(|time| time + passed);
         let before = std::mem::take(&mut seen.members);
+        // An idle root group may not notice a disk problem that stalls the node's shards.
+        let in_shards = health.reports.table.stalled_nodes();
+        let is_stalled = |node| {
+            let row = replica.members().get(node);
+            stalls.is_stalled(node) || row.is_some_and(|row| in_shards.contains(row.name.as_str()))
+        };
+        let has_healthy_majority = stalls.has_healthy_majority()
+            && replica.configuration().has_quorum(|node| !is_stalled(node));
         for progress in group.progress() {
             let node = progress.node;
             let (is_own, was) = (node == replica.node(), before.get(&node).copied());
             let was = was.unwrap_or_default();
             let answers = replica.is_reachable(node) && (progress.active || progress.snapshot);
-            let keeps_up = is_own || (answers && group.has_caught_up(&progress));
+            let is_stalled = (is_own || answers) && is_stalled(node);
+            let keeps_up = !is_stalled && (is_own || (answers && group.has_caught_up(&progress)));
+            let has_failed = was.is_stalled || was.silent.is_some();
+            let downtime = if has_failed && has_healthy_majority {
+                was.downtime + passed
+            } else {
+                was.downtime.saturating_sub(passed)
+            };
             let is_fit = answers && !gossip.is_lagging(node) && gossip.disk_delay(node) < SLOW;
             let times = Times {
                 silent: (!is_own && !answers).then(|| grown(was.silent)),
                 kept_up: keeps_up.then(|| grown(was.kept_up)),
                 fit: is_fit.then(|| grown(was.fit)),
                 gets_snapshot: progress.snapshot,
+                is_stalled,
+                downtime: downtime.min(policy.replace_after),
             };
             seen.members.insert(node, times);
         }
@@ -153,10 +201,12 @@ impl Healing {
             return None;
         }
         let observed = members.iter().filter_map(|(node, member)| {
-            let Times { silent, kept_up, fit, gets_snapshot } = *seen.members.get(&node)?;
+            let times = seen.members.get(&node)?;
+            let failure = times.failure(members.policy()?.replace_after);
+            let Times { silent, kept_up, fit, gets_snapshot, .. } = *times;
             let (name, zone) = (member.name.as_str(), members.zone(node));
             let role = role(replica, node, member)?;
-            Some(Observed { node, name, zone, role, silent, kept_up, fit, gets_snapshot })
+            Some(Observed { node, name, zone, role, failure, silent, kept_up, fit, gets_snapshot })
         });
         let is_chosen = self.chosen_at.is_some_and(|at| replica.now().since(at) < CHOICE_LASTS);
         Some(Situation {

@@ -27,6 +27,29 @@ pub(super) enum Role {
     Successor,
 }
 
+/// Why a member should be replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Failure {
+    /// The member has not responded for `replace_after`.
+    Silent,
+    /// The member responds, but has made no progress for that time.
+    Stalled,
+    /// The member responds now and then, but is unreachable most of the time.
+    Flapping,
+}
+
+impl Failure {
+    /// The reason as it appears in events.
+    pub(super) fn describe(self, name: &str, policy: &MemberPolicy) -> String {
+        let after = duration::show(policy.replace_after);
+        match self {
+            Self::Silent => format!("{name} was silent for {after}"),
+            Self::Stalled => format!("{name} made no progress for {after}"),
+            Self::Flapping => format!("{name} was unreachable most of the time"),
+        }
+    }
+}
+
 /// What the leader knows about a member. Each time is how long that has been so; `None`: it is not.
 #[derive(Clone, Debug)]
 pub(super) struct Observed<'a> {
@@ -34,6 +57,7 @@ pub(super) struct Observed<'a> {
     pub(super) name: &'a str,
     pub(super) zone: &'a str,
     pub(super) role: Role,
+    pub(super) failure: Option<Failure>,
     pub(super) silent: Option<Duration>,
     pub(super) kept_up: Option<Duration>,
     /// Its disk is fast and its clock is right.
@@ -118,7 +142,7 @@ impl<'a> Situation<'a> {
     /// False during a failure, a rolling restart or a move of votes, and for a while after them. A
     /// voter that only waits for a spare does not count, or the lead might never move again.
     fn is_quiet(&self) -> bool {
-        let mut others = self.voters().filter(|it| it.silent < Some(self.policy.replace_after));
+        let mut others = self.voters().filter(|it| it.failure.is_none());
         self.is_long(Some(self.since_swap)) && others.all(|it| self.is_long(it.kept_up))
     }
 
@@ -147,9 +171,8 @@ impl<'a> Situation<'a> {
     }
 
     fn replace(&self) -> Decision {
-        let after = self.policy.replace_after;
-        let (old, new) = self.best_swap(|old, _| old.silent >= Some(after))?;
-        Some(swap(old, new, &format!("{} was silent for {}", old.name, duration::show(after))))
+        let (old, new) = self.best_swap(|old, _| old.failure.is_some())?;
+        Some(swap(old, new, &old.failure?.describe(old.name, self.policy)))
     }
 
     fn fill(&self) -> Decision {
@@ -164,7 +187,7 @@ impl<'a> Situation<'a> {
         let (voters, wanted) = (self.voters().count(), self.policy.voters);
         let is_due = self.may_shrink && voters > wanted && self.is_quiet();
         let others = self.voters().filter(|voter| is_due && voter.node != self.leader);
-        let old = others.min_by_key(|old| (old.silent.is_none(), self.cost(Some(old), None)))?;
+        let old = others.min_by_key(|old| (old.failure.is_none(), self.cost(Some(old), None)))?;
         let why = format!("{voters} members vote, and the policy wants {wanted}");
         Some((Step::Demote(old.node), format!("{} becomes a spare, because {why}", old.name)))
     }

@@ -34,7 +34,10 @@ pub(crate) fn check_majority_without(
 }
 
 /// The unreachable voters if `configuration` has no reachable majority; otherwise empty.
-fn missing_for_majority(replica: &Replica, configuration: &Configuration) -> Vec<NodeId> {
+pub(crate) fn missing_for_majority(
+    replica: &Replica,
+    configuration: &Configuration,
+) -> Vec<NodeId> {
     let progress = replica.group().map(Group::progress).unwrap_or_default();
     // `active` can be an election timeout old, but a broken link is known at once.
     let linked = |voter| voter == replica.node() || replica.is_reachable(voter);

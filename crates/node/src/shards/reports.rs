@@ -3,7 +3,7 @@
 
 pub(crate) mod codec;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,6 +35,8 @@ pub struct Row {
     pub status: Arc<Status>,
     /// From the leader: the voters that are fit to take the lead.
     pub successors: Vec<String>,
+    /// From the leader: the members that respond but make no progress, while a majority is healthy.
+    pub stalled: Vec<String>,
     /// From the leader: for some seconds, it has lacked a change of users, functions or settings.
     pub lacks_copy: bool,
     /// Its part in a split has not ended, or it has keys of the other side.
@@ -91,10 +93,17 @@ pub struct Table {
     pub ends_ms: u64,
 }
 
+impl Table {
+    /// The names of the nodes that have a stalled member in any shard.
+    pub fn stalled_nodes(&self) -> BTreeSet<&str> {
+        self.shards.values().flat_map(|row| &row.stalled).map(String::as_str).collect()
+    }
+}
+
 /// The table of a root's member. A new leader goes on with the last one that it has got.
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
-    pub(super) table: Arc<Table>,
+    pub(crate) table: Arc<Table>,
     /// On the leader: when each row has come.
     heard: BTreeMap<ShardId, Mono>,
 }
@@ -155,6 +164,7 @@ impl Reports {
                 (status.leader, status.role) = (0, Role::Follower);
                 status.members.iter_mut().for_each(|it| (it.leader, it.alive) = (false, false));
                 row.successors.clear();
+                row.stalled.clear();
             }
         }
     }

@@ -1,12 +1,13 @@
 //! What a machine knows about the whole cluster at one moment. Decisions are functions of this.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_api::limits::MACHINE_SHARDS_MAX;
 use quorate_api::placement::Wanted;
 use quorate_api::shards::ShardId;
 use quorate_api::status::{MemberStatus, Wish};
-use quorate_api::{Api as _, Error, MemberPolicy, Status, duration};
+use quorate_api::{Api as _, Error, MemberPolicy, Status};
 use quorate_node::Node;
 use quorate_node::planted::{self, Planted};
 use quorate_node::shards::{Layout, NO_SHARDS, Table};
@@ -23,8 +24,10 @@ pub(super) struct Facts {
     pub(super) root: Status,
     pub(super) layout: Arc<Layout>,
     pub(super) table: Arc<Table>,
-    /// On the root's leader: the machines that were silent for longer than the policy allows.
-    pub(super) lost: Vec<u64>,
+    /// On the root's leader: the nodes that the policy should replace, with the reasons.
+    pub(super) failed: BTreeMap<u64, String>,
+    /// The root group is in a joint configuration, so `root` shows one voter too many.
+    pub(super) is_root_swapping: bool,
 }
 
 impl Machine {
@@ -53,7 +56,13 @@ pub(super) fn has_or_gets_vote(row: &MemberStatus) -> bool {
 impl Facts {
     pub(super) fn of(root: &Node) -> Self {
         let layout = root.layout().unwrap_or_default();
-        Self { root: root.status(), layout, table: root.table(), lost: root.lost_machines() }
+        Self {
+            root: root.status(),
+            layout,
+            table: root.table(),
+            failed: root.failed_nodes(),
+            is_root_swapping: root.is_swapping_voters(),
+        }
     }
 
     /// The shards of the map. The child of a split is none of them yet.
@@ -132,12 +141,15 @@ impl Facts {
         (!has_or_gets_vote(machine) || is_standby) && !self.layout.leaving.contains(&machine.node)
     }
 
-    /// One leader may lack a link that all others have, so the shards must miss the machine, too.
-    fn is_lost(&self, machine: &MemberStatus) -> bool {
+    /// Why the shards should leave `machine`, if it has failed. The root's leader may lack a link
+    /// that all other nodes have, so the shards must confirm the failure.
+    fn failure(&self, machine: &MemberStatus) -> Option<&String> {
+        let reason = self.failed.get(&machine.node)?;
         let mut led = self.table.shards.values().filter(|row| row.status.leader != 0);
-        self.lost.contains(&machine.node)
-            && (planted::is(Planted::HealsOnOwnWord)
-                || !led.any(|row| row.member(&machine.id).is_some_and(|it| it.alive)))
+        let is_confirmed = planted::is(Planted::HealsOnOwnWord)
+            || self.table.stalled_nodes().contains(machine.id.as_str())
+            || !led.any(|row| row.member(&machine.id).is_some_and(|it| it.alive));
+        is_confirmed.then_some(reason)
     }
 
     fn host(&self, machine: &MemberStatus, policy: &MemberPolicy) -> Host {
@@ -149,11 +161,8 @@ impl Facts {
             Fitness::Leaving(format!("{name} is a learner"))
         } else if let Some(successor) = &successor {
             Fitness::Unfit(format!("{successor} replaces {name}"))
-        } else if self.is_lost(machine) {
-            Fitness::Unfit(format!(
-                "{name} was silent for {}",
-                duration::show(policy.replace_after)
-            ))
+        } else if let Some(reason) = self.failure(machine) {
+            Fitness::Unfit(reason.clone())
         } else if !policy.may_vote_in(&machine.zone) {
             Fitness::Unfit(format!("{name} is not in {}", policy.vote_in.join(" or ")))
         } else if machine.silent_ms > 0 || load.is_none() {

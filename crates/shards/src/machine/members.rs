@@ -1,17 +1,17 @@
-//! Members come and go while the process runs. A machine fetches the shards that it should have,
-//! and deletes a member only when its shard has let it go: the root's wish is not enough, because
-//! the shard may still need its vote.
+//! Starts, retires and deletes this node's shard members, as their [lifecycle](super::lifecycle)
+//! requires.
 
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 use std::time::Duration;
 
 use quorate_api::limits::MACHINE_SHARDS_MAX;
-use quorate_api::placement::Wanted;
 use quorate_api::shards::ShardId;
 use quorate_node::Config;
-use quorate_node::planted::{self, Planted};
 use quorate_node::shards::{delete, finish_deleting, shards_in};
 
-use super::facts::{Facts, has_or_gets_vote};
+use super::facts::Facts;
+use super::lifecycle::{Action, Demand, State, next_action};
 use super::{Machine, Parts, Work, run_on, status};
 use crate::member::Member;
 
@@ -40,11 +40,8 @@ impl Machine {
         self.root().config_of_shard(shard)
     }
 
-    /// Does nothing while `shard` has a member, or the directory of the last one is being deleted.
-    pub(super) fn start_member(&self, shard: ShardId, config: Config) {
-        if self.has_directory(shard) {
-            return;
-        }
+    fn start_member(&self, shard: ShardId, config: Config) {
+        assert!(!self.has_directory(shard), "shard {shard} would have two members on this node");
         let Parts { env, root, members, lanes, neighbours, news, changes, .. } = &*self.0;
         let member = Member::start(env, shard, config, lanes.clone(), news.clone());
         let (neighbours, of_root) = (neighbours.clone(), root.root_report());
@@ -69,15 +66,27 @@ impl Machine {
         self.0.members.borrow().len() + self.0.stopping.borrow().len()
     }
 
-    /// Ends the member of `shard` with all its tasks, and deletes its directory. The caller must
-    /// know that its group needs nothing of it. This goes on even if the future is dropped.
-    pub async fn stop_member(&self, shard: ShardId) {
-        self.begin_to_stop(shard);
-        let mut changes = self.changes();
-        while self.0.stopping.borrow().contains(&shard) && changes.changed().await.is_ok() {}
+    fn state_of(&self, facts: &Facts, shard: ShardId) -> State {
+        match self.member(shard) {
+            None if self.has_directory(shard) => State::Deleting,
+            None => State::Absent,
+            Some(member) if member.was_removed() => State::Removed,
+            Some(member) if member.end().is_some() => State::Failed,
+            Some(member) if !member.is_open() => State::Loading,
+            Some(member) if member.is_retiring() => State::Retiring,
+            Some(member) => State::of_running(facts, shard, &member.report()),
+        }
     }
 
-    pub(super) fn begin_to_stop(&self, shard: ShardId) {
+    fn next_action(&self, facts: &Facts, shard: ShardId) -> Option<Action> {
+        // Order matters: the report is a placeholder until the member has left `State::Loading`.
+        let state = self.state_of(facts, shard);
+        let report = self.member(shard).map(|member| member.report());
+        next_action(state, Demand::of(facts, shard, report.as_deref()))
+    }
+
+    /// Stops the member of `shard` with all its tasks, and deletes its directory.
+    fn begin_to_delete(&self, shard: ShardId) {
         let Some(member) = self.0.members.borrow_mut().remove(&shard) else { return };
         status::add_counters(&mut self.0.former.borrow_mut(), &member.status());
         self.0.stopping.borrow_mut().insert(shard);
@@ -105,58 +114,71 @@ impl Machine {
     }
 }
 
-/// Begins to fetch the shards that the machine lacks, and to leave those that it should not have.
-pub(super) fn follow(machine: &Machine, facts: &Facts) {
-    if next_to_fetch(machine, facts).is_some() {
-        machine.begin(Work::Fetch, fetch(machine.clone()));
+/// Starts the due transition of every member. Breaks if a member has failed and the process ends.
+pub(super) fn reconcile(machine: &Machine, facts: &Facts) -> ControlFlow<()> {
+    let plan = facts.layout.split.as_ref();
+    let mut shards = BTreeSet::from_iter(facts.shards().chain(plan.map(|plan| plan.child)));
+    shards.extend(machine.0.members.borrow().keys());
+    for shard in shards {
+        let Some(action) = machine.next_action(facts, shard) else { continue };
+        // `leave` stops an unregistered member just before it deletes the member.
+        let is_leaving = machine.0.working.borrow().contains(&Work::Leave(shard));
+        match action {
+            Action::Join if machine.directories() < MACHINE_SHARDS_MAX => {
+                machine.begin(Work::Fetch, fetch(machine.clone()));
+            }
+            Action::JoinSplit if let Some(plan) = plan => {
+                machine.start_member(shard, machine.root().config_of_learner(plan));
+            }
+            Action::Leave | Action::Discard => {
+                machine.begin(Work::Leave(shard), leave_or_discard(machine.clone(), shard));
+            }
+            // A node that was removed from the cluster keeps its data for a recovery.
+            Action::Delete if !machine.root().was_removed() => machine.begin_to_delete(shard),
+            Action::StopProcess if !is_leaving => {
+                let why = machine.member(shard).and_then(|it| it.end()).unwrap_or_default();
+                machine.0.end.send_replace(Some(format!("shard {shard}: {why}")));
+                return ControlFlow::Break(());
+            }
+            Action::Join | Action::JoinSplit | Action::Delete | Action::StopProcess => {}
+        }
     }
-    for member in machine.members().into_iter().filter(|it| should_leave(facts, it)) {
-        machine.begin(Work::Leave(member.shard()), leave(machine.clone(), member));
-    }
+    ControlFlow::Continue(())
 }
 
-fn next_to_fetch(machine: &Machine, facts: &Facts) -> Option<ShardId> {
-    let has_space = machine.directories() < MACHINE_SHARDS_MAX;
-    let lacking = facts.shards().filter(|shard| has_space && !machine.has_directory(*shard));
-    let first = lacking.filter_map(|shard| Some((facts.own(shard)?, shard))).min();
-    first.filter(|(wanted, _)| *wanted != Wanted::Nothing).map(|(_, shard)| shard)
-}
-
+/// Starts the missing members, voters first.
 async fn fetch(machine: Machine) -> bool {
     // A root that replays its log passes through layouts in which every machine has every shard.
     let Ok(facts) = machine.current_facts().await else { return false };
-    while let Some(shard) = next_to_fetch(&machine, &facts).filter(|_| !machine.0.is_draining.get())
-    {
-        machine.start_member(shard, machine.config_of(shard));
+    let mut missing = Vec::from_iter(facts.shards());
+    missing.retain(|shard| machine.next_action(&facts, *shard) == Some(Action::Join));
+    missing.sort_by_key(|shard| facts.own(*shard));
+    for shard in missing {
+        if machine.directories() < MACHINE_SHARDS_MAX && !machine.0.is_draining.get() {
+            machine.start_member(shard, machine.config_of(shard));
+        }
     }
     true
 }
 
-fn should_leave(facts: &Facts, member: &Member) -> bool {
-    let (shard, name) = (member.shard(), &facts.root.id);
-    if !facts.has_shard(shard) || facts.own(shard) != Some(Wanted::Nothing) || !member.is_open() {
-        return false;
+/// Both actions lose data, so they are decided again after a linearizable read of the root.
+async fn leave_or_discard(machine: Machine, shard: ShardId) -> bool {
+    let Ok(facts) = machine.current_facts().await else { return false };
+    match (machine.next_action(&facts, shard), machine.member(shard)) {
+        (Some(Action::Leave), Some(member)) => leave(&machine, &member).await,
+        (Some(Action::Discard), _) => {
+            tracing::info!(shard = shard.0, "its split was given up");
+            machine.begin_to_delete(shard);
+        }
+        _ => {}
     }
-    // A member that replays its log may not know of its vote yet.
-    let row = facts.table.shards.get(&shard);
-    let is_listed_as_voter = row.is_none_or(|row| row.member(name).is_some_and(has_or_gets_vote));
-    let own = member.status();
-    let votes = own.members.iter().any(|it| it.node == own.node && has_or_gets_vote(it));
-    planted::is(Planted::DropsOnRootsWish)
-        || !(is_listed_as_voter || votes || facts.is_coming(shard, name))
+    true
 }
 
 /// Once a member has retired it has to go, even if it is wanted again. A new one takes its place.
-async fn leave(machine: Machine, member: Member) -> bool {
-    let Ok(facts) = machine.current_facts().await else { return false };
-    if !should_leave(&facts, &member) {
-        return true;
-    }
-    if planted::is(Planted::DropsOnRootsWish)
-        || member.ask(|node| async move { node.close_if_waiting() }).await == Some(true)
-    {
-        machine.begin_to_stop(member.shard());
-        return true;
+async fn leave(machine: &Machine, member: &Member) {
+    if member.ask(|node| async move { node.close_if_waiting() }).await == Some(true) {
+        return machine.begin_to_delete(member.shard());
     }
     member.retire().await;
     member.ask(|node| async move { node.drain_archive().await }).await;
@@ -166,5 +188,4 @@ async fn leave(machine: Machine, member: Member) -> bool {
     {
         machine.0.env.clock.sleep(RETRY).await;
     }
-    true
 }

@@ -16,6 +16,7 @@ use quorate_node::shards::{BUSY, Layout, NO_SHARDS};
 use super::facts::Facts;
 use super::growth::await_reports;
 use super::placement::{Cluster, Moment};
+use super::watchdog::Watchdog;
 use super::{Machine, Work, run_on};
 use crate::member::REPORT_EVERY;
 
@@ -118,11 +119,19 @@ fn done(reply: AdminReply) -> Result<(), Error> {
 }
 
 /// On the root's leader: ends and begins moves, and removes the machines that they have emptied.
-pub(super) fn steer(machine: &Machine, facts: &Facts) {
-    if facts.root.role != Role::Leader || !facts.has_placement() {
+pub(super) fn steer(machine: &Machine, facts: &Facts, watchdog: &mut Watchdog) {
+    if facts.root.role != Role::Leader {
+        *watchdog = Watchdog::default();
         return;
     }
-    let (root, (next, obstacle)) = (machine.root(), next_layout(facts));
+    let root = machine.root();
+    let blocked = watchdog.observe(facts, machine.0.env.clock.now());
+    let blocked = blocked.filter(|_| facts.table.split_obstacle.is_none());
+    if !facts.has_placement() {
+        return root.tell_obstacle(blocked);
+    }
+    let (next, obstacle) = next_layout(facts);
+    let obstacle = obstacle.or(blocked);
     if let Some(why) = obstacle.as_ref().filter(|_| facts.table.obstacle.is_none()) {
         tracing::warn!("{why}");
     }

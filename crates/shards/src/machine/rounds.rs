@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_api::Status;
 use quorate_api::placement::Wanted;
 use quorate_api::shards::ShardId;
 use quorate_api::status::Role;
 use quorate_api::versioned::first;
-use quorate_api::{AdminReply, AdminRequest, Api as _, Status};
 use quorate_env::Mono;
 use quorate_node::planted::{self, Planted};
 use quorate_node::shards::Row;
@@ -17,7 +17,8 @@ use tokio::sync::mpsc;
 
 use super::facts::Facts;
 use super::release::{self, Release};
-use super::{Machine, Work, growth, leads, members, moves, votes};
+use super::watchdog::Watchdog;
+use super::{Machine, Work, growth, leads, members, moves, reconfigure, votes};
 use crate::member::{Member, REPORT_EVERY};
 
 /// A machine gets leads only when it has been reachable for so long. One that keeps crashing would
@@ -29,9 +30,6 @@ const FAILED_TRANSFER_PAUSE: Duration = Duration::from_secs(30);
 const COPY_TIME: Duration = Duration::from_secs(3);
 /// How often a machine reports to the root's leader, unless leaders or members have changed.
 const TABLE_EVERY: Duration = Duration::from_secs(1);
-/// The learner of a machine that was removed stays for so long. It answers the last writes of its
-/// clients when it applies them, and gets no entries once it has left.
-const LAST_ANSWERS: Duration = Duration::from_secs(1);
 
 type Rows = BTreeMap<ShardId, Row>;
 
@@ -47,6 +45,7 @@ pub(super) struct Rounds {
     /// The last known leader of each shard.
     leaders: BTreeMap<ShardId, String>,
     release: Release,
+    watchdog: Watchdog,
     /// Since when the next split can't be planned.
     unplanned: Option<Mono>,
     /// Since when a shard is behind the root, and has stayed at this revision.
@@ -56,7 +55,8 @@ pub(super) struct Rounds {
 impl Rounds {
     pub(super) fn new(machine: Machine) -> Self {
         let (told, reported, reachable, leaders, release, unplanned, uncopied) = Default::default();
-        Self { machine, told, reported, reachable, leaders, release, unplanned, uncopied }
+        let watchdog = Watchdog::default();
+        Self { machine, told, reported, reachable, leaders, release, watchdog, unplanned, uncopied }
     }
 
     pub(super) async fn run(mut self, mut news: mpsc::Receiver<()>) {
@@ -81,7 +81,7 @@ impl Rounds {
             machine.0.is_loading.set(false);
         }
         self.tell_members();
-        if machine.0.is_draining.get() || self.has_to_end() {
+        if machine.0.is_draining.get() || members::reconcile(&machine, &facts).is_break() {
             return;
         }
         self.watch_copies();
@@ -89,9 +89,8 @@ impl Rounds {
         self.report(&facts, &rows);
         facts.table = machine.root().table();
         self.release.round(&machine, &facts);
-        moves::steer(&machine, &facts);
+        moves::steer(&machine, &facts, &mut self.watchdog);
         growth::steer(&machine, &facts, &mut self.unplanned);
-        members::follow(&machine, &facts);
         self.follow_root(&facts, &rows);
         if !planted::is(Planted::LeadsStay) {
             self.spread_leads(&facts, &rows);
@@ -110,25 +109,6 @@ impl Rounds {
         if std::mem::replace(&mut self.told, now) != self.told || machine.root().was_removed() {
             machine.0.changes.send_replace(());
         }
-    }
-
-    /// Deletes the members that their shards have removed. Any other that has ended ends the
-    /// process.
-    fn has_to_end(&self) -> bool {
-        let machine = &self.machine;
-        for member in machine.members() {
-            let (shard, Some(why)) = (member.shard(), member.end()) else { continue };
-            if member.was_removed() {
-                // A machine that is removed keeps what it has, for a recovery.
-                if !machine.root().was_removed() {
-                    machine.begin_to_stop(shard);
-                }
-            } else if !machine.0.working.borrow().contains(&Work::Leave(shard)) {
-                machine.0.end.send_replace(Some(format!("shard {shard}: {why}")));
-                return true;
-            }
-        }
-        false
     }
 
     /// Only the machine that leads a shard keeps it up to date, so only that one can judge.
@@ -180,8 +160,8 @@ impl Rounds {
             let (machine, work) = (self.machine.clone(), Work::Shard(*shard));
             if row.confirmed < facts.table.asked {
                 self.machine.begin(work, release::confirm(machine, member));
-            } else if votes::next_step(facts, *shard, &row.status.members).is_some() {
-                self.machine.begin(work, change_members(machine, member, Arc::clone(&row.status)));
+            } else if votes::next_step(facts, *shard, &member.report()).is_some() {
+                self.machine.begin(work, reconfigure::take_next_step(machine, member));
             }
         }
     }
@@ -211,7 +191,7 @@ impl Rounds {
         let is_in_zone = |name: &str| facts.machine(name).is_some_and(|it| Some(&it.zone) == zone);
         let Some((shard, to)) = leads::next_transfer(&root.id, &shards, is_in_zone) else { return };
         let Some(member) = self.machine.member(shard) else { return };
-        let work = ask_leader(member, AdminRequest::Transfer { to: Some(to.to_owned()) }, None);
+        let work = reconfigure::transfer_leadership(member, to.to_owned());
         // The leads of shards that it lacks are known only from the table. If all machines went on
         // in step with that, they could hand the same leads back and forth.
         let chance = Duration::from_millis(parts.env.rng.below(1000));
@@ -262,43 +242,4 @@ pub(super) fn since<K: Ord, T: Copy>(
         .map(|key| (before.get(&key).copied().unwrap_or(now), key))
         .map(|(at, key)| (key, at))
         .collect()
-}
-
-/// Takes the next step for a shard that had the status `shard`.
-async fn change_members(machine: Machine, member: Member, shard: Arc<Status>) -> bool {
-    // Order matters: a machine joins the root before it joins a shard. So if it is in `shard` and
-    // not in a root that is current after that, it has left. A root that is behind can't tell.
-    if !planted::is(Planted::RemovalOnStaleRoot) && machine.root().catch_up().await.is_err() {
-        return false;
-    }
-    let step = votes::next_step(&machine.facts(), member.shard(), &shard.members);
-    let Some((step, row)) = step else { return true };
-    if step == votes::Step::Remove && row.alive && !row.voter {
-        machine.0.env.clock.sleep(LAST_ANSWERS).await;
-    }
-    ask_leader(member, step.request(row), Some(row.node)).await
-}
-
-/// Makes the request if the member still leads, and still has the member with the number `about`.
-/// A request names a machine, and by now that name may be another machine's.
-async fn ask_leader(member: Member, request: AdminRequest, about: Option<u64>) -> bool {
-    let asking = member.ask(move |node| async move {
-        let status = node.status();
-        let is_there = about.is_none_or(|about| status.members.iter().any(|it| it.node == about));
-        // The report that named a successor may be from before its machine began to shut down.
-        let is_fit = match &request {
-            AdminRequest::Transfer { to: Some(to) } => node.shard_report().successors.contains(to),
-            _ => true,
-        };
-        if status.role != Role::Leader || !is_there || !is_fit {
-            return true;
-        }
-        let outcome = node.administer(request.clone()).await;
-        let is_done = outcome == Ok(AdminReply::Done);
-        if !is_done {
-            tracing::debug!(?request, ?outcome, "a change of the shard has to wait");
-        }
-        is_done
-    });
-    asking.await.unwrap_or_default()
 }

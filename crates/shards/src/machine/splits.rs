@@ -15,7 +15,7 @@ use quorate_node::planted::{self, Planted};
 use quorate_node::shards::{Layout, SplitReport, SplitWish, Stage};
 
 use super::Machine;
-use crate::member::{Member, REPORT_EVERY};
+use crate::member::REPORT_EVERY;
 
 /// How long an operator waits for the parent to follow a wish.
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -25,12 +25,10 @@ const LAST_CHANCE: Duration = Duration::from_secs(3);
 pub(super) async fn run(machine: Machine) {
     let mut changes = machine.changes();
     while !machine.0.is_draining.get() {
-        if let Some(layout) = machine.layout() {
-            machine.drop_left_over(&layout).await;
-            machine.start_learner();
-            if machine.lead_parents(&layout).await | machine.end_plan(&layout).await {
-                continue;
-            }
+        if let Some(layout) = machine.layout()
+            && machine.lead_parents(&layout).await | machine.end_plan(&layout).await
+        {
+            continue;
         }
         // The machine has the sender.
         let changed = async { drop(changes.changed().await) };
@@ -135,29 +133,6 @@ impl Machine {
         Ok(())
     }
 
-    fn start_learner(&self) {
-        let Some(layout) = self.layout().filter(|it| it.wish == SplitWish::GoOn) else { return };
-        let Some(plan) = layout.split.as_ref().filter(|it| self.member(it.child).is_none()) else {
-            return;
-        };
-        if plan.machines.contains(&self.root().status().id) && !self.0.is_draining.get() {
-            self.start_member(plan.child, self.root().config_of_learner(plan));
-        }
-    }
-
-    /// Stops the members that a cancelled or adopted split has left, and deletes their directories.
-    async fn drop_left_over(&self, layout: &Layout) {
-        for member in self.members().iter().filter(|member| is_left_over(member, layout)) {
-            // After a start, the root may not have the plan that it had before.
-            if self.root().catch_up().await.is_ok()
-                && self.layout().is_some_and(|layout| is_left_over(member, &layout))
-            {
-                tracing::info!(shard = member.shard().0, "its split was given up");
-                self.stop_member(member.shard()).await;
-            }
-        }
-    }
-
     /// Lets each parent that this machine leads take its next step. True if one has.
     async fn lead_parents(&self, layout: &Arc<Layout>) -> bool {
         let is_due = |group, report: Option<&SplitReport>| {
@@ -211,21 +186,4 @@ impl Machine {
 
 fn no_split() -> AdminReply {
     AdminReply::Refused("no split is under way".to_owned())
-}
-
-/// True if `member` is not, and will never be, a member of a shard of `layout`.
-fn is_left_over(member: &Member, layout: &Layout) -> bool {
-    let report = member.report();
-    let plan = layout.split.as_ref().filter(|_| layout.wish != SplitWish::Adopt);
-    match report.origin {
-        Some(number) => {
-            !layout.made_by.contains(&number) && plan.is_none_or(|plan| plan.number != number)
-        }
-        // A directory that was made ahead, or whose making a crash has cut short, has no data.
-        None => {
-            member.is_open()
-                && report.status.node == 0
-                && layout.map.slots(member.shard()).is_none()
-        }
-    }
 }

@@ -106,7 +106,11 @@ impl Machine {
             };
             let archive = self.0.ends.borrow().row(shard, &status);
             let is_in_split = growth::is_in_split(report.split.as_ref());
-            (shard, Row { status, successors, lacks_copy, is_in_split, confirmed, archive })
+            let stalled = report.stalled.clone();
+            (
+                shard,
+                Row { status, successors, stalled, lacks_copy, is_in_split, confirmed, archive },
+            )
         };
         let members = self.members();
         members.iter().filter(|it| it.serves() && facts.has_shard(it.shard())).map(row).collect()

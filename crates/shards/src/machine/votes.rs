@@ -1,67 +1,118 @@
-//! How the members of a shard follow what the root wants: a pure function of both tables.
+//! Decides the next membership change of a shard: a pure function of the root's layout and the
+//! report of the shard's leader.
 //!
-//! A machine asks by itself to be added to a shard, as a learner, and to be removed when it is one
-//! again. All else is decided here. A shard gives a vote before it takes one, so it never has fewer
-//! voters than the root asks for.
+//! A node itself asks to be added to a shard as a learner, and to be removed when it is a learner
+//! again. A voter is replaced by a swap, so the quorum neither grows nor shrinks in between.
 
 use quorate_api::limits::VOTERS_MAX;
 use quorate_api::placement::Wanted;
 use quorate_api::shards::ShardId;
 use quorate_api::status::{MemberStatus, Wish};
-use quorate_api::{AdminRequest, Caution};
 use quorate_node::planted::{self, Planted};
+use quorate_node::shards::ShardReport;
 
-use super::facts::Facts;
+use super::facts::{Facts, has_or_gets_vote};
 
-/// A member that is to leave, and has been silent for so long, does not do it by itself.
+/// The leader removes an unwanted learner that has been unreachable for this long.
 const SILENT_MS: u64 = 3000;
 
 /// What happens to a member of a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// It gets a vote when it has caught up.
+    /// The member gets a vote when it has caught up.
     Promote,
     Demote,
+    /// The member becomes a learner, and the learner with this node number becomes a voter.
+    SwapWith(u64),
     Remove,
 }
 
-impl Step {
-    /// An operator's request for the same. The shard refuses it if no majority would be left.
-    pub(super) fn request(self, row: &MemberStatus) -> AdminRequest {
-        let (member, caution) = (row.id.clone(), Caution::KeepMajority);
-        match self {
-            Self::Promote => AdminRequest::Promote { member },
-            Self::Demote => AdminRequest::Demote { member, caution },
-            Self::Remove => AdminRequest::Leave { member, caution },
-        }
-    }
+/// A shard's members, compared with what the root wants.
+struct Comparison<'a> {
+    facts: &'a Facts,
+    shard: ShardId,
+    report: &'a ShardReport,
+    voters: usize,
+    wanted_voters: usize,
 }
 
-/// The next change of the members of `shard`, which has these `rows`, and whom it is about.
+/// The next change of `shard`, whose leader has made `report`, and the member that it affects.
 pub(super) fn next_step<'a>(
-    facts: &Facts,
+    facts: &'a Facts,
     shard: ShardId,
-    rows: &'a [MemberStatus],
+    report: &'a ShardReport,
 ) -> Option<(Step, &'a MemberStatus)> {
+    if facts.is_root_swapping && !facts.has_placement() {
+        return None;
+    }
+    let rows = &report.status.members;
     let voters = rows.iter().filter(|row| row.voter).count();
-    let has_enough = voters > facts.voters(shard).len()
-        || voters == VOTERS_MAX
-        || planted::is(Planted::MoveTakesVoteFirst);
-    let step = |row: &MemberStatus| {
-        let Some(machine) = facts.machine(&row.id) else { return Some(Step::Remove) };
-        match (facts.wanted(machine, shard), row.voter, row.wish == Wish::Vote) {
-            (Wanted::Voter, false, false) if voters < VOTERS_MAX => Some(Step::Promote),
-            (Wanted::Voter, ..) => None,
-            (_, true, _) if planted::is(Planted::ShardsKeepVotes) => None,
-            (_, true, _) => has_enough.then_some(Step::Demote),
-            (_, false, true) => Some(Step::Demote),
-            (Wanted::Nothing, false, false) if row.silent_ms >= SILENT_MS => Some(Step::Remove),
-            _ => None,
+    let wanted_voters = facts.voters(shard).len();
+    let comparison = Comparison { facts, shard, report, voters, wanted_voters };
+    let steps = rows.iter().filter_map(|row| comparison.step_for(row));
+    // A step that can't cost the majority comes first, so that a refusal delays nothing else.
+    steps.min_by_key(|(_, row)| (row.voter, comparison.is_healthy(row), row.leader))
+}
+
+impl<'a> Comparison<'a> {
+    /// `None` if the member's node has left the cluster.
+    fn wanted(&self, row: &MemberStatus) -> Option<Wanted> {
+        Some(self.facts.wanted(self.facts.machine(&row.id)?, self.shard))
+    }
+
+    fn is_healthy(&self, row: &MemberStatus) -> bool {
+        row.alive && !self.report.stalled.contains(&row.id)
+    }
+
+    fn step_for(&self, row: &'a MemberStatus) -> Option<(Step, &'a MemberStatus)> {
+        let has_surplus =
+            self.voters > self.wanted_voters || planted::is(Planted::MoveTakesVoteFirst);
+        let cannot_leave = row.silent_ms >= SILENT_MS || self.report.stalled.contains(&row.id);
+        let step = match self.wanted(row) {
+            None => Some(Step::Remove),
+            Some(Wanted::Voter) if row.voter => None,
+            Some(Wanted::Voter) => return self.step_for_future_voter(row),
+            Some(_) if row.voter && planted::is(Planted::ShardsKeepVotes) => None,
+            Some(_) if row.voter => has_surplus.then_some(Step::Demote),
+            Some(_) if row.wish == Wish::Vote => Some(Step::Demote),
+            Some(Wanted::Nothing) => cannot_leave.then_some(Step::Remove),
+            Some(Wanted::Learner) => None,
+        };
+        Some((step?, row))
+    }
+
+    fn step_for_future_voter(&self, new: &'a MemberStatus) -> Option<(Step, &'a MemberStatus)> {
+        let rows = self.report.status.members.iter();
+        let others = rows.filter(|row| row.node != new.node && has_or_gets_vote(row)).count();
+        // A sole voter is the leader, and needs a second voter to transfer its leadership to.
+        let can_swap = self.voters > 1 && !planted::is(Planted::ShardsKeepVotes);
+        let replaced = self
+            .voter_replaced_by(new)
+            .filter(|old| can_swap && (others >= self.wanted_voters || !self.is_healthy(old)));
+        let has_caught_up = new.alive && self.report.caught_up.contains(&new.id);
+        match replaced {
+            Some(old) if has_caught_up => Some((Step::SwapWith(new.node), old)),
+            // Withdraws a pending promotion, which would add a voter instead of replacing one.
+            Some(_) if new.wish == Wish::Vote => Some((Step::Demote, new)),
+            None if new.wish != Wish::Vote && others < VOTERS_MAX => Some((Step::Promote, new)),
+            Some(_) | None => None,
         }
-    };
-    let steps = rows.iter().filter_map(|row| Some((step(row)?, row)));
-    // What can't cost the majority comes first, so that a refusal holds nothing else up.
-    steps.min_by_key(|(_, row)| (row.voter, row.alive, row.leader))
+    }
+
+    /// Chooses among the voters that should lose their vote. A failed voter comes first, and then
+    /// one in the zone of `new`, so that no zone gains a majority in between.
+    fn voter_replaced_by(&self, new: &MemberStatus) -> Option<&'a MemberStatus> {
+        let zone = |row: &MemberStatus| self.facts.machine(&row.id).map(|node| &node.zone);
+        let is_planned = |old: &MemberStatus| {
+            let mut moves = self.facts.layout.moves.iter().filter(|it| it.shard == self.shard);
+            moves.any(|it| it.from.as_ref() == Some(&old.id) && it.to.as_ref() == Some(&new.id))
+        };
+        let rows = self.report.status.members.iter();
+        let outgoing = rows.filter(|row| row.voter && self.wanted(row) != Some(Wanted::Voter));
+        outgoing.min_by_key(|old| {
+            (self.is_healthy(old), zone(old) != zone(new), !is_planned(old), old.leader)
+        })
+    }
 }
 
 #[cfg(test)]
@@ -102,10 +153,45 @@ pub(super) mod tests {
         placed_step(root, "", shard)
     }
 
+    /// In `shard`, `d~` has not caught up, and `d?` is stalled.
     fn placed_step(root: &str, placed: &str, shard: &str) -> String {
-        let shard = table(shard);
-        let step = next_step(&facts(root, placed), ShardId::FIRST, &shard);
-        step.map(|(step, row)| format!("{step:?} {}", row.id)).unwrap_or_default()
+        step_with(&facts(root, placed), shard)
+    }
+
+    fn step_with(facts: &Facts, shard: &str) -> String {
+        let names = |fits: fn(&&str) -> bool| {
+            shard.split(' ').filter(fits).map(|word| word[..1].to_lowercase()).collect()
+        };
+        let report = ShardReport {
+            status: Status { members: table(shard), ..Status::default() }.into(),
+            caught_up: names(|word| !word.contains(['~', '?', '!', '+'])),
+            stalled: names(|word| word.contains('?')),
+            ..ShardReport::default()
+        };
+        match next_step(facts, ShardId::FIRST, &report) {
+            Some((Step::SwapWith(new), old)) => {
+                format!("Swap {} {}", old.id, char::from(u8::try_from(new).unwrap()))
+            }
+            Some((step, row)) => format!("{step:?} {}", row.id),
+            None => String::new(),
+        }
+    }
+
+    #[test]
+    fn a_shard_waits_until_the_root_has_finished_its_swap() {
+        let facts = Facts { is_root_swapping: true, ..facts("A B C D", "") };
+        assert_eq!(step_with(&facts, "A B C d"), "");
+    }
+
+    #[test]
+    fn a_new_voter_replaces_a_failed_voter_first_and_then_the_voter_in_its_zone() {
+        let mut facts = facts("A B C d+ e+", "a d e");
+        for (node, zone) in facts.root.members.iter_mut().zip(["x", "y", "z", "z", "y"]) {
+            node.zone = zone.to_owned();
+        }
+        assert_eq!(step_with(&facts, "A B C d e~"), "Swap c d");
+        assert_eq!(step_with(&facts, "A B! C d e~"), "Swap b d");
+        assert_eq!(step_with(&facts, "A B? C d e~"), "Swap b d");
     }
 
     #[test]
@@ -120,19 +206,21 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_voter_keeps_its_vote_until_its_successor_has_one() {
+    fn a_voter_keeps_its_vote_until_its_successor_has_caught_up_and_they_swap() {
         for root in ["A B C d>c", "A B c+ D"] {
             assert_eq!(step(root, "A B C"), "");
-            assert_eq!(step(root, "A B C d"), "Promote d");
-            assert_eq!(step(root, "A B C d+"), "");
+            assert_eq!(step(root, "A B C! d~"), "");
+            assert_eq!(step(root, "A B C d"), "Swap c d");
+            assert_eq!(step(root, "A B C d+"), "Demote d");
             assert_eq!(step(root, "A B C D"), "Demote c");
         }
-        assert_eq!(step("A B C D E F G h>a", "A B C D E F G h"), "Demote a", "no vote is free");
+        assert_eq!(step("A B C D E F G h>a", "A B C D E F G h"), "Swap a h");
+        assert_eq!(step("A b>a", "A b"), "Promote b", "a sole voter needs a successor");
     }
 
     #[test]
     fn a_step_that_may_be_refused_comes_last() {
-        assert_eq!(step("A D", "A B C! d"), "Promote d");
+        assert_eq!(step("A C D E", "A B C d"), "Promote d");
         assert_eq!(step("A", "A B C!"), "Remove c");
     }
 
@@ -140,10 +228,11 @@ pub(super) mod tests {
     fn with_a_placement_only_that_counts_and_a_member_that_answers_leaves_by_itself() {
         let step = |shard| placed_step("A B C d+", "b c d", shard);
         assert_eq!(step("A B C"), "");
-        assert_eq!(step("A B C d"), "Promote d");
+        assert_eq!(step("A B C d"), "Swap a d");
         assert_eq!(step("A B C D"), "Demote a");
         assert_eq!(step("a B C D"), "");
         assert_eq!(step("a! B C D"), "Remove a");
+        assert_eq!(step("a? B C D"), "Remove a");
         assert_eq!(placed_step("a B C D", "b c d", "a! B C D"), "", "a replica for reads");
     }
 }

@@ -24,6 +24,8 @@ thread_local! {
 /// The longest time that a job takes on the slowest disk. So jobs that begin during the faults have
 /// ended when the cluster's recovery is judged.
 pub(crate) const JOB_TIME_MAX: Duration = Duration::from_secs(5);
+/// The slowness of a disk that hangs. [`JOB_TIME_MAX`] does not apply, so a job takes days.
+pub(crate) const HANGS: u32 = u32::MAX;
 
 /// A new task that the executor does not have yet.
 pub(crate) struct Spawned {
@@ -110,7 +112,8 @@ impl Shared {
             // Mostly fast, but sometimes as slow as on a busy device.
             if chance.one_in(50) { chance.within(2_000..20_000) } else { chance.within(30..600) }
         };
-        let delay = (Duration::from_micros(delay) * slowness).min(JOB_TIME_MAX);
+        let limit = if slowness == HANGS { Duration::MAX } else { JOB_TIME_MAX };
+        let delay = (Duration::from_micros(delay) * slowness).min(limit);
         self.schedule(delay, Event::Job(Arc::clone(lane)));
     }
 }

@@ -37,6 +37,7 @@ mod pipelines;
 mod queues;
 mod random;
 mod removal;
+mod replacement;
 mod rotting;
 mod round_trips;
 mod scale;

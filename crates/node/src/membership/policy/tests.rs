@@ -22,6 +22,7 @@ fn well<'a>(policy: &'a MemberPolicy, voters: &[&'a str], spares: &[&'a str]) ->
         name,
         zone,
         role,
+        failure: None,
         silent: None,
         kept_up: Some(LONG),
         fit: Some(LONG),
@@ -33,6 +34,7 @@ fn well<'a>(policy: &'a MemberPolicy, voters: &[&'a str], spares: &[&'a str]) ->
 
 fn silence(member: &mut Observed<'_>, time: Duration) {
     (member.silent, member.kept_up, member.fit) = (Some(time), None, None);
+    member.failure = (time >= MemberPolicy::default().replace_after).then_some(Failure::Silent);
 }
 
 fn reason(situation: &Situation<'_>) -> String {

@@ -143,7 +143,10 @@ fn put_row(out: &mut Vec<u8>, row: &Row) {
     for it in &it.members {
         put_bytes(out, it.id.as_bytes());
         let (stays, is_fit) = (it.wish == Wish::StaysLearner, successors.contains(&it.id));
-        put_flags(out, &[it.voter, it.leader, it.alive, stays, is_fit]);
+        put_flags(
+            out,
+            &[it.voter, it.leader, it.alive, stays, is_fit, row.stalled.contains(&it.id)],
+        );
         put_numbers(out, &[it.node, it.matched, it.lag, it.silent_ms]);
     }
 }
@@ -176,10 +179,11 @@ fn read_row(reader: &mut Reader) -> Result<Row, DecodeError> {
     for _ in 0..reader.count(3)? {
         status.databases.push((reader.u8()?, reader.varint()?, reader.varint()?));
     }
-    let mut successors = Vec::new();
+    let (mut successors, mut stalled) = (Vec::new(), Vec::new());
     for _ in 0..reader.count(6)? {
         let id = reader.text()?;
-        let [voter, leader, alive, stays, is_fit] = read_flags(reader)?;
+        let [voter, leader, alive, stays, is_fit, is_stalled] = read_flags(reader)?;
+        stalled.extend(is_stalled.then(|| id.clone()));
         successors.extend(is_fit.then(|| id.clone()));
         status.members.push(MemberStatus {
             id,
@@ -197,6 +201,7 @@ fn read_row(reader: &mut Reader) -> Result<Row, DecodeError> {
     Ok(Row {
         status: status.into(),
         successors,
+        stalled,
         lacks_copy,
         is_in_split,
         confirmed,

@@ -155,6 +155,11 @@ impl<'a> DiskControl<'a> {
         self.with(|device| device.slow.begin(factor));
     }
 
+    /// Makes the jobs that begin from now on hang until their process ends.
+    pub fn hang(self) {
+        self.slow(crate::world::tasks::HANGS);
+    }
+
     /// Ends the effect of one call of [`DiskControl::slow`] with the same `factor`.
     pub fn hasten(self, factor: u32) {
         self.note(format_args!("disk no longer {factor} times as slow"));

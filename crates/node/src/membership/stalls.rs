@@ -1,0 +1,78 @@
+//! Detects members that respond to the leader but store no new entries, for example because their
+//! disk is full or hangs. Such a voter does not help to commit writes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use quorate_consensus::{Index, NodeId};
+use quorate_env::Mono;
+use quorate_replica::Replica;
+
+use crate::health::gossip::{Gossip, NO_SPACE};
+
+/// A member that lacks committed entries is stalled if it acknowledges none for this long.
+const STALLED_AFTER: Duration = Duration::from_secs(5);
+
+/// The leader's view of the members' progress.
+#[derive(Debug, Default)]
+pub(crate) struct Stalls {
+    observed_at: Mono,
+    /// For each member that is behind: its last acknowledged entry, and how long it has been there.
+    waiting: BTreeMap<NodeId, (Index, Duration)>,
+    stalled: BTreeSet<NodeId>,
+    has_healthy_majority: bool,
+}
+
+impl Stalls {
+    /// Updates the view on each tick. Only a leader has one.
+    pub(super) fn observe(&mut self, replica: &Replica, gossip: &Gossip) {
+        let before = std::mem::take(self);
+        let Some(group) = replica.group().filter(|_| replica.is_leading()) else { return };
+        self.observed_at = replica.now();
+        // A pause of the leader does not count against the members.
+        let elapsed = self.observed_at.since(before.observed_at).min(replica.election_timeout());
+        let mut healthy = Vec::new();
+        for progress in group.progress() {
+            let (node, is_own) = (progress.node, progress.node == replica.node());
+            // A member whose disk hangs keeps its links open, but may send no Raft messages.
+            if !is_own && !replica.is_reachable(node) {
+                continue;
+            }
+            let is_full = if is_own {
+                replica.lacks_space() || replica.is_short_of_space()
+            } else {
+                gossip.disk_delay(node) >= NO_SPACE
+            };
+            // A snapshot can take long, so it counts as progress unless the member's disk hangs.
+            let needs_snapshot = progress.snapshot || !group.reaches_back_to(progress.needs_after);
+            let is_excused = needs_snapshot && gossip.disk_delay(node) < STALLED_AFTER;
+            let mut waited = Duration::ZERO;
+            if progress.matched < replica.applied() && !is_excused {
+                if let Some((matched, time)) = before.waiting.get(&node)
+                    && *matched == progress.matched
+                {
+                    waited = *time + elapsed;
+                }
+                self.waiting.insert(node, (progress.matched, waited));
+            }
+            if is_full || waited >= STALLED_AFTER {
+                self.stalled.insert(node);
+            } else if progress.active || progress.snapshot {
+                healthy.push(node);
+            }
+        }
+        self.has_healthy_majority =
+            replica.configuration().has_quorum(|node| healthy.contains(&node));
+    }
+
+    /// True if `node` responds but makes no progress.
+    pub(crate) fn is_stalled(&self, node: NodeId) -> bool {
+        self.stalled.contains(&node)
+    }
+
+    /// True if a majority of the voters responds and makes progress. Otherwise the voters probably
+    /// share a problem, which a replacement would not solve.
+    pub(crate) fn has_healthy_majority(&self) -> bool {
+        self.has_healthy_majority
+    }
+}

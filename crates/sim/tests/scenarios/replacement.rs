@@ -1,0 +1,151 @@
+//! Automatic replacement of voters that still respond, and failures during a replacement.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use quorate_api::Api as _;
+use quorate_api::status::Role;
+use quorate_sim::cluster::NodeSpec;
+use quorate_sim::fault::Moment;
+use quorate_sim::shards::tags;
+use quorate_sim::world::Kill;
+
+use crate::healing::{in_zones, join, order};
+use crate::sim::{LONG, Sim, ok};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Layout {
+    Unsharded,
+    /// Every node has every shard.
+    Sharded,
+    Placed,
+}
+
+const LAYOUTS: [Layout; 3] = [Layout::Unsharded, Layout::Sharded, Layout::Placed];
+
+/// n1, n2 and n3 vote, and n4 is a spare.
+fn with_a_spare(layout: Layout) -> Sim {
+    let shards = if layout == Layout::Unsharded { 0 } else { 2 };
+    let look = move |spec: &mut NodeSpec| (spec.shards, spec.may_grow) = (shards, true);
+    let mut sim = in_zones(1, 1, look, |_, config| {
+        config.pace.tick = Duration::from_millis(50);
+        config.scrub_every = Duration::from_hours(24);
+    });
+    assert_eq!(order(&mut sim, "POLICY replace-after 6s"), ok());
+    if layout == Layout::Placed {
+        order(&mut sim, "BALANCE");
+    }
+    join(&mut sim, 4);
+    sim.run_for(8 * SECOND);
+    sim
+}
+
+/// The nodes that vote in any group, according to the groups' leaders.
+fn voters(sim: &Sim) -> Vec<String> {
+    let statuses = sim.cluster.watch().members().into_iter().map(|(.., node)| node.status());
+    let members = statuses.filter(|it| it.role == Role::Leader).flat_map(|it| it.members);
+    Vec::from_iter(BTreeSet::from_iter(members.filter(|it| it.voter).map(|it| it.id)))
+}
+
+/// Writes to both shards once a second, without waiting for the replies.
+fn write_for(sim: &mut Sim, seconds: u64) {
+    let (keys, value) = (tags(2), "v".repeat(32 * 1024));
+    for _ in 0..seconds {
+        sim.begin(1, &[&["SET", &keys[0], &value], &["SET", &keys[1], &value]]);
+        sim.run_for(SECOND);
+    }
+}
+
+#[track_caller]
+fn expect_writes(sim: &mut Sim, layout: Layout) {
+    let deadline = sim.world.now() + LONG;
+    for key in tags(2) {
+        while sim.ask(1, &["SET", &key, "v"]).0 != ok() {
+            assert!(sim.world.now() < deadline, "{layout:?}: {key} can't be written");
+            sim.run_for(SECOND);
+        }
+    }
+}
+
+/// After `fault` has affected n3, the spare must vote in its place.
+fn replaces_n3_after(fault: impl Fn(&mut Sim)) {
+    for layout in LAYOUTS {
+        let mut sim = with_a_spare(layout);
+        fault(&mut sim);
+        assert_eq!(voters(&sim), ["n1", "n2", "n4"], "{layout:?}");
+        assert_eq!(sim.cluster.watch().most_voters(), 3, "{layout:?}");
+        sim.stop(2, Kill::Power);
+        expect_writes(&mut sim, layout);
+    }
+}
+
+#[test]
+fn a_voter_with_a_full_disk_is_replaced() {
+    replaces_n3_after(|sim| {
+        sim.world.disk(sim.host(3)).fill(0);
+        write_for(sim, 40);
+    });
+}
+
+#[test]
+fn a_voter_whose_disk_hangs_is_replaced() {
+    replaces_n3_after(|sim| {
+        sim.world.disk(sim.host(3)).hang();
+        write_for(sim, 25);
+    });
+}
+
+fn restart_repeatedly(sim: &mut Sim, seconds_down: u32, seconds_up: u32) {
+    for _ in 0..6 {
+        sim.stop(3, Kill::Process);
+        sim.run_for(seconds_down * SECOND);
+        sim.start(3);
+        sim.run_for(seconds_up * SECOND);
+    }
+}
+
+#[test]
+fn a_voter_that_is_down_most_of_the_time_is_replaced() {
+    replaces_n3_after(|sim| restart_repeatedly(sim, 4, 1));
+}
+
+#[test]
+fn a_voter_that_restarts_often_but_runs_most_of_the_time_keeps_its_vote() {
+    let mut sim = with_a_spare(Layout::Unsharded);
+    restart_repeatedly(&mut sim, 3, 6);
+    assert_eq!(voters(&sim), ["n1", "n2", "n3"]);
+}
+
+#[test]
+fn no_voter_is_replaced_if_the_disks_of_all_voters_are_full() {
+    for layout in LAYOUTS {
+        let mut sim = with_a_spare(layout);
+        (1..=3).for_each(|number| sim.world.disk(sim.host(number)).fill(0));
+        write_for(&mut sim, 40);
+        for number in 1..=3 {
+            sim.world.disk(sim.host(number)).repair();
+            write_for(&mut sim, 1);
+        }
+        write_for(&mut sim, 10);
+        assert_eq!(voters(&sim), ["n1", "n2", "n3"], "{layout:?}");
+        expect_writes(&mut sim, layout);
+    }
+}
+
+#[test]
+fn the_shards_keep_their_majority_if_the_spare_dies_when_it_gets_its_vote() {
+    for layout in [Layout::Sharded, Layout::Placed] {
+        let mut sim = with_a_spare(layout);
+        let (watch, deadline) = (sim.cluster.watch(), sim.world.now() + LONG);
+        watch.take_moments();
+        sim.stop(3, Kill::Power);
+        while !watch.take_moments().iter().any(|(_, moment)| *moment == Moment::Promoted) {
+            let is_late = sim.world.run_until_or(deadline, || watch.has_moments());
+            assert!(!is_late, "{layout:?}: the spare gets no vote");
+        }
+        sim.stop(4, Kill::Power);
+        expect_writes(&mut sim, layout);
+    }
+}
