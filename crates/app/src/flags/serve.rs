@@ -387,6 +387,13 @@ const BACKUPS: Family = Family {
         )
         .default("0"),
         Flag::value(
+            "backup-keep-before-loss",
+            "TIME",
+            "How long the last backup from before a loss of more than half of the keys is kept, \
+             regardless of the other limits. 0s disables this.",
+        )
+        .default("7d"),
+        Flag::value(
             "backup-max-age",
             "TIME",
             "Backups that are older than this are removed, too, except for the newest, the daily \
