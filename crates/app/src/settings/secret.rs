@@ -9,6 +9,8 @@ use crate::settings::path;
 
 /// With a shorter secret, an attacker could record a handshake and guess it.
 const CLUSTER_SECRET_BYTES_MIN: usize = 16;
+/// The first line of a file that `age --armor` has encrypted.
+const AGE_ARMOR: &[u8] = b"-----BEGIN AGE ENCRYPTED FILE-----";
 
 fn read(file: &str) -> Result<Vec<u8>, String> {
     let file = path::resolve(file)?;
@@ -62,7 +64,13 @@ pub(crate) fn cluster_secret(file: &str) -> Result<Vec<u8>, String> {
 /// # Errors
 /// It has none, or something else.
 pub(crate) fn backup_keys(file: &str) -> Result<Keys, String> {
-    Keys::parse(encoding::text(&read(file)?)?)
+    let bytes = read(file)?;
+    if Keys::is_encrypted(&bytes) || bytes.trim_ascii_start().starts_with(AGE_ARMOR) {
+        return Err("the file is encrypted, and key files with a passphrase are not supported. \
+                    Leave it unchanged, decrypt a copy with `age -d -o COPY FILE`, and use the copy"
+            .to_owned());
+    }
+    Keys::parse(encoding::text(&bytes)?)
 }
 
 #[cfg(test)]
