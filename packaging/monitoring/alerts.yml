@@ -132,7 +132,7 @@ groups:
           summary: "Scheduled backups of {{ $labels.job }} fail. `quorate doctor` says why."
       - alert: QuorateBackupOverdue
         # A member that is cut off does not hear of new backups.
-        expr: min by (job, namespace) (quorate_backup_overdue) == 1
+        expr: min by (job, namespace) (quorate_backup_overdue) == 1 or min by (job, namespace) (quorate_alarm{kind="backup-overdue"}) == 1
         for: 5m
         labels: {severity: critical}
         annotations:
