@@ -1,5 +1,6 @@
 //! Which files of a cluster are removed from a destination.
 
+mod losses;
 mod periods;
 
 use std::io::{self, ErrorKind};
@@ -12,18 +13,23 @@ use crate::destination::{Destination, File, key_counts};
 use crate::encryption::HEADER_BYTES_MAX;
 use crate::name::{Name, backups_among};
 
-/// A backup is removed when it is beyond either limit, unless a day or a week keeps it. The newest
-/// good one always stays.
+/// A backup is removed when it is beyond either limit, unless a day, a week or a loss of keys
+/// keeps it. The newest good one always stays.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retention {
     /// How many are kept.
     pub count: usize,
+    /// The interval of the schedule. All backups of the last `count` intervals are kept, so that
+    /// additional backups don't displace older ones. A `count` of 1 keeps only the newest backup.
+    pub every: Duration,
     /// How much older than the last good backup another one may be.
     pub age: Option<Duration>,
     /// For how many days one of the backups beyond those limits stays.
     pub daily: usize,
     /// For how many weeks before those days one stays.
     pub weekly: usize,
+    /// How long the last backup from before a large loss of keys is kept.
+    pub before_loss: Duration,
 }
 
 impl Retention {
@@ -55,15 +61,17 @@ impl Retention {
             }
             counted => Ok(counted.ok()),
         };
+        let all = backups.clone();
         // Asking may read a whole file, so it is done only while something could be removed.
-        let (surplus, counted) = loop {
+        let (mut surplus, counted) = loop {
             let (surplus, counted) = self.surplus(&backups, now_ms, &count);
             if surplus.is_empty() || backups.pop().is_some_and(|(name, file)| is_good(&name, &file))
             {
                 break (surplus, counted);
             }
         };
-        let mut outcome = counted.and(destination.abort_uploads(&prefix, &is_left));
+        let judged = losses::protect(self.before_loss, (&all, now_ms), &mut surplus, &count);
+        let mut outcome = counted.and(judged).and(destination.abort_uploads(&prefix, &is_left));
         let mut failures = 0;
         for file in files.iter().filter(|file| is_left(&file.name)).chain(&surplus) {
             match destination.remove(&file.name) {
@@ -109,6 +117,14 @@ impl Retention {
         self.age.is_none_or(|most| age <= most)
     }
 
+    /// True if the backup was made in one of the last `count` intervals.
+    fn is_recent(self, name: &Name, now_ms: u64) -> bool {
+        let interval = |at_ms| u128::from(at_ms).checked_div(self.every.as_millis());
+        let passed =
+            interval(now_ms).zip(interval(name.at_ms)).map(|(now, then)| now.saturating_sub(then));
+        self.count > 1 && passed.is_some_and(|passed| passed < self.count as u128)
+    }
+
     /// Which of `backups`, the oldest first, are to be removed, and why some could not be judged.
     fn surplus(
         self,
@@ -117,7 +133,9 @@ impl Retention {
         count: Counter<'_>,
     ) -> (Vec<File>, io::Result<()>) {
         let is_young = |(name, _): &&(Name, File)| self.is_young(name, now_ms);
-        let within = backups.iter().rev().take(self.count).take_while(is_young).count().max(1);
+        let recent = backups.iter().filter(|(name, _)| self.is_recent(name, now_ms)).count();
+        let newest = backups.iter().rev().take(self.count.max(recent));
+        let within = newest.take_while(is_young).count().max(1);
         periods::unwanted(self, backups.split_at(backups.len().saturating_sub(within)).0, count)
     }
 }
@@ -156,6 +174,15 @@ mod tests {
         assert_eq!(left(limits(3, Some(10)), 40, &names), names[2..]);
         assert_eq!(left(limits(9, Some(10)), 999, &names), names[3..]);
         assert_eq!(left(limits(0, None), 40, &names), names[3..]);
+    }
+
+    #[test]
+    fn a_burst_of_backups_displaces_no_older_backup_before_its_time() {
+        let names = [100, 200, 310, 320, 330, 340, 400].map(|second| name("aa", second));
+        let retention = Retention { every: Duration::from_secs(100), ..limits(3, None) };
+        assert_eq!(left(retention, 340, &names[..6]), names[..6]);
+        assert_eq!(left(retention, 400, &names), names[1..]);
+        assert_eq!(left(retention, 600, &names), names[4..]);
     }
 
     #[test]

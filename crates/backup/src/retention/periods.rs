@@ -121,7 +121,14 @@ mod tests {
         hours.map(|hour| (hour / 24, hour % 24)).collect()
     }
 
-    const USUAL: Retention = Retention { count: 2, age: None, daily: 3, weekly: 2 };
+    const USUAL: Retention = Retention {
+        count: 2,
+        age: None,
+        daily: 3,
+        weekly: 2,
+        every: Duration::from_hours(1),
+        before_loss: Duration::ZERO,
+    };
 
     #[test]
     fn after_months_the_newest_backups_the_days_before_and_the_weeks_before_those_are_left() {

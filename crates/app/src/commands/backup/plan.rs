@@ -1,5 +1,8 @@
 //! The settings of scheduled backups.
 
+use std::time::Duration;
+
+use quorate_api::duration::{self, LONGEST};
 use quorate_backup::{Plan, Retention};
 
 use super::encryption;
@@ -28,6 +31,7 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Plan>, Failure> {
             "backup-keep",
             "backup-keep-daily",
             "backup-keep-weekly",
+            "backup-keep-before-loss",
             "backup-max-age",
             "archive-every",
         ];
@@ -50,7 +54,9 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Plan>, Failure> {
     };
     let (daily, weekly) = (periods("backup-keep-daily")?, periods("backup-keep-weekly")?);
     let age = layers.parse("backup-max-age", period)?;
-    let retention = Retention { count, age, daily, weekly };
+    let time = |text: &str| duration::parse_seconds(text, None, Duration::ZERO..=LONGEST);
+    let before_loss = layers.require("backup-keep-before-loss", time, "say how long")?;
+    let retention = Retention { count, every, age, daily, weekly, before_loss };
     let archive_every = layers.parse("archive-every", period)?;
     let destination = place.destination(layers)?.into();
     Ok(Some(Plan { destination, every, retention, archive_every }))
@@ -68,7 +74,7 @@ pub(crate) fn check_keeps(plan: Option<&Plan>, least: Option<&Plan>) -> Result<(
     let keeps = |Plan { every, retention: it, .. }: &Plan| {
         let [count, daily, weekly] = [it.count, it.daily, it.weekly].map(|number| number as u64);
         let age = it.age.map_or(u64::MAX, |age| age.as_secs());
-        [count, daily, weekly, age, every.as_secs().saturating_mul(count)]
+        [count, daily, weekly, age, it.before_loss.as_secs(), every.as_secs().saturating_mul(count)]
     };
     if keeps(plan).into_iter().zip(keeps(least)).all(|(wanted, least)| wanted >= least) {
         return Ok(());
@@ -81,8 +87,6 @@ pub(crate) fn check_keeps(plan: Option<&Plan>, least: Option<&Plan>) -> Result<(
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use crate::settings::layers::Source;
 
@@ -104,6 +108,7 @@ mod tests {
             (&[daily, often], false),
             (&[daily, ("backup-every", "99d"), ("backup-keep", "1")], false),
             (&[daily, ("backup-max-age", "1d")], false),
+            (&[daily, ("backup-keep-before-loss", "0s")], false),
             (&[], false),
         ] {
             let checked = check_keeps(with(flags).as_ref(), with(&[daily]).as_ref());
@@ -116,7 +121,8 @@ mod tests {
         assert!(plan(&[]).unwrap().is_none());
         let plan = plan(&[("backup-to", "/b"), ("backup-max-age", "2d")]).unwrap().unwrap();
         let age = Some(Duration::from_secs(2 * 86_400));
-        let retention = Retention { count: 24, age, daily: 0, weekly: 0 };
+        let (every, before_loss) = (plan.every, Duration::from_hours(7 * 24));
+        let retention = Retention { count: 24, every, age, daily: 0, weekly: 0, before_loss };
         assert_eq!((plan.every.as_secs(), plan.retention), (3600, retention));
     }
 
