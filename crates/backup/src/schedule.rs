@@ -5,6 +5,8 @@
 //! touches the destination, so it goes on renewing, or gives up, when that hangs.
 
 mod record;
+#[cfg(test)]
+mod tests;
 mod turn;
 mod work;
 
@@ -218,7 +220,7 @@ impl Scheduler {
             }
             let history = &backup.history;
             self.has_seen_own_place |= history.last.as_ref().is_some_and(|it| it.place == place);
-            let has_gap = archives(&status, &backup).flatten().any(turn::is_due_after_gap);
+            let has_gap = archives(&status, &backup, &place).flatten().any(turn::is_due_after_gap);
             let has_vanished = self.missed.is_some() && self.missed == history.last;
             let is_regular = self.has_seen_own_place && !has_gap && !has_vanished;
             let due_ms = if is_regular { turn::due_ms(history, every_ms) } else { 0 };
@@ -233,7 +235,8 @@ impl Scheduler {
             if since.elapsed() >= turn::wait(&status, history, self.record.token, self.plan.every) {
                 due = None;
                 if let Some(at_ms) = self.record.claim(&status.id, &backup, due_ms) {
-                    let ends = archives(&status, &backup).map(|it| it.and_then(|it| it.end));
+                    let ends =
+                        archives(&status, &backup, &place).map(|it| it.and_then(|it| it.end));
                     let archived = ends.map(|end| end.unwrap_or_default().index).collect();
                     self.attempt(&status, history, at_ms, archived);
                 }
@@ -465,32 +468,14 @@ fn blocks_writes(status: &Status) -> bool {
         && status.engine_held_bytes > status.max_memory_bytes / 16
 }
 
-/// The archive of each group on this machine, that of the root first.
+/// The archive in `place` of each group on this machine, the root's first. After a change of the
+/// settings, a shard's status describes the old location for a moment.
 fn archives<'a>(
     status: &'a Status,
     root: &'a BackupStatus,
+    place: &'a str,
 ) -> impl Iterator<Item = Option<&'a ArchiveStatus>> {
-    let shards =
-        status.shards.iter().map(|it| it.member.as_ref()?.backup.as_ref()?.archive.as_ref());
-    [root.archive.as_ref()].into_iter().chain(shards)
-}
-
-#[cfg(test)]
-mod tests {
-    use quorate_api::shards::{ShardId, ShardStatus};
-
-    use super::*;
-
-    #[test]
-    fn the_old_values_of_other_shards_block_the_writes_of_one_that_the_machine_leads() {
-        let is_blocked = |role| {
-            let member = Status { role, ..Status::default() };
-            let shards = vec![ShardStatus::of_member(ShardId(1), member)];
-            let mut sum = Status { role: Role::Follower, shards, ..Status::default() };
-            (sum.engine, sum.max_memory_bytes) = ("memory", 48);
-            (sum.engine_memory_bytes, sum.engine_held_bytes) = (51, 10);
-            blocks_writes(&sum)
-        };
-        assert!(is_blocked(Role::Leader) && !is_blocked(Role::Follower));
-    }
+    let shards = status.shards.iter().map(|it| it.member.as_ref()?.backup.as_ref());
+    let groups = [Some(root)].into_iter().chain(shards);
+    groups.map(move |group| group.filter(|it| it.schedule.place() == place)?.archive.as_ref())
 }
