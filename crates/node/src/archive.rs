@@ -9,6 +9,7 @@
 //! Members gossip all this, because an entry about the archive would have to be archived, too. It
 //! needs no agreement: committed entries are equal everywhere, so two members may store the same.
 
+mod coverage;
 mod marks;
 mod report;
 mod turn;
@@ -29,10 +30,13 @@ use quorate_replica::divergence::FRESH;
 use quorate_replica::frames::Frame;
 use tokio::sync::{Notify, mpsc};
 
+pub(crate) use self::coverage::Coverage;
+use self::coverage::NO_ARCHIVE;
 use self::marks::Marks;
 use self::report::{Activity, Progress, Report};
 use crate::health::stretch::Stretch;
 use crate::local::LocalNode;
+use crate::shards::Table;
 
 /// The first cluster format whose members know the reports.
 pub(crate) const FORMAT: u64 = 4;
@@ -93,6 +97,7 @@ pub(crate) struct Archive {
     /// next child would get its cluster id, and find its files.
     pub(crate) awaits_map: bool,
     counts: ArchiveCounts,
+    pub(crate) coverage: Coverage,
 }
 
 /// The entry before the first one in this member's log. Those before a fork are the parent's.
@@ -145,6 +150,26 @@ impl Archive {
     /// The last entry of the archive; 0 if there is none, or if that is not known.
     fn archived(&self) -> u64 {
         self.known.progress.reach.map_or(0, |reach| reach.end.index)
+    }
+
+    /// Checks on each tick that every group has a member with the backup settings.
+    pub(crate) fn check_coverage(
+        &mut self,
+        local: &LocalNode,
+        replica: &Replica,
+        stretch: &Stretch,
+        table: &Table,
+    ) {
+        if replica.group().is_none() {
+            return;
+        }
+        if local.config.backups.is_some() && !local.is_shard() {
+            self.coverage.note(replica.node(), self.place().unwrap_or(NO_ARCHIVE), replica.now());
+            if self.setting.is_none() {
+                self.tell(NO_ARCHIVE, replica, stretch);
+            }
+        }
+        self.coverage.on_tick(local, replica, stretch, table);
     }
 
     pub(crate) fn on_tick(&mut self, local: &LocalNode, replica: &mut Replica, stretch: &Stretch) {
@@ -220,7 +245,7 @@ impl Archive {
     }
 
     pub(crate) fn heard(&mut self, from: NodeId, report: Bytes, now: Mono) {
-        match Report::decode(report) {
+        match Report::decode(report).inspect(|report| self.coverage.note(from, report.place, now)) {
             Ok(report) if Some(report.place) == self.place() => {
                 self.learn(report.progress);
                 self.known.heard.insert(from, (now, report));
@@ -279,18 +304,21 @@ impl Archive {
         let others = self.known.heard.iter().map(|(node, (_, it))| (*node, it.failure.as_deref()));
         let mut failures = [(replica.node(), self.failure(now))].into_iter().chain(others);
         let lag = self.known.marks.age(now);
+        let lapse = self.coverage.archive_lapse().map(|(cause, _)| cause);
         Some(ArchiveStatus {
             end: reach.map(|reach| reach.end),
             settled,
             by: replica.members().get(by).map(|member| member.name.clone()).unwrap_or_default(),
             restorable,
             lag_ms: u64::try_from(lag.as_millis()).unwrap_or(u64::MAX),
-            is_overdue: lag > every.saturating_add(every.max(GRACE_MIN)),
+            is_overdue: lapse.is_some() || lag > every.saturating_add(every.max(GRACE_MIN)),
             gap: gap.filter(|gap| last.is_some_and(|last| last.index < gap.last)),
             shard_of_gap: None,
-            failure: failures.find_map(|(node, why)| {
-                Some(format!("{} reports: {}", replica.name_of(node), why?))
-            }),
+            failure: failures
+                .find_map(|(node, why)| {
+                    Some(format!("{} reports: {}", replica.name_of(node), why?))
+                })
+                .or(lapse),
             counts: self.counts,
         })
     }

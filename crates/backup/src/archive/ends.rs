@@ -53,7 +53,12 @@ pub(super) fn store(
     let (name, mut all) = (name(cluster), read(destination, cluster).unwrap_or_default());
     all.resize(all.len().max(ends.len()), Point::default());
     for (old, new) in all.iter_mut().zip(ends) {
-        *old = std::cmp::max_by_key(*old, *new, |end| (end.at_ms, end.index));
+        // A shard that is not archived has later entries, but no later time.
+        *old = if new.at_ms > old.at_ms {
+            *new
+        } else {
+            Point { index: old.index.max(new.index), ..*old }
+        };
     }
     let write = |to: &str| {
         let mut upload = destination.create(to, 0)?;

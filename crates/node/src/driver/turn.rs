@@ -134,7 +134,8 @@ impl Driver {
         self.replica.tick_state()?;
         self.volume.on_tick(&self.local, &self.replica);
         self.health.round_trips.on_tick(&self.replica, &self.health.stretch);
-        let Health { alarms, archive, gossip, isolation, stretch, .. } = &mut self.health;
+        let Health { alarms, archive, gossip, isolation, reports, stretch, .. } = &mut self.health;
+        archive.check_coverage(&self.local, &self.replica, stretch, &reports.table);
         archive.on_tick(&self.local, &mut self.replica, stretch);
         alarms.on_tick(&self.local, &self.replica, gossip, isolation, archive);
         self.health.gossip.exchange(

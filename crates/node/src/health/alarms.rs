@@ -16,7 +16,7 @@ use quorate_consensus::NodeId;
 use quorate_env::Mono;
 use quorate_replica::Replica;
 
-use crate::archive::Archive;
+use crate::archive::{Archive, Coverage};
 use crate::health::gossip::Gossip;
 use crate::health::isolation::Isolation;
 use crate::local::LocalNode;
@@ -98,6 +98,7 @@ fn look(
     replica: &Replica,
     isolation: &Isolation,
     backup: Option<&BackupStatus>,
+    coverage: &Coverage,
 ) -> AlarmKinds {
     let mut seen = replica.refusals();
     if replica.is_loading() {
@@ -124,6 +125,8 @@ fn look(
         seen.add_if(AlarmKind::ArchiveOverdue, archive.is_overdue);
         seen.add_if(AlarmKind::ArchiveGap, archive.gap.is_some_and(|gap| gap.first > 0));
     }
+    seen.add_if(AlarmKind::BackupOverdue, coverage.backup_lapse().is_some());
+    seen.add_if(AlarmKind::ArchiveOverdue, coverage.archive_lapse().is_some());
     seen
 }
 
@@ -183,8 +186,9 @@ impl Alarms {
         }
         self.next = now + PERIOD;
         let backup = backup_status(local, replica, archive);
+        let coverage = &archive.coverage;
         let (seen, mut own) =
-            (look(local, replica, isolation, backup.as_ref()), AlarmKinds::default());
+            (look(local, replica, isolation, backup.as_ref(), coverage), AlarmKinds::default());
         let archive = backup.and_then(|backup| backup.archive).unwrap_or_default();
         // If it were held, the alarm would say that the new limit is reached.
         if std::mem::replace(&mut self.memory_limit, replica.smallest_memory_bytes())
@@ -202,7 +206,7 @@ impl Alarms {
             }
             let alarm = (!raisers.is_empty()).then(|| {
                 let scope = scope(kind, &raisers, replica);
-                words::alarm(kind, scope, &raisers, (local, replica, gossip), &archive)
+                words::alarm(kind, scope, &raisers, (local, replica, gossip), (&archive, coverage))
             });
             match (logged.changes(alarm.is_some(), now), &alarm) {
                 (true, Some(Alarm { text, advice, .. })) => {

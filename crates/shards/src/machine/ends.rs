@@ -6,6 +6,9 @@
 //! writes of one that is behind.
 //!
 //! A machine finds the ends of its own members, and has the others from the table of the reports.
+//!
+//! If a shard is not archived, or its archive is overdue, its end names its last applied entry. A
+//! restore to the end then finds that entries are missing, and fails.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -150,20 +153,33 @@ impl Machine {
         }
     }
 
-    /// With a placement there may be many machines, and none knows more than the root's leader.
+    /// With a placement there may be many machines, so normally only the root's leader stores the
+    /// ends. Other machines do so for groups whose leader does not write to this archive.
     fn stores_ends(&self) -> bool {
-        self.0.is_draining.get()
-            || self.layout().is_some_and(|layout| layout.placement.is_empty())
-            || self.root().status().role == Role::Leader
+        if self.0.is_draining.get() || self.layout().is_some_and(|it| it.placement.is_empty()) {
+            return true;
+        }
+        let (root, table, ends) = (self.root().status(), self.root().table(), self.0.ends.borrow());
+        let of_root = root.members.iter().filter(|it| it.node == root.leader).map(|it| &it.id);
+        let of_shards = ends.groups.keys().filter_map(|it| Some(&table.shards.get(it)?.status.id));
+        root.role == Role::Leader
+            || of_root.chain(of_shards).any(|leader| !self.root().shares_archive_with(leader))
     }
 
     /// The end of each group in the map, the root's first.
     fn all_ends(&self) -> Vec<Point> {
         let (known, table) = (self.0.ends.borrow(), self.root().table());
+        let unarchived = self.root().unarchived_shards();
         let end = |shard| {
-            let own = known.groups.get(&shard).map(|group| group.row.end);
-            let told = table.shards.get(&shard).map(|row| row.archive.end);
-            told.into_iter().chain(own).max_by_key(|end| end.at_ms).unwrap_or_default()
+            let own = known.groups.get(&shard).map(|group| group.row.end).unwrap_or_default();
+            let told = match table.shards.get(&shard) {
+                Some(row) if unarchived.contains(&shard) => {
+                    Point { index: row.status.applied, at_ms: 0 }
+                }
+                Some(row) if self.root().shares_archive_with(&row.status.id) => row.archive.end,
+                _ => Point::default(),
+            };
+            Point { index: own.index.max(told.index), at_ms: own.at_ms.max(told.at_ms) }
         };
         (0..=self.layout().map_or(0, |layout| layout.map.count())).map(ShardId).map(end).collect()
     }
@@ -208,12 +224,15 @@ impl Ends {
     /// What the machine reports of `shard`, whose member has this `status`.
     pub(super) fn row(&self, shard: ShardId, status: &Status) -> ArchiveRow {
         let from = archive_of(status).and_then(|archive| archive.restorable).map(|span| span.0);
-        let row = self.groups.get(&shard).map(|group| group.row).unwrap_or_default();
+        let mut row = self.groups.get(&shard).map(|group| group.row).unwrap_or_default();
+        if archive_of(status).is_some_and(|archive| archive.is_overdue) {
+            row.end.index = status.applied;
+        }
         ArchiveRow { from_ms: from.map_or(0, |from| from.at_ms), ..row }
     }
 
     /// Makes the root's archive in `status` that of all groups. Of shards on other machines, only
-    /// the span counts: those machines raise the alarms.
+    /// the span counts: their members raise the alarms, or the root if they have no archive.
     pub(super) fn cover_shards(&self, status: &mut Status, table: &Table) {
         let Some(all) = status.backup.as_mut().and_then(|it| it.archive.as_mut()) else { return };
         let span = |shard: ShardId, archive: &ArchiveStatus| {

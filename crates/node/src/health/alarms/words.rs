@@ -7,6 +7,7 @@ use quorate_api::{CommandId, command, size};
 use quorate_consensus::NodeId;
 use quorate_replica::Replica;
 
+use crate::archive::Coverage;
 use crate::health::gossip::Gossip;
 use crate::local::LocalNode;
 
@@ -16,7 +17,7 @@ pub(super) fn alarm(
     scope: AlarmScope,
     raisers: &[NodeId],
     (local, replica, gossip): (&LocalNode, &Replica, &Gossip),
-    archive: &ArchiveStatus,
+    archive: (&ArchiveStatus, &Coverage),
 ) -> Alarm {
     let history =
         || History::of(&local.identity.cluster.to_string(), replica.keyspace().backups().1);
@@ -83,7 +84,7 @@ fn cause_and_advice(
     kind: AlarmKind,
     members: &[String],
     (local, replica, gossip): (&LocalNode, &Replica, &Gossip),
-    archive: &ArchiveStatus,
+    (archive, coverage): (&ArchiveStatus, &Coverage),
 ) -> (String, String) {
     let who = &members.join(", ");
     let plain = |cause: &str, advice: &str| (cause.to_owned(), advice.to_owned());
@@ -131,8 +132,12 @@ fn cause_and_advice(
             "do as it says; the leader goes on trying",
         ),
         AlarmKind::BackupFailed => plain("the last attempt has failed", TRIED_AGAIN),
-        AlarmKind::BackupOverdue => backup_overdue(replica),
-        AlarmKind::ArchiveOverdue => archive_overdue(archive, replica),
+        AlarmKind::BackupOverdue => {
+            coverage.backup_lapse().unwrap_or_else(|| backup_overdue(replica))
+        }
+        AlarmKind::ArchiveOverdue => {
+            coverage.archive_lapse().unwrap_or_else(|| archive_overdue(archive, replica))
+        }
         AlarmKind::ArchiveGap => archive_gap(archive),
         AlarmKind::BackupOnDataVolume => plain(
             &format!("on {who} they are on the volume of the data, and would be lost with it"),
@@ -160,6 +165,9 @@ fn archive_overdue(archive: &ArchiveStatus, replica: &Replica) -> (String, Strin
             "upgrade the other members",
         ),
         Some(failure) => (format!("; {failure}"), TRIED_AGAIN),
+        None if !archive.is_overdue => {
+            (String::new(), "follow the advice of this alarm on a member that has archive-every")
+        }
         None => (String::new(), "make the destination or the link to it faster, or write less"),
     };
     (format!("{cause}{why}"), advice.to_owned())

@@ -1,0 +1,180 @@
+//! Detects groups that no member backs up or archives.
+//!
+//! Only a node's own settings can name a backup location, so moves and replacements can leave a
+//! group without a member that has one. Every node is a member of the root group, and reports its
+//! archive location there. Each node compares these reports with the members of every shard.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_api::backup::History;
+use quorate_api::shards::{ShardId, name_groups};
+use quorate_consensus::NodeId;
+use quorate_env::Mono;
+use quorate_replica::Replica;
+use quorate_replica::divergence::FRESH;
+
+use super::{FORMAT, TOLD_EVERY};
+use crate::driver::Driver;
+use crate::health::stretch::Stretch;
+use crate::local::LocalNode;
+use crate::node::Node;
+use crate::shards::{Row, Table};
+
+/// The location that a node reports if it makes scheduled backups but has no archive.
+pub(super) const NO_ARCHIVE: u64 = 0;
+/// How long a lapse must last before it is reported, so that a restart raises no alarm.
+const REPORTED_AFTER: Duration = Duration::from_secs(10);
+/// A cluster whose last scheduled backup is older than this no longer expects backups.
+const EXPECTED_FOR: Duration = Duration::from_hours(30 * 24);
+
+/// Work for which no reachable member has the settings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Lapse {
+    Backups,
+    Archive,
+    ArchiveOfShard(ShardId),
+}
+
+/// The backup settings of the root group's members, and the work that they leave undone.
+#[derive(Debug, Default)]
+pub(crate) struct Coverage {
+    /// For each member with a schedule: the time of its last report, and its location's hash.
+    locations: BTreeMap<NodeId, (Mono, u64)>,
+    /// When each current lapse was first seen.
+    seen_since: BTreeMap<Lapse, Mono>,
+    /// The lapses that have lasted long enough to be reported.
+    lapses: Vec<Lapse>,
+    /// The names of the nodes that hold unarchived shards.
+    holders: Vec<String>,
+    next_check: Mono,
+}
+
+impl Coverage {
+    pub(super) fn note(&mut self, node: NodeId, location: u64, now: Mono) {
+        self.locations.insert(node, (now, location));
+    }
+
+    pub(super) fn on_tick(
+        &mut self,
+        local: &LocalNode,
+        replica: &Replica,
+        stretch: &Stretch,
+        table: &Table,
+    ) {
+        let now = replica.now();
+        if now < self.next_check {
+            return;
+        }
+        self.next_check = now + TOLD_EVERY;
+        self.locations.retain(|node, (at, _)| now.since(*at) < FRESH * stretch.of(*node));
+        // A node that is cut off misses the reports of the others, and can't judge them.
+        let has_leader = replica.leader().is_some_and(|leader| is_present(replica, leader));
+        let can_judge = has_leader && !local.is_shard() && replica.format() >= FORMAT;
+        let found = if can_judge { self.find(local, replica, table) } else { Vec::new() };
+        self.seen_since.retain(|lapse, _| found.contains(lapse));
+        let slowest = replica.members().iter().map(|(node, _)| stretch.of(node)).max();
+        let delay = REPORTED_AFTER + TOLD_EVERY * slowest.unwrap_or(1);
+        self.lapses = found;
+        self.lapses.retain(|it| now.since(*self.seen_since.entry(*it).or_insert(now)) >= delay);
+
+        let rows = self.shards().into_iter().filter_map(|shard| table.shards.get(&shard));
+        self.holders = rows.flat_map(|row| &row.status.members).map(|it| it.id.clone()).collect();
+        self.holders.sort();
+        self.holders.dedup();
+    }
+
+    fn find(&self, local: &LocalNode, replica: &Replica, table: &Table) -> Vec<Lapse> {
+        if self.location(replica).is_none() {
+            return self.find_abandoned(&local.backup_history(replica), replica);
+        }
+        // A shard without a leader accepts no writes, and has an alarm of its own.
+        let is_unarchived = |row: &Row| {
+            row.status.leader != 0
+                && !row.status.members.iter().any(|it| self.is_archiver(replica, &it.id))
+        };
+        let unarchived = table.shards.iter().filter(|(_, row)| is_unarchived(row));
+        unarchived.map(|(shard, _)| Lapse::ArchiveOfShard(*shard)).collect()
+    }
+
+    /// The lapses of a cluster in which no member archives. If the node that made the last backup
+    /// is still present, the operator has removed its settings on purpose.
+    fn find_abandoned(&self, history: &History, replica: &Replica) -> Vec<Lapse> {
+        let Some(last) = &history.last else { return Vec::new() };
+        let age_ms = replica.keyspace().timestamp_ms().saturating_sub(last.at_ms);
+        let maker = replica.members().by_name(&last.by);
+        if maker.is_some_and(|(node, _)| is_present(replica, node))
+            || Duration::from_millis(age_ms) > EXPECTED_FOR
+        {
+            return Vec::new();
+        }
+        let backups = self.locations.is_empty().then_some(Lapse::Backups);
+        backups.into_iter().chain(history.restorable.map(|_| Lapse::Archive)).collect()
+    }
+
+    /// The location that must receive every group: this node's own, or else another member's.
+    fn location(&self, replica: &Replica) -> Option<u64> {
+        let all = self.locations.get(&replica.node()).into_iter().chain(self.locations.values());
+        all.map(|(_, location)| *location).find(|location| *location != NO_ARCHIVE)
+    }
+
+    fn is_archiver(&self, replica: &Replica, name: &str) -> bool {
+        let report = replica.members().by_name(name).and_then(|(it, _)| self.locations.get(&it));
+        report.is_some_and(|(_, location)| Some(*location) == self.location(replica))
+    }
+
+    fn shards(&self) -> Vec<ShardId> {
+        let shard = |lapse: &Lapse| match lapse {
+            Lapse::ArchiveOfShard(shard) => Some(*shard),
+            Lapse::Backups | Lapse::Archive => None,
+        };
+        self.lapses.iter().filter_map(shard).collect()
+    }
+
+    /// The cause and the advice, if scheduled backups have stopped for lack of settings.
+    pub(crate) fn backup_lapse(&self) -> Option<(String, String)> {
+        let cause = "scheduled backups have stopped, because no reachable member has backup-to";
+        self.lapses.contains(&Lapse::Backups).then(|| (cause.to_owned(), advice("all members")))
+    }
+
+    /// The cause and the advice, if a group is not archived for lack of settings.
+    pub(crate) fn archive_lapse(&self) -> Option<(String, String)> {
+        if self.lapses.contains(&Lapse::Archive) {
+            let cause = "writes are no longer archived, because no reachable member has backup-to \
+                         and archive-every";
+            return Some((cause.to_owned(), advice("all members")));
+        }
+        let shards = Some(self.shards()).filter(|shards| !shards.is_empty())?;
+        let holders = self.holders.join(", ");
+        let cause = format!(
+            "writes to {} are not archived with the other groups, because the members on \
+             {holders} have no archive-every, have a different backup-to, or are unreachable",
+            name_groups(&shards, usize::MAX)
+        );
+        Some((cause, advice(&holders)))
+    }
+}
+
+fn advice(nodes: &str) -> String {
+    format!(
+        "configure the cluster's backup-to and its other backup settings on {nodes}, and then \
+         send SIGHUP or restart"
+    )
+}
+
+fn is_present(replica: &Replica, node: NodeId) -> bool {
+    node == replica.node() || replica.is_reachable(node)
+}
+
+impl Node {
+    /// On a root: the shards of which no member writes to this node's archive location.
+    pub fn unarchived_shards(&self) -> Vec<ShardId> {
+        self.driver.borrow().health.archive.coverage.shards()
+    }
+
+    /// On a root: true if the node called `name` writes to this node's archive location.
+    pub fn shares_archive_with(&self, name: &str) -> bool {
+        let Driver { replica, health, .. } = &*self.driver.borrow();
+        health.archive.coverage.is_archiver(replica, name)
+    }
+}
