@@ -13,6 +13,7 @@
 //! With shards, each `group` has such an archive in the same place, and a part in each backup.
 //! One that a split has made since the backup begins with its parent's state: see `forks`.
 
+mod clock;
 mod ends;
 mod entries;
 mod error;
@@ -33,6 +34,7 @@ mod verify;
 
 pub use quorate_api::backup::archive::{Gap, Point, Run};
 
+pub use self::clock::log_ahead_ms;
 pub use self::entries::{Entries, Found};
 pub use self::error::ArchiveError;
 pub use self::group::{Group, groups, has_split};

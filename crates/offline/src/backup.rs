@@ -54,6 +54,10 @@ pub struct Verified {
     pub shards: u16,
     /// Keys in all databases.
     pub keys: u64,
+    /// Versioned keys, which etcd's clients use.
+    pub versioned_keys: u64,
+    /// The revision of the versioned keys.
+    pub revision: i64,
     /// Records of all kinds.
     pub records: u64,
     /// Bytes of the file.
@@ -133,7 +137,7 @@ pub(crate) fn sift(
     take: TakeSifted<'_>,
 ) -> Result<Verified, RestoreError> {
     let header = unpacker.header();
-    let mut keys = 0;
+    let (mut keys, mut versioned_keys, mut revision) = (0, 0, 0);
     let mut checked = |sifted: Sifted<'_>| {
         if let Sifted::System(keyspace) = &sifted {
             if keyspace.applied() != header.index.0
@@ -142,6 +146,8 @@ pub(crate) fn sift(
                 return Err(Stream::Malformed("content and header disagree"));
             }
             keys = keyspace.databases().iter().map(|row| row.keys).sum();
+            let versioned = keyspace.versioned();
+            (versioned_keys, revision) = (versioned.keys, versioned.revision);
         }
         take(sifted)
     };
@@ -156,6 +162,8 @@ pub(crate) fn sift(
         header,
         shards: unpacker.contents().count(),
         keys,
+        versioned_keys,
+        revision,
         records,
         file_bytes,
         raw_bytes,

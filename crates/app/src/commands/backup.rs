@@ -217,6 +217,8 @@ fn facts(backup: &Input, verified: &Verified) -> Vec<(&'static str, Value)> {
         ("taken_at_ms", header.taken_ms.into()),
         ("last_write_ms", header.timestamp_ms.into()),
         ("keys", verified.keys.into()),
+        ("versioned_keys", verified.versioned_keys.into()),
+        ("revision", verified.revision.into()),
         ("records", verified.records.into()),
         ("bytes", backup.bytes().unwrap_or(verified.file_bytes).into()),
         ("bytes_restored", verified.raw_bytes.into()),
@@ -302,7 +304,6 @@ pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> 
 type Made = (Restored, Vec<(&'static str, Value)>, String);
 
 fn restore_backup(layers: &Layers, dir: &str, node: (&Env, &NodeConfig)) -> Result<Made, Failure> {
-    state::refuse(layers, &["cluster"], "it needs --before or --until; otherwise name a file")?;
     let backup = Input::of(layers, "file", Newest::OfOneCluster)?;
     keys::warn_of_loss(layers, &backup, dir);
     let end = spans::end_beside(&backup)?;

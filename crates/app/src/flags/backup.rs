@@ -39,7 +39,7 @@ pub(super) const UNTIL: Flag = Flag::value(
 pub(super) const CLUSTER: Flag = Flag::value(
     "cluster",
     "ID",
-    "Whose archive is meant, if the place has backups of several clusters.",
+    "The cluster to use when the backup location contains multiple clusters.",
 )
 .on_command_line_only();
 

@@ -66,7 +66,8 @@ impl<'a> Entries<'a> {
     /// `None` after the last file.
     ///
     /// # Errors
-    /// The place can't be listed, or a file can't be used.
+    /// The place can't be listed, or a file can't be used. After [`ArchiveError::File`], the next
+    /// call continues with the next file.
     pub fn read(&mut self) -> Result<Option<Found>, ArchiveError> {
         self.find().map_err(|error| error.in_group(self.group.shard))
     }
@@ -92,7 +93,12 @@ impl<'a> Entries<'a> {
             if run.end.at_ms < self.since_ms {
                 continue;
             }
-            self.open = Some((open_entries(self.destination, (&run, &file))?, file));
+            match open_entries(self.destination, (&run, &file)) {
+                Ok(reader) => self.open = Some((reader, file)),
+                // The last file of an idle group outlives retention, and possibly its key.
+                Err(_) if self.group.has_expired(run.end.index) => continue,
+                Err(error) => return Err(error),
+            }
             if self.before > 0 && run.first > self.before + 1 {
                 return Ok(Some(Found::Missing(Gap {
                     first: self.before + 1,

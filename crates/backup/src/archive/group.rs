@@ -36,6 +36,24 @@ impl Group {
         Self { shard: Some(shard), cluster: cluster_of(root, shard), ..Self::default() }
     }
 
+    /// Forgets a shard's unreadable backups that were made after `at_ms`. Their indexes are only
+    /// estimates, and could make them look early enough for a target at that time.
+    pub(super) fn ignore_unreadable_after(&mut self, at_ms: u64) {
+        if self.shard.is_some_and(|shard| shard != ShardId::ROOT) {
+            // Names are rounded down to whole seconds.
+            self.backups.retain(|(name, file)| {
+                name.at_ms + 1000 <= at_ms || self.states.contains_key(&file.name)
+            });
+        }
+    }
+
+    /// True if the oldest scheduled backup contains the entry `index`, so that retention no longer
+    /// keeps the archive up to that entry.
+    pub(super) fn has_expired(&self, index: u64) -> bool {
+        let oldest = self.backups.iter().find(|(_, file)| Name::parse(&file.name).is_some());
+        oldest.is_some_and(|(name, _)| index <= name.index)
+    }
+
     /// Its latest state in the place, which is not before `known`.
     pub(super) fn end_after(
         &self,
@@ -93,9 +111,24 @@ pub fn has_split(destination: &dyn Destination, cluster: &str) -> io::Result<boo
     Ok(count_shards(destination, cluster, 0)? > 0)
 }
 
+/// As [`if_intact`], but also `None` if the storage refuses this one file, as S3 does for an object
+/// in a cold storage class. A restore that needs the file reports the reason.
+pub(super) fn if_readable(
+    destination: &dyn Destination,
+    backup: &(Name, File),
+) -> io::Result<Option<Contents>> {
+    match if_intact(destination, backup) {
+        Err(error) if error.kind() == ErrorKind::PermissionDenied || destination.is_directory() => {
+            tracing::debug!(%error, "skipping an unreadable backup");
+            Ok(None)
+        }
+        contents => contents,
+    }
+}
+
 /// The start of a backup; `None` if it is gone or damaged, does not fit the keys, or is another
 /// one.
-pub(super) fn if_readable(
+pub(super) fn if_intact(
     destination: &dyn Destination,
     (name, file): &(Name, File),
 ) -> io::Result<Option<Contents>> {

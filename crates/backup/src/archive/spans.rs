@@ -126,6 +126,19 @@ pub fn goes_on_after(destination: &dyn Destination, backup: &(Name, File)) -> io
     Ok(false)
 }
 
+/// The time of the last entry that any group has archived after `backup`, if there is one.
+pub(super) fn archived_after(
+    destination: &dyn Destination,
+    backup: &(Name, File),
+) -> io::Result<Option<u64>> {
+    let mut latest_ms = None;
+    for part in parts_of(destination, backup)? {
+        let chain = chains_after(destination, &part.cluster, part.index)?.pop();
+        latest_ms = latest_ms.max(chain.map(|chain| chain.end.at_ms));
+    }
+    Ok(latest_ms)
+}
+
 /// The latest state of `cluster` in the place, where its newest backup is `newest`.
 pub(super) fn end_of(destination: &dyn Destination, newest: &Name) -> io::Result<Point> {
     Ok(reach(destination, &newest.cluster, newest.index)?.end.max(named_point(newest)))

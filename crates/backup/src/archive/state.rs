@@ -62,8 +62,9 @@ pub fn state_at(
     take: &mut dyn FnMut(&Replay) -> io::Result<()>,
     tell: Tell<'_>,
 ) -> Result<Built, ArchiveError> {
-    let groups = groups(destination, cluster)?;
+    let mut groups = groups(destination, cluster)?;
     let aim = target.of_groups(destination, &groups)?;
+    groups.iter_mut().for_each(|group| group.ignore_unreadable_after(aim.at_ms));
     let with_times = |error| match error {
         ArchiveError::Unreachable(cause) if groups.len() > 1 => {
             with_nearest_times(destination, &groups, aim.at_ms, &cause)
@@ -261,6 +262,14 @@ impl<'a> Search<'a> {
         let last = &way.files.last().map_or(&start.backup, |(_, file)| file).name;
         let lost_end = (way.end.index < group.end.index).then(|| group.end.index.saturating_add(1));
         Err(self.unreachable(&match way.resumes_at.or(lost_end) {
+            Some(next) if way.resumes_at.is_none() => format!(
+                "{destination} lacks the file after {last}, with the entries {} to {}: they were \
+                 never archived, or the file was removed. If the cluster still runs, ask `quorate \
+                 doctor`. To restore the latest archived state without them, move {} away",
+                way.end.index + 1,
+                next - 1,
+                ends::name(root)
+            ),
             Some(next) => format!(
                 "{destination} lacks the file after {last}, with the entries {} to {}",
                 way.end.index + 1,

@@ -8,7 +8,9 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use quorate_api::backup::Restorable;
 use quorate_api::backup::archive::Errand;
+use quorate_api::shards::{ShardMap, Slots};
 use quorate_offline::archive::Replay;
+use quorate_offline::backup::Part;
 
 use super::listing::{reach, way_from};
 use super::*;
@@ -124,6 +126,36 @@ fn a_replay_counts_the_backups_that_no_entries_lead_to() {
 }
 
 #[test]
+fn a_log_that_is_ahead_shows_in_the_end_of_the_archive_or_in_a_backup() {
+    let (dir, place, files) = real();
+    let Run { cluster, end, .. } = &files[1].0;
+    let ahead = |now_ms| log_ahead_ms(&place, (cluster, end.at_ms), now_ms).unwrap();
+    assert_eq!([ahead(end.at_ms), ahead(end.at_ms - 60_000)], [None, Some(60_000)]);
+
+    // Only the start of a backup is read.
+    let (name, file) = listing::backups_of(&place, cluster).unwrap().remove(0);
+    let mut contents = contents_of(&place, &file).unwrap();
+    contents.header.taken_ms = end.at_ms - 90_000;
+    contents.shards.push(Part { state: *end, keys: 0 });
+    contents.map = ShardMap::new(vec![Slots::new(vec![0..=16_383]).unwrap()]).unwrap();
+    let name = Name { shards: 1, ..name };
+    let root = std::fs::read(dir.path().join(file.name)).unwrap();
+    std::fs::write(dir.path().join(name.to_string()), [contents.encode(), root].concat()).unwrap();
+    assert_eq!(ahead(u64::MAX), Some(90_000));
+}
+
+#[test]
+fn a_search_ignores_an_expired_unreadable_file_and_continues_after_any_other() {
+    let (_dir, place) = place(&[10], &[(2, 10), (11, 20), (21, 30)]);
+    let groups = groups(&place, "aa").unwrap();
+    let mut entries = Entries::since(&place, &groups[0], 0);
+    for unreadable in [run(11, 20), run(21, 30)] {
+        assert!(entries.read().unwrap_err().to_string().contains(&name::of(&unreadable)));
+    }
+    assert!(entries.read().unwrap().is_none());
+}
+
+#[test]
 fn a_file_that_can_not_get_its_name_is_removed() {
     let (dir, place, mut files) = real();
     let (run, File { name, .. }) = files.remove(0);
@@ -137,6 +169,56 @@ fn a_file_that_can_not_get_its_name_is_removed() {
     let error = answer.try_recv().unwrap().unwrap_err();
     assert!(error.contains("Is a directory"), "{error}");
     assert_eq!(place.list("").unwrap(), before);
+}
+
+/// A bucket that lists one backup with shards, and fails to open it.
+#[derive(Debug)]
+struct Unreadable(io::ErrorKind);
+
+impl std::fmt::Display for Unreadable {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("bucket")
+    }
+}
+
+impl Destination for Unreadable {
+    fn is_directory(&self) -> bool {
+        false
+    }
+
+    fn list(&self, prefix: &str) -> io::Result<Vec<File>> {
+        let name = Name { shards: 2, ..backup("aa", 5) }.to_string();
+        Ok(Vec::from_iter(name.starts_with(prefix).then_some(File { name, bytes: 9 })))
+    }
+
+    fn create(&self, _: &str, _: u64) -> io::Result<Box<dyn Upload + '_>> {
+        unreachable!("nothing is written")
+    }
+
+    fn open(&self, _: &File) -> io::Result<Box<dyn Read>> {
+        Err(self.0.into())
+    }
+
+    fn rename(&self, _: &File, _: &str) -> io::Result<()> {
+        unreachable!("nothing is written")
+    }
+
+    fn remove(&self, _: &str) -> io::Result<()> {
+        unreachable!("nothing is removed")
+    }
+
+    fn abort_uploads(&self, _: &str, _: &dyn Fn(&str) -> bool) -> io::Result<()> {
+        unreachable!("nothing is removed")
+    }
+}
+
+#[test]
+fn a_backup_in_cold_storage_is_reported_only_when_it_is_needed_but_an_outage_at_once() {
+    let cold = Unreadable(io::ErrorKind::PermissionDenied);
+    assert_eq!(groups(&cold, "aa").unwrap().len(), 3);
+    let needed = state_at(&cold, ("aa", Target::End), None, &mut |_| Ok(()), &mut |_| ());
+    assert!(needed.unwrap_err().to_string().contains("-2shards.qbk"));
+    assert!(groups(&Unreadable(io::ErrorKind::TimedOut), "aa").is_err());
 }
 
 /// A year of files with ten entries each, which counts the names that it has listed.

@@ -9,7 +9,7 @@ use quorate_api::backup::{Restorable, ShardHistory};
 use quorate_api::shards::ShardId;
 
 use super::forks::forks_after;
-use super::group::{cluster_of, if_readable};
+use super::group::{cluster_of, if_intact, if_readable};
 use super::listing::{Chain, extend, files_after};
 use super::name;
 use super::spans::named_point;
@@ -46,7 +46,7 @@ pub(crate) fn prune_shards(
     goes_on: &dyn Fn() -> bool,
 ) -> io::Result<()> {
     let backups = scheduled(destination, cluster)?;
-    let oldest = backups.first().map(|it| if_readable(destination, it)).transpose()?.flatten();
+    let oldest = backups.first().map(|it| if_intact(destination, it)).transpose()?.flatten();
     let shards = oldest.iter().flat_map(|contents| contents.groups().skip(1));
     let mut shards = shards.take_while(|_| goes_on());
     shards.try_for_each(|(id, state)| prune_until(destination, &id.to_string(), state, goes_on))

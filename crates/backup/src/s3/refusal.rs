@@ -77,6 +77,10 @@ pub(super) fn text(request: &Request, answer: &Answer, keys: &Keys) -> String {
     let advice = match (cause(request, answer), answer.status) {
         (Some(Cause::Expired), _) => "renew the credentials",
         (Some(Cause::WrongKeys), _) => "check the credentials",
+        _ if text.contains("InvalidObjectState") => {
+            "the object is in a cold storage class: retrieve it first, for example with `aws s3api \
+             restore-object`"
+        }
         (_, StatusCode::FORBIDDEN) if is_write => {
             "check the rights of the credentials, and whether the bucket demands s3-sse"
         }

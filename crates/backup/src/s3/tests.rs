@@ -260,3 +260,12 @@ fn a_listing_after_a_name_ends_early_only_if_the_server_sorts() {
         assert!(server.join().unwrap()[0].contains("start-after=p%20q%2Fb"));
     }
 }
+
+#[test]
+fn an_object_in_cold_storage_is_not_blamed_on_the_credentials() {
+    let (bucket, _server) = answering(&[(403, &error("InvalidObjectState"))]);
+    let file = File { name: "old".to_owned(), bytes: 9 };
+    let error = bucket.open(&file).and_then(io::read_to_string).unwrap_err();
+    assert_eq!(error.kind(), io::ErrorKind::PermissionDenied);
+    assert!(error.to_string().contains("cold storage class"), "{error}");
+}

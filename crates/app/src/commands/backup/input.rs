@@ -8,11 +8,13 @@ use std::path::Path;
 use quorate_backup::{Destination, File, Keys, Name};
 use quorate_offline::backup::BackupError;
 
-use super::encryption;
 use super::place::{self, Place};
+use super::{encryption, state};
 use crate::commands::destination::STANDARD;
 use crate::failure::Failure;
 use crate::settings::layers::Layers;
+
+const NEEDS_LOCATION: &str = "it needs a directory or a prefix, not a single backup";
 
 pub(crate) struct Input {
     /// Its path or URL.
@@ -24,7 +26,7 @@ pub(crate) struct Input {
     /// If it was chosen as the newest: the others, the oldest first.
     pub(super) earlier: Vec<(Name, File)>,
     /// For a file that is not `stored`.
-    keys: Keys,
+    pub(super) keys: Keys,
 }
 
 /// Which backup is the newest, if there are some of several clusters.
@@ -43,6 +45,7 @@ impl Input {
         if let Place::Local(path) = &place
             && (path == STANDARD || !Path::new(path).is_dir())
         {
+            state::refuse(layers, &["cluster"], NEEDS_LOCATION)?;
             let keys = encryption::keys(layers)?;
             return Ok(Self {
                 name: path.clone(),
@@ -61,17 +64,16 @@ impl Input {
             let (parent, name) = place::split(location);
             let parent = Place::S3(parent).destination(layers)?;
             if let Some(file) = place::find(&*parent, name)? {
+                state::refuse(layers, &["cluster"], NEEDS_LOCATION)?;
                 return Ok(Self::stored(parent, file));
             }
         }
-        let by_cluster: BTreeMap<_, _> =
-            backups.iter().map(|(name, file)| (&name.cluster, file.name.as_str())).collect();
-        if newest == Newest::OfOneCluster && by_cluster.len() > 1 {
-            let names = Vec::from_iter(by_cluster.into_values()).join(", ");
-            return Err(Failure::other(format!(
-                "{destination} has backups of several clusters: name a file. The newest of each: \
-                 {names}"
-            )));
+        if layers.get("cluster").is_some() {
+            let cluster = state::cluster(layers, &*destination)?;
+            backups.retain(|(name, _)| name.cluster == cluster);
+        }
+        if newest == Newest::OfOneCluster {
+            require_one_cluster(&*destination, &backups)?;
         }
         match backups.pop() {
             Some((name, file)) => {
@@ -114,4 +116,22 @@ impl Input {
             }
         })
     }
+}
+
+fn require_one_cluster(
+    destination: &dyn Destination,
+    backups: &[(Name, File)],
+) -> Result<(), Failure> {
+    let newest =
+        BTreeMap::from_iter(backups.iter().map(|(name, file)| (&name.cluster, &file.name)));
+    if newest.len() <= 1 {
+        return Ok(());
+    }
+    let choice =
+        |(cluster, file)| format!("\n  --cluster {cluster}  (its newest backup is {file})");
+    Err(Failure::other(format!(
+        "{destination} has backups of several clusters: name a file, or choose a cluster. To \
+         include the archived writes after its newest backup, also add --until end:{}",
+        String::from_iter(newest.into_iter().map(choice))
+    )))
 }

@@ -80,7 +80,8 @@ pub(super) fn warn_of_loss(layers: &Layers, backup: &Input, dir: &str) {
 fn restore_command(layers: &Layers, file: &str, dir: &str) -> String {
     let mut command =
         format!("quorate backup restore {} --data-dir {}", for_shell(file), for_shell(dir));
-    let others = layers.table.flags().filter(|flag| !matches!(flag.name, "file" | "data-dir"));
+    let others =
+        layers.table.flags().filter(|flag| !matches!(flag.name, "file" | "data-dir" | "cluster"));
     let given = others.filter_map(|flag| layers.get(flag.name));
     for given in given.filter(|given| *given.source == Source::Flag) {
         // A switch takes its value only in this form.

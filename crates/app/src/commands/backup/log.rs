@@ -6,7 +6,7 @@ mod writes;
 use std::io::Write;
 
 use quorate_api::shards::ShardId;
-use quorate_backup::archive::{self, Entries, Found, Gap, Point, exact_time};
+use quorate_backup::archive::{self, ArchiveError, Entries, Found, Gap, Point, exact_time};
 use quorate_client::progress;
 use quorate_env::mux::Protocol;
 use quorate_offline::archive::logged;
@@ -23,6 +23,8 @@ use crate::settings::tool;
 
 /// A line has so many of its entry's writes.
 const WRITES_MAX: usize = 16;
+/// The search skips this many unreadable files of a group. Each may take several timeouts.
+const SKIPPED_MAX: usize = 10;
 
 /// Runs the command.
 ///
@@ -37,7 +39,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let (groups, mut logs) = (archive::groups(&*destination, &cluster)?, Vec::new());
     for group in &groups {
         let entries = Entries::since(&*destination, group, since_ms);
-        let mut log = Log { shard: group.shard, entries, first: None, next: None };
+        let mut log = Log { shard: group.shard, entries, first: None, next: None, skipped: 0 };
         log.advance(&filter)?;
         logs.push(log);
     }
@@ -66,6 +68,11 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         last.name(end.index),
         moment::show(end.at_ms, quorate::env::real::env().clock.wall_ms())
     ));
+    if logs.iter().any(|log| log.skipped > 0) {
+        return Err(failed(
+            "the output is incomplete, because the files named above are unreadable",
+        ));
+    }
     Ok(())
 }
 
@@ -76,6 +83,8 @@ struct Log<'a> {
     /// The first entry that was looked at.
     first: Option<Point>,
     next: Option<Line>,
+    /// The number of files that could not be read.
+    skipped: usize,
 }
 
 /// The first writes of an entry that match, and how many more there are.
@@ -91,11 +100,27 @@ impl Log<'_> {
         self.shard.map_or_else(|| index.to_string(), |shard| format!("{shard}:{index}"))
     }
 
+    /// Reads the next entry. Reports and skips unreadable files.
+    fn read(&mut self) -> Result<Option<Found>, Failure> {
+        loop {
+            match self.entries.read() {
+                Err(error @ ArchiveError::File { .. }) if self.skipped < SKIPPED_MAX => {
+                    self.skipped += 1;
+                    progress::say(&format!("warning: skipping {error}"));
+                }
+                Err(error @ ArchiveError::File { .. }) => {
+                    return Err(failed(format!("{error}. To skip older files, use --since")));
+                }
+                found => return Ok(found?),
+            }
+        }
+    }
+
     /// Finds the next entry with a write that `filter` lets through.
     fn advance(&mut self, filter: &Filter) -> Result<(), Failure> {
         self.next = None;
         while self.next.is_none()
-            && let Some(found) = self.entries.read()?
+            && let Some(found) = self.read()?
         {
             let (point, entry) = match found {
                 Found::Entry(point, entry) => (point, entry),

@@ -43,6 +43,7 @@ pub(super) fn restore(
         ("last_write_ms", header.timestamp_ms.into()),
         ("digest", format!("{digest:016x}").into()),
         ("keys", restored.verified.keys.into()),
+        ("versioned_keys", restored.verified.versioned_keys.into()),
         ("archive_end", end.index.into()),
     ];
     let (table, when) = if shards.is_empty() {

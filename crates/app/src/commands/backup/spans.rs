@@ -2,16 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Write};
+use std::path::Path;
 
-use quorate_backup::Destination;
 use quorate_backup::archive::{self, Point, Span, exact_time};
+use quorate_backup::{Destination, Directory, Encrypted, File, all_backups_among};
 use quorate_client::progress;
+use quorate_client::shown::for_shell;
 use serde_json::{Value, json};
 
 use super::input::Input;
 use super::place::failed;
 use crate::failure::Failure;
 use crate::output::table;
+use crate::settings::path;
 
 /// The ids of clusters, and how many shards each has.
 type Clusters = BTreeMap<String, u16>;
@@ -85,25 +88,48 @@ pub(super) fn show(
 }
 
 /// How far the clusters have gone whose files are beside `backup`, if it was chosen as the newest.
-/// Warns if the archive has more than it.
+/// Warns if the archive continues after the backup, however it was chosen.
 pub(crate) fn end_beside(backup: &Input) -> Result<Point, Failure> {
     let Some(((destination, file), name)) = backup.stored.as_ref().zip(backup.chosen.as_ref())
     else {
+        // A file that was named must be restorable without access to the files around it.
+        if let Err(error) = warn_about_named(backup) {
+            progress::say(&format!("an archive is left out, if there is one: {error}"));
+        }
         return Ok(Point::default());
     };
     let end = unless_forbidden(archive::end_of_all(&**destination))?;
-    let goes_on = match name.shards {
-        0 => end.index > name.index,
-        _ => {
-            unless_forbidden(archive::goes_on_after(&**destination, &(name.clone(), file.clone())))?
-        }
-    };
-    if goes_on {
-        progress::say(&format!(
-            "warning: the archive goes on after this backup, up to {}. To restore those writes, \
-             too, add --until end, or --before with the index of a mistake",
-            exact_time(end.at_ms)
-        ));
+    if end.index > 0
+        && unless_forbidden(archive::goes_on_after(&**destination, &(name.clone(), file.clone())))?
+    {
+        warn_of_later_writes("add");
     }
     Ok(end)
+}
+
+/// Warns if the archive continues in the directory or prefix of a backup that was named.
+fn warn_about_named(backup: &Input) -> io::Result<()> {
+    let path = path::in_full(Path::new(&backup.name));
+    let Some((parent, name)) = path.parent().zip(path.file_name()) else { return Ok(()) };
+    let Some(bytes) = backup.bytes() else { return Ok(()) };
+    let file = File { name: name.to_string_lossy().into_owned(), bytes };
+    let Some(named) = all_backups_among(&[file]).pop() else { return Ok(()) };
+    let destination: &dyn Destination = match &backup.stored {
+        Some((destination, _)) => &**destination,
+        None => &Encrypted::new(Box::new(Directory::new(parent)), backup.keys.clone()),
+    };
+    if archive::goes_on_after(destination, &named)? {
+        let (location, cluster) = (for_shell(&destination.to_string()), named.0.cluster);
+        warn_of_later_writes(&format!(
+            "replace the file with {location} --cluster {cluster}, and add"
+        ));
+    }
+    Ok(())
+}
+
+fn warn_of_later_writes(action: &str) {
+    progress::say(&format!(
+        "warning: the archive contains writes that were made after this backup. To restore them, \
+         too, {action} --until end, or --before with the index of a mistake"
+    ));
 }

@@ -244,7 +244,28 @@ pub(crate) fn visit(
 ) -> Result<Built, Failure> {
     let (cluster, dir) = (cluster(layers, destination)?, EngineDir::new(scratch)?);
     let dir = dir.as_ref().map(EngineDir::path);
+    if let Target::Until(at_ms) = target {
+        warn_if_log_is_ahead(destination, &cluster, at_ms)?;
+    }
     Ok(archive::state_at(destination, (&cluster, target), dir, take, &mut progress())?)
+}
+
+fn warn_if_log_is_ahead(
+    destination: &dyn Destination,
+    cluster: &str,
+    at_ms: u64,
+) -> Result<(), Failure> {
+    let now_ms = quorate::env::real::env().clock.wall_ms();
+    let ahead_ms = archive::log_ahead_ms(destination, (cluster, at_ms), now_ms).map_err(failed)?;
+    if let Some(ahead_ms) = ahead_ms {
+        quorate_client::progress::say(&format!(
+            "warning: the times in this archive were about {} ahead of the wall clock. --until \
+             uses the archive's times, so a wall-clock time can omit writes that were made before \
+             it. Take the time or the entry from `quorate backup log`, or use --until end",
+            duration::rounded(Duration::from_millis(ahead_ms))
+        ));
+    }
+    Ok(())
 }
 
 /// The state at a target, as a plain backup that only this process can read.

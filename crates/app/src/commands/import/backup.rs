@@ -114,7 +114,6 @@ fn write_backup(
     scratch: Scratch<'_>,
     written: &mut Written,
 ) -> Result<(String, Header), Failure> {
-    state::refuse(layers, &["cluster"], "it needs --before or --until; or name a file")?;
     let input = Input::of(layers, "source", Newest::OfOneCluster)?;
     // Only for its warning: --merge would replace keys with older values than the archive has.
     spans::end_beside(&input)?;
