@@ -1,10 +1,12 @@
 //! Backups on a schedule, to a directory and to a real S3 server.
 
 mod archive;
+pub(crate) mod coverage;
 mod encrypted;
 mod faults;
 mod s3;
 mod unreliable;
+mod usable;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

@@ -1,6 +1,6 @@
 //! Clusters with shards. This file starts them and looks at their shards.
 
-mod backups;
+pub(crate) mod backups;
 mod clients;
 mod import;
 mod machines;

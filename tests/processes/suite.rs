@@ -63,6 +63,7 @@ mod members;
 mod memory;
 mod monitoring;
 mod operations;
+mod operator;
 mod other_node;
 mod other_syncs;
 mod packages;

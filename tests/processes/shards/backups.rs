@@ -128,7 +128,7 @@ fn a_backup_is_one_file_with_all_shards_and_other_machines_join_its_restore() {
 
 /// Waits until all that was written before this call can be restored, in every shard.
 #[track_caller]
-fn wait_until_archived(cluster: &Cluster, node: usize) {
+pub(crate) fn wait_until_archived(cluster: &Cluster, node: usize) {
     let now_ms = quorate::env::real::env().clock.wall_ms();
     until("a later write is archived", 2 * LONG, || {
         cluster.tell(node, &["PERSIST", "b"]);

@@ -1,0 +1,3 @@
+//! Random sequences of the administrative operations that the simulator does not reach.
+
+mod backups;

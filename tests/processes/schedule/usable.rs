@@ -1,0 +1,115 @@
+//! Backups stay usable after a flush, an earlier restore, a move, or the loss of one file.
+
+use std::fs;
+
+use quorate_backup::Name;
+use rustix::process::Signal;
+
+use super::archive::{archived, flags, log};
+use super::{metric, names, next_backup, restored, shown};
+use crate::cluster::{Cluster, JoinMode};
+use crate::import::servers::text;
+use crate::quorate::{json, refused, run};
+use crate::shards::backups::wait_until_archived;
+
+#[test]
+fn by_default_empty_backups_do_not_replace_the_last_backup_with_keys() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = text(dir.path());
+    let mut cluster = Cluster::with_flags(
+        1,
+        &["--backup-to", &place, "--backup-every", "1s", "--backup-keep", "1"],
+    );
+    cluster.tell(0, &["SET", "k", "v"]);
+    cluster.tell(0, &["VKV.PUT", "versioned", "v"]);
+    next_backup(&cluster, 0);
+    cluster.tell(0, &["FLUSHALL"]);
+    (0..4).for_each(|_| drop(next_backup(&cluster, 0)));
+    cluster.kill(&[0]);
+    let listed = json(&["backup", "list", &place])["backups"].take();
+    assert!(listed[0]["keys"] == 1 && listed[1]["keys"] == 0 && listed[4].is_null(), "{listed}");
+    let newest = json(&["backup", "verify", &place]);
+    assert_eq!([&newest["keys"], &newest["versioned_keys"], &newest["revision"]], [0, 1, 2]);
+}
+
+#[test]
+fn a_restore_from_a_location_with_two_clusters_mentions_the_archived_writes() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = text(dir.path());
+    let mut cluster = Cluster::with_flags(1, &flags(&place));
+    let last = shown(&cluster, 0, "a backup", |it| it["last"].is_object())["last"].take();
+    let id = cluster.status(0).unwrap().text("/cluster");
+    archived(&cluster, 0);
+    cluster.kill(&[0]);
+    fs::write(dir.path().join("quorate-00ff-20200101T000000Z-1.qbk"), "x").unwrap();
+    let file = text(&dir.path().join(last["name"].as_str().unwrap()));
+    for (name, source, code, advice) in [
+        ("a", &[&*place][..], 1, format!("--cluster {id}")),
+        ("b", &[&place, "--cluster", &id], 0, "made after this backup".to_owned()),
+        ("c", &[&file], 0, format!("{place} --cluster {id}")),
+    ] {
+        let data = text(&cluster.dir().join(name));
+        let ended =
+            run(&[&["backup", "restore", "--data-dir", &data, "--id", "n1"], source].concat());
+        assert!(ended.code == Some(code) && ended.err.contains(&advice), "{ended:?}");
+        assert!(ended.err.contains("add --until end"), "{ended:?}");
+    }
+}
+
+#[test]
+fn with_shards_unreadable_backups_block_only_their_own_time() {
+    let mut cluster =
+        Cluster::empty(&["--shards", "2", "--backup-every", "1s", "--archive-every", "1s"]);
+    let dir = cluster.dir().join("place");
+    let place = text(&dir);
+    cluster.add_with_flags(JoinMode::Bootstrap, &["--backup-to", &place, "--backup-keep", "999"]);
+    let two_backups = |cluster: &Cluster| (0..2).for_each(|_| drop(next_backup(cluster, 0)));
+    cluster.tell(0, &["SET", "a", "v"]);
+    next_backup(&cluster, 0);
+    two_backups(&cluster);
+    cluster.tell(0, &["FLUSHALL"]);
+    let flushed_ms = quorate::env::real::env().clock.wall_ms();
+    two_backups(&cluster);
+    assert!(cluster.terminate(0).success());
+
+    let backups = names(&dir).into_iter().filter(|name| name.ends_with(".qbk")).enumerate();
+    for (_, name) in backups.filter(|(position, name)| {
+        *position == 0 || Name::parse(name).unwrap().at_ms + 1000 > flushed_ms
+    }) {
+        fs::write(dir.join(name), "x").unwrap();
+    }
+    let [flush, ..] = &log(&[&place], &["--command", "flushall"])[0];
+    assert_eq!(restored(&[&place, "--before", flush], &[]).ask::<String>(0, &["GET", "a"]), "v");
+    assert!(refused(&["backup", "verify", &place, "--replay"]).contains(".qbk"));
+}
+
+#[test]
+fn with_shards_a_change_of_the_location_is_no_failure() {
+    let mut cluster = Cluster::empty(&["--shards", "2", "--archive-every", "1s"]);
+    let config = text(&cluster.dir().join("quorate.toml"));
+    for number in 0..4 {
+        let place = text(&cluster.dir().join(format!("place-{number}")));
+        fs::write(&config, format!("backup-to = {place:?}")).unwrap();
+        if number == 0 {
+            cluster.add_with_flags(JoinMode::Bootstrap, &["--config", &config]);
+        } else {
+            cluster.process(0).signal(Signal::HUP);
+        }
+        shown(&cluster, 0, "a backup in the new location", |it| it["last"]["place"] == *place);
+        wait_until_archived(&cluster, 0);
+    }
+    assert_eq!(metric(&cluster, 0, "failures_total"), 0);
+}
+
+#[test]
+fn the_advice_for_a_key_file_with_a_passphrase_is_to_decrypt_a_copy() {
+    let dir = tempfile::tempdir().unwrap();
+    let key = text(&dir.path().join("key"));
+    for content in
+        [&b"age-encryption.org/v1\n-> scrypt \xff"[..], b"-----BEGIN AGE ENCRYPTED FILE-----\n"]
+    {
+        fs::write(&key, content).unwrap();
+        let ended = run(&["backup", "list", &text(dir.path()), "--backup-key-file", &key]);
+        assert!(ended.code == Some(2) && ended.err.contains("decrypt a copy"), "{ended:?}");
+    }
+}
