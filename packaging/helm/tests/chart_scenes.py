@@ -326,6 +326,18 @@ def three_empty_pods(release: Release) -> None:
     release.values["replicas"] = 5
 
 
+def upgrade_while_one_of_five_is_down(release: Release) -> None:
+    """an upgrade is also refused with five pods, because only three of them may be voters"""
+    kubelet, annotations = release.kubelet, release.values["podAnnotations"]
+    kubelet.held = {POD[0]}
+    kubelet.kill(POD[0])
+    release.upgrade()
+    release.upgrade(podAnnotations={"newer": "value"}, refusal=f"while {POD[0]} is not ready")
+    release.values["podAnnotations"] = annotations
+    kubelet.held = set()
+    release.expect_whole(5)
+
+
 def reinstallation(release: Release) -> None:
     """volumes and password outlive `helm uninstall`"""
     release.uninstall()
@@ -385,7 +397,7 @@ def five_at_once(release: Release) -> None:
 
 
 # Each scene begins where the one before it has ended.
-SCENES = [bootstrap, restart, lost_volume, upgrade_while_a_pod_is_down, rolling_upgrade, three_empty_pods]
+SCENES = [bootstrap, restart, lost_volume, upgrade_while_a_pod_is_down, rolling_upgrade, three_empty_pods, upgrade_while_one_of_five_is_down]
 if os.environ.get("QUORATE_TEST_ALL"):
     SCENES += [scaling_down, eviction, scaling_up, reinstallation, lost_majority, restore, lost_secret, five_at_once]
 
