@@ -117,6 +117,11 @@ impl Method {
         matches!(self, Self::Watch | Self::LeaseKeepAlive | Self::Observe | Self::Snapshot)
     }
 
+    /// True if a call waits until another client releases a lock or resigns.
+    pub(crate) fn waits_for_other_clients(self) -> bool {
+        matches!(self, Self::Lock | Self::Campaign)
+    }
+
     /// True if it also takes any number of messages.
     pub(crate) fn has_many_requests(self) -> bool {
         matches!(self, Self::Watch | Self::LeaseKeepAlive)

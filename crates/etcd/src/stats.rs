@@ -92,7 +92,8 @@ impl Drop for Tally<'_> {
         self.code.into_iter().for_each(|code| count(&stats.failures, code as usize));
         let Some(of_method) = stats.methods.get(self.method as usize) else { return };
         count(&of_method.ended, self.code.map_or(0, |code| code as usize));
-        if !self.method.is_streaming() {
+        // etcd's alert on slow requests would mistake the wait for a lock for a slow server.
+        if !self.method.is_streaming() && !self.method.waits_for_other_clients() {
             let duration = self.server.env.clock.now().since(self.began);
             of_method.durations.get_or_init(Histogram::default).add(duration, 1);
         }

@@ -46,6 +46,12 @@ fn a_lock_passes_to_the_oldest_waiter_that_is_still_there() {
         assert_eq!(held.key, "job/4");
         assert!(held.header.unwrap().revision >= released.header.unwrap().revision);
     });
+    let metrics = crate::http::get(cluster.addr(1), "/metrics").unwrap().text();
+    let is_timed = |method: &str| {
+        let label = format!("grpc_method=\"{method}\"");
+        metrics.lines().any(|it| it.starts_with("grpc_server_handling") && it.contains(&label))
+    };
+    assert!(is_timed("LeaseGrant") && !is_timed("Lock"), "{metrics}");
 }
 
 #[test]

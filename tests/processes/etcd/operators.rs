@@ -39,6 +39,7 @@ fn a_snapshot_is_a_backup_that_is_verified_and_restored() {
     cluster.kill(&Vec::from_iter((0..3).filter(|other| *other != node)));
     cluster.wait_for_log(node, "cut off from the majority");
     etcdctl.done(&format!("snapshot save {last}"));
+    cluster.wait_for_log(node, "etcd snapshot without a majority");
     let mut copy = Cluster::empty(&[]);
     let restored = copy.plan(&[]);
     let dir = copy.recipe(restored).data_dir.display().to_string();

@@ -54,7 +54,10 @@ async fn begin(call: &Call) -> Result<Backup, Status> {
     let is_led = !server.is_cut_off() && call.catch_up().await.is_ok();
     let consistency = Consistency::Stale { max_staleness: None };
     call.check_admin_or(|known| known.user.may_back_up())?;
-    let record = server.audit.begin(|| call.signed(Record::new(Subject::Backup, "backup")))?;
+    let record = server.audit.begin(|| {
+        let record = call.signed(Record::new(Subject::Backup, "backup"));
+        if is_led { record } else { record.with("stale: no majority") }
+    })?;
     let beginning = async {
         let asked = if is_led { Consistency::Linearizable } else { consistency };
         let backup = server.api.back_up(asked).await?;
@@ -66,6 +69,14 @@ async fn begin(call: &Call) -> Result<Backup, Status> {
     };
     let backup = beginning.await;
     record.end(if backup.is_ok() { Outcome::Ok } else { Outcome::Failed });
+    if backup.is_ok() && !is_led {
+        // etcd's protocol has no field for a warning to the client.
+        tracing::warn!(
+            applied = server.api.status().applied,
+            "serving an etcd snapshot without a majority, so it may lack acknowledged writes; save \
+             another one from a member that reaches the leader, if there is one"
+        );
+    }
     backup
 }
 

@@ -114,7 +114,7 @@ fn calls(aliases: &mut Figures, stats: &Stats) {
             aliases.labelled(&labels, count.get());
         }
     }
-    let help = "Time of the calls that have one response.";
+    let help = "Time of the calls that have one response, except Lock and Campaign.";
     aliases.begin("grpc_server_handling_seconds", Kind::Histogram, help);
     for (method, it) in stats.used() {
         it.durations.get().into_iter().for_each(|all| aliases.durations(&labels(method), all));
