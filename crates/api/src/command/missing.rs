@@ -30,7 +30,7 @@ pub const MISSING_SUBCOMMANDS: &[(&str, &[&str])] = &[
         &["HOTKEYS GET", "HOTKEYS RESET", "HOTKEYS START", "HOTKEYS STOP"],
     ),
     (
-        "one shard has all slots",
+        "the cluster assigns slots itself; see `quorate shard`",
         &[
             "CLUSTER ADDSLOTS",
             "CLUSTER ADDSLOTSRANGE",
