@@ -1,6 +1,7 @@
 //! The health of this node and of the other members: clocks, disks, links, splits and alarms.
 
 pub(crate) mod alarms;
+pub(crate) mod cross_slot_file;
 pub(crate) mod disk;
 pub(crate) mod failure_detector;
 pub(crate) mod gossip;
@@ -12,6 +13,7 @@ pub(crate) mod stretch;
 
 use crate::archive::Archive;
 use crate::health::alarms::Alarms;
+use crate::health::cross_slot_file::CrossSlotFile;
 use crate::health::disk::DiskWatch;
 use crate::health::failure_detector::FailureDetector;
 use crate::health::gossip::Gossip;
@@ -25,6 +27,7 @@ use crate::shards::reports::Reports;
 pub(crate) struct Health {
     pub(crate) alarms: Alarms,
     pub(crate) archive: Archive,
+    pub(crate) cross_slot_file: CrossSlotFile,
     pub(crate) gossip: Gossip,
     pub(crate) disk: DiskWatch,
     pub(crate) detector: FailureDetector,

@@ -486,6 +486,7 @@ fn assemble(
         of_root: OfRoot::default(),
         _lock: lock,
     };
+    health.cross_slot_file.load(&local, &replica);
     Ok(Driver {
         inbox: Inbox::new(local.config.share),
         local,

@@ -19,7 +19,7 @@ const MEASURED_EVERY: Duration = Duration::from_secs(1);
 
 pub(crate) struct Volume {
     log: SharedLog,
-    lane: Box<dyn Lane>,
+    pub(crate) lane: Box<dyn Lane>,
     results: ResultSender,
     asked_at: Option<Mono>,
     is_asking: bool,

@@ -4,17 +4,22 @@
 //! The slot of a key costs as much as a short command. So a command that has often been refused,
 //! and a script that has often run, are judged only now and then, and count for those in between.
 
-use std::sync::atomic::{AtomicU32, Ordering};
+mod history;
+
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_api::scope::{self, CrossSlot};
-use quorate_api::{Args, Call, CommandId, Spec, Transaction};
+use quorate_api::{Args, Call, CommandId, Spec, Transaction, Watch};
 use quorate_script::sha1_hex;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+pub(crate) use self::history::example;
+pub use self::history::{CrossSlotHistory, CrossSlotKind};
 use crate::entry::{Part, Parts};
 use crate::replica::Replica;
 use crate::scripts::code::Wanted;
+use crate::session::Pipeline;
 
 /// So many of a kind are all judged, and then one in so many. A prime does not fall into step with
 /// a client's pattern.
@@ -32,19 +37,29 @@ pub(crate) struct CrossSlots(Arc<Found>);
 #[derive(Debug)]
 struct Found {
     seen: [AtomicU32; 2 * KINDS],
-    requests: Mutex<CrossSlot>,
+    /// The estimated number of cross-slot requests since this node started.
+    count: AtomicU64,
+    history: Mutex<CrossSlotHistory>,
 }
 
 impl Default for CrossSlots {
     fn default() -> Self {
         let seen = [const { AtomicU32::new(0) }; 2 * KINDS];
-        Self(Arc::new(Found { seen, requests: Mutex::default() }))
+        Self(Arc::new(Found { seen, count: AtomicU64::new(0), history: Mutex::default() }))
     }
 }
 
 impl CrossSlots {
-    pub(crate) fn requests(&self) -> MutexGuard<'_, CrossSlot> {
-        self.0.requests.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn history(&self) -> MutexGuard<'_, CrossSlotHistory> {
+        self.0.history.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn add_to_count(&self, count: u64) {
+        self.0.count.fetch_add(count, Ordering::Relaxed);
+    }
+
+    fn count(&self) -> u64 {
+        self.0.count.load(Ordering::Relaxed)
     }
 
     fn seen(&self, kind: usize) -> u32 {
@@ -69,18 +84,28 @@ impl CrossSlots {
     }
 
     /// Judges a request that goes by the name of the command `id`. Only refused ones count as seen:
-    /// a rare transaction must be found among many good ones.
-    fn judge(&self, id: CommandId, is_refused: impl FnOnce() -> bool, at_ms: impl FnOnce() -> u64) {
+    /// a rare transaction must be found among many good ones. Returns true if the caller must
+    /// record the request in the history.
+    fn judge(&self, id: CommandId, is_refused: impl FnOnce() -> bool) -> bool {
         let kind = id as usize % KINDS;
         let count = if self.seen(kind) < ALL_JUDGED {
             is_refused().then(|| self.sample(kind)).flatten()
         } else {
             self.sample(kind).filter(|_| is_refused())
         };
-        if let Some(count) = count {
-            self.requests().note(CrossSlot::name_of(id), count, at_ms());
-        }
+        let Some(count) = count else { return false };
+        self.add_to_count(count);
+        true
     }
+}
+
+/// The keys of a command.
+pub(crate) fn keys_of<'a>(spec: &'a Spec, args: Args<'a>) -> impl Iterator<Item = &'a [u8]> {
+    spec.key_positions(args).map(move |at| args.at(at))
+}
+
+fn watched_keys(watches: &[Watch]) -> impl Iterator<Item = &[u8]> {
+    watches.iter().map(|watch| &*watch.key)
 }
 
 /// What people know a script or a function by.
@@ -100,30 +125,65 @@ impl Replica {
 
     /// The requests that shards would refuse.
     pub fn cross_slot(&self) -> CrossSlot {
-        self.scripts.shared.cross_slots.requests().clone()
+        let count = self.scripts.shared.cross_slots.count();
+        let mut summary = CrossSlot { count, ..CrossSlot::default() };
+        for kind in self.cross_slot_history().kinds() {
+            summary.note(&kind.name, 0, kind.last_ms);
+        }
+        summary
     }
 
-    /// Remembers the names that another member has found, so that they outlive its process.
-    pub fn hear_of_cross_slot(&self, told: &CrossSlot) {
-        let mut own = self.scripts.shared.cross_slots.requests();
-        told.names.iter().for_each(|name| own.note(name, 0, told.last_ms));
+    /// The kinds of cross-slot requests that any member has seen recently.
+    pub fn cross_slot_history(&self) -> CrossSlotHistory {
+        let mut history = self.scripts.shared.cross_slots.history();
+        if !history.kinds().is_empty() {
+            history.expire(self.wall_ms());
+        }
+        history.clone()
+    }
+
+    /// Adds the history of another member, or of an earlier run of this node.
+    pub fn merge_cross_slot_history(&self, other: CrossSlotHistory) {
+        self.scripts.shared.cross_slots.history().merge(other);
     }
 
     /// Scripts are judged when they run.
     #[inline(never)]
-    pub(crate) fn judge_slots(&self, &Call { db, spec, args, .. }: &Call<'_>) {
-        if Wanted::of(spec, args).is_none() && self.is_without_shards() {
-            let (is_refused, now) = (|| scope::refuses(db, spec, args), || self.wall_ms());
-            self.scripts.shared.cross_slots.judge(spec.id, is_refused, now);
+    pub(crate) fn judge_slots(&self, pipeline: &Pipeline, &Call { db, spec, args, .. }: &Call<'_>) {
+        if Wanted::of(spec, args).is_none()
+            && self.is_without_shards()
+            && self.scripts.shared.cross_slots.judge(spec.id, || scope::refuses(db, spec, args))
+        {
+            self.record_cross_slot(pipeline, spec.id, keys_of(spec, args));
         }
     }
 
-    pub(crate) fn judge_slots_of(&self, Transaction { calls, watches, .. }: &Transaction) {
-        if self.is_without_shards() {
-            let calls = calls.iter().map(|call| (call.db, call.spec, call.args.as_args()));
-            let (is_refused, now) = (|| scope::refuses_together(calls, watches), || self.wall_ms());
-            self.scripts.shared.cross_slots.judge(CrossSlot::TRANSACTION, is_refused, now);
+    pub(crate) fn judge_slots_of(&self, pipeline: &Pipeline, transaction: &Transaction) {
+        let Transaction { calls, watches, .. } = transaction;
+        let calls = calls.iter().map(|call| (call.db, call.spec, call.args.as_args()));
+        let is_refused = || scope::refuses_together(calls.clone(), watches);
+        if self.is_without_shards()
+            && self.scripts.shared.cross_slots.judge(CrossSlot::TRANSACTION, is_refused)
+        {
+            let keys = calls.flat_map(|(_, spec, args)| keys_of(spec, args));
+            self.record_cross_slot(
+                pipeline,
+                CrossSlot::TRANSACTION,
+                keys.chain(watched_keys(watches)),
+            );
         }
+    }
+
+    #[cold]
+    fn record_cross_slot(
+        &self,
+        pipeline: &Pipeline,
+        id: CommandId,
+        keys: impl Iterator<Item: AsRef<[u8]>>,
+    ) {
+        let describe = || example(keys, pipeline.current_sender().as_ref().map(|it| &it.actor));
+        let mut history = self.scripts.shared.cross_slots.history();
+        history.record(CrossSlot::name_of(id), self.wall_ms(), describe);
     }
 
     /// Judges an entry from before the start. Of a script, it has only the writes.
@@ -142,10 +202,18 @@ impl Replica {
             };
             let is_refused = || match &part {
                 Part::Command(one) => scope::refuses(one.db, one.spec, parts.args(one)),
-                Part::Transaction { watches, .. } => scope::refuses_together(calls, watches),
-                _ => scope::refuses_together(calls, &[]),
+                Part::Transaction { watches, .. } => {
+                    scope::refuses_together(calls.clone(), watches)
+                }
+                _ => scope::refuses_together(calls.clone(), &[]),
             };
-            self.scripts.shared.cross_slots.judge(id, is_refused, || at_ms);
+            let found = &self.scripts.shared.cross_slots;
+            if found.judge(id, is_refused) {
+                let keys = calls.flat_map(|(_, spec, args)| keys_of(spec, args));
+                found
+                    .history()
+                    .record_replayed(CrossSlot::name_of(id), at_ms, || example(keys, None));
+            }
         }
     }
 
@@ -164,13 +232,11 @@ mod tests {
     fn a_frequent_request_is_seldom_judged_and_a_rare_one_is_found_among_good_ones() {
         let (found, judged) = (CrossSlots::default(), Cell::new(0));
         for _ in 0..100_000 {
-            found.judge(CommandId::Mset, || judged.replace(judged.get() + 1) < u32::MAX, || 5);
-            found.judge(CrossSlot::TRANSACTION, || false, || 6);
+            found.judge(CommandId::Mset, || judged.replace(judged.get() + 1) < u32::MAX);
+            assert!(!found.judge(CrossSlot::TRANSACTION, || false));
         }
-        assert!(judged.get() < 4000 && found.requests().count.abs_diff(100_000) < 100);
-        found.judge(CrossSlot::TRANSACTION, || true, || 7);
-        let CrossSlot { names, last_ms, .. } = found.requests().clone();
-        assert_eq!((names.join(" ").as_str(), last_ms), ("MSET MULTI", 7));
+        assert!(judged.get() < 4000 && found.count().abs_diff(100_000) < 100);
+        assert!(found.judge(CrossSlot::TRANSACTION, || true));
 
         let sampled = (0..100_000).filter_map(|_| found.sample_script(b"frequent")).count();
         assert!(sampled < 4000 && found.sample_script(b"rare") == Some(1));

@@ -38,7 +38,7 @@ impl Replica {
             return pipeline.refuse(refusal);
         }
         if quorate_api::scope::may_refuse(call.spec) {
-            self.judge_slots(call);
+            self.judge_slots(pipeline, call);
         }
         let kind = if call.spec.asked_for(call.args).is_write() {
             self.local.count_arguments(call.args.len());
@@ -95,7 +95,7 @@ impl Replica {
         if let Some(refusal) = self.transaction_refusal(transaction) {
             return pipeline.refuse(refusal);
         }
-        self.judge_slots_of(transaction);
+        self.judge_slots_of(pipeline, transaction);
         if kind.is_write() {
             self.local.count_arguments(args + transaction.watches.len());
         }

@@ -55,6 +55,7 @@ mod write;
 
 pub use apply::error::ApplyError;
 pub use apply::machine::{ClusterState, Machine};
+pub use cross_slot::{CrossSlotHistory, CrossSlotKind};
 
 pub use beginning::fit_log;
 pub use catalog::Catalog;

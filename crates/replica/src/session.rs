@@ -342,6 +342,11 @@ impl Pipeline {
         state.senders.add(sender, state.base, state.base + state.answers.len() as u64);
     }
 
+    /// The client that submits the next command, if the session has named one.
+    pub(crate) fn current_sender(&self) -> Option<Rc<Sender>> {
+        self.0.borrow().senders.of(u64::MAX)
+    }
+
     /// Sets the number that marks this session as the author of its writes, in the changes that
     /// this node reports.
     pub fn sign_writes(&self, signature: Option<u64>) {

@@ -15,7 +15,7 @@ pub struct CrossSlot {
     pub count: u64,
     /// The time of the last one, in Unix milliseconds.
     pub last_ms: u64,
-    /// The first few kinds: a command, `MULTI`, `script` and a SHA1, or `function` and a name.
+    /// A few recent kinds: a command, `MULTI`, `script` and a SHA1, or `function` and a name.
     pub names: Vec<String>,
 }
 

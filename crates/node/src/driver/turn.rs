@@ -133,6 +133,7 @@ impl Driver {
         self.registration.on_tick(&self.local);
         self.replica.tick_state()?;
         self.volume.on_tick(&self.local, &self.replica);
+        self.health.cross_slot_file.on_tick(&self.local, &self.replica, &*self.volume.lane);
         self.health.round_trips.on_tick(&self.replica, &self.health.stretch);
         let Health { alarms, archive, gossip, isolation, reports, stretch, .. } = &mut self.health;
         archive.check_coverage(&self.local, &self.replica, stretch, &reports.table);

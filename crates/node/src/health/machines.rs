@@ -5,6 +5,7 @@
 //! 1 | limit | the other members' data | part with eviction | shards          with shards
 //! 2 | can run shards u8 | requests across slots | last, Unix ms | list of names      without
 //! 3 | limit for the data | free bytes of the volume | memory of the engine           without
+//! 4 | list of (name | last, Unix ms | example) of requests across slots              without
 //! ```
 
 use std::collections::BTreeMap;
@@ -17,7 +18,7 @@ use quorate_consensus::NodeId;
 use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
 use quorate_consensus::peers::Sharding;
 use quorate_env::Mono;
-use quorate_replica::{MachineLoad, Replica};
+use quorate_replica::{CrossSlotHistory, MachineLoad, Replica};
 
 use crate::local::LocalNode;
 use crate::shards::FIRST_FORMAT;
@@ -25,6 +26,7 @@ use crate::shards::FIRST_FORMAT;
 const LOAD: u8 = 1;
 const OBSTACLES: u8 = 2;
 const ROOM: u8 = 3;
+const CROSS_SLOT_HISTORY: u8 = 4;
 
 /// A load counts for so long: through a restart, but not for a machine that has died while full.
 const LOAD_LIFETIME: Duration = Duration::from_secs(30);
@@ -56,7 +58,7 @@ pub(crate) struct Machines {
     told_to: Option<NodeId>,
 }
 
-fn can_run_shards(local: &LocalNode) -> bool {
+pub(super) fn can_run_shards(local: &LocalNode) -> bool {
     local.config.sharding != Sharding::Unsupported
 }
 
@@ -79,6 +81,11 @@ impl Machines {
             }
             put(OBSTACLES, &[can_run_shards(local).into(), count, last_ms, names.len() as u64]);
             names.iter().for_each(|name| put_bytes(&mut out, name.as_bytes()));
+            if !names.is_empty() {
+                // Order matters: version 0.4.0 stops reading at this tag.
+                out.push(CROSS_SLOT_HISTORY);
+                replica.cross_slot_history().encode(&mut out);
+            }
         }
         out.into()
     }
@@ -96,6 +103,7 @@ impl Machines {
         bytes: Bytes,
     ) -> Result<(), DecodeError> {
         let reader = &mut Reader::new(bytes);
+        let mut history = CrossSlotHistory::default();
         while reader.left() > 0 {
             match reader.u8()? {
                 LOAD => {
@@ -109,15 +117,17 @@ impl Machines {
                     let last_ms = reader.varint()?;
                     let names = (0..reader.count(1)?).map(|_| reader.text());
                     let names = names.collect::<Result<_, _>>()?;
-                    replica.hear_of_cross_slot(&CrossSlot { count, last_ms, names });
+                    history = CrossSlotHistory::from_summary(&CrossSlot { count, last_ms, names });
                     self.obstacles.insert(from, (can_run, count));
                 }
                 ROOM => {
                     self.rooms.insert(from, [reader.varint()?, reader.varint()?, reader.varint()?]);
                 }
+                CROSS_SLOT_HISTORY => history = CrossSlotHistory::decode(reader)?,
                 _ => break,
             }
         }
+        replica.merge_cross_slot_history(history);
         Ok(())
     }
 

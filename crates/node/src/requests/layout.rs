@@ -10,9 +10,9 @@ use quorate_api::placement::LayoutStatus;
 use quorate_api::shards::Split;
 use quorate_api::{AdminReply, Error, duration};
 use quorate_consensus::{Change, MemberChange};
-use quorate_replica::Replica;
 use quorate_replica::members::Note;
 use quorate_replica::shards::{Layout, SplitWish};
+use quorate_replica::{CrossSlotHistory, CrossSlotKind, Replica};
 
 use super::voters::Action;
 use crate::health::Health;
@@ -40,7 +40,7 @@ pub(super) fn check_first_split(
     is_forced: bool,
 ) -> Outcome {
     let machines = &health.gossip.machines;
-    let Obstacles { embedded, unheard, cross_slot } = machines.obstacles(local, replica);
+    let Obstacles { embedded, unheard, .. } = machines.obstacles(local, replica);
     let is_away = |node| node != replica.node() && !replica.is_reachable(node);
     if let Some((_, away)) = replica.members().iter().find(|(node, _)| is_away(*node)) {
         return refused(format!(
@@ -60,17 +60,26 @@ pub(super) fn check_first_split(
     if let Some(name) = unheard.first().or(without_load) {
         return Err(Error::not_applied(format!("{name} has not reported yet; retry")));
     }
-    if !(is_forced || cross_slot.names.is_empty()) {
-        let ago = local.env.clock.wall_ms().saturating_sub(cross_slot.last_ms);
-        return refused(format!(
-            "programs have used keys of several slots at once, the last time {} ago: {}. With \
-             shards that gets CROSSSLOT. Give such keys one {{tag}}, or move the programs to a \
-             database other than 0; then force the split",
-            duration::rounded(Duration::from_millis(ago)),
-            cross_slot.names.join(", ")
-        ));
+    let history = replica.cross_slot_history();
+    if !(is_forced || history.kinds().is_empty()) {
+        return refused(describe_cross_slot(&history, local.env.clock.wall_ms()));
     }
     Ok(AdminReply::Layout(Box::new(LayoutStatus { loads, ..LayoutStatus::default() })))
+}
+
+fn describe_cross_slot(history: &CrossSlotHistory, now_ms: u64) -> String {
+    let describe = |CrossSlotKind { name, last_ms, example }: &CrossSlotKind| {
+        let ago = duration::rounded(Duration::from_millis(now_ms.saturating_sub(*last_ms)));
+        let separator = if example.is_empty() { "" } else { ", " };
+        format!("{name} (last seen {ago} ago{separator}{example})")
+    };
+    format!(
+        "programs have used keys of several slots at once: {}. With shards, these requests fail \
+         with CROSSSLOT. Give such keys a common {{tag}}, or move the programs to a database other \
+         than 0. Then force the split, or wait until no such request was seen for {}",
+        Vec::from_iter(history.kinds().iter().map(describe)).join("; "),
+        duration::rounded(CrossSlotHistory::RETENTION)
+    )
 }
 
 pub(super) fn set_layout(replica: &Replica, bytes: Bytes) -> Action {

@@ -13,7 +13,7 @@ use quorate_api::{Args, OwnedArgs, Reply, Spec, command};
 use quorate_keyspace::Keyspace;
 use quorate_script::{CompiledLibraries, Flags, Halt, QUESTION_STEPS};
 
-use crate::cross_slot::{CrossSlots, name_of_script};
+use crate::cross_slot::{CrossSlotKind, CrossSlots, example, keys_of, name_of_script};
 use crate::listeners::{Inquirer, Listeners};
 use crate::local::Local;
 use crate::scripts::code::{Code, Wanted};
@@ -67,8 +67,10 @@ pub(crate) struct ScriptNode {
     calls: RefCell<Vec<ScriptCalls>>,
     /// Without shards, while a script is judged and has not left it: the scope that it would have.
     scope: Cell<Option<Scope>>,
-    /// Like `calls`: the scripts that shards would refuse, for how many they stand, and their time.
-    refused: RefCell<Vec<(String, u64, u64)>>,
+    /// The keys of the call with which the judged script has left its scope.
+    foreign_keys: RefCell<Vec<Vec<u8>>>,
+    /// Like `calls`: the scripts that shards would refuse, and how many runs each stands for.
+    refused: RefCell<Vec<(CrossSlotKind, u64)>>,
     pub(crate) shared: Shared,
 }
 
@@ -102,6 +104,7 @@ impl ScriptNode {
             policy: quorate_api::EvictionPolicy::NoEviction,
             calls: RefCell::new(Vec::with_capacity(16)),
             scope: Cell::new(None),
+            foreign_keys: RefCell::default(),
             refused: RefCell::default(),
             shared,
         }
@@ -126,13 +129,27 @@ impl ScriptNode {
         if let Some(scope) = self.scope.get()
             && scope.admit_call(db, spec, OwnedArgs::new(words).as_args()).is_err()
         {
-            self.scope.set(None);
+            self.leave_scope(spec, words);
         }
+    }
+
+    #[cold]
+    fn leave_scope(&self, spec: &Spec, words: &[Bytes]) {
+        self.scope.set(None);
+        let args = OwnedArgs::new(words);
+        self.foreign_keys.replace(keys_of(spec, args.as_args()).map(Vec::from).collect());
     }
 
     pub(crate) fn end_judging(&self, spec: &Spec, args: Args<'_>, count: u64, time_us: u64) {
         if self.scope.take().is_none() {
-            self.refused.borrow_mut().push((name_of_script(spec, args), count, time_us / 1000));
+            let foreign_keys = self.foreign_keys.take();
+            let keys = keys_of(spec, args).chain(foreign_keys.iter().map(Vec::as_slice));
+            let kind = CrossSlotKind {
+                name: name_of_script(spec, args),
+                last_ms: time_us / 1000,
+                example: example(keys, None),
+            };
+            self.refused.borrow_mut().push((kind, count));
         }
     }
 
@@ -191,8 +208,9 @@ impl ScriptNode {
 
     /// Ends the present run of a trial or a read. Its calls count only if it `has_result`.
     pub(crate) fn end_run(&self, has_result: bool) {
-        for (name, count, at_ms) in self.refused.take().into_iter().filter(|_| has_result) {
-            self.shared.cross_slots.requests().note(&name, count, at_ms);
+        for (kind, count) in self.refused.take().into_iter().filter(|_| has_result) {
+            self.shared.cross_slots.add_to_count(count);
+            self.shared.cross_slots.history().record(&kind.name, kind.last_ms, || kind.example);
         }
         for noted in self.calls.borrow_mut().drain(..).filter(|_| has_result) {
             if let Some([calls, failed]) = self.shared.counts.0.get(noted.command as usize) {
