@@ -272,15 +272,16 @@ fn the_leader_knows_the_obstacles_of_all_members_also_after_they_have_restarted(
     });
     assert_eq!(obstacles(&sim).unwrap().embedded, ["n3"]);
 
-    // The others remember a read. A write is in the log, too.
+    // The other members remember both requests, and each node saves them.
     sim.stop(2, Kill::Power);
     sim.start(2);
     let names =
         |sim: &Sim| Vec::from_iter(sim.statuses().iter().map(|it| it.cross_slot.names.len()));
     sim.until("it knows both again", |sim| names(sim) == [2; 3]);
+    sim.run_for(Duration::from_secs(3));
     (1..=3).for_each(|number| sim.stop(number, Kill::Power));
     (1..=3).for_each(|number| sim.start(number));
-    sim.until("it knows the write", |sim| {
-        obstacles(sim).is_some_and(|it| it.cross_slot.names == ["MSET"])
+    sim.until("it also knows the read, which is not in the log", |sim| {
+        obstacles(sim).is_some_and(|it| it.cross_slot.names.len() == 2)
     });
 }
