@@ -308,10 +308,11 @@ mod tests {
 
     fn report() -> Report {
         let text = TEXT.replace("voter=0", "voter=1").replace("alive=0", "alive=1");
+        let text = format!("{text}\nbackup_destination:/backups");
         Report {
             version: "0.1.0".to_owned(),
-            format: 1,
-            format_highest: 1,
+            format: 3,
+            format_highest: 3,
             ..Report::parse(&text).unwrap()
         }
     }
@@ -379,6 +380,13 @@ mod tests {
     }
 
     #[test]
+    fn a_cluster_without_backups_gets_advice_which_does_not_change_the_exit_code() {
+        let report = Report { backup: None, ..report() };
+        let findings = cluster(&report, &[met(&report, 0), met(&report, 20)]);
+        assert_eq!(states(&findings), [("backups", State::Advice)]);
+    }
+
+    #[test]
     fn what_is_wrong_is_found_with_what_to_do() {
         let mut report = report();
         report.members[2].alive = false;
@@ -387,7 +395,7 @@ mod tests {
         let newer = Report {
             id: "n2".to_owned(),
             version: "0.2.0".to_owned(),
-            format_highest: 2,
+            format_highest: 4,
             ..report.clone()
         };
         let lost =

@@ -40,6 +40,14 @@ pub fn of_cluster(from: &Report, answered: &[&Report], known: &[Clock<'_>]) -> V
         findings.push(Finding::new(what, State::Wrong, &alarm.text, &alarm.advice));
     }
     findings.extend(super::backups::findings(answered, &of_backups));
+    if of_backups.is_empty() && answered.iter().all(|report| report.backup.is_none()) {
+        // Only advice: a cache needs no backups, and another program may be making them.
+        let found = "no scheduled backups are configured";
+        let advice = "replication does not protect against deleted keys or the loss of all disks. \
+                      Set backup-to on all nodes, unless the data is disposable or you run \
+                      `quorate backup create FILE` regularly";
+        findings.push(Finding::new("backups", State::Advice, found, advice));
+    }
     findings
 }
 

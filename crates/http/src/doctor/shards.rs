@@ -159,9 +159,9 @@ fn outlier(amounts: &[(ShardId, u64)], notable: u64) -> Option<(ShardId, u64, u6
 fn why_uneven(shard: ShardId) -> String {
     let databases = if shard == ShardId::FIRST { ", and so do the databases 1 to 15" } else { "" };
     format!(
-        "`quorate shard grow 8`, or another number, halves the largest shards, and \
-         `quorate shard split --slots 0-99` sets slots apart. Keys with the same hash tag stay \
-         together{databases}"
+        "`quorate shard split --key KEY --dry-run` previews a separate shard for the slot of one \
+         key, and `quorate shard grow NUMBER --dry-run` previews halving the largest shards. \
+         Splits can't be undone. Keys with the same hash tag stay together{databases}"
     )
 }
 
@@ -184,7 +184,7 @@ fn large(from: &Report, best: &[&Shard]) -> Option<Finding> {
         let (shards, limit) = (from.name_shards(&large), size::rounded(limit));
         let found = format!("in {shards}, the data takes over a third of the limit of {limit}");
         let advice = "a split needs room for a second copy of its shard. If the data will grow, \
-            run `quorate shard grow 8`, or another number, while there is some";
+            split it early: `quorate shard grow NUMBER --dry-run` previews that";
         Finding::new("shard sizes", State::Advice, found, advice)
     })
 }
@@ -205,7 +205,10 @@ fn load(best: &[&Shard], answered: &[&Report]) -> Option<Finding> {
         "since the last start, split or move, shard {shard} has had {most} commands, the others \
          {average} on average"
     );
-    let advice = format!("a shard uses one core. {}", why_uneven(shard));
+    let advice = format!(
+        "a shard uses one core. `quorate keys --hottest` shows the busiest keys. {}",
+        why_uneven(shard)
+    );
     Some(Finding::new("shard load", State::Advice, found, advice))
 }
 

@@ -78,8 +78,8 @@ fn machines(from: &Report, best: &[&Shard]) -> Option<Finding> {
     }
     if counts().min() == Some(0) && hosts.len() > 1 {
         let found = format!("there are too few shards for all {} machines", hosts.len());
-        let advice = "`quorate shard grow 8`, or another number, makes more. Then run \
-            `quorate shard balance`";
+        let advice = "preview more shards with `quorate shard grow NUMBER --dry-run`. After \
+            growing, run `quorate shard balance`";
         return Some(Finding::new(WHAT, State::Advice, found, advice));
     }
     let each = span(counts())?;
