@@ -6,7 +6,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::cluster::{Cluster, JoinMode};
 use crate::patience::{LONG, check_time, measured, until};
-use crate::quorate::{done, run};
+use crate::quorate::{done, json, run};
 use crate::tool;
 use crate::writer::Load;
 
@@ -278,4 +278,35 @@ fn a_node_whose_clock_was_set_far_ahead_tells_so_with_the_remedy() {
     cluster.wait_until_ready();
     assert_eq!(cluster.ask::<i64>(node, &["EXISTS", "session"]), 0, "its hour is over");
     assert!(!done(&["status", "--addr", &addr]).contains("behind the wall clock"));
+}
+
+#[test]
+fn an_import_counts_keys_as_expired_by_the_time_of_the_log() {
+    let Some(library) = library() else { return };
+    let mut cluster = Cluster::empty(&[]);
+    let clock = WallClock::new(cluster.dir(), "n1", &library);
+    let node = cluster.add_as(JoinMode::Bootstrap, |recipe| recipe.variables = clock.variables());
+    cluster.wait_for_voters(1);
+    cluster.tell(node, &["SET", "hour", "old", "EX", "3600"]);
+    cluster.tell(node, &["SET", "day", "old", "EX", "86400"]);
+    // A large key is built under a temporary name, which has a short deadline.
+    crate::import::backups::add(&cluster, "RPUSH large", 5000, |number| number.to_string());
+    let dir = cluster.dir().display().to_string();
+    let backup = format!("{dir}/backup");
+    done(&["backup", "create", &backup, "--addr", cluster.addr(node)]);
+    clock.set_ahead(8 * HOURS);
+    cluster.restart_after_kill(node);
+    cluster.wait_until_ready();
+    cluster.tell(node, &["FLUSHALL"]);
+    clock.set_ahead(0);
+    cluster.tell(node, &["SET", "hour", "new"]);
+
+    let import =
+        |mode| ["import", &backup, mode, "--addr", cluster.addr(node), "--spool-dir", &dir];
+    let checked = run(&import("--check"));
+    assert!(checked.err.contains("ahead of its wall clock"), "{checked:?}");
+    let report = json(&import("--merge"));
+    assert!(report["restored"] == 2 && report["expired"] == 1, "{report}");
+    assert_eq!(cluster.ask::<[String; 2]>(node, &["MGET", "hour", "day"]), ["new", "old"]);
+    assert_eq!(cluster.ask::<i64>(node, &["LLEN", "large"]), 5000);
 }

@@ -6,7 +6,6 @@
 mod restoring;
 
 use std::io::{BufRead as _, BufReader, Read};
-use std::time::Instant;
 
 use quorate_client::halt::{Halt, Outcome};
 use quorate_client::progress::{Progress, Unit};
@@ -15,7 +14,8 @@ use quorate_rdb::{Key, Piece};
 use serde_json::Value;
 
 use self::restoring::Restoring;
-use crate::compare::{self, Comparison};
+use crate::clock::Clock;
+use crate::compare::Comparison;
 use crate::mapping::Selection;
 use crate::sink::{self, Pieces, Sink};
 use crate::survey::Findings;
@@ -69,25 +69,6 @@ fn unlisted(count: u64) -> Findings {
     Findings { count, listed: Vec::new() }
 }
 
-/// The cluster's time, by which its keys expire.
-#[derive(Clone, Copy)]
-struct Clock {
-    ms: u64,
-    read_at: Instant,
-}
-
-impl Clock {
-    fn of(target: &mut Target) -> Outcome<Self> {
-        let ms = compare::time_ms(&target.retry(|it| it.demand(&["TIME"]))?);
-        let ms = ms.ok_or_else(|| Halt::Failed("the cluster does not answer TIME".to_owned()))?;
-        Ok(Self { ms: ms.unsigned_abs(), read_at: Instant::now() })
-    }
-
-    fn now_ms(self) -> u64 {
-        self.ms + u64::try_from(self.read_at.elapsed().as_millis()).unwrap_or_default()
-    }
-}
-
 /// The cluster that gets the keys.
 pub struct Receiver(Target);
 
@@ -118,8 +99,8 @@ impl Receiver {
     /// Not all were done. The text says how to go on.
     pub fn take(self, input: &mut dyn Read, selection: &Selection, mode: Mode) -> Outcome<Tally> {
         let Self(mut target) = self;
-        let clock = Clock::of(&mut target)?;
-        let mut give = |sink: &mut dyn Sink| {
+        let mut give = |clock: Clock, sink: &mut dyn Sink| {
+            clock.warn_if_ahead();
             let (tally, progress) = (Tally::default(), Progress::new());
             let mut living = Living { sink, clock, tally, expired: 0, progress };
             let mut input = BufReader::new(&mut *input);
@@ -129,9 +110,10 @@ impl Receiver {
             Ok::<_, Halt>((living.tally, living.expired))
         };
         if mode == Mode::Check {
+            let clock = Clock::of(&mut target)?;
             let mut comparison = Comparison::new(target, selection, u64::MAX);
             comparison.missing = Some(Findings::default());
-            let (tally, expired) = give(&mut comparison)?;
+            let (tally, expired) = give(clock, &mut comparison)?;
             comparison.flush()?;
             let (missing, different) =
                 (comparison.missing.unwrap_or_default(), comparison.differences);
@@ -144,8 +126,9 @@ impl Receiver {
             ];
             return Ok(Tally { outcomes, ..tally });
         }
-        let mut restoring = Restoring::begin(target, clock, mode)?;
-        let given = give(&mut restoring).and_then(|given| restoring.finish().map(|()| given));
+        let mut restoring = Restoring::begin(target, mode)?;
+        let given = give(restoring.clock, &mut restoring)
+            .and_then(|given| restoring.finish().map(|()| given));
         let (tally, expired) = given.map_err(|halt| restoring.give_up(&halt))?;
         let mut outcomes = vec![("restored", unlisted(restoring.restored))];
         outcomes.extend((mode == Mode::Missing).then_some(("left_alone", restoring.left)));

@@ -14,8 +14,10 @@ use quorate_client::progress::say;
 use super::blocks::Blocks;
 use super::board::{Board, Shard, locked};
 use super::chains::{Chain, Chains};
+use super::clock::Clock;
 use super::compare::Comparison;
 use super::files::Files;
+use super::lag;
 use super::obstacles::{self, NO_REPLAY, RESTART};
 use super::options::{Options, Place};
 use super::pause;
@@ -110,6 +112,7 @@ fn keys(
     report: &mut Report,
 ) -> Outcome<()> {
     target.find_routes()?;
+    Clock::of(target)?.warn_if_ahead();
     let (started, status, selection) = (Instant::now(), target.status()?, &options.selection);
     let routes = Arc::clone(locked(&board.routes).insert(target.routes()));
     let resumed = status.record.clone().filter(|_| !options.restarts && !options.checks);
@@ -159,6 +162,7 @@ fn keys(
     let keys = target.sizes(&selection.mapping, None)?.values().sum();
     finish(target, chains)?;
     spool::remove(board);
+    lag::repair(options, target, survey);
     if keys == 0 && !selection.mapping.is_whole() {
         survey
             .notes

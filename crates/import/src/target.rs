@@ -158,12 +158,23 @@ impl Target {
         &mut self,
         db: u64,
         mapping: &Mapping,
+        take: impl FnMut(&mut Self, Vec<Vec<u8>>) -> Outcome<bool>,
+    ) -> Outcome<()> {
+        self.each_filtered_page(db, mapping, &[], take)
+    }
+
+    /// As [`Target::each_page`], with `filter` as additional options of SCAN.
+    pub(crate) fn each_filtered_page(
+        &mut self,
+        db: u64,
+        mapping: &Mapping,
+        filter: &[&str],
         mut take: impl FnMut(&mut Self, Vec<Vec<u8>>) -> Outcome<bool>,
     ) -> Outcome<()> {
         let (number, pattern, mut cursor) = (db.to_string(), mapping.prefix_pattern() + "*", 0);
         // No pattern matches the empty key.
         let matched: &[&str] = if mapping.prefix.is_empty() { &[] } else { &["MATCH", &pattern] };
-        let options = [matched, &["COUNT", PAGE_KEYS]].concat();
+        let options = [matched, filter, &["COUNT", PAGE_KEYS]].concat();
         loop {
             let (next, mut keys) = self.retry(|connection| {
                 connection.demand(&["SELECT", &number])?;

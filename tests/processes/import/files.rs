@@ -1,5 +1,6 @@
 //! From RDB files and AOF directories.
 
+use std::collections::BTreeMap;
 use std::fs;
 
 use super::servers::{self, Redis, assert_equal, text};
@@ -136,4 +137,26 @@ fn an_import_that_ran_out_of_memory_within_a_list_goes_on_and_doubles_nothing() 
         assert_equal(&[&redis.addr], cluster.addr(0));
         cluster.tell(0, &["FLUSHALL"]);
     }
+}
+
+#[test]
+fn the_lag_of_a_consumer_group_is_its_number_of_unread_entries() {
+    let cluster = Cluster::of(1);
+    let mut lines = Vec::from_iter((1..=600).map(|id| format!("XADD jobs {id}-1 f v")));
+    for (group, counter, last) in [("stale", 0, 590), ("unknown", -1, 20), ("valid", 7, 7)] {
+        // This is how Redis 7.0 logs XREADGROUP.
+        lines.push(format!("XGROUP CREATE jobs {group} 0 ENTRIESREAD {counter}"));
+        lines.push(format!("XCLAIM jobs {group} c 0 {last}-1 FORCE JUSTID LASTID {last}-1"));
+    }
+    lines.push("XDEL jobs 3-1".to_owned());
+    let encode = |line: &String| {
+        crate::client::command(&Vec::from_iter(line.split(' '))).get_packed_command()
+    };
+    let file = cluster.dir().join("appendonly.aof");
+    fs::write(&file, Vec::from_iter(lines.iter().flat_map(encode))).unwrap();
+    let said = Import::start(&cluster, &[&text(&file)]).succeeds();
+    assert!(said.contains("recounted: 2"), "{said}");
+    let groups: Vec<BTreeMap<String, redis::Value>> = cluster.ask(0, &["XINFO", "GROUPS", "jobs"]);
+    let lags = Vec::from_iter(groups.iter().map(|group| group["lag"].clone()));
+    assert_eq!(lags, [10, 580, 593].map(redis::Value::Int));
 }

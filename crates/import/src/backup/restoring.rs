@@ -11,10 +11,11 @@ use quorate_client::redis::connection::{Connection, encoded, put_command};
 use quorate_rdb::{Fill, Key, Kind, Piece, Rebuild};
 use quorate_resp::Value;
 
-use super::{Clock, Mode};
+use super::Mode;
 use crate::blocks::{ARGS_TARGET, BYTES_TARGET};
 use crate::board::OUTAGE_MAX;
 use crate::chains::{Chain, Chains};
+use crate::clock::Clock;
 use crate::job::random_step;
 use crate::record::Record;
 use crate::routes::{OWN_PREFIX, Route, Routes};
@@ -144,7 +145,7 @@ struct Whole {
 
 pub(super) struct Restoring {
     target: Target,
-    clock: Clock,
+    pub(super) clock: Clock,
     replaces: bool,
     routes: Arc<Routes>,
     chains: Chains,
@@ -162,7 +163,7 @@ pub(super) struct Restoring {
 }
 
 impl Restoring {
-    pub(super) fn begin(mut target: Target, clock: Clock, mode: Mode) -> Outcome<Self> {
+    pub(super) fn begin(mut target: Target, mode: Mode) -> Outcome<Self> {
         let routes = target.routes();
         if let Some(run) = earlier_run(&mut target)? {
             target.retry(|connection| end(connection, run))?;
@@ -173,8 +174,9 @@ impl Restoring {
         let root = Chain::begin(&mut target, routes.root(), record, false)?;
         Ok(Self {
             chains: Chains::of(&mut target, root, false)?,
+            // Order matters: the steps above have given the log a current timestamp.
+            clock: Clock::of(&mut target)?,
             target,
-            clock,
             replaces: mode == Mode::Merge,
             routes,
             run,

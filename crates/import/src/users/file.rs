@@ -14,6 +14,9 @@ use crate::commands::is;
 use crate::files::failed;
 
 const BYTES_MAX: u64 = 16 * 1024 * 1024;
+/// The settings of a `redis.conf` that affect its users.
+const USER_SETTINGS: [&str; 5] =
+    ["user", "aclfile", "include", "requirepass", "acl-pubsub-default"];
 const NO_USERS: &str = "it has no users: --users takes an ACL file, a redis.conf or a running \
     server. Import keys from a file without --users";
 
@@ -61,6 +64,12 @@ fn parse(bytes: &[u8], kind: Kind, notes: &mut Vec<String>) -> Result<Listed, St
                 words.map(Vec::from).collect()
             }
         };
+        if has_false_separator(&words) {
+            return Err(wrong(
+                "it contains a no-break space or another invisible character, which does not \
+                 separate words. Retype the line with plain spaces",
+            ));
+        }
         match words.as_slice() {
             [first, name, rules @ ..] if is(first, "user") => {
                 let earlier = users.insert(name.clone(), rules.to_vec());
@@ -100,6 +109,23 @@ fn parse(bytes: &[u8], kind: Kind, notes: &mut Vec<String>) -> Result<Listed, St
         users.entry(DEFAULT_USER.to_vec()).or_insert_with(|| rules.into());
     }
     if users.is_empty() { Err(NO_USERS.to_owned()) } else { Ok(users) }
+}
+
+/// True if a line that affects users has a character that only looks like a space, as text from a
+/// web page often does. Passwords and patterns may contain any character, as in Redis.
+fn has_false_separator(words: &[Vec<u8>]) -> bool {
+    let [first, rest @ ..] = words else { return false };
+    let mut visible = words.iter().flat_map(|word| word.split(|byte| !byte.is_ascii()));
+    let setting = visible.find(|part| !part.is_empty()).unwrap_or_default();
+    if !first.is_ascii() {
+        return USER_SETTINGS.iter().any(|name| is(setting, name));
+    }
+    let has_unicode_space = |word: &Vec<u8>| {
+        let is_free_text = word.first().is_some_and(|byte| b"><~%&(".contains(byte));
+        let text = String::from_utf8_lossy(word);
+        !is_free_text && text.chars().any(|it| it.is_whitespace() && !it.is_ascii())
+    };
+    (is(setting, "user") || is(setting, "acl-pubsub-default")) && rest.iter().any(has_unicode_space)
 }
 
 /// The rules with `allchannels` wherever a set of rules begins, as `acl-pubsub-default` has it.
@@ -144,6 +170,7 @@ mod tests {
             "port 1\nuser a on \">p w\" (+get)\nacl-pubsub-default allchannels\nrequirepass x";
         let expected = "a:allchannels|on|>p w|(allchannels +get) default:on|>x|~*|&*|+@all";
         assert_eq!(parsed(text, Kind::Conf), expected);
+        assert_eq!(parsed("port\u{a0}1\nuser é >p\u{a0}w", Kind::Conf), "é:>p\u{a0}w");
     }
 
     #[test]
@@ -155,6 +182,11 @@ mod tests {
             ("aclfile /etc/users.acl", Kind::Conf, "/etc/users.acl: import that file"),
             ("u\0s\0e\0r\0", Kind::Acl, "UTF-16"),
             ("REDIS0011\0", Kind::Acl, "no users"),
+            ("user a on\nuser\u{a0}b\u{a0}>secret", Kind::Conf, "line 2: it contains a no-break"),
+            ("user a on\n\u{a0} user b >secret", Kind::Conf, "no-break"),
+            ("user a on\n\u{feff}user b >secret", Kind::Conf, "invisible"),
+            ("user a on\nrequirepass\u{202f}secret", Kind::Conf, "no-break"),
+            ("user a\u{a0}on\u{a0}>secret", Kind::Acl, "no-break"),
             ("port 1", Kind::Conf, "no users"),
         ] {
             let said = parsed(text, kind);

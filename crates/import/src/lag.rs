@@ -1,0 +1,162 @@
+//! Corrects the lag of imported consumer groups by counting their unread entries.
+//!
+//! Redis 7.0 and 7.2 propagate XREADGROUP as XCLAIM, which advances a group's last delivered ID but
+//! not its `entries-read`. That counter, from which the lag is computed, is therefore wrong in
+//! their append-only files and on their replicas.
+
+use quorate_api::limits::DATABASES;
+use quorate_client::halt::{Halt, Outcome, key_name};
+use quorate_client::redis::connection::{Connection, field, items, text};
+use quorate_resp::Value;
+
+use crate::options::Options;
+use crate::survey::Survey;
+use crate::target::Target;
+
+/// How many entries one XRANGE reads.
+const PAGE_ENTRIES: &[u8] = b"256";
+
+/// A stream ID: milliseconds and a sequence number.
+type Id = (u64, u64);
+
+struct Group {
+    name: Vec<u8>,
+    last_delivered: Id,
+    entries_read: Option<i64>,
+    /// The lag that the cluster reports, if it knows one.
+    lag: Option<i64>,
+    /// The entries after `last_delivered` that have been counted.
+    unread: i64,
+}
+
+/// Corrects the groups of a finished import, and adds the result to the notes of `survey`.
+pub(crate) fn repair(options: &Options, target: &mut Target, survey: &mut Survey) {
+    let may_have_streams =
+        options.scans || survey.commands > 0 || survey.kinds.contains_key("stream");
+    // A cut-over copies the groups from the primary. After a merge, other streams may have active
+    // consumers, which XGROUP SETID would set back.
+    if options.follows || options.selection.merges || !may_have_streams {
+        return;
+    }
+    let mapping = &options.selection.mapping;
+    let mut corrected = 0;
+    let mut databases = (0..DATABASES.into()).filter(|db| mapping.source_database(*db).is_some());
+    let outcome = databases.try_for_each(|db| {
+        target.each_filtered_page(db, mapping, &["TYPE", "stream"], |target, keys| {
+            for key in keys {
+                let repaired = target.retry(|connection| {
+                    connection.demand(&["SELECT", &db.to_string()])?;
+                    repair_stream(connection, &key)
+                });
+                corrected += repaired.map_err(|halt| halt.within(key_name(db, &key)))?;
+            }
+            Ok(true)
+        })
+    });
+    if corrected > 0 {
+        survey.notes.push(format!(
+            "consumer groups whose lag was wrong or unknown in the source, and was recounted: \
+             {corrected}"
+        ));
+    }
+    if let Err(why) = outcome {
+        survey.notes.push(format!(
+            "all keys are imported, but the lag of consumer groups could not be checked: {why}. \
+             XGROUP SETID with ENTRIESREAD corrects a wrong lag"
+        ));
+    }
+}
+
+/// Returns the number of groups that were corrected.
+fn repair_stream(connection: &mut Connection, key: &[u8]) -> Outcome<u64> {
+    let listed = call(connection, &[b"XINFO", b"GROUPS", key])?;
+    let mut groups = Vec::from_iter(items(&listed).iter().filter_map(parse_group));
+    if groups.is_empty() {
+        return Ok(0);
+    }
+    let stream = call(connection, &[b"XINFO", b"STREAM", key])?;
+    let Some(added) = integer(field(&stream, "entries-added")) else { return Ok(0) };
+    // The counter includes deleted entries, so it can't be derived if an unread one was deleted.
+    let countable = parse_id(field(&stream, "max-deleted-entry-id"))
+        ..=parse_id(field(&stream, "last-generated-id"));
+    groups.retain(|group| countable.contains(&Some(group.last_delivered)));
+    count_unread(connection, key, &mut groups)?;
+    let mut corrected = 0;
+    for group in groups {
+        let entries_read = added - group.unread;
+        if group.lag == Some(group.unread) || group.entries_read == Some(entries_read) {
+            continue;
+        }
+        let id = format_id(group.last_delivered);
+        let read = entries_read.to_string();
+        call(
+            connection,
+            &[
+                b"XGROUP",
+                b"SETID",
+                key,
+                &group.name,
+                id.as_bytes(),
+                b"ENTRIESREAD",
+                read.as_bytes(),
+            ],
+        )?;
+        corrected += 1;
+    }
+    Ok(corrected)
+}
+
+/// Counts for all groups in one pass, which starts at the group that is furthest behind.
+fn count_unread(connection: &mut Connection, key: &[u8], groups: &mut [Group]) -> Outcome<()> {
+    let mut position = groups.iter().map(|group| group.last_delivered).min();
+    // XRANGE rejects a range that starts after the highest possible ID.
+    while let Some(after) = position.filter(|id| *id != (u64::MAX, u64::MAX)) {
+        let start = format!("({}", format_id(after));
+        let page =
+            call(connection, &[b"XRANGE", key, start.as_bytes(), b"+", b"COUNT", PAGE_ENTRIES])?;
+        position = None;
+        for id in items(&page).iter().filter_map(|entry| parse_id(items(entry).first()?)) {
+            groups
+                .iter_mut()
+                .for_each(|group| group.unread += i64::from(id > group.last_delivered));
+            position = Some(id);
+        }
+    }
+    Ok(())
+}
+
+/// Sends a command about a stream. The reply is nil if the stream has expired meanwhile.
+fn call(connection: &mut Connection, words: &[&[u8]]) -> Outcome<Value> {
+    match connection.call(words)? {
+        Value::Error(why) if why.ends_with("no such key") || why.contains("the key to exist") => {
+            Ok(Value::Nil)
+        }
+        Value::Error(why) => Err(Halt::Failed(why)),
+        reply => Ok(reply),
+    }
+}
+
+fn parse_group(info: &Value) -> Option<Group> {
+    let Value::Bulk(name) = field(info, "name") else { return None };
+    Some(Group {
+        name: name.to_vec(),
+        last_delivered: parse_id(field(info, "last-delivered-id"))?,
+        entries_read: integer(field(info, "entries-read")),
+        lag: integer(field(info, "lag")),
+        unread: 0,
+    })
+}
+
+fn integer(value: &Value) -> Option<i64> {
+    if let Value::Int(number) = value { Some(*number) } else { None }
+}
+
+fn parse_id(value: &Value) -> Option<Id> {
+    let id = text(value)?;
+    let (ms, sequence) = id.split_once('-')?;
+    ms.parse().ok().zip(sequence.parse().ok())
+}
+
+fn format_id((ms, sequence): Id) -> String {
+    format!("{ms}-{sequence}")
+}
