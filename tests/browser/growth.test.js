@@ -103,6 +103,7 @@ test("30 machines and 100 shards fit on a page, and trouble can be picked out", 
   assert.equal(await shards.getByRole("row").count(), 102);
   assert.equal(await shards.getByRole("img", { name: /: leads$/ }).count(), 100);
   assert.equal(await shards.getByRole("img", { name: /: (arrives|leaves)$/ }).count(), 3 + 2 * 2);
+  await page.getByRole("img", { name: /n29: shard-voter.*n30: spare/ }).waitFor();
   await checkLooks(page, "large");
   const grid = shards.locator(".shards");
   assert.ok(

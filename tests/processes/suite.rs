@@ -21,6 +21,7 @@ mod bootstrap;
 mod client;
 mod cluster;
 mod collections;
+mod confirmation;
 mod connections;
 mod crash;
 mod curl;

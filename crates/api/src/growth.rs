@@ -23,6 +23,15 @@ pub enum Order {
     Adopt,
     /// Return the layout, after a linearizable read.
     Show,
+    /// Run the checks of [`Order::Grow`] without changing anything.
+    CheckGrow {
+        /// The wanted number of shards.
+        shards: u16,
+        /// Skip the checks that an operator may override.
+        is_forced: bool,
+    },
+    /// Run the checks of [`Order::Split`] without changing anything.
+    CheckSplit(Slots),
 }
 
 /// The steps of a split, in their order.

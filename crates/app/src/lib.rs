@@ -4,6 +4,7 @@
 
 mod cli;
 mod commands;
+mod confirmation;
 mod demo;
 mod failure;
 mod flags;

@@ -33,7 +33,7 @@ pub(crate) fn record(request: &AdminRequest) -> Option<Record> {
             Order::Split(slots) => format!("split {slots}"),
             Order::Cancel => "cancel".to_owned(),
             Order::Adopt => "adopt".to_owned(),
-            Order::Show => return None,
+            Order::Show | Order::CheckGrow { .. } | Order::CheckSplit(_) => return None,
         }),
         AdminRequest::ReadLog { index } => {
             Record::new(Subject::Backup, "read-log").on([index.to_string()])

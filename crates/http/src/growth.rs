@@ -86,6 +86,10 @@ async fn changes(Through(client): Through, uri: Uri) -> Result<Response, Problem
     }
 }
 
+fn is_dry_run(uri: &Uri) -> Result<bool, Problem> {
+    Parameters::of(uri, &["dry_run"])?.is_on("dry_run")
+}
+
 async fn give(client: &Client, order: Order) -> Result<Response, Problem> {
     client.change(AdminRequest::Shards(order)).await?;
     Ok(answer::empty(StatusCode::NO_CONTENT))
@@ -101,10 +105,13 @@ struct Grow {
 
 async fn grow(Through(client): Through, request: Request) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
-    query::none(&head.uri)?;
+    let dry_run = is_dry_run(&head.uri)?;
     let Grow { shards, force } = json::read(&client, body, json::ADMIN_BYTES_MAX, GROW).await?;
     if !(1..=SHARDS_MAX).contains(&usize::from(shards)) {
         return Err(Problem::bad(format!("A cluster can have 1 to {SHARDS_MAX} shards.")));
+    }
+    if dry_run {
+        return give(&client, Order::CheckGrow { shards, is_forced: force }).await;
     }
     give(&client, Order::Grow { shards, is_forced: force }).await
 }
@@ -117,14 +124,14 @@ struct Split {
 
 async fn split(Through(client): Through, request: Request) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
-    query::none(&head.uri)?;
+    let dry_run = is_dry_run(&head.uri)?;
     let Split { slots } = json::read(&client, body, json::ADMIN_BYTES_MAX, SPLIT).await?;
     let slots = slots.parse().map_err(|why| Problem::bad(format!("\"slots\" is wrong: {why}.")))?;
-    give(&client, Order::Split(slots)).await
+    give(&client, if dry_run { Order::CheckSplit(slots) } else { Order::Split(slots) }).await
 }
 
 async fn balance(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
-    let dry_run = Parameters::of(&uri, &["dry_run"])?.is_on("dry_run")?;
+    let dry_run = is_dry_run(&uri)?;
     match client.demand(AdminRequest::Balance { dry_run }).await? {
         AdminReply::Moves(all) => answer::json(&client, &json!({ "moves": moves(&all) })),
         _ => Err(Problem::unexpected_reply()),

@@ -47,15 +47,24 @@ struct Transfer<'a> {
     bytes: usize,
 }
 
-/// Imports from the etcd at `endpoint`. Returns figures with their names.
+/// The result of an import from etcd that has copied or checked all keys.
+#[derive(Debug)]
+pub struct EtcdReport {
+    /// The statistics, with their names.
+    pub facts: Vec<(&'static str, serde_json::Value)>,
+    /// True if some users or roles could not be read or copied. Warnings have named them.
+    pub lacks_users: bool,
+}
+
+/// Imports from the etcd at `endpoint`.
 ///
 /// # Errors
-/// Not everything has arrived, or `--check` has found something.
+/// Not all keys have arrived, or `--check` has found something.
 pub fn run(
     options: &Options,
     endpoint: &Endpoint,
     is_stopped: &dyn Fn() -> bool,
-) -> Outcome<Vec<(&'static str, serde_json::Value)>> {
+) -> Outcome<EtcdReport> {
     let mut source = Source::new(endpoint)?;
     let (revision, total) = source.count()?;
     let cluster =
@@ -89,7 +98,7 @@ pub fn run(
     let copied =
         users::copy(&mut transfer.source, transfer.cluster.as_ref().map(Cluster::endpoint));
     copied.notes.iter().for_each(|note| progress::say(&format!("warning: {note}")));
-    Ok(vec![
+    let facts = vec![
         ("imported", (!options.checks).into()),
         ("revision", revision.to_string().into()),
         ("source_revision", now.map(|now| now.to_string()).into()),
@@ -98,7 +107,8 @@ pub fn run(
         ("bytes", transfer.bytes.into()),
         ("users", copied.users.into()),
         ("roles", copied.roles.into()),
-    ])
+    ];
+    Ok(EtcdReport { facts, lacks_users: copied.is_incomplete })
 }
 
 fn size(kv: &KeyValue) -> usize {

@@ -65,7 +65,7 @@ use std::time::Duration;
 use quorate_client::halt::{Halt, Outcome};
 
 use self::board::{Board, Display};
-pub use self::etcd::run as from_etcd;
+pub use self::etcd::{EtcdReport, run as from_etcd};
 #[doc(hidden)]
 pub use self::fuzzing::check_append_only;
 pub use self::mapping::{Mapping, Selection};

@@ -170,7 +170,7 @@ fn etcd_may_need_tls_and_a_user_and_its_users_arrive_with_their_roles() {
     }
     let login = ["--source-password-file", password.to_str().unwrap()];
     let ended = import("etcds://root@", &[trust, login].concat());
-    assert_eq!(ended.code, Some(0), "{ended:?}");
+    assert!(ended.code == Some(1) && ended.err.contains("all keys were imported"), "{ended:?}");
     assert_eq!(done(cluster.addr(0), "GET keys", "")["keys"][0]["value"], "1");
     for note in ["the user taken is not copied", "etcdctl user passwd"] {
         assert!(ended.err.contains(note), "{ended:?}");

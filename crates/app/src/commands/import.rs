@@ -17,6 +17,7 @@ use quorate_env::mux::Protocol;
 use quorate_import::{Mapping, Options, Place, Selection, UserOptions};
 
 use self::url::{FORMS, Url};
+use crate::confirmation::Confirmation;
 use crate::failure::Failure;
 use crate::flags::IMPORT;
 use crate::output::{self, Output};
@@ -24,6 +25,17 @@ use crate::settings::layers::Layer;
 use crate::settings::layers::{Layers, items};
 use crate::settings::{path, secret, tool};
 use crate::stop::{self, Stop};
+
+/// The flags with which an import destroys data in the cluster, and their effects.
+const DESTRUCTIVE_FLAGS: [(&str, &str); 3] = [
+    ("merge", "overwrites every key in the cluster that has the name of an imported key"),
+    (
+        "restart",
+        "discards an unfinished import. Unless that was a merge, it deletes all keys and functions \
+         in the cluster, or all keys within that import's --db, --match and --add-prefix",
+    ),
+    ("replace-users", "overwrites the passwords and permissions of users with the same name"),
+];
 
 /// `quorate import`.
 ///
@@ -35,18 +47,46 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     if backup::is_source(&layers)? {
         return backup::run(&layers, as_json, out);
     }
-    let (options, stop) = (options(&layers)?, on_signals()?);
+    let options = options(&layers)?;
+    // Order matters: Ctrl-C must still end the process at the question.
+    confirm(&layers)?;
+    let stop = on_signals()?;
     let is_stopped = || stop.is_asked();
     if let (Place::Server(etcd), true) = (&options.source, options.is_etcd) {
-        return output::show(
-            &quorate_import::from_etcd(&options, etcd, &is_stopped)?,
-            as_json,
-            out,
-        );
+        let report = quorate_import::from_etcd(&options, etcd, &is_stopped)?;
+        output::show(&report.facts, as_json, out)?;
+        return match (report.lacks_users, options.checks) {
+            (false, _) => Ok(()),
+            (true, true) => Err(Failure::other("the keys can be imported, but the users can't")),
+            (true, false) => Err(Failure::other(
+                "all keys were imported, but some users or roles were not. Do not repeat the \
+                 import: create what the warnings name with etcdctl",
+            )),
+        };
     }
     let report = quorate_import::run(options, &is_stopped)?;
     report.show(as_json, out)?;
     if report.has_problems() { Err(Failure::Told) } else { Ok(()) }
+}
+
+fn is_check(layers: &Layers) -> Result<bool, Failure> {
+    Ok(layers.is_on("check")? || layers.is_on("dry-run")?)
+}
+
+/// Asks before an import that overwrites or deletes data. A dry run only shows the consequences.
+fn confirm(layers: &Layers) -> Result<(), Failure> {
+    let mut consequences = Vec::new();
+    for (flag, effect) in DESTRUCTIVE_FLAGS {
+        if layers.is_on(flag)? {
+            consequences.push(format!("--{flag} {effect}. This can't be undone."));
+        }
+    }
+    match Confirmation::of(layers)? {
+        Confirmation::DryRun => consequences.iter().for_each(|line| say(line)),
+        _ if is_check(layers)? => {}
+        confirmation => confirmation.ask(&consequences)?,
+    }
+    Ok(())
 }
 
 fn on_signals() -> Result<Stop, Failure> {
@@ -95,7 +135,7 @@ fn options(layers: &Layers) -> Result<Options, Failure> {
         is_etcd,
         cluster: tool::way_in(layers)?,
         addrs: tool::addrs(layers)?,
-        checks: layers.is_on("check")?,
+        checks: is_check(layers)?,
         follows: follows && has_keys,
         cuts_over,
         scans,

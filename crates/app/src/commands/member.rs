@@ -1,5 +1,6 @@
 //! `quorate member ...`: shows and changes the members, through any of them.
 
+mod consequences;
 pub(crate) mod policy;
 mod shards;
 
@@ -16,6 +17,8 @@ use quorate_env::real::Executor;
 use serde_json::{Value, json};
 
 use crate::commands::shard::changes::{self, CHANGES};
+use crate::commands::shard::{SHARD_VOTER, voting_shards};
+use crate::confirmation::{Confirmation, show_dry_run};
 use crate::failure::Failure;
 use crate::flags::table::CommandTable;
 use crate::output::advice::Advice;
@@ -81,6 +84,7 @@ pub(crate) fn run(
     let (addrs, login) = (tool::addrs(&layers)?, tool::login(&layers)?);
     let output = output::chosen(&layers)?;
     let mut order = order(&layers, None)?;
+    let confirmation = Confirmation::of(&layers)?;
     let is_policy = table.name == "member policy";
     if is_policy {
         policy::check_flags(&layers)?;
@@ -98,10 +102,15 @@ pub(crate) fn run(
             let addr = peer_addr(&env, &server, member.text).await?;
             order = self::order(&layers, Some(addr))?;
         }
-        match order {
-            None => list(&env, &server, &advice, output, out).await,
-            Some(order) => carry_out(&env, &server, &order, losing_vote, output, out).await,
+        let Some(order) = order else { return list(&env, &server, &advice, output, out).await };
+        if confirmation.shows_consequences() {
+            let consequences = consequences::of(&env, &server, &layers, &order.body).await?;
+            if confirmation == Confirmation::DryRun {
+                return show_dry_run(&consequences, output, out);
+            }
+            confirmation.ask(&consequences)?;
         }
+        carry_out(&env, &server, &order, losing_vote, output, out).await
     })
 }
 
@@ -309,6 +318,9 @@ async fn wait(
             return Ok(None);
         }
         if follows && member["spare"] == true && member["replaces"].is_null() {
+            if !voting_shards(&shards::list(env, server).await, &member["id"]).is_empty() {
+                return Ok(Some(format!("{name} votes in shards, but not in the root group")));
+            }
             return Ok(Some(format!("{name} is a spare: it votes when the policy needs it")));
         }
         let arriving = match matched {
@@ -397,7 +409,7 @@ async fn list(
             writeln!(out, "{view:#}")?;
         }
         Output::Table => {
-            for line in lines(&view) {
+            for line in lines(&view, &shards::list(env, server).await) {
                 writeln!(out, "{line}")?;
             }
             for text in advice {
@@ -416,7 +428,8 @@ fn members(view: &Value) -> impl Iterator<Item = &Value> {
     view["members"].as_array().into_iter().flatten()
 }
 
-fn lines(view: &Value) -> Vec<String> {
+fn lines(view: &Value, shards: &Value) -> Vec<String> {
+    let votes_in_shards = |it: &Value| !voting_shards(shards, &it["id"]).is_empty();
     let name_of = |node: &Value| {
         members(view)
             .find(|it| it["node"] == *node)
@@ -425,11 +438,13 @@ fn lines(view: &Value) -> Vec<String> {
     let role = |it: &Value| match (it["leader"] == true, it["voter"] == true) {
         (true, _) => "leader",
         (false, true) => "follower",
+        (false, false) if votes_in_shards(it) => SHARD_VOTER,
         (false, false) if it["spare"] == true => "spare",
         (false, false) => "learner",
     };
     let votes = |it: &Value| match &it["replaces"] {
         _ if it["voter"] == true => "yes".to_owned(),
+        Value::Null if votes_in_shards(it) => "in shards".to_owned(),
         _ if it["wish"] == "learner" => "no".to_owned(),
         _ if it["spare"] == true => "when needed".to_owned(),
         Value::Null => "when caught up".to_owned(),
@@ -631,7 +646,7 @@ mod tests {
         let mut view = view();
         view["members"][1]["voter"] = false.into();
         view["members"][1]["replaces"] = 3.into();
-        let lines = lines(&view).join("\n");
+        let lines = lines(&view, &Value::Null).join("\n");
         assert!(lines.contains("learner   when caught up, in place of n3"), "{lines}");
         assert!(lines.contains("follower  yes"), "{lines}");
         assert!(lines.contains("not for 12 s"), "{lines}");

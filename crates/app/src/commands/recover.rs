@@ -13,6 +13,7 @@ use quorate_client::progress::{Progress, Unit};
 use quorate_env::real::Executor;
 use serde_json::{Value, json};
 
+use crate::confirmation::Confirmation;
 use crate::failure::Failure;
 use crate::flags::RECOVER;
 use crate::output::{self, Output, moment, table};
@@ -22,7 +23,7 @@ use crate::settings::{self, path};
 /// What the operator has asked for.
 #[derive(Clone, Copy, Debug)]
 struct Order {
-    does: bool,
+    confirmation: Confirmation,
     options: Options,
     /// Only this shard is recovered.
     shard: Option<u16>,
@@ -37,19 +38,12 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = Layers::new(RECOVER, vec![flags, env, Layer::of_defaults(RECOVER)]);
     let dir = layers.require("data-dir", path::resolve, "say where the survivor's data is")?;
     let output = output::chosen(&layers)?;
-    let does = match (layers.is_on("dry-run")?, layers.is_on("yes")?) {
-        (true, true) => {
-            return Err(Failure::usage(
-                "--dry-run changes nothing and --yes does: give one of them",
-            ));
-        }
-        (false, false) => {
-            return Err(Failure::usage(
-                "say --dry-run to see what there is and what would be lost, then --yes to do it",
-            ));
-        }
-        (_, yes) => yes,
-    };
+    let confirmation = Confirmation::of(&layers)?;
+    if confirmation == Confirmation::Unattended {
+        return Err(Failure::usage(
+            "say --dry-run to see what there is and what would be lost, then --yes to do it",
+        ));
+    }
     let mut options = Options::default();
     options.takes_over = layers.is_on("take-over")?;
     let to_disk = layers.parse("engine", |text| settings::choice(text, &[("disk", true)]))?;
@@ -61,7 +55,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
              --take-over or --engine",
         ));
     }
-    let order = Order { does, options, shard };
+    let order = Order { confirmation, options, shard };
     let env = quorate::env::real::env();
     #[cfg(feature = "failpoints")]
     let env = crate::serve::failpoints::armed(env, Path::new(&dir))?;
@@ -72,10 +66,11 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
 async fn carry_out(
     env: &Env,
     dir: &Path,
-    Order { does, options, shard }: Order,
+    order: Order,
     output: Output,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
+    let Order { confirmation, options, shard } = order;
     let told = |error: quorate::recover::RecoverError| Failure::other(error.to_string());
     // If an earlier recovery was interrupted, the old state is gone. That recovery is then finished
     // first.
@@ -87,26 +82,17 @@ async fn carry_out(
     };
     let survivor = match found {
         Ok(survivor) => Some(survivor),
-        Err(_) if does => None,
+        Err(_) if confirmation == Confirmation::Given => None,
         Err(error) => return Err(told(error)),
     };
     drop(progress);
     let now_ms = env.clock.wall_ms();
-    if output == Output::Table
-        && let Some(survivor) = &survivor
-    {
-        let has_shards = !(survivor.shards.is_empty() && survivor.missing.is_empty());
-        let all = if has_shards { lines_with_shards } else { lines };
-        let lines = all(survivor, now_ms).into_iter().chain(survivor.notes.iter().cloned());
-        let missing = survivor.incomplete().filter(|_| !does).map(|it| format!("Not yet: {it}"));
-        let mut lines = lines.chain(rival(survivor, takes_over)).chain(missing);
-        lines.try_for_each(|line| writeln!(out, "{line}"))?;
-        out.flush()?;
+    if let Some(survivor) = &survivor {
+        review(survivor, order, now_ms, output, out)?;
     }
-    if let Some(error) = survivor.as_ref().filter(|_| does).and_then(Survivor::incomplete) {
-        return Err(told(error));
-    }
-    let made = if does {
+    let made = if confirmation == Confirmation::DryRun {
+        None
+    } else {
         let mut progress = Progress::new();
         let mut show = |step| tell(&mut progress, step);
         let recovered = match shard {
@@ -115,8 +101,6 @@ async fn carry_out(
         };
         drop(progress);
         Some(recovered.map_err(told)?)
-    } else {
-        None
     };
     match output {
         Output::Table => {
@@ -133,6 +117,36 @@ async fn carry_out(
         ));
     }
     Ok(())
+}
+
+/// Shows what the recovery keeps and loses. Fails if it is impossible, or the operator declines.
+fn review(
+    survivor: &Survivor,
+    Order { confirmation, options, .. }: Order,
+    now_ms: u64,
+    output: Output,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let has_shards = !(survivor.shards.is_empty() && survivor.missing.is_empty());
+    let mut summary =
+        if has_shards { lines_with_shards(survivor, now_ms) } else { lines(survivor, now_ms) };
+    summary.extend(survivor.notes.iter().cloned());
+    summary.extend(rival(survivor, options.takes_over));
+    let mut obstacle = survivor.incomplete();
+    if confirmation == Confirmation::Interactive && obstacle.is_none() {
+        if options.takes_over {
+            summary.push("The old cluster will be stopped permanently.".to_owned());
+        }
+        return confirmation.ask(&summary);
+    }
+    if confirmation == Confirmation::DryRun {
+        summary.extend(obstacle.take().map(|it| format!("Not yet: {it}")));
+    }
+    if output == Output::Table {
+        summary.iter().try_for_each(|line| writeln!(out, "{line}"))?;
+        out.flush()?;
+    }
+    obstacle.map_or(Ok(()), |error| Err(Failure::other(error.to_string())))
 }
 
 /// Shows the progress.

@@ -1,10 +1,12 @@
 //! `quorate shard list`: the shards, as one member sees them.
 
 pub(crate) mod changes;
+mod consequences;
 pub(crate) mod orders;
 
 use std::io::Write;
 
+use quorate_api::shards::ShardId;
 use quorate_api::size;
 use quorate_client::http::Server;
 use quorate_env::mux::Protocol;
@@ -45,6 +47,18 @@ pub(crate) fn list(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
 /// The elements of a list in an answer.
 pub(crate) fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
+}
+
+/// The role shown for a member that votes in shards but not in the root group. Calling it a spare
+/// would suggest that the cluster does not depend on it.
+pub(crate) const SHARD_VOTER: &str = "shard-voter";
+
+/// The shards in which the member `id` votes, according to the response to [`REQUEST`].
+pub(crate) fn voting_shards(listed: &Value, id: &Value) -> Vec<ShardId> {
+    let votes =
+        |shard: &&Value| items(&shard["members"]).any(|it| it["id"] == *id && it["voter"] == true);
+    let number = |shard: &Value| u16::try_from(shard["shard"].as_u64()?).ok();
+    items(&listed["shards"]).filter(votes).filter_map(number).map(ShardId).collect()
 }
 
 /// What changes comes last, where it stays in view below a hundred shards.

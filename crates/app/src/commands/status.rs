@@ -22,6 +22,7 @@ use serde_json::json;
 
 use self::own::Row;
 use crate::commands::member::{add_zones, policy};
+use crate::commands::shard::SHARD_VOTER;
 use crate::commands::watch;
 use crate::failure::Failure;
 use crate::flags::STATUS;
@@ -189,11 +190,13 @@ impl View {
         let row = self.row_of(member);
         // Only a candidate itself knows that it is one.
         let is_candidate = row.and_then(Row::report).is_some_and(|it| it.role == "candidate");
+        let is_shard_voter = !member.voter && !shards::votes_of(member, &self.reports()).is_empty();
         let mut cells = vec![
             member.id.clone(),
             member.addr.clone(),
             match (is_candidate, member.is_spare) {
                 (true, _) => "candidate",
+                _ if is_shard_voter => SHARD_VOTER,
                 (false, true) => "spare",
                 (false, false) => role(member),
             }
@@ -220,6 +223,7 @@ impl View {
                 "addr": member.addr,
                 "role": role(member),
                 "spare": member.is_spare,
+                "voting_shards": shards::votes_of(member, &self.reports()),
                 "zone": Some(&member.zone).filter(|zone| !zone.is_empty()),
                 "entry": number(member, member.matched),
                 "behind": number(member, member.lag).filter(|_| best.is_leaders()),

@@ -3,7 +3,9 @@
 use super::backup::{BEFORE, CLUSTER as WHOSE, UNTIL};
 use super::encryption::DECRYPTION;
 use super::s3::S3;
-use super::shared::{CONFIG, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER};
+use super::shared::{
+    CONFIG, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER, YES,
+};
 use super::table::{CommandTable, Family, Flag, Offer};
 
 const OPTIONS: &[Flag] = &[
@@ -23,6 +25,8 @@ const OPTIONS: &[Flag] = &[
          keys are missing, different and equal.",
     )
     .on_command_line_only(),
+    Flag::switch("dry-run", "The same as --check.").on_command_line_only(),
+    YES,
     Flag::switch(
         "follow",
         "Goes on copying the server's writes until the cut-over. Enter or SIGUSR1 begins that.",

@@ -1,7 +1,7 @@
 //! The flags of `quorate member ...`.
 
 use super::shared::{
-    ADDR, CONFIG, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER,
+    ADDR, CONFIG, DRY_RUN, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER, YES,
 };
 use super::table::{CommandTable, Family, Flag};
 
@@ -73,8 +73,8 @@ pub(super) const REMOVE: CommandTable = table(
     "member remove",
     "Removes a member for good; its name is never used again",
     &[family(&[
-        MEMBER, FORCE, ADDR, CONFIG, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY,
-        OUTPUT,
+        MEMBER, FORCE, DRY_RUN, YES, ADDR, CONFIG, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT,
+        TLS_KEY, OUTPUT,
     ])],
 );
 
@@ -128,6 +128,8 @@ pub(super) const REPLACE: CommandTable = table(
         )
         .optional(),
         ID,
+        DRY_RUN,
+        YES,
         NO_WAIT,
         ADDR,
         CONFIG,

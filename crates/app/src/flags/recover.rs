@@ -22,7 +22,8 @@ pub(super) const TABLE: CommandTable = CommandTable {
             Flag::dir("data-dir", "The survivor's data directory."),
             Flag::switch("dry-run", "Show what there is and what would be lost; change nothing.")
                 .on_command_line_only(),
-            Flag::switch("yes", "Do it.").on_command_line_only(),
+            Flag::switch("yes", "Do not ask for confirmation. Required without a terminal.")
+                .on_command_line_only(),
             Flag::switch(
                 "take-over",
                 "The new cluster stops the old one for good, if that comes back. For a learner \

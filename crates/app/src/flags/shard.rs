@@ -1,7 +1,7 @@
 //! The flags of `quorate shard ...`.
 
 use super::shared::{
-    ADDR, CONFIG, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER,
+    ADDR, CONFIG, DRY_RUN, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER, YES,
 };
 use super::table::{CommandTable, Family, Flag};
 
@@ -57,6 +57,8 @@ pub(super) const GROW: CommandTable = table(
                  CROSSSLOT; though a full cache has to evict keys; and though it stops an import.",
             )
             .on_command_line_only(),
+            DRY_RUN,
+            YES,
             NO_WAIT,
             OUTPUT,
         ]),
@@ -73,6 +75,8 @@ pub(super) const SPLIT: CommandTable = table(
                 .on_command_line_only(),
             Flag::value("key", "KEY", "The slot of this key or {tag}, in place of --slots.")
                 .on_command_line_only(),
+            DRY_RUN,
+            YES,
             NO_WAIT,
             OUTPUT,
         ]),
@@ -87,6 +91,7 @@ pub(super) const BALANCE: CommandTable = table(
     &[
         options(&[
             Flag::switch("dry-run", "Show the moves; change nothing.").on_command_line_only(),
+            YES,
             NO_WAIT,
             OUTPUT,
         ]),
@@ -106,8 +111,13 @@ pub(super) const ADOPT: CommandTable = table(
      for good just as it got them",
     &[
         options(&[
-            Flag::switch("yes", "Do it. Whatever the new shard has accepted is lost.")
-                .on_command_line_only(),
+            DRY_RUN,
+            Flag::switch(
+                "yes",
+                "Do not ask for confirmation. Required without a terminal. Every write that the \
+                 new shard has accepted is lost.",
+            )
+            .on_command_line_only(),
             OUTPUT,
         ]),
         NODE,

@@ -6,6 +6,12 @@ use super::table::{Family, Flag, Offer};
 pub(super) const OUTPUT: Flag = Flag::value("output", "FORMAT", "table, or json for programs.")
     .offer(Offer::OneOf(&["table", "json"]))
     .default("table");
+/// Confirms an irreversible command in advance.
+pub(super) const YES: Flag =
+    Flag::switch("yes", "Do not ask for confirmation at a terminal.").on_command_line_only();
+/// Previews an irreversible command.
+pub(super) const DRY_RUN: Flag =
+    Flag::switch("dry-run", "Show the consequences; change nothing.").on_command_line_only();
 /// The nodes to ask.
 pub(super) const ADDR: Flag = Flag::list(
     "addr",

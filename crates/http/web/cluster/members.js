@@ -70,7 +70,7 @@ const ACTIONS = {
   }),
   Demote: (member) => ({
     title: `Demote ${member.id}`,
-    body: html`<p>It ${member.spare ? "will get no" : "loses its"} vote, and keeps receiving all data as a learner.</p>`,
+    body: html`<p>It becomes a learner, which receives all data but never votes, not even in a shard.</p>`,
     action: "Demote",
     ...forcible("POST", `${pathOf(member)}/demote`),
   }),
@@ -158,7 +158,7 @@ function Table({ onChange, infos, ...overview }) {
           : html`<a href=${onMember(it, node)}><b>${it.id}</b></a>`,
     },
     {
-      title: node.shards ? "In the root" : "Role",
+      title: "Role",
       cell: (it) => {
         const role = roleOf(it, overview);
         const isJoining = role === "learner" && it.wish !== "learner";

@@ -20,6 +20,8 @@ export function roleOf(member, { node, hasLeader }) {
   if (member.leader && hasLeader) return "leader";
   if (member.id === node.id && node.role === "candidate") return "candidate";
   if (member.voter) return "follower";
+  const votes = node.shards?.flatMap((shard) => shard.members.filter((it) => it.voter));
+  if (votes?.some((it) => it.id === member.id)) return "shard-voter";
   return member.spare ? "spare" : "learner";
 }
 

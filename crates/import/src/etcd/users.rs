@@ -20,6 +20,8 @@ const ROOT: &str = "root";
 pub(super) struct Copied {
     pub(super) users: usize,
     pub(super) roles: usize,
+    /// True if a user, a role or a grant is missing.
+    pub(super) is_incomplete: bool,
     /// What was not, and what to do about it.
     pub(super) notes: Vec<String>,
 }
@@ -27,7 +29,7 @@ pub(super) struct Copied {
 /// Users with their roles, and roles with their permissions.
 type Found = (BTreeMap<String, Vec<String>>, BTreeMap<String, Vec<Permission>>);
 
-/// The keys have arrived by now, so a failure is only a note.
+/// The keys have arrived by now, so a failure is recorded in the result and discards nothing.
 pub(super) fn copy(source: &mut Source<'_>, cluster: Option<Endpoint>) -> Copied {
     let mut copied = Copied::default();
     let outcome = match (read(source), cluster) {
@@ -44,6 +46,7 @@ pub(super) fn copy(source: &mut Source<'_>, cluster: Option<Endpoint>) -> Copied
         },
     };
     copied.notes.extend(outcome.err().map(|why| format!("users and roles are missing: {why}")));
+    copied.is_incomplete = !copied.notes.is_empty();
     if copied.users > 0 {
         let note = "etcd hands out no passwords, and authentication is not enabled by an import: \
                     run `etcdctl user passwd NAME` for each user that has one, and then `etcdctl \

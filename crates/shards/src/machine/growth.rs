@@ -47,27 +47,34 @@ pub(crate) async fn follow(
     machine: Option<Machine>,
     order: Order,
 ) -> Outcome {
+    // A dry run plans like the real operation, and then keeps the current layout.
+    let is_dry_run = matches!(order, Order::CheckGrow { .. } | Order::CheckSplit(_));
+    let to_store =
+        |facts: &Facts, next: Layout| if is_dry_run { Layout::clone(&facts.layout) } else { next };
     match (order, machine) {
         (Order::Show, _) => {
             root.catch_up().await?;
             let layout = describe_layout(&Facts::of(&root), &root).unwrap_or_default();
             Ok(AdminReply::Layout(Box::new(layout)))
         }
-        (Order::Grow { shards, is_forced }, _) => {
-            let grow = async |facts: &Facts| grown(&env, &root, facts, shards, is_forced).await;
+        (Order::Grow { shards, is_forced } | Order::CheckGrow { shards, is_forced }, _) => {
+            let grow = async |facts: &Facts| {
+                let next = grown(&env, &root, facts, shards, is_forced).await?;
+                Ok(next.map(|next| to_store(facts, next)))
+            };
             order_splits(&env, &root, grow).await
         }
-        (Order::Split(slots), Some(_)) => {
+        (Order::Split(slots) | Order::CheckSplit(slots), Some(_)) => {
             let is_importing = is_importing(&root).await?;
             let split = |facts: &Facts| match set_apart(facts, &slots)? {
                 next if is_importing && next != *facts.layout => Err(IMPORTING.to_owned()),
-                next => Ok(next),
+                next => Ok(to_store(facts, next)),
             };
             order_splits(&env, &root, async |facts: &Facts| Ok(split(facts))).await
         }
         (Order::Cancel, Some(machine)) => cancel(&machine).await,
         (Order::Adopt, Some(machine)) => machine.adopt_split().await,
-        (Order::Split(_) | Order::Cancel | Order::Adopt, None) => {
+        (Order::Split(_) | Order::CheckSplit(_) | Order::Cancel | Order::Adopt, None) => {
             root.catch_up().await?;
             match root.layout() {
                 Some(_) => Err(Error::not_applied("this node is getting its first shard; retry")),

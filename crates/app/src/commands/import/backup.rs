@@ -67,7 +67,7 @@ fn mode(layers: &Layers) -> Result<Mode, Failure> {
     {
         return Err(Failure::usage(format!("SOURCE is a backup: leave out {}", given.place)));
     }
-    match (layers.is_on("check")?, layers.is_on("missing")?, layers.is_on("merge")?) {
+    match (super::is_check(layers)?, layers.is_on("missing")?, layers.is_on("merge")?) {
         (true, ..) => Ok(Mode::Check),
         (_, true, false) => Ok(Mode::Missing),
         (_, false, true) => Ok(Mode::Merge),
@@ -154,6 +154,7 @@ pub(super) fn run(layers: &Layers, as_json: bool, out: &mut dyn Write) -> Result
     let selection = Selection::new(super::mapping(layers)?, skipped, true);
     let (target, parent) =
         (state::target(layers)?, layers.require("spool-dir", path::resolve, "name one")?);
+    super::confirm(layers)?;
     let cluster = Receiver::open(&tool::way_in(layers)?, &tool::addrs(layers)?, mode)?;
     let scratch = Scratch { parent: Path::new(&parent), is_on_disk: true, handles_signals: true };
     let file = state::unlinked_file(scratch.parent).map_err(|failure| {

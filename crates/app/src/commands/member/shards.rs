@@ -20,10 +20,14 @@ fn shards(view: &Value) -> impl Iterator<Item = &Value> {
     view["shards"].as_array().into_iter().flatten()
 }
 
-/// True if the cluster has shards. Earlier versions don't know the route.
+/// The list of shards, or null if it is unavailable. Earlier versions don't know the route.
+pub(super) async fn list(env: &Env, server: &Server) -> Value {
+    server.ask(env, SHARDS, &Value::Null).await.unwrap_or_default()
+}
+
+/// True if the cluster has shards.
 pub(super) async fn are_there(env: &Env, server: &Server) -> bool {
-    let listed = server.ask(env, SHARDS, &Value::Null).await;
-    listed.is_ok_and(|listed| shards(&listed).next().is_some())
+    shards(&list(env, server).await).next().is_some()
 }
 
 /// True if `shard` has given `member` the role that it has in the root.

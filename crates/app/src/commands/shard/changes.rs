@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_api::{duration, size};
-use quorate_client::http::{Cluster, Server};
+use quorate_client::http::{Answer, Cluster, Server};
 use quorate_client::progress::{self, Progress};
 use quorate_client::{Nodes, shown};
 use quorate_env::Env;
@@ -36,13 +36,18 @@ impl Watch<'_> {
 
     /// Sends an order that is safe to repeat, until a member accepts or refuses it.
     pub(super) async fn order(&self, line: &str, body: &Value) -> Result<Value, Failure> {
+        self.send(line, body).await?.success().map_err(Failure::Other)
+    }
+
+    /// As [`Watch::order`], but returns a refusal as a response.
+    pub(super) async fn send(&self, line: &str, body: &Value) -> Result<Answer, Failure> {
         let others = self.others.iter().filter(|addr| **addr != self.server.addr);
         let nodes = Nodes::new(std::iter::once(&self.server.addr).chain(others).cloned().collect());
         let cluster = Cluster { env: self.env.clone(), nodes, login: self.server.login.clone() };
         let deadline = self.env.clock.now() + REPEATED;
         loop {
             match cluster.ask_any(line, body, ANSWERED).await {
-                Ok(answer) => return answer.success().map_err(Failure::Other),
+                Ok(answer) => return Ok(answer),
                 Err(why) if self.env.clock.now() > deadline => {
                     return Err(Failure::unanswered(why));
                 }

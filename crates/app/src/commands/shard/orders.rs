@@ -13,17 +13,14 @@ use quorate_env::real::Executor;
 use serde_json::{Value, json};
 
 use super::changes::{CHANGES, Watch, plain};
-use super::items;
+use super::{consequences, items};
 use crate::commands::member::MEMBERS;
+use crate::confirmation::{Confirmation, show_dry_run};
 use crate::failure::Failure;
 use crate::flags::table::CommandTable;
 use crate::output::{self, Output};
 use crate::settings::layers::{Layer, Layers};
 use crate::settings::{self, tls, tool};
-
-const FOR_GOOD: &str = "This can't be undone: shards are never merged, and neither a version \
-    before 0.4.0 nor a node inside of a program can be a member any more. In database 0, a \
-    command, transaction or script with keys of several slots now gets CROSSSLOT.";
 
 const ADOPTION: &str = "this gives the slots of the split under way back to the shard that had \
     them, and loses whatever the new shard has accepted. If a majority of its machines is lost for \
@@ -58,8 +55,7 @@ fn order(layers: &Layers) -> Result<Order, Failure> {
         },
         "shard balance" => Order::Balance { dry_run: layers.is_on("dry-run")? },
         "shard cancel" => Order::Cancel,
-        _ if layers.is_on("yes")? => Order::Adopt,
-        _ => return Err(Failure::usage(ADOPTION)),
+        _ => Order::Adopt,
     })
 }
 
@@ -75,20 +71,70 @@ pub(crate) fn run(
     let layers = tool::layers(table, flags, Protocol::Http)?;
     let (addrs, login) = (tool::addrs(&layers)?, tool::login(&layers)?);
     let (order, waits) = (order(&layers)?, !layers.is_on("no-wait")?);
+    let confirmation = Confirmation::of(&layers)?;
+    if order == Order::Adopt && confirmation == Confirmation::Unattended {
+        return Err(Failure::usage(ADOPTION));
+    }
     let (output, executor, env) = (output::chosen(&layers)?, Executor::new()?, tls::env(&layers)?);
-    let result = &executor.run(async {
+    executor.run(async {
         let server = Server::first_of(&env, &addrs, login).await.map_err(Failure::unanswered)?;
         let before = server.ask(&env, CHANGES, &Value::Null).await.map_err(Failure::unanswered)?;
         let mut watch = Watch { env: &env, server: &server, others: addrs.clone() };
         watch.view(MEMBERS).await;
-        match order {
-            Order::Grow { shards, force } => grow(watch, &before, (shards, force), waits).await,
-            Order::Split(slots) => split(watch, &slots.to_string(), waits).await,
-            Order::Balance { dry_run } => balance(watch, dry_run, waits).await,
-            Order::Cancel => give_up(watch, "POST /v1/cluster/shards/cancel").await,
-            Order::Adopt => give_up(watch, "POST /v1/cluster/shards/adopt?force=true").await,
+        // The dry run of a balance has its own output, which lists the moves.
+        if confirmation.shows_consequences() && order != (Order::Balance { dry_run: true }) {
+            let consequences =
+                preview(&mut watch, &before, &order).await.map_err(with_force_flag)?;
+            if confirmation == Confirmation::DryRun {
+                return show_dry_run(&consequences, output, out);
+            }
+            confirmation.ask(&consequences)?;
         }
-    })?;
+        let result = match order {
+            Order::Grow { shards, force } => {
+                let warnings = consequences::growth_warnings(&watch, &before, shards).await;
+                if !confirmation.shows_consequences() {
+                    warnings.iter().for_each(|line| progress::say(&plain(line)));
+                }
+                let warning =
+                    (!warnings.is_empty()).then(|| ("warning", warnings.join(" ").into()));
+                output::with(grow(watch, &before, (shards, force), waits).await?, warning)
+            }
+            Order::Split(slots) => split(watch, &slots.to_string(), waits).await?,
+            Order::Balance { dry_run } => balance(watch, dry_run, waits).await?,
+            Order::Cancel => give_up(watch, "POST /v1/cluster/shards/cancel").await?,
+            Order::Adopt => give_up(watch, "POST /v1/cluster/shards/adopt?force=true").await?,
+        };
+        show(&result, output, out)
+    })
+}
+
+/// The irreversible consequences of `order`, if it has any. Fails if it would be refused.
+async fn preview(
+    watch: &mut Watch<'_>,
+    before: &Value,
+    order: &Order,
+) -> Result<Vec<String>, Failure> {
+    match order {
+        Order::Grow { shards, force } => {
+            consequences::of_growth(watch, before, (*shards, *force)).await
+        }
+        Order::Split(slots) => consequences::of_split(watch, before, slots).await,
+        Order::Balance { .. } => consequences::of_balance(watch).await,
+        Order::Adopt => consequences::of_adoption(before),
+        Order::Cancel => Ok(Vec::new()),
+    }
+}
+
+/// Names the flag in a node's advice to force a split.
+fn with_force_flag(failure: Failure) -> Failure {
+    match failure {
+        Failure::Other(why) => Failure::Other(why.replace("force the split", "give --force")),
+        failure => failure,
+    }
+}
+
+fn show(result: &Value, output: Output, out: &mut dyn Write) -> Result<(), Failure> {
     if output == Output::Json {
         return Ok(writeln!(out, "{result}")?);
     }
@@ -115,13 +161,7 @@ async fn grow(
     waits: bool,
 ) -> Result<Value, Failure> {
     let body = json!({ "shards": shards, "force": force });
-    let with_flag = |failure| match failure {
-        Failure::Other(why) => Failure::Other(why.replace("force the split", "give --force")),
-        failure => failure,
-    };
-    watch.order("POST /v1/cluster/shards/grow", &body).await.map_err(with_flag)?;
-    let warning = (count(before) == 0).then_some(FOR_GOOD);
-    warning.into_iter().for_each(progress::say);
+    watch.order("POST /v1/cluster/shards/grow", &body).await.map_err(with_force_flag)?;
     let mut now = count(before);
     if waits {
         let is_over = |it: &Value| {
@@ -137,8 +177,7 @@ async fn grow(
         }
     }
     let done = if now < shards { format!("{}, and grows to {shards}", has(now)) } else { has(now) };
-    let result = json!({ "done": done, "shards": now });
-    Ok(output::with(result, warning.map(|it| ("warning", it.into()))))
+    Ok(json!({ "done": done, "shards": now }))
 }
 
 async fn split(mut watch: Watch<'_>, slots: &str, waits: bool) -> Result<Value, Failure> {
@@ -228,7 +267,7 @@ mod tests {
         assert_eq!(ordered("split --slots 9,1-3"), split("1-3,9"));
         assert_eq!(ordered("split --key bull:{foo}:wait"), split("12182"));
         assert_eq!(ordered("adopt --yes"), Some(Order::Adopt));
-        for wrong in ["grow 0", "grow 129", "split", "split --slots 1 --key a", "adopt"] {
+        for wrong in ["grow 0", "grow 129", "split", "split --slots 1 --key a"] {
             assert_eq!(ordered(wrong), None, "{wrong}");
         }
     }

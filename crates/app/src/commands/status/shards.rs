@@ -31,8 +31,8 @@ pub(super) fn lines(reports: &[&Report]) -> Vec<String> {
         keys => format!("{keys} keys"),
     };
     let sums = format!(
-        "Those are the roles in the root. The shards have {keys}, and take {memory} of memory and \
-         {disk} of disk for one copy:"
+        "Leader and follower are roles in the root. The shards have {keys}, and take {memory} of \
+         memory and {disk} of disk for one copy:"
     );
     let mut lines = vec![String::new(), sums, String::new()];
     lines.extend(table::lines(&HEADINGS, &Vec::from_iter(shards.iter().map(|it| row(it)))));
@@ -52,6 +52,12 @@ pub(crate) fn changes(reports: &[&Report]) -> Vec<String> {
 
 fn best<'a>(reports: &[&'a Report]) -> Option<&'a Report> {
     reports.iter().copied().min_by_key(|it| (!it.is_leaders(), it.leader == 0))
+}
+
+/// The numbers of the shards in which `member` votes.
+pub(super) fn votes_of(member: &Member, reports: &[&Report]) -> Vec<u16> {
+    let votes = |shard: &&Shard| shard.own.members.iter().any(|it| it.voter && it.id == member.id);
+    Shard::among(reports).into_iter().filter(votes).map(|it| it.shard.0).collect()
 }
 
 /// The entries that `member` lacks. Only the leader knows them.

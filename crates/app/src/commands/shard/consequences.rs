@@ -1,0 +1,155 @@
+//! Describes the irreversible effects of the `quorate shard` commands before they run.
+
+use quorate_api::shards::Slots;
+use serde_json::{Value, json};
+
+use super::changes::Watch;
+use super::{REQUEST, items};
+use crate::failure::Failure;
+
+const NEVER_MERGED: &str = "This can't be undone: shards are never merged.";
+
+/// What changes for clients and operators when a cluster gets its first shard.
+const FIRST_SPLIT: [&str; 5] = [
+    NEVER_MERGED,
+    "In database 0, transactions, scripts and most commands fail with CROSSSLOT if their keys are \
+     in several slots.",
+    "Pipelines keep their order only within a slot. For example, a worker can receive a job's ID \
+     before the job's data is written, unless both keys have the same {tag}. The cluster can't \
+     detect programs that rely on this order.",
+    "With --cluster-mode, Cluster clients see several masters and no replicas. Pipelines over \
+     several slots then fail inside ioredis, and so do reads in clients that demand a replica.",
+    "Embedded nodes and versions before 0.4.0 can no longer be members.",
+];
+
+/// The side effects of growing to `shards`, which even a script prints. `before` is the response
+/// to the request for changes.
+pub(super) async fn growth_warnings(watch: &Watch<'_>, before: &Value, shards: u64) -> Vec<String> {
+    let current = items(&before["slots"]).count() as u64;
+    let mut warnings = Vec::new();
+    if current == 0 {
+        warnings.extend(FIRST_SPLIT.map(str::to_owned));
+    }
+    if shards > current.max(1) {
+        match watch.server.ask(watch.env, "GET /v1/node", &Value::Null).await {
+            Ok(node) => warnings.extend(undivided_databases(&node)),
+            Err(why) => warnings.push(format!(
+                "Only database 0 is divided among shards, and its keys could not be counted: {why}"
+            )),
+        }
+    }
+    warnings
+}
+
+/// A warning if most keys are in databases that no split divides.
+fn undivided_databases(node: &Value) -> Option<String> {
+    let keys = |database: &Value| database["keys"].as_u64();
+    let total: u64 = items(&node["databases"]).filter_map(keys).sum();
+    let undivided: u64 =
+        items(&node["databases"]).filter(|it| it["db"] != 0).filter_map(keys).sum();
+    let effect = if undivided == total { "will be empty" } else { "get only the remaining keys" };
+    (undivided > total / 2).then(|| {
+        format!(
+            "{undivided} of {total} keys are in the databases 1 to 15, which always stay in shard \
+             1. Only database 0 is divided, so the other shards {effect}."
+        )
+    })
+}
+
+/// Runs the cluster's checks for `operation`. Returns a note if the node is too old for that.
+async fn check(
+    watch: &Watch<'_>,
+    operation: &str,
+    body: &Value,
+) -> Result<Option<String>, Failure> {
+    let line = format!("POST /v1/cluster/shards/{operation}?dry_run=true");
+    let answer = watch.send(&line, body).await?;
+    // The body is valid, so this is version 0.4.0, which rejects the unknown parameter.
+    if answer.status == 400 {
+        let note = "The node's version can't check this in advance, so it may still be refused.";
+        return Ok(Some(note.to_owned()));
+    }
+    answer.success().map(|_| None).map_err(Failure::Other)
+}
+
+pub(super) async fn of_growth(
+    watch: &Watch<'_>,
+    before: &Value,
+    (shards, force): (u64, bool),
+) -> Result<Vec<String>, Failure> {
+    let unchecked = check(watch, "grow", &json!({ "shards": shards, "force": force })).await?;
+    let current = items(&before["slots"]).count() as u64;
+    if shards <= current {
+        return Ok(Vec::from_iter(unchecked));
+    }
+    let mut lines = vec![format!("The number of shards grows from {current} to {shards}.")];
+    if current > 0 {
+        lines.push(NEVER_MERGED.to_owned());
+    }
+    lines.extend(growth_warnings(watch, before, shards).await);
+    if force && let Err(why) = check(watch, "grow", &json!({ "shards": shards })).await {
+        lines.push(format!("Without --force, this would fail: {why}"));
+    }
+    lines.extend(unchecked);
+    Ok(lines)
+}
+
+pub(super) async fn of_split(
+    watch: &Watch<'_>,
+    before: &Value,
+    slots: &Slots,
+) -> Result<Vec<String>, Failure> {
+    let slots = slots.to_string();
+    let unchecked = check(watch, "split", &json!({ "slots": slots })).await?;
+    if items(&before["slots"]).any(|own| *own == slots) {
+        return Ok(Vec::new());
+    }
+    let lines = [
+        format!("The slots {slots} move to a new shard."),
+        NEVER_MERGED.to_owned(),
+        "The split temporarily copies their current shard, so a full cache evicts keys.".to_owned(),
+    ];
+    Ok(lines.into_iter().chain(unchecked).collect())
+}
+
+/// Only the first balance is irreversible.
+pub(super) async fn of_balance(watch: &mut Watch<'_>) -> Result<Vec<String>, Failure> {
+    let listed = &watch.view(REQUEST).await;
+    if items(&listed["shards"]).any(|shard| shard["placement"].is_array()) {
+        return Ok(Vec::new());
+    }
+    let plan = &watch.order("POST /v1/cluster/shards/balance?dry_run=true", &Value::Null).await?;
+    let moves = items(&plan["moves"]).filter_map(|it| it["text"].as_str());
+    let effect = "The first balance can't be undone: each shard is then stored on only as many \
+        nodes as the member policy has voters (3 by default), and the policy can't be removed.";
+    Ok(moves.chain([effect]).map(str::to_owned).collect())
+}
+
+pub(super) fn of_adoption(before: &Value) -> Result<Vec<String>, Failure> {
+    let split = &before["split"];
+    let Some(slots) = split["slots"].as_str() else {
+        return Err(Failure::other("no split is in progress, so there are no slots to give back"));
+    };
+    let nodes = Vec::from_iter(items(&split["machines"]).filter_map(Value::as_str)).join(", ");
+    Ok(vec![
+        format!("Shard {} is abandoned, and gives the slots {slots} back.", split["child"]),
+        "This can't be undone: every write that the shard has accepted is lost.".to_owned(),
+        format!("A majority of {nodes} must be permanently lost, and must never be started again."),
+    ])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_growth_warns_only_if_most_keys_are_outside_of_database_0() {
+        let warning = |first: u64, second: u64| {
+            let databases = json!([{ "db": 0, "keys": first }, { "db": 1, "keys": second }]);
+            undivided_databases(&json!({ "databases": databases }))
+        };
+        assert!(warning(0, 9).unwrap().ends_with("will be empty."));
+        assert!(warning(1, 9).unwrap().starts_with("9 of 10 keys"));
+        assert_eq!([warning(0, 0), warning(5, 5)], [None, None]);
+    }
+}
