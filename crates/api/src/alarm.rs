@@ -37,11 +37,13 @@ pub enum AlarmKind {
     ArchiveOverdue = 13,
     /// The archive lacks entries that are in no backup yet.
     ArchiveGap = 14,
+    /// A split or a move of shards has been blocked for some time.
+    ShardsBlocked = 15,
 }
 
 impl AlarmKind {
     /// Every kind.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::NoLeader,
         Self::NotServing,
         Self::MemoryFull,
@@ -57,6 +59,7 @@ impl AlarmKind {
         Self::RaisedByHand,
         Self::ArchiveOverdue,
         Self::ArchiveGap,
+        Self::ShardsBlocked,
     ];
 
     /// The word for INFO, JSON, metrics and the log.
@@ -77,6 +80,7 @@ impl AlarmKind {
             Self::RaisedByHand => "raised-by-hand",
             Self::ArchiveOverdue => "archive-overdue",
             Self::ArchiveGap => "archive-gap",
+            Self::ShardsBlocked => "shards-blocked",
         }
     }
 
@@ -93,7 +97,7 @@ impl AlarmKind {
             | Self::BackupOnDataVolume
             | Self::ArchiveOverdue
             | Self::ArchiveGap => "backups",
-            Self::NotCatchingUp => "members",
+            Self::NotCatchingUp | Self::ShardsBlocked => "members",
             _ => "writes",
         }
     }

@@ -34,8 +34,10 @@ pub fn of_cluster(from: &Report, answered: &[&Report], known: &[Clock<'_>]) -> V
     }
     let (of_backups, others): (Vec<_>, _) =
         ReportedAlarm::among(answered).into_iter().partition(|alarm| alarm.is_about_backups());
-    // The import has its finding above, which older members can cause, too.
-    for alarm in others.into_iter().filter(|alarm| !alarm.is(AlarmKind::Importing)) {
+    // Imports and blocked shards have their own findings, which older members can cause, too.
+    let reported_elsewhere = [AlarmKind::Importing, AlarmKind::ShardsBlocked];
+    for alarm in others.into_iter().filter(|it| !reported_elsewhere.iter().any(|kind| it.is(*kind)))
+    {
         let what = if alarm.is(AlarmKind::NotCatchingUp) { "catching up" } else { "writes" };
         findings.push(Finding::new(what, State::Wrong, &alarm.text, &alarm.advice));
     }

@@ -138,7 +138,7 @@ impl Driver {
         let Health { alarms, archive, gossip, isolation, reports, stretch, .. } = &mut self.health;
         archive.check_coverage(&self.local, &self.replica, stretch, &reports.table);
         archive.on_tick(&self.local, &mut self.replica, stretch);
-        alarms.on_tick(&self.local, &self.replica, gossip, isolation, archive);
+        alarms.on_tick(&self.local, &self.replica, gossip, isolation, archive, &reports.table);
         self.health.gossip.exchange(
             &self.local,
             &mut self.replica,

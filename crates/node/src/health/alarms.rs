@@ -20,6 +20,7 @@ use crate::archive::{Archive, Coverage};
 use crate::health::gossip::Gossip;
 use crate::health::isolation::Isolation;
 use crate::local::LocalNode;
+use crate::shards::Table;
 use crate::status::backup_status;
 
 /// The pause between two checks for causes of alarms.
@@ -27,6 +28,8 @@ const PERIOD: Duration = Duration::from_millis(250);
 /// A cause that also occurs briefly in a healthy cluster, such as an election, must last this long
 /// to raise its alarm.
 const RAISED_AFTER: Duration = Duration::from_secs(2);
+/// How long a split or a move must be blocked. The restart of a node blocks them for less time.
+const BLOCKED_AFTER: Duration = Duration::from_secs(30);
 /// How long the alarm for full memory or a full disk outlasts its cause. A store at its limit
 /// accepts a write whenever a key has gone, so the alarm would flicker.
 const HELD_FOR: Duration = Duration::from_secs(3);
@@ -49,6 +52,7 @@ impl Debounce {
             | AlarmKind::NotServing
             | AlarmKind::DiskStalled
             | AlarmKind::OpenFiles => (RAISED_AFTER, Duration::ZERO),
+            AlarmKind::ShardsBlocked => (BLOCKED_AFTER, Duration::ZERO),
             _ => (Duration::ZERO, Duration::ZERO),
         };
         if is_seen {
@@ -134,7 +138,10 @@ fn look(
 /// are then ignored, because those members may be behind.
 fn is_known_here(kind: AlarmKind, local: &LocalNode) -> bool {
     match kind {
-        AlarmKind::Importing | AlarmKind::RaisedByHand | AlarmKind::NotCatchingUp => true,
+        AlarmKind::Importing
+        | AlarmKind::RaisedByHand
+        | AlarmKind::NotCatchingUp
+        | AlarmKind::ShardsBlocked => true,
         AlarmKind::BackupFailed | AlarmKind::BackupOverdue => local.config.backups.is_some(),
         AlarmKind::ArchiveOverdue | AlarmKind::ArchiveGap => {
             local.config.backups.as_ref().is_some_and(|it| it.archive_every.is_some())
@@ -178,6 +185,7 @@ impl Alarms {
         gossip: &mut Gossip,
         isolation: &Isolation,
         archive: &Archive,
+        table: &Table,
     ) {
         let now = replica.now();
         // A node in no cluster raises no alarms: its join status says what it waits for.
@@ -187,8 +195,10 @@ impl Alarms {
         self.next = now + PERIOD;
         let backup = backup_status(local, replica, archive);
         let coverage = &archive.coverage;
-        let (seen, mut own) =
-            (look(local, replica, isolation, backup.as_ref(), coverage), AlarmKinds::default());
+        let mut seen = look(local, replica, isolation, backup.as_ref(), coverage);
+        let mut own = AlarmKinds::default();
+        let obstacle = table.split_obstacle.as_deref().or(table.obstacle.as_deref());
+        seen.add_if(AlarmKind::ShardsBlocked, obstacle.is_some());
         let archive = backup.and_then(|backup| backup.archive).unwrap_or_default();
         // If it were held, the alarm would say that the new limit is reached.
         if std::mem::replace(&mut self.memory_limit, replica.smallest_memory_bytes())
@@ -196,6 +206,7 @@ impl Alarms {
         {
             self.kinds.entry(AlarmKind::MemoryFull).or_default().0 = Debounce::default();
         }
+        let details = words::Details { archive: &archive, coverage, obstacle };
         self.raised.clear();
         for kind in AlarmKind::ALL {
             let (debounce, logged) = self.kinds.entry(kind).or_default();
@@ -206,7 +217,7 @@ impl Alarms {
             }
             let alarm = (!raisers.is_empty()).then(|| {
                 let scope = scope(kind, &raisers, replica);
-                words::alarm(kind, scope, &raisers, (local, replica, gossip), (&archive, coverage))
+                words::alarm(kind, scope, &raisers, (local, replica, gossip), details)
             });
             match (logged.changes(alarm.is_some(), now), &alarm) {
                 (true, Some(Alarm { text, advice, .. })) => {

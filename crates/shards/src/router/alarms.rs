@@ -30,8 +30,10 @@ fn merged(mut raised: Vec<(ShardId, &Alarm)>, count: usize) -> Option<Alarm> {
     let (mut texts, mut advices) = (Vec::new(), Vec::new());
     for (wanted, groups) in causes.iter().take(CAUSES_MAX) {
         let (_, Alarm { text, advice, .. }) = raised.iter().find(|(_, it)| cause(it) == *wanted)?;
-        let is_of_root = matches!(kind, AlarmKind::Importing | AlarmKind::RaisedByHand)
-            || (kind.affects() == "backups" && *groups == [ShardId::ROOT]);
+        let is_of_root = matches!(
+            kind,
+            AlarmKind::Importing | AlarmKind::RaisedByHand | AlarmKind::ShardsBlocked
+        ) || (kind.affects() == "backups" && *groups == [ShardId::ROOT]);
         texts.push(if is_of_root || groups.len() > count {
             text.clone()
         } else {

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
+use quorate_api::alarm::AlarmKind;
 use quorate_api::shards::ShardId;
 use quorate_api::status::Role;
 use quorate_api::{Api as _, Status};
@@ -390,6 +391,24 @@ fn a_shard_keeps_its_voters_until_their_successors_have_caught_up() {
     let voters = |it: Status| it.members.iter().filter(|it| it.voter).count();
     assert_eq!(Vec::from_iter(leaders.filter(|it| it.role == Role::Leader).map(voters)), [3; 5]);
     sim.world.wire().heal_all();
+    assert_eq!(settle(&mut sim, [1, 2, 3, 4, 5, 6]), [2; 6]);
+}
+
+#[test]
+fn a_move_without_progress_is_an_obstacle_and_an_alarm_until_it_resumes() {
+    let mut sim = move_to_machines_that_are_cut_off();
+    let alarm = |sim: &Sim| {
+        sim.status(2).alarms.into_iter().find(|alarm| alarm.kind == AlarmKind::ShardsBlocked)
+    };
+    sim.run_for(Duration::from_secs(70));
+    sim.world.forget_steps();
+    let obstacles = sim.cluster.watch().api(sim.host(2)).unwrap().status().obstacles();
+    assert!(obstacles[0].contains("has made no progress for 1m"), "{obstacles:?}");
+    assert_eq!(alarm(&sim), None);
+    sim.until("the alarm is raised", |sim| alarm(sim).is_some());
+    assert!(alarm(&sim).unwrap().text.ends_with(&obstacles[0]));
+    sim.world.wire().heal_all();
+    until(&mut sim, "the alarm ends", |sim| alarm(sim).is_none());
     assert_eq!(settle(&mut sim, [1, 2, 3, 4, 5, 6]), [2; 6]);
 }
 

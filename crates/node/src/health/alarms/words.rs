@@ -11,13 +11,22 @@ use crate::archive::Coverage;
 use crate::health::gossip::Gossip;
 use crate::local::LocalNode;
 
+/// The facts that only some kinds of alarm mention.
+#[derive(Clone, Copy)]
+pub(super) struct Details<'a> {
+    pub(super) archive: &'a ArchiveStatus,
+    pub(super) coverage: &'a Coverage,
+    /// Why a split or a move is blocked.
+    pub(super) obstacle: Option<&'a str>,
+}
+
 /// The alarm of `kind`, which the members `raisers` have raised.
 pub(super) fn alarm(
     kind: AlarmKind,
     scope: AlarmScope,
     raisers: &[NodeId],
     (local, replica, gossip): (&LocalNode, &Replica, &Gossip),
-    archive: (&ArchiveStatus, &Coverage),
+    details: Details<'_>,
 ) -> Alarm {
     let history =
         || History::of(&local.identity.cluster.to_string(), replica.keyspace().backups().1);
@@ -31,6 +40,7 @@ pub(super) fn alarm(
         | AlarmKind::BackupOverdue
         | AlarmKind::ArchiveOverdue
         | AlarmKind::ArchiveGap
+        | AlarmKind::ShardsBlocked
         | AlarmKind::NotCatchingUp => Vec::new(),
         _ => names(replica, raisers),
     };
@@ -39,7 +49,7 @@ pub(super) fn alarm(
             format!("the last attempt, by {}, reports: {}", failure.by, failure.reason),
             TRIED_AGAIN.to_owned(),
         ),
-        None => cause_and_advice(kind, &members, (local, replica, gossip), archive),
+        None => cause_and_advice(kind, &members, (local, replica, gossip), details),
     };
     if kind == AlarmKind::MemoryFull {
         let mut silent = fullest();
@@ -64,6 +74,7 @@ pub(super) fn alarm(
         AlarmKind::Importing => "versioned keys are refused: ".to_owned(),
         AlarmKind::RaisedByHand => "versioned keys are refused if they add data: ".to_owned(),
         AlarmKind::NotCatchingUp => String::new(),
+        AlarmKind::ShardsBlocked => "a split or a move is blocked: ".to_owned(),
         _ if kind.refuses_writes() => format!("writes{through} are refused: "),
         _ => "backups are not safe: ".to_owned(),
     };
@@ -84,7 +95,7 @@ fn cause_and_advice(
     kind: AlarmKind,
     members: &[String],
     (local, replica, gossip): (&LocalNode, &Replica, &Gossip),
-    (archive, coverage): (&ArchiveStatus, &Coverage),
+    Details { archive, coverage, obstacle }: Details<'_>,
 ) -> (String, String) {
     let who = &members.join(", ");
     let plain = |cause: &str, advice: &str| (cause.to_owned(), advice.to_owned());
@@ -130,6 +141,10 @@ fn cause_and_advice(
         AlarmKind::NotCatchingUp => plain(
             &replica.not_catching_up().unwrap_or_default(),
             "do as it says; the leader goes on trying",
+        ),
+        AlarmKind::ShardsBlocked => plain(
+            obstacle.unwrap_or_default(),
+            "remove the cause, and the operation resumes; `quorate shard list` shows its state",
         ),
         AlarmKind::BackupFailed => plain("the last attempt has failed", TRIED_AGAIN),
         AlarmKind::BackupOverdue => {
