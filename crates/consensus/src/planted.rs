@@ -176,6 +176,14 @@ bugs! {
     SlotsBackAfterTimeout,
     /// The parent removes the child's keys before the split has ended.
     RemovalBeforeSplitEnds,
+    /// A member that has a node number but no snapshot never repeats its join request.
+    NoCheckInWithoutTable,
+    /// The learner of a split that has not forked ignores the reply that it was removed.
+    UnforkedIgnoresRemoval,
+    /// A shard promotes its new voter first, and demotes the old voter in a later change.
+    ShardPromotesFirst,
+    /// No node checks that every group has a member with the archive's location.
+    CoverageUnchecked,
 }
 
 thread_local! {

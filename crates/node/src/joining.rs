@@ -8,6 +8,7 @@ use quorate_api::limits::MEMBERS_MAX;
 use quorate_consensus::peers::{
     DialError, Hello, NodeInfo, PASSING_REFUSAL, Purpose, Welcome, all_addrs, dial,
 };
+use quorate_consensus::planted::{self, Planted};
 use quorate_env::Env;
 use tokio::sync::mpsc;
 
@@ -31,6 +32,8 @@ pub(crate) async fn ask_to_be_added(node: &Node, addr: &str) -> Result<(), DialE
         None => ask_own_group(node, addr).await,
     };
     match &asked {
+        _ if planted::is(Planted::UnforkedIgnoresRemoval)
+            && node.with(|it| it.replica.is_forking()) => {}
         Err(DialError::Refused(reason)) if reason == REMOVED => {
             node.with(|driver| driver.registration.was_removed(&mut driver.local));
         }
@@ -65,6 +68,12 @@ async fn ask_own_group(node: &Node, addr: &str) -> Result<(), DialError> {
 fn is_detached(driver: &mut Driver) -> bool {
     let Driver { local, replica, membership, .. } = driver;
     if replica.group().is_none() || local.identity.removed {
+        return false;
+    }
+    if planted::is(Planted::NoCheckInWithoutTable)
+        && replica.members().is_empty()
+        && !replica.is_forking()
+    {
         return false;
     }
     // A learner never forgets its last leader, so check the link as well.

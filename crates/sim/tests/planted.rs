@@ -77,6 +77,10 @@ const ELSEWHERE: &[Planted] = &[
     Planted::NoCheckAtApply,
     Planted::SlotsBackAfterTimeout,
     Planted::RemovalBeforeSplitEnds,
+    Planted::NoCheckInWithoutTable,
+    Planted::UnforkedIgnoresRemoval,
+    Planted::ShardPromotesFirst,
+    Planted::CoverageUnchecked,
 ];
 
 /// In `beyond`, clocks are worse than leases allow. Even there, all reads without a lease must be

@@ -10,6 +10,7 @@ use std::time::Duration;
 use quorate_api::backup::History;
 use quorate_api::shards::{ShardId, name_groups};
 use quorate_consensus::NodeId;
+use quorate_consensus::planted::{self, Planted};
 use quorate_env::Mono;
 use quorate_replica::Replica;
 use quorate_replica::divergence::FRESH;
@@ -63,7 +64,7 @@ impl Coverage {
         table: &Table,
     ) {
         let now = replica.now();
-        if now < self.next_check {
+        if now < self.next_check || planted::is(Planted::CoverageUnchecked) {
             return;
         }
         self.next_check = now + TOLD_EVERY;

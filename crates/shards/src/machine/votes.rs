@@ -85,7 +85,9 @@ impl<'a> Comparison<'a> {
         let rows = self.report.status.members.iter();
         let others = rows.filter(|row| row.node != new.node && has_or_gets_vote(row)).count();
         // A sole voter is the leader, and needs a second voter to transfer its leadership to.
-        let can_swap = self.voters > 1 && !planted::is(Planted::ShardsKeepVotes);
+        let can_swap = self.voters > 1
+            && !planted::is(Planted::ShardsKeepVotes)
+            && !planted::is(Planted::ShardPromotesFirst);
         let replaced = self
             .voter_replaced_by(new)
             .filter(|old| can_swap && (others >= self.wanted_voters || !self.is_healthy(old)));

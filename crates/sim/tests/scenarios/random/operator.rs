@@ -143,3 +143,23 @@ fn play(seed: u64) -> Verdict {
 fn interrupted_operations_finish_and_every_acknowledged_write_can_be_restored() {
     check_seeds("random::operator", 8, play);
 }
+
+/// `QUORATE_TEST_BUG` selects one bug by name.
+#[cfg(feature = "planted-bugs")]
+#[test]
+#[ignore = "searches many seeds; run it after changing the operator"]
+fn the_planted_bugs_of_operations_are_found() {
+    use quorate_consensus::planted::Planted;
+
+    let selected = std::env::var("QUORATE_TEST_BUG").ok();
+    for bug in [
+        Planted::ShardPromotesFirst,
+        Planted::NoCheckInWithoutTable,
+        Planted::UnforkedIgnoresRemoval,
+        Planted::CoverageUnchecked,
+    ] {
+        if selected.as_ref().is_none_or(|name| *name == format!("{bug:?}")) {
+            assert!(super::finds(bug, 0..100, play), "{bug:?}");
+        }
+    }
+}
