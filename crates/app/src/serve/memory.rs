@@ -41,7 +41,8 @@ fn limit(base: &Path, line: &str) -> Option<u64> {
     let mut parts = line.splitn(3, ':');
     let (_, controllers, path) = (parts.next()?, parts.next()?, parts.next()?);
     if controllers.is_empty() {
-        smallest(base, path, "memory.max")
+        // systemd's `MemoryHigh=` sets `memory.high`. Above it, the kernel throttles the process.
+        ["memory.max", "memory.high"].iter().filter_map(|name| smallest(base, path, name)).min()
     } else if controllers.split(',').any(|controller| controller == "memory") {
         smallest(&base.join("memory"), path, "memory.limit_in_bytes")
     } else {
@@ -96,6 +97,19 @@ mod tests {
             ("sys/fs/cgroup/a/b/memory.max", "max\n"),
         ]);
         assert_eq!(available(root.path()), Some(1_000_000));
+    }
+
+    #[test]
+    fn the_lower_of_the_throttling_limit_and_the_hard_limit_counts() {
+        for (high, max) in [("1000", "max"), ("1000", "2000"), ("2000", "1000"), ("max", "1000")] {
+            let root = root(&[
+                MEMINFO,
+                ("proc/self/cgroup", "0::/a/b\n"),
+                ("sys/fs/cgroup/a/memory.high", high),
+                ("sys/fs/cgroup/a/b/memory.max", max),
+            ]);
+            assert_eq!(available(root.path()), Some(1000), "high {high}, max {max}");
+        }
     }
 
     #[test]
