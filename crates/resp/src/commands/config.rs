@@ -46,8 +46,8 @@ impl Session {
             Reply::Ok
         } else if is(args.at(1), "REWRITE") {
             Reply::err(
-                "The server is running without a config file that it could rewrite. What CONFIG \
-                 SET changes lasts until the node restarts: give it the same settings at its start",
+                "CONFIG REWRITE is not supported: a node never writes its configuration file. Use \
+                 `quorate config set` for a change that survives restarts",
             )
         } else {
             help::help("CONFIG")
