@@ -1,5 +1,8 @@
 //! Settings that a running node must obey at once: CONFIG SET, `quorate config` and SIGHUP.
 
+mod cluster_wide;
+mod operator;
+
 use std::fs;
 
 use redis::{Connection, RedisResult};

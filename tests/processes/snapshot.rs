@@ -5,7 +5,7 @@ mod slow_link;
 use std::time::{Duration, Instant};
 
 use self::slow_link::SlowLink;
-use crate::cluster::{Cluster, JoinMode};
+use crate::cluster::Cluster;
 use crate::patience::{measured, say, until};
 use crate::quorate;
 use crate::writer::Load;
@@ -101,10 +101,22 @@ fn a_new_member_joins_on_disk_with_one_snapshot_over_a_link_twice_as_fast_as_the
 
 #[test]
 fn status_and_doctor_say_on_every_node_that_a_member_has_too_little_memory_for_the_data() {
-    let mut cluster = Cluster::with_flags(2, &["--engine", "memory"]);
+    let mut cluster = Cluster::with_flags(3, &["--engine", "memory", "--snapshot-log-size", "1mb"]);
+    // A new node with this limit would be refused, so a member returns with it.
+    let small = 2;
+    let last = cluster.status(small).unwrap().number("/log/last");
+    cluster.kill(&[small]);
     let value = "v".repeat(1 << 20);
     (0..42).for_each(|key| cluster.tell(0, &["SET", &format!("key{key}"), &value]));
-    let small = cluster.add_with_flags(JoinMode::Join, &["--max-memory", "1mb"]);
+    for node in cluster.running() {
+        until("the absent member needs a snapshot with all keys", LIMIT, || {
+            cluster.tell(0, &["SET", "key0", &value]);
+            let first = cluster.status(node)?.number("/log/first");
+            if first > last + 50 { Ok(()) } else { Err(format!("the log begins at {first}")) }
+        });
+    }
+    cluster.recipe_mut(small).set(&["--max-memory", "1mb"]);
+    cluster.restart(small);
     crate::alarms::shows(&cluster, "not-catching-up", "n3 does not catch up", || ());
     until("it says why", LIMIT, || {
         let status = quorate::run(&["status", "--addr", cluster.addr(small)]).out;

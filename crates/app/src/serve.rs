@@ -33,6 +33,7 @@ use crate::commands::inspect;
 use crate::failure::Failure;
 use crate::flags::{FOR_TOOLS, SERVE};
 use crate::settings::Settings;
+use crate::settings::cluster_wide::ClusterWide;
 use crate::settings::layers::{Layer, Layers};
 use crate::settings::stored::Stored;
 use crate::settings::{file, path};
@@ -71,7 +72,8 @@ pub(crate) fn run_in(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let base = layers(flags.clone(), |name| std::env::var_os(name))?;
-    let on_disk = Stored::read(&Settings::check(&base)?.server.node.data_dir)?;
+    let dir = Settings::check(&base)?.server.node.data_dir;
+    let (on_disk, cluster_wide) = (Stored::read(&dir)?, ClusterWide::read(&dir)?);
     let (stored, mut warnings) = on_disk.still_holding(&base);
     let layers = stored.over(&base);
     warnings.extend(layers.warnings());
@@ -120,7 +122,7 @@ pub(crate) fn run_in(
     });
     let stop = stop::on_signals(stop_on_eof, Some(reload));
     let stop = stop.map_err(|error| told(&format!("can't listen for signals: {error}")))?;
-    let live = (Sources { flags, base, stored, on_disk, hangups }, refilter, backups);
+    let live = (Sources { flags, base, stored, on_disk, cluster_wide, hangups }, refilter, backups);
     let served = quorate_env::real::run(serve(server, (tls, members), audit, live, stop, harness));
     served.map_err(|error| told(&format!("can't start the runtime: {error}")))?
 }
@@ -208,7 +210,7 @@ async fn serve(
     );
     let scheduled = backups.follow(plan);
     scheduled.map_err(|error| told(&format!("can't start the thread for backups: {error}")))?;
-    let running = Running::new(&server, refilter, backups);
+    let running = Running::new(&env, &server, refilter, backups);
     let keeper = Keeper::start(sources, running, dir.clone(), audit);
     if let Some(harness) = harness {
         harness.attach(&env, &server);

@@ -3,6 +3,7 @@
 //! Every error names the setting in the form in which it was given, its value, and what to do.
 
 pub(crate) mod audit;
+pub(crate) mod cluster_wide;
 pub(crate) mod file;
 pub(crate) mod layers;
 pub(crate) mod listeners;

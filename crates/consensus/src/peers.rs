@@ -74,6 +74,10 @@ pub trait Admission {
     fn info_for(&self, _: NodeId) -> NodeInfo {
         self.info()
     }
+    /// The highest cluster-wide memory limit that this node can adopt, or 0 if it adopts none.
+    fn memory_capacity_bytes(&self) -> u64 {
+        0
+    }
     /// Decides whether the peer behind `hello`, which has proved that it knows the secret, may send
     /// us messages. Otherwise returns the reason, for the peer's log. If this node waits to be
     /// added, this may make it the member that the peer names; the future resolves when that is

@@ -55,8 +55,11 @@ pub enum Change {
 pub struct Settings {
     /// All settings, or the one that was changed.
     pub settings: Vec<Setting>,
-    /// Why a change that is in force could not be stored.
+    /// Why a change could not be stored, or why a cluster-wide value does not apply to this node.
     pub warning: Option<String>,
+    /// A version that is higher than that of every cluster-wide change known to this node. Releases
+    /// up to 0.4.0 and nodes outside a cluster have none, and accept only changes for themselves.
+    pub next_version: Option<u64>,
 }
 
 /// A request to change a setting.
@@ -70,6 +73,8 @@ pub struct Changing {
     pub is_check: bool,
     /// It is made even if it stops writes or evicts keys.
     pub is_forced: bool,
+    /// The version of a cluster-wide change. Without one, the change applies only to this node.
+    pub version: Option<u64>,
 }
 
 /// A change, or `None` for a look at all settings; and where the answer or the refusal goes.
@@ -118,14 +123,15 @@ async fn reset(Through(client): Through, uri: Uri) -> Result<Response, Problem> 
 async fn change(client: &Client, uri: &Uri, value: Option<String>) -> Result<Response, Problem> {
     let action = if value.is_some() { "" } else { "/reset" };
     let name = path::text(path::segment_before(uri, "/v1/settings/", action)?)?;
-    let given = Parameters::of(uri, &["check", "force"])?;
+    let given = Parameters::of(uri, &["check", "force", "version"])?;
+    let version = given.number("version", 1..=u64::MAX)?;
     let (is_check, is_forced) = (given.is_on("check")?, given.is_on("force")?);
     let record = match &value {
         Some(value) => Record::new(Subject::Settings, "config|set").with(format!("{name}={value}")),
         None => Record::new(Subject::Settings, "config|reset"),
     };
     let record = (!is_check).then(|| client.begin_record(record.on([&name]))).transpose()?;
-    let answer = ask(client, Some(Changing { name, value, is_check, is_forced })).await;
+    let answer = ask(client, Some(Changing { name, value, is_check, is_forced, version })).await;
     record.unwrap_or_default().end(if answer.is_ok() { Outcome::Ok } else { Outcome::Failed });
     answer::json(client, &answer?)
 }

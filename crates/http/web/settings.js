@@ -66,15 +66,20 @@ function rowsOf(answers) {
  */
 async function change(ids, name, value, force) {
   const path = `v1/settings/${encodeURIComponent(name)}${value ? "" : "/reset"}?force=${force}`;
-  const post = (/** @type {string} */ more) =>
-    askEach(ids, (id) => send("POST", pathOn(id, path + more), value ? { value } : undefined));
-  const refusal = (await post("&check=true")).find((it) => isProblem(it.error, "refused"));
+  const post = (/** @type {(id: string) => string} */ more) =>
+    askEach(ids, (id) => send("POST", pathOn(id, path + more(id)), value ? { value } : undefined));
+  const checks = await post(() => "&check=true");
+  const refusal = checks.find((it) => isProblem(it.error, "refused"));
   if (refusal) throw new Error(`Nothing was changed. ${refusal.id}: ${refusal.error?.message}`);
-  const troubles = (await post("")).flatMap(({ id, value, error }) => {
+  // The version makes the change cluster-wide. Members of release 0.4.0 reject that parameter.
+  const versions = new Map(checks.map((it) => [it.id, it.value?.next_version ?? 0]));
+  const version = Math.max(...versions.values());
+  const changes = await post((id) => (versions.get(id) ? `&version=${version}` : ""));
+  const troubles = changes.flatMap(({ id, value, error }) => {
     const why = error?.message ?? value?.warning;
     return why ? [`${id}: ${why}`] : [];
   });
-  if (troubles.length > 0) throw new Error(`Not all members have it. ${troubles.join(" ")}`);
+  if (troubles.length > 0) throw new Error(`Not all members have it yet. ${troubles.join(" ")}`);
 }
 
 /**
@@ -92,7 +97,7 @@ function askValue({ name, groups: [first] }, ids, done) {
     ).finally(done);
   const hint = isShared
     ? "All members share it. It outlasts restarts, and new members get it."
-    : "It outlasts restarts; a new member does not get it. Empty: each member's own flag, variable or file counts again.";
+    : "It outlasts restarts, and new members get it. Empty: each member's own flag, variable or file counts again.";
   ask({
     title: `Change ${name} on all members`,
     body: html`<${Field} label="Value" name="value" defaultValue=${first.value} hint=${hint} />`,

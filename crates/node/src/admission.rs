@@ -18,7 +18,7 @@ use crate::membership::splits::is_unknown_learner;
 use crate::outcome::{
     ANOTHER_MEMBER, ENDING, IN_NO_CLUSTER, NOT_THAT_NODE, Outcome, REMOVED, parse_refusal, refused,
 };
-use crate::take_over;
+use crate::{join_memory, take_over};
 
 /// Answers handshakes for a node.
 pub(crate) struct PeerAdmission(pub(crate) Weak<RefCell<Driver>>);
@@ -38,6 +38,11 @@ impl Admission for PeerAdmission {
         let Some(driver) = self.0.upgrade() else { return NodeInfo::default() };
         let Driver { local, replica, membership, .. } = &*driver.borrow();
         membership.info_for(local, replica, to)
+    }
+
+    fn memory_capacity_bytes(&self) -> u64 {
+        let Some(driver) = self.0.upgrade() else { return 0 };
+        driver.borrow().health.gossip.machines.settings.memory_capacity_bytes()
     }
 
     fn admit(&self, hello: Hello) -> Pin<Box<dyn Future<Output = Result<(), String>>>> {
@@ -112,6 +117,7 @@ impl Admission for PeerAdmission {
             max_memory_bytes: info.max_memory_bytes,
             ..HealthReport::default()
         };
+        driver.health.gossip.machines.settings.forget_limit_version(info.node);
         driver.health.gossip.heard(info.node, told, now);
         driver.health.gossip.update_replica(&mut driver.replica);
         Ok(())
@@ -183,6 +189,9 @@ fn serve_no_more(driver: &mut Driver, by: ClusterId) {
 /// The request may succeed later, or may have succeeded. A request that can never succeed is a
 /// refusal, not an error.
 pub(crate) async fn add_member(driver: &Rc<RefCell<Driver>>, info: NodeInfo) -> Outcome {
+    if let Some(reason) = join_memory::refusal(driver, &info).await? {
+        return refused(reason);
+    }
     let (asker, answer) = oneshot::channel();
     let elsewhere = {
         let driver = &mut *driver.borrow_mut();

@@ -26,6 +26,7 @@ use quorate_replica::{Replica, Stop};
 use tokio::sync::mpsc;
 
 use crate::backup::barrier;
+use crate::cluster_settings::LimitVersions;
 use crate::config::{Config, JoinMode};
 use crate::driver::Driver;
 use crate::health::gossip::SLOW;
@@ -86,6 +87,7 @@ pub struct RootReport {
     /// Why it serves no clients.
     closed: Option<String>,
     memory_bytes: u64,
+    limit_versions: LimitVersions,
     format: u64,
     busy_reply_threshold: Duration,
     /// Its schedule of backups, and their record.
@@ -212,6 +214,7 @@ impl Node {
             others: others.map(|(node, _, addr)| (replica.name_of(node), addr)).collect(),
             closed: replica.why_closed_to_clients().map(str::to_owned),
             memory_bytes: replica.machine_memory_bytes(),
+            limit_versions: health.gossip.machines.settings.versions,
             format: replica.format(),
             busy_reply_threshold: local.config.busy_reply_threshold,
             backups: local.config.backups.clone().map(|it| (it, local.backup_history(replica))),
@@ -315,6 +318,7 @@ impl Node {
         local.config.seeds = root.seeds(ShardId(local.config.sharding.shard()));
         health.split.follow_root(replica, root.closed.as_deref());
         replica.set_busy_reply_threshold(root.busy_reply_threshold);
+        health.gossip.machines.settings.versions = root.limit_versions;
         if replica.machine_memory_bytes() != root.memory_bytes {
             replica.limit_memory(root.memory_bytes);
             health.gossip.update_replica(replica);

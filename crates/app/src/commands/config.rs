@@ -3,6 +3,7 @@
 
 mod answers;
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use quorate_env::real::Executor;
 use quorate_http::settings::{Change, Settings};
 use serde_json::{Value, json};
 
-use self::answers::{Answers, Miss};
+use self::answers::{Answers, Miss, Scope};
 use crate::failure::Failure;
 use crate::flags::table::CommandTable;
 use crate::output::{self, Output};
@@ -34,6 +35,8 @@ struct Members {
     through: Server,
     /// Their names, and how long each may take.
     all: Vec<(String, Duration)>,
+    /// The version of a cluster-wide change, for each member that supports such changes.
+    versions: BTreeMap<String, u64>,
 }
 
 /// Runs one of the commands.
@@ -53,15 +56,27 @@ pub(crate) fn run(
         let mut members = Members::find(cluster, &layers).await?;
         if is_change { members.change(&name, &layers).await } else { members.show(&name).await }
     })?;
+    let is_cluster_wide = layers.get("node").is_none() && !answers.change_versions().is_empty();
+    let scope = if is_cluster_wide { Scope::Cluster } else { Scope::Members };
+    let advice = match scope {
+        Scope::Cluster => {
+            "an unreachable member adopts the change when it reconnects, unless it is embedded or \
+             runs release 0.4.0 or older. Check with `quorate config`"
+        }
+        Scope::Members => "repeat this command when that is fixed",
+    };
     match output {
         Output::Json => writeln!(out, "{:#}", answers.as_json())?,
         Output::Table => {
-            answers.lines(is_change).iter().try_for_each(|it| writeln!(out, "{it}"))?;
+            answers
+                .lines(is_change.then_some(scope))
+                .iter()
+                .try_for_each(|it| writeln!(out, "{it}"))?;
         }
     }
     match answers.missing() {
         missing if is_change && !missing.is_empty() => Err(Failure::other(format!(
-            "{} may still have the old {name}; repeat this command when that is fixed",
+            "{} may still have the old {name}; {advice}",
             missing.join(", ")
         ))),
         _ => Ok(()),
@@ -87,13 +102,15 @@ impl Members {
             }
         }
         let through = cluster.server(cluster.nodes.after(cluster.nodes.changes()));
-        Ok(Self { cluster, through, all })
+        Ok(Self { cluster, through, all, versions: BTreeMap::new() })
     }
 
     /// Sends a request for `/v1/settings` and `rest` to all members at once.
     async fn ask(&self, method: &str, rest: &str, body: &Value) -> Answers {
         let ask = |(id, patience): &(String, Duration)| {
-            let line = format!("{method} /v1/nodes/{}/settings{rest}", http::segment(id));
+            let version = self.versions.get(id).map(|version| format!("&version={version}"));
+            let version = version.unwrap_or_default();
+            let line = format!("{method} /v1/nodes/{}/settings{rest}{version}", http::segment(id));
             let (id, patience) = (id.clone(), *patience);
             Box::pin(async move {
                 let asking = self.through.exchange(&self.cluster.env, &line, body);
@@ -135,6 +152,9 @@ impl Members {
         let rest = format!("/{}{action}?force={}", http::segment(name), layers.is_on("force")?);
         // A member that is silent would cost its time again, and was not asked whether it agrees.
         self.all.retain(|(id, _)| before.has_answer_of(id));
+        if layers.get("node").is_none() {
+            self.versions = before.change_versions();
+        }
         let checked = self.ask("POST", &format!("{rest}&check=true"), &body).await;
         if let Some(refusals) = checked.refusals() {
             return Err(Failure::other(format!("nothing was changed. {refusals}")));

@@ -10,10 +10,11 @@ const FORCE: Flag = Flag::switch(
 )
 .on_command_line_only();
 
-const AFTER_CHANGE: &str = "All members are asked first, and if one refuses, none is changed. Each \
-    stores the value in its data directory. It counts instead of the node's flag, variable or \
-    file, also after a restart, until the setting is changed there. A member that is down or joins \
-    later does not get it. Exit code 0 when all members have it, 1 if not, 2 for wrong usage.";
+const AFTER_CHANGE: &str = "All reachable members validate the value first, and if one refuses, \
+    none is changed. Members that are down or join later adopt the value automatically, unless you \
+    pass --node. The value survives restarts, and overrides a node's flag, variable or file until \
+    you change the setting there. Exit code 0 when all members have confirmed the change, 1 if \
+    not, 2 for wrong usage.";
 
 pub(super) const SHOW: CommandTable = CommandTable {
     name: "config show",

@@ -1,28 +1,37 @@
-//! The task that keeps the settings of a running node: it answers `/v1/settings`, and reads them
-//! again after SIGHUP. It does one thing at a time, and leaves all files to other threads.
+//! The task that keeps the settings of a running node: it answers `/v1/settings`, adopts
+//! cluster-wide values from other members, and reloads the configuration after SIGHUP. It does one
+//! thing at a time, and leaves all files to other threads.
 
 mod listing;
 mod running;
+mod sharing;
 
 use std::future::poll_fn;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::task::Poll;
+use std::time::Duration;
 
 use quorate_api::audit::{Audit, Outcome, Record, Subject};
+use quorate_env::Mono;
 use quorate_http::settings::{Change, Changing, Question, Settings as Answer};
-use tokio::sync::{mpsc, oneshot};
+use quorate_node::cluster_settings::Updates;
+use tokio::sync::{mpsc, oneshot, watch};
 
 pub(crate) use self::running::Running;
 use crate::commands::backup::plan;
 use crate::failure::Failure;
 use crate::flags::SERVE;
 use crate::settings::Settings;
+use crate::settings::cluster_wide::ClusterWide;
 use crate::settings::layers::{Layer, Layers, Source};
 use crate::settings::live::{self, Effect};
 use crate::settings::stored::Stored;
 
 /// Requests that may wait while a file is being written.
 const WAITING_MAX: usize = 64;
+/// How often the task retries storing the settings after a failure.
+const STORE_PAUSE: Duration = Duration::from_secs(10);
 
 /// Where the settings of a node come from.
 pub(crate) struct Sources {
@@ -34,6 +43,8 @@ pub(crate) struct Sources {
     pub(crate) stored: Stored,
     /// Those in the data directory.
     pub(crate) on_disk: Stored,
+    /// The cluster-wide updates that this node has processed.
+    pub(crate) cluster_wide: ClusterWide,
     /// Has an item after SIGHUP.
     pub(crate) hangups: mpsc::Receiver<()>,
 }
@@ -46,6 +57,26 @@ pub(crate) struct Keeper {
     running: Running,
     dir: PathBuf,
     audit: Audit,
+    /// The newest cluster-wide updates of all members.
+    updates: watch::Receiver<Updates>,
+    cluster_wide_on_disk: ClusterWide,
+    /// When to retry writing the files. `None` while they are up to date.
+    retry_store_at: Option<Mono>,
+}
+
+/// What the task handles next.
+enum Event {
+    Hangup,
+    Updates,
+    RetryStore,
+    Question(Question),
+}
+
+/// Where a change comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    Client,
+    Member,
 }
 
 /// Runs `work` on a thread of its own: a file may be on a disk that hangs.
@@ -106,8 +137,8 @@ fn read_again(
 
 /// What is stored, and what must be done, if the flag `name` gets `value`.
 fn with_flag(
-    name: &str,
-    value: Option<&str>,
+    (name, value): (&str, Option<&str>),
+    origin: Origin,
     flags: Layer,
     base: &Layers,
     stored: &Stored,
@@ -116,8 +147,9 @@ fn with_flag(
     let present = super::layers(flags, |name| std::env::var_os(name));
     let stored = stored.with(name, value, present.as_ref().unwrap_or(base));
     let effect = stored.effect(name, base)?;
+    // A member without backup-to stores cluster-wide values, which apply once it has a location.
     if let Effect::Backups(plan) = &effect
-        && (plan.is_some() || value.is_some())
+        && (plan.is_some() || (value.is_some() && origin == Origin::Client))
     {
         plan::check_keeps(plan.as_ref(), plan::of_node(base)?.as_ref())?;
     }
@@ -135,7 +167,16 @@ impl Keeper {
     ) -> impl Future<Output = T> {
         let (sender, questions) = mpsc::channel(WAITING_MAX);
         running.http.send_settings_to(sender);
-        let mut keeper = Self { started: sources.base.clone(), sources, running, dir, audit };
+        let mut keeper = Self {
+            started: sources.base.clone(),
+            updates: running.node.cluster_settings(),
+            cluster_wide_on_disk: sources.cluster_wide.clone(),
+            retry_store_at: None,
+            sources,
+            running,
+            dir,
+            audit,
+        };
         for name in keeper.running.names_without_flag() {
             if let Some(value) = keeper.sources.stored.get(&name)
                 && let Err(why) = keeper.running.apply(Effect::Config(name.clone(), value.into()))
@@ -144,6 +185,7 @@ impl Keeper {
                 keeper.sources.stored = keeper.sources.stored.with(&name, None, &keeper.started);
             }
         }
+        keeper.publish();
         async move {
             keeper.run(questions).await;
             std::future::pending().await
@@ -151,70 +193,118 @@ impl Keeper {
     }
 
     async fn run(mut self, mut questions: mpsc::Receiver<Question>) {
-        self.store().await;
-        loop {
-            let next = poll_fn(|cx| match self.sources.hangups.poll_recv(cx) {
-                Poll::Ready(Some(())) => Poll::Ready(Some(None)),
-                _ => questions.poll_recv(cx).map(|question| question.map(Some)),
-            });
-            match next.await {
-                None => return,
-                Some(None) => {
+        self.adopt_updates().await;
+        while let Some(event) = self.next_event(&mut questions).await {
+            match event {
+                Event::Hangup => {
                     if let Err(why) = self.reload().await {
                         tracing::error!("SIGHUP: nothing was changed: {why}");
                     }
                 }
-                Some(Some((None, answer))) => {
-                    drop(answer.send(Ok(Answer { settings: self.listing(), warning: None })));
+                Event::Updates => self.adopt_updates().await,
+                Event::RetryStore => {
+                    if let Err(why) = self.write_files().await {
+                        tracing::debug!("the settings still can't be stored: {why}");
+                    }
                 }
-                Some(Some((Some(changing), answer))) => drop(answer.send(self.set(changing).await)),
+                Event::Question((None, answer)) => {
+                    let (settings, warning) = (self.listing(), self.sources.cluster_wide.warning());
+                    let next_version = self.next_version();
+                    drop(answer.send(Ok(Answer { settings, warning, next_version })));
+                }
+                Event::Question((Some(changing), answer)) => {
+                    drop(answer.send(self.set(changing).await));
+                }
             }
         }
     }
 
-    /// Brings the file up to date, or says why that fails. A full disk must not keep an operator
+    async fn next_event(&mut self, questions: &mut mpsc::Receiver<Question>) -> Option<Event> {
+        let clock = &self.running.env.clock;
+        let mut retry =
+            self.retry_store_at.map(|at| clock.sleep(at.0.saturating_sub(clock.now().0)));
+        let mut updated = pin!(self.updates.changed());
+        poll_fn(|cx| {
+            if self.sources.hangups.poll_recv(cx) == Poll::Ready(Some(())) {
+                return Poll::Ready(Some(Event::Hangup));
+            }
+            if let Poll::Ready(result) = updated.as_mut().poll(cx) {
+                return Poll::Ready(result.is_ok().then_some(Event::Updates));
+            }
+            if retry.as_mut().is_some_and(|timer| timer.as_mut().poll(cx).is_ready()) {
+                return Poll::Ready(Some(Event::RetryStore));
+            }
+            questions.poll_recv(cx).map(|question| question.map(Event::Question))
+        })
+        .await
+    }
+
+    /// Brings the files up to date, or says why that fails. A full disk must not keep an operator
     /// from changing a limit, so the settings stay in force.
     async fn store(&mut self) -> Option<String> {
-        let (stored, dir) = (self.sources.stored.clone(), self.dir.clone());
-        if stored == self.sources.on_disk {
-            return None;
-        }
-        let write = move || stored.write(&dir).map(|()| stored).map_err(|error| error.to_string());
-        let why = elsewhere(write).await.map(|stored| self.sources.on_disk = stored).err()?;
+        let why = self.write_files().await.err()?;
         let warning = format!("the settings can't be stored in the data directory: {why}");
         tracing::warn!("{warning}");
         Some(warning)
     }
 
+    /// Writes the values before their versions. After a crash in between, the node adopts the
+    /// update again. In the other order, it would skip an update whose value it has lost.
+    async fn write_files(&mut self) -> Result<(), String> {
+        self.retry_store_at = Some(self.running.env.clock.now() + STORE_PAUSE);
+        if self.sources.stored != self.sources.on_disk {
+            let (stored, dir) = (self.sources.stored.clone(), self.dir.clone());
+            elsewhere(move || stored.write(&dir).map_err(|error| error.to_string())).await?;
+            self.sources.on_disk = self.sources.stored.clone();
+        }
+        if self.sources.cluster_wide != self.cluster_wide_on_disk {
+            let (updates, dir) = (self.sources.cluster_wide.clone(), self.dir.clone());
+            elsewhere(move || updates.write(&dir).map_err(|error| error.to_string())).await?;
+            self.cluster_wide_on_disk = self.sources.cluster_wide.clone();
+        }
+        self.retry_store_at = None;
+        Ok(())
+    }
+
     async fn set(&mut self, changing: Changing) -> Result<Answer, String> {
-        let Changing { name, value, is_check, is_forced } = changing;
-        let name = live::name_of(&name);
-        let setting = |it: &Self| it.listing().into_iter().find(|setting| setting.name == name);
-        listing::check_change(&name, setting(self).map(|setting| setting.change))?;
-        let refused = |why| format!("{name} is {:?}: {why}", value.as_deref().unwrap_or_default());
-        let text = value.as_deref().map(|it| live::for_config(&name, it)).transpose();
-        let (text, Sources { flags, base, stored, .. }) = (text.map_err(refused)?, &self.sources);
-        let (stored, effect) = if SERVE.flag(&name).is_some() {
-            let (flags, base, stored) = (flags.clone(), base.clone(), stored.clone());
-            let name = name.clone();
-            let work = move || with_flag(&name, text.as_deref(), flags, &base, &stored);
-            elsewhere(|| work().map_err(|failure| failure.to_string())).await?
-        } else {
-            let value = text.clone().unwrap_or_else(|| self.running.default(&name));
-            (stored.with(&name, text.as_deref(), base), Effect::Config(name.clone(), value))
-        };
-        self.running.check(&effect, is_forced)?;
+        let changing = Changing { name: live::name_of(&changing.name), ..changing };
+        self.check_update(&changing)?;
+        self.apply(&changing, Origin::Client).await?;
         let mut warning = None;
-        if !is_check {
-            self.running.apply(effect).map_err(refused)?;
-            self.sources.stored = stored;
+        if !changing.is_check {
+            self.record_request(&changing);
             warning = self.store().await;
         }
-        let settings = Vec::from_iter(setting(self));
-        for it in settings.iter().filter(|_| !is_check) {
-            tracing::info!("{name} is now {:?}, from {}", it.value, it.source);
+        let settings = Vec::from_iter(self.setting(&changing.name));
+        for it in settings.iter().filter(|_| !changing.is_check) {
+            tracing::info!("{} is now {:?}, from {}", it.name, it.value, it.source);
         }
-        Ok(Answer { settings, warning })
+        Ok(Answer { settings, warning, next_version: self.next_version() })
+    }
+
+    /// Validates a change and, unless it is only a check, puts it into effect. Updates from other
+    /// members pass the same checks as requests, so they can't name a file either.
+    async fn apply(&mut self, changing: &Changing, origin: Origin) -> Result<(), String> {
+        let Changing { name, value, .. } = changing;
+        listing::check_change(name, self.setting(name).map(|setting| setting.change))?;
+        let refused = |why| format!("{name} is {:?}: {why}", value.as_deref().unwrap_or_default());
+        let text = value.as_deref().map(|it| live::for_config(name, it)).transpose();
+        let (text, Sources { flags, base, stored, .. }) = (text.map_err(refused)?, &self.sources);
+        let (stored, effect) = if SERVE.flag(name).is_some() {
+            let (flags, base, stored) = (flags.clone(), base.clone(), stored.clone());
+            let name = name.clone();
+            let work = move || with_flag((&name, text.as_deref()), origin, flags, &base, &stored);
+            elsewhere(|| work().map_err(|failure| failure.to_string())).await?
+        } else {
+            let value = text.clone().unwrap_or_else(|| self.running.default(name));
+            (stored.with(name, text.as_deref(), base), Effect::Config(name.clone(), value))
+        };
+        self.running.check(&effect, changing.is_forced)?;
+        if !changing.is_check {
+            self.running.apply(effect).map_err(refused)?;
+            self.sources.stored = stored;
+        }
+        Ok(())
     }
 
     /// Wrong settings change nothing. Only what has changed is applied, so that a SIGHUP for new
@@ -228,12 +318,13 @@ impl Keeper {
         let (new, mut changed) = (stored.over(&base), Vec::new());
         (self.sources.base, self.sources.stored) = (base, stored);
         for (name, effect) in effects {
+            self.sources.cluster_wide.dismiss_refusal(name);
             match self.running.apply(effect) {
                 Ok(()) => changed.push(format!("{name} is now {:?}", shown(&new, name))),
                 Err(why) => tracing::error!("SIGHUP: {name} was not changed: {why}"),
             }
         }
-        self.store().await;
+        self.adopt_updates().await;
         self.report(&changed);
         Ok(())
     }

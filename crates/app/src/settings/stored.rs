@@ -10,6 +10,7 @@ use std::path::Path;
 
 use quorate_api::size;
 use quorate_http::settings::Change;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::failure::Failure;
@@ -37,25 +38,43 @@ fn given(base: &Layers, name: &str) -> Option<String> {
     given.map(|given| live::normal(name, given.text))
 }
 
+/// Reads the settings file `name` in the data directory `dir`. A missing file counts as empty.
+pub(super) fn read_json<T: Default + DeserializeOwned>(
+    dir: &Path,
+    name: &str,
+) -> Result<T, Failure> {
+    let file = dir.join(name);
+    // If something is wrong with the directory, opening it will report that.
+    if !file.exists() {
+        return Ok(T::default());
+    }
+    let read = fs::read(&file).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+    read.map_err(|error| {
+        Failure::usage(format!(
+            "{} can't be read: {error}. It has the values of `quorate config set`: remove it, and \
+             set them again",
+            file.display()
+        ))
+    })
+}
+
+/// Replaces the file `name` in `dir`, atomically and durably.
+pub(super) fn write_json(dir: &Path, name: &str, content: &impl Serialize) -> io::Result<()> {
+    let temporary = dir.join(format!("{name}.tmp"));
+    let mut file = File::create(&temporary)?;
+    file.write_all(&serde_json::to_vec_pretty(content)?)?;
+    file.sync_all()?;
+    fs::rename(temporary, dir.join(name))?;
+    File::open(dir)?.sync_all()
+}
+
 impl Stored {
     /// Those in the data directory `dir`.
     ///
     /// # Errors
     /// The file can't be read. To go on without it could remove backups that were to be kept.
     pub(crate) fn read(dir: &Path) -> Result<Self, Failure> {
-        let file = dir.join(FILE);
-        // If something is wrong with the directory, opening it will report that.
-        if !file.exists() {
-            return Ok(Self::default());
-        }
-        let read = fs::read(&file).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
-        read.map_err(|error| {
-            Failure::usage(format!(
-                "{} can't be read: {error}. It has the values of `quorate config set`: remove it, \
-                 and set them again",
-                file.display()
-            ))
-        })
+        read_json(dir, FILE)
     }
 
     /// Replaces the file in `dir`, atomically and durably.
@@ -63,12 +82,7 @@ impl Stored {
     /// # Errors
     /// It can't be written.
     pub(crate) fn write(&self, dir: &Path) -> io::Result<()> {
-        let temporary = dir.join(format!("{FILE}.tmp"));
-        let mut file = File::create(&temporary)?;
-        file.write_all(&serde_json::to_vec_pretty(self)?)?;
-        file.sync_all()?;
-        fs::rename(temporary, dir.join(FILE))?;
-        File::open(dir)?.sync_all()
+        write_json(dir, FILE, self)
     }
 
     /// The value of `name`.

@@ -60,6 +60,9 @@ pub enum Purpose {
     /// Between roots: to reach the machine's member of this shard. After the verdict the connection
     /// belongs to the caller.
     Shard(u16),
+    /// Like [`Purpose::Probe`], but the memory limit in the reply is the highest cluster-wide limit
+    /// that the other node can adopt.
+    MemoryCapacity,
 }
 
 impl Purpose {
@@ -79,6 +82,7 @@ impl Purpose {
                 out.push(7);
                 put_varint(out, shard.into());
             }
+            Self::MemoryCapacity => out.push(8),
         }
     }
 
@@ -94,6 +98,7 @@ impl Purpose {
                 by: ClusterId(reader.varint()?),
             },
             7 => Self::Shard(reader.varint()?.try_into().map_err(|_| DecodeError::Range)?),
+            8 => Self::MemoryCapacity,
             tag => return Err(DecodeError::Tag(tag.into())),
         })
     }

@@ -60,7 +60,7 @@ pub async fn accept(
                 tracing::debug!(%addr, %error, "the node that asked to be added has disconnected");
             }
         }
-        Purpose::Probe | Purpose::TakenOver { .. } => {}
+        Purpose::Probe | Purpose::MemoryCapacity | Purpose::TakenOver { .. } => {}
         Purpose::Relay | Purpose::Shard(_) => return Some((hello, stream)),
     }
     None
@@ -96,7 +96,11 @@ async fn shake(
             return Ok(None);
         }
     };
-    let Some(mut stream) = prove(env, secret, admission, stream, (&said, nonce)).await? else {
+    let mut info = admission.info();
+    if hello.purpose == Purpose::MemoryCapacity {
+        info.max_memory_bytes = admission.memory_capacity_bytes();
+    }
+    let Some(mut stream) = prove(env, secret, info, stream, (&said, nonce)).await? else {
         return Ok(None);
     };
     let verdict = match hello.purpose {
@@ -104,7 +108,7 @@ async fn shake(
         Purpose::Control | Purpose::Bulk | Purpose::TakenOver { .. } => {
             admission.admit(hello.clone()).await
         }
-        Purpose::Probe => Ok(()),
+        Purpose::Probe | Purpose::MemoryCapacity => Ok(()),
         Purpose::Relay | Purpose::Shard(_) => admit_relay(admission, &hello),
         // The result follows when the entry is committed.
         Purpose::Join => return Ok(Some((hello, stream))),
@@ -125,11 +129,11 @@ async fn shake(
 async fn prove(
     env: &Env,
     secret: &Secret,
-    admission: &dyn Admission,
+    info: NodeInfo,
     mut stream: Box<dyn Stream>,
     (hello, nonce): (&[u8], Nonce),
 ) -> io::Result<Option<Box<dyn Stream>>> {
-    let welcome = Welcome { info: admission.info(), wall_ms: env.clock.wall_ms() };
+    let welcome = Welcome { info, wall_ms: env.clock.wall_ms() };
     let own = Nonce::draw(env, welcome.info.run);
     if let Some(shared) = &secret.accepted().find(|it| nonce.offer(it, b"").is_some()) {
         let ours = welcome.encode(&own.offering(shared, hello));

@@ -138,6 +138,10 @@ impl Driver {
             self.channels.meet(node);
             self.replica.call_for_tickets(node);
         }
+        // A member that was down needs the cluster-wide settings before it serves clients.
+        if link == LinkKind::Control && self.health.gossip.machines.settings.has_updates() {
+            self.health.gossip.hurry(self.replica.now());
+        }
         if link == LinkKind::Control && self.membership.is_gone(&self.replica, node) {
             self.replica.send_frame(node, LinkKind::Control, &Frame::Removed);
         }

@@ -160,12 +160,17 @@ impl Gossip {
 
     /// The smallest limit of all members: a follower must be able to apply what is admitted.
     pub(crate) fn smallest_memory(&self, own: u64) -> u64 {
-        self.heard.values().map(|heard| heard.told.max_memory_bytes).min().unwrap_or(own).min(own)
+        self.with_current_limit().map(|(_, heard)| heard.told.max_memory_bytes).fold(own, u64::min)
+    }
+
+    /// The last reports, except those whose memory limit a cluster-wide value has superseded.
+    fn with_current_limit(&self) -> impl Iterator<Item = (&NodeId, &LastReport)> {
+        self.heard.iter().filter(|(node, _)| !self.machines.settings.is_limit_outdated(**node))
     }
 
     /// The machines of the other members, with their loads as of `now`, or only with their limits.
     fn loads(&self, now: Option<Mono>) -> impl Iterator<Item = (NodeId, MachineLoad)> {
-        self.heard.iter().map(move |(node, heard)| {
+        self.with_current_limit().map(move |(node, heard)| {
             let load = now.and_then(|now| self.machines.load(*node, now));
             (*node, load.unwrap_or(MachineLoad::unknown(heard.told.max_memory_bytes)))
         })

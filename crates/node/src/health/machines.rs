@@ -6,6 +6,7 @@
 //! 2 | can run shards u8 | requests across slots | last, Unix ms | list of names      without
 //! 3 | limit for the data | free bytes of the volume | memory of the engine           without
 //! 4 | list of (name | last, Unix ms | example) of requests across slots              without
+//! 8 and 9: see `cluster_settings`                                             in every format
 //! ```
 
 use std::collections::BTreeMap;
@@ -20,6 +21,7 @@ use quorate_consensus::peers::Sharding;
 use quorate_env::Mono;
 use quorate_replica::{CrossSlotHistory, MachineLoad, Replica};
 
+use crate::cluster_settings::{ClusterSettings, LIMIT_VERSION, SETTINGS};
 use crate::local::LocalNode;
 use crate::shards::FIRST_FORMAT;
 
@@ -56,6 +58,7 @@ pub(crate) struct Machines {
     told: Option<MachineLoad>,
     /// The leader at that time. Others may have heard only an older one.
     told_to: Option<NodeId>,
+    pub(crate) settings: ClusterSettings,
 }
 
 pub(super) fn can_run_shards(local: &LocalNode) -> bool {
@@ -87,6 +90,13 @@ impl Machines {
                 replica.cross_slot_history().encode(&mut out);
             }
         }
+        // The member of a shard can start before its root has published any settings. A report
+        // without a version would make an outdated limit count.
+        if local.is_shard() {
+            self.settings.expect_publication();
+        }
+        // Earlier releases stop reading at the first unknown tag, so new parts come last.
+        self.settings.encode(&mut out);
         out.into()
     }
 
@@ -104,6 +114,7 @@ impl Machines {
     ) -> Result<(), DecodeError> {
         let reader = &mut Reader::new(bytes);
         let mut history = CrossSlotHistory::default();
+        self.settings.set_limit_version(from, None);
         while reader.left() > 0 {
             match reader.u8()? {
                 LOAD => {
@@ -124,6 +135,8 @@ impl Machines {
                     self.rooms.insert(from, [reader.varint()?, reader.varint()?, reader.varint()?]);
                 }
                 CROSS_SLOT_HISTORY => history = CrossSlotHistory::decode(reader)?,
+                LIMIT_VERSION => self.settings.set_limit_version(from, Some(reader.varint()?)),
+                SETTINGS => self.settings.receive(from, reader)?,
                 _ => break,
             }
         }
@@ -135,6 +148,7 @@ impl Machines {
     pub(crate) fn keep(&mut self, members: &[NodeId]) {
         self.loads.retain(|node, _| members.contains(node));
         self.obstacles.retain(|node, _| members.contains(node));
+        self.settings.keep(members);
         self.rooms.retain(|node, _| members.contains(node));
     }
 

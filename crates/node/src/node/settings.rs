@@ -3,10 +3,29 @@
 use std::time::Duration;
 
 use quorate_api::backup::Schedule;
+use tokio::sync::watch;
 
 use super::Node;
+use crate::cluster_settings::{Publication, Updates};
 
 impl Node {
+    /// Sends the cluster-wide settings of this node to the other members from now on. A caller must
+    /// also process [`Node::cluster_settings`], or the others will ignore this node's memory limit.
+    #[doc(hidden)]
+    pub fn publish_settings(&self, publication: Publication) {
+        let driver = &mut *self.driver.borrow_mut();
+        let gossip = &mut driver.health.gossip;
+        gossip.machines.settings.publish(publication);
+        gossip.update_replica(&mut driver.replica);
+        gossip.hurry(driver.replica.now());
+    }
+
+    /// Watches the newest cluster-wide settings that any member publishes.
+    #[doc(hidden)]
+    pub fn cluster_settings(&self) -> watch::Receiver<Updates> {
+        self.driver.borrow().health.gossip.machines.settings.subscribe()
+    }
+
     /// Changes this node's limit of memory: writes that grow the data beyond it are refused. The
     /// other members keep to the smallest limit that they hear of.
     pub fn limit_memory(&self, bytes: u64) {

@@ -24,6 +24,15 @@ impl Miss {
     }
 }
 
+/// Which nodes a change applies to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// All present and future members.
+    Cluster,
+    /// Only the members that received the request.
+    Members,
+}
+
 /// The answers by the members' names.
 #[derive(Debug, Default)]
 pub(super) struct Answers(pub(super) BTreeMap<String, Result<Settings, Miss>>);
@@ -58,6 +67,13 @@ impl Answers {
 
     pub(super) fn has_answer_of(&self, id: &str) -> bool {
         self.0.get(id).is_some_and(Result::is_ok)
+    }
+
+    /// Assigns the highest `next_version` to every member that supports cluster-wide changes.
+    pub(super) fn change_versions(&self) -> BTreeMap<String, u64> {
+        let next = self.0.iter().filter_map(|(id, it)| Some((id, it.as_ref().ok()?.next_version?)));
+        let highest = next.clone().map(|(_, version)| version).max().unwrap_or_default();
+        next.map(|(id, _)| (id.clone(), highest)).collect()
     }
 
     pub(super) fn missing(&self) -> Vec<&str> {
@@ -125,7 +141,7 @@ impl Answers {
         rows
     }
 
-    pub(super) fn lines(&self, is_change: bool) -> Vec<String> {
+    pub(super) fn lines(&self, change: Option<Scope>) -> Vec<String> {
         let mut lines =
             table::lines(&["SETTING", "CHANGED BY", "ON", "VALUE", "FROM"], &self.rows());
         let mut notes = once_each(self.misses().map(|(id, miss)| (id, miss.why())));
@@ -134,22 +150,21 @@ impl Answers {
         if !self.different().is_empty() {
             notes.push(format!("The members differ in: {}", self.different().join(", ")));
         }
-        if is_change {
-            notes.extend(self.how_long().map(str::to_owned));
+        if let Some(scope) = change {
+            notes.extend(self.how_long(scope).map(str::to_owned));
         }
         lines.extend((!notes.is_empty()).then(String::new).into_iter().chain(notes));
         lines
     }
 
-    fn how_long(&self) -> Option<&'static str> {
+    fn how_long(&self, scope: Scope) -> Option<&'static str> {
         let (_, first) = self.settings().next()?;
         Some(if self.settings().any(|(_, setting)| setting.after_restart.is_some()) {
             "It does not outlast a restart on all members."
-        } else if first.change == Change::Cluster {
+        } else if first.change == Change::Cluster || scope == Scope::Cluster {
             "It outlasts restarts, and new members get it."
         } else {
-            "It outlasts restarts. A new member gets only what is in its own flags, variables or \
-             file."
+            "It outlasts restarts, and applies only to the members listed above."
         })
     }
 }
@@ -167,11 +182,23 @@ mod tests {
             change: Change::Node,
             per_node: name == "id",
         };
-        Ok(Settings { settings: vec![setting], warning: None })
+        Ok(Settings { settings: vec![setting], ..Settings::default() })
     }
 
     fn lines(answers: Vec<Result<Settings, Miss>>) -> Vec<String> {
-        Answers((1..).map(|n| format!("n{n}")).zip(answers).collect()).lines(false)
+        Answers((1..).map(|n| format!("n{n}")).zip(answers).collect()).lines(None)
+    }
+
+    #[test]
+    fn all_members_get_the_same_version_and_an_older_release_gets_none() {
+        let replies = [
+            ("n1", r#"{"settings":[],"next_version":7}"#),
+            ("n2", r#"{"settings":[],"warning":null}"#),
+            ("n3", r#"{"settings":[],"next_version":9}"#),
+        ];
+        let parsed = replies.map(|(id, it)| (id.to_owned(), Ok(serde_json::from_str(it).unwrap())));
+        let expected = BTreeMap::from([("n1".to_owned(), 9), ("n3".to_owned(), 9)]);
+        assert_eq!(Answers(parsed.into()).change_versions(), expected);
     }
 
     #[test]

@@ -44,6 +44,10 @@ fn source(layers: &Layers, name: &str) -> String {
 }
 
 impl Keeper {
+    pub(super) fn setting(&self, name: &str) -> Option<Setting> {
+        self.listing().into_iter().find(|setting| setting.name == name)
+    }
+
     pub(super) fn listing(&self) -> Vec<Setting> {
         let flags = SERVE.flags().filter(|flag| !flag.on_command_line_only);
         let sources = &self.sources;

@@ -4,18 +4,23 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use quorate::Server;
+use quorate::{Env, Server};
+use quorate_api::status::Role;
 use quorate_api::{Api, size};
 use quorate_backup::{Plan, Schedules};
 use quorate_node::Node;
 
 use crate::flags::SERVE;
 use crate::serve::logging::Refilter;
+use crate::serve::memory;
 use crate::settings::live::{self, Effect};
 
 /// A running node.
 pub(crate) struct Running {
-    node: Node,
+    pub(super) env: Env,
+    pub(super) node: Node,
+    /// The memory of the machine or the control group when the node started.
+    pub(super) memory_capacity_bytes: u64,
     /// With shards, this speaks for all members of the process.
     api: Rc<dyn Api>,
     pub(super) resp: Rc<quorate_resp::Server>,
@@ -29,11 +34,13 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    pub(crate) fn new(server: &Server, refilter: Refilter, backups: Schedules) -> Self {
+    pub(crate) fn new(env: &Env, server: &Server, refilter: Refilter, backups: Schedules) -> Self {
         let (node, (resp, http)) = (server.node().clone(), server.front_ends());
         let defaults = resp.own_settings();
         Self {
+            env: env.clone(),
             node,
+            memory_capacity_bytes: memory::in_all(),
             api: server.api(),
             resp,
             http,
@@ -80,6 +87,11 @@ impl Running {
     /// The ids of the keys with which backups are made.
     pub(super) fn key_ids(&self) -> String {
         self.node.status().backup.map(|backup| backup.schedule.key_ids).unwrap_or_default()
+    }
+
+    /// False while the node waits to be added to a cluster.
+    pub(super) fn is_member(&self) -> bool {
+        self.node.status().role != Role::Waiting
     }
 
     fn is_on_disk(&self) -> bool {

@@ -1,0 +1,118 @@
+//! Adopts the cluster-wide settings of other members, and publishes those of this node.
+
+use quorate_api::audit::{Outcome, Record, Subject};
+use quorate_http::settings::Changing;
+use quorate_node::cluster_settings::{MAX_MEMORY, Publication, Update, VALUE_BYTES_MAX};
+
+use super::{Keeper, Origin};
+use crate::settings::cluster_wide::BEFORE_JOINING;
+
+/// How far a request may advance the version: a century in milliseconds. That tolerates a wrong
+/// clock, but prevents a version so high that no later change could exceed it.
+const VERSION_STEP_MAX: u64 = 100 * 365 * 86_400_000;
+
+impl Keeper {
+    /// The version for the next cluster-wide change, or `None` outside a cluster. The wall clock
+    /// orders changes that were made on different sides of a network partition.
+    pub(super) fn next_version(&self) -> Option<u64> {
+        let next = self.sources.cluster_wide.highest_version().saturating_add(1);
+        self.running.is_member().then(|| next.max(self.running.env.clock.wall_ms()))
+    }
+
+    /// Refuses a request that can't become the cluster-wide value.
+    pub(super) fn check_update(&self, changing: &Changing) -> Result<(), String> {
+        let Changing { name, value, version, .. } = changing;
+        let Some(version) = *version else { return Ok(()) };
+        if value.as_ref().is_some_and(|value| value.len() > VALUE_BYTES_MAX) {
+            return Err(format!(
+                "a cluster-wide value is limited to {VALUE_BYTES_MAX} bytes; set {name} on each \
+                 member with --node"
+            ));
+        }
+        let next = self.next_version().ok_or("this node is in no cluster; omit the version")?;
+        if version > next.saturating_add(VERSION_STEP_MAX) {
+            return Err(format!("version {version} is too high; the next version is {next}"));
+        }
+        if self.sources.cluster_wide.get(name) > Some(Update { version, value: value.clone() }) {
+            return Err(format!("a newer request has changed {name}; check its value and retry"));
+        }
+        Ok(())
+    }
+
+    /// Records and publishes a request that has been applied.
+    pub(super) fn record_request(&mut self, changing: &Changing) {
+        let Changing { name, value, version, .. } = changing;
+        let cluster_wide = &mut self.sources.cluster_wide;
+        match version.or((!self.running.is_member()).then_some(BEFORE_JOINING)) {
+            Some(version) => {
+                cluster_wide.record(name, Update { version, value: value.clone() }, None);
+            }
+            None => cluster_wide.dismiss_refusal(name),
+        }
+        self.publish();
+    }
+
+    pub(super) fn publish(&self) {
+        let cluster_wide = &self.sources.cluster_wide;
+        self.running.node.publish_settings(Publication {
+            updates: cluster_wide.published(&self.sources.stored),
+            limit_version: cluster_wide.get(MAX_MEMORY).map_or(0, |update| update.version),
+            memory_capacity_bytes: self.running.memory_capacity_bytes,
+        });
+    }
+
+    /// Applies the new updates of other members, and retries the updates that were refused.
+    pub(super) async fn adopt_updates(&mut self) {
+        let received = self.updates.borrow_and_update().clone();
+        // One update can enable another, as a higher backup-keep allows a shorter backup-every.
+        let mut count = usize::MAX;
+        loop {
+            let pending = self.sources.cluster_wide.pending(&received);
+            if pending.len() >= count {
+                break;
+            }
+            count = pending.len();
+            for (name, update) in pending {
+                self.adopt(&name, update).await;
+            }
+        }
+        self.publish();
+        self.store().await;
+    }
+
+    async fn adopt(&mut self, name: &str, update: Update) {
+        let known = self.sources.cluster_wide.get(name);
+        // The node was admitted with this value, so a reset from before it joined must not undo it.
+        if update.value.is_none() && known.is_some_and(|it| it.version == BEFORE_JOINING) {
+            self.sources.cluster_wide.record(name, update, None);
+            return;
+        }
+        let changing = Changing {
+            name: name.to_owned(),
+            value: update.value.clone(),
+            is_check: false,
+            // Other members have accepted a value. A reset restores this node's own limit, which
+            // nobody has compared with the size of the data.
+            is_forced: update.value.is_some(),
+            version: Some(update.version),
+        };
+        let command = match &update.value {
+            Some(value) => format!("config set {name} {value}"),
+            None => format!("config reset {name}"),
+        };
+        match self.apply(&changing, Origin::Member).await {
+            Ok(()) => {
+                self.sources.cluster_wide.record(name, update, None);
+                tracing::info!("applied the cluster-wide `{command}`");
+                let record = || Record::new(Subject::Settings, "adopt").with(command);
+                self.audit.note(Outcome::Ok, record);
+            }
+            Err(why) => {
+                let warning = format!("the cluster-wide `{command}` is not applied here: {why}");
+                if self.sources.cluster_wide.record(name, update, Some(warning.clone())) {
+                    tracing::warn!("{warning}");
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! Refuses a joining node that would lower the cluster's memory limit (`docs/decisions/0063`).
+//!
+//! The lowest limit of all members applies to the whole cluster. Checking it once, at admission,
+//! covers learners and spares as well as their later promotion and the shards that they receive.
+
+use std::cell::RefCell;
+
+use quorate_api::{Error, size};
+use quorate_consensus::peers::{DialError, Hello, NodeInfo, Purpose, Sharding, dial};
+
+use crate::driver::Driver;
+
+/// Machines of one type report slightly different memory sizes, so their default limits differ. A
+/// new node's limit may be lower by the cluster's limit divided by this.
+const TOLERANCE_DIVISOR: u64 = 100;
+/// A cluster counts as nearly empty while its data is below the new node's limit divided by this.
+const NEARLY_EMPTY_DIVISOR: u64 = 16;
+
+/// The facts that decide whether a node has enough memory to join.
+#[derive(Clone, Copy, Debug)]
+struct Join {
+    /// The limit that the new node will have as a member.
+    node_limit: u64,
+    /// The lowest limit of the present members. `u64::MAX` if all use the disk engine.
+    cluster_limit: u64,
+    leader_limit: u64,
+    /// The value of `quorate config set max-memory`.
+    configured_limit: Option<u64>,
+    /// The size of the data on the fullest member.
+    data_bytes: u64,
+    /// False for a learner or a spare.
+    will_vote: bool,
+}
+
+impl Join {
+    /// Returns `None` if this request needs no check here.
+    fn of(driver: &Driver, info: &NodeInfo) -> Option<Self> {
+        let Driver { local, replica, health, .. } = driver;
+        let members = replica.members();
+        let is_new = info.cluster.0 == 0
+            && !matches!(info.sharding, Sharding::Split { .. })
+            && members.by_name(&info.name).is_none_or(|(_, it)| it.instance != info.instance);
+        let has_limit = info.max_memory_bytes != u64::MAX;
+        if !is_new || !has_limit || local.is_shard() || !replica.is_leading() {
+            return None;
+        }
+        let machines = &health.gossip.machines;
+        let loads = members.iter().filter_map(|(node, _)| machines.load(node, replica.boottime()));
+        let shards_bytes = loads.chain(replica.machine_load()).map(|load| load.others_bytes).max();
+        let voters = replica.configuration().voters.len();
+        let has_vacancy = members.policy().is_none_or(|policy| voters < policy.voters);
+        Some(Self {
+            node_limit: info.max_memory_bytes,
+            cluster_limit: health.gossip.smallest_memory(replica.own_memory_limit()),
+            leader_limit: replica.own_memory_limit(),
+            configured_limit: machines.settings.memory_limit(),
+            data_bytes: replica.keyspace().used_bytes().saturating_add(shards_bytes.unwrap_or(0)),
+            will_vote: !info.learner && (has_vacancy || info.replaces.0 != 0),
+        })
+    }
+
+    fn is_allowed(self) -> bool {
+        // The first member with the memory engine necessarily introduces a limit.
+        if self.cluster_limit == u64::MAX {
+            return self.data_bytes <= self.node_limit;
+        }
+        // Machines of different sizes can form a new cluster with their default limits.
+        let is_forming = self.will_vote
+            && self.configured_limit.is_none()
+            && self.data_bytes <= self.node_limit / NEARLY_EMPTY_DIVISOR;
+        let required = self.required_limit();
+        is_forming || self.node_limit >= required - required / TOLERANCE_DIVISOR
+    }
+
+    /// A member that is temporarily below the cluster-wide value must not let smaller nodes in.
+    /// But a new node needs no more memory than the leader, which may not meet that value either.
+    fn required_limit(self) -> u64 {
+        self.cluster_limit.max(self.configured_limit.unwrap_or(0).min(self.leader_limit))
+    }
+
+    /// The text omits the size of the data, because the new node logs every change of the text.
+    fn explain(self, name: &str) -> String {
+        let (own, needed) = (size::show(self.node_limit), size::show(self.required_limit()));
+        if self.cluster_limit == u64::MAX {
+            return format!(
+                "the data does not fit into the max-memory of {name}, {own}; give {name} more \
+                 memory, or start it with the disk engine and an empty directory"
+            );
+        }
+        let advice = if self.configured_limit == Some(self.node_limit) {
+            format!(
+                "New members adopt the cluster-wide value, which the present members override; run \
+                 `quorate config set max-memory {needed}`"
+            )
+        } else {
+            format!(
+                "Give {name} a max-memory of {needed} on a machine with enough memory, or lower \
+                 the limit first with `quorate config set max-memory {own}`"
+            )
+        };
+        format!(
+            "{name} would lower the cluster's max-memory from {needed} to {own}, which can evict \
+             keys or refuse writes. {advice}"
+        )
+    }
+}
+
+/// Returns the reason if the node that `info` describes has too little memory to join.
+///
+/// # Errors
+/// The new node can't be reached. The request to join can be retried.
+pub(crate) async fn refusal(
+    driver: &RefCell<Driver>,
+    info: &NodeInfo,
+) -> Result<Option<String>, Error> {
+    let Some(mut join) = Join::of(&driver.borrow(), info) else { return Ok(None) };
+    if let Some(limit) = join.configured_limit
+        && limit != join.node_limit
+        && limit <= ask_capacity(driver, &info.peer_addr).await?
+    {
+        join.node_limit = limit;
+    }
+    Ok((!join.is_allowed()).then(|| join.explain(&info.name)))
+}
+
+/// Asks the node at `addr` for the highest cluster-wide limit that it can adopt.
+async fn ask_capacity(driver: &RefCell<Driver>, addr: &str) -> Result<u64, Error> {
+    let (env, secret, own) = {
+        let Driver { local, replica, .. } = &*driver.borrow();
+        (local.env.clone(), local.config.secret.clone(), local.info(replica))
+    };
+    match dial(&env, &secret, addr, Hello::to_anyone(own, Purpose::MemoryCapacity)).await {
+        Ok(dialled) => Ok(dialled.welcome.info.max_memory_bytes),
+        // Releases up to 0.4.0 reject this purpose as malformed, and adopt no settings.
+        Err(DialError::Stranger(_)) => Ok(0),
+        Err(error) => Err(Error::not_applied(format!(
+            "the leader can't reach the new node at {addr}: {error}; check its advertised address"
+        ))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_voter_of_a_nearly_empty_cluster_may_lower_the_limit() {
+        let forming = Join {
+            node_limit: 800,
+            cluster_limit: 6400,
+            leader_limit: 6400,
+            configured_limit: None,
+            data_bytes: 50,
+            will_vote: true,
+        };
+        for (join, is_allowed) in [
+            (forming, true),
+            (Join { data_bytes: 51, ..forming }, false),
+            (Join { will_vote: false, ..forming }, false),
+            (Join { configured_limit: Some(6400), ..forming }, false),
+            (Join { configured_limit: Some(6400), cluster_limit: 800, ..forming }, false),
+            (Join { node_limit: 6336, data_bytes: 6500, ..forming }, true),
+            (Join { node_limit: 6335, data_bytes: 6500, ..forming }, false),
+            (Join { cluster_limit: u64::MAX, data_bytes: 800, ..forming }, true),
+            (Join { cluster_limit: u64::MAX, data_bytes: 801, ..forming }, false),
+        ] {
+            assert_eq!(join.is_allowed(), is_allowed, "{join:?}");
+        }
+    }
+}
