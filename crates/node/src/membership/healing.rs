@@ -182,7 +182,13 @@ impl Healing {
             } else {
                 was.downtime.saturating_sub(passed)
             };
-            let is_fit = answers && !gossip.is_lagging(node) && gossip.disk_delay(node) < SLOW;
+            // Otherwise a node that keeps failing would get its vote back for the sake of its zone.
+            let is_reliable = downtime.is_zero() || replica.configuration().is_voter(node);
+            let is_fit = answers
+                && is_reliable
+                && !is_stalled
+                && !gossip.is_lagging(node)
+                && gossip.disk_delay(node) < SLOW;
             let times = Times {
                 silent: (!is_own && !answers).then(|| grown(was.silent)),
                 kept_up: keeps_up.then(|| grown(was.kept_up)),

@@ -60,7 +60,7 @@ pub(super) struct Observed<'a> {
     pub(super) failure: Option<Failure>,
     pub(super) silent: Option<Duration>,
     pub(super) kept_up: Option<Duration>,
-    /// Its disk is fast and its clock is right.
+    /// Its disk is fast and its clock is right. A spare must also have made up for its downtime.
     pub(super) fit: Option<Duration>,
     pub(super) gets_snapshot: bool,
 }
@@ -113,6 +113,7 @@ pub(super) fn decide(situation: &Situation<'_>) -> Decision {
     }
     let steps = [
         Situation::replace,
+        Situation::resign,
         Situation::fill,
         Situation::shrink,
         Situation::spread,
@@ -173,6 +174,16 @@ impl<'a> Situation<'a> {
     fn replace(&self) -> Decision {
         let (old, new) = self.best_swap(|old, _| old.failure.is_some())?;
         Some(swap(old, new, &old.failure?.describe(old.name, self.policy)))
+    }
+
+    /// A leader can't replace itself, so a failed leader first transfers its leadership.
+    fn resign(&self) -> Decision {
+        let leader = self.voters().find(|it| self.may_move_lead && it.node == self.leader)?;
+        let why = leader.failure?.describe(leader.name, self.policy);
+        let new = self.voters().find(|it| {
+            it.node != self.leader && self.is_long(it.kept_up) && self.is_long(it.fit)
+        })?;
+        Some((Step::HandOver(new.node), format!("{} is to lead, because {why}", new.name)))
     }
 
     fn fill(&self) -> Decision {

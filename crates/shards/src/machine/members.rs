@@ -70,8 +70,14 @@ impl Machine {
         match self.member(shard) {
             None if self.has_directory(shard) => State::Deleting,
             None => State::Absent,
-            Some(member) if member.was_removed() => State::Removed,
-            Some(member) if member.end().is_some() => State::Failed,
+            // Order matters: the member's thread may end between the two reads.
+            Some(member) if member.end().is_some() => {
+                if member.was_removed() {
+                    State::Removed
+                } else {
+                    State::Failed
+                }
+            }
             Some(member) if !member.is_open() => State::Loading,
             Some(member) if member.is_retiring() => State::Retiring,
             Some(member) => State::of_running(facts, shard, &member.report()),

@@ -64,7 +64,8 @@ fn transfers(facts: &Facts) -> Vec<(Transfer, Option<u64>)> {
     for begun in facts.layout.moves.iter().filter(|it| it.has_begun()) {
         let Some(target) = begun.to.clone() else { continue };
         let row = facts.table.shards.get(&begun.shard).and_then(|row| row.member(&target));
-        let lag = row.filter(|row| row.matched > 0).map(|row| row.lag);
+        // The promotion counts as one more entry, so a learner that is never promoted is noticed.
+        let lag = row.filter(|row| row.matched > 0).map(|row| row.lag + u64::from(!row.voter));
         all.push((Transfer { version: begun.begun_in, shard: begun.shard, target }, lag));
     }
     if let Some((plan, progress)) = facts.layout.split.as_ref().zip(facts.table.progress.as_ref())

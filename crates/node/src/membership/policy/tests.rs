@@ -86,6 +86,16 @@ fn a_silent_voter_is_replaced_in_time_by_a_steady_spare_of_its_zone() {
 }
 
 #[test]
+fn a_stalled_leader_transfers_its_leadership_and_is_then_replaced() {
+    let policy = policy(&[]);
+    let mut now = well(&policy, &["a", "b", "c"], &["a"]);
+    now.members[0].failure = Some(Failure::Stalled);
+    assert_eq!(reason(&now), "n2 is to lead, because n1 made no progress for 5m");
+    take(&mut now, Step::HandOver(NodeId(2)));
+    assert_eq!(reason(&now), "n4 takes the vote of n1, because n1 made no progress for 5m");
+}
+
+#[test]
 fn swaps_that_only_improve_the_spread_wait_for_ten_quiet_minutes() {
     let policy = policy(&[]);
     let mut now = well(&policy, &["a", "a", "b"], &["c"]);
