@@ -11,14 +11,21 @@ pub(crate) fn default_limit() -> u64 {
     available(Path::new("/")).map_or(FALLBACK_BYTES, |bytes| bytes / 4 * 3)
 }
 
-/// How much memory this process may use.
+/// The memory above which the kernel kills this process. An explicit setting may exceed
+/// `memory.high`, as earlier releases allowed.
 pub(crate) fn in_all() -> u64 {
-    available(Path::new("/")).unwrap_or(FALLBACK_BYTES)
+    lowest_limit(Path::new("/"), &["memory.max"]).unwrap_or(FALLBACK_BYTES)
 }
 
 /// The memory for this process, on the machine whose files are under `root`.
 fn available(root: &Path) -> Option<u64> {
-    [machine(root), cgroup(root)].into_iter().flatten().min()
+    // systemd's `MemoryHigh=` sets `memory.high`. Above it, the kernel throttles the process.
+    lowest_limit(root, &["memory.max", "memory.high"])
+}
+
+/// `files` names the limits that count in a cgroup of version 2.
+fn lowest_limit(root: &Path, files: &[&str]) -> Option<u64> {
+    [machine(root), cgroup(root, files)].into_iter().flatten().min()
 }
 
 /// `MemTotal:       16318480 kB`
@@ -31,18 +38,17 @@ fn machine(root: &Path) -> Option<u64> {
 
 /// The smallest memory limit of this process's cgroups, of version 2 (`0::/path`) and version 1
 /// (`9:memory:/path`). Both may exist.
-fn cgroup(root: &Path) -> Option<u64> {
+fn cgroup(root: &Path, files: &[&str]) -> Option<u64> {
     let text = std::fs::read_to_string(root.join("proc/self/cgroup")).ok()?;
     let base = root.join("sys/fs/cgroup");
-    text.lines().filter_map(|line| limit(&base, line)).min()
+    text.lines().filter_map(|line| limit(&base, line, files)).min()
 }
 
-fn limit(base: &Path, line: &str) -> Option<u64> {
+fn limit(base: &Path, line: &str, files: &[&str]) -> Option<u64> {
     let mut parts = line.splitn(3, ':');
     let (_, controllers, path) = (parts.next()?, parts.next()?, parts.next()?);
     if controllers.is_empty() {
-        // systemd's `MemoryHigh=` sets `memory.high`. Above it, the kernel throttles the process.
-        ["memory.max", "memory.high"].iter().filter_map(|name| smallest(base, path, name)).min()
+        files.iter().filter_map(|name| smallest(base, path, name)).min()
     } else if controllers.split(',').any(|controller| controller == "memory") {
         smallest(&base.join("memory"), path, "memory.limit_in_bytes")
     } else {

@@ -57,6 +57,11 @@ impl ClusterWide {
         self.0.get(name).map(Entry::update)
     }
 
+    /// The version of the last update of `name`, or 0 if this node could not apply that update.
+    pub(crate) fn applied_version(&self, name: &str) -> u64 {
+        self.0.get(name).filter(|entry| entry.refusal.is_none()).map_or(0, |entry| entry.version)
+    }
+
     pub(crate) fn highest_version(&self) -> u64 {
         self.0.values().map(|entry| entry.version).max().unwrap_or(0)
     }

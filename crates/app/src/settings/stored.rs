@@ -13,6 +13,7 @@ use quorate_http::settings::Change;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::commands::backup::plan;
 use crate::failure::Failure;
 use crate::flags::SERVE;
 use crate::serve::memory;
@@ -30,6 +31,10 @@ struct Entry {
     value: String,
     /// What flags, variables and file said when it was set.
     instead_of: Option<String>,
+    /// A backup setting that arrived while the node had no `backup-to`. Adding the location and the
+    /// node's own backup settings does not count as a later change, which could delete backups.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    awaits_location: bool,
 }
 
 /// Defaults don't count: they depend on the version and the machine.
@@ -94,7 +99,12 @@ impl Stored {
     pub(crate) fn with(&self, name: &str, value: Option<&str>, base: &Layers) -> Self {
         let mut all = self.0.clone();
         all.remove(name);
-        let entry = |value: &str| Entry { value: value.to_owned(), instead_of: given(base, name) };
+        let is_for_backups = name.starts_with("backup-") || name.starts_with("archive-");
+        let entry = |value: &str| Entry {
+            value: value.to_owned(),
+            instead_of: given(base, name),
+            awaits_location: is_for_backups && given(base, "backup-to").is_none(),
+        };
         all.extend(value.map(|value| (name.to_owned(), entry(value))));
         Self(all)
     }
@@ -124,12 +134,21 @@ impl Stored {
         }
     }
 
+    /// Checks that these settings keep backups at least as long as `base` does.
+    fn check_retention(&self, base: &Layers) -> Result<(), Failure> {
+        plan::check_keeps(plan::of_node(&self.over(base))?.as_ref(), plan::of_node(base)?.as_ref())
+    }
+
     /// Those that still hold with `base`, which must be valid, and a warning for each other one.
     pub(crate) fn still_holding(&self, base: &Layers) -> (Self, Vec<String>) {
         let (mut holding, mut warnings) = (Self::default(), Vec::new());
         for (name, entry) in &self.0 {
             let with = holding.with(name, Some(&entry.value), base);
-            let why = if given(base, name) != entry.instead_of {
+            let why = if entry.awaits_location && given(base, "backup-to").is_some() {
+                // A shorter interval may be valid only together with a higher count.
+                let checked = with.check_retention(base).or_else(|_| self.check_retention(base));
+                checked.err().map(|failure| failure.to_string())
+            } else if given(base, name) != entry.instead_of {
                 Some("it has since been changed in the node's flags, variables or file".to_owned())
             } else if SERVE.flag(name).is_some() {
                 with.effect(name, base).err().map(|failure| failure.to_string())
@@ -172,6 +191,18 @@ mod tests {
     }
 
     #[test]
+    fn adding_a_backup_location_keeps_a_longer_cluster_wide_retention_but_no_shorter_one() {
+        let with_location = base(&[("backup-to", "/backups"), ("backup-keep", "48")]);
+        for (value, expected) in [("500", Some("500")), ("2", None)] {
+            let adopted = Stored::default().with("backup-keep", Some(value), &base(&[]));
+            let (holding, _) = adopted.still_holding(&with_location);
+            assert_eq!(holding.get("backup-keep"), expected);
+            let edited = base(&[("backup-to", "/backups"), ("backup-keep", "60")]);
+            assert_eq!(holding.still_holding(&edited).0, Stored::default());
+        }
+    }
+
+    #[test]
     fn a_stored_value_that_has_become_impossible_does_not_keep_a_node_from_starting() {
         let stored = Stored::default().with("max-memory", Some("999tb"), &base(&[]));
         let (holding, warnings) = stored.still_holding(&base(&[]));
@@ -182,7 +213,9 @@ mod tests {
     fn the_number_of_backups_to_keep_outlasts_a_time_without_backups() {
         let with_backups = base(&[("backup-to", "/b")]);
         let stored = Stored::default().with("backup-keep", Some("500"), &with_backups);
-        assert_eq!(stored.still_holding(&base(&[])), (stored, vec![]));
+        let (meanwhile, warnings) = stored.still_holding(&base(&[]));
+        assert_eq!((meanwhile.get("backup-keep"), warnings), (Some("500"), vec![]));
+        assert_eq!(meanwhile.still_holding(&with_backups), (stored, vec![]));
     }
 
     #[test]

@@ -56,7 +56,8 @@ impl Keeper {
         let cluster_wide = &self.sources.cluster_wide;
         self.running.node.publish_settings(Publication {
             updates: cluster_wide.published(&self.sources.stored),
-            limit_version: cluster_wide.get(MAX_MEMORY).map_or(0, |update| update.version),
+            // The data may have outgrown the limit of a member that refuses the update.
+            limit_version: cluster_wide.applied_version(MAX_MEMORY),
             memory_capacity_bytes: self.running.memory_capacity_bytes,
         });
     }
