@@ -468,7 +468,6 @@ fn assemble(
         verdict,
     };
     let mut replica = Replica::new(env, start, mailbox.of_replica());
-    let registration = Registration::new(&*env.tasks, mailbox.sender());
     let mut health = Health::default();
     health.archive.follow(config.backups.as_ref(), &mut replica);
     health.gossip.update_replica(&mut replica);
@@ -491,6 +490,7 @@ fn assemble(
         inbox: Inbox::new(local.config.share),
         local,
         replica,
+        registration: Registration::new(&*env.tasks, mailbox.sender()),
         volume: Volume::new(log, &*env.tasks, mailbox.sender()),
         mailbox,
         backup_lane: None,
@@ -499,7 +499,6 @@ fn assemble(
         membership: Membership::new(channels.clone()),
         requests: Requests::new(epoch),
         take_over: TakeOver::default(),
-        registration,
         health,
         events: Events::new(epoch),
         channels,

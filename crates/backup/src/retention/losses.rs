@@ -59,7 +59,7 @@ pub(super) fn protect(
             Ok(loss) => losses.extend(loss.filter(|loss| is_current(loss.backups))),
             // A file in cold storage must not stop the removal of unrelated files.
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-                kept.extend(window.first())
+                kept.extend(window.first());
             }
             Err(error) => outcome = Err(error),
         }

@@ -119,7 +119,7 @@ fn warn_about_named(backup: &Input) -> io::Result<()> {
         None => &Encrypted::new(Box::new(Directory::new(parent)), backup.keys.clone()),
     };
     if archive::goes_on_after(destination, &named)? {
-        let (location, cluster) = (for_shell(&destination.to_string()), named.0.cluster);
+        let (location, cluster) = (for_shell(destination.to_string()), named.0.cluster);
         warn_of_later_writes(&format!(
             "replace the file with {location} --cluster {cluster}, and add"
         ));
