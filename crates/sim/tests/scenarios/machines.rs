@@ -117,7 +117,9 @@ fn keys_that_have_got_a_ttl_later_make_room_for_another_shard() {
     sim.run_for(Duration::from_secs(11));
     for n in 0..keys.len() {
         assert!(matches!(write(&mut sim, 1, &format!("{}{n}", TAGS[1])), Frame::Int(_)), "{n}");
-        sim.run_for(Duration::from_millis(20));
+        // Followers learn of an eviction with the next heartbeat, and report it a tick later. A
+        // client that outruns those reports can get a transient OOM.
+        sim.run_for(Duration::from_millis(100));
     }
 }
 
