@@ -38,6 +38,7 @@ pub(crate) fn repair(options: &Options, target: &mut Target, survey: &mut Survey
     if options.follows || options.selection.merges || !may_have_streams {
         return;
     }
+    let was_replayed = survey.commands > 0;
     let mapping = &options.selection.mapping;
     let mut corrected = 0;
     let mut databases = (0..DATABASES.into()).filter(|db| mapping.source_database(*db).is_some());
@@ -46,7 +47,7 @@ pub(crate) fn repair(options: &Options, target: &mut Target, survey: &mut Survey
             for key in keys {
                 let repaired = target.retry(|connection| {
                     connection.demand(&["SELECT", &db.to_string()])?;
-                    repair_stream(connection, &key)
+                    repair_stream(connection, &key, was_replayed)
                 });
                 corrected += repaired.map_err(|halt| halt.within(key_name(db, &key)))?;
             }
@@ -67,8 +68,9 @@ pub(crate) fn repair(options: &Options, target: &mut Target, survey: &mut Survey
     }
 }
 
-/// Returns the number of groups that were corrected.
-fn repair_stream(connection: &mut Connection, key: &[u8]) -> Outcome<u64> {
+/// Returns the number of groups that were corrected. `was_replayed` is true if the import has
+/// executed the source's commands, and has not only copied its keys.
+fn repair_stream(connection: &mut Connection, key: &[u8], was_replayed: bool) -> Outcome<u64> {
     let listed = call(connection, &[b"XINFO", b"GROUPS", key])?;
     let mut groups = Vec::from_iter(items(&listed).iter().filter_map(parse_group));
     if groups.is_empty() {
@@ -76,9 +78,13 @@ fn repair_stream(connection: &mut Connection, key: &[u8]) -> Outcome<u64> {
     }
     let stream = call(connection, &[b"XINFO", b"STREAM", key])?;
     let Some(added) = integer(field(&stream, "entries-added")) else { return Ok(0) };
+    // After a deletion, any Redis version's counter can differ from the count. A copy keeps it.
+    let last_deleted = parse_id(field(&stream, "max-deleted-entry-id"));
+    if !was_replayed && last_deleted > Some((0, 0)) {
+        return Ok(0);
+    }
     // The counter includes deleted entries, so it can't be derived if an unread one was deleted.
-    let countable = parse_id(field(&stream, "max-deleted-entry-id"))
-        ..=parse_id(field(&stream, "last-generated-id"));
+    let countable = last_deleted..=parse_id(field(&stream, "last-generated-id"));
     groups.retain(|group| countable.contains(&Some(group.last_delivered)));
     count_unread(connection, key, &mut groups)?;
     let mut corrected = 0;
