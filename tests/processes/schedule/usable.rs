@@ -74,7 +74,7 @@ fn with_shards_unreadable_backups_block_only_their_own_time() {
 
     let backups = names(&dir).into_iter().filter(|name| name.ends_with(".qbk")).enumerate();
     for (_, name) in backups.filter(|(position, name)| {
-        *position == 0 || Name::parse(name).unwrap().at_ms + 1000 > flushed_ms
+        *position == 0 || Name::parse(name).unwrap().at_ms > flushed_ms
     }) {
         fs::write(dir.join(name), "x").unwrap();
     }
