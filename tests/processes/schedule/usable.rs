@@ -73,9 +73,9 @@ fn with_shards_unreadable_backups_block_only_their_own_time() {
     assert!(cluster.terminate(0).success());
 
     let backups = names(&dir).into_iter().filter(|name| name.ends_with(".qbk")).enumerate();
-    for (_, name) in backups.filter(|(position, name)| {
-        *position == 0 || Name::parse(name).unwrap().at_ms > flushed_ms
-    }) {
+    for (_, name) in backups
+        .filter(|(position, name)| *position == 0 || Name::parse(name).unwrap().at_ms > flushed_ms)
+    {
         fs::write(dir.join(name), "x").unwrap();
     }
     let [flush, ..] = &log(&[&place], &["--command", "flushall"])[0];

@@ -101,8 +101,14 @@ impl Copied {
         for (name, held) in users {
             let options = Some(UserAddOptions { no_password: true });
             let request = UserAddRequest { name: name.clone(), options, ..Default::default() };
-            // A user that exists may be somebody else, so it gets no roles.
-            if !self.note(format!("the user {name}"), target.ask_once(Method::UserAdd, &request))? {
+            let added = target.ask_once(Method::UserAdd, &request);
+            // A user that exists may be somebody else, so it gets no roles. If it already has them,
+            // as after `--only-users`, nothing is missing.
+            let exists = added.as_ref().is_err_and(|status| status.is(&Status::USER_EXISTS));
+            if exists && has_roles(target, &name, &held)? {
+                continue;
+            }
+            if !self.note(format!("the user {name}"), added)? {
                 continue;
             }
             self.users += 1;
@@ -134,6 +140,12 @@ impl Copied {
             Err(status) => Err(status),
         }
     }
+}
+
+fn has_roles(target: &mut Source<'_>, user: &str, roles: &[String]) -> Result<bool, Status> {
+    let held: RolesResponse =
+        target.ask(Method::UserGet, &NameRequest { name: user.to_owned() })?;
+    Ok(roles.iter().all(|role| held.roles.contains(role)))
 }
 
 /// A role that exists counts as copied if it has the same permissions.
