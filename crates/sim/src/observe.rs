@@ -65,6 +65,9 @@ pub struct Watch {
     processes: RefCell<BTreeMap<HostId, Weak<Members>>>,
     /// The newest layout of the root at the last look.
     layout: RefCell<Option<Arc<Layout>>>,
+    /// The newest layout that any root has applied. After a power failure, all running roots may
+    /// have an older one for a while, although the shards have followed this one.
+    applied_layout: RefCell<Option<Arc<Layout>>>,
     removals: RefCell<Removals>,
     owners: RefCell<Owners>,
     /// A parent that has taken slots back.
@@ -196,7 +199,10 @@ impl Watch {
     /// second, between two steps of the world.
     pub fn look(&self) {
         let roots = self.members().into_iter().filter(|(_, group, _)| *group == ShardId::ROOT);
-        let layouts = roots.filter_map(|(.., node)| node.layout()).chain(self.layout.take());
+        let layouts = roots
+            .filter_map(|(.., node)| node.layout())
+            .chain(self.layout.take())
+            .chain(self.applied_layout.take());
         let Some(layout) = layouts.max_by_key(|layout| layout.version) else { return };
         let processes = Vec::from_iter(self.processes.borrow().values().filter_map(Weak::upgrade));
         let stopped = Vec::from_iter(processes.iter().flat_map(|it| it.stopped.take()));

@@ -166,6 +166,11 @@ impl GroupObserver for Seat {
 impl Observer for Seat {
     fn has_catalog(&self, _: NodeId, catalog: &Catalog, configuration: &Configuration) {
         self.watch.most_voters.update(|most| most.max(configuration.voters.len()));
+        if self.group == Some(ShardId::ROOT) {
+            let layouts =
+                catalog.layout().cloned().into_iter().chain(self.watch.applied_layout.take());
+            self.watch.applied_layout.replace(layouts.max_by_key(|layout| layout.version));
+        }
         let now = Standing::of((self.own(), self.first_shards), catalog, configuration);
         let split = matches!(now.stage, Some(Stage::Forked { .. })).then_some(now.split);
         self.before.replace(Some(self.standing.replace(now)));
