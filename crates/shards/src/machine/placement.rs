@@ -159,6 +159,15 @@ impl Cluster {
         self.hosts.get(name).is_some_and(|host| matches!(host.fitness, Fitness::Leaving(_)))
     }
 
+    /// True if the node `name` may give up its vote in `shard` without a new voter. That includes a
+    /// replaced node whose successor already has another node's vote there.
+    fn may_drop(&self, shard: &Shard, name: &str) -> bool {
+        let successor = self.hosts.get(name).and_then(|host| host.successor.as_deref());
+        let is_fit =
+            |name| self.hosts.get(name).is_some_and(|it: &Host| it.fitness == Fitness::Fit);
+        self.is_leaving(name) || successor.is_some_and(|it| shard.has_voter(it) && is_fit(it))
+    }
+
     fn zone(&self, name: &str) -> &str {
         self.hosts.get(name).map_or("", |host| &host.zone)
     }
@@ -310,7 +319,7 @@ impl Cluster {
         let makes_sense = match (&it.from, &it.to) {
             (Some(from), _) if !shard.has_voter(from) => false,
             (Some(_), Some(to)) => may_vote(to),
-            (Some(from), None) if self.is_leaving(from) => shard.voters.len() > 1,
+            (Some(from), None) if self.may_drop(shard, from) => shard.voters.len() > 1,
             (Some(_), None) => shard.voters.len() > self.voters,
             (None, to) => to.as_ref().is_some_and(may_vote) && shard.voters.len() < self.voters,
         };
@@ -336,7 +345,7 @@ impl Cluster {
         let away = voters().filter(|(_, host)| host.fault().is_some()).find_map(|(name, _)| {
             let to = self.best_target(shard, Some(name));
             let is_last = self.others(shard).next().is_none() && shard.voters.len() > 1;
-            let may_go = to.is_some() || (is_last && self.is_leaving(name));
+            let may_go = to.is_some() || (is_last && self.may_drop(shard, name));
             may_go.then(|| step(id, Some(name), to))
         });
         if away.is_some() || shard.voters.len() == self.voters {

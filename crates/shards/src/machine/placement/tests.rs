@@ -183,3 +183,22 @@ fn the_most_shards_fit_on_six_machines_and_no_split_makes_one_more() {
         assert_eq!(ShardMap::even(count).after(&split).is_some(), count < 128);
     }
 }
+
+#[test]
+fn a_replaced_node_leaves_a_shard_in_which_its_healthy_successor_already_votes() {
+    for (fitness, expected) in [(Fitness::Fit, 3), (Fitness::Away, 4)] {
+        let names = ["old", "new", "a", "b"].map(str::to_owned);
+        let mut cluster = Cluster { voters: 5, ..Cluster::default() };
+        cluster.hosts.extend(names.clone().map(|name| (name, Host::default())));
+        cluster.shards.insert(ShardId(1), Shard { voters: names.into(), ..Shard::default() });
+        cluster.hosts.get_mut("new").unwrap().fitness = fitness;
+        let old = cluster.hosts.get_mut("old").unwrap();
+        (old.fitness, old.successor) = (Fitness::Unfit(String::new()), Some("new".to_owned()));
+        let mut repaired = cluster.clone();
+        repaired.repair();
+        for step in cluster.moves_to(&repaired) {
+            assert!(cluster.apply(&step));
+        }
+        assert_eq!(cluster.placement()[0].len(), expected);
+    }
+}
