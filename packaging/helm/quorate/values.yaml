@@ -46,6 +46,8 @@ backup:
   # Besides those, one backup for each of so many days and weeks.
   keepDaily: 0
   keepWeekly: 0
+  # How long the last backup from before a large loss of keys is kept. Empty means 7d.
+  keepBeforeLoss: ""
   maxAge: ""
   # How often the log is copied there, such as 10s, so that any moment can be restored. Default: it is not.
   archiveEvery: ""

@@ -110,7 +110,7 @@
             - name: QUORATE_S3_CA
               value: /etc/quorate/s3/ca.crt
             {{- end }}
-            {{- range $variable, $value := dict "BACKUP_TO" $backup.to "BACKUP_EVERY" $backup.every "BACKUP_KEEP" $backup.keep "BACKUP_KEEP_DAILY" $backup.keepDaily "BACKUP_KEEP_WEEKLY" $backup.keepWeekly "BACKUP_MAX_AGE" $backup.maxAge "ARCHIVE_EVERY" $backup.archiveEvery "S3_ENDPOINT" $backup.endpoint "S3_REGION" $backup.region "S3_URL_STYLE" $backup.urlStyle "S3_PROFILE" $backup.profile "S3_SSE" $backup.sse "S3_SSE_KMS_KEY_ID" $backup.sseKmsKeyId }}
+            {{- range $variable, $value := dict "BACKUP_TO" $backup.to "BACKUP_EVERY" $backup.every "BACKUP_KEEP" $backup.keep "BACKUP_KEEP_DAILY" $backup.keepDaily "BACKUP_KEEP_WEEKLY" $backup.keepWeekly "BACKUP_KEEP_BEFORE_LOSS" $backup.keepBeforeLoss "BACKUP_MAX_AGE" $backup.maxAge "ARCHIVE_EVERY" $backup.archiveEvery "S3_ENDPOINT" $backup.endpoint "S3_REGION" $backup.region "S3_URL_STYLE" $backup.urlStyle "S3_PROFILE" $backup.profile "S3_SSE" $backup.sse "S3_SSE_KMS_KEY_ID" $backup.sseKmsKeyId }}
             {{- with $value }}
             - name: QUORATE_{{ $variable }}
               value: {{ quote . }}
