@@ -45,7 +45,9 @@ class Node(Process):
             "--bootstrap-expect=3", f"--peers={peers}", f"--password-file={work}/password", f"--cluster-secret-file={work}/secret",
             f"--engine={self.engine}", *(["--cache-size=16mb"] if self.engine == "disk" else []), f"--max-memory={nodes.max_memory // MIB}mb",
             *([f"--shards={nodes.shards}"] if nodes.shards else []),
-            "--max-memory-policy=volatile-lru", "--snapshot-log-size=64mb", f"--backup-to={nodes.backups}", f"--backup-keep={BACKUPS_KEPT}"])
+            "--max-memory-policy=volatile-lru", "--snapshot-log-size=64mb", f"--backup-to={nodes.backups}", f"--backup-keep={BACKUPS_KEPT}",
+            # A season of large values evicts most keys, which retention would treat as a loss.
+            "--backup-keep-before-loss=0s"])
 
     def metrics(self) -> dict[str, float]:
         text = send(self.port, "GET", "/metrics", headers={"Authorization": "Basic " + b64(f"default:{PASSWORD}")}).read().decode()
