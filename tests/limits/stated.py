@@ -167,7 +167,7 @@ ROUTED_ANSWERS = limit("routed-answers", "256 MiB", ONLY_RESP, "", row("with sha
                                   "a client can't choose how far the node reads ahead of it"))
 ROUTED_MESSAGES = limit("routed-messages", "64 MiB", ONLY_RESP, "",
                         row("with shards: messages of scripts and keyspace events on their way to the root"),
-                        elsewhere=("crates/node/src/pubsub/of_root.rs::messages_for_which_the_way_to_the_root_has_no_space_are_counted_as_lost",
+                        elsewhere=("crates/node/src/pubsub/root_hub.rs::messages_for_which_the_way_to_the_root_has_no_space_are_counted_as_lost",
                                    "a client can't keep the root from taking them"))
 
 # The cluster

@@ -12,7 +12,7 @@
 mod coverage;
 mod marks;
 mod report;
-mod turn;
+mod schedule;
 mod upload;
 
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_api::backup::archive::{ArchiveCounts, ArchiveStatus, Errand, Gap, Point};
+use quorate_api::backup::archive::{ArchiveCounts, ArchiveStatus, Gap, InternalSession, Point};
 use quorate_api::backup::{History, Restorable, Schedule, Success};
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{Index, NodeId};
@@ -34,7 +34,7 @@ pub(crate) use self::coverage::Coverage;
 use self::coverage::NO_ARCHIVE;
 use self::marks::Marks;
 use self::report::{Activity, Progress, Report};
-use crate::health::stretch::Stretch;
+use crate::health::gossip_interval::GossipInterval;
 use crate::local::LocalNode;
 use crate::shards::Table;
 
@@ -87,7 +87,7 @@ pub(crate) struct Archive {
     /// Tells the task in [`upload`] to make an attempt.
     turn: Rc<Notify>,
     /// To whoever touches the destination, once that task runs.
-    pub(crate) errands: Option<mpsc::Sender<Errand>>,
+    pub(crate) errands: Option<mpsc::Sender<InternalSession>>,
     /// The last report that was sent.
     told: Option<(Mono, Activity)>,
     told_bytes: Bytes,
@@ -157,7 +157,7 @@ impl Archive {
         &mut self,
         local: &LocalNode,
         replica: &Replica,
-        stretch: &Stretch,
+        stretch: &GossipInterval,
         table: &Table,
     ) {
         if replica.group().is_none() {
@@ -172,7 +172,12 @@ impl Archive {
         self.coverage.on_tick(local, replica, stretch, table);
     }
 
-    pub(crate) fn on_tick(&mut self, local: &LocalNode, replica: &mut Replica, stretch: &Stretch) {
+    pub(crate) fn on_tick(
+        &mut self,
+        local: &LocalNode,
+        replica: &mut Replica,
+        stretch: &GossipInterval,
+    ) {
         let Some(setting) = self.setting.filter(|_| replica.group().is_some()) else { return };
         if replica.is_forking() {
             return replica.keep_for_archive(Some(replica.applied()));
@@ -226,7 +231,7 @@ impl Archive {
     }
 
     /// Sends this member's report, once a second and when it begins or ends an attempt.
-    fn tell(&mut self, place: u64, replica: &Replica, stretch: &Stretch) {
+    fn tell(&mut self, place: u64, replica: &Replica, stretch: &GossipInterval) {
         let (now, activity) = (replica.now(), self.activity(replica));
         let is_told = |(at, told): (Mono, _)| told == activity && now.since(at) < TOLD_EVERY;
         if self.told.is_some_and(is_told) || replica.format() < FORMAT {

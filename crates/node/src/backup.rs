@@ -5,14 +5,14 @@
 //! `parts` puts the backups of a root and its shards into one file.
 
 mod entries;
-mod exporting;
+mod export;
 mod file;
-mod making;
 mod parts;
+mod stream;
 
 pub use entries::{EntryReader, EntryWriter};
-pub(crate) use exporting::export;
+pub(crate) use export::export;
 pub use file::{BackupError, Header, START_BYTES, Unpacker};
-pub use making::{Reader, write_backup};
-pub(crate) use making::{back_up, barrier, on_lane, passed};
 pub use parts::{Contents, Frozen, Holding, Part};
+pub use stream::{Reader, write_backup};
+pub(crate) use stream::{back_up, barrier, on_lane, passed};

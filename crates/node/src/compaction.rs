@@ -10,7 +10,7 @@ use quorate_api::{Answer, CommandId, Consistency, Figures, OwnedCall, Reply};
 use quorate_env::Mono;
 use quorate_replica::Replica;
 
-use crate::errand::{Errand, call};
+use crate::internal_session::{InternalSession, call};
 use crate::local::LocalNode;
 
 /// Without a setting, history may take this fraction of the memory limit.
@@ -60,7 +60,7 @@ enum Stage {
 
 #[derive(Default)]
 pub(crate) struct Compaction {
-    errand: Errand<(Cause, Stage)>,
+    errand: InternalSession<(Cause, Stage)>,
     /// The revision at the last tick. Later changes stay: watchers may not have read them yet.
     settled: i64,
     /// A revision that is older than [`GRACE`]. `aging` is the next such revision, and when it will

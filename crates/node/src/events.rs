@@ -6,7 +6,7 @@
 
 mod flushes;
 mod layout;
-pub(crate) mod of_shards;
+pub(crate) mod shard_events;
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use quorate_replica::{ClusterState, Replica};
 use tokio::sync::oneshot;
 
 use self::flushes::Flushes;
-use self::of_shards::ForRoot;
+use self::shard_events::ShardEventQueue;
 use crate::local::LocalNode;
 use crate::outcome::Outcome;
 
@@ -51,7 +51,7 @@ pub(crate) struct Events {
     /// The leader in the last event.
     leader: Option<NodeId>,
     flushes: Flushes,
-    for_root: ForRoot,
+    for_root: ShardEventQueue,
 }
 
 impl Events {

@@ -5,11 +5,11 @@ pub(crate) mod cross_slot_file;
 pub(crate) mod disk;
 pub(crate) mod failure_detector;
 pub(crate) mod gossip;
+pub(crate) mod gossip_interval;
 pub(crate) mod isolation;
 pub(crate) mod machines;
 pub(crate) mod round_trips;
-pub(crate) mod split;
-pub(crate) mod stretch;
+pub(crate) mod split_brain;
 
 use crate::archive::Archive;
 use crate::health::alarms::Alarms;
@@ -17,10 +17,10 @@ use crate::health::cross_slot_file::CrossSlotFile;
 use crate::health::disk::DiskWatch;
 use crate::health::failure_detector::FailureDetector;
 use crate::health::gossip::Gossip;
+use crate::health::gossip_interval::GossipInterval;
 use crate::health::isolation::Isolation;
 use crate::health::round_trips::RoundTrips;
-use crate::health::split::Split;
-use crate::health::stretch::Stretch;
+use crate::health::split_brain::SplitBrain;
 use crate::shards::reports::Reports;
 
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ pub(crate) struct Health {
     pub(crate) detector: FailureDetector,
     pub(crate) isolation: Isolation,
     pub(crate) round_trips: RoundTrips,
-    pub(crate) split: Split,
-    pub(crate) stretch: Stretch,
+    pub(crate) split: SplitBrain,
+    pub(crate) stretch: GossipInterval,
     pub(crate) reports: Reports,
 }

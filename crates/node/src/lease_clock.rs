@@ -14,7 +14,7 @@ use quorate_consensus::planted::{self, Planted};
 use quorate_env::Mono;
 use quorate_replica::Replica;
 
-use crate::errand::{Errand, call};
+use crate::internal_session::{InternalSession, call};
 
 /// Each lease gets one step on top of its TTL, because the first step after a grant may count time
 /// from before it.
@@ -24,7 +24,7 @@ const STEP: Duration = Duration::from_millis(LEASE_STEP_MS_MAX.cast_unsigned());
 pub(crate) struct LeaseClock {
     /// The applied clock, and when this node first saw it as the leader.
     seen: Option<(u64, Mono)>,
-    step: Errand<()>,
+    step: InternalSession<()>,
     /// The last step has ended leases. A step ends a limited number, so more may be due.
     may_have_more: bool,
 }

@@ -24,14 +24,14 @@ pub(crate) struct LocalNode {
     pub(crate) started_at: Mono,
     pub(crate) backup_age: quorate_api::backup::Age,
     /// In a shard: what the root on this machine has told.
-    pub(crate) of_root: OfRoot,
+    pub(crate) of_root: RootState,
     /// Held for as long as the node lives.
     pub(crate) _lock: Box<dyn DirLock>,
 }
 
 /// What the member of a shard keeps of its root's reports.
 #[derive(Debug, Default)]
-pub(crate) struct OfRoot {
+pub(crate) struct RootState {
     /// Only the root has a record of backups.
     pub(crate) backups: History,
     /// Only the root saves this, and tells its peers.

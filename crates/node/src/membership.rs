@@ -2,12 +2,12 @@
 
 pub(crate) mod addresses;
 mod departure;
+mod duplicates;
 pub(crate) mod formats;
 pub(crate) mod handshake;
 pub(crate) mod healing;
 pub(crate) mod joins;
 mod policy;
-mod processes;
 pub(crate) mod splits;
 mod stalls;
 pub(crate) mod votes;
@@ -28,9 +28,9 @@ use crate::health::gossip::Gossip;
 use crate::local::LocalNode;
 use crate::membership::addresses::AddressBook;
 use crate::membership::departure::Departure;
+use crate::membership::duplicates::DuplicateDetector;
 use crate::membership::formats::MemberFormats;
 use crate::membership::healing::Healing;
-use crate::membership::processes::Processes;
 use crate::membership::stalls::Stalls;
 use crate::membership::votes::promotion;
 use crate::membership::zones::Zones;
@@ -62,7 +62,7 @@ enum Awaits {
 pub(crate) struct Membership {
     pub(crate) addresses: AddressBook,
     pub(crate) formats: MemberFormats,
-    pub(crate) processes: Processes,
+    pub(crate) processes: DuplicateDetector,
     pub(crate) healing: Healing,
     pub(crate) stalls: Stalls,
     pub(crate) zones: Zones,

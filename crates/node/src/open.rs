@@ -30,7 +30,7 @@ use crate::health::Health;
 use crate::identity::{self, Identity, IdentityError};
 use crate::join_status::{JoinStatus, at_first};
 use crate::lease_clock::LeaseClock;
-use crate::local::{LocalNode, OfRoot};
+use crate::local::{LocalNode, RootState};
 use crate::mailbox::Mailbox;
 use crate::membership::Membership;
 use crate::pubsub::Hub;
@@ -482,7 +482,7 @@ fn assemble(
         join_status: JoinStatus::default(),
         started_at: env.clock.now(),
         backup_age: quorate_api::backup::Age::default(),
-        of_root: OfRoot::default(),
+        of_root: RootState::default(),
         _lock: lock,
     };
     health.cross_slot_file.load(&local, &replica);

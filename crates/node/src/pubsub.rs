@@ -4,13 +4,13 @@
 pub(crate) mod channels;
 mod delivery;
 mod directory;
+pub(crate) mod event_buffer;
 mod hub;
-pub(crate) mod kept_events;
 mod key_events;
 mod losses;
 mod mailbox;
-pub(crate) mod of_root;
 mod reports;
+pub(crate) mod root_hub;
 mod table;
 #[cfg(test)]
 mod tests;

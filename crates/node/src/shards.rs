@@ -14,7 +14,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_api::backup::archive::Errand;
+use quorate_api::backup::archive::InternalSession;
 use quorate_api::backup::{History, Schedule};
 use quorate_api::shards::{ShardId, ShardMap};
 use quorate_api::{AdminReply, AdminRequest, Api as _, Consistency, Error, Status};
@@ -35,7 +35,7 @@ use crate::node::Node;
 use crate::start::{FirstState, bootstrap_cluster};
 use crate::start_error::StartError;
 
-pub use crate::events::of_shards::ShardEvent;
+pub use crate::events::shard_events::ShardEvent;
 pub use crate::figures::Durations;
 pub use crate::health::machines::Obstacles;
 pub use directories::{WITHOUT_SETTING, cluster_of_shard, directory_of};
@@ -92,7 +92,7 @@ pub struct RootReport {
     busy_reply_threshold: Duration,
     /// Its schedule of backups, and their record.
     backups: Option<(Schedule, History)>,
-    errands: Option<mpsc::Sender<Errand>>,
+    errands: Option<mpsc::Sender<InternalSession>>,
     /// It has just started, and waits for a standby that may have taken over.
     awaits_standby: bool,
     is_taken_over: bool,
@@ -258,7 +258,7 @@ impl Node {
     }
 
     /// The schedule of a root that has an archive, and where its errands go.
-    pub fn archive(&self) -> Option<(Schedule, mpsc::Sender<Errand>)> {
+    pub fn archive(&self) -> Option<(Schedule, mpsc::Sender<InternalSession>)> {
         let Driver { local, health, .. } = &*self.driver.borrow();
         let schedule = local.config.backups.as_ref().filter(|it| it.archive_every.is_some());
         schedule.cloned().zip(health.archive.errands.clone())

@@ -44,16 +44,16 @@ struct Client {
 }
 
 /// The changes of a turn need more steps than [`STEPS_MAX`].
-struct TooMuch;
+struct LimitExceeded;
 
 /// The lookups and deliveries so far.
 #[derive(Clone, Copy, Default)]
 struct Steps(usize);
 
 impl Steps {
-    fn spend(&mut self, steps: usize) -> Result<(), TooMuch> {
+    fn spend(&mut self, steps: usize) -> Result<(), LimitExceeded> {
         self.0 += steps;
-        if self.0 > STEPS_MAX { Err(TooMuch) } else { Ok(()) }
+        if self.0 > STEPS_MAX { Err(LimitExceeded) } else { Ok(()) }
     }
 }
 
@@ -172,7 +172,7 @@ impl Tracking {
         }
     }
 
-    fn invalidate_keys(&mut self, changed: &Changed) -> Result<(), TooMuch> {
+    fn invalidate_keys(&mut self, changed: &Changed) -> Result<(), LimitExceeded> {
         let (mut steps, mut matches) = (self.turn.steps, prefixes::Matches::default());
         for change in &changed.changes {
             let Change::Key { revision, key: (_, key), kind } = change else { continue };

@@ -28,7 +28,7 @@ use self::interval::Interval;
 use self::outage::Outage;
 use self::reader::{Reader, Refused};
 use self::table::{Barrier, Revisions, STEPS_MAX, Table};
-use crate::errand::{Errand, call};
+use crate::internal_session::{InternalSession, call};
 use crate::local::LocalNode;
 
 /// What a barrier's read is for: catching up with the cluster format, or learning the revision.
@@ -47,7 +47,7 @@ pub(crate) struct Watchers {
     /// A pass has ended in this turn, so no other may begin. Streams take pages only between turns,
     /// and more passes could push this page out of the cache unread.
     has_passed: bool,
-    barrier: Errand<(Barrier, Asked)>,
+    barrier: InternalSession<(Barrier, Asked)>,
     /// A barrier whose read has failed. The next tick repeats it.
     failed: Option<Barrier>,
     outage: Outage,

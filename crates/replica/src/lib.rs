@@ -65,7 +65,7 @@ pub use lanes::Lanes;
 pub use links::{Payload, Transport};
 pub use listeners::{Inquirer, Listeners};
 pub use local::Local;
-pub use memory_share::{MachineLoad, Neighbours};
+pub use memory_share::{MemoryPressure, Neighbours};
 pub use read::follow::Follow;
 pub use replica::{Replica, Start};
 pub use scale::SharedLoad;

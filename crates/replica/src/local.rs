@@ -28,7 +28,7 @@ use crate::lanes::Lanes;
 use crate::links::{COMMITTED_FORMAT, Links};
 use crate::listeners::Listeners;
 use crate::members::Members;
-use crate::memory_share::{Data, Level, MachineLoad, MemoryShare, Neighbours};
+use crate::memory_share::{Data, Level, MemoryPressure, MemoryShare, Neighbours};
 use crate::observer::Observer;
 use crate::session::{Pipeline, Waiter};
 use crate::settings::Settings;
@@ -571,15 +571,17 @@ impl Local {
 
     /// With shards: what the leader must know of this machine. A member that is still being fetched
     /// tells nothing, because a shard must not refuse writes for a machine that it may never fit.
-    pub fn machine_load(&self) -> Option<MachineLoad> {
+    pub fn machine_load(&self) -> Option<MemoryPressure> {
         self.memory_share.as_ref().filter(|_| !self.is_empty()).map(MemoryShare::load)
     }
 
     /// True if a leader that knows `told` would judge writes wrongly.
-    pub fn has_load_changed(&self, told: Option<MachineLoad>) -> bool {
+    pub fn has_load_changed(&self, told: Option<MemoryPressure>) -> bool {
         let (keyspace, load) = (self.keyspace(), self.machine_load());
-        let (told, evicts) =
-            (told.unwrap_or(MachineLoad::unknown(u64::MAX)), keyspace.eviction_policy().evicts());
+        let (told, evicts) = (
+            told.unwrap_or(MemoryPressure::unknown(u64::MAX)),
+            keyspace.eviction_policy().evicts(),
+        );
         load.is_some_and(|load| load.differs(told, keyspace.used_bytes(), evicts))
     }
 

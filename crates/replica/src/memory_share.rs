@@ -82,7 +82,7 @@ impl Neighbours {
 
 /// A machine, as one of its members sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MachineLoad {
+pub struct MemoryPressure {
     /// Its limit for the data.
     pub limit_bytes: u64,
     /// What the data of its other members take.
@@ -93,7 +93,7 @@ pub struct MachineLoad {
     pub shards: u64,
 }
 
-impl MachineLoad {
+impl MemoryPressure {
     /// That of a machine of which only the limit is known.
     pub fn unknown(limit_bytes: u64) -> Self {
         Self { limit_bytes, others_bytes: 0, part_bytes: limit_bytes, shards: 0 }
@@ -181,7 +181,7 @@ pub(crate) struct MemoryShare {
     pub(crate) machine_bytes: u64,
     pub(crate) smallest_bytes: u64,
     /// The fullest of the other machines, with the smallest `part_bytes` of all of them.
-    fullest: MachineLoad,
+    fullest: MemoryPressure,
     /// Their smallest limit for each shard.
     equal_part_bytes: u64,
 }
@@ -207,7 +207,7 @@ impl MemoryShare {
             kept_until: None,
             machine_bytes: limit_bytes,
             smallest_bytes: limit_bytes,
-            fullest: MachineLoad::unknown(u64::MAX),
+            fullest: MemoryPressure::unknown(u64::MAX),
             equal_part_bytes: u64::MAX,
         }
     }
@@ -260,8 +260,8 @@ impl MemoryShare {
     }
 
     /// Takes the loads of the other machines of its group.
-    pub(crate) fn hear(&mut self, loads: impl Iterator<Item = MachineLoad>) {
-        let mut fullest = MachineLoad::unknown(u64::MAX);
+    pub(crate) fn hear(&mut self, loads: impl Iterator<Item = MemoryPressure>) {
+        let mut fullest = MemoryPressure::unknown(u64::MAX);
         let [mut part_bytes, mut equal_part_bytes] = [u64::MAX; 2];
         for load in loads {
             fullest = std::cmp::min_by_key(fullest, load, |it| it.room(false));
@@ -269,7 +269,7 @@ impl MemoryShare {
             equal_part_bytes = equal_part_bytes.min(load.equal_part());
         }
         (self.fullest, self.equal_part_bytes) =
-            (MachineLoad { part_bytes, ..fullest }, equal_part_bytes);
+            (MemoryPressure { part_bytes, ..fullest }, equal_part_bytes);
     }
 
     /// Tells them what its files take, while the volume has `free_bytes`.
@@ -290,18 +290,18 @@ impl MemoryShare {
 
     /// That of its own machine. A member that is behind tells no part, because a neighbour may
     /// still claim old data.
-    pub(crate) fn load(&self) -> MachineLoad {
+    pub(crate) fn load(&self) -> MemoryPressure {
         let part_bytes = if self.is_recent() { self.part() } else { self.machine_bytes };
-        MachineLoad { part_bytes, ..self.load_without_eviction() }
+        MemoryPressure { part_bytes, ..self.load_without_eviction() }
     }
 
-    fn load_without_eviction(&self) -> MachineLoad {
+    fn load_without_eviction(&self) -> MemoryPressure {
         let (others_bytes, shards) = (self.others_data(), self.neighbours.shards.bytes());
-        MachineLoad { others_bytes, shards, ..MachineLoad::unknown(self.machine_bytes) }
+        MemoryPressure { others_bytes, shards, ..MemoryPressure::unknown(self.machine_bytes) }
     }
 
     /// The machine that leaves this member the least room.
-    fn fullest(&self) -> MachineLoad {
+    fn fullest(&self) -> MemoryPressure {
         std::cmp::min_by_key(self.load_without_eviction(), self.fullest, |it| it.room(false))
     }
 
@@ -316,7 +316,7 @@ impl MemoryShare {
 
     /// The most that this member's data may take now.
     pub(crate) fn limit(&self, evicts: bool) -> u64 {
-        let room = |load: MachineLoad| u64::try_from(load.room(false)).unwrap_or(0);
+        let room = |load: MemoryPressure| u64::try_from(load.room(false)).unwrap_or(0);
         if !evicts {
             return room(self.fullest()).max(1);
         }
@@ -335,7 +335,7 @@ impl MemoryShare {
     /// beyond their parts while they evict, so half of the reserve counts as free for it.
     pub(crate) fn take_limit(&mut self, evicts: bool, is_leading: bool) -> u64 {
         let (limit, before) = (self.limit(evicts), self.granted_bytes.take().unwrap_or(u64::MAX));
-        let fullest @ MachineLoad { limit_bytes, shards, .. } = self.fullest();
+        let fullest @ MemoryPressure { limit_bytes, shards, .. } = self.fullest();
         if !evicts || !is_leading || limit_bytes == u64::MAX {
             return limit;
         }
@@ -355,7 +355,7 @@ impl MemoryShare {
     /// The level of the fullest machine, for a member that holds `own_bytes`. All leaders may fill
     /// its free memory at the same time, so each takes only its part of that at once.
     pub(crate) fn level(&self, own_bytes: u64) -> Level {
-        let MachineLoad { limit_bytes, others_bytes, shards, .. } = self.fullest();
+        let MemoryPressure { limit_bytes, others_bytes, shards, .. } = self.fullest();
         let whole = Level::own(own_bytes.saturating_add(others_bytes), limit_bytes);
         Level { free: whole.free.div_ceil(shards.saturating_add(1)), ..whole }
     }

@@ -19,6 +19,6 @@ pub use router::{Clients, Router};
 pub fn decode_everything(bytes: &[u8]) {
     let bytes = bytes::Bytes::copy_from_slice(bytes);
     machine::requests::codec::decode_everything(&bytes);
-    router::remote::up::decode_everything(&bytes);
-    router::remote::down::decode_everything(&bytes);
+    router::remote::request_codec::decode_everything(&bytes);
+    router::remote::event_codec::decode_everything(&bytes);
 }

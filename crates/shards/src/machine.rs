@@ -1,23 +1,23 @@
 //! The members of one process: the root's node, and one for each shard that it has.
 
+mod archive_watermarks;
 pub(crate) mod backups;
 mod candidates;
 pub(crate) mod connections;
-mod ends;
 mod events;
-mod facts;
 pub(crate) mod growth;
 mod key_events;
-mod leads;
+mod leader_balance;
 mod lifecycle;
 mod members;
 mod moves;
+mod overview;
 mod placement;
+mod reconcile;
 mod reconfigure;
 mod release;
 mod removal;
 pub(crate) mod requests;
-mod rounds;
 mod splits;
 mod status;
 mod votes;
@@ -38,9 +38,9 @@ use quorate_node::Node;
 use quorate_node::shards::{Layout, Neighbours, named_shard};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
+use self::archive_watermarks::ArchiveWatermarks;
 use self::connections::Connections;
-use self::ends::Ends;
-use self::rounds::Rounds;
+use self::reconcile::Reconciler;
 use crate::member::{Member, REPORT_EVERY, SharedLanes};
 
 /// How long another machine may take to say which shard it wants.
@@ -108,7 +108,7 @@ struct Parts {
     /// No lead is handed over before this.
     next_transfer: Cell<Mono>,
     changes: watch::Sender<()>,
-    ends: RefCell<Ends>,
+    ends: RefCell<ArchiveWatermarks>,
     samples: RefCell<growth::Samples>,
     connections: Connections,
     /// Limits the requests to shards on other machines.
@@ -157,7 +157,7 @@ impl Machine {
         machine.start_members();
         // At the first split it has none, and the root serves on.
         machine.0.is_loading.set(machine.directories() > 0);
-        env.tasks.spawn(Box::pin(Rounds::new(machine.clone()).run(woken)));
+        env.tasks.spawn(Box::pin(Reconciler::new(machine.clone()).run(woken)));
         env.tasks.spawn(Box::pin(machine.clone().keep_ends()));
         env.tasks.spawn(Box::pin(events::pass_on(machine.clone())));
         env.tasks.spawn(Box::pin(key_events::read_all(machine.clone())));

@@ -195,10 +195,10 @@ impl Reporter {
         let mut changes = node.topology_changes();
         loop {
             let report = Arc::new(node.shard_report());
-            let facts = |ShardReport { status, serves, .. }: &ShardReport| {
+            let overview = |ShardReport { status, serves, .. }: &ShardReport| {
                 (status.loading, status.leader, status.role, *serves)
             };
-            let (now, before) = (facts(&report), facts(&self.state.borrow().report));
+            let (now, before) = (overview(&report), overview(&self.state.borrow().report));
             let pause = if report.status.loading { LOADING_REPORT_EVERY } else { REPORT_EVERY };
             let durations = Mutex::new(node.durations());
             self.state.send_modify(|state| {

@@ -10,34 +10,34 @@
 
 mod admin;
 mod alarms;
-mod area;
 mod blocked;
-mod bodies;
 mod client;
-mod copies;
+mod client_table;
 mod exchange;
 mod export;
-mod gathering;
 mod group;
-mod groups;
-mod kept;
+mod group_set;
 mod layout;
-mod links;
 mod listing;
 mod planted;
-mod reach;
 mod relay;
 pub(crate) mod remote;
-mod repeats;
+mod retry;
 mod routes;
+mod saved_request;
+mod scatter_gather;
+mod script_cache;
 mod session;
+mod shard_access;
 mod shared;
+mod shared_state;
+mod slot_set;
 mod submission;
 mod sums;
 #[cfg(test)]
 mod tests;
 mod tracker;
-mod visits;
+mod upstream_sessions;
 
 use std::rc::Rc;
 
@@ -54,8 +54,8 @@ use quorate_env::Env;
 use quorate_node::Node;
 use quorate_node::backup::Reader;
 
-use self::reach::Host;
 use self::session::RoutedSession;
+use self::shard_access::Host;
 use self::shared::Shared;
 use crate::Machine;
 
@@ -105,7 +105,7 @@ impl Router {
     pub fn start(clients: &Clients, machine: Machine) -> Rc<dyn Api> {
         let (shared, env) = (Rc::clone(&clients.0), &clients.0.env);
         shared.start(Rc::new(Host { env: env.clone(), machine: machine.clone() }));
-        env.tasks.spawn(Box::pin(copies::keep_all(Rc::downgrade(&shared), machine.clone())));
+        env.tasks.spawn(Box::pin(shared_state::keep_all(Rc::downgrade(&shared), machine.clone())));
         Rc::new(Self { machine, shared, cores: env.tasks.usage().map(|usage| usage.cores) })
     }
 
@@ -182,7 +182,7 @@ impl Api for Router {
 
     fn running_function(&self) -> Option<Running> {
         let of_shards =
-            self.shared.links.borrow().routes.reports().into_iter().map(|it| it.running);
+            self.shared.table.borrow().routes.reports().into_iter().map(|it| it.running);
         let all = of_shards.chain([self.machine.root().running_function()]);
         all.flatten().max_by_key(|running| running.duration)
     }
@@ -198,7 +198,7 @@ impl Api for Router {
     fn tracking(&self) -> TrackingFigures {
         // Every group has all prefixes.
         let mut sum = self.machine.root().tracking();
-        for report in self.shared.links.borrow().routes.reports() {
+        for report in self.shared.table.borrow().routes.reports() {
             sum.keys += report.tracking.keys;
             sum.items += report.tracking.items;
         }
@@ -207,7 +207,7 @@ impl Api for Router {
 
     fn limit_tracking(&self, keys_max: usize) {
         self.shared.root.limit_tracking(keys_max);
-        self.shared.links.borrow_mut().routes.limit_tracking(keys_max);
+        self.shared.table.borrow_mut().routes.limit_tracking(keys_max);
     }
 
     fn revision(&self) -> i64 {

@@ -17,7 +17,7 @@ use quorate_replica::divergence::FRESH;
 
 use super::{FORMAT, TOLD_EVERY};
 use crate::driver::Driver;
-use crate::health::stretch::Stretch;
+use crate::health::gossip_interval::GossipInterval;
 use crate::local::LocalNode;
 use crate::node::Node;
 use crate::shards::{Row, Table};
@@ -60,7 +60,7 @@ impl Coverage {
         &mut self,
         local: &LocalNode,
         replica: &Replica,
-        stretch: &Stretch,
+        stretch: &GossipInterval,
         table: &Table,
     ) {
         let now = replica.now();

@@ -24,7 +24,7 @@ use quorate_keyspace::Keyspace;
 use tokio::sync::mpsc;
 
 use super::file::{Header, Kind};
-use super::making::{PIECES_MAX, Reader, barrier, freeze, pump};
+use super::stream::{PIECES_MAX, Reader, barrier, freeze, pump};
 use crate::node::Node;
 use crate::shards::cluster_of_shard;
 

@@ -4,7 +4,7 @@
 //! health report. So every node knows the alarms of all members that it hears, without a leader and
 //! without a write.
 
-mod words;
+mod messages;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -206,7 +206,7 @@ impl Alarms {
         {
             self.kinds.entry(AlarmKind::MemoryFull).or_default().0 = Debounce::default();
         }
-        let details = words::Details { archive: &archive, coverage, obstacle };
+        let details = messages::Details { archive: &archive, coverage, obstacle };
         self.raised.clear();
         for kind in AlarmKind::ALL {
             let (debounce, logged) = self.kinds.entry(kind).or_default();
@@ -217,7 +217,7 @@ impl Alarms {
             }
             let alarm = (!raisers.is_empty()).then(|| {
                 let scope = scope(kind, &raisers, replica);
-                words::alarm(kind, scope, &raisers, (local, replica, gossip), details)
+                messages::alarm(kind, scope, &raisers, (local, replica, gossip), details)
             });
             match (logged.changes(alarm.is_some(), now), &alarm) {
                 (true, Some(Alarm { text, advice, .. })) => {

@@ -14,9 +14,9 @@ use quorate_consensus::{GroupRole, Index, NodeId};
 use quorate_env::Mono;
 use quorate_replica::divergence::FRESH;
 use quorate_replica::frames::Frame;
-use quorate_replica::{MachineLoad, Replica, Witness};
+use quorate_replica::{MemoryPressure, Replica, Witness};
 
-use super::stretch::Stretch;
+use super::gossip_interval::GossipInterval;
 use crate::health::machines::Machines;
 use crate::local::LocalNode;
 
@@ -169,17 +169,17 @@ impl Gossip {
     }
 
     /// The machines of the other members, with their loads as of `now`, or only with their limits.
-    fn loads(&self, now: Option<Mono>) -> impl Iterator<Item = (NodeId, MachineLoad)> {
+    fn loads(&self, now: Option<Mono>) -> impl Iterator<Item = (NodeId, MemoryPressure)> {
         self.with_current_limit().map(move |(node, heard)| {
             let load = now.and_then(|now| self.machines.load(*node, now));
-            (*node, load.unwrap_or(MachineLoad::unknown(heard.told.max_memory_bytes)))
+            (*node, load.unwrap_or(MemoryPressure::unknown(heard.told.max_memory_bytes)))
         })
     }
 
     /// The members that have the least room for data. Without shards, that is their limit.
-    pub(crate) fn fullest(&self, replica: &Replica) -> Vec<(NodeId, MachineLoad)> {
+    pub(crate) fn fullest(&self, replica: &Replica) -> Vec<(NodeId, MemoryPressure)> {
         let own =
-            replica.machine_load().unwrap_or(MachineLoad::unknown(replica.own_memory_limit()));
+            replica.machine_load().unwrap_or(MemoryPressure::unknown(replica.own_memory_limit()));
         let mut all =
             Vec::from_iter(self.loads(Some(replica.boottime())).chain([(replica.node(), own)]));
         let evicts = replica.keyspace().eviction_policy().evicts();
@@ -220,7 +220,7 @@ impl Gossip {
         &mut self,
         local: &LocalNode,
         replica: &mut Replica,
-        stretch: &Stretch,
+        stretch: &GossipInterval,
         disk_delay: impl FnOnce(&Replica) -> Duration,
     ) {
         let now = replica.now();

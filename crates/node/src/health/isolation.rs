@@ -5,7 +5,7 @@ use quorate_consensus::{NodeId, Pace};
 use quorate_replica::Replica;
 use tokio::sync::watch;
 
-use super::stretch::Stretch;
+use super::gossip_interval::GossipInterval;
 use crate::topology::catching_up::CatchingUp;
 
 /// A node is cut off after this many election timeouts without a leader. A change of leaders with a
@@ -72,7 +72,7 @@ impl Isolation {
     }
 
     /// On each tick.
-    pub(crate) fn on_tick(&mut self, replica: &Replica, pace: Pace, stretch: &Stretch) {
+    pub(crate) fn on_tick(&mut self, replica: &Replica, pace: Pace, stretch: &GossipInterval) {
         self.ticks = self.ticks.wrapping_add(1);
         self.observe(replica);
         if self.is_cut_off {

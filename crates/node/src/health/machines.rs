@@ -19,7 +19,7 @@ use quorate_consensus::NodeId;
 use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
 use quorate_consensus::peers::Sharding;
 use quorate_env::Mono;
-use quorate_replica::{CrossSlotHistory, MachineLoad, Replica};
+use quorate_replica::{CrossSlotHistory, MemoryPressure, Replica};
 
 use crate::cluster_settings::{ClusterSettings, LIMIT_VERSION, SETTINGS};
 use crate::local::LocalNode;
@@ -47,7 +47,7 @@ pub struct Obstacles {
 /// What the other members have told.
 #[derive(Debug, Default)]
 pub(crate) struct Machines {
-    loads: BTreeMap<NodeId, (Mono, MachineLoad)>,
+    loads: BTreeMap<NodeId, (Mono, MemoryPressure)>,
     /// Whether each can run shards, and its count of requests across slots.
     obstacles: BTreeMap<NodeId, (bool, u64)>,
     /// The limit of each for the data, the free bytes of its volume, and what its engine takes.
@@ -55,7 +55,7 @@ pub(crate) struct Machines {
     /// The free bytes of this member's volume, once it is measured.
     pub(crate) free_disk_bytes: Option<u64>,
     /// The load in this member's last report.
-    told: Option<MachineLoad>,
+    told: Option<MemoryPressure>,
     /// The leader at that time. Others may have heard only an older one.
     told_to: Option<NodeId>,
     pub(crate) settings: ClusterSettings,
@@ -74,7 +74,7 @@ impl Machines {
             numbers.iter().for_each(|number| put_varint(&mut out, *number));
         };
         (self.told, self.told_to) = (replica.machine_load(), replica.leader());
-        if let Some(MachineLoad { limit_bytes, others_bytes, part_bytes, shards }) = self.told {
+        if let Some(MemoryPressure { limit_bytes, others_bytes, part_bytes, shards }) = self.told {
             put(LOAD, &[limit_bytes, others_bytes, part_bytes, shards]);
         }
         if replica.format() >= FIRST_FORMAT && replica.is_without_shards() && !local.is_shard() {
@@ -120,7 +120,7 @@ impl Machines {
                 LOAD => {
                     let (limit_bytes, others_bytes) = (reader.varint()?, reader.varint()?);
                     let (part_bytes, shards) = (reader.varint()?, reader.varint()?);
-                    let load = MachineLoad { limit_bytes, others_bytes, part_bytes, shards };
+                    let load = MemoryPressure { limit_bytes, others_bytes, part_bytes, shards };
                     self.loads.insert(from, (replica.boottime(), load));
                 }
                 OBSTACLES => {
@@ -171,7 +171,7 @@ impl Machines {
     }
 
     /// The load of the machine of `node`, if it has told one lately.
-    pub(crate) fn load(&self, node: NodeId, now: Mono) -> Option<MachineLoad> {
+    pub(crate) fn load(&self, node: NodeId, now: Mono) -> Option<MemoryPressure> {
         self.loads.get(&node).filter(|(at, _)| now.since(*at) < LOAD_LIFETIME).map(|it| it.1)
     }
 

@@ -11,7 +11,7 @@ use quorate_env::Mono;
 use quorate_replica::Replica;
 use quorate_replica::frames::Frame;
 
-use super::stretch::Stretch;
+use super::gossip_interval::GossipInterval;
 
 const PERIOD: Duration = Duration::from_secs(1);
 /// The cluster format from which pings are sent. Members of earlier releases would log each ping as
@@ -26,7 +26,7 @@ pub(crate) struct RoundTrips {
 
 impl RoundTrips {
     /// On each tick.
-    pub(crate) fn on_tick(&mut self, replica: &Replica, stretch: &Stretch) {
+    pub(crate) fn on_tick(&mut self, replica: &Replica, stretch: &GossipInterval) {
         let now = replica.now();
         if now < self.next || replica.format() < PING_FORMAT {
             return;

@@ -15,12 +15,12 @@ use quorate_replica::{Inquirer, Listeners};
 
 use super::delivery::Queue;
 use super::directory::Directory;
-use super::kept_events::KeptEvents;
+use super::event_buffer::EventBuffer;
 use super::key_events::Demand;
 use super::losses::Losses;
 use super::mailbox::{SubscriberQueue, UnreadBytes};
-use super::of_root::RootHub;
 use super::reports::Reports;
+use super::root_hub::RootHub;
 use super::table::Table;
 
 /// Memory that a subscription takes beside its name.
@@ -72,7 +72,7 @@ pub(super) struct State {
     /// In a shard: the hub that has its subscribers.
     pub(super) root: Option<RootHub>,
     /// In a shard: its latest keyspace events.
-    pub(super) kept: KeptEvents,
+    pub(super) kept: EventBuffer,
     pub(super) demand: Demand,
     /// Wakes the node's loop.
     waker: Option<Waker>,

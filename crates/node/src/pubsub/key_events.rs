@@ -1,5 +1,5 @@
 //! Publishes keyspace notifications. Every member applies the same entries, so each member notifies
-//! only its own subscribers. The member of a shard has none, and [keeps](super::kept_events) them.
+//! only its own subscribers. The member of a shard has none, and [keeps](super::event_buffer) them.
 
 use std::sync::Arc;
 
@@ -64,10 +64,10 @@ impl KeyEvent<'_> {
 pub(super) struct Demand {
     topics: usize,
     /// With shards: tells the machine since when they may.
-    since: Option<Teller>,
+    since: Option<KeyEventPublisher>,
 }
 
-type Teller = (Arc<dyn Clock>, watch::Sender<Option<Mono>>);
+type KeyEventPublisher = (Arc<dyn Clock>, watch::Sender<Option<Mono>>);
 
 impl Demand {
     /// `topic` has got its first subscriber, or has lost its last one.

@@ -12,7 +12,7 @@ use crate::admission::PeerAdmission;
 use crate::node::Node;
 use crate::registration::LINGER;
 
-pub use crate::pubsub::kept_events::{EventReader, Position, Start};
+pub use crate::pubsub::event_buffer::{EventReader, Position, Start};
 pub use crate::requests::codec::{decode_outcome, decode_request, encode_outcome, encode_request};
 pub use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
 pub use quorate_consensus::peers::Connection;

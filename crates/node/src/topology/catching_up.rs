@@ -11,7 +11,7 @@ use quorate_consensus::{Index, NodeId};
 use quorate_replica::Replica;
 use quorate_replica::frames::Frame;
 
-use crate::health::stretch::Stretch;
+use crate::health::gossip_interval::GossipInterval;
 
 /// A member has caught up when it applies an entry within so many election timeouts.
 const NEAR_TIMEOUTS: u32 = 3;
@@ -103,7 +103,7 @@ impl CatchingUp {
         &mut self,
         replica: &Replica,
         timeout_ticks: u32,
-        stretch: &Stretch,
+        stretch: &GossipInterval,
     ) -> bool {
         self.timeout_ticks = timeout_ticks;
         let members = || replica.members().iter().map(|(node, _)| node);

@@ -8,7 +8,7 @@ use quorate_api::Error;
 use quorate_api::tracking::{Invalidation, TRACKED_PREFIX_BYTES_MAX};
 use quorate_consensus::Share;
 
-use super::{ClientId, Steps, TooMuch};
+use super::{ClientId, LimitExceeded, Steps};
 
 /// The memory that a connection's prefix takes besides its bytes.
 const PREFIX_BYTES: usize = 256;
@@ -77,7 +77,7 @@ impl Prefixes {
         author: Option<ClientId>,
         matches: &mut Matches,
         steps: &mut Steps,
-    ) -> Result<(), TooMuch> {
+    ) -> Result<(), LimitExceeded> {
         let mut name = None;
         for start in self.lengths.keys().map_while(|length| key.get(..*length)) {
             steps.spend(1 + start.len() / STEP_BYTES)?;
@@ -96,7 +96,7 @@ impl Prefixes {
         matches: Matches,
         steps: &mut Steps,
         send: impl Fn(&[ClientId], &Invalidation),
-    ) -> Result<(), TooMuch> {
+    ) -> Result<(), LimitExceeded> {
         for (prefix, keys) in matches.0 {
             let authors: BTreeSet<_> = keys.values().flatten().collect();
             let listeners = self.listeners.get(&prefix).into_iter().flatten();

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use super::interval::Interval;
 use super::page::Page;
-use crate::errand::Errand;
+use crate::internal_session::InternalSession;
 
 /// A page ends with the revision in which it reaches so many events.
 const PAGE_EVENTS: i64 = 512;
@@ -27,7 +27,7 @@ pub(super) struct Refused {
 
 #[derive(Default)]
 pub(super) struct Reader {
-    errand: Errand<(Interval, i64)>,
+    errand: InternalSession<(Interval, i64)>,
     on_lane: Option<oneshot::Receiver<Result<Page, Refused>>>,
     lane: Option<Box<dyn Lane>>,
     /// The node could not execute the last read. It is repeated after the next tick.

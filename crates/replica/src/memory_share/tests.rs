@@ -106,7 +106,7 @@ fn a_leader_with_the_disk_engine_grows_only_into_what_is_free_on_the_other_machi
     let mut leader = MemoryShare::new(Neighbours::default(), false, u64::MAX);
     leader.tell(data(0, true), 0);
     let (limit_bytes, others_bytes, part_bytes) = (LIMIT, 950 * MIB, 480 * MIB);
-    leader.hear([MachineLoad { limit_bytes, others_bytes, part_bytes, shards: 2 }].into_iter());
+    leader.hear([MemoryPressure { limit_bytes, others_bytes, part_bytes, shards: 2 }].into_iter());
     assert_eq!(leader.take_limit(true, true) / MIB, 109);
     // It gives up nothing of what the shard takes there, although its own size says less.
     (leader.granted_bytes, leader.told_bytes) = (Some(LIMIT), Some(300 * MIB));
@@ -144,7 +144,7 @@ fn what_a_shard_could_not_evict_is_forgotten_unless_it_is_seen_again() {
 fn a_leader_that_has_nothing_left_to_evict_does_not_wait_until_the_others_know_that() {
     let (mut leader, _counted) = member(&Neighbours::default(), false, 700);
     let (limit_bytes, others_bytes, part_bytes) = (LIMIT, 290 * MIB, 500 * MIB);
-    leader.hear([MachineLoad { limit_bytes, others_bytes, part_bytes, shards: 2 }].into_iter());
+    leader.hear([MemoryPressure { limit_bytes, others_bytes, part_bytes, shards: 2 }].into_iter());
     assert_eq!(leader.take_limit(true, true) / MIB, 500);
     leader.tell(data(700, false), 0);
     assert_eq!(leader.take_limit(true, true) / MIB, 710, "all that is free there, and no more");
@@ -281,7 +281,7 @@ fn a_member_that_goes_leaves_its_memory_its_part_and_its_volume_to_the_others() 
 fn a_leader_judges_by_the_fullest_machine_and_each_machine_by_its_own_limit() {
     let neighbours = Neighbours::default();
     let (mut leader, _other) = (member(&neighbours, false, 50), member(&neighbours, false, 600));
-    let load = |limit, others, part, shards| MachineLoad {
+    let load = |limit, others, part, shards| MemoryPressure {
         limit_bytes: limit * MIB,
         others_bytes: others * MIB,
         part_bytes: part * MIB,
@@ -296,10 +296,14 @@ fn a_leader_judges_by_the_fullest_machine_and_each_machine_by_its_own_limit() {
     assert_eq!(leader.0.steady_part() / MIB, 444);
 
     // The same change is news only on a machine that is nearly full.
-    let is_news = |it: MachineLoad| {
-        it.differs(MachineLoad { others_bytes: it.others_bytes + 5 * MIB, ..it }, 50 * MIB, false)
+    let is_news = |it: MemoryPressure| {
+        it.differs(
+            MemoryPressure { others_bytes: it.others_bytes + 5 * MIB, ..it },
+            50 * MIB,
+            false,
+        )
     };
-    assert!(is_news(full) && !is_news(small) && !is_news(MachineLoad::unknown(u64::MAX)));
+    assert!(is_news(full) && !is_news(small) && !is_news(MemoryPressure::unknown(u64::MAX)));
 }
 
 #[test]

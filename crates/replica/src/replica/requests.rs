@@ -14,7 +14,7 @@ use quorate_env::Mono;
 use super::Replica;
 use crate::effects::Stop;
 use crate::links::Transport;
-use crate::memory_share::{MachineLoad, MemoryShare, Neighbours, Standing};
+use crate::memory_share::{MemoryPressure, MemoryShare, Neighbours, Standing};
 use crate::observer::Observer;
 use crate::session::{Owned, Pipeline};
 use crate::snapshots::disk_share::Measured;
@@ -238,7 +238,7 @@ impl Replica {
 
     /// With shards: sets the loads of the machines of the other members. They count from the next
     /// [`Replica::set_cluster_limits`] on.
-    pub fn set_other_machines(&mut self, loads: impl Iterator<Item = MachineLoad>) {
+    pub fn set_other_machines(&mut self, loads: impl Iterator<Item = MemoryPressure>) {
         if let Some(share) = &mut self.local.memory_share {
             share.hear(loads);
         }

@@ -11,20 +11,20 @@ impl Machine {
     /// The other machines that may have a member of `shard` which serves, the best first: those
     /// that answer, and of these its leader.
     pub fn candidates(&self, shard: ShardId) -> Vec<String> {
-        let facts = self.facts();
-        let known = self.known(&facts, shard);
-        let split = facts.layout.split.as_ref().filter(|split| split.child == shard);
-        let others = facts.root.members.iter().filter(|it| it.id != facts.root.id);
+        let overview = self.overview();
+        let known = self.known(&overview, shard);
+        let split = overview.layout.split.as_ref().filter(|split| split.child == shard);
+        let others = overview.root.members.iter().filter(|it| it.id != overview.root.id);
         let ranked = others.filter_map(|machine| {
             let row = known.members.iter().find(|row| row.id == machine.id);
             let wanted = match split {
                 Some(split) if split.machines.contains(&machine.id) => Wanted::Voter,
                 Some(_) => Wanted::Nothing,
-                None => facts.wanted(machine, shard),
+                None => overview.wanted(machine, shard),
             };
             let (leads, votes) = row.map_or((false, false), |row| (row.leader, row.voter));
             // A root without a leader may have missed moves.
-            let may_have = row.is_some() || wanted != Wanted::Nothing || facts.root.leader == 0;
+            let may_have = row.is_some() || wanted != Wanted::Nothing || overview.root.leader == 0;
             may_have.then_some((machine.silent_ms > 0, !leads, wanted, !votes, &machine.id))
         });
         BTreeSet::from_iter(ranked).into_iter().map(|(.., name)| name.clone()).collect()

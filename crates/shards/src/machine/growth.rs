@@ -3,7 +3,7 @@
 //! An order only changes the layout. The root's leader plans one split after the other from that,
 //! so a growth goes on whoever dies. Before the first split there is only the root.
 
-mod room;
+mod capacity;
 mod sizes;
 
 use std::cmp::Reverse;
@@ -22,11 +22,11 @@ use quorate_env::{Env, Mono};
 use quorate_node::Node;
 use quorate_node::shards::{Layout, NO_SHARDS, SplitReport, SplitWish, Stage};
 
-use self::room::Room;
+use self::capacity::Capacity;
 pub(super) use self::sizes::Samples;
 use self::sizes::Sizes;
-use super::facts::Facts;
 use super::moves::{self, change_layout};
+use super::overview::ClusterOverview;
 use super::placement::{LACKS_DISK, LACKS_MEMORY};
 use super::status::describe_layout;
 use super::{Machine, Work, run_on};
@@ -49,28 +49,29 @@ pub(crate) async fn follow(
 ) -> Outcome {
     // A dry run plans like the real operation, and then keeps the current layout.
     let is_dry_run = matches!(order, Order::CheckGrow { .. } | Order::CheckSplit(_));
-    let to_store =
-        |facts: &Facts, next: Layout| if is_dry_run { Layout::clone(&facts.layout) } else { next };
+    let to_store = |overview: &ClusterOverview, next: Layout| {
+        if is_dry_run { Layout::clone(&overview.layout) } else { next }
+    };
     match (order, machine) {
         (Order::Show, _) => {
             root.catch_up().await?;
-            let layout = describe_layout(&Facts::of(&root), &root).unwrap_or_default();
+            let layout = describe_layout(&ClusterOverview::of(&root), &root).unwrap_or_default();
             Ok(AdminReply::Layout(Box::new(layout)))
         }
         (Order::Grow { shards, is_forced } | Order::CheckGrow { shards, is_forced }, _) => {
-            let grow = async |facts: &Facts| {
-                let next = grown(&env, &root, facts, shards, is_forced).await?;
-                Ok(next.map(|next| to_store(facts, next)))
+            let grow = async |overview: &ClusterOverview| {
+                let next = grown(&env, &root, overview, shards, is_forced).await?;
+                Ok(next.map(|next| to_store(overview, next)))
             };
             order_splits(&env, &root, grow).await
         }
         (Order::Split(slots) | Order::CheckSplit(slots), Some(_)) => {
             let is_importing = is_importing(&root).await?;
-            let split = |facts: &Facts| match set_apart(facts, &slots)? {
-                next if is_importing && next != *facts.layout => Err(IMPORTING.to_owned()),
-                next => Ok(to_store(facts, next)),
+            let split = |overview: &ClusterOverview| match set_apart(overview, &slots)? {
+                next if is_importing && next != *overview.layout => Err(IMPORTING.to_owned()),
+                next => Ok(to_store(overview, next)),
             };
-            order_splits(&env, &root, async |facts: &Facts| Ok(split(facts))).await
+            order_splits(&env, &root, async |overview: &ClusterOverview| Ok(split(overview))).await
         }
         (Order::Cancel, Some(machine)) => cancel(&machine).await,
         (Order::Adopt, Some(machine)) => machine.adopt_split().await,
@@ -88,7 +89,7 @@ pub(crate) async fn follow(
 async fn order_splits(
     env: &Env,
     root: &Node,
-    change: impl AsyncFn(&Facts) -> Result<Result<Layout, String>, Error>,
+    change: impl AsyncFn(&ClusterOverview) -> Result<Result<Layout, String>, Error>,
 ) -> Outcome {
     await_reports(env, root).await;
     match change_layout(env, root, &change).await? {
@@ -101,16 +102,17 @@ async fn order_splits(
 
 pub(super) async fn await_reports(env: &Env, root: &Node) {
     let deadline = env.clock.now() + REPORT_TIME;
-    let lacks_one = |facts: Facts| {
-        facts.shards().any(|it| !facts.table.shards.contains_key(&it)) || lacks_load(&facts)
+    let lacks_one = |overview: ClusterOverview| {
+        overview.shards().any(|it| !overview.table.shards.contains_key(&it))
+            || lacks_load(&overview)
     };
-    while lacks_one(Facts::of(root)) && env.clock.now() < deadline {
+    while lacks_one(ClusterOverview::of(root)) && env.clock.now() < deadline {
         env.clock.sleep(REPORT_EVERY).await;
     }
 }
 
 /// True if a machine answers, and has not reported yet.
-fn lacks_load(Facts { root, layout, table, .. }: &Facts) -> bool {
+fn lacks_load(ClusterOverview { root, layout, table, .. }: &ClusterOverview) -> bool {
     let mut heard = root.members.iter().filter(|it| it.silent_ms == 0);
     layout.version != 0 && heard.any(|it| !table.loads.contains_key(&it.id))
 }
@@ -127,11 +129,11 @@ async fn is_importing(root: &Node) -> Result<bool, Error> {
 async fn grown(
     env: &Env,
     root: &Node,
-    facts: &Facts,
+    overview: &ClusterOverview,
     shards: u16,
     is_forced: bool,
 ) -> Result<Result<Layout, String>, Error> {
-    let mut next = Layout::clone(&facts.layout);
+    let mut next = Layout::clone(&overview.layout);
     let is_cancelled = next.wish != SplitWish::GoOn;
     let count = next.map.count() + u16::from(next.split.is_some() && !is_cancelled);
     if !(1..=SHARDS_MAX).contains(&usize::from(shards)) {
@@ -145,21 +147,22 @@ async fn grown(
         return Ok(Ok(next));
     }
     next.wanted_shards = shards;
-    let mut facts = facts.clone();
+    let mut overview = overview.clone();
     if count == 0 {
         match root.check_first_split(true).await? {
             // Only machines report, and there are none yet.
             AdminReply::Layout(found) => {
                 let loads = found.loads.into_iter().map(|load| (load.name.clone(), load));
-                Arc::make_mut(&mut facts.table).loads = loads.collect();
+                Arc::make_mut(&mut overview.table).loads = loads.collect();
             }
             AdminReply::Refused(why) => return Ok(Err(why)),
             other => return Err(Error::not_applied(format!("the leader has answered {other:?}"))),
         }
     }
-    let (mut room, mut unevicted) = (Room::of(&facts), Room::without_eviction(&facts));
+    let (mut capacity, mut unevicted) =
+        (Capacity::of(&overview), Capacity::without_eviction(&overview));
     let forecast = move || {
-        room.check_growth(shards)?;
+        capacity.check_growth(shards)?;
         Ok(unevicted.check_growth(shards).err())
     };
     let evicts = match run_on(&*env.tasks.lane("placement"), forecast).await {
@@ -186,11 +189,11 @@ async fn grown(
 }
 
 /// The layout with a plan that gives `slots` to a new shard, or why there can't be one.
-fn set_apart(facts: &Facts, slots: &Slots) -> Result<Layout, String> {
-    let Layout { map, split, .. } = &*facts.layout;
+fn set_apart(overview: &ClusterOverview, slots: &Slots) -> Result<Layout, String> {
+    let Layout { map, split, .. } = &*overview.layout;
     let is_planned = split.as_ref().is_some_and(|it| it.slots == *slots);
     if is_planned || map.iter().any(|(_, own)| own == slots) {
-        return Ok(Layout::clone(&facts.layout));
+        return Ok(Layout::clone(&overview.layout));
     }
     if let Some(Split { child, .. }) = split {
         return Err(format!(
@@ -208,22 +211,22 @@ fn set_apart(facts: &Facts, slots: &Slots) -> Result<Layout, String> {
              slots of one shard"
         ));
     }
-    let machines = machines_for_child(facts, parent)?;
-    Ok(with_plan(&facts.layout, parent, slots.clone(), machines))
+    let machines = machines_for_child(overview, parent)?;
+    Ok(with_plan(&overview.layout, parent, slots.clone(), machines))
 }
 
-fn machines_for_child(facts: &Facts, parent: ShardId) -> Result<Vec<String>, String> {
-    if parent != ShardId::ROOT && !facts.table.shards.contains_key(&parent) {
+fn machines_for_child(overview: &ClusterOverview, parent: ShardId) -> Result<Vec<String>, String> {
+    if parent != ShardId::ROOT && !overview.table.shards.contains_key(&parent) {
         return Err(format!("no member of shard {parent} has reported"));
     }
-    if is_moving(facts, parent) {
+    if is_moving(overview, parent) {
         return Err(format!("shard {parent} is moving, and can be split after that"));
     }
-    Room::of(facts).machines_for_child(parent)
+    Capacity::of(overview).machines_for_child(parent)
 }
 
-fn is_moving(facts: &Facts, shard: ShardId) -> bool {
-    facts.layout.moves.iter().any(|it| it.shard == shard && it.has_begun())
+fn is_moving(overview: &ClusterOverview, shard: ShardId) -> bool {
+    overview.layout.moves.iter().any(|it| it.shard == shard && it.has_begun())
 }
 
 fn with_plan(layout: &Layout, parent: ShardId, slots: Slots, machines: Vec<String>) -> Layout {
@@ -232,12 +235,14 @@ fn with_plan(layout: &Layout, parent: ShardId, slots: Slots, machines: Vec<Strin
 }
 
 async fn cancel(machine: &Machine) -> Outcome {
-    let facts = machine.current_facts().await?;
-    let before = &facts.layout;
+    let overview = machine.current_overview().await?;
+    let before = &overview.layout;
     let has_more = before.wanted_shards > before.map.count() + u16::from(before.split.is_some())
-        || moves::cancelled(&facts).moves != before.moves;
+        || moves::cancelled(&overview).moves != before.moves;
     if has_more {
-        let stop = |facts: &Facts| Ok(Layout { wanted_shards: 0, ..moves::cancelled(facts) });
+        let stop = |overview: &ClusterOverview| {
+            Ok(Layout { wanted_shards: 0, ..moves::cancelled(overview) })
+        };
         match machine.change_layout(stop).await? {
             AdminReply::Done => {}
             refusal => return Ok(refusal),
@@ -255,24 +260,24 @@ async fn cancel(machine: &Machine) -> Outcome {
 
 /// On the root's leader: plans the next split, or says why it waits. Reports lag, so it says that
 /// only when it has been unable to plan for a while, `since` that time.
-pub(super) fn steer(machine: &Machine, facts: &Facts, since: &mut Option<Mono>) {
+pub(super) fn steer(machine: &Machine, overview: &ClusterOverview, since: &mut Option<Mono>) {
     let (now, before) = (machine.0.env.clock.now(), since.take());
-    let (root, layout) = (machine.root(), &facts.layout);
+    let (root, layout) = (machine.root(), &overview.layout);
     if layout.map.count() >= layout.wanted_shards {
         machine.0.samples.take();
     }
-    if facts.root.role != Role::Leader {
+    if overview.root.role != Role::Leader {
         return;
     }
     let obstacle = match &layout.split {
-        Some(plan) => watch(machine, facts, plan),
+        Some(plan) => watch(machine, overview, plan),
         None if layout.map.count() < layout.wanted_shards => {
-            let why = plan_next(machine, facts).err();
+            let why = plan_next(machine, overview).err();
             why.filter(|_| now.since(*since.insert(before.unwrap_or(now))) >= REPORT_TIME)
         }
         None => None,
     };
-    if let Some(why) = obstacle.as_ref().filter(|_| facts.table.split_obstacle.is_none()) {
+    if let Some(why) = obstacle.as_ref().filter(|_| overview.table.split_obstacle.is_none()) {
         tracing::info!("the split waits: {why}");
     }
     root.tell_split_obstacle(obstacle);
@@ -280,37 +285,37 @@ pub(super) fn steer(machine: &Machine, facts: &Facts, since: &mut Option<Mono>) 
 
 /// Returns what `plan` waits for. It is given up if it waits for a machine that is lost or has to
 /// go, because it keeps its parent from moving. If that is too late, the wish has no effect.
-fn watch(machine: &Machine, facts: &Facts, plan: &Split) -> Option<String> {
-    let room = Room::of(facts);
-    let fault = plan.machines.iter().find_map(|name| room.fault(name));
-    if let Some(why) = fault.filter(|_| facts.layout.wish == SplitWish::GoOn) {
-        let next = Layout { wish: SplitWish::Cancel, ..Layout::clone(&facts.layout) };
+fn watch(machine: &Machine, overview: &ClusterOverview, plan: &Split) -> Option<String> {
+    let capacity = Capacity::of(overview);
+    let fault = plan.machines.iter().find_map(|name| capacity.fault(name));
+    if let Some(why) = fault.filter(|_| overview.layout.wish == SplitWish::GoOn) {
+        let next = Layout { wish: SplitWish::Cancel, ..Layout::clone(&overview.layout) };
         let (root, child) = (machine.root().clone(), plan.child);
         machine.begin(Work::Layout, async move {
             tracing::warn!("the plan for shard {child} is given up, because {why}");
             root.set_layout(next).await == Ok(AdminReply::Done)
         });
     }
-    let is_silent = |name: &&String| facts.machine(name).is_some_and(|it| it.silent_ms > 0);
+    let is_silent = |name: &&String| overview.machine(name).is_some_and(|it| it.silent_ms > 0);
     plan.machines.iter().find(is_silent).map(|name| format!("{name} does not answer"))
 }
 
 /// The largest shard. While that moves, one that the growth would halve later anyway.
-fn next_parent<'a>(facts: &'a Facts, sizes: &Sizes) -> Option<(ShardId, &'a Slots)> {
-    let Layout { map, wanted_shards, .. } = &*facts.layout;
+fn next_parent<'a>(overview: &'a ClusterOverview, sizes: &Sizes) -> Option<(ShardId, &'a Slots)> {
+    let Layout { map, wanted_shards, .. } = &*overview.layout;
     let size = |(shard, slots): &(ShardId, &Slots)| (sizes.get(shard).copied(), slots.count());
     let mut all = Vec::from_iter(map.iter().filter(|(_, slots)| slots.count() > 1));
     all.sort_by_key(|it| Reverse(size(it)));
     let (bytes, slots) = size(all.first()?);
     let due = all.iter().take(wanted_shards.saturating_sub(map.count()).into());
     let mut due = due.filter(|it| size(it) > (bytes.map(|bytes| bytes / 2), slots / 2));
-    due.find(|(shard, _)| !is_moving(facts, *shard)).or(all.first()).copied()
+    due.find(|(shard, _)| !is_moving(overview, *shard)).or(all.first()).copied()
 }
 
-fn plan_next(machine: &Machine, facts: &Facts) -> Result<(), String> {
-    let is_cleaning = |shard| facts.table.shards.get(&shard).is_none_or(|row| row.is_in_split);
-    let Some(sizes) = sizes::of(machine, facts)? else { return Ok(()) };
-    let largest = next_parent(facts, &sizes);
+fn plan_next(machine: &Machine, overview: &ClusterOverview) -> Result<(), String> {
+    let is_cleaning = |shard| overview.table.shards.get(&shard).is_none_or(|row| row.is_in_split);
+    let Some(sizes) = sizes::of(machine, overview)? else { return Ok(()) };
+    let largest = next_parent(overview, &sizes);
     let (parent, slots) = largest.map_or((ShardId::ROOT, Slots::all()), |it| (it.0, it.1.clone()));
     let is_large = sizes.contains_key(&parent);
     // Foreign keys count as data until they are removed: it may not be the largest, and there may
@@ -318,14 +323,14 @@ fn plan_next(machine: &Machine, facts: &Facts) -> Result<(), String> {
     if is_large && is_cleaning(parent) {
         return Ok(());
     }
-    let machines = match machines_for_child(facts, parent) {
+    let machines = match machines_for_child(overview, parent) {
         Ok(machines) => machines,
-        Err(_) if facts.shards().any(is_cleaning) && has_all_leaders(facts) => return Ok(()),
+        Err(_) if overview.shards().any(is_cleaning) && has_all_leaders(overview) => return Ok(()),
         Err(_) if is_in_split(machine.root().split_report().as_ref()) => return Ok(()),
-        Err(_) if lacks_load(facts) => return Ok(()),
+        Err(_) if lacks_load(overview) => return Ok(()),
         Err(why) => return Err(why),
     };
-    let (theirs, layout) = (machine.clone(), facts.layout.clone());
+    let (theirs, layout) = (machine.clone(), overview.layout.clone());
     machine.begin(Work::Layout, async move {
         let planning = async {
             let slots = match parent {
@@ -342,8 +347,8 @@ fn plan_next(machine: &Machine, facts: &Facts) -> Result<(), String> {
     Ok(())
 }
 
-fn has_all_leaders(facts: &Facts) -> bool {
-    facts.table.shards.values().all(|row| row.status.leader != 0)
+fn has_all_leaders(overview: &ClusterOverview) -> bool {
+    overview.table.shards.values().all(|row| row.status.leader != 0)
 }
 
 fn upper_slots(slots: &Slots) -> Slots {
@@ -353,10 +358,10 @@ fn upper_slots(slots: &Slots) -> Slots {
 
 impl Machine {
     /// How far the split under way has got, if this machine leads its parent.
-    pub(super) fn own_progress(&self, facts: &Facts) -> Option<SplitProgress> {
-        let parent = facts.layout.split.as_ref()?.parent;
+    pub(super) fn own_progress(&self, overview: &ClusterOverview) -> Option<SplitProgress> {
+        let parent = overview.layout.split.as_ref()?.parent;
         let role = match parent {
-            ShardId::ROOT => facts.root.role,
+            ShardId::ROOT => overview.root.role,
             _ => self.member(parent)?.status().role,
         };
         progress_of(self.split_report(parent).filter(|_| role == Role::Leader)?)
@@ -383,16 +388,16 @@ fn progress_of(report: SplitReport) -> Option<SplitProgress> {
 }
 
 /// The split under way, as any machine can know it.
-pub(super) fn progress(facts: &Facts, root: &Node) -> Option<SplitProgress> {
-    let last = facts.table.progress.clone();
-    if let Some(&Split { number, parent, child, .. }) = facts.layout.split.as_ref() {
+pub(super) fn progress(overview: &ClusterOverview, root: &Node) -> Option<SplitProgress> {
+    let last = overview.table.progress.clone();
+    if let Some(&Split { number, parent, child, .. }) = overview.layout.split.as_ref() {
         let planned = SplitProgress { number, parent, child, ..SplitProgress::default() };
         return Some(last.filter(|it| it.number == number).unwrap_or(planned));
     }
     // A shard that has not reported yet may have just been made.
-    let is_new = |shard: ShardId| shard.0 > facts.layout.initial_shards;
-    let is_cleaning = |it| facts.table.shards.get(&it).map_or(is_new(it), |row| row.is_in_split);
-    (facts.shards().any(is_cleaning) || is_in_split(root.split_report().as_ref())).then(|| {
+    let is_new = |shard: ShardId| shard.0 > overview.layout.initial_shards;
+    let is_cleaning = |it| overview.table.shards.get(&it).map_or(is_new(it), |row| row.is_in_split);
+    (overview.shards().any(is_cleaning) || is_in_split(root.split_report().as_ref())).then(|| {
         SplitProgress {
             step: SplitStep::Cleaning,
             learners: Vec::new(),
@@ -415,7 +420,7 @@ mod tests {
     use quorate_api::shards::ShardMap;
 
     use super::*;
-    use crate::machine::votes::tests::facts;
+    use crate::machine::votes::tests::overview;
 
     #[test]
     fn while_the_largest_shard_moves_another_is_split_if_that_changes_only_the_order() {
@@ -423,7 +428,10 @@ mod tests {
             let begun = |it: &u16| Move { shard: ShardId(*it), begun_in: 1, ..Move::default() };
             let (map, moves) = (ShardMap::even(4).into(), moving.iter().map(begun).collect());
             let layout = Layout { map, wanted_shards, moves, ..Layout::default() }.into();
-            next_parent(&Facts { layout, ..Facts::default() }, &Sizes::new()).unwrap().0.0
+            next_parent(&ClusterOverview { layout, ..ClusterOverview::default() }, &Sizes::new())
+                .unwrap()
+                .0
+                .0
         };
         assert_eq!([parent(8, &[]), parent(8, &[1, 2]), parent(8, &[1, 2, 3, 4])], [1, 3, 1]);
         assert_eq!(parent(6, &[1, 2]), 1, "shard 3 would never be split");
@@ -431,7 +439,9 @@ mod tests {
 
     #[test]
     fn a_machine_that_has_not_reported_is_not_taken_for_silent() {
-        let why = |root| Room::of(&facts(root, "")).machines_for_child(ShardId::FIRST).unwrap_err();
+        let why = |root| {
+            Capacity::of(&overview(root, "")).machines_for_child(ShardId::FIRST).unwrap_err()
+        };
         assert!(
             why("A").ends_with("but a has not reported yet. Retry in a moment"),
             "{}",

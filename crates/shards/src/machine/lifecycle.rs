@@ -22,7 +22,7 @@ use quorate_api::shards::ShardId;
 use quorate_node::planted::{self, Planted};
 use quorate_node::shards::{ShardReport, SplitWish};
 
-use super::facts::{Facts, has_or_gets_vote};
+use super::overview::{ClusterOverview, has_or_gets_vote};
 
 /// The state of this node's member of one shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,10 +99,14 @@ pub(super) fn next_action(state: State, demand: Demand) -> Option<Action> {
 
 impl State {
     /// The state of a running member of `shard` that has not retired.
-    pub(super) fn of_running(facts: &Facts, shard: ShardId, report: &ShardReport) -> Self {
+    pub(super) fn of_running(
+        overview: &ClusterOverview,
+        shard: ShardId,
+        report: &ShardReport,
+    ) -> Self {
         let own = &report.status;
         // A member that replays its log may not know of its vote yet.
-        let row = facts.table.shards.get(&shard);
+        let row = overview.table.shards.get(&shard);
         let is_listed_as_voter =
             row.is_none_or(|row| row.member(&own.id).is_some_and(has_or_gets_vote));
         let votes = own.members.iter().any(|it| it.node == own.node && has_or_gets_vote(it));
@@ -118,36 +122,40 @@ impl State {
 
 impl Demand {
     /// The demand for `shard`. `report` describes this node's member, if it has one.
-    pub(super) fn of(facts: &Facts, shard: ShardId, report: Option<&ShardReport>) -> Self {
-        let (layout, name) = (&facts.layout, &facts.root.id);
+    pub(super) fn of(
+        overview: &ClusterOverview,
+        shard: ShardId,
+        report: Option<&ShardReport>,
+    ) -> Self {
+        let (layout, name) = (&overview.layout, &overview.root.id);
         if layout.version == 0 {
             return Self::Keep;
         }
-        if report.is_some_and(|report| has_no_group(facts, shard, report)) {
+        if report.is_some_and(|report| has_no_group(overview, shard, report)) {
             return Self::Void;
         }
-        if !facts.has_shard(shard) {
+        if !overview.has_shard(shard) {
             let plan = layout.split.as_ref().filter(|_| layout.wish == SplitWish::GoOn);
             let is_planned = plan.is_some_and(|it| it.child == shard && it.machines.contains(name));
             return if is_planned { Self::SplitLearner } else { Self::Keep };
         }
-        match facts.own(shard) {
+        match overview.own(shard) {
             Some(Wanted::Voter | Wanted::Learner) => Self::Member,
-            Some(Wanted::Nothing) if !facts.is_coming(shard, name) => Self::Nothing,
+            Some(Wanted::Nothing) if !overview.is_coming(shard, name) => Self::Nothing,
             Some(Wanted::Nothing) | None => Self::Keep,
         }
     }
 }
 
 /// True if the member is not, and will never be, a member of a shard in the layout.
-fn has_no_group(facts: &Facts, shard: ShardId, report: &ShardReport) -> bool {
-    let layout = &facts.layout;
+fn has_no_group(overview: &ClusterOverview, shard: ShardId, report: &ShardReport) -> bool {
+    let layout = &overview.layout;
     let plan = layout.split.as_ref().filter(|_| layout.wish != SplitWish::Adopt);
     match report.origin {
         Some(split) => {
             !layout.made_by.contains(&split) && plan.is_none_or(|plan| plan.number != split)
         }
         // A directory that was created in advance, or only partly before a crash, has no data.
-        None => report.status.node == 0 && !facts.has_shard(shard),
+        None => report.status.node == 0 && !overview.has_shard(shard),
     }
 }

@@ -10,8 +10,8 @@ use quorate_api::shards::ShardId;
 use quorate_node::Config;
 use quorate_node::shards::{delete, finish_deleting, shards_in};
 
-use super::facts::Facts;
 use super::lifecycle::{Action, Demand, State, next_action};
+use super::overview::ClusterOverview;
 use super::{Machine, Parts, Work, run_on, status};
 use crate::member::Member;
 
@@ -66,7 +66,7 @@ impl Machine {
         self.0.members.borrow().len() + self.0.stopping.borrow().len()
     }
 
-    fn state_of(&self, facts: &Facts, shard: ShardId) -> State {
+    fn state_of(&self, overview: &ClusterOverview, shard: ShardId) -> State {
         match self.member(shard) {
             None if self.has_directory(shard) => State::Deleting,
             None => State::Absent,
@@ -80,15 +80,15 @@ impl Machine {
             }
             Some(member) if !member.is_open() => State::Loading,
             Some(member) if member.is_retiring() => State::Retiring,
-            Some(member) => State::of_running(facts, shard, &member.report()),
+            Some(member) => State::of_running(overview, shard, &member.report()),
         }
     }
 
-    fn next_action(&self, facts: &Facts, shard: ShardId) -> Option<Action> {
+    fn next_action(&self, overview: &ClusterOverview, shard: ShardId) -> Option<Action> {
         // Order matters: the report is a placeholder until the member has left `State::Loading`.
-        let state = self.state_of(facts, shard);
+        let state = self.state_of(overview, shard);
         let report = self.member(shard).map(|member| member.report());
-        next_action(state, Demand::of(facts, shard, report.as_deref()))
+        next_action(state, Demand::of(overview, shard, report.as_deref()))
     }
 
     /// Stops the member of `shard` with all its tasks, and deletes its directory.
@@ -121,12 +121,12 @@ impl Machine {
 }
 
 /// Starts the due transition of every member. Breaks if a member has failed and the process ends.
-pub(super) fn reconcile(machine: &Machine, facts: &Facts) -> ControlFlow<()> {
-    let plan = facts.layout.split.as_ref();
-    let mut shards = BTreeSet::from_iter(facts.shards().chain(plan.map(|plan| plan.child)));
+pub(super) fn reconcile(machine: &Machine, overview: &ClusterOverview) -> ControlFlow<()> {
+    let plan = overview.layout.split.as_ref();
+    let mut shards = BTreeSet::from_iter(overview.shards().chain(plan.map(|plan| plan.child)));
     shards.extend(machine.0.members.borrow().keys());
     for shard in shards {
-        let Some(action) = machine.next_action(facts, shard) else { continue };
+        let Some(action) = machine.next_action(overview, shard) else { continue };
         // `leave` stops an unregistered member just before it deletes the member.
         let is_leaving = machine.0.working.borrow().contains(&Work::Leave(shard));
         match action {
@@ -155,10 +155,10 @@ pub(super) fn reconcile(machine: &Machine, facts: &Facts) -> ControlFlow<()> {
 /// Starts the missing members, voters first.
 async fn fetch(machine: Machine) -> bool {
     // A root that replays its log passes through layouts in which every machine has every shard.
-    let Ok(facts) = machine.current_facts().await else { return false };
-    let mut missing = Vec::from_iter(facts.shards());
-    missing.retain(|shard| machine.next_action(&facts, *shard) == Some(Action::Join));
-    missing.sort_by_key(|shard| facts.own(*shard));
+    let Ok(overview) = machine.current_overview().await else { return false };
+    let mut missing = Vec::from_iter(overview.shards());
+    missing.retain(|shard| machine.next_action(&overview, *shard) == Some(Action::Join));
+    missing.sort_by_key(|shard| overview.own(*shard));
     for shard in missing {
         if machine.directories() < MACHINE_SHARDS_MAX && !machine.0.is_draining.get() {
             machine.start_member(shard, machine.config_of(shard));
@@ -169,8 +169,8 @@ async fn fetch(machine: Machine) -> bool {
 
 /// Both actions lose data, so they are decided again after a linearizable read of the root.
 async fn leave_or_discard(machine: Machine, shard: ShardId) -> bool {
-    let Ok(facts) = machine.current_facts().await else { return false };
-    match (machine.next_action(&facts, shard), machine.member(shard)) {
+    let Ok(overview) = machine.current_overview().await else { return false };
+    match (machine.next_action(&overview, shard), machine.member(shard)) {
         (Some(Action::Leave), Some(member)) => leave(&machine, &member).await,
         (Some(Action::Discard), _) => {
             tracing::info!(shard = shard.0, "its split was given up");

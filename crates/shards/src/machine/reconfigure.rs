@@ -23,8 +23,8 @@ pub(super) async fn take_next_step(machine: Machine, member: Member) -> bool {
     if !planted::is(Planted::RemovalOnStaleRoot) && machine.root().catch_up().await.is_err() {
         return false;
     }
-    let facts = machine.facts();
-    let Some((step, row)) = next_step(&facts, member.shard(), &report) else { return true };
+    let overview = machine.overview();
+    let Some((step, row)) = next_step(&overview, member.shard(), &report) else { return true };
     let row = row.clone();
     if step == Step::Remove && row.alive && !row.voter {
         machine.0.env.clock.sleep(LAST_REPLIES).await;

@@ -15,8 +15,8 @@ use quorate_node::Node;
 use quorate_node::planted::{self, Planted};
 
 use super::Machine;
-use super::facts::{Facts, has_or_gets_vote};
-use super::rounds::since;
+use super::overview::{ClusterOverview, has_or_gets_vote};
+use super::reconcile::since;
 use crate::member::Member;
 
 #[derive(Default)]
@@ -27,17 +27,18 @@ pub(super) struct Release {
 
 impl Release {
     /// Tells the root which of its members it may remove.
-    pub(super) fn round(&mut self, machine: &Machine, facts: &Facts) {
+    pub(super) fn round(&mut self, machine: &Machine, overview: &ClusterOverview) {
         let is_trusting = planted::is(Planted::RemovalOnStaleShard);
-        let view = |shard| match facts.table.shards.get(&shard) {
-            _ if is_trusting => Some(machine.known(facts, shard)),
+        let view = |shard| match overview.table.shards.get(&shard) {
+            _ if is_trusting => Some(machine.known(overview, shard)),
             row => row.map(|row| Arc::clone(&row.status)),
         };
-        let leads = facts.root.role == Role::Leader;
-        let unneeded = facts.root.members.iter().filter(|it| leads && !is_needed(facts, it, view));
-        self.unneeded = since(&self.unneeded, unneeded.map(|it| it.node), facts.root.applied);
+        let leads = overview.root.role == Role::Leader;
+        let unneeded =
+            overview.root.members.iter().filter(|it| leads && !is_needed(overview, it, view));
+        self.unneeded = since(&self.unneeded, unneeded.map(|it| it.node), overview.root.applied);
         let each =
-            facts.shards().map(|it| facts.table.shards.get(&it).map_or(0, |it| it.confirmed));
+            overview.shards().map(|it| overview.table.shards.get(&it).map_or(0, |it| it.confirmed));
         let confirmed = each.min().filter(|_| !is_trusting).unwrap_or(u64::MAX);
         let released = self.unneeded.iter().filter(|(_, index)| **index <= confirmed);
         machine.root().release(released.map(|(node, _)| *node));
@@ -51,39 +52,39 @@ impl Release {
 /// True unless all shards can do without `machine`. A member that is to leave must have done so,
 /// because it may still answer for other machines.
 fn is_needed(
-    facts: &Facts,
+    overview: &ClusterOverview,
     machine: &MemberStatus,
     view: impl Fn(ShardId) -> Option<Arc<Status>>,
 ) -> bool {
     let needs = |shard| {
         let Some(status) = view(shard) else { return true };
         let row = status.members.iter().find(|row| row.id == machine.id);
-        match facts.wanted(machine, shard) {
+        match overview.wanted(machine, shard) {
             Wanted::Voter => true,
             Wanted::Learner => row.is_some_and(has_or_gets_vote),
             Wanted::Nothing => row.is_some(),
         }
     };
-    facts.shards().any(needs)
-        || facts.layout.split.iter().any(|it| it.machines.contains(&machine.id))
+    overview.shards().any(needs)
+        || overview.layout.split.iter().any(|it| it.machines.contains(&machine.id))
 }
 
 /// Confirms the voters of the shard that `member` leads. No change of them may be under way.
 pub(super) async fn confirm(machine: Machine, member: Member) -> bool {
     // Order matters: each later change of the shard follows a root that is at least so far.
-    let Ok(facts) = machine.current_facts().await else { return false };
+    let Ok(overview) = machine.current_overview().await else { return false };
     let current = |node: Node| async move {
         node.catch_up().await.ok()?;
         node.shard_report().voters
     };
     let Some(voters) = member.ask(current).await.flatten() else { return false };
-    machine.0.confirmed.borrow_mut().insert(member.shard(), (facts.root.applied, voters));
+    machine.0.confirmed.borrow_mut().insert(member.shard(), (overview.root.applied, voters));
     true
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::votes::tests::{facts, table};
+    use super::super::votes::tests::{overview, table};
     use super::*;
 
     #[test]
@@ -95,9 +96,9 @@ mod tests {
             ("", None, true),
             ("a b", Some("A"), true),
         ] {
-            let (facts, members) = (facts("A b", placed), shard.map(table));
+            let (overview, members) = (overview("A b", placed), shard.map(table));
             let status = members.map(|members| Arc::new(Status { members, ..Status::default() }));
-            let found = is_needed(&facts, &facts.root.members[1], |_| status.clone());
+            let found = is_needed(&overview, &overview.root.members[1], |_| status.clone());
             assert_eq!(found, expected, "{placed:?} {shard:?}");
         }
     }

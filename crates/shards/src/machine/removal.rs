@@ -11,7 +11,7 @@ use quorate_api::{AdminReply, AdminRequest, Caution, Error};
 use quorate_node::shards::{Layout, STILL_VOTES};
 
 use super::Machine;
-use super::facts::Facts;
+use super::overview::ClusterOverview;
 use super::placement::Fitness;
 use crate::member::REPORT_EVERY;
 
@@ -23,8 +23,8 @@ type Outcome = Result<AdminReply, Error>;
 pub(super) async fn remove(machine: Machine, member: String, caution: Caution) -> Outcome {
     let outcome = remove_carefully(&machine, &member).await;
     let has_failed = matches!(outcome, Ok(AdminReply::Refused(_)) | Err(Error::NotApplied { .. }));
-    let facts = machine.facts();
-    let is_there = facts.has_placement() && facts.machine(&member).is_some();
+    let overview = machine.overview();
+    let is_there = overview.has_placement() && overview.machine(&member).is_some();
     if caution == Caution::Force && (has_failed || (outcome.is_err() && is_there)) {
         return machine.ask_root(AdminRequest::Leave { member, caution }).await;
     }
@@ -38,7 +38,7 @@ async fn remove_carefully(machine: &Machine, member: &str) -> Outcome {
         Err(Error::NotApplied { reason, .. }) if reason.ends_with(STILL_VOTES) => {}
         outcome => return outcome,
     }
-    if machine.current_facts().await?.has_placement() {
+    if machine.current_overview().await?.has_placement() {
         return empty(machine, member).await;
     }
     match machine.ask_root(AdminRequest::Demote { member: member.to_owned(), caution }).await {
@@ -63,10 +63,10 @@ async fn remove_carefully(machine: &Machine, member: &str) -> Outcome {
 }
 
 async fn empty(machine: &Machine, member: &str) -> Outcome {
-    let order = |facts: &Facts| {
-        let mut next = Layout::clone(&facts.layout);
-        if let Some(row) = facts.machine(member).filter(|it| !next.leaving.contains(&it.node)) {
-            check_room(facts, &row.id)?;
+    let order = |overview: &ClusterOverview| {
+        let mut next = Layout::clone(&overview.layout);
+        if let Some(row) = overview.machine(member).filter(|it| !next.leaving.contains(&it.node)) {
+            check_room(overview, &row.id)?;
             next.leaving.push(row.node);
         }
         Ok(next)
@@ -79,7 +79,7 @@ async fn empty(machine: &Machine, member: &str) -> Outcome {
     let deadline = clock.now() + PATIENCE;
     while clock.now() < deadline {
         clock.sleep(REPORT_EVERY).await;
-        if machine.facts().machine(member).is_none() {
+        if machine.overview().machine(member).is_none() {
             return Ok(AdminReply::Done);
         }
     }
@@ -90,8 +90,8 @@ async fn empty(machine: &Machine, member: &str) -> Outcome {
 }
 
 /// Checks that the other machines can take the votes of the machine `name`.
-fn check_room(facts: &Facts, name: &str) -> Result<(), String> {
-    let mut cluster = facts.cluster();
+fn check_room(overview: &ClusterOverview, name: &str) -> Result<(), String> {
+    let mut cluster = overview.cluster();
     if let Some(host) = cluster.hosts.get_mut(name) {
         host.fitness = Fitness::Leaving(String::new());
     }
@@ -100,8 +100,8 @@ fn check_room(facts: &Facts, name: &str) -> Result<(), String> {
 }
 
 /// A learner that is full would stop the writes of all shards.
-fn check_room_of_learner(facts: &Facts, name: &str) -> Result<(), String> {
-    let Some(lack) = facts.cluster().lack_as_learner(name) else { return Ok(()) };
+fn check_room_of_learner(overview: &ClusterOverview, name: &str) -> Result<(), String> {
+    let Some(lack) = overview.cluster().lack_as_learner(name) else { return Ok(()) };
     Err(format!(
         "a learner has a copy of every shard, and {name} {lack} for that: make room, or take it \
          out with `quorate member remove {name}`"
@@ -110,9 +110,11 @@ fn check_room_of_learner(facts: &Facts, name: &str) -> Result<(), String> {
 
 /// A learner votes in no shard and copies all, so both it and the others must have room.
 pub(super) async fn demote(machine: Machine, member: String, caution: Caution) -> Outcome {
-    let facts = machine.facts();
-    let row = facts.machine(&member).filter(|_| facts.has_placement() && caution != Caution::Force);
-    let check = |name| check_room(&facts, name).and_then(|()| check_room_of_learner(&facts, name));
+    let overview = machine.overview();
+    let row =
+        overview.machine(&member).filter(|_| overview.has_placement() && caution != Caution::Force);
+    let check =
+        |name| check_room(&overview, name).and_then(|()| check_room_of_learner(&overview, name));
     if let Some(why) = row.and_then(|row| check(row.id.as_str()).err()) {
         return Ok(AdminReply::Refused(why));
     }
@@ -121,13 +123,14 @@ pub(super) async fn demote(machine: Machine, member: String, caution: Caution) -
 
 /// Also takes back the removal of a machine that is being emptied.
 pub(super) async fn promote(machine: Machine, member: String) -> Outcome {
-    let facts = machine.facts();
-    let Some(row) = facts.machine(&member).filter(|it| facts.layout.leaving.contains(&it.node))
+    let overview = machine.overview();
+    let Some(row) =
+        overview.machine(&member).filter(|it| overview.layout.leaving.contains(&it.node))
     else {
         return machine.ask_root(AdminRequest::Promote { member }).await;
     };
-    let keep = |facts: &Facts| {
-        let mut next = Layout::clone(&facts.layout);
+    let keep = |overview: &ClusterOverview| {
+        let mut next = Layout::clone(&overview.layout);
         next.leaving.retain(|node| *node != row.node);
         Ok(next)
     };

@@ -10,21 +10,21 @@ use quorate_api::status::Role;
 use quorate_node::Node;
 use quorate_node::shards::Row;
 
-use super::facts::Facts;
+use super::overview::ClusterOverview;
 use super::{Machine, growth};
 use crate::member::Member;
 
 impl Machine {
     /// The status of the root, with those of the shards, and with the amounts of all members.
     pub fn status(&self) -> Status {
-        let (facts, members) = (self.facts(), self.members());
+        let (overview, members) = (self.overview(), self.members());
         // The root may still replay its log, and know fewer shards than the machine has.
-        let child = facts.layout.split.as_ref().map(|split| split.child);
+        let child = overview.layout.split.as_ref().map(|split| split.child);
         let own = members.iter().map(Member::shard).filter(|shard| Some(*shard) != child);
-        let all = BTreeSet::from_iter(facts.shards().chain(own));
-        let shards = all.into_iter().map(|shard| self.describe(&facts, shard)).collect();
-        let layout = describe_layout(&facts, self.root());
-        let mut status = Status { shards, layout, ..facts.root };
+        let all = BTreeSet::from_iter(overview.shards().chain(own));
+        let shards = all.into_iter().map(|shard| self.describe(&overview, shard)).collect();
+        let layout = describe_layout(&overview, self.root());
+        let mut status = Status { shards, layout, ..overview.root };
         for member in &members {
             add_amounts(&mut status, &member.status());
             add_counters(&mut status, &member.status());
@@ -32,30 +32,31 @@ impl Machine {
         add_counters(&mut status, &self.0.former.borrow());
         status.loading |= self.0.is_loading.get();
         status.max_memory_bytes = self.root().root_report().smallest_memory_bytes;
-        self.0.ends.borrow().cover_shards(&mut status, &facts.table);
+        self.0.ends.borrow().cover_shards(&mut status, &overview.table);
         status
     }
 
-    fn describe(&self, facts: &Facts, shard: ShardId) -> ShardStatus {
-        let (member, row) = (self.member(shard), facts.table.shards.get(&shard));
+    fn describe(&self, overview: &ClusterOverview, shard: ShardId) -> ShardStatus {
+        let (member, row) = (self.member(shard), overview.table.shards.get(&shard));
         let lacks_copy = match member {
             Some(_) => self.0.lack_copy.borrow().contains(&shard),
             None => row.is_some_and(|row| row.lacks_copy),
         };
-        let (own, wanted) = (member.as_ref().map(Member::status), facts.own(shard));
-        let mut moves = facts.layout.moves.iter().filter(|it| it.has_begun() && it.shard == shard);
-        let is_coming = moves.any(|it| it.to.as_ref() == Some(&facts.root.id));
+        let (own, wanted) = (member.as_ref().map(Member::status), overview.own(shard));
+        let mut moves =
+            overview.layout.moves.iter().filter(|it| it.has_begun() && it.shard == shard);
+        let is_coming = moves.any(|it| it.to.as_ref() == Some(&overview.root.id));
         let earlier = self.0.earlier_commands.borrow().get(&shard).copied().unwrap_or_default();
         let recent = |it: &Arc<Status>| {
             (it.writes.saturating_sub(earlier.0), it.reads.saturating_sub(earlier.1))
         };
         ShardStatus {
             shard,
-            slots: facts.layout.map.slots(shard).cloned().unwrap_or_default(),
+            slots: overview.layout.map.slots(shard).cloned().unwrap_or_default(),
             is_moving: own.is_some() && (is_coming || wanted == Some(Wanted::Nothing)),
             recent_commands: own.as_ref().map(recent).unwrap_or_default(),
             member: own,
-            known: self.known(facts, shard),
+            known: self.known(overview, shard),
             wanted: wanted.unwrap_or_default(),
             lacks_copy,
         }
@@ -68,10 +69,10 @@ impl Machine {
     }
 
     /// See [`ShardStatus::known`]. A new member is behind until it has applied its own addition.
-    pub(super) fn known(&self, facts: &Facts, shard: ShardId) -> Arc<Status> {
+    pub(super) fn known(&self, overview: &ClusterOverview, shard: ShardId) -> Arc<Status> {
         let own = self.member(shard).filter(Member::serves).map(|member| member.status());
         let is_listed = |own: &Arc<Status>| own.members.iter().any(|it| it.node == own.node);
-        let reported = || facts.table.shards.get(&shard).map(|row| Arc::clone(&row.status));
+        let reported = || overview.table.shards.get(&shard).map(|row| Arc::clone(&row.status));
         own.clone().filter(is_listed).or_else(reported).or(own).unwrap_or_default()
     }
 
@@ -91,7 +92,7 @@ impl Machine {
     }
 
     /// What it reports about its shards.
-    pub(super) fn rows(&self, facts: &Facts) -> BTreeMap<ShardId, Row> {
+    pub(super) fn rows(&self, overview: &ClusterOverview) -> BTreeMap<ShardId, Row> {
         let row = |member: &Member| {
             let (shard, report) = (member.shard(), member.report());
             let (status, successors) = (Arc::clone(&report.status), report.successors.clone());
@@ -113,19 +114,19 @@ impl Machine {
             )
         };
         let members = self.members();
-        members.iter().filter(|it| it.serves() && facts.has_shard(it.shard())).map(row).collect()
+        members.iter().filter(|it| it.serves() && overview.has_shard(it.shard())).map(row).collect()
     }
 }
 
-pub(super) fn describe_layout(facts: &Facts, node: &Node) -> Option<LayoutStatus> {
-    let Facts { root, layout, table, .. } = facts;
+pub(super) fn describe_layout(overview: &ClusterOverview, node: &Node) -> Option<LayoutStatus> {
+    let ClusterOverview { root, layout, table, .. } = overview;
     let leaving = root.members.iter().filter(|it| layout.leaving.contains(&it.node));
     (layout.version != 0).then(|| LayoutStatus {
         version: layout.version,
         wanted_shards: layout.wanted_shards,
         map: Arc::clone(&layout.map),
         split: layout.split.clone(),
-        progress: growth::progress(facts, node),
+        progress: growth::progress(overview, node),
         split_obstacle: table.split_obstacle.clone(),
         placement: layout.placement.clone(),
         moves: layout.moves.clone(),

@@ -11,7 +11,7 @@ use quorate_api::status::{MemberStatus, Wish};
 use quorate_node::planted::{self, Planted};
 use quorate_node::shards::ShardReport;
 
-use super::facts::{Facts, has_or_gets_vote};
+use super::overview::{ClusterOverview, has_or_gets_vote};
 
 /// The leader removes an unwanted learner that has been unreachable for this long.
 const SILENT_MS: u64 = 3000;
@@ -29,7 +29,7 @@ pub(super) enum Step {
 
 /// A shard's members, compared with what the root wants.
 struct Comparison<'a> {
-    facts: &'a Facts,
+    overview: &'a ClusterOverview,
     shard: ShardId,
     report: &'a ShardReport,
     voters: usize,
@@ -38,17 +38,17 @@ struct Comparison<'a> {
 
 /// The next change of `shard`, whose leader has made `report`, and the member that it affects.
 pub(super) fn next_step<'a>(
-    facts: &'a Facts,
+    overview: &'a ClusterOverview,
     shard: ShardId,
     report: &'a ShardReport,
 ) -> Option<(Step, &'a MemberStatus)> {
-    if facts.is_root_swapping && !facts.has_placement() {
+    if overview.is_root_swapping && !overview.has_placement() {
         return None;
     }
     let rows = &report.status.members;
     let voters = rows.iter().filter(|row| row.voter).count();
-    let wanted_voters = facts.voters(shard).len();
-    let comparison = Comparison { facts, shard, report, voters, wanted_voters };
+    let wanted_voters = overview.voters(shard).len();
+    let comparison = Comparison { overview, shard, report, voters, wanted_voters };
     let steps = rows.iter().filter_map(|row| comparison.step_for(row));
     // A step that can't cost the majority comes first, so that a refusal delays nothing else.
     steps.min_by_key(|(_, row)| (row.voter, comparison.is_healthy(row), row.leader))
@@ -57,7 +57,7 @@ pub(super) fn next_step<'a>(
 impl<'a> Comparison<'a> {
     /// `None` if the member's node has left the cluster.
     fn wanted(&self, row: &MemberStatus) -> Option<Wanted> {
-        Some(self.facts.wanted(self.facts.machine(&row.id)?, self.shard))
+        Some(self.overview.wanted(self.overview.machine(&row.id)?, self.shard))
     }
 
     fn is_healthy(&self, row: &MemberStatus) -> bool {
@@ -104,9 +104,9 @@ impl<'a> Comparison<'a> {
     /// Chooses among the voters that should lose their vote. A failed voter comes first, and then
     /// one in the zone of `new`, so that no zone gains a majority in between.
     fn voter_replaced_by(&self, new: &MemberStatus) -> Option<&'a MemberStatus> {
-        let zone = |row: &MemberStatus| self.facts.machine(&row.id).map(|node| &node.zone);
+        let zone = |row: &MemberStatus| self.overview.machine(&row.id).map(|node| &node.zone);
         let is_planned = |old: &MemberStatus| {
-            let mut moves = self.facts.layout.moves.iter().filter(|it| it.shard == self.shard);
+            let mut moves = self.overview.layout.moves.iter().filter(|it| it.shard == self.shard);
             moves.any(|it| it.from.as_ref() == Some(&old.id) && it.to.as_ref() == Some(&new.id))
         };
         let rows = self.report.status.members.iter();
@@ -143,12 +143,12 @@ pub(super) mod tests {
     }
 
     /// One shard, with a placement unless `placed` is empty.
-    pub(in crate::machine) fn facts(root: &str, placed: &str) -> Facts {
+    pub(in crate::machine) fn overview(root: &str, placed: &str) -> ClusterOverview {
         let names = Vec::from_iter(placed.split_whitespace().map(str::to_owned));
         let placement = if names.is_empty() { Vec::new() } else { vec![names] };
         let layout = Layout { map: ShardMap::even(1).into(), placement, ..Layout::default() };
         let root = Status { members: table(root), ..Status::default() };
-        Facts { root, layout: layout.into(), ..Facts::default() }
+        ClusterOverview { root, layout: layout.into(), ..ClusterOverview::default() }
     }
 
     fn step(root: &str, shard: &str) -> String {
@@ -157,10 +157,10 @@ pub(super) mod tests {
 
     /// In `shard`, `d~` has not caught up, and `d?` is stalled.
     fn placed_step(root: &str, placed: &str, shard: &str) -> String {
-        step_with(&facts(root, placed), shard)
+        step_with(&overview(root, placed), shard)
     }
 
-    fn step_with(facts: &Facts, shard: &str) -> String {
+    fn step_with(overview: &ClusterOverview, shard: &str) -> String {
         let names = |fits: fn(&&str) -> bool| {
             shard.split(' ').filter(fits).map(|word| word[..1].to_lowercase()).collect()
         };
@@ -170,7 +170,7 @@ pub(super) mod tests {
             stalled: names(|word| word.contains('?')),
             ..ShardReport::default()
         };
-        match next_step(facts, ShardId::FIRST, &report) {
+        match next_step(overview, ShardId::FIRST, &report) {
             Some((Step::SwapWith(new), old)) => {
                 format!("Swap {} {}", old.id, char::from(u8::try_from(new).unwrap()))
             }
@@ -181,19 +181,19 @@ pub(super) mod tests {
 
     #[test]
     fn a_shard_waits_until_the_root_has_finished_its_swap() {
-        let facts = Facts { is_root_swapping: true, ..facts("A B C D", "") };
-        assert_eq!(step_with(&facts, "A B C d"), "");
+        let overview = ClusterOverview { is_root_swapping: true, ..overview("A B C D", "") };
+        assert_eq!(step_with(&overview, "A B C d"), "");
     }
 
     #[test]
     fn a_new_voter_replaces_a_failed_voter_first_and_then_the_voter_in_its_zone() {
-        let mut facts = facts("A B C d+ e+", "a d e");
-        for (node, zone) in facts.root.members.iter_mut().zip(["x", "y", "z", "z", "y"]) {
+        let mut overview = overview("A B C d+ e+", "a d e");
+        for (node, zone) in overview.root.members.iter_mut().zip(["x", "y", "z", "z", "y"]) {
             node.zone = zone.to_owned();
         }
-        assert_eq!(step_with(&facts, "A B C d e~"), "Swap c d");
-        assert_eq!(step_with(&facts, "A B! C d e~"), "Swap b d");
-        assert_eq!(step_with(&facts, "A B? C d e~"), "Swap b d");
+        assert_eq!(step_with(&overview, "A B C d e~"), "Swap c d");
+        assert_eq!(step_with(&overview, "A B! C d e~"), "Swap b d");
+        assert_eq!(step_with(&overview, "A B? C d e~"), "Swap b d");
     }
 
     #[test]

@@ -8,7 +8,7 @@ use quorate_api::duration;
 use quorate_api::shards::ShardId;
 use quorate_env::Mono;
 
-use super::facts::Facts;
+use super::overview::ClusterOverview;
 
 const BLOCKED_AFTER: Duration = Duration::from_secs(60);
 
@@ -36,11 +36,11 @@ pub(super) struct Watchdog(BTreeMap<Transfer, Sample>);
 
 impl Watchdog {
     /// Samples all copies. Returns an obstacle if one of them has not progressed for too long.
-    pub(super) fn observe(&mut self, facts: &Facts, now: Mono) -> Option<String> {
+    pub(super) fn observe(&mut self, overview: &ClusterOverview, now: Mono) -> Option<String> {
         let before = std::mem::take(&mut self.0);
-        for (transfer, missing) in transfers(facts) {
+        for (transfer, missing) in transfers(overview) {
             let missing = missing.unwrap_or(u64::MAX);
-            let load = facts.table.loads.get(&transfer.target);
+            let load = overview.table.loads.get(&transfer.target);
             let arriving_bytes = load.map_or(0, |load| load.arriving_bytes);
             let unchanged = before.get(&transfer).filter(|last| {
                 missing > 0 && missing >= last.missing && arriving_bytes == last.arriving_bytes
@@ -59,16 +59,17 @@ impl Watchdog {
 }
 
 /// The copies in progress, and how much of the log each target lacks.
-fn transfers(facts: &Facts) -> Vec<(Transfer, Option<u64>)> {
+fn transfers(overview: &ClusterOverview) -> Vec<(Transfer, Option<u64>)> {
     let mut all = Vec::new();
-    for begun in facts.layout.moves.iter().filter(|it| it.has_begun()) {
+    for begun in overview.layout.moves.iter().filter(|it| it.has_begun()) {
         let Some(target) = begun.to.clone() else { continue };
-        let row = facts.table.shards.get(&begun.shard).and_then(|row| row.member(&target));
+        let row = overview.table.shards.get(&begun.shard).and_then(|row| row.member(&target));
         // The promotion counts as one more entry, so a learner that is never promoted is noticed.
         let lag = row.filter(|row| row.matched > 0).map(|row| row.lag + u64::from(!row.voter));
         all.push((Transfer { version: begun.begun_in, shard: begun.shard, target }, lag));
     }
-    if let Some((plan, progress)) = facts.layout.split.as_ref().zip(facts.table.progress.as_ref())
+    if let Some((plan, progress)) =
+        overview.layout.split.as_ref().zip(overview.table.progress.as_ref())
         && plan.number == progress.number
     {
         for (target, missing) in progress.learners.iter().cloned() {

@@ -3,7 +3,7 @@
 //!
 //! Usually each one is sent at once, and nothing waits for another group. Commands of one slot keep
 //! their order, since they share a session of its member. Only while that may not hold is the
-//! client *careful*: then [`repeats`](super::repeats) decides what is sent.
+//! client *careful*: then [`repeats`](super::retry) decides what is sent.
 
 use std::collections::VecDeque;
 use std::task::{Context, Poll, Waker};
@@ -13,19 +13,19 @@ use quorate_api::shards::ShardId;
 use quorate_api::{Error, OwnedArgs, Reply};
 use quorate_node::planted::{self, Planted};
 
-use super::exchange::{Answered, Other, SessionId, Waiting};
-use super::kept::Kept;
+use super::exchange::{Answered, BoxedRequest, SessionId, Waiting};
 use super::planted::misroute;
-use super::routes::{ROOT_WAY, Routes, WayId};
-use super::submission::{Aim, Kind, Part, Parts, State, Submission};
+use super::routes::{ROOT_UPSTREAM, Routes, UpstreamId};
+use super::saved_request::SavedRequest;
+use super::submission::{Kind, Part, PartScope, Parts, State, Submission};
 use super::tracker::Tracking;
-use super::visits::{Place, Visit, Visits};
+use super::upstream_sessions::{PartId, UpstreamSession, UpstreamSessions};
 
 /// A session that is idle keeps space for so many submissions.
 const QUEUE_KEPT: usize = 64;
 
 pub(super) struct Client {
-    pub(super) visits: Visits,
+    pub(super) sessions: UpstreamSessions,
     pub(super) queue: VecDeque<Submission>,
     /// The number of the first submission.
     pub(super) first: u64,
@@ -45,9 +45,9 @@ pub(super) struct Client {
 impl Client {
     pub(super) fn new(id: SessionId) -> Self {
         let (queue, first, version, is_careful, is_due, held_bytes) = Default::default();
-        let (visits, tracking, tracked, waker) = (Visits::new(id), None, None, None);
+        let (sessions, tracking, tracked, waker) = (UpstreamSessions::new(id), None, None, None);
         Self {
-            visits,
+            sessions,
             queue,
             first,
             version,
@@ -68,19 +68,23 @@ impl Client {
     }
 
     /// Takes over a session of the root. Of its submissions only a blocking one was kept.
-    pub(super) fn adopt(&mut self, mut root: Box<dyn ScopedSession>, mut blocking: Option<Kept>) {
+    pub(super) fn adopt(
+        &mut self,
+        mut root: Box<dyn ScopedSession>,
+        mut blocking: Option<SavedRequest>,
+    ) {
         for left in (0..root.outstanding()).rev() {
-            let mut submission = Submission::bare(State::Sent(ROOT_WAY));
-            if let Some(kept) = blocking.take_if(|_| left == 0) {
-                submission = Submission::new(kept, submission.parts);
+            let mut submission = Submission::bare(State::Sent(ROOT_UPSTREAM));
+            if let Some(saved) = blocking.take_if(|_| left == 0) {
+                submission = Submission::new(saved, submission.parts);
             }
             let place = (self.first + self.queue.len() as u64, 0);
-            self.visits.enter(ROOT_WAY, ShardId::ROOT).sent.push_back(place);
+            self.sessions.enter(ROOT_UPSTREAM, ShardId::ROOT).sent.push_back(place);
             self.queue.push_back(submission);
         }
         // Its task must come here for the answers of shards.
         root.wake();
-        self.visits.root = Some(root);
+        self.sessions.root = Some(root);
     }
 
     /// Takes in a submission that no group will execute.
@@ -96,53 +100,64 @@ impl Client {
             self.is_careful |= !self.queue.is_empty();
         }
         let parts = submission.parts.all();
-        let is_held = self.is_careful || parts.iter().any(|it| routes.way_to(it.shard).is_none());
+        let is_held =
+            self.is_careful || parts.iter().any(|it| routes.upstream_for(it.shard).is_none());
         if let Err(error) = parts.iter().try_for_each(|part| routes.admit(part.shard, is_held)) {
             return self.refuse(Submission::refused(Err(error)));
         }
         if is_held {
-            let weight = submission.kept.as_ref().map_or(0, Kept::weight);
+            let weight = submission.saved.as_ref().map_or(0, SavedRequest::weight);
             self.held_bytes += weight;
             routes.held_bytes += weight;
             (self.is_careful, self.is_due) = (true, true);
             return self.queue.push_back(submission);
         }
         let (number, mut is_misrouted) = (self.first + self.queue.len() as u64, false);
-        if let Parts::One(Part { shard, aim: Aim::One(_), .. }) = &mut submission.parts {
+        if let Parts::One(Part { shard, target: PartScope::One(_), .. }) = &mut submission.parts {
             let other = misroute(routes, *shard);
             is_misrouted = std::mem::replace(shard, other) != other;
         }
         for at in 0..submission.parts.all().len() {
             let Some(part) = submission.parts.all().get(at) else { break };
-            let Some(way) = routes.way_to(part.shard) else { break };
-            self.is_careful |= !is_misrouted && !routes.may_follow(part, way);
-            self.visits.send(routes, way, &mut submission, (number, at));
+            let Some(upstream) = routes.upstream_for(part.shard) else { break };
+            self.is_careful |= !is_misrouted && !routes.may_follow(part, upstream);
+            self.sessions.send(routes, upstream, &mut submission, (number, at));
             // The root's session has not seen the task that waits.
-            if way == ROOT_WAY {
+            if upstream == ROOT_UPSTREAM {
                 self.wake();
             }
         }
         // Later commands of its slot pass it, so its refusal must reach the client.
-        submission.kept.take_if(|kept| is_misrouted && kept.blocked.is_none());
+        submission.saved.take_if(|saved| is_misrouted && saved.blocked.is_none());
         self.queue.push_back(submission);
     }
 
-    /// Takes the next answer that has come on `way`.
+    /// Takes the next answer that has come on `upstream`.
     #[inline]
-    pub(super) fn arrive(&mut self, routes: &mut Routes, way: WayId, mut answered: Answered) {
-        let Some((number, at)) = self.visits.answered(way, &answered.answer) else { return };
-        routes.way(way).into_iter().for_each(|way| way.unanswered -= 1);
+    pub(super) fn on_response(
+        &mut self,
+        routes: &mut Routes,
+        upstream: UpstreamId,
+        mut answered: Answered,
+    ) {
+        let Some((number, at)) = self.sessions.answered(upstream, &answered.answer) else { return };
+        routes.upstream(upstream).into_iter().for_each(|upstream| upstream.unanswered -= 1);
         let place = usize::try_from(number - self.first).unwrap_or(usize::MAX);
         let Some(submission) = self.queue.get_mut(place) else { return };
         let is_refused = match &answered.answer {
             Ok(Reply::NilArray) => submission.blocked().is_some_and(|it| it.is_recalled),
             Ok(_) => false,
-            Err(error) => error.is_moved() && submission.kept.is_some(),
+            Err(error) => error.is_moved() && submission.saved.is_some(),
         };
         let Submission { parts, kind, loaded, held_since, .. } = submission;
         let Some(part) = parts.all_mut().get_mut(at) else { return };
         if !loaded.is_empty() {
-            self.visits.brought(&mut routes.bodies, part, std::mem::take(loaded), &answered.answer);
+            self.sessions.record_loaded_scripts(
+                &mut routes.scripts,
+                part,
+                std::mem::take(loaded),
+                &answered.answer,
+            );
         }
         if is_refused {
             let now = routes.env.clock.now();
@@ -150,11 +165,14 @@ impl Client {
             if now.since(*held_since.get_or_insert(now)) < routes.patience {
                 if answered.answer.is_ok() {
                     // It was recalled, and may go to the same member again.
-                    part.sent_under = 0;
+                    part.routes_version = 0;
                 }
                 // The member may only be behind the map.
-                if matches!(part.aim, Aim::Whole(_)) && *kind == Kind::Read && !part.is_strict {
-                    (part.is_strict, part.sent_under) = (true, 0);
+                if matches!(part.target, PartScope::Whole(_))
+                    && *kind == Kind::Read
+                    && !part.is_strict
+                {
+                    (part.is_strict, part.routes_version) = (true, 0);
                 }
                 (part.state, self.is_careful, self.is_due) = (State::Held, true, true);
                 return;
@@ -165,31 +183,36 @@ impl Client {
         if self.is_careful {
             self.is_due = true;
         } else if submission.is_answered() {
-            routes.spare.take_back(submission.kept.take());
+            routes.spare.recycle(submission.saved.take());
         }
         if place == 0 {
             self.wake();
         }
     }
 
-    /// `way` has ended, and `unsent` of this session's requests have never left on it.
-    pub(super) fn lose(&mut self, routes: &mut Routes, way: WayId, unsent: usize) {
-        while let Some(visit) = self.visits.find(way)
-            && let Some(&(number, _)) = visit.sent.front()
+    /// `upstream` has ended, and `unsent` of this session's requests have never left on it.
+    pub(super) fn on_upstream_closed(
+        &mut self,
+        routes: &mut Routes,
+        upstream: UpstreamId,
+        unsent: usize,
+    ) {
+        while let Some(upstream_session) = self.sessions.find(upstream)
+            && let Some(&(number, _)) = upstream_session.sent.front()
         {
             let submission =
                 usize::try_from(number - self.first).ok().and_then(|it| self.queue.get(it));
-            let is_harmless =
-                visit.sent.len() <= unsent || submission.is_some_and(|it| it.kind == Kind::Read);
+            let is_harmless = upstream_session.sent.len() <= unsent
+                || submission.is_some_and(|it| it.kind == Kind::Read);
             let error = match is_harmless {
                 true => Error::moved(),
                 false => {
                     Error::unknown("the way to the member of its shard broke before the answer")
                 }
             };
-            self.arrive(routes, way, Err(error).into());
+            self.on_response(routes, upstream, Err(error).into());
         }
-        self.visits.all.retain(|visit| visit.way != way);
+        self.sessions.all.retain(|upstream_session| upstream_session.upstream != upstream);
     }
 
     /// The last submission, if it may block and has no answer. No other follows such a one.
@@ -198,11 +221,11 @@ impl Client {
         last.blocked().is_some().then_some(last)
     }
 
-    /// What `way` says of the blocked command.
-    pub(super) fn hear(
+    /// What `upstream` says of the blocked command.
+    pub(super) fn on_wait_status(
         &mut self,
         routes: &mut Routes,
-        way: WayId,
+        upstream: UpstreamId,
         waiting: Waiting,
         ids: Option<OwnedArgs>,
     ) {
@@ -210,7 +233,7 @@ impl Client {
         let Some(&Part { state: State::Sent(on), .. }) = submission.parts.all().first() else {
             return;
         };
-        if on != way {
+        if on != upstream {
             return;
         }
         submission.held_since = None;
@@ -224,15 +247,16 @@ impl Client {
     /// Ends the blocked command at its member, if its client wants that or its way is given up.
     pub(super) fn end_wait(&mut self, routes: &mut Routes) {
         let Some(submission) = self.blocking() else { return };
-        let Some(&Part { state: State::Sent(way), shard, .. }) = submission.parts.all().first()
+        let Some(&Part { state: State::Sent(upstream), shard, .. }) =
+            submission.parts.all().first()
         else {
             self.is_due = true;
             return;
         };
         let Some(blocked) = submission.blocked() else { return };
-        blocked.is_recalled |= routes.way_to(shard) != Some(way);
+        blocked.is_recalled |= routes.upstream_for(shard) != Some(upstream);
         if blocked.is_cut || blocked.is_recalled {
-            self.visits.cut_short(routes, way);
+            self.sessions.cut_short(routes, upstream);
         }
     }
 
@@ -245,7 +269,7 @@ impl Client {
 
     pub(super) fn is_waiting(&mut self) -> bool {
         self.blocking().and_then(Submission::blocked).is_some_and(|it| it.waiting != Waiting::No)
-            || self.visits.root.as_ref().is_some_and(|root| root.is_waiting())
+            || self.sessions.root.as_ref().is_some_and(|root| root.is_waiting())
     }
 
     pub(super) fn may_be_served(&mut self) -> bool {
@@ -253,8 +277,8 @@ impl Client {
         let waiting = last.blocked().map(|blocked| blocked.waiting);
         match last.parts.all().first().map(|part| &part.state) {
             Some(State::Held) => false,
-            Some(State::Sent(ROOT_WAY)) => {
-                self.visits.root.as_ref().is_some_and(|it| it.may_be_served())
+            Some(State::Sent(ROOT_UPSTREAM)) => {
+                self.sessions.root.as_ref().is_some_and(|it| it.may_be_served())
             }
             Some(State::Sent(_)) => waiting != Some(Waiting::Unserved),
             Some(State::Answered(_)) | None => true,
@@ -268,13 +292,18 @@ impl Client {
         routes: &mut Routes,
         cx: &mut Context<'_>,
     ) -> Poll<(Answered, bool)> {
-        if self.visits.all.last().is_some_and(|it| it.way == ROOT_WAY && !it.sent.is_empty()) {
+        if self
+            .sessions
+            .all
+            .last()
+            .is_some_and(|it| it.upstream == ROOT_UPSTREAM && !it.sent.is_empty())
+        {
             self.poll_root(routes, cx);
         }
         self.overtake();
         // An answer that has just come may yet be taken back.
         let is_sure = !self.is_due;
-        let Some(Submission { kept, parts, kind, is_change, .. }) =
+        let Some(Submission { saved, parts, kind, is_change, .. }) =
             self.queue.pop_front_if(|first| is_sure && first.is_answered())
         else {
             if self.waker.as_ref().is_none_or(|waker| !waker.will_wake(cx.waker())) {
@@ -283,14 +312,14 @@ impl Client {
             return Poll::Pending;
         };
         self.first += 1;
-        routes.spare.take_back(kept);
+        routes.spare.recycle(saved);
         if self.queue.is_empty() && self.queue.capacity() > 4 * QUEUE_KEPT {
             self.queue.shrink_to(QUEUE_KEPT);
         }
         Poll::Ready(match parts {
             Parts::One(Part { state: State::Answered(answered), .. }) => (answered, is_change),
             Parts::One(_) => unreachable!("it is answered"),
-            Parts::Many(gathering) => (gathering.answer(kind, &*routes.root), false),
+            Parts::Many(scatter) => (scatter.answer(kind, &*routes.root), false),
         })
     }
 
@@ -298,33 +327,35 @@ impl Client {
     /// of the first submission is taken, and all that may be refusals behind another.
     #[inline(never)]
     fn poll_root(&mut self, routes: &mut Routes, cx: &mut Context<'_>) {
-        while let Some(Visit { sent, .. }) = self.visits.find(ROOT_WAY)
+        while let Some(UpstreamSession { sent, .. }) = self.sessions.find(ROOT_UPSTREAM)
             && let Some(&(next, _)) = sent.front()
         {
-            let is_unscoped = |&(number, at): &Place| {
+            let is_unscoped = |&(number, at): &PartId| {
                 let place = usize::try_from(number - self.first).unwrap_or(usize::MAX);
                 let part = self.queue.get(place).and_then(|it| it.parts.all().get(at));
-                part.is_some_and(|part| matches!(part.aim, Aim::Unscoped { .. }))
+                part.is_some_and(|part| matches!(part.target, PartScope::Unscoped { .. }))
             };
             if next > self.first && !(self.is_careful && sent.iter().any(is_unscoped)) {
                 return;
             }
-            self.hear_root(routes);
-            let Some(root) = &mut self.visits.root else { return };
-            let Poll::Ready(answer) = root.poll_answer(cx) else { return self.hear_root(routes) };
+            self.poll_root_wait_status(routes);
+            let Some(root) = &mut self.sessions.root else { return };
+            let Poll::Ready(answer) = root.poll_answer(cx) else {
+                return self.poll_root_wait_status(routes);
+            };
             let took = root.execution_time(0);
-            self.arrive(routes, ROOT_WAY, Answered { answer, took, load: None });
+            self.on_response(routes, ROOT_UPSTREAM, Answered { answer, took, load: None });
         }
     }
 
-    fn hear_root(&mut self, routes: &mut Routes) {
+    fn poll_root_wait_status(&mut self, routes: &mut Routes) {
         let is_new = self
             .blocking()
             .and_then(Submission::blocked)
             .is_some_and(|it| it.waiting == Waiting::No);
-        if let Some(root) = self.visits.root.as_ref().filter(|root| is_new && root.is_waiting()) {
+        if let Some(root) = self.sessions.root.as_ref().filter(|root| is_new && root.is_waiting()) {
             let ids = root.awaited_ids();
-            self.hear(routes, ROOT_WAY, Waiting::MayBeServed, ids);
+            self.on_wait_status(routes, ROOT_UPSTREAM, Waiting::MayBeServed, ids);
         }
     }
 
@@ -344,11 +375,11 @@ impl Client {
 
     /// True while a write is unanswered that a shard may yet refuse. It takes effect even if its
     /// client has gone.
-    pub(super) fn owes_writes(&self) -> bool {
+    pub(super) fn has_pending_writes(&self) -> bool {
         let is_open = |part: &Part| part.answer().is_none() && part.scope() != Some(Scope::Root);
         self.queue.iter().any(|it| {
             it.kind != Kind::Read
-                && it.kept.as_ref().is_some_and(|kept| kept.blocked.is_none())
+                && it.saved.as_ref().is_some_and(|saved| saved.blocked.is_none())
                 && it.parts.all().iter().any(is_open)
         })
     }
@@ -356,11 +387,14 @@ impl Client {
     /// Ends its sessions, and gives up its answers.
     pub(super) fn close(self, routes: &mut Routes) {
         routes.held_bytes -= self.held_bytes;
-        for visit in self.visits.all {
-            routes.tell(visit.way, self.visits.id, Other::Close);
-            if let Some(way) = routes.way(visit.way).filter(|_| !visit.sent.is_empty()) {
-                way.unanswered -= visit.sent.len();
-                way.wake();
+        for upstream_session in self.sessions.all {
+            routes.tell(upstream_session.upstream, self.sessions.id, BoxedRequest::Close);
+            if let Some(upstream) = routes
+                .upstream(upstream_session.upstream)
+                .filter(|_| !upstream_session.sent.is_empty())
+            {
+                upstream.unanswered -= upstream_session.sent.len();
+                upstream.wake();
             }
         }
         for mut submission in self.queue {

@@ -46,12 +46,12 @@ pub(super) enum Request {
         consistency: Consistency,
         spans: Range<usize>,
     },
-    Other(Box<Other>),
+    BoxedRequest(Box<BoxedRequest>),
 }
 
 /// The requests that are larger, or rare.
 #[derive(Debug)]
-pub(super) enum Other {
+pub(super) enum BoxedRequest {
     /// The first one of a session opens it.
     Caller(Caller),
     Call(Scope, OwnedCall),
@@ -95,7 +95,7 @@ pub(super) struct Answered {
     /// How long its command has been executed on lanes.
     pub(super) took: Duration,
     /// Counts a large answer until the front-end takes it.
-    pub(super) load: Option<Load>,
+    pub(super) load: Option<Reservation>,
 }
 
 impl From<Answer> for Answered {
@@ -121,7 +121,7 @@ pub(super) enum Event {
     Answer(Answered),
     Waiting(Waiting),
     /// These keys have changed; `None`: any key may have.
-    Invalidation(Option<Vec<Bytes>>, Load),
+    Invalidation(Option<Vec<Bytes>>, Reservation),
     /// The IDs after which its blocked XREAD waits. Elsewhere `$` would mean later ones.
     Resolved(OwnedArgs),
     /// The router should finish what it has here, and close. This belongs to no session.
@@ -244,14 +244,18 @@ impl Signal {
     }
 
     /// Counts `bytes` until the load is dropped.
-    pub(super) fn put(self: &Arc<Self>, bytes: usize) -> Load {
+    pub(super) fn put(self: &Arc<Self>, bytes: usize) -> Reservation {
         self.untaken_bytes.fetch_add(bytes, Ordering::SeqCst);
         self.all_untaken_bytes.fetch_add(bytes, Ordering::Relaxed);
-        Load { signal: Arc::clone(self), bytes, is_of_read: false, is_on_machine: true }
+        Reservation { signal: Arc::clone(self), bytes, is_of_read: false, is_on_machine: true }
     }
 
     /// Counts `bytes`, and puts `index` among the woken ones when the load is dropped.
-    pub(super) fn until_dropped(exchange: &Arc<Exchange>, index: usize, bytes: usize) -> Load {
+    pub(super) fn until_dropped(
+        exchange: &Arc<Exchange>,
+        index: usize,
+        bytes: usize,
+    ) -> Reservation {
         let signal = Self::new(exchange, index);
         signal.is_paused.store(true, Ordering::SeqCst);
         signal.put(bytes)
@@ -274,7 +278,7 @@ impl Wake for Signal {
 
 /// Bytes that are counted by a [`Signal`]. It must not be dropped under the lock of its exchange.
 #[derive(Debug)]
-pub(super) struct Load {
+pub(super) struct Reservation {
     signal: Arc<Signal>,
     pub(super) bytes: usize,
     /// Its answer may be refused if the client's machine has no space for it.
@@ -282,7 +286,7 @@ pub(super) struct Load {
     is_on_machine: bool,
 }
 
-impl Load {
+impl Reservation {
     /// From now on the bytes count only for their session.
     pub(super) fn leave_machine(&mut self) {
         if std::mem::take(&mut self.is_on_machine) {
@@ -291,7 +295,7 @@ impl Load {
     }
 }
 
-impl Drop for Load {
+impl Drop for Reservation {
     fn drop(&mut self) {
         self.leave_machine();
         let Self { signal, bytes, .. } = self;

@@ -8,7 +8,7 @@ use quorate_api::shards::{ShardId, ShardMap, Slots, Split};
 /// Neighbouring slots of one shard, which stay together in the split that is planned. So a shard
 /// refuses all requests within a stretch from some moment on, or none.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Stretch {
+pub(super) struct SlotRange {
     pub(super) first: u16,
     pub(super) last: u16,
     pub(super) shard: ShardId,
@@ -20,7 +20,7 @@ pub(super) struct Layout {
     /// The split that may take effect at any moment, or has done so.
     pub(super) split: Option<Split>,
     /// All slots, in order, if there are shards.
-    stretches: Vec<Stretch>,
+    stretches: Vec<SlotRange>,
 }
 
 impl Layout {
@@ -29,7 +29,7 @@ impl Layout {
         for (shard, slots) in map.iter() {
             let mut add = |slots: &Slots| {
                 let ends = slots.ranges().iter().map(|range| (*range.start(), *range.end()));
-                stretches.extend(ends.map(|(first, last)| Stretch { first, last, shard }));
+                stretches.extend(ends.map(|(first, last)| SlotRange { first, last, shard }));
             };
             match split.as_ref().filter(|split| split.parent == shard) {
                 None => add(slots),
@@ -39,7 +39,7 @@ impl Layout {
                 }
             }
         }
-        stretches.sort_by_key(|stretch| stretch.first);
+        stretches.sort_by_key(|range_at| range_at.first);
         Self { map, split, stretches }
     }
 
@@ -68,8 +68,8 @@ impl Layout {
     ///
     /// # Panics
     /// There are no shards.
-    pub(super) fn stretch(&self, slot: u16) -> Stretch {
-        let at = self.stretches.partition_point(|stretch| stretch.last < slot);
+    pub(super) fn range_at(&self, slot: u16) -> SlotRange {
+        let at = self.stretches.partition_point(|range_at| range_at.last < slot);
         *self.stretches.get(at).or(self.stretches.last()).expect("a map with shards")
     }
 

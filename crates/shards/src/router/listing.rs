@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_api::{Args, Reply};
 
-use super::gathering::list;
+use super::scatter_gather::list;
 
 /// The arguments that matter for that.
 pub(super) struct Listing {

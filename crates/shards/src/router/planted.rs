@@ -20,7 +20,7 @@ pub(super) fn misroute(routes: &Routes, shard: ShardId) -> ShardId {
     {
         return routes
             .shards()
-            .find(|it| *it != shard && routes.way_to(*it).is_some())
+            .find(|it| *it != shard && routes.upstream_for(*it).is_some())
             .unwrap_or(shard);
     }
     shard

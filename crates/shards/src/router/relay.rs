@@ -23,12 +23,12 @@ use quorate_keyspace::reply_size::bytes_of;
 use quorate_node::shards::Share;
 use tokio::sync::watch;
 
+use super::client_table::BATCH_BYTES;
 use super::exchange::{
-    Answered, Batch, Caller, Event, Exchange, Other, Request, SessionId, Signal, Waiting,
+    Answered, Batch, BoxedRequest, Caller, Event, Exchange, Request, SessionId, Signal, Waiting,
     weight_of, weight_of_transaction,
 };
 use super::group::Group;
-use super::links::BATCH_BYTES;
 use crate::Member;
 
 /// After requests of this weight, the member's loop gets a turn.
@@ -276,7 +276,7 @@ impl Relay {
                     let call = Call { spec, db, args, consistency, idempotency: None };
                     self.client(id).into_iter().for_each(|client| client.submit(scope, call));
                 }
-                Request::Other(other) => self.execute_other(id, *other),
+                Request::BoxedRequest(other) => self.execute_other(id, *other),
             }
             if self.due.last() != Some(&id.index) {
                 self.due.push(id.index);
@@ -309,22 +309,24 @@ impl Relay {
         }
     }
 
-    fn execute_other(&mut self, id: SessionId, other: Other) {
+    fn execute_other(&mut self, id: SessionId, other: BoxedRequest) {
         match other {
-            Other::LimitTracking(keys_max) => return self.member.limit_tracking(keys_max),
-            Other::Close => return drop(self.clients.get_mut(id.index).and_then(Option::take)),
-            Other::Caller(_) if self.client(id).is_none() => self.open(id),
+            BoxedRequest::LimitTracking(keys_max) => return self.member.limit_tracking(keys_max),
+            BoxedRequest::Close => {
+                return drop(self.clients.get_mut(id.index).and_then(Option::take));
+            }
+            BoxedRequest::Caller(_) if self.client(id).is_none() => self.open(id),
             _ => {}
         }
         let Some(Some(client)) = self.clients.get_mut(id.index) else { return };
         let client = &mut **client;
         match (other, &mut client.tracking) {
             _ if client.id != id => {}
-            (Other::Caller(caller), _) => client.act_for(caller),
-            (Other::Call(scope, call), _) => client.submit(scope, call.as_call()),
-            (Other::Transact(scope, transaction), _) => client.transact(scope, transaction),
-            (Other::CutShort, _) => client.session.cut_short(),
-            (Other::BeginTracking, tracking) => {
+            (BoxedRequest::Caller(caller), _) => client.act_for(caller),
+            (BoxedRequest::Call(scope, call), _) => client.submit(scope, call.as_call()),
+            (BoxedRequest::Transact(scope, transaction), _) => client.transact(scope, transaction),
+            (BoxedRequest::CutShort, _) => client.session.cut_short(),
+            (BoxedRequest::BeginTracking, tracking) => {
                 *tracking = None;
                 let queue = Rc::new(Invalidations::new(Rc::clone(&self.invalidation_bytes)));
                 let tracker = client.session.track(Rc::clone(&queue));
@@ -332,19 +334,24 @@ impl Relay {
                 let signal = Signal::new(&self.exchange, id.index);
                 *tracking = Some(Tracking { tracker, queue, signal, lacking: Vec::new() });
             }
-            (Other::TrackKeys(keys), Some(tracking)) => {
+            (BoxedRequest::TrackKeys(keys), Some(tracking)) => {
                 tracking.tracker.read(&Vec::from_iter(keys.as_args().iter_from(0)));
             }
-            (Other::TrackPrefixes(prefixes), Some(tracking)) => {
+            (BoxedRequest::TrackPrefixes(prefixes), Some(tracking)) => {
                 tracking.lacking.extend(prefixes);
                 tracking.add_lacking();
             }
-            (Other::HearOwnWrites(hears), Some(tracking)) => {
+            (BoxedRequest::HearOwnWrites(hears), Some(tracking)) => {
                 tracking.tracker.hear_own_writes(hears);
             }
-            (Other::EndTracking, tracking) => *tracking = None,
-            (Other::TrackKeys(_) | Other::TrackPrefixes(_) | Other::HearOwnWrites(_), None)
-            | (Other::LimitTracking(_) | Other::Close, _) => {}
+            (BoxedRequest::EndTracking, tracking) => *tracking = None,
+            (
+                BoxedRequest::TrackKeys(_)
+                | BoxedRequest::TrackPrefixes(_)
+                | BoxedRequest::HearOwnWrites(_),
+                None,
+            )
+            | (BoxedRequest::LimitTracking(_) | BoxedRequest::Close, _) => {}
         }
     }
 }

@@ -7,13 +7,13 @@
 //!                              ◄══ events ═══
 //! ```
 
-pub(crate) mod down;
-mod far;
-mod near;
+pub(crate) mod event_codec;
+mod member_end;
 mod pump;
+pub(crate) mod request_codec;
+mod router_end;
 #[cfg(test)]
 mod tests;
-pub(crate) mod up;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -23,11 +23,11 @@ use quorate_api::shards::ShardId;
 use quorate_api::versioned::first;
 use quorate_env::Env;
 use quorate_node::Node;
-use quorate_node::shards::links::Connection;
+use quorate_node::shards::client_table::Connection;
 
-use self::far::Far;
-use self::near::Near;
+use self::member_end::MemberEnd;
 use self::pump::Pump;
+use self::router_end::RouterEnd;
 use super::exchange::Exchange;
 use super::relay::Relay;
 use crate::Machine;
@@ -44,7 +44,7 @@ pub(super) async fn connect(
     let (connection, shared) = (machine.connect(shard, None).await?, machine.connections());
     let exchange = Arc::new(Exchange::new(untaken_bytes));
     let pump = Pump::new(env, connection, Arc::clone(&shared.worker));
-    env.tasks.spawn(Box::pin(Near::new(pump, &exchange, shared.answered_up_to(shard)).run()));
+    env.tasks.spawn(Box::pin(RouterEnd::new(pump, &exchange, shared.answered_up_to(shard)).run()));
     Ok(exchange)
 }
 
@@ -55,7 +55,7 @@ pub(crate) async fn serve(env: Env, node: Node, connection: Connection, terms: T
     let exchange = Arc::new(Exchange::new(unsent_bytes));
     let relay = Relay::new(env.clone(), Box::new(node.clone()), Arc::clone(&exchange));
     let relay = relay.keep_to(node.share()).retires_with(retirement);
-    let far = Far::new(Pump::new(&env, connection, worker), Arc::clone(&exchange));
+    let far = MemberEnd::new(Pump::new(&env, connection, worker), Arc::clone(&exchange));
     let retiring = async {
         drop(leaving.wait_for(|is_leaving| *is_leaving).await);
         exchange.change(|state| {

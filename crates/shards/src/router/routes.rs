@@ -12,27 +12,27 @@ use quorate_api::{Call, Consistency, Error, OwnedCall, Span};
 use quorate_env::{Env, Mono};
 use tokio::sync::watch;
 
-use super::bodies::Bodies;
+use super::client_table::{BATCH_BYTES, QUEUED_BYTES_SHARED};
 use super::exchange::{
-    Batch, Exchange, Other, Request, SessionId, weight_of, weight_of_transaction,
+    Batch, BoxedRequest, Exchange, Request, SessionId, weight_of, weight_of_transaction,
 };
 use super::group::{Group, Report};
-use super::kept::{Spare, append};
 use super::layout::Layout;
-use super::links::{BATCH_BYTES, QUEUED_BYTES_SHARED};
 use super::planted::swap_sets;
-use super::submission::{Aim, Part};
+use super::saved_request::{BufferPool, append};
+use super::script_cache::ScriptCache;
+use super::submission::{Part, PartScope};
 
 /// The memory of a request besides its arguments.
 const REQUEST_BYTES: usize = size_of::<(SessionId, Request)>();
 
 /// The place of a way among all. It is used again when no session refers to it.
-pub(super) type WayId = usize;
+pub(super) type UpstreamId = usize;
 /// Stands for a client's session on the root.
-pub(super) const ROOT_WAY: WayId = usize::MAX;
+pub(super) const ROOT_UPSTREAM: UpstreamId = usize::MAX;
 
 /// An exchange with one member of a shard.
-pub(super) struct Way {
+pub(super) struct Upstream {
     pub(super) shard: ShardId,
     pub(super) exchange: Arc<Exchange>,
     /// The requests of this turn.
@@ -42,7 +42,7 @@ pub(super) struct Way {
     pub(super) unanswered: usize,
 }
 
-impl Way {
+impl Upstream {
     /// The weight of all requests that are not answered.
     #[inline]
     fn queued_bytes(&self) -> usize {
@@ -73,7 +73,7 @@ impl Way {
 #[derive(Default)]
 pub(super) struct Route {
     /// The way for new requests. Other ways to the shard are closed when they owe no answer.
-    pub(super) way: Option<WayId>,
+    pub(super) upstream: Option<UpstreamId>,
     /// When it got its last way.
     pub(super) opened_at: Option<Mono>,
     /// Since when it needs one.
@@ -92,9 +92,9 @@ pub(super) struct Routes {
     /// Grows whenever the layout or the way to a shard changes.
     pub(super) version: u64,
     pub(super) routes: Vec<Route>,
-    pub(super) ways: Vec<Option<Way>>,
+    pub(super) upstreams: Vec<Option<Upstream>>,
     /// The ways that have got requests in this turn.
-    filled: Vec<WayId>,
+    filled: Vec<UpstreamId>,
     /// At least the weight of what all ways have not answered.
     queued_bytes_max: usize,
     /// The weight of the requests that sessions hold.
@@ -104,8 +104,8 @@ pub(super) struct Routes {
     /// This machine's default. That of a member elsewhere may differ.
     pub(super) consistency: Consistency,
     tracked_keys_max: usize,
-    pub(super) bodies: Bodies,
-    pub(super) spare: Spare,
+    pub(super) scripts: ScriptCache,
+    pub(super) spare: BufferPool,
     /// Tells the tasks that look for ways that one is needed now.
     pub(super) need: watch::Sender<()>,
     /// The task that sends the batches. It runs after all connections that are ready.
@@ -128,13 +128,13 @@ impl Routes {
             layout: Rc::default(),
             version: 1,
             routes: Vec::new(),
-            ways: Vec::new(),
+            upstreams: Vec::new(),
             filled: Vec::new(),
             queued_bytes_max: 0,
             held_bytes: 0,
             tracked_keys_max: 0,
-            bodies: Bodies::default(),
-            spare: Spare::default(),
+            scripts: ScriptCache::default(),
+            spare: BufferPool::default(),
             need: watch::Sender::new(()),
             sender: None,
         }
@@ -150,32 +150,37 @@ impl Routes {
     }
 
     #[inline]
-    pub(super) fn way(&mut self, way: WayId) -> Option<&mut Way> {
-        self.ways.get_mut(way)?.as_mut()
+    pub(super) fn upstream(&mut self, upstream: UpstreamId) -> Option<&mut Upstream> {
+        self.upstreams.get_mut(upstream)?.as_mut()
     }
 
     /// The way that new requests for a group take.
     #[inline]
-    pub(super) fn way_to(&self, shard: ShardId) -> Option<WayId> {
-        if shard == ShardId::ROOT { Some(ROOT_WAY) } else { self.routes.get(place(shard))?.way }
+    pub(super) fn upstream_for(&self, shard: ShardId) -> Option<UpstreamId> {
+        if shard == ShardId::ROOT {
+            Some(ROOT_UPSTREAM)
+        } else {
+            self.routes.get(place(shard))?.upstream
+        }
     }
 
-    pub(super) fn current(&self, shard: ShardId) -> Option<&Way> {
-        self.ways.get(self.way_to(shard)?)?.as_ref()
+    pub(super) fn current(&self, shard: ShardId) -> Option<&Upstream> {
+        self.upstreams.get(self.upstream_for(shard)?)?.as_ref()
     }
 
     /// The ways that new requests take.
-    pub(super) fn all_current(&self) -> Vec<WayId> {
-        self.routes.iter().filter_map(|route| route.way).collect()
+    pub(super) fn all_current(&self) -> Vec<UpstreamId> {
+        self.routes.iter().filter_map(|route| route.upstream).collect()
     }
 
-    /// True if later requests on the data of `part`, which is on `way`, may follow it now: they
+    /// True if later requests on the data of `part`, which is on `upstream`, may follow it now: they
     /// take the same way, and if it is refused, so are they.
     #[inline]
-    pub(super) fn may_follow(&self, part: &Part, way: WayId) -> bool {
-        self.way_to(part.shard) == Some(way)
+    pub(super) fn may_follow(&self, part: &Part, upstream: UpstreamId) -> bool {
+        self.upstream_for(part.shard) == Some(upstream)
             && part.fits(&self.layout)
-            && !(matches!(part.aim, Aim::Whole(_)) && self.layout.child_of(part.shard).is_some())
+            && !(matches!(part.target, PartScope::Whole(_))
+                && self.layout.child_of(part.shard).is_some())
     }
 
     /// Checks that more may be queued for `shard`, or with `is_held` be held for it.
@@ -185,12 +190,13 @@ impl Routes {
         if has_space(self) {
             return Ok(());
         }
-        let own = self.current(shard).map_or(0, Way::queued_bytes);
+        let own = self.current(shard).map_or(0, Upstream::queued_bytes);
         if !(is_held && self.held_bytes >= QUEUED_BYTES_SHARED) {
             if own.saturating_mul(self.routes.len()) < QUEUED_BYTES_SHARED {
                 return Ok(());
             }
-            self.queued_bytes_max = self.ways.iter().flatten().map(Way::queued_bytes).sum();
+            self.queued_bytes_max =
+                self.upstreams.iter().flatten().map(Upstream::queued_bytes).sum();
             if has_space(self) {
                 return Ok(());
             }
@@ -202,8 +208,8 @@ impl Routes {
 
     /// The error for a request that `shard` has not taken since `since`, once it has waited enough.
     /// If the shard has been out of reach for that long, a pipeline must not wait once per command.
-    pub(super) fn overdue(&self, shard: ShardId, since: Mono, now: Mono) -> Option<Error> {
-        let lost = self.routes.get(place(shard)).filter(|route| route.way.is_none());
+    pub(super) fn timeout_error(&self, shard: ShardId, since: Mono, now: Mono) -> Option<Error> {
+        let lost = self.routes.get(place(shard)).filter(|route| route.upstream.is_none());
         if now.since(lost.map_or(since, |route| route.lost_at.min(since))) < self.patience {
             return None;
         }
@@ -225,14 +231,20 @@ impl Routes {
 
     /// Queues a command.
     #[inline]
-    pub(super) fn call(&mut self, way: WayId, id: SessionId, scope: Scope, call: &Call<'_>) {
+    pub(super) fn call(
+        &mut self,
+        upstream: UpstreamId,
+        id: SessionId,
+        scope: Scope,
+        call: &Call<'_>,
+    ) {
         let &Call { spec, db, args, consistency, idempotency } = call;
         if idempotency.is_some() {
             let idempotency = idempotency.cloned();
             let call = OwnedCall { spec, db, args: args.into(), consistency, idempotency };
-            return self.tell(way, id, Other::Call(scope, call));
+            return self.tell(upstream, id, BoxedRequest::Call(scope, call));
         }
-        self.queue(way, id, |Batch { bytes, spans, .. }| {
+        self.queue(upstream, id, |Batch { bytes, spans, .. }| {
             let (first, before) = (spans.len(), bytes.len());
             append(args, bytes, spans);
             let weight = bytes.len() - before + args.len() * size_of::<Span>();
@@ -241,34 +253,38 @@ impl Routes {
     }
 
     /// Queues any other request.
-    pub(super) fn tell(&mut self, way: WayId, id: SessionId, other: Other) {
+    pub(super) fn tell(&mut self, upstream: UpstreamId, id: SessionId, other: BoxedRequest) {
         let weight = match &other {
-            Other::Call(_, call) => weight_of(call.args.as_args()),
-            Other::Transact(_, transaction) => weight_of_transaction(transaction),
-            Other::TrackKeys(keys) => weight_of(keys.as_args()),
-            Other::TrackPrefixes(all) => all.iter().map(|it| size_of_val(it) + it.len()).sum(),
+            BoxedRequest::Call(_, call) => weight_of(call.args.as_args()),
+            BoxedRequest::Transact(_, transaction) => weight_of_transaction(transaction),
+            BoxedRequest::TrackKeys(keys) => weight_of(keys.as_args()),
+            BoxedRequest::TrackPrefixes(all) => {
+                all.iter().map(|it| size_of_val(it) + it.len()).sum()
+            }
             _ => 0,
         };
-        self.queue(way, id, |_| (Request::Other(Box::new(other)), size_of::<Other>() + weight));
+        self.queue(upstream, id, |_| {
+            (Request::BoxedRequest(Box::new(other)), size_of::<BoxedRequest>() + weight)
+        });
     }
 
     #[inline]
     fn queue(
         &mut self,
-        at: WayId,
+        at: UpstreamId,
         id: SessionId,
         make: impl FnOnce(&mut Batch) -> (Request, usize),
     ) {
-        let Some(Some(way)) = self.ways.get_mut(at) else { return };
-        let is_first = way.batch.requests.is_empty();
-        let (request, weight) = make(&mut way.batch);
-        way.batch.requests.push((id, request));
-        swap_sets(&mut way.batch.requests);
-        way.batch.weight += REQUEST_BYTES + weight;
+        let Some(Some(upstream)) = self.upstreams.get_mut(at) else { return };
+        let is_first = upstream.batch.requests.is_empty();
+        let (request, weight) = make(&mut upstream.batch);
+        upstream.batch.requests.push((id, request));
+        swap_sets(&mut upstream.batch.requests);
+        upstream.batch.weight += REQUEST_BYTES + weight;
         self.queued_bytes_max =
             (self.queued_bytes_max + REQUEST_BYTES + weight).min(usize::MAX / 2);
-        if way.batch.weight >= BATCH_BYTES {
-            way.send();
+        if upstream.batch.weight >= BATCH_BYTES {
+            upstream.send();
         } else if is_first {
             self.filled.push(at);
             self.wake_sender();
@@ -285,7 +301,7 @@ impl Routes {
     /// Sends the batches of this turn.
     pub(super) fn send(&mut self) {
         for at in self.filled.drain(..) {
-            self.ways.get_mut(at).into_iter().flatten().for_each(Way::send);
+            self.upstreams.get_mut(at).into_iter().flatten().for_each(Upstream::send);
         }
     }
 
@@ -297,15 +313,17 @@ impl Routes {
     /// Gives each member of this machine an equal part of the keys that it may track.
     pub(super) fn share_tracking(&mut self) {
         let mut local = self.all_current();
-        local.retain(|way| self.way(*way).is_some_and(|way| way.is_local));
+        local.retain(|upstream| self.upstream(*upstream).is_some_and(|upstream| upstream.is_local));
         let part = self.tracked_keys_max.div_ceil(local.len().max(1));
-        for way in local {
-            self.tell(way, SessionId::default(), Other::LimitTracking(part));
+        for upstream in local {
+            self.tell(upstream, SessionId::default(), BoxedRequest::LimitTracking(part));
         }
     }
 
     pub(super) fn report(&self, shard: ShardId) -> Report {
-        self.current(shard).map(|way| way.exchange.lock().report.clone()).unwrap_or_default()
+        self.current(shard)
+            .map(|upstream| upstream.exchange.lock().report.clone())
+            .unwrap_or_default()
     }
 
     pub(super) fn reports(&self) -> Vec<Report> {

@@ -16,14 +16,14 @@ use quorate_api::tracking::{Invalidations, Tracker};
 use quorate_api::{Answer, Call, CommandId as Id, Consistency, Error, Reply, Session, Transaction};
 
 use super::blocked::Blocked;
-use super::bodies::Bodies;
 use super::client::Client;
-use super::copies;
 use super::exchange::{Answered, Caller, SessionId, Waiting};
-use super::kept::{Kept, Work};
 use super::routes::Routes;
+use super::saved_request::{SavedRequest, Work};
+use super::script_cache::ScriptCache;
 use super::shared::Shared;
-use super::submission::{Aim, Part, Parts, Submission};
+use super::shared_state;
+use super::submission::{Part, PartScope, Parts, Submission};
 use super::tracker::RoutedTracker;
 
 /// A session keeps the times of so many long commands, as one of a node does.
@@ -35,7 +35,7 @@ pub(super) struct RoutedSession {
     direct: Option<Box<dyn ScopedSession>>,
     /// Its last submission there, while that may be blocked. Others are answered long before a
     /// split that is not yet planned.
-    blocking: Option<Box<Kept>>,
+    blocking: Option<Box<SavedRequest>>,
     /// Its place in the router's table, once it needs one.
     id: Option<SessionId>,
     caller: Option<Rc<Caller>>,
@@ -57,19 +57,19 @@ impl RoutedSession {
     /// Calls `act` with what the router has of this session.
     #[inline]
     fn with<T>(&self, act: impl FnOnce(&mut Client, &mut Routes) -> T) -> T {
-        let done = self.id.and_then(|id| self.shared.links.borrow_mut().with(id, act));
+        let done = self.id.and_then(|id| self.shared.table.borrow_mut().with(id, act));
         done.expect("a session that is routed has a client")
     }
 
     fn enter(&mut self) -> SessionId {
-        *self.id.get_or_insert_with(|| self.shared.links.borrow_mut().open())
+        *self.id.get_or_insert_with(|| self.shared.table.borrow_mut().open())
     }
 
     #[inline]
     fn pass_to_router(&mut self) {
         if let Some(root) = self.direct.take() {
             self.enter();
-            let blocking = self.blocking.take().map(|kept| *kept);
+            let blocking = self.blocking.take().map(|saved| *saved);
             self.with(|client, _| client.adopt(root, blocking));
         }
     }
@@ -80,11 +80,11 @@ impl RoutedSession {
     }
 
     #[inline]
-    fn keep(&mut self, call: &Call<'_>) -> Kept {
-        let work = self.shared.links.borrow_mut().routes.spare.keep(call);
+    fn keep(&mut self, call: &Call<'_>) -> SavedRequest {
+        let work = self.shared.table.borrow_mut().routes.spare.keep(call);
         let blocked = || Box::new(Blocked::new(call.spec, call.args, self.shared.env.clock.now()));
         let blocked = call.spec.may_wait(call.args).then(blocked);
-        Kept {
+        SavedRequest {
             work,
             caller: Rc::clone(self.caller.get_or_insert_default()),
             tracked: None,
@@ -94,35 +94,35 @@ impl RoutedSession {
 
     #[inline(never)]
     fn submit_slowly(&mut self, call: Call<'_>) {
-        let kept = self.keep(&call);
+        let saved = self.keep(&call);
         match &mut self.direct {
             Some(root) if !self.shared.is_routing() => {
-                self.blocking = kept.blocked.is_some().then(|| Box::new(kept));
+                self.blocking = saved.blocked.is_some().then(|| Box::new(saved));
                 root.submit(call);
             }
-            _ => self.route(kept, None),
+            _ => self.route(saved, None),
         }
     }
 
     /// Submits a command for all that `group` has, and for no other group.
     pub(super) fn submit_to(&mut self, group: ShardId, call: Call<'_>) {
-        let kept = self.keep(&call);
-        self.route(kept, Some(group));
+        let saved = self.keep(&call);
+        self.route(saved, Some(group));
     }
 
     #[inline]
-    fn route(&mut self, mut kept: Kept, only: Option<ShardId>) {
+    fn route(&mut self, mut saved: SavedRequest, only: Option<ShardId>) {
         self.pass_to_router();
         let readiness = self.shared.check();
         self.with(|client, routes| {
-            kept.tracked = client.tracked.take();
+            saved.tracked = client.tracked.take();
             let parts = match only {
-                None => Parts::of(&kept.work, &routes.layout, &*routes.env.rng),
+                None => Parts::of(&saved.work, &routes.layout, &*routes.env.rng),
                 Some(ShardId::ROOT) => {
-                    Ok(Parts::One(Part::new(ShardId::ROOT, Aim::One(Scope::Root))))
+                    Ok(Parts::One(Part::new(ShardId::ROOT, PartScope::One(Scope::Root))))
                 }
                 Some(shard) => {
-                    Ok(Parts::One(Part::new(shard, Aim::Whole(Rc::clone(&routes.layout)))))
+                    Ok(Parts::One(Part::new(shard, PartScope::Whole(Rc::clone(&routes.layout)))))
                 }
             };
             // The root needs no map, and serves while the members load their data.
@@ -134,8 +134,8 @@ impl RoutedSession {
                     client.refuse(Submission::refused(Err(error)));
                 }
                 (Ok(parts), _) => {
-                    note_scripts(&mut routes.bodies, &kept.work);
-                    client.submit(routes, Submission::new(kept, parts));
+                    note_scripts(&mut routes.scripts, &saved.work);
+                    client.submit(routes, Submission::new(saved, parts));
                 }
             }
         });
@@ -145,7 +145,7 @@ impl RoutedSession {
     fn poll_slowly(&mut self, cx: &mut Context<'_>) -> Poll<Answer> {
         if let Some(root) = self.direct.as_mut().filter(|_| !self.shared.is_routing()) {
             let Poll::Ready(answer) = root.poll_answer(cx) else {
-                let blocked = self.blocking.as_mut().and_then(|kept| kept.blocked.as_mut());
+                let blocked = self.blocking.as_mut().and_then(|saved| saved.blocked.as_mut());
                 if let Some(blocked) = blocked.filter(|it| it.waiting == Waiting::No)
                     && root.is_waiting()
                 {
@@ -173,7 +173,7 @@ impl RoutedSession {
             {
                 break answered;
             }
-            let spreading = copies::spread(Rc::clone(&self.shared));
+            let spreading = shared_state::spread(Rc::clone(&self.shared));
             self.copying = Some(Box::pin(async move {
                 spreading.await.map_or_else(|error| Err(error).into(), |()| answered)
             }));
@@ -188,10 +188,10 @@ impl RoutedSession {
 }
 
 #[inline]
-fn note_scripts(bodies: &mut Bodies, work: &Work) {
+fn note_scripts(scripts: &mut ScriptCache, work: &Work) {
     let mut note = |call: Call<'_>| match call.spec.id {
-        Id::Eval => bodies.remember(call.args.at(1)),
-        Id::ScriptFlush => *bodies = Bodies::default(),
+        Id::Eval => scripts.remember(call.args.at(1)),
+        Id::ScriptFlush => *scripts = ScriptCache::default(),
         _ => {}
     };
     match work {
@@ -220,7 +220,7 @@ impl Session for RoutedSession {
             Work::Transaction(Box::new(transaction)),
             Rc::clone(self.caller.get_or_insert_default()),
         );
-        self.route(Kept { work, caller, tracked: None, blocked: None }, None);
+        self.route(SavedRequest { work, caller, tracked: None, blocked: None }, None);
     }
 
     fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Answer> {
@@ -257,7 +257,9 @@ impl Session for RoutedSession {
     fn seen_index(&self) -> u64 {
         match &self.direct {
             Some(root) => root.seen_index(),
-            None => self.with(|it, _| it.visits.root.as_ref().map_or(0, |root| root.seen_index())),
+            None => {
+                self.with(|it, _| it.sessions.root.as_ref().map_or(0, |root| root.seen_index()))
+            }
         }
     }
 
@@ -286,7 +288,10 @@ impl Session for RoutedSession {
 
     fn cut_short(&mut self) {
         let Some(root) = &mut self.direct else { return self.with(Client::cut_short) };
-        self.blocking.iter_mut().flat_map(|kept| &mut kept.blocked).for_each(|it| it.is_cut = true);
+        self.blocking
+            .iter_mut()
+            .flat_map(|saved| &mut saved.blocked)
+            .for_each(|it| it.is_cut = true);
         root.cut_short();
     }
 
@@ -294,9 +299,8 @@ impl Session for RoutedSession {
         let (id, weak) = (self.enter(), Rc::downgrade(&queue));
         let root = match &mut self.direct {
             Some(root) => root.track(queue),
-            None => {
-                self.with(|it, _| it.visits.root.as_mut().ok_or_else(Error::loading)?.track(queue))
-            }
+            None => self
+                .with(|it, _| it.sessions.root.as_mut().ok_or_else(Error::loading)?.track(queue)),
         };
         Ok(Box::new(RoutedTracker::begin(&self.shared, id, weak, root?)?))
     }
@@ -306,9 +310,9 @@ impl Drop for RoutedSession {
     fn drop(&mut self) {
         // The links are borrowed here only during a panic.
         if let Some(id) = self.id
-            && let Ok(mut links) = self.shared.links.try_borrow_mut()
+            && let Ok(mut table) = self.shared.table.try_borrow_mut()
         {
-            links.leave(id);
+            table.leave(id);
         }
     }
 }

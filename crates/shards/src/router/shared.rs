@@ -14,16 +14,16 @@ use quorate_api::versioned::first;
 use quorate_env::Env;
 use tokio::sync::watch;
 
-use super::copies::Copies;
+use super::client_table::ClientTable;
 use super::exchange::Exchange;
 use super::group::Group;
 use super::layout::Layout;
-use super::links::Links;
-use super::reach::{Local, Reach};
 use super::routes::{Route, Routes};
+use super::shard_access::{Local, ShardAccess};
+use super::shared_state::SharedStateSync;
 
 /// How often held requests are looked at, which may have waited too long.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The pause between attempts to connect is a quarter of the time since a way is needed, within
 /// these limits.
 const PAUSE_MIN: Duration = Duration::from_millis(4);
@@ -35,11 +35,11 @@ const SETTLE_TIME: Duration = Duration::from_millis(50);
 pub(super) struct Shared {
     pub(super) env: Env,
     pub(super) root: Rc<dyn Group>,
-    pub(super) links: RefCell<Links>,
-    pub(super) copies: Copies,
+    pub(super) table: RefCell<ClientTable>,
+    pub(super) copies: SharedStateSync,
     /// How many shards the map has by which it routes.
     pub(super) shards: watch::Sender<u16>,
-    machine: OnceCell<Rc<dyn Reach>>,
+    machine: OnceCell<Rc<dyn ShardAccess>>,
     /// The version of the root's layout that it follows, and whether its split has taken effect.
     followed: Cell<Option<(u64, bool)>>,
     /// It has once had a way to every shard, or its members have loaded their data.
@@ -49,13 +49,13 @@ pub(super) struct Shared {
 
 impl Shared {
     pub(super) fn new(env: &Env, root: Rc<dyn Group>) -> Rc<Self> {
-        let links = RefCell::new(Links::new(Routes::new(env, Rc::clone(&root))));
+        let table = RefCell::new(ClientTable::new(Routes::new(env, Rc::clone(&root))));
         let (copies, shards, machine, followed, has_served, untaken_bytes) = Default::default();
         let env = env.clone();
         Rc::new(Self {
             env,
             root,
-            links,
+            table,
             copies,
             shards,
             machine,
@@ -66,12 +66,12 @@ impl Shared {
     }
 
     /// From now on, all sessions are routed.
-    pub(super) fn start(self: &Rc<Self>, machine: Rc<dyn Reach>) {
+    pub(super) fn start(self: &Rc<Self>, machine: Rc<dyn ShardAccess>) {
         let (mut changes, mut need) =
-            (machine.changes(), self.links.borrow().routes.need.subscribe());
+            (machine.changes(), self.table.borrow().routes.need.subscribe());
         assert!(self.machine.set(machine).is_ok(), "a root has one router");
-        self.spawn(|links, cx| {
-            links.send(cx);
+        self.spawn(|table, cx| {
+            table.send(cx);
             Poll::Pending
         });
         self.follow_machine();
@@ -80,19 +80,22 @@ impl Shared {
             loop {
                 // Both senders last as long as the router.
                 let news = async { drop(first(changes.changed(), need.changed()).await) };
-                first(news, clock.sleep(LOOK_EVERY)).await;
+                first(news, clock.sleep(RECHECK_INTERVAL)).await;
                 let Some(shared) = weak.upgrade() else { return };
                 shared.follow_machine();
-                shared.links.borrow_mut().look_at_held();
+                shared.table.borrow_mut().recheck_held_requests();
             }
         }));
     }
 
     /// Starts a task on the links. It does not keep the root, and so its directory, open.
-    fn spawn(self: &Rc<Self>, poll: impl Fn(&mut Links, &mut Context<'_>) -> Poll<()> + 'static) {
+    fn spawn(
+        self: &Rc<Self>,
+        poll: impl Fn(&mut ClientTable, &mut Context<'_>) -> Poll<()> + 'static,
+    ) {
         let shared = Rc::downgrade(self);
         self.env.tasks.spawn(Box::pin(poll_fn(move |cx| {
-            shared.upgrade().map_or(Poll::Ready(()), |it| poll(&mut it.links.borrow_mut(), cx))
+            shared.upgrade().map_or(Poll::Ready(()), |it| poll(&mut it.table.borrow_mut(), cx))
         })));
     }
 
@@ -125,16 +128,16 @@ impl Shared {
     pub(super) fn follow_machine(self: &Rc<Self>) {
         let Some(machine) = self.machine.get() else { return };
         let Some(layout) = machine.layout() else { return };
-        let (links, now) = (&mut *self.links.borrow_mut(), self.env.clock.now());
+        let (table, now) = (&mut *self.table.borrow_mut(), self.env.clock.now());
         let count = layout.map.count() + u16::from(layout.split.is_some());
-        let known = u16::try_from(links.routes.routes.len()).unwrap_or(u16::MAX);
-        (count + 1..=known).for_each(|shard| links.give_up(ShardId(shard)));
+        let known = u16::try_from(table.routes.routes.len()).unwrap_or(u16::MAX);
+        (count + 1..=known).for_each(|shard| table.retire_upstream(ShardId(shard)));
         let route = || Route { lost_at: now, ..Route::default() };
-        links.routes.routes.resize_with(count.max(known).into(), route);
-        (1..=count).for_each(|shard| self.keep_way(&**machine, links, ShardId(shard)));
+        table.routes.routes.resize_with(count.max(known).into(), route);
+        (1..=count).for_each(|shard| self.ensure_upstream(&**machine, table, ShardId(shard)));
         // A child that serves proves that the split has taken effect. The root may learn it later.
         let is_split = layout.split.as_ref().is_some_and(|split| {
-            links.routes.way_to(split.child).is_some()
+            table.routes.upstream_for(split.child).is_some()
                 || self.followed.get() == Some((layout.version, true))
         });
         if self.followed.replace(Some((layout.version, is_split)))
@@ -146,57 +149,63 @@ impl Shared {
                 None => Layout::new(Arc::clone(&layout.map), layout.split.clone()),
             };
             self.shards.send_replace(new.map.count());
-            links.set_layout(new);
+            table.set_layout(new);
         }
-        let has_ways = links.routes.shards().all(|shard| links.routes.way_to(shard).is_some());
-        if !self.root.is_loading() && (has_ways || !machine.is_loading()) {
+        let has_upstreams =
+            table.routes.shards().all(|shard| table.routes.upstream_for(shard).is_some());
+        if !self.root.is_loading() && (has_upstreams || !machine.is_loading()) {
             self.has_served.set(true);
         }
     }
 
     /// Prefers the local member of `shard`, and otherwise looks for one elsewhere.
-    fn keep_way(self: &Rc<Self>, machine: &dyn Reach, links: &mut Links, shard: ShardId) {
-        let is_local = links.routes.current(shard).map(|way| way.is_local);
+    fn ensure_upstream(
+        self: &Rc<Self>,
+        machine: &dyn ShardAccess,
+        table: &mut ClientTable,
+        shard: ShardId,
+    ) {
+        let is_local = table.routes.current(shard).map(|upstream| upstream.is_local);
         let (serves, now) = (machine.local(shard) == Local::Serves, self.env.clock.now());
         if is_local == Some(serves) {
             return;
         }
-        let Some(route) = links.routes.route(shard) else { return };
+        let Some(route) = table.routes.route(shard) else { return };
         if serves
             && route.opened_at.is_none_or(|at| now.since(at) >= SETTLE_TIME || is_local.is_some())
         {
             let exchange = Arc::new(Exchange::new(Arc::clone(&self.untaken_bytes)));
             machine.relay(shard, Arc::clone(&exchange));
-            return self.add_way(links, shard, exchange, true);
+            return self.add_upstream(table, shard, exchange, true);
         }
         if !std::mem::replace(&mut route.is_connecting, true) {
             self.env.tasks.spawn(Box::pin(connect(Rc::downgrade(self), shard)));
         }
-        links.give_up(shard);
+        table.retire_upstream(shard);
     }
 
-    fn add_way(
+    fn add_upstream(
         self: &Rc<Self>,
-        links: &mut Links,
+        table: &mut ClientTable,
         shard: ShardId,
         exchange: Arc<Exchange>,
         is_local: bool,
     ) {
-        let way = links.add_way(shard, exchange, is_local);
-        self.spawn(move |links, cx| links.receive(way, cx));
+        let upstream = table.add_upstream(shard, exchange, is_local);
+        self.spawn(move |table, cx| table.receive(upstream, cx));
     }
 
     /// True if `shard` is in the layout, and has no way.
-    fn lacks_way(&self, shard: ShardId) -> bool {
-        let routes = &self.links.borrow().routes;
+    fn needs_upstream(&self, shard: ShardId) -> bool {
+        let routes = &self.table.borrow().routes;
         let is_child = routes.layout.split.as_ref().is_some_and(|split| split.child == shard);
-        (is_child || shard.0 <= routes.layout.map.count()) && routes.way_to(shard).is_none()
+        (is_child || shard.0 <= routes.layout.map.count()) && routes.upstream_for(shard).is_none()
     }
 
     /// How long `shard` has needed a way, and how long ago it got its last one.
     fn times(&self, shard: ShardId) -> (Duration, Duration) {
-        let (links, now) = (&mut *self.links.borrow_mut(), self.env.clock.now());
-        links.routes.route(shard).map_or((Duration::MAX, Duration::MAX), |route| {
+        let (table, now) = (&mut *self.table.borrow_mut(), self.env.clock.now());
+        table.routes.route(shard).map_or((Duration::MAX, Duration::MAX), |route| {
             let needed_at = route.urged_at.map_or(route.lost_at, |at| at.max(route.lost_at));
             (now.since(needed_at), route.opened_at.map_or(Duration::MAX, |at| now.since(at)))
         })
@@ -212,27 +221,27 @@ async fn connect(weak: Weak<Shared>, shard: ShardId) {
         if local == Local::Serves {
             shared.follow_machine();
         }
-        if !shared.lacks_way(shard) {
-            let links = &mut *shared.links.borrow_mut();
-            return links.routes.route(shard).into_iter().for_each(|it| it.is_connecting = false);
+        if !shared.needs_upstream(shard) {
+            let table = &mut *shared.table.borrow_mut();
+            return table.routes.route(shard).into_iter().for_each(|it| it.is_connecting = false);
         }
         let ((needed, opened), untaken_bytes) =
             (shared.times(shard), Arc::clone(&shared.untaken_bytes));
-        let mut need = shared.links.borrow().routes.need.subscribe();
+        let mut need = shared.table.borrow().routes.need.subscribe();
         let mut pause = shared.env.clock.sleep((needed / 4).clamp(PAUSE_MIN, PAUSE_MAX));
         drop(shared);
         if opened >= SETTLE_TIME && (local == Local::None || needed >= SETTLE_TIME) {
             let outcome = machine.connect(shard, untaken_bytes).await;
             let Some(shared) = weak.upgrade() else { return };
             match outcome {
-                Ok(exchange) if shared.lacks_way(shard) => {
-                    shared.add_way(&mut shared.links.borrow_mut(), shard, exchange, false);
+                Ok(exchange) if shared.needs_upstream(shard) => {
+                    shared.add_upstream(&mut shared.table.borrow_mut(), shard, exchange, false);
                     shared.follow_machine();
                     continue;
                 }
                 Ok(exchange) => exchange.close(),
                 Err(error) => {
-                    if let Some(route) = shared.links.borrow_mut().routes.route(shard) {
+                    if let Some(route) = shared.table.borrow_mut().routes.route(shard) {
                         route.failure = Some(error);
                     }
                 }

@@ -8,15 +8,15 @@ use quorate_api::{Answer, Call, Error, Reply, Transaction};
 use quorate_env::{Mono, Rng};
 
 use super::blocked::Blocked;
-use super::bodies::Sha;
 use super::exchange::Answered;
-use super::gathering::Gathering;
-use super::kept::{Kept, Work};
 use super::layout::Layout;
-use super::routes::WayId;
+use super::routes::UpstreamId;
+use super::saved_request::{SavedRequest, Work};
+use super::scatter_gather::ScatterGather;
+use super::script_cache::Sha;
 
 /// The data of a part.
-pub(super) enum Aim {
+pub(super) enum PartScope {
     /// A slot, the databases 1 to 15, the root's data, or the slots of a SCAN or an import's block.
     One(Scope),
     /// The keys at these positions of a divided command, and the slots between them.
@@ -30,32 +30,39 @@ pub(super) enum Aim {
 pub(super) enum State {
     /// It has not been sent, or was refused.
     Held,
-    Sent(WayId),
+    Sent(UpstreamId),
     Answered(Answered),
 }
 
 /// One request to one group.
 pub(super) struct Part {
     pub(super) shard: ShardId,
-    pub(super) aim: Aim,
+    pub(super) target: PartScope,
     pub(super) state: State,
     /// The version of the routes when it was sent. If it is refused, it waits for another.
-    pub(super) sent_under: u64,
+    pub(super) routes_version: u64,
     /// It must not read a stale state.
     pub(super) is_strict: bool,
     /// It is held, and a later request on its data is still unanswered.
-    pub(super) is_passed: bool,
+    pub(super) is_overtaken: bool,
 }
 
 impl Part {
     #[inline]
-    pub(super) fn new(shard: ShardId, aim: Aim) -> Self {
-        Self { shard, aim, state: State::Held, sent_under: 0, is_strict: false, is_passed: false }
+    pub(super) fn new(shard: ShardId, target: PartScope) -> Self {
+        Self {
+            shard,
+            target,
+            state: State::Held,
+            routes_version: 0,
+            is_strict: false,
+            is_overtaken: false,
+        }
     }
 
     /// The way on which it is unanswered.
-    pub(super) fn way(&self) -> Option<WayId> {
-        if let State::Sent(way) = self.state { Some(way) } else { None }
+    pub(super) fn upstream(&self) -> Option<UpstreamId> {
+        if let State::Sent(upstream) = self.state { Some(upstream) } else { None }
     }
 
     pub(super) fn is_held(&self) -> bool {
@@ -70,31 +77,31 @@ impl Part {
     /// What its group must own; `None` if anything will do.
     #[inline]
     pub(super) fn scope(&self) -> Option<Scope> {
-        match &self.aim {
-            Aim::One(scope) | Aim::Keys(scope, _) => Some(*scope),
-            Aim::Whole(layout) => Some(layout.scope_of(self.shard)),
-            Aim::Unscoped { .. } => None,
+        match &self.target {
+            PartScope::One(scope) | PartScope::Keys(scope, _) => Some(*scope),
+            PartScope::Whole(layout) => Some(layout.scope_of(self.shard)),
+            PartScope::Unscoped { .. } => None,
         }
     }
 
     /// True if `layout` would give it the same data and group.
     #[inline]
     pub(super) fn fits(&self, layout: &Layout) -> bool {
-        match &self.aim {
-            Aim::One(scope) | Aim::Keys(scope, _) => {
+        match &self.target {
+            PartScope::One(scope) | PartScope::Keys(scope, _) => {
                 layout.shard_of(*scope) == self.shard
                     && !matches!(*scope, Scope::Slots { first, last }
-                        if first != last && layout.stretch(first).last < last)
+                        if first != last && layout.range_at(first).last < last)
             }
-            Aim::Whole(of) => of.map.slots(self.shard) == layout.map.slots(self.shard),
-            Aim::Unscoped { .. } => !layout.has_shards(),
+            PartScope::Whole(of) => of.map.slots(self.shard) == layout.map.slots(self.shard),
+            PartScope::Unscoped { .. } => !layout.has_shards(),
         }
     }
 }
 
 pub(super) enum Parts {
     One(Part),
-    Many(Box<Gathering>),
+    Many(Box<ScatterGather>),
 }
 
 impl Parts {
@@ -102,7 +109,7 @@ impl Parts {
     pub(super) fn all(&self) -> &[Part] {
         match self {
             Self::One(part) => std::slice::from_ref(part),
-            Self::Many(gathering) => &gathering.parts,
+            Self::Many(scatter) => &scatter.parts,
         }
     }
 
@@ -110,7 +117,7 @@ impl Parts {
     pub(super) fn all_mut(&mut self) -> &mut [Part] {
         match self {
             Self::One(part) => std::slice::from_mut(part),
-            Self::Many(gathering) => &mut gathering.parts,
+            Self::Many(scatter) => &mut scatter.parts,
         }
     }
 
@@ -125,14 +132,16 @@ impl Parts {
                 match Need::of(call.db, call.spec, call.args)? {
                     Need::One(scope) => scope,
                     Need::Nothing => Scope::Root,
-                    Need::SeveralSlots => return Gathering::by_keys(layout, &call).map(Self::Many),
+                    Need::SeveralSlots => {
+                        return ScatterGather::by_keys(layout, &call).map(Self::Many);
+                    }
                     Need::AllShards => {
-                        return Ok(Self::Many(Gathering::by_shards(layout, &call, rng)));
+                        return Ok(Self::Many(ScatterGather::by_shards(layout, &call, rng)));
                     }
                 }
             }
         };
-        Ok(Self::One(Part::new(layout.shard_of(scope), Aim::One(scope))))
+        Ok(Self::One(Part::new(layout.shard_of(scope), PartScope::One(scope))))
     }
 }
 
@@ -161,7 +170,7 @@ fn before_shards(work: &Work) -> Part {
     let is_of_root = !has_keys && !work.has(|call| need(call) == Ok(Need::Nothing));
     Part::new(
         ShardId::ROOT,
-        if is_of_root { Aim::One(Scope::Root) } else { Aim::Unscoped { has_keys } },
+        if is_of_root { PartScope::One(Scope::Root) } else { PartScope::Unscoped { has_keys } },
     )
 }
 
@@ -176,7 +185,7 @@ pub(super) enum Kind {
 
 pub(super) struct Submission {
     /// `None` once it will not be sent again.
-    pub(super) kept: Option<Kept>,
+    pub(super) saved: Option<SavedRequest>,
     pub(super) parts: Parts,
     pub(super) kind: Kind,
     /// It changes what the shards copy from the root.
@@ -189,8 +198,8 @@ pub(super) struct Submission {
 
 impl Submission {
     #[inline]
-    pub(super) fn new(kept: Kept, parts: Parts) -> Self {
-        let work = &kept.work;
+    pub(super) fn new(saved: SavedRequest, parts: Parts) -> Self {
+        let work = &saved.work;
         let watches = matches!(work, Work::Transaction(it) if !it.watches.is_empty());
         let kind = match watches || work.has(|call| call.spec.asked_for(call.args).is_write()) {
             false => Kind::Read,
@@ -199,14 +208,15 @@ impl Submission {
         };
         let is_change = matches!(&parts, Parts::One(part) if part.shard == ShardId::ROOT)
             && work.has(|call| changes_shared(call.spec.id));
-        Self { kept: Some(kept), parts, kind, is_change, held_since: None, loaded: Vec::new() }
+        Self { saved: Some(saved), parts, kind, is_change, held_since: None, loaded: Vec::new() }
     }
 
     /// One of which nothing is kept.
     pub(super) fn bare(state: State) -> Self {
-        let part = Part { state, ..Part::new(ShardId::ROOT, Aim::Unscoped { has_keys: true }) };
+        let part =
+            Part { state, ..Part::new(ShardId::ROOT, PartScope::Unscoped { has_keys: true }) };
         let (parts, loaded) = (Parts::One(part), Vec::new());
-        Self { kept: None, parts, kind: Kind::Read, is_change: false, held_since: None, loaded }
+        Self { saved: None, parts, kind: Kind::Read, is_change: false, held_since: None, loaded }
     }
 
     /// One that no group executes.
@@ -221,27 +231,27 @@ impl Submission {
     }
 
     pub(super) fn blocked(&mut self) -> Option<&mut Blocked> {
-        self.kept.as_mut()?.blocked.as_deref_mut()
+        self.saved.as_mut()?.blocked.as_deref_mut()
     }
 
     /// Gives the parts that are held the data and groups that they have in `layout`.
-    pub(super) fn refit(&mut self, layout: &Rc<Layout>, rng: &dyn Rng) {
+    pub(super) fn reroute(&mut self, layout: &Rc<Layout>, rng: &dyn Rng) {
         let is_unfit = |part: &Part| part.is_held() && !part.fits(layout);
-        let Some(kept) = self.kept.as_ref().filter(|_| self.parts.all().iter().any(is_unfit))
+        let Some(saved) = self.saved.as_ref().filter(|_| self.parts.all().iter().any(is_unfit))
         else {
             return;
         };
-        match (&mut self.parts, &kept.work) {
-            (Parts::Many(gathering), Work::Command(command)) => {
-                gathering.refit(layout, &command.as_call());
+        match (&mut self.parts, &saved.work) {
+            (Parts::Many(scatter), Work::Command(command)) => {
+                scatter.reroute(layout, &command.as_call());
             }
-            (Parts::One(Part { aim: aim @ Aim::Whole(_), .. }), _) => {
-                *aim = Aim::Whole(Rc::clone(layout));
+            (Parts::One(Part { target: target @ PartScope::Whole(_), .. }), _) => {
+                *target = PartScope::Whole(Rc::clone(layout));
             }
             (parts, work) => match Parts::of(work, layout, rng) {
                 Ok(mut new) => {
-                    let sent_under = parts.all().first().map_or(0, |part| part.sent_under);
-                    new.all_mut().iter_mut().for_each(|part| part.sent_under = sent_under);
+                    let routes_version = parts.all().first().map_or(0, |part| part.routes_version);
+                    new.all_mut().iter_mut().for_each(|part| part.routes_version = routes_version);
                     *parts = new;
                 }
                 Err(refusal) => *self = Self::refused(Ok(refusal)),

@@ -12,7 +12,7 @@ use quorate_api::shards::ShardId;
 use quorate_api::{Error, OwnedCall, Reply, Session};
 
 use self::world::World;
-use super::links::QUEUED_BYTES_SHARED;
+use super::client_table::QUEUED_BYTES_SHARED;
 
 const MIB: usize = 1024 * 1024;
 

@@ -8,8 +8,8 @@ use quorate_api::tracking::{Invalidation, Invalidations, Tracker};
 use quorate_api::{Error, OwnedArgs};
 
 use super::client::Client;
-use super::exchange::{Other, SessionId};
-use super::routes::{Routes, WayId};
+use super::exchange::{BoxedRequest, SessionId};
+use super::routes::{Routes, UpstreamId};
 use super::shared::Shared;
 
 /// What a new way must be told of a client's tracker.
@@ -28,15 +28,19 @@ pub(super) struct RoutedTracker {
 }
 
 impl Client {
-    /// Begins its tracking, if it has any, at the member on `way`.
-    pub(super) fn track_on(&mut self, routes: &mut Routes, way: WayId) {
+    /// Begins its tracking, if it has any, at the member on `upstream`.
+    pub(super) fn track_on(&mut self, routes: &mut Routes, upstream: UpstreamId) {
         let Some(tracking) = &self.tracking else { return };
-        self.visits.tell(routes, way, Other::BeginTracking);
+        self.sessions.tell(routes, upstream, BoxedRequest::BeginTracking);
         if !tracking.prefixes.is_empty() {
-            self.visits.tell(routes, way, Other::TrackPrefixes(tracking.prefixes.clone()));
+            self.sessions.tell(
+                routes,
+                upstream,
+                BoxedRequest::TrackPrefixes(tracking.prefixes.clone()),
+            );
         }
         if !tracking.hears_own_writes {
-            self.visits.tell(routes, way, Other::HearOwnWrites(false));
+            self.sessions.tell(routes, upstream, BoxedRequest::HearOwnWrites(false));
         }
     }
 
@@ -53,7 +57,7 @@ impl Client {
 }
 
 fn admit_all(shared: &Shared) -> Result<(), Error> {
-    let routes = &mut shared.links.borrow_mut().routes;
+    let routes = &mut shared.table.borrow_mut().routes;
     routes.shards().try_for_each(|shard| routes.admit(shard, false))
 }
 
@@ -68,25 +72,29 @@ impl RoutedTracker {
         admit_all(shared)?;
         let tracking =
             Tracking { queue: Weak::clone(&queue), prefixes: Vec::new(), hears_own_writes: true };
-        shared.links.borrow_mut().with(id, |client, routes| {
+        shared.table.borrow_mut().with(id, |client, routes| {
             client.tracking = Some(Box::new(tracking));
-            routes.all_current().into_iter().for_each(|way| client.track_on(routes, way));
+            routes.all_current().into_iter().for_each(|upstream| client.track_on(routes, upstream));
         });
         Ok(Self { shared: Rc::clone(shared), id, queue, root })
     }
 
     /// Makes a change, and tells all members of it, unless the session has ended or has another
     /// tracker by now.
-    fn change(&self, change: impl FnOnce(&mut Option<Box<Tracking>>), other: impl Fn() -> Other) {
+    fn change(
+        &self,
+        change: impl FnOnce(&mut Option<Box<Tracking>>),
+        other: impl Fn() -> BoxedRequest,
+    ) {
         // The links are borrowed here only during a panic.
-        let Ok(mut links) = self.shared.links.try_borrow_mut() else { return };
-        links.with(self.id, |client, routes| {
+        let Ok(mut table) = self.shared.table.try_borrow_mut() else { return };
+        table.with(self.id, |client, routes| {
             if client.tracking.as_ref().is_some_and(|it| it.queue.ptr_eq(&self.queue)) {
                 change(&mut client.tracking);
                 routes
                     .all_current()
                     .into_iter()
-                    .for_each(|way| client.visits.tell(routes, way, other()));
+                    .for_each(|upstream| client.sessions.tell(routes, upstream, other()));
             }
         });
     }
@@ -98,7 +106,7 @@ impl Tracker for RoutedTracker {
             return self.root.read(keys);
         }
         // Only the submission tells their database, and so their members.
-        let has_shards = self.shared.links.borrow_mut().with(self.id, |client, routes| {
+        let has_shards = self.shared.table.borrow_mut().with(self.id, |client, routes| {
             client.tracked = Some(Box::new(OwnedArgs::new(keys)));
             routes.layout.has_shards()
         });
@@ -112,7 +120,7 @@ impl Tracker for RoutedTracker {
         self.root.add_prefixes(prefixes)?;
         self.change(
             |tracking| tracking.iter_mut().for_each(|it| it.prefixes.extend_from_slice(prefixes)),
-            || Other::TrackPrefixes(prefixes.to_vec()),
+            || BoxedRequest::TrackPrefixes(prefixes.to_vec()),
         );
         Ok(())
     }
@@ -121,13 +129,13 @@ impl Tracker for RoutedTracker {
         self.root.hear_own_writes(hears);
         self.change(
             |tracking| tracking.iter_mut().for_each(|it| it.hears_own_writes = hears),
-            || Other::HearOwnWrites(hears),
+            || BoxedRequest::HearOwnWrites(hears),
         );
     }
 }
 
 impl Drop for RoutedTracker {
     fn drop(&mut self) {
-        self.change(|tracking| *tracking = None, || Other::EndTracking);
+        self.change(|tracking| *tracking = None, || BoxedRequest::EndTracking);
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use quorate_api::Error;
 use quorate_api::shards::{ShardId, Slots};
 
-use crate::machine::facts::Facts;
+use crate::machine::overview::ClusterOverview;
 use crate::machine::requests::{ShardRequest, codec};
 use crate::machine::{Machine, Work};
 
@@ -23,10 +23,10 @@ pub(in crate::machine) type Samples = BTreeMap<(ShardId, usize), Result<u64, Err
 pub(super) type Sizes = BTreeMap<ShardId, u64>;
 
 /// `None` while shards are asked.
-pub(super) fn of(machine: &Machine, facts: &Facts) -> Result<Option<Sizes>, String> {
+pub(super) fn of(machine: &Machine, overview: &ClusterOverview) -> Result<Option<Sizes>, String> {
     let (mut sizes, mut lacking, mut failure) = (Sizes::new(), Vec::new(), None);
-    let status = |shard| facts.table.shards.get(&shard).map(|row| &row.status);
-    for (shard, slots) in facts.layout.map.iter().filter(|(_, slots)| slots.count() > 1) {
+    let status = |shard| overview.table.shards.get(&shard).map(|row| &row.status);
+    for (shard, slots) in overview.layout.map.iter().filter(|(_, slots)| slots.count() > 1) {
         match machine.0.samples.borrow().get(&(shard, slots.count())) {
             Some(&Ok(bytes)) => sizes.extend((bytes >= SMALL_BYTES).then_some((shard, bytes))),
             Some(Err(error)) => {

@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use quorate_env::Env;
 use quorate_env::worker::Worker;
-use quorate_node::shards::links::{Connection, DecodeError};
+use quorate_node::shards::client_table::{Connection, DecodeError};
 
 use crate::machine::connections::joined;
 

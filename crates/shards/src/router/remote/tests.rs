@@ -24,12 +24,12 @@ use quorate_env::tasks::{Job, Task};
 use quorate_env::{Clock, Lane, Mono, Net as _, Tasks};
 use quorate_keyspace::reply_size::bytes_of;
 
-use super::down::{Down, Large, Told};
-use super::up::Up;
+use super::event_codec::{Large, MemberMessage, RemoteEvent};
+use super::request_codec::RouterMessage;
 use super::*;
 use crate::machine::connections::LARGEST_MESSAGE_BYTES;
 use crate::router::exchange::{
-    Answered, Batch, Caller, Event, Other, Request, SessionId, Signal, Waiting,
+    Answered, Batch, BoxedRequest, Caller, Event, Request, SessionId, Signal, Waiting,
 };
 
 const BEAT: Duration = Duration::from_secs(1);
@@ -111,8 +111,9 @@ impl Link {
             [near, far].map(|it| Connection::new(&env, it.unwrap(), BEAT, LARGEST_MESSAGE_BYTES));
         let [router, relay] = [(); 2].map(|()| Arc::new(Exchange::new(Arc::default())));
         let answered = Rc::default();
-        let near = Near::new(Pump::new(&env, near, Arc::default()), &router, Rc::clone(&answered));
-        let far = Far::new(Pump::new(&env, far, Arc::default()), Arc::clone(&relay));
+        let near =
+            RouterEnd::new(Pump::new(&env, near, Arc::default()), &router, Rc::clone(&answered));
+        let far = MemberEnd::new(Pump::new(&env, far, Arc::default()), Arc::clone(&relay));
         let tasks: [Task; 2] = [Box::pin(near.run()), Box::pin(far.run(|| 77))];
         let tasks = tasks.into_iter().map(|task| (task, Arc::new(Flag(true.into())))).collect();
         Self { router, relay, answered, tasks, network, still }
@@ -208,8 +209,8 @@ fn call(words: &[&[u8]]) -> Batch {
     Batch { requests: vec![(ID, request)], weight: bytes.len(), bytes, spans }
 }
 
-fn others(all: impl IntoIterator<Item = Other>) -> Batch {
-    let requests = all.into_iter().map(|it| (ID, Request::Other(Box::new(it)))).collect();
+fn others(all: impl IntoIterator<Item = BoxedRequest>) -> Batch {
+    let requests = all.into_iter().map(|it| (ID, Request::BoxedRequest(Box::new(it)))).collect();
     Batch { requests, weight: 1, ..Batch::default() }
 }
 
@@ -233,40 +234,40 @@ fn every_other() -> Batch {
     let sender = Some(Sender { actor: actor(), audit: Audit::default() });
     let watches = vec![Watch { db: 1, key: "w".into(), revision: 5, seen: Watch::OF_IMPORT }];
     others([
-        Other::Caller(Caller {
+        BoxedRequest::Caller(Caller {
             consistency: Some(consistency),
             acl_version: Some(AclVersion(u64::MAX)),
             sender,
         }),
-        Other::Caller(Caller::default()),
-        Other::Call(Scope::Databases, set.clone()),
-        Other::Transact(
+        BoxedRequest::Caller(Caller::default()),
+        BoxedRequest::Call(Scope::Databases, set.clone()),
+        BoxedRequest::Transact(
             Scope::Slots { first: 1, last: 16383 },
             Transaction { watches, calls: vec![set], idempotency },
         ),
-        Other::CutShort,
-        Other::BeginTracking,
-        Other::TrackKeys(OwnedArgs::new(["a", "b"])),
-        Other::TrackPrefixes(vec![Bytes::new(), "p".into()]),
-        Other::HearOwnWrites(false),
-        Other::EndTracking,
-        Other::Close,
+        BoxedRequest::CutShort,
+        BoxedRequest::BeginTracking,
+        BoxedRequest::TrackKeys(OwnedArgs::new(["a", "b"])),
+        BoxedRequest::TrackPrefixes(vec![Bytes::new(), "p".into()]),
+        BoxedRequest::HearOwnWrites(false),
+        BoxedRequest::EndTracking,
+        BoxedRequest::Close,
     ])
 }
 
-fn every_event() -> Down {
+fn every_event() -> MemberMessage {
     let reply = Reply::Array(vec![Reply::bulk(b"x"), Reply::wrong_type()]);
     let large = Some(Large { ticket: 400, bytes: bytes_of(&reply), is_of_read: true });
     let events = [
-        Told::Answer { answer: Ok(reply), took: Duration::from_millis(3), large },
-        Told::Answer { answer: Err(Error::moved()), took: Duration::ZERO, large: None },
-        Told::Waiting(Waiting::Unserved),
-        Told::Invalidation(None),
-        Told::Invalidation(Some(vec!["k".into()])),
+        RemoteEvent::Answer { answer: Ok(reply), took: Duration::from_millis(3), large },
+        RemoteEvent::Answer { answer: Err(Error::moved()), took: Duration::ZERO, large: None },
+        RemoteEvent::Waiting(Waiting::Unserved),
+        RemoteEvent::Invalidation(None),
+        RemoteEvent::Invalidation(Some(vec!["k".into()])),
     ];
     let running = Running { name: "f".into(), command: vec!["FCALL".into()], duration: BEAT };
     let flush = Record { db: Some(2), ..Record::new(Subject::Flush, "flushdb").with("7 keys") };
-    Down {
+    MemberMessage {
         is_woken: true,
         batches: 2,
         held_bytes: 1000,
@@ -274,17 +275,19 @@ fn every_event() -> Down {
         report: Some((Some(running), 12)),
         flushes: vec![flush.by(actor())],
         events: events.into_iter().map(|told| (ID, told)).collect(),
-        ..Down::default()
+        ..MemberMessage::default()
     }
 }
 
 #[test]
 fn every_request_and_event_comes_back_as_it_was_sent() {
-    let bytes = Up::Work { taken: vec![0, 500], batch: every_other() }.encode();
-    let Ok(Up::Work { taken, batch }) = Up::decode(bytes.into()) else { panic!("no work") };
+    let bytes = RouterMessage::Work { taken: vec![0, 500], batch: every_other() }.encode();
+    let Ok(RouterMessage::Work { taken, batch }) = RouterMessage::decode(bytes.into()) else {
+        panic!("no work")
+    };
     assert_eq!(format!("{:?}", batch.requests), format!("{:?}", every_other().requests));
     assert_eq!(taken, [0, 500]);
-    assert_eq!(Down::decode(every_event().encode().into()), Ok(every_event()));
+    assert_eq!(MemberMessage::decode(every_event().encode().into()), Ok(every_event()));
 }
 
 #[test]
@@ -292,9 +295,14 @@ fn the_bytes_of_a_command_and_of_its_answer_are_fixed() {
     let id = u8::try_from(quorate_api::CommandId::Get as u16).unwrap();
     let bytes =
         [&b"\x01\x00\x01\x03\x09\x01\x05\x05"[..], &[id], b"\x00\x02\x02\x03GET\x01k"].concat();
-    assert_eq!(Up::Work { taken: vec![], batch: call(&[b"GET", b"k"]) }.encode(), bytes);
-    let told = Told::Answer { answer: Ok(Reply::Nil), took: Duration::ZERO, large: None };
-    let down = Down { batches: 1, applied: 7, events: vec![(ID, told)], ..Down::default() };
+    assert_eq!(RouterMessage::Work { taken: vec![], batch: call(&[b"GET", b"k"]) }.encode(), bytes);
+    let told = RemoteEvent::Answer { answer: Ok(Reply::Nil), took: Duration::ZERO, large: None };
+    let down = MemberMessage {
+        batches: 1,
+        applied: 7,
+        events: vec![(ID, told)],
+        ..MemberMessage::default()
+    };
     assert!(
         down.encode().ends_with(b"\x01\x00\x07\x00\x00\x01\x03\x09\x01\x00\x01\0\0\0\x06\x00\x00")
     );
@@ -302,11 +310,13 @@ fn the_bytes_of_a_command_and_of_its_answer_are_fixed() {
 
 #[test]
 fn messages_that_are_cut_or_changed_are_refused_or_understood() {
-    let [ups, downs] =
-        [Up::Work { taken: vec![], batch: every_other() }.encode(), every_event().encode()]
-            .map(Bytes::from);
-    assert!((0..ups.len()).all(|len| Up::decode(ups.slice(..len)).is_err()));
-    assert!((0..downs.len()).all(|len| Down::decode(downs.slice(..len)).is_err()));
+    let [ups, downs] = [
+        RouterMessage::Work { taken: vec![], batch: every_other() }.encode(),
+        every_event().encode(),
+    ]
+    .map(Bytes::from);
+    assert!((0..ups.len()).all(|len| RouterMessage::decode(ups.slice(..len)).is_err()));
+    assert!((0..downs.len()).all(|len| MemberMessage::decode(downs.slice(..len)).is_err()));
     for bytes in [ups, downs] {
         for (at, byte) in (0..bytes.len()).flat_map(|at| [0, 1, 0x7f, 0xff].map(|it| (at, it))) {
             let mut changed = bytes.to_vec();
@@ -317,7 +327,10 @@ fn messages_that_are_cut_or_changed_are_refused_or_understood() {
     let mut beyond = call(&[b"GET", b"k"]);
     beyond.requests[0].0.index = usize::MAX;
     for batch in [beyond, call(&[b"GET"]), call(&[b"PING"])] {
-        assert!(Up::decode(Up::Work { taken: vec![], batch }.encode().into()).is_err());
+        assert!(
+            RouterMessage::decode(RouterMessage::Work { taken: vec![], batch }.encode().into())
+                .is_err()
+        );
     }
 }
 
@@ -395,7 +408,11 @@ fn an_idle_link_sends_nothing_and_no_write_goes_to_a_machine_that_has_died_meanw
     let mut link = Link::new();
     for _ in 0..2 {
         link.send(call(&[b"GET", b"k"]));
-        link.send(others([Other::BeginTracking, Other::LimitTracking(1), Other::Close]));
+        link.send(others([
+            BoxedRequest::BeginTracking,
+            BoxedRequest::LimitTracking(1),
+            BoxedRequest::Close,
+        ]));
         assert_eq!(Vec::from_iter(link.arrived().iter().map(|it| it.requests.len())), [1, 2]);
         link.pass(6);
         assert!(!link.pass(100) && link.router_holds() == 0);
@@ -428,7 +445,7 @@ fn a_member_that_retires_does_not_wait_for_a_resting_link_whose_machine_is_gone(
 
 #[test]
 fn both_ends_notice_silence_while_a_client_waits_or_tracks() {
-    for batch in [call(&[b"BLPOP", b"k", b"0"]), others([Other::BeginTracking])] {
+    for batch in [call(&[b"BLPOP", b"k", b"0"]), others([BoxedRequest::BeginTracking])] {
         let mut link = Link::new();
         link.send(batch);
         link.arrived();
@@ -492,11 +509,13 @@ impl Sink for Lines {
 fn a_flush_gets_its_line_in_the_audit_log_of_its_clients_machine() {
     let (mut link, lines) = (Link::new(), Arc::<Lines>::default());
     let sender = Some(Sender { actor: actor(), audit: Audit::new(Arc::<Lines>::clone(&lines)) });
-    link.send(others([Other::Caller(Caller { sender, ..Caller::default() })]));
-    let Some((_, Request::Other(other))) = link.arrived()[0].requests.pop() else {
+    link.send(others([BoxedRequest::Caller(Caller { sender, ..Caller::default() })]));
+    let Some((_, Request::BoxedRequest(other))) = link.arrived()[0].requests.pop() else {
         panic!("no request")
     };
-    let Other::Caller(Caller { sender: Some(sender), .. }) = *other else { panic!("no sender") };
+    let BoxedRequest::Caller(Caller { sender: Some(sender), .. }) = *other else {
+        panic!("no sender")
+    };
     let record = Record::new(Subject::Flush, "flushall").with("3 keys").by(sender.actor);
     sender.audit.note(Outcome::Ok, || record.clone());
     link.settle();

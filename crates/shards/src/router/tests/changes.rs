@@ -119,7 +119,7 @@ fn a_blocked_read_follows_the_first_split_a_move_and_a_broken_link() {
     wait(&mut world, &mut client, 900);
     world.machine.put(ONE, At::Elsewhere);
     wait(&mut world, &mut client, 900);
-    world.machine.break_ways(ONE);
+    world.machine.break_upstreams(ONE);
     wait(&mut world, &mut client, 900);
     let repeated = [8100, 7200, 6300].map(|ms| format!("1: XREAD BLOCK {ms} STREAMS a 7-0"));
     assert_eq!(executed(&world), repeated);
@@ -145,7 +145,7 @@ fn a_cache_is_invalidated_at_each_change_and_then_hears_of_writes_again() {
             world.end_plan();
         },
         |world| split_now(world, At::Elsewhere),
-        |world| world.machine.break_ways(ShardId(2)),
+        |world| world.machine.break_upstreams(ShardId(2)),
         |world| world.machine.put(ShardId(2), At::Here),
         |world| world.machine.put(ShardId(2), At::Elsewhere),
     ];
@@ -185,7 +185,7 @@ fn when_a_link_breaks_only_the_writes_that_it_has_sent_are_unknown() {
     world.run_for(200);
     send(&mut client, &["EXISTS b", "SET a 1"]);
     while world.run_task() {}
-    world.machine.break_ways(ONE);
+    world.machine.break_upstreams(ONE);
     send(&mut client, &["SET a 2"]);
     let answers = world.answers(&mut client);
     assert!(matches!(answers[..], [Ok(Reply::Int(0)), Err(Error::Unknown { .. }), Ok(Reply::Ok)]));

@@ -198,7 +198,7 @@ fn disturb(world: &mut World, rules: Rules) {
         (At::Nowhere, _) => {}
         _ if count == 0 => {}
         (At::Elsewhere, 0) => world.machine.put(shard, At::Here),
-        (At::Elsewhere, 1) if rules.breaks => world.machine.break_ways(shard),
+        (At::Elsewhere, 1) if rules.breaks => world.machine.break_upstreams(shard),
         _ => world.machine.put(shard, At::Elsewhere),
     }
 }
@@ -258,16 +258,16 @@ fn check_the_end(world: &World, models: &[(u64, Data)]) {
         assert!(own == model.0, "the keys of {name} differ");
     }
     assert!(world.cluster.is_idle());
-    assert_eq!(world.shared.links.borrow().routes.held_bytes, 0);
+    assert_eq!(world.shared.table.borrow().routes.held_bytes, 0);
     let shards = world.cluster.map.borrow().count();
     assert_eq!(world.machine.relays(), usize::from(shards));
     for shard in (1..=shards).map(ShardId) {
-        let links = world.shared.links.borrow();
-        let way = links.routes.current(shard).unwrap();
-        assert_eq!(way.is_local, world.machine.place(shard) == At::Here);
-        assert_eq!(way.exchange.queued_bytes.load(Ordering::Relaxed), 0);
-        assert_eq!(way.exchange.untaken_bytes.load(Ordering::Relaxed), 0);
-        assert_eq!(way.unanswered, 0);
+        let table = world.shared.table.borrow();
+        let upstream = table.routes.current(shard).unwrap();
+        assert_eq!(upstream.is_local, world.machine.place(shard) == At::Here);
+        assert_eq!(upstream.exchange.queued_bytes.load(Ordering::Relaxed), 0);
+        assert_eq!(upstream.exchange.untaken_bytes.load(Ordering::Relaxed), 0);
+        assert_eq!(upstream.unanswered, 0);
     }
 }
 

@@ -19,9 +19,9 @@ use tokio::sync::watch;
 
 use super::members::{Cluster, Member};
 use crate::router::exchange::Exchange;
-use crate::router::reach::{Connecting, Local, Reach};
 use crate::router::relay::Relay;
 use crate::router::session::RoutedSession;
+use crate::router::shard_access::{Connecting, Local, ShardAccess};
 use crate::router::shared::Shared;
 
 /// Notes that it was woken.
@@ -138,7 +138,7 @@ pub(super) struct Machine {
     changes: watch::Sender<()>,
 }
 
-impl Reach for Machine {
+impl ShardAccess for Machine {
     fn layout(&self) -> Option<Arc<Layout>> {
         self.layout.borrow().clone()
     }
@@ -192,7 +192,7 @@ impl Machine {
         self.changes.send_replace(());
     }
 
-    pub(super) fn break_ways(&self, shard: ShardId) {
+    pub(super) fn break_upstreams(&self, shard: ShardId) {
         for end in self.ends.borrow().iter().filter(|end| end.shard == shard) {
             end.is_broken.send_replace(true);
         }

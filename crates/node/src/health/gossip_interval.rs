@@ -19,7 +19,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 const DOUBT_TIMEOUTS: u32 = 8;
 
 #[derive(Debug, Default)]
-pub(crate) struct Stretch {
+pub(crate) struct GossipInterval {
     /// The other members without a vote; none if this one has one, or has no leader.
     others: Vec<NodeId>,
     /// Those that may be gone, and since when.
@@ -27,7 +27,7 @@ pub(crate) struct Stretch {
     next_report: Mono,
 }
 
-impl Stretch {
+impl GossipInterval {
     /// How many times less often than usual `node` hears from this member.
     pub(crate) fn of(&self, node: NodeId) -> u32 {
         let is_stretched = self.others.contains(&node) && !self.doubted.contains_key(&node);

@@ -20,10 +20,10 @@ const WAITING_MAX: usize = 128;
 
 /// What has happened in one shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ShardEvent(What);
+pub struct ShardEvent(EventKind);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum What {
+enum EventKind {
     /// The name of the new leader; empty if none is known.
     Leader(String),
     /// `is_thinned`: smaller flushes that came too fast are left out.
@@ -40,16 +40,16 @@ enum What {
 
 /// In a shard: what the root has not taken yet.
 #[derive(Debug, Default)]
-pub(super) struct ForRoot {
+pub(super) struct ShardEventQueue {
     /// Each with its entry.
-    waiting: VecDeque<(u64, What)>,
+    waiting: VecDeque<(u64, EventKind)>,
     /// Only the last leader counts: each handover has a moment without one.
     has_leader_changed: bool,
     /// The child of a split begins without a leader, which is no news.
     had_leader: bool,
 }
 
-impl ForRoot {
+impl ShardEventQueue {
     pub(super) fn add(&mut self, local: &LocalNode, event: &Event) {
         let (kind, member) = (event.kind, || event.member.clone());
         let what = match kind {
@@ -61,15 +61,15 @@ impl ForRoot {
             // Each shard measures another delay.
             EventKind::DiskSlow => {
                 let text = format!("the disk of {} is slow or full", event.member);
-                What::Other { kind, member: member(), text }
+                EventKind::Other { kind, member: member(), text }
             }
             EventKind::MemberPromoted | EventKind::MemberDemoted | EventKind::MemberRemoved => {
                 // A machine may come back to a shard.
                 let text = event.text.trim_end_matches(" for good").to_owned();
-                What::Other { kind, member: member(), text }
+                EventKind::Other { kind, member: member(), text }
             }
             EventKind::SplitMade => {
-                What::Other { kind, member: member(), text: event.text.clone() }
+                EventKind::Other { kind, member: member(), text: event.text.clone() }
             }
             // Flushes come with their numbers. The rest is about machines, and the root tells it.
             _ => return,
@@ -80,11 +80,14 @@ impl ForRoot {
     pub(super) fn add_flush(&mut self, local: &LocalNode, flushed: &Flushed, text: &str) {
         if local.is_shard() {
             let is_thinned = text != flushes::sentence(&flushed.flush);
-            self.push(flushed.index.0, What::Flush { flush: flushed.flush.clone(), is_thinned });
+            self.push(
+                flushed.index.0,
+                EventKind::Flush { flush: flushed.flush.clone(), is_thinned },
+            );
         }
     }
 
-    fn push(&mut self, index: u64, what: What) {
+    fn push(&mut self, index: u64, what: EventKind) {
         if self.waiting.len() == WAITING_MAX {
             self.waiting.pop_front();
         }
@@ -98,17 +101,18 @@ impl Node {
     pub fn take_shard_events(&self) -> Vec<ShardEvent> {
         let Driver { replica, events, .. } = &mut *self.driver.borrow_mut();
         if replica.is_forking() {
-            events.for_root = ForRoot::default();
+            events.for_root = ShardEventQueue::default();
         }
         let replayed = replica.group().map_or(0, |group| group.committed_at_start().0);
-        let ForRoot { waiting, has_leader_changed, had_leader } = &mut events.for_root;
+        let ShardEventQueue { waiting, has_leader_changed, had_leader } = &mut events.for_root;
         // A new member learns the names with its first snapshot.
         let leader =
             replica.leader().map_or(Some(""), |it| Some(replica.members().get(it)?.name.as_str()));
         *had_leader |= replica.leader().is_some();
         let leader = leader.filter(|_| *had_leader && std::mem::take(has_leader_changed));
         let new = waiting.drain(..).filter(|(index, _)| !(1..=replayed).contains(index));
-        let all = new.map(|(_, what)| what).chain(leader.map(|name| What::Leader(name.to_owned())));
+        let all =
+            new.map(|(_, what)| what).chain(leader.map(|name| EventKind::Leader(name.to_owned())));
         all.map(ShardEvent).collect()
     }
 
@@ -132,9 +136,9 @@ fn summary(happened: Vec<(ShardId, ShardEvent)>, count: usize) -> Vec<Event> {
     let (mut leaders, mut all_flushes, mut others) = (Vec::new(), Vec::new(), Vec::new());
     for (shard, ShardEvent(what)) in happened {
         match what {
-            What::Leader(name) => leaders.push((shard, name)),
-            What::Flush { flush, is_thinned } => all_flushes.push((shard, flush, is_thinned)),
-            What::Other { kind, member, text } => others.push((shard, (kind, member, text))),
+            EventKind::Leader(name) => leaders.push((shard, name)),
+            EventKind::Flush { flush, is_thinned } => all_flushes.push((shard, flush, is_thinned)),
+            EventKind::Other { kind, member, text } => others.push((shard, (kind, member, text))),
         }
     }
     let mut events = Vec::new();
@@ -176,7 +180,7 @@ mod tests {
 
     #[test]
     fn one_cause_is_one_event_however_many_shards_it_strikes() {
-        let flush = |command, databases| What::Flush {
+        let flush = |command, databases| EventKind::Flush {
             flush: Flush { command, databases },
             is_thinned: false,
         };
@@ -184,7 +188,7 @@ mod tests {
         for shard in 1..=64 {
             let leader = if shard < 64 { "n2" } else { "" };
             let flushed = flush(CommandId::Flushall, vec![(0, 10)]);
-            let all = [What::Leader(leader.to_owned()), flushed];
+            let all = [EventKind::Leader(leader.to_owned()), flushed];
             happened.extend(all.map(|what| (ShardId(shard), ShardEvent(what))));
         }
         happened.push((ShardId(1), ShardEvent(flush(CommandId::Flushdb, vec![(3, 1)]))));

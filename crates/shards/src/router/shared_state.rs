@@ -24,20 +24,20 @@ use crate::Machine;
 /// How long the answer to a change waits for the shards.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// How often a shard is compared with the root, and a copy that has failed is tried again.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The pause after a copy that has left the shard behind: it was one of several, or came too late.
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// Revisions of the root.
 #[derive(Default)]
-pub(super) struct Copies {
+pub(super) struct SharedStateSync {
     /// That of the last change by a client of this machine.
     wanted: watch::Sender<u64>,
     /// For each shard: up to which it is known to have every change.
     copied: watch::Sender<Vec<u64>>,
 }
 
-impl Copies {
+impl SharedStateSync {
     /// Notes that `shard` has every change up to `revision`. Returns the most that is known.
     fn raise(&self, shard: ShardId, revision: u64) -> u64 {
         let mut most = revision;
@@ -90,7 +90,7 @@ pub(super) async fn spread(shared: Rc<Shared>) -> Result<(), Error> {
 /// True if no split has added to the first `shards` shards. A later child gets what its parent has.
 async fn has_no_other_shard(shared: &Rc<Shared>, shards: u16) -> bool {
     shared.follow_machine();
-    let parent = shared.links.borrow().routes.layout.split.as_ref().map(|split| split.parent);
+    let parent = shared.table.borrow().routes.layout.split.as_ref().map(|split| split.parent);
     if let Some(parent) = parent {
         // After its split, the parent answers only when this router knows the child.
         let size = call(CommandId::Dbsize, None, Consistency::Linearizable);
@@ -113,12 +113,12 @@ pub(super) async fn keep_all(shared: Weak<Shared>, machine: Machine) {
     else {
         return;
     };
-    let mut kept = 0;
-    while let Ok(count) = shards.wait_for(|count| *count > kept).await.map(|count| *count) {
-        for shard in (kept + 1..=count).map(ShardId) {
+    let mut saved = 0;
+    while let Ok(count) = shards.wait_for(|count| *count > saved).await.map(|count| *count) {
+        for shard in (saved + 1..=count).map(ShardId) {
             env.tasks.spawn(Box::pin(keep_current(Weak::clone(&shared), machine.clone(), shard)));
         }
-        kept = count;
+        saved = count;
     }
 }
 
@@ -127,15 +127,15 @@ async fn keep_current(shared: Weak<Shared>, machine: Machine, shard: ShardId) {
     let Some(mut wanted) = shared.upgrade().map(|it| it.copies.wanted.subscribe()) else { return };
     let (mut changes, mut has_warned) = (machine.changes(), false);
     while let Some(shared) = shared.upgrade() {
-        let reported = shared.links.borrow().routes.report(shard).copied_revision;
+        let reported = shared.table.borrow().routes.report(shard).copied_revision;
         let role = machine.member(shard).map(|member| member.status().role);
         let leads = role == Some(Role::Leader) && !planted::is(Planted::LeaderCopiesNothing);
         let asked = *wanted.borrow_and_update();
         let due = if leads { shared.root.shared_revision() } else { asked };
         // A machine has nothing to look at in the shards of others.
-        let mut pause = role.map(|_| LOOK_EVERY);
+        let mut pause = role.map(|_| RECHECK_INTERVAL);
         if shared.copies.raise(shard, reported) < due {
-            pause = Some(LOOK_EVERY);
+            pause = Some(RECHECK_INTERVAL);
             match copy(&shared, shard).await {
                 Ok(Reply::Int(revision)) => {
                     shared.copies.raise(shard, revision.cast_unsigned());

@@ -22,9 +22,9 @@ pub(crate) struct Process {
 
 /// For each member, the process that was admitted last.
 #[derive(Debug, Default)]
-pub(crate) struct Processes(BTreeMap<NodeId, Process>);
+pub(crate) struct DuplicateDetector(BTreeMap<NodeId, Process>);
 
-impl Processes {
+impl DuplicateDetector {
     /// True when this process is the last one that was admitted for its member.
     pub(crate) fn knows_process(&self, info: &NodeInfo) -> bool {
         let known = self.0.get(&info.node);

@@ -80,7 +80,7 @@ impl Reader {
 }
 
 /// A backup in the making.
-pub(super) struct Making {
+pub(super) struct BackupStream {
     reader: Reader,
     export: Export,
     packer: Packer,
@@ -90,7 +90,7 @@ pub(super) struct Making {
     ended: bool,
 }
 
-impl Making {
+impl BackupStream {
     /// Also returns the first piece.
     fn new(header: &Header, view: Box<dyn View>, reader: Reader) -> io::Result<(Self, Bytes)> {
         let ((packer, beginning), export) = (Packer::new(header, Kind::State)?, Export::new(view));
@@ -105,7 +105,7 @@ impl Making {
 /// # Errors
 /// The engine or `out` failed.
 pub fn write_backup(header: &Header, view: Box<dyn View>, out: &mut dyn Write) -> io::Result<()> {
-    let (mut making, beginning) = Making::new(header, view, Reader::Client)?;
+    let (mut making, beginning) = BackupStream::new(header, view, Reader::Client)?;
     out.write_all(&beginning)?;
     while let Some(piece) = making.next().map_err(io::Error::other)? {
         out.write_all(&piece)?;
@@ -113,7 +113,7 @@ pub fn write_backup(header: &Header, view: Box<dyn View>, out: &mut dyn Write) -
     Ok(())
 }
 
-impl Pieces for Making {
+impl Pieces for BackupStream {
     const NAME: &str = "backup";
 
     /// A leader that does not evict keeps the backup going, and refuses writes until it is
@@ -162,7 +162,7 @@ pub(crate) async fn back_up(
 }
 
 /// Begins a backup of the present state. Also returns its header and its first piece.
-pub(super) fn freeze(node: &Node, reader: Reader) -> Result<(Header, Making, Bytes), Error> {
+pub(super) fn freeze(node: &Node, reader: Reader) -> Result<(Header, BackupStream, Bytes), Error> {
     let (header, view) = {
         let driver = node.driver.borrow();
         let Some(group) = driver.replica.group() else { return Err(driver.replica.no_leader()) };
@@ -178,7 +178,7 @@ pub(super) fn freeze(node: &Node, reader: Reader) -> Result<(Header, Making, Byt
         (header, driver.replica.keyspace().view())
     };
     let failed = |error: io::Error| Error::not_applied(format!("begin a backup: {error}"));
-    let (making, beginning) = Making::new(&header, view, reader).map_err(failed)?;
+    let (making, beginning) = BackupStream::new(&header, view, reader).map_err(failed)?;
     Ok((header, making, beginning))
 }
 

@@ -20,7 +20,7 @@ use super::placement::{Cluster, Fitness, Host, Shard};
 const FREE_PART: u64 = 10;
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Facts {
+pub(super) struct ClusterOverview {
     pub(super) root: Status,
     pub(super) layout: Arc<Layout>,
     pub(super) table: Arc<Table>,
@@ -32,14 +32,14 @@ pub(super) struct Facts {
 
 impl Machine {
     /// The root may be behind. The layout is empty until it has its state.
-    pub(super) fn facts(&self) -> Facts {
-        Facts::of(self.root())
+    pub(super) fn overview(&self) -> ClusterOverview {
+        ClusterOverview::of(self.root())
     }
 
     /// The same after a linearizable read of the root.
-    pub(super) async fn current_facts(&self) -> Result<Facts, Error> {
+    pub(super) async fn current_overview(&self) -> Result<ClusterOverview, Error> {
         self.root().catch_up().await?;
-        self.layout().map(|_| self.facts()).ok_or_else(|| Error::not_applied(NO_SHARDS))
+        self.layout().map(|_| self.overview()).ok_or_else(|| Error::not_applied(NO_SHARDS))
     }
 }
 
@@ -53,7 +53,7 @@ pub(super) fn has_or_gets_vote(row: &MemberStatus) -> bool {
     row.voter || row.wish != Wish::StaysLearner
 }
 
-impl Facts {
+impl ClusterOverview {
     pub(super) fn of(root: &Node) -> Self {
         let layout = root.layout().unwrap_or_default();
         Self {

@@ -14,10 +14,12 @@ use quorate_api::Error;
 use quorate_api::audit::{Audit, AuditStats, Outcome, Record, Sink};
 use quorate_api::limits::ENTRY_COMMANDS_MAX;
 
-use super::down::{Down, Large, Reported, Told};
+use super::event_codec::{Large, MemberMessage, RemoteEvent, Reported};
 use super::pump::{LARGE_BYTES, Pump};
-use super::up::Up;
-use crate::router::exchange::{Answered, Event, Exchange, Load, Other, Request, SessionId};
+use super::request_codec::RouterMessage;
+use crate::router::exchange::{
+    Answered, BoxedRequest, Event, Exchange, Request, Reservation, SessionId,
+};
 
 /// With so much that the relay has not worked through, nothing more is read.
 const QUEUED_BYTES_MAX: usize = 1024 * 1024;
@@ -26,19 +28,19 @@ const EVENTS_MAX: usize = 1024;
 /// The most lines for the other machine's audit log that wait.
 const FLUSHES_MAX: usize = ENTRY_COMMANDS_MAX / 16;
 
-pub(super) struct Far {
-    pump: Pump<Up>,
+pub(super) struct MemberEnd {
+    pump: Pump<RouterMessage>,
     exchange: Arc<Exchange>,
     events: VecDeque<(SessionId, Event)>,
     /// The loads of large answers, by ticket.
-    loads: BTreeMap<usize, Load>,
+    loads: BTreeMap<usize, Reservation>,
     /// The tickets of the message that is being sent.
     sending: std::ops::Range<usize>,
     /// The loads of its invalidations.
-    invalidations: Vec<Load>,
+    invalidations: Vec<Reservation>,
     flushes: Arc<Flushes>,
     /// What the next message has to say, besides events.
-    news: Down,
+    news: MemberMessage,
     reported: Option<Reported>,
     has_said_leaving: bool,
 }
@@ -78,8 +80,8 @@ impl Sink for Flushes {
     }
 }
 
-impl Far {
-    pub(super) fn new(pump: Pump<Up>, exchange: Arc<Exchange>) -> Self {
+impl MemberEnd {
+    pub(super) fn new(pump: Pump<RouterMessage>, exchange: Arc<Exchange>) -> Self {
         let flushes =
             Arc::new(Flushes { records: Mutex::default(), exchange: Arc::downgrade(&exchange) });
         let (events, loads, sending, invalidations, news, reported, has_said_leaving) =
@@ -111,7 +113,7 @@ impl Far {
                 self.pump.env.tasks.wake_later(cx.waker());
                 break;
             }
-            let Some(up) = self.pump.receive(cx, Up::decode)? else { break };
+            let Some(up) = self.pump.receive(cx, RouterMessage::decode)? else { break };
             self.take(up);
         }
         loop {
@@ -130,13 +132,13 @@ impl Far {
         }
     }
 
-    fn take(&mut self, up: Up) {
+    fn take(&mut self, up: RouterMessage) {
         match up {
-            Up::Work { taken, mut batch } => {
+            RouterMessage::Work { taken, mut batch } => {
                 taken.iter().for_each(|ticket| drop(self.loads.remove(ticket)));
                 for (_, request) in &mut batch.requests {
-                    if let Request::Other(other) = request
-                        && let Other::Caller(caller) = &mut **other
+                    if let Request::BoxedRequest(other) = request
+                        && let BoxedRequest::Caller(caller) = &mut **other
                         && let Some(sender) = &mut caller.sender
                     {
                         sender.audit = Audit::new(Arc::<Flushes>::clone(&self.flushes));
@@ -149,9 +151,9 @@ impl Far {
                     state.relay.take()
                 });
             }
-            Up::Rest if self.has_said_leaving => {}
-            Up::Rest => self.pump.connection.rest(),
-            Up::Wake => {
+            RouterMessage::Rest if self.has_said_leaving => {}
+            RouterMessage::Rest => self.pump.connection.rest(),
+            RouterMessage::Wake => {
                 self.pump.connection.wake();
                 (self.news.is_woken, self.reported) = (true, None);
             }
@@ -180,7 +182,7 @@ impl Far {
         let held_bytes =
             queued_bytes.load(Ordering::Relaxed) + unanswered_bytes.load(Ordering::Relaxed);
         let (mut down, mut weight) =
-            (Down { held_bytes, applied, ..std::mem::take(&mut self.news) }, 0);
+            (MemberMessage { held_bytes, applied, ..std::mem::take(&mut self.news) }, 0);
         // A member that leaves waits for this link, so it must notice a machine that is gone.
         if !std::mem::replace(&mut self.has_said_leaving, down.is_leaving) && down.is_leaving {
             self.pump.connection.wake();
@@ -198,7 +200,7 @@ impl Far {
     }
 
     /// Keeps the load of `event`, and adds it to `weight`.
-    fn told(&mut self, event: Event, weight: &mut usize) -> Told {
+    fn told(&mut self, event: Event, weight: &mut usize) -> RemoteEvent {
         match event {
             Event::Answer(Answered { answer, took, load, .. }) => {
                 let large = load.map(|load| {
@@ -212,15 +214,15 @@ impl Far {
                 // The client's own machine goes on, and repeats the command at another member.
                 let is_stopped = matches!(answer, Err(Error::Stopped { .. }));
                 let answer = if is_stopped { Err(Error::moved()) } else { answer };
-                Told::Answer { answer, took, large }
+                RemoteEvent::Answer { answer, took, large }
             }
-            Event::Resolved(ids) => Told::Resolved(ids),
-            Event::Retired => Told::Retired,
-            Event::Waiting(waiting) => Told::Waiting(waiting),
+            Event::Resolved(ids) => RemoteEvent::Resolved(ids),
+            Event::Retired => RemoteEvent::Retired,
+            Event::Waiting(waiting) => RemoteEvent::Waiting(waiting),
             Event::Invalidation(keys, load) => {
                 *weight += load.bytes;
                 self.invalidations.push(load);
-                Told::Invalidation(keys)
+                RemoteEvent::Invalidation(keys)
             }
         }
     }

@@ -17,7 +17,7 @@ use super::exchange::Answered;
 use super::group::Group;
 use super::layout::Layout;
 use super::listing::Listing;
-use super::submission::{Aim, Kind, Part, State};
+use super::submission::{Kind, Part, PartScope, State};
 
 /// How the replies of the parts become one.
 enum Merge {
@@ -36,7 +36,7 @@ enum Merge {
 }
 
 /// A divided command. No two of its parts have common data.
-pub(super) struct Gathering {
+pub(super) struct ScatterGather {
     /// Invariant: a part that is sent keeps its place.
     pub(super) parts: Vec<Part>,
     merge: Merge,
@@ -52,20 +52,26 @@ fn by_stretch(
     for at in positions {
         let slot = slot(args.at(at));
         let (first, last, positions) =
-            found.entry(layout.stretch(slot).first).or_insert((slot, slot, Vec::new()));
+            found.entry(layout.range_at(slot).first).or_insert((slot, slot, Vec::new()));
         (*first, *last) = (slot.min(*first), slot.max(*last));
         positions.push(at);
     }
     let part = |(first, last, positions)| {
-        Part::new(layout.map.shard_of(first), Aim::Keys(Scope::Slots { first, last }, positions))
+        Part::new(
+            layout.map.shard_of(first),
+            PartScope::Keys(Scope::Slots { first, last }, positions),
+        )
     };
     found.into_values().map(part).collect()
 }
 
 /// The last shard refuses what is no cursor, and finds nothing beyond the slots.
 fn of_scan(layout: &Layout, args: Args<'_>) -> Part {
-    let stretch = layout.stretch(slot_of_cursor(args.at(1)).unwrap_or(u16::MAX));
-    Part::new(stretch.shard, Aim::One(Scope::Slots { first: stretch.first, last: stretch.last }))
+    let range_at = layout.range_at(slot_of_cursor(args.at(1)).unwrap_or(u16::MAX));
+    Part::new(
+        range_at.shard,
+        PartScope::One(Scope::Slots { first: range_at.first, last: range_at.last }),
+    )
 }
 
 /// A part for `shard`, and for each shard that has got slots of it since the layout `before`.
@@ -74,10 +80,10 @@ fn of_heirs(layout: &Rc<Layout>, before: &Layout, shard: ShardId) -> Vec<Part> {
         let first = slots.ranges().first().map(|range| before.map.shard_of(*range.start()));
         *heir == shard || (heir.0 > before.map.count() && first == Some(shard))
     });
-    heirs.map(|(heir, _)| Part::new(heir, Aim::Whole(Rc::clone(layout)))).collect()
+    heirs.map(|(heir, _)| Part::new(heir, PartScope::Whole(Rc::clone(layout)))).collect()
 }
 
-impl Gathering {
+impl ScatterGather {
     /// Divides a command whose keys are in several slots, or refuses it.
     #[inline(never)]
     pub(super) fn by_keys(layout: &Layout, call: &Call<'_>) -> Result<Box<Self>, Reply> {
@@ -96,9 +102,9 @@ impl Gathering {
     /// Divides a command that is about all shards.
     #[inline(never)]
     pub(super) fn by_shards(layout: &Rc<Layout>, call: &Call<'_>, rng: &dyn Rng) -> Box<Self> {
-        let whole = |(shard, _)| Part::new(shard, Aim::Whole(Rc::clone(layout)));
+        let whole = |(shard, _)| Part::new(shard, PartScope::Whole(Rc::clone(layout)));
         let all = || layout.map.iter().map(whole);
-        let root = Part::new(ShardId::ROOT, Aim::One(Scope::Root));
+        let root = Part::new(ShardId::ROOT, PartScope::One(Scope::Root));
         let with_root = || [root].into_iter().chain(all());
         let (parts, merge) = match call.spec.id {
             Id::Dbsize => (all().collect(), Merge::Sum),
@@ -117,18 +123,20 @@ impl Gathering {
 
     /// Divides the parts again that are held, and don't fit `layout`. Parts for a shard that is
     /// given up stay as they are, and fail: others may have been answered without its slots.
-    pub(super) fn refit(&mut self, layout: &Rc<Layout>, call: &Call<'_>) {
+    pub(super) fn reroute(&mut self, layout: &Rc<Layout>, call: &Call<'_>) {
         let mut more = Vec::new();
         for part in self.parts.iter_mut().filter(|part| part.is_held() && !part.fits(layout)) {
-            let new = match &part.aim {
+            let new = match &part.target {
                 _ if !layout.has_shards() => continue,
-                Aim::Keys(_, positions) => by_stretch(layout, call.args, positions.iter().copied()),
-                Aim::Whole(before) if before.map.count() > layout.map.count() => continue,
-                Aim::Whole(before) => of_heirs(layout, before, part.shard),
-                Aim::One(_) | Aim::Unscoped { .. } => vec![of_scan(layout, call.args)],
+                PartScope::Keys(_, positions) => {
+                    by_stretch(layout, call.args, positions.iter().copied())
+                }
+                PartScope::Whole(before) if before.map.count() > layout.map.count() => continue,
+                PartScope::Whole(before) => of_heirs(layout, before, part.shard),
+                PartScope::One(_) | PartScope::Unscoped { .. } => vec![of_scan(layout, call.args)],
             };
-            let (sent_under, is_strict) = (part.sent_under, part.is_strict);
-            let mut new = new.into_iter().map(|new| Part { sent_under, is_strict, ..new });
+            let (routes_version, is_strict) = (part.routes_version, part.is_strict);
+            let mut new = new.into_iter().map(|new| Part { routes_version, is_strict, ..new });
             new.next().into_iter().for_each(|first| *part = first);
             more.extend(new);
         }
@@ -215,7 +223,7 @@ impl Merge {
 fn values(lists: Vec<Vec<Reply>>, parts: &[Part]) -> Option<Reply> {
     let mut all = vec![Reply::Nil; lists.iter().map(Vec::len).sum()];
     for (values, part) in lists.into_iter().zip(parts) {
-        let Aim::Keys(_, positions) = &part.aim else { return None };
+        let PartScope::Keys(_, positions) = &part.target else { return None };
         let mut values = values.into_iter();
         for at in positions {
             *all.get_mut(at - 1)? = values.next()?;

@@ -27,7 +27,7 @@ pub(super) enum Local {
 }
 
 /// A [`Machine`], or its double in tests.
-pub(super) trait Reach {
+pub(super) trait ShardAccess {
     fn layout(&self) -> Option<Arc<Layout>>;
     fn is_loading(&self) -> bool;
     fn changes(&self) -> watch::Receiver<()>;
@@ -43,7 +43,7 @@ pub(super) struct Host {
     pub(super) machine: Machine,
 }
 
-impl Reach for Host {
+impl ShardAccess for Host {
     fn layout(&self) -> Option<Arc<Layout>> {
         self.machine.layout()
     }

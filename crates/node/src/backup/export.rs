@@ -7,8 +7,8 @@ use quorate_api::backup::Export;
 use quorate_api::{Backup, Consistency, Error};
 use quorate_keyspace::{RdbError, RdbFile};
 
-use super::making::{Failed, Pieces, barrier, stream};
 use super::parts::Holding;
+use super::stream::{Failed, Pieces, barrier, stream};
 use crate::node::Node;
 
 /// The most exports at a time. Each holds a frozen state, which keeps alive all values that are
@@ -16,7 +16,7 @@ use crate::node::Node;
 const EXPORTS_MAX: usize = 4;
 const PIECE_BYTES: usize = 256 * 1024;
 
-struct Exporting {
+struct ExportStream {
     file: RdbFile,
     stage: Stage,
     _counted: Arc<()>,
@@ -29,7 +29,7 @@ enum Stage {
     Complete,
 }
 
-impl Pieces for Exporting {
+impl Pieces for ExportStream {
     const NAME: &str = "export";
 
     fn next(&mut self) -> Result<Option<Bytes>, Failed> {
@@ -94,7 +94,7 @@ fn begin(node: Node, export: Export) -> Result<Backup, Error> {
         let replica = &driver.replica;
         let (file, _counted) = (replica.keyspace().rdb_file(export), Arc::clone(&driver.exports));
         let file = if driver.local.is_shard() { file.without_libraries() } else { file };
-        (replica.applied().0, Exporting { file, stage: Stage::Writing, _counted })
+        (replica.applied().0, ExportStream { file, stage: Stage::Writing, _counted })
     };
     Ok(stream(node, index, exporting, None))
 }

@@ -34,7 +34,7 @@ const ENDING_PATIENCE: Duration = Duration::from_secs(1);
 
 /// What a machine knows about the ends.
 #[derive(Debug, Default)]
-pub(super) struct Ends {
+pub(super) struct ArchiveWatermarks {
     /// All else holds only for its place and key.
     schedule: Option<Schedule>,
     /// The root, and the shards whose members here know how far their archives are.
@@ -101,7 +101,7 @@ impl Machine {
         let (root, ends) = (self.root(), &mut *self.0.ends.borrow_mut());
         let schedule = root.archive().map(|(schedule, _)| schedule);
         if ends.schedule != schedule {
-            *ends = Ends { schedule, ..Ends::default() };
+            *ends = ArchiveWatermarks { schedule, ..ArchiveWatermarks::default() };
             root.tell_ends(0);
         }
         let Some(schedule) = &ends.schedule else { return false };
@@ -220,7 +220,7 @@ impl Machine {
     }
 }
 
-impl Ends {
+impl ArchiveWatermarks {
     /// What the machine reports of `shard`, whose member has this `status`.
     pub(super) fn row(&self, shard: ShardId, status: &Status) -> ArchiveRow {
         let from = archive_of(status).and_then(|archive| archive.restorable).map(|span| span.0);

@@ -13,8 +13,8 @@ use quorate_api::limits::MESSAGE_BYTES_MAX;
 
 use super::delivery::Spread;
 use super::directory::Directory;
+use super::event_buffer::EventBuffer;
 use super::hub::Hub;
-use super::kept_events::KeptEvents;
 use crate::driver::Driver;
 use crate::node::Node;
 
@@ -102,7 +102,7 @@ impl Node {
     /// In a shard: from now on its subscribers are those of `root`.
     pub fn use_hub(&self, root: RootHub) {
         let Driver { local, replica, channels, .. } = &*self.driver.borrow();
-        let mut kept = KeptEvents::new(Arc::clone(&root.lock().kept_bytes), local.config.share);
+        let mut kept = EventBuffer::new(Arc::clone(&root.lock().kept_bytes), local.config.share);
         // The entries that were in the log at the start give no events.
         kept.skip_to(replica.group().map(|group| group.last().0).unwrap_or_default());
         let state = &mut *channels.0.borrow_mut();

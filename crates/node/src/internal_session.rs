@@ -15,15 +15,15 @@ pub(crate) fn call(id: CommandId, numbers: &[u64]) -> OwnedCall {
 }
 
 /// The command under way, and a note of what it is for.
-pub(crate) struct Errand<T>(Option<(Pipeline, T)>);
+pub(crate) struct InternalSession<T>(Option<(Pipeline, T)>);
 
-impl<T> Default for Errand<T> {
+impl<T> Default for InternalSession<T> {
     fn default() -> Self {
         Self(None)
     }
 }
 
-impl<T> Errand<T> {
+impl<T> InternalSession<T> {
     pub(crate) fn is_idle(&self) -> bool {
         self.0.is_none()
     }

@@ -16,11 +16,11 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use quorate_api::audit::{Audit, Outcome};
 
-use super::down::{Down, Told};
+use super::event_codec::{MemberMessage, RemoteEvent};
 use super::pump::Pump;
-use super::up::{self, Up};
+use super::request_codec::{self, RouterMessage};
 use crate::router::exchange::{
-    Answered, Batch, Event, Exchange, Other, Request, SessionId, Signal,
+    Answered, Batch, BoxedRequest, Event, Exchange, Request, SessionId, Signal,
 };
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -30,8 +30,8 @@ enum Mode {
     Probing,
 }
 
-pub(super) struct Near {
-    pump: Pump<Down>,
+pub(super) struct RouterEnd {
+    pump: Pump<MemberMessage>,
     /// The router ends the link by dropping it.
     exchange: Weak<Exchange>,
     mode: Mode,
@@ -53,8 +53,12 @@ fn key(id: SessionId) -> (usize, u64) {
     (id.index, id.generation)
 }
 
-impl Near {
-    pub(super) fn new(pump: Pump<Down>, exchange: &Arc<Exchange>, answered: Rc<Cell<u64>>) -> Self {
+impl RouterEnd {
+    pub(super) fn new(
+        pump: Pump<MemberMessage>,
+        exchange: &Arc<Exchange>,
+        answered: Rc<Cell<u64>>,
+    ) -> Self {
         let (owed, tracking, unconfirmed, taken, audit) = Default::default();
         let (exchange, mode) = (Arc::downgrade(exchange), Mode::Awake);
         Self {
@@ -81,7 +85,7 @@ impl Near {
     }
 
     fn turn(&mut self, exchange: &Arc<Exchange>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while let Some(down) = self.pump.receive(cx, Down::decode)? {
+        while let Some(down) = self.pump.receive(cx, MemberMessage::decode)? {
             self.take(exchange, down);
         }
         if (self.is_leaving && self.owed.is_empty()) || exchange.lock().is_closed {
@@ -107,7 +111,7 @@ impl Near {
                 Mode::Resting if has_work => {
                     self.mode = Mode::Probing;
                     self.pump.connection.wake();
-                    self.pump.connection.send(Up::Wake.encode());
+                    self.pump.connection.send(RouterMessage::Wake.encode());
                 }
                 Mode::Awake | Mode::Resting | Mode::Probing => return Poll::Pending,
             }
@@ -122,41 +126,43 @@ impl Near {
         }
         self.mode = Mode::Resting;
         self.pump.connection.rest();
-        self.pump.connection.send(Up::Rest.encode());
+        self.pump.connection.send(RouterMessage::Rest.encode());
         exchange.lock().report.running = None;
     }
 
     fn send(&mut self, mut batch: Batch) {
-        batch.requests.retain(|(_, request)| up::is_sent(request));
+        batch.requests.retain(|(_, request)| request_codec::is_sent(request));
         for (id, request) in &batch.requests {
             self.note(key(*id), request);
         }
         self.unconfirmed.push_back(batch.weight);
         let taken = std::mem::take(&mut self.taken);
-        self.pump.send(batch.weight, move || Up::Work { taken, batch }.encode());
+        self.pump.send(batch.weight, move || RouterMessage::Work { taken, batch }.encode());
     }
 
     /// Keeps track of who waits for the member.
     fn note(&mut self, session: (usize, u64), request: &Request) {
         let other = match request {
             Request::Call { .. } => None,
-            Request::Other(other) => Some(&**other),
+            Request::BoxedRequest(other) => Some(&**other),
         };
         match other {
-            None | Some(Other::Call(..) | Other::Transact(..)) => {
+            None | Some(BoxedRequest::Call(..) | BoxedRequest::Transact(..)) => {
                 *self.owed.entry(session).or_default() += 1;
             }
-            Some(Other::Caller(caller)) => {
+            Some(BoxedRequest::Caller(caller)) => {
                 caller.sender.iter().for_each(|sender| self.audit = sender.audit.clone());
             }
-            Some(Other::BeginTracking) => _ = self.tracking.insert(session),
-            Some(Other::EndTracking) => _ = self.tracking.remove(&session),
-            Some(Other::Close) => _ = (self.owed.remove(&session), self.tracking.remove(&session)),
+            Some(BoxedRequest::BeginTracking) => _ = self.tracking.insert(session),
+            Some(BoxedRequest::EndTracking) => _ = self.tracking.remove(&session),
+            Some(BoxedRequest::Close) => {
+                _ = (self.owed.remove(&session), self.tracking.remove(&session))
+            }
             Some(_) => {}
         }
     }
 
-    fn take(&mut self, exchange: &Arc<Exchange>, down: Down) {
+    fn take(&mut self, exchange: &Arc<Exchange>, down: MemberMessage) {
         if down.is_woken && self.mode == Mode::Probing {
             self.mode = Mode::Awake;
         }
@@ -179,14 +185,14 @@ impl Near {
         });
     }
 
-    fn event(&mut self, exchange: &Arc<Exchange>, id: SessionId, told: Told) -> Event {
+    fn event(&mut self, exchange: &Arc<Exchange>, id: SessionId, told: RemoteEvent) -> Event {
         let (answer, took, large) = match told {
-            Told::Answer { answer, took, large } => (answer, took, large),
-            Told::Resolved(ids) => return Event::Resolved(ids),
-            Told::Retired => return Event::Retired,
-            Told::Waiting(waiting) => return Event::Waiting(waiting),
+            RemoteEvent::Answer { answer, took, large } => (answer, took, large),
+            RemoteEvent::Resolved(ids) => return Event::Resolved(ids),
+            RemoteEvent::Retired => return Event::Retired,
+            RemoteEvent::Waiting(waiting) => return Event::Waiting(waiting),
             // The router takes it at once.
-            Told::Invalidation(keys) => {
+            RemoteEvent::Invalidation(keys) => {
                 return Event::Invalidation(keys, Signal::new(exchange, 0).put(0));
             }
         };
@@ -209,7 +215,7 @@ impl Near {
     }
 }
 
-impl Drop for Near {
+impl Drop for RouterEnd {
     fn drop(&mut self) {
         let Some(exchange) = self.exchange.upgrade() else { return };
         exchange.change(|state| {

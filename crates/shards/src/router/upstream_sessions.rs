@@ -12,25 +12,25 @@ use quorate_api::{
     Transaction,
 };
 
-use super::area::slots_of;
-use super::bodies::{Bodies, Sha};
-use super::exchange::{Caller, Other, SessionId, Waiting};
-use super::groups::Groups;
-use super::kept::{Kept, Work};
-use super::routes::{ROOT_WAY, Routes, WayId};
-use super::submission::{Aim, Part, State, Submission};
+use super::exchange::{BoxedRequest, Caller, SessionId, Waiting};
+use super::group_set::GroupSet;
+use super::routes::{ROOT_UPSTREAM, Routes, UpstreamId};
+use super::saved_request::{SavedRequest, Work};
+use super::script_cache::{ScriptCache, Sha};
+use super::slot_set::slots_of;
+use super::submission::{Part, PartScope, State, Submission};
 
 /// A visit keeps space for so many requests while it has none.
 const SENT_KEPT: usize = 64;
 
 /// The number of a submission, and the place of one of its parts.
-pub(super) type Place = (u64, usize);
+pub(super) type PartId = (u64, usize);
 
 /// A session on one member.
-pub(super) struct Visit {
-    pub(super) way: WayId,
+pub(super) struct UpstreamSession {
+    pub(super) upstream: UpstreamId,
     /// The parts that it has not answered.
-    pub(super) sent: VecDeque<Place>,
+    pub(super) sent: VecDeque<PartId>,
     /// What the member was told last.
     told: Option<(Rc<Caller>, Consistency)>,
     /// The client has used another member of the shard, and this one may be behind that. So its
@@ -38,14 +38,14 @@ pub(super) struct Visit {
     may_be_behind: bool,
 }
 
-pub(super) struct Visits {
+pub(super) struct UpstreamSessions {
     pub(super) id: SessionId,
     /// `None` while the client uses it without the router.
     pub(super) root: Option<Box<dyn ScopedSession>>,
     /// In the order of their ways.
-    pub(super) all: Vec<Visit>,
+    pub(super) all: Vec<UpstreamSession>,
     /// The shards to which it has sent requests.
-    used: Groups,
+    used: GroupSet,
     /// The scripts that its requests under way bring to a slot. Later ones need not bring them.
     loading: BTreeSet<(u16, Sha)>,
 }
@@ -57,45 +57,57 @@ enum Replaced {
     Transaction(Transaction),
 }
 
-impl Visits {
+impl UpstreamSessions {
     pub(super) fn new(id: SessionId) -> Self {
         let (root, all, used, loading) = Default::default();
         Self { id, root, all, used, loading }
     }
 
     #[inline]
-    pub(super) fn find(&mut self, way: WayId) -> Option<&mut Visit> {
-        let at = self.all.binary_search_by_key(&way, |visit| visit.way).ok()?;
+    pub(super) fn find(&mut self, upstream: UpstreamId) -> Option<&mut UpstreamSession> {
+        let at = self
+            .all
+            .binary_search_by_key(&upstream, |upstream_session| upstream_session.upstream)
+            .ok()?;
         self.all.get_mut(at)
     }
 
     #[inline]
-    pub(super) fn enter(&mut self, way: WayId, shard: ShardId) -> &mut Visit {
-        let at = self.all.binary_search_by_key(&way, |visit| visit.way).unwrap_or_else(|at| {
-            let may_be_behind = way != ROOT_WAY && self.used.has(shard);
-            self.all.reserve_exact(1);
-            self.all.insert(at, Visit { way, sent: VecDeque::new(), told: None, may_be_behind });
-            at
-        });
+    pub(super) fn enter(&mut self, upstream: UpstreamId, shard: ShardId) -> &mut UpstreamSession {
+        let at = self
+            .all
+            .binary_search_by_key(&upstream, |upstream_session| upstream_session.upstream)
+            .unwrap_or_else(|at| {
+                let may_be_behind = upstream != ROOT_UPSTREAM && self.used.has(shard);
+                self.all.reserve_exact(1);
+                self.all.insert(
+                    at,
+                    UpstreamSession { upstream, sent: VecDeque::new(), told: None, may_be_behind },
+                );
+                at
+            });
         self.all.get_mut(at).expect("it is there")
     }
 
     /// Sends what needs a session on the member, but no certain caller.
-    pub(super) fn tell(&mut self, routes: &mut Routes, way: WayId, other: Other) {
-        let (id, Some(shard)) = (self.id, routes.way(way).map(|way| way.shard)) else { return };
-        let visit = self.enter(way, shard);
-        if visit.told.is_none() {
-            visit.told = Some(Default::default());
-            routes.tell(way, id, Other::Caller(Caller::default()));
+    pub(super) fn tell(&mut self, routes: &mut Routes, upstream: UpstreamId, other: BoxedRequest) {
+        let (id, Some(shard)) = (self.id, routes.upstream(upstream).map(|upstream| upstream.shard))
+        else {
+            return;
+        };
+        let upstream_session = self.enter(upstream, shard);
+        if upstream_session.told.is_none() {
+            upstream_session.told = Some(Default::default());
+            routes.tell(upstream, id, BoxedRequest::Caller(Caller::default()));
         }
-        routes.tell(way, id, other);
+        routes.tell(upstream, id, other);
     }
 
-    /// Ends the command that is blocked on `way`.
-    pub(super) fn cut_short(&mut self, routes: &mut Routes, way: WayId) {
+    /// Ends the command that is blocked on `upstream`.
+    pub(super) fn cut_short(&mut self, routes: &mut Routes, upstream: UpstreamId) {
         match &mut self.root {
-            Some(root) if way == ROOT_WAY => root.cut_short(),
-            _ => self.tell(routes, way, Other::CutShort),
+            Some(root) if upstream == ROOT_UPSTREAM => root.cut_short(),
+            _ => self.tell(routes, upstream, BoxedRequest::CutShort),
         }
     }
 
@@ -104,18 +116,18 @@ impl Visits {
     pub(super) fn send(
         &mut self,
         routes: &mut Routes,
-        way: WayId,
+        upstream: UpstreamId,
         submission: &mut Submission,
-        place: Place,
+        place: PartId,
     ) {
-        let Submission { kept: Some(kept), parts, loaded, .. } = submission else { return };
+        let Submission { saved: Some(saved), parts, loaded, .. } = submission else { return };
         let Some(part) = parts.all_mut().get_mut(place.1) else { return };
-        (part.state, part.sent_under) = (State::Sent(way), routes.version);
-        let replaced = self.replace(routes, kept, part, loaded);
-        let consistency = self.prepare(routes, way, kept, part, place);
+        (part.state, part.routes_version) = (State::Sent(upstream), routes.version);
+        let replaced = self.replace(routes, saved, part, loaded);
+        let consistency = self.prepare(routes, upstream, saved, part, place);
         let (id, scope) = (self.id, part.scope());
-        let root = self.root.as_mut().filter(|_| way == ROOT_WAY);
-        let (call, replaced) = match (&kept.work, replaced) {
+        let root = self.root.as_mut().filter(|_| upstream == ROOT_UPSTREAM);
+        let (call, replaced) = match (&saved.work, replaced) {
             (Work::Command(command), Replaced::Nothing) => (command.as_call(), None),
             (Work::Command(command), Replaced::Command(spec, args)) => {
                 (Call { spec, ..command.as_call() }, Some(args))
@@ -124,9 +136,9 @@ impl Visits {
                 return match root {
                     Some(root) => root.transact(transaction),
                     None => routes.tell(
-                        way,
+                        upstream,
                         id,
-                        Other::Transact(scope.unwrap_or(Scope::Root), transaction),
+                        BoxedRequest::Transact(scope.unwrap_or(Scope::Root), transaction),
                     ),
                 };
             }
@@ -136,7 +148,7 @@ impl Visits {
         let call = Call { args, consistency, ..call };
         match root {
             Some(root) => root.submit(call),
-            None => routes.call(way, id, scope.unwrap_or(Scope::Root), &call),
+            None => routes.call(upstream, id, scope.unwrap_or(Scope::Root), &call),
         }
     }
 
@@ -145,37 +157,36 @@ impl Visits {
     fn prepare(
         &mut self,
         routes: &mut Routes,
-        way: WayId,
-        kept: &Kept,
+        upstream: UpstreamId,
+        saved: &SavedRequest,
         part: &Part,
-        place: Place,
+        place: PartId,
     ) -> Consistency {
-        let (id, caller) = (self.id, &kept.caller);
-        let asked = match &kept.work {
+        let (id, caller) = (self.id, &saved.caller);
+        let asked = match &saved.work {
             Work::Command(command) => command.as_call().consistency,
             Work::Transaction(_) => Consistency::Configured,
         };
-        let visit = self.enter(way, part.shard);
+        let upstream_session = self.enter(upstream, part.shard);
         let consistency = match asked {
             Consistency::Configured => caller.consistency.unwrap_or(routes.consistency),
             asked => asked,
         };
         let consistency = match consistency {
-            Consistency::Stale { .. } if part.is_strict || visit.may_be_behind => {
+            Consistency::Stale { .. } if part.is_strict || upstream_session.may_be_behind => {
                 Consistency::Linearizable
             }
             consistency => consistency,
         };
-        visit.sent.push_back(place);
-        let is_told =
-            matches!(&visit.told, Some((it, of)) if Rc::ptr_eq(it, caller) && *of == consistency);
+        upstream_session.sent.push_back(place);
+        let is_told = matches!(&upstream_session.told, Some((it, of)) if Rc::ptr_eq(it, caller) && *of == consistency);
         if !is_told {
-            visit.told = Some((Rc::clone(caller), consistency));
+            upstream_session.told = Some((Rc::clone(caller), consistency));
         }
         let news =
             (!is_told).then(|| Caller { consistency: Some(consistency), ..Caller::clone(caller) });
         self.used.add(part.shard);
-        if let Some(root) = self.root.as_mut().filter(|_| way == ROOT_WAY) {
+        if let Some(root) = self.root.as_mut().filter(|_| upstream == ROOT_UPSTREAM) {
             match part.scope() {
                 Some(scope) => root.act_in(scope),
                 None => root.forget_scope(),
@@ -187,16 +198,18 @@ impl Visits {
             }
             return consistency;
         }
-        routes.way(way).into_iter().for_each(|way| way.unanswered += 1);
-        news.into_iter().for_each(|caller| routes.tell(way, id, Other::Caller(caller)));
-        let tracked = kept.tracked.as_deref().map(|all| match (&part.aim, &kept.work) {
-            (Aim::Keys(_, positions), Work::Command(command)) => {
+        routes.upstream(upstream).into_iter().for_each(|upstream| upstream.unanswered += 1);
+        news.into_iter().for_each(|caller| routes.tell(upstream, id, BoxedRequest::Caller(caller)));
+        let tracked = saved.tracked.as_deref().map(|all| match (&part.target, &saved.work) {
+            (PartScope::Keys(_, positions), Work::Command(command)) => {
                 let args = command.as_call().args;
                 OwnedArgs::new(positions.iter().map(|at| args.at(*at)))
             }
             _ => all.clone(),
         });
-        tracked.into_iter().for_each(|keys| routes.tell(way, id, Other::TrackKeys(keys)));
+        tracked
+            .into_iter()
+            .for_each(|keys| routes.tell(upstream, id, BoxedRequest::TrackKeys(keys)));
         consistency
     }
 
@@ -205,18 +218,18 @@ impl Visits {
     fn replace(
         &mut self,
         routes: &mut Routes,
-        kept: &mut Kept,
+        saved: &mut SavedRequest,
         part: &Part,
         loaded: &mut Vec<Sha>,
     ) -> Replaced {
-        let command = match &kept.work {
+        let command = match &saved.work {
             Work::Command(command) => command,
             Work::Transaction(transaction) => {
                 let mut transaction = Transaction::clone(transaction);
                 for call in &mut transaction.calls {
                     let args = call.args.as_args();
                     if let Some(eval) =
-                        self.with_body(&mut routes.bodies, part, call.spec, args, loaded)
+                        self.with_body(&mut routes.scripts, part, call.spec, args, loaded)
                     {
                         (call.spec, call.args) = eval;
                     }
@@ -225,7 +238,7 @@ impl Visits {
             }
         };
         let Call { spec, db, args, consistency, .. } = command.as_call();
-        match (&part.aim, &mut kept.blocked) {
+        match (&part.target, &mut saved.blocked) {
             (_, Some(blocked)) => {
                 blocked.is_recalled = false;
                 if blocked.waiting != Waiting::No {
@@ -233,18 +246,18 @@ impl Visits {
                 }
                 Replaced::Command(spec, blocked.args(spec, args, routes.env.clock.now()))
             }
-            (Aim::Keys(_, positions), _) => {
+            (PartScope::Keys(_, positions), _) => {
                 let words = [&0].into_iter().chain(positions).map(|at| args.at(*at));
                 Replaced::Command(spec, OwnedArgs::new(words))
             }
-            (Aim::Whole(_), _) if spec.id == Id::Randomkey => {
+            (PartScope::Whole(_), _) if spec.id == Id::Randomkey => {
                 let calls = [command::spec(Id::Dbsize), spec].map(|spec| {
                     let args = OwnedArgs::new([spec.name]);
                     OwnedCall { spec, db, args, consistency, idempotency: None }
                 });
                 Replaced::Transaction(Transaction { calls: calls.into(), ..Transaction::default() })
             }
-            _ => match self.with_body(&mut routes.bodies, part, spec, args, loaded) {
+            _ => match self.with_body(&mut routes.scripts, part, spec, args, loaded) {
                 Some((spec, args)) => Replaced::Command(spec, args),
                 None => Replaced::Nothing,
             },
@@ -256,7 +269,7 @@ impl Visits {
     #[inline]
     fn with_body(
         &mut self,
-        bodies: &mut Bodies,
+        scripts: &mut ScriptCache,
         part: &Part,
         spec: &Spec,
         args: Args<'_>,
@@ -270,7 +283,7 @@ impl Visits {
         });
         // By slot, because a shard may refuse the request with the body and take one of another.
         let slot = *slots_of(part.scope()?).start();
-        let (sha, body) = bodies.lacking(part.shard, args.at(1))?;
+        let (sha, body) = scripts.lacking(part.shard, args.at(1))?;
         if self.loading.contains(&(slot, sha)) {
             return None;
         }
@@ -282,24 +295,24 @@ impl Visits {
         Some((eval, OwnedArgs::new(words)))
     }
 
-    /// The part that `answer`, the next one on `way`, is for.
+    /// The part that `answer`, the next one on `upstream`, is for.
     #[inline]
-    pub(super) fn answered(&mut self, way: WayId, answer: &Answer) -> Option<Place> {
-        let visit = self.find(way)?;
-        if visit.may_be_behind {
-            visit.may_be_behind = answer.as_ref().map_or(true, Reply::is_error);
+    pub(super) fn answered(&mut self, upstream: UpstreamId, answer: &Answer) -> Option<PartId> {
+        let upstream_session = self.find(upstream)?;
+        if upstream_session.may_be_behind {
+            upstream_session.may_be_behind = answer.as_ref().map_or(true, Reply::is_error);
         }
-        let place = visit.sent.pop_front();
-        if visit.sent.is_empty() && visit.sent.capacity() > 4 * SENT_KEPT {
-            visit.sent.shrink_to(SENT_KEPT);
+        let place = upstream_session.sent.pop_front();
+        if upstream_session.sent.is_empty() && upstream_session.sent.capacity() > 4 * SENT_KEPT {
+            upstream_session.sent.shrink_to(SENT_KEPT);
         }
         place
     }
 
     /// Takes the answer to a part that has brought the scripts `loaded`.
-    pub(super) fn brought(
+    pub(super) fn record_loaded_scripts(
         &mut self,
-        bodies: &mut Bodies,
+        scripts: &mut ScriptCache,
         part: &Part,
         loaded: Vec<Sha>,
         answer: &Answer,
@@ -308,7 +321,7 @@ impl Visits {
         for sha in loaded {
             self.loading.remove(&(slot, sha));
             if answer.as_ref().is_ok_and(has_certainly_run) {
-                bodies.kept_by(part.shard, &sha);
+                scripts.mark_cached(part.shard, &sha);
             }
         }
     }

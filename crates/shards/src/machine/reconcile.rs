@@ -15,7 +15,7 @@ use quorate_node::planted::{self, Planted};
 use quorate_node::shards::Row;
 use tokio::sync::mpsc;
 
-use super::facts::Facts;
+use super::overview::ClusterOverview;
 use super::release::{self, Release};
 use super::watchdog::Watchdog;
 use super::{Machine, Work, growth, leads, members, moves, reconfigure, votes};
@@ -33,7 +33,7 @@ const TABLE_EVERY: Duration = Duration::from_secs(1);
 
 type Rows = BTreeMap<ShardId, Row>;
 
-pub(super) struct Rounds {
+pub(super) struct Reconciler {
     machine: Machine,
     /// At the last round: the version of the layout, the last leader of each shard, and the leaders
     /// that the members which serve know.
@@ -52,7 +52,7 @@ pub(super) struct Rounds {
     uncopied: BTreeMap<(ShardId, u64), Mono>,
 }
 
-impl Rounds {
+impl Reconciler {
     pub(super) fn new(machine: Machine) -> Self {
         let (told, reported, reachable, leaders, release, unplanned, uncopied) = Default::default();
         let watchdog = Watchdog::default();
@@ -75,37 +75,37 @@ impl Rounds {
     }
 
     fn round(&mut self) {
-        let (machine, mut facts) = (self.machine.clone(), self.machine.facts());
-        self.signal_changes(&facts);
+        let (machine, mut overview) = (self.machine.clone(), self.machine.overview());
+        self.signal_changes(&overview);
         if machine.members().iter().all(|member| !member.status().loading) {
             machine.0.is_loading.set(false);
         }
         self.tell_members();
-        if machine.0.is_draining.get() || members::reconcile(&machine, &facts).is_break() {
+        if machine.0.is_draining.get() || members::reconcile(&machine, &overview).is_break() {
             return;
         }
         self.watch_copies();
-        let rows = machine.rows(&facts);
-        self.report(&facts, &rows);
-        facts.table = machine.root().table();
-        self.release.round(&machine, &facts);
-        moves::steer(&machine, &facts, &mut self.watchdog);
-        growth::steer(&machine, &facts, &mut self.unplanned);
-        self.follow_root(&facts, &rows);
+        let rows = machine.rows(&overview);
+        self.report(&overview, &rows);
+        overview.table = machine.root().table();
+        self.release.round(&machine, &overview);
+        moves::steer(&machine, &overview, &mut self.watchdog);
+        growth::steer(&machine, &overview, &mut self.unplanned);
+        self.follow_root(&overview, &rows);
         if !planted::is(Planted::LeadsStay) {
-            self.spread_leads(&facts, &rows);
+            self.spread_leads(&overview, &rows);
         }
     }
 
-    fn signal_changes(&mut self, facts: &Facts) {
+    fn signal_changes(&mut self, overview: &ClusterOverview) {
         let machine = &self.machine;
-        if facts.layout.version != self.told.0 {
+        if overview.layout.version != self.told.0 {
             machine.count_commands_anew();
         }
-        let leaders = facts.shards().map(|shard| machine.known(facts, shard).last_leader);
+        let leaders = overview.shards().map(|shard| machine.known(overview, shard).last_leader);
         let serving = machine.members().into_iter().filter(Member::serves);
         let own = serving.map(|member| (member.shard(), member.status().leader));
-        let now = (facts.layout.version, leaders.collect(), own.collect());
+        let now = (overview.layout.version, leaders.collect(), own.collect());
         if std::mem::replace(&mut self.told, now) != self.told || machine.root().was_removed() {
             machine.0.changes.send_replace(());
         }
@@ -135,46 +135,46 @@ impl Rounds {
         }
     }
 
-    fn report(&mut self, facts: &Facts, rows: &Rows) {
+    fn report(&mut self, overview: &ClusterOverview, rows: &Rows) {
         let (machine, now) = (&self.machine, self.machine.0.env.clock.now());
-        let mut urgent = vec![facts.root.leader, machine.directories() as u64];
+        let mut urgent = vec![overview.root.leader, machine.directories() as u64];
         for Row { status, confirmed, is_in_split, .. } in
             rows.values().filter(|it| it.status.role == Role::Leader)
         {
             urgent.extend([status.term, *confirmed, (*is_in_split).into()]);
             urgent.extend(status.members.iter().flat_map(|it| [it.node, it.voter.into()]));
         }
-        let progress = machine.own_progress(facts);
+        let progress = machine.own_progress(overview);
         urgent.extend(progress.as_ref().map(|it| it.step as u64));
         let is_due = urgent != self.reported.1 || now.since(self.reported.0) >= TABLE_EVERY;
-        if is_due && facts.layout.version != 0 {
+        if is_due && overview.layout.version != 0 {
             self.reported = (now, urgent);
-            machine.root().report(machine.load(&facts.root), rows.clone(), progress);
+            machine.root().report(machine.load(&overview.root), rows.clone(), progress);
         }
     }
 
     /// Starts the next change of members in each shard that this machine leads.
-    fn follow_root(&self, facts: &Facts, rows: &Rows) {
+    fn follow_root(&self, overview: &ClusterOverview, rows: &Rows) {
         for (shard, row) in rows.iter().filter(|(_, row)| row.status.role == Role::Leader) {
             let Some(member) = self.machine.member(*shard) else { continue };
             let (machine, work) = (self.machine.clone(), Work::Shard(*shard));
-            if row.confirmed < facts.table.asked {
+            if row.confirmed < overview.table.asked {
                 self.machine.begin(work, release::confirm(machine, member));
-            } else if votes::next_step(facts, *shard, &member.report()).is_some() {
+            } else if votes::next_step(overview, *shard, &member.report()).is_some() {
                 self.machine.begin(work, reconfigure::take_next_step(machine, member));
             }
         }
     }
 
     /// Hands one lead over, if this machine has too many.
-    fn spread_leads(&mut self, facts: &Facts, rows: &Rows) {
-        let (parts, root) = (&self.machine.0, &facts.root);
+    fn spread_leads(&mut self, overview: &ClusterOverview, rows: &Rows) {
+        let (parts, root) = (&self.machine.0, &overview.root);
         let now = parts.env.clock.now();
         let alive = root.members.iter().filter(|machine| machine.alive);
         self.reachable = since(&self.reachable, alive.map(|machine| machine.id.clone()), now);
         // A machine that shuts down gives its leads away before it says so. It must get no new one.
-        for shard in facts.shards() {
-            let Some(leader) = leader(facts, rows, shard) else { continue };
+        for shard in overview.shards() {
+            let Some(leader) = leader(overview, rows, shard) else { continue };
             let before = self.leaders.insert(shard, leader.to_owned()).filter(|it| it != leader);
             before.and_then(|it| self.reachable.get_mut(&it)).into_iter().for_each(|at| *at = now);
         }
@@ -186,16 +186,20 @@ impl Rounds {
         {
             return;
         }
-        let shards = Vec::from_iter(facts.shards().filter_map(|it| self.lead_of(facts, rows, it)));
+        let shards =
+            Vec::from_iter(overview.shards().filter_map(|it| self.lead_of(overview, rows, it)));
         let zone = root.policy.as_ref().and_then(|policy| policy.lead_in.as_ref());
-        let is_in_zone = |name: &str| facts.machine(name).is_some_and(|it| Some(&it.zone) == zone);
-        let Some((shard, to)) = leads::next_transfer(&root.id, &shards, is_in_zone) else { return };
+        let is_in_zone =
+            |name: &str| overview.machine(name).is_some_and(|it| Some(&it.zone) == zone);
+        let Some((shard, to)) = leader_balance::next_transfer(&root.id, &shards, is_in_zone) else {
+            return;
+        };
         let Some(member) = self.machine.member(shard) else { return };
         let work = reconfigure::transfer_leadership(member, to.to_owned());
         // The leads of shards that it lacks are known only from the table. If all machines went on
         // in step with that, they could hand the same leads back and forth.
         let chance = Duration::from_millis(parts.env.rng.below(1000));
-        let pause = if facts.has_placement() { TABLE_EVERY + chance } else { Duration::ZERO };
+        let pause = if overview.has_placement() { TABLE_EVERY + chance } else { Duration::ZERO };
         let machine = self.machine.clone();
         self.machine.begin(Work::Shard(shard), async move {
             let is_done = work.await;
@@ -208,27 +212,33 @@ impl Rounds {
     /// Who leads `shard`, and who could.
     fn lead_of<'a>(
         &self,
-        facts: &'a Facts,
+        overview: &'a ClusterOverview,
         own: &'a Rows,
         shard: ShardId,
-    ) -> Option<leads::Shard<'a>> {
+    ) -> Option<leader_balance::Shard<'a>> {
         let now = self.machine.0.env.clock.now();
-        let rows = own.get(&shard).into_iter().chain(facts.table.shards.get(&shard));
-        let leader = leader(facts, own, shard)?;
+        let rows = own.get(&shard).into_iter().chain(overview.table.shards.get(&shard));
+        let leader = leader(overview, own, shard)?;
         let is_fit = |name: &&str| {
             self.reachable.get(*name).is_some_and(|at| now.since(*at) >= STEADY)
-                && facts.machine(name).is_some_and(|it| facts.wanted(it, shard) == Wanted::Voter)
-                && !facts.is_being_split(shard)
+                && overview
+                    .machine(name)
+                    .is_some_and(|it| overview.wanted(it, shard) == Wanted::Voter)
+                && !overview.is_being_split(shard)
         };
         let of_leader = rows.filter(|row| row.status.id == leader).take(1);
         let successors = of_leader.flat_map(|row| &row.successors).map(String::as_str);
-        Some(leads::Shard { shard, leader, successors: successors.filter(is_fit).collect() })
+        Some(leader_balance::Shard {
+            shard,
+            leader,
+            successors: successors.filter(is_fit).collect(),
+        })
     }
 }
 
 /// The machine that leads `shard`, by this machine's member or else by the table.
-fn leader<'a>(facts: &'a Facts, own: &'a Rows, shard: ShardId) -> Option<&'a str> {
-    let rows = own.get(&shard).into_iter().chain(facts.table.shards.get(&shard));
+fn leader<'a>(overview: &'a ClusterOverview, own: &'a Rows, shard: ShardId) -> Option<&'a str> {
+    let rows = own.get(&shard).into_iter().chain(overview.table.shards.get(&shard));
     rows.flat_map(|row| &row.status.members).find(|it| it.leader).map(|it| it.id.as_str())
 }
 

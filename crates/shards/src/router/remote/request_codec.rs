@@ -11,13 +11,13 @@ use quorate_api::slot::SLOTS;
 use quorate_api::{
     Args, Consistency, Idempotency, OwnedArgs, OwnedCall, Span, Spec, Transaction, Watch,
 };
-use quorate_node::shards::links::{DecodeError, Reader, put_bytes, put_varint};
+use quorate_node::shards::client_table::{DecodeError, Reader, put_bytes, put_varint};
 
 use crate::fields::{
     put_consistency, put_list, put_option, read_consistency, read_list, read_option, read_size,
     read_word,
 };
-use crate::router::exchange::{Batch, Caller, Other, Request, SessionId};
+use crate::router::exchange::{Batch, BoxedRequest, Caller, Request, SessionId};
 
 /// A relay's table of sessions is as long as the highest place. No machine has so many clients.
 const SESSIONS_MAX: usize = 1 << 20;
@@ -39,7 +39,7 @@ const HEAR_OWN_WRITES: u8 = 10;
 const END_TRACKING: u8 = 11;
 
 #[derive(Debug)]
-pub(super) enum Up {
+pub(super) enum RouterMessage {
     /// Requests, and the tickets of the large answers that clients have taken.
     Work { taken: Vec<usize>, batch: Batch },
     /// Nobody waits: both ends may be silent.
@@ -50,10 +50,10 @@ pub(super) enum Up {
 
 /// False for a request about the member as a whole, which only its own machine may make.
 pub(super) fn is_sent(request: &Request) -> bool {
-    !matches!(request, Request::Other(other) if matches!(**other, Other::LimitTracking(_)))
+    !matches!(request, Request::BoxedRequest(other) if matches!(**other, BoxedRequest::LimitTracking(_)))
 }
 
-impl Up {
+impl RouterMessage {
     pub(super) fn encode(&self) -> Vec<u8> {
         let (taken, batch) = match self {
             Self::Work { taken, batch } => (taken, batch),
@@ -73,7 +73,7 @@ impl Up {
                     put_scope(out, CALL, *scope);
                     put_call(out, (spec, *db, *consistency), args);
                 }
-                Request::Other(other) => put_other(out, other),
+                Request::BoxedRequest(other) => put_other(out, other),
             }
         });
         out
@@ -97,7 +97,7 @@ impl Up {
 
 /// Gives `bytes` to the decoder of this file.
 pub(crate) fn decode_everything(bytes: &Bytes) {
-    drop(Up::decode(bytes.clone()));
+    drop(RouterMessage::decode(bytes.clone()));
 }
 
 pub(super) fn put_session(out: &mut Vec<u8>, id: SessionId) {
@@ -116,7 +116,7 @@ fn read_batch(reader: &mut Reader, message: &[u8]) -> Result<Batch, DecodeError>
     let requests = read_list(reader, |reader| {
         let (id, tag) = (read_session(reader)?, reader.u8()?);
         if tag != CALL {
-            return Ok((id, Request::Other(Box::new(read_other(reader, tag)?))));
+            return Ok((id, Request::BoxedRequest(Box::new(read_other(reader, tag)?))));
         }
         let (scope, ((spec, db, consistency), count)) = (read_scope(reader)?, read_head(reader)?);
         let first = spans.len();
@@ -131,19 +131,19 @@ fn read_batch(reader: &mut Reader, message: &[u8]) -> Result<Batch, DecodeError>
     Ok(Batch { requests, bytes: message.to_vec(), spans, weight })
 }
 
-fn put_other(out: &mut Vec<u8>, other: &Other) {
+fn put_other(out: &mut Vec<u8>, other: &BoxedRequest) {
     match other {
-        Other::Caller(Caller { consistency, acl_version, sender }) => {
+        BoxedRequest::Caller(Caller { consistency, acl_version, sender }) => {
             out.push(CALLER);
             put_option(out, *consistency, put_consistency);
             put_option(out, acl_version.map(|it| it.0), put_varint);
             put_option(out, sender.as_ref().map(|it| &it.actor), put_actor);
         }
-        Other::Call(scope, call) => {
+        BoxedRequest::Call(scope, call) => {
             put_scope(out, NAMED_CALL, *scope);
             put_owned_call(out, call);
         }
-        Other::Transact(scope, Transaction { watches, calls, idempotency }) => {
+        BoxedRequest::Transact(scope, Transaction { watches, calls, idempotency }) => {
             put_scope(out, TRANSACT, *scope);
             put_list(out, watches, |out, watch| {
                 out.push(watch.db);
@@ -154,49 +154,49 @@ fn put_other(out: &mut Vec<u8>, other: &Other) {
             put_list(out, calls, put_owned_call);
             put_option(out, idempotency.as_ref(), put_idempotency);
         }
-        Other::CutShort => out.push(CUT_SHORT),
-        Other::Close => out.push(CLOSE),
-        Other::BeginTracking => out.push(BEGIN_TRACKING),
-        Other::TrackKeys(keys) => {
+        BoxedRequest::CutShort => out.push(CUT_SHORT),
+        BoxedRequest::Close => out.push(CLOSE),
+        BoxedRequest::BeginTracking => out.push(BEGIN_TRACKING),
+        BoxedRequest::TrackKeys(keys) => {
             out.push(TRACK_KEYS);
             put_list(out, keys.as_args().iter_from(0), put_bytes);
         }
-        Other::TrackPrefixes(prefixes) => {
+        BoxedRequest::TrackPrefixes(prefixes) => {
             out.push(TRACK_PREFIXES);
             put_list(out, prefixes, |out, prefix| put_bytes(out, prefix));
         }
-        Other::HearOwnWrites(hears) => out.extend([HEAR_OWN_WRITES, (*hears).into()]),
-        Other::EndTracking => out.push(END_TRACKING),
-        Other::LimitTracking(_) => unreachable!("it is not sent"),
+        BoxedRequest::HearOwnWrites(hears) => out.extend([HEAR_OWN_WRITES, (*hears).into()]),
+        BoxedRequest::EndTracking => out.push(END_TRACKING),
+        BoxedRequest::LimitTracking(_) => unreachable!("it is not sent"),
     }
 }
 
-fn read_other(reader: &mut Reader, tag: u8) -> Result<Other, DecodeError> {
+fn read_other(reader: &mut Reader, tag: u8) -> Result<BoxedRequest, DecodeError> {
     let watch = |reader: &mut Reader| {
         let (db, key) = (read_db(reader)?, read_copy(reader)?);
         Ok(Watch { db, key, revision: reader.varint()?, seen: reader.varint()? })
     };
     Ok(match tag {
-        CALLER => Other::Caller(Caller {
+        CALLER => BoxedRequest::Caller(Caller {
             consistency: read_option(reader, read_consistency)?,
             acl_version: read_option(reader, Reader::varint)?.map(AclVersion),
             sender: read_option(reader, read_actor)?
                 .map(|actor| Sender { actor, audit: Audit::default() }),
         }),
-        NAMED_CALL => Other::Call(read_scope(reader)?, read_owned_call(reader)?),
+        NAMED_CALL => BoxedRequest::Call(read_scope(reader)?, read_owned_call(reader)?),
         TRANSACT => {
             let (scope, watches) = (read_scope(reader)?, read_list(reader, watch)?);
             let calls = read_list(reader, read_owned_call)?;
             let idempotency = read_option(reader, read_idempotency)?;
-            Other::Transact(scope, Transaction { watches, calls, idempotency })
+            BoxedRequest::Transact(scope, Transaction { watches, calls, idempotency })
         }
-        CUT_SHORT => Other::CutShort,
-        CLOSE => Other::Close,
-        BEGIN_TRACKING => Other::BeginTracking,
-        TRACK_KEYS => Other::TrackKeys(OwnedArgs::new(read_list(reader, Reader::bytes)?)),
-        TRACK_PREFIXES => Other::TrackPrefixes(read_list(reader, read_copy)?),
-        HEAR_OWN_WRITES => Other::HearOwnWrites(reader.bool()?),
-        END_TRACKING => Other::EndTracking,
+        CUT_SHORT => BoxedRequest::CutShort,
+        CLOSE => BoxedRequest::Close,
+        BEGIN_TRACKING => BoxedRequest::BeginTracking,
+        TRACK_KEYS => BoxedRequest::TrackKeys(OwnedArgs::new(read_list(reader, Reader::bytes)?)),
+        TRACK_PREFIXES => BoxedRequest::TrackPrefixes(read_list(reader, read_copy)?),
+        HEAR_OWN_WRITES => BoxedRequest::HearOwnWrites(reader.bool()?),
+        END_TRACKING => BoxedRequest::EndTracking,
         tag => return Err(DecodeError::Tag(tag.into())),
     })
 }

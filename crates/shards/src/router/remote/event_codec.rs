@@ -10,9 +10,9 @@ use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::{Answer, OwnedArgs, Reply};
 use quorate_keyspace::reply_codec;
 use quorate_keyspace::reply_size::bytes_of;
-use quorate_node::shards::links::{DecodeError, Reader, failure, put_bytes, put_varint};
+use quorate_node::shards::client_table::{DecodeError, Reader, failure, put_bytes, put_varint};
 
-use super::up::{put_actor, put_session, read_actor, read_copy, read_session};
+use super::request_codec::{put_actor, put_session, read_actor, read_copy, read_session};
 use crate::fields::{put_list, put_option, put_time, read_list, read_option, read_size, read_time};
 use crate::machine::connections::LARGEST_MESSAGE_BYTES;
 use crate::router::exchange::{SessionId, Waiting};
@@ -35,7 +35,7 @@ const WAITINGS: [Waiting; 3] = [Waiting::No, Waiting::MayBeServed, Waiting::Unse
 pub(super) type Reported = (Option<Running>, u64);
 
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Down {
+pub(super) struct MemberMessage {
     /// It answers a probe.
     pub(super) is_woken: bool,
     /// The member leaves: the link should end when all are answered.
@@ -50,12 +50,12 @@ pub(super) struct Down {
     pub(super) report: Option<Reported>,
     /// Lines for the audit log.
     pub(super) flushes: Vec<Record>,
-    pub(super) events: Vec<(SessionId, Told)>,
+    pub(super) events: Vec<(SessionId, RemoteEvent)>,
 }
 
 /// An event without its load.
 #[derive(Debug, PartialEq)]
-pub(super) enum Told {
+pub(super) enum RemoteEvent {
     Answer { answer: Answer, took: Duration, large: Option<Large> },
     Waiting(Waiting),
     Invalidation(Option<Vec<Bytes>>),
@@ -73,7 +73,7 @@ pub(super) struct Large {
     pub(super) is_of_read: bool,
 }
 
-impl Down {
+impl MemberMessage {
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = vec![self.is_woken.into(), self.is_leaving.into()];
         for number in [self.batches as u64, self.held_bytes as u64, self.applied] {
@@ -120,7 +120,7 @@ impl Down {
             applied: reader.varint()?,
             report: read_option(reader, |it| Ok((read_option(it, running)?, it.varint()?)))?,
             flushes: read_list(reader, flush)?,
-            events: read_list(reader, |it| Ok((read_session(it)?, Told::read(it)?)))?,
+            events: read_list(reader, |it| Ok((read_session(it)?, RemoteEvent::read(it)?)))?,
         };
         reader.end().map(|()| down)
     }
@@ -128,10 +128,10 @@ impl Down {
 
 /// Gives `bytes` to the decoder of this file.
 pub(crate) fn decode_everything(bytes: &Bytes) {
-    drop(Down::decode(bytes.clone()));
+    drop(MemberMessage::decode(bytes.clone()));
 }
 
-impl Told {
+impl RemoteEvent {
     fn put(&self, out: &mut Vec<u8>) {
         match self {
             Self::Answer { answer, took, large } => {

@@ -10,9 +10,9 @@ use quorate_api::limits::PENDING_BYTES_MAX;
 use quorate_api::shards::ShardId;
 
 use super::client::{Client, discard};
-use super::exchange::{Batch, Event, Exchange, Other, Request, SessionId, Waiting};
+use super::exchange::{Batch, BoxedRequest, Event, Exchange, Request, SessionId, Waiting};
 use super::layout::Layout;
-use super::routes::{Routes, Way, WayId};
+use super::routes::{Routes, Upstream, UpstreamId};
 
 /// A batch of this weight is sent without waiting for the end of the turn.
 pub(super) const BATCH_BYTES: usize = 256 * 1024;
@@ -21,7 +21,7 @@ pub(super) const BATCH_BYTES: usize = 256 * 1024;
 /// the others.
 pub(super) const QUEUED_BYTES_SHARED: usize = PENDING_BYTES_MAX / 2;
 
-pub(super) struct Links {
+pub(super) struct ClientTable {
     pub(super) routes: Routes,
     clients: Vec<Option<Client>>,
     /// The places that have no client.
@@ -35,7 +35,7 @@ pub(super) struct Links {
     events: Vec<(SessionId, Event)>,
 }
 
-impl Links {
+impl ClientTable {
     pub(super) fn new(routes: Routes) -> Self {
         let (clients, free, last_generation, due, left, events) = Default::default();
         Self { routes, clients, free, last_generation, due, left, events }
@@ -59,7 +59,7 @@ impl Links {
         id: SessionId,
         act: impl FnOnce(&mut Client, &mut Routes) -> T,
     ) -> Option<T> {
-        let client = self.clients.get_mut(id.index)?.as_mut().filter(|it| it.visits.id == id)?;
+        let client = self.clients.get_mut(id.index)?.as_mut().filter(|it| it.sessions.id == id)?;
         let was_due = client.is_due;
         let result = act(client, &mut self.routes);
         if client.is_due && !was_due {
@@ -70,7 +70,7 @@ impl Links {
     }
 
     fn with_all(&mut self, mut act: impl FnMut(&mut Client, &mut Routes)) {
-        for id in Vec::from_iter(self.clients.iter().flatten().map(|client| client.visits.id)) {
+        for id in Vec::from_iter(self.clients.iter().flatten().map(|client| client.sessions.id)) {
             self.with(id, &mut act);
         }
     }
@@ -78,7 +78,7 @@ impl Links {
     /// A session has ended.
     pub(super) fn leave(&mut self, id: SessionId) {
         let stays = self.with(id, |client, routes| {
-            client.owes_writes() && {
+            client.has_pending_writes() && {
                 client.cut_short(routes);
                 routes.wake_sender();
                 true
@@ -99,14 +99,14 @@ impl Links {
         // What happens from here on needs no other turn, unless it makes a client due.
         self.routes.sender = None;
         for id in std::mem::take(&mut self.due) {
-            self.with(id, Client::reconsider);
+            self.with(id, Client::recheck);
         }
         for id in std::mem::take(&mut self.left) {
             let stays = self.with(id, |client, routes| {
                 while let Poll::Ready((answered, _)) = client.poll(routes, cx) {
                     discard(routes, answered);
                 }
-                client.owes_writes()
+                client.has_pending_writes()
             });
             if stays == Some(true) { self.left.push(id) } else { self.close(id) }
         }
@@ -118,7 +118,7 @@ impl Links {
     }
 
     /// Has all clients that hold requests look at them again.
-    pub(super) fn look_at_held(&mut self) {
+    pub(super) fn recheck_held_requests(&mut self) {
         if self.routes.held_bytes > 0 {
             self.with_all(|client, _| client.is_due |= client.is_careful);
         }
@@ -139,25 +139,26 @@ impl Links {
         self.with_all(|client, _| client.is_due |= client.is_careful);
     }
 
-    /// Makes `exchange` the way to `shard`. Somebody must [receive](Links::receive) from it.
-    pub(super) fn add_way(
+    /// Makes `exchange` the way to `shard`. Somebody must [receive](ClientTable::receive) from it.
+    pub(super) fn add_upstream(
         &mut self,
         shard: ShardId,
         exchange: Arc<Exchange>,
         is_local: bool,
-    ) -> WayId {
-        self.give_up(shard);
+    ) -> UpstreamId {
+        self.retire_upstream(shard);
         let (now, routes) = (self.routes.env.clock.now(), &mut self.routes);
-        let id = routes.ways.iter().position(Option::is_none).unwrap_or_else(|| {
-            routes.ways.push(None);
-            routes.ways.len() - 1
+        let id = routes.upstreams.iter().position(Option::is_none).unwrap_or_else(|| {
+            routes.upstreams.push(None);
+            routes.upstreams.len() - 1
         });
-        let way = Way { shard, exchange, batch: Batch::default(), is_local, unanswered: 0 };
-        if let Some(place) = routes.ways.get_mut(id) {
-            *place = Some(way);
+        let upstream =
+            Upstream { shard, exchange, batch: Batch::default(), is_local, unanswered: 0 };
+        if let Some(place) = routes.upstreams.get_mut(id) {
+            *place = Some(upstream);
         }
         if let Some(route) = routes.route(shard) {
-            (route.way, route.opened_at, route.failure) = (Some(id), Some(now), None);
+            (route.upstream, route.opened_at, route.failure) = (Some(id), Some(now), None);
         }
         routes.version += 1;
         if is_local {
@@ -173,28 +174,32 @@ impl Links {
     }
 
     /// Sends no more requests on the way to `shard`, and takes the blocked commands back.
-    pub(super) fn give_up(&mut self, shard: ShardId) {
+    pub(super) fn retire_upstream(&mut self, shard: ShardId) {
         let now = self.routes.env.clock.now();
         let Some(route) = self.routes.route(shard) else { return };
-        let Some(way) = route.way.take() else { return };
+        let Some(upstream) = route.upstream.take() else { return };
         route.lost_at = now;
         self.routes.version += 1;
         self.routes.need.send_replace(());
-        self.routes.way(way).into_iter().for_each(|way| way.wake());
+        self.routes.upstream(upstream).into_iter().for_each(|upstream| upstream.wake());
         self.with_all(|client, routes| {
-            if client.visits.find(way).is_some_and(|visit| !visit.sent.is_empty()) {
+            if client
+                .sessions
+                .find(upstream)
+                .is_some_and(|upstream_session| !upstream_session.sent.is_empty())
+            {
                 client.end_wait(routes);
             }
         });
     }
 
     /// Takes what has come on a way. Ready when the way is closed.
-    pub(super) fn receive(&mut self, id: WayId, cx: &Context<'_>) -> Poll<()> {
+    pub(super) fn receive(&mut self, id: UpstreamId, cx: &Context<'_>) -> Poll<()> {
         const EVENTS_KEPT: usize = 16 * 1024;
-        let Some(way) = self.routes.way(id) else { return Poll::Ready(()) };
-        let (shard, mut events) = (way.shard, std::mem::take(&mut self.events));
+        let Some(upstream) = self.routes.upstream(id) else { return Poll::Ready(()) };
+        let (shard, mut events) = (upstream.shard, std::mem::take(&mut self.events));
         let is_over = {
-            let mut state = way.exchange.lock();
+            let mut state = upstream.exchange.lock();
             std::mem::swap(&mut state.events, &mut events);
             state.router = Some(cx.waker().clone());
             state.is_over
@@ -206,27 +211,29 @@ impl Links {
         }
         events.shrink_to(EVENTS_KEPT);
         self.events = events;
-        if (is_over || has_retired) && self.routes.way_to(shard) == Some(id) {
-            self.give_up(shard);
+        if (is_over || has_retired) && self.routes.upstream_for(shard) == Some(id) {
+            self.retire_upstream(shard);
         }
-        let is_idle = self.routes.way(id).is_some_and(|way| way.unanswered == 0);
-        if !is_over && (!is_idle || self.routes.way_to(shard) == Some(id)) {
+        let is_idle = self.routes.upstream(id).is_some_and(|upstream| upstream.unanswered == 0);
+        if !is_over && (!is_idle || self.routes.upstream_for(shard) == Some(id)) {
             return Poll::Pending;
         }
-        self.remove_way(id);
+        self.remove_upstream(id);
         Poll::Ready(())
     }
 
     #[inline]
-    fn deliver(&mut self, way: WayId, id: SessionId, event: Event) {
+    fn deliver(&mut self, upstream: UpstreamId, id: SessionId, event: Event) {
         let mut event = Some(event);
         self.with(id, |client, routes| match event.take() {
-            Some(Event::Answer(answered)) => client.arrive(routes, way, answered),
+            Some(Event::Answer(answered)) => client.on_response(routes, upstream, answered),
             Some(Event::Waiting(waiting)) => {
-                client.hear(routes, way, waiting, None);
+                client.on_wait_status(routes, upstream, waiting, None);
                 client.wake();
             }
-            Some(Event::Resolved(ids)) => client.hear(routes, way, Waiting::MayBeServed, Some(ids)),
+            Some(Event::Resolved(ids)) => {
+                client.on_wait_status(routes, upstream, Waiting::MayBeServed, Some(ids))
+            }
             Some(Event::Invalidation(keys, _load)) => client.invalidate(keys),
             Some(Event::Retired) | None => {}
         });
@@ -235,31 +242,37 @@ impl Links {
         }
     }
 
-    fn remove_way(&mut self, id: WayId) {
-        let Some(way) = self.routes.ways.get_mut(id).and_then(Option::take) else { return };
-        let batches = std::mem::take(&mut way.exchange.lock().batches);
-        way.exchange.close();
+    fn remove_upstream(&mut self, id: UpstreamId) {
+        let Some(upstream) = self.routes.upstreams.get_mut(id).and_then(Option::take) else {
+            return;
+        };
+        let batches = std::mem::take(&mut upstream.exchange.lock().batches);
+        upstream.exchange.close();
         let mut unsent = BTreeMap::<u64, usize>::new();
-        for (session, request) in batches.iter().chain([&way.batch]).flat_map(|it| &it.requests) {
+        for (session, request) in
+            batches.iter().chain([&upstream.batch]).flat_map(|it| &it.requests)
+        {
             let is_answered = match request {
                 Request::Call { .. } => true,
-                Request::Other(other) => matches!(**other, Other::Call(..) | Other::Transact(..)),
+                Request::BoxedRequest(other) => {
+                    matches!(**other, BoxedRequest::Call(..) | BoxedRequest::Transact(..))
+                }
             };
             *unsent.entry(session.generation).or_default() += usize::from(is_answered);
         }
-        if way.is_local {
+        if upstream.is_local {
             self.routes.share_tracking();
         }
         self.with_all(|client, routes| {
-            let unsent = unsent.get(&client.visits.id.generation);
-            client.lose(routes, id, unsent.copied().unwrap_or(0));
+            let unsent = unsent.get(&client.sessions.id.generation);
+            client.on_upstream_closed(routes, id, unsent.copied().unwrap_or(0));
             client.invalidate_all();
         });
     }
 }
 
-impl Drop for Links {
+impl Drop for ClientTable {
     fn drop(&mut self) {
-        self.routes.ways.iter().flatten().for_each(|way| way.exchange.close());
+        self.routes.upstreams.iter().flatten().for_each(|upstream| upstream.exchange.close());
     }
 }

@@ -67,7 +67,7 @@ impl Chunk {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct KeptEvents {
+pub(super) struct EventBuffer {
     chunks: VecDeque<Chunk>,
     bytes: usize,
     /// Those of all members of the process.
@@ -82,7 +82,7 @@ pub(super) struct KeptEvents {
     readers: watch::Sender<()>,
 }
 
-impl KeptEvents {
+impl EventBuffer {
     pub(super) fn new(all_bytes: Arc<AtomicUsize>, share: Share) -> Self {
         let mut kept = Self::default();
         (kept.all_bytes, kept.share) = (all_bytes, share);
@@ -175,7 +175,7 @@ impl KeptEvents {
     }
 }
 
-impl Drop for KeptEvents {
+impl Drop for EventBuffer {
     fn drop(&mut self) {
         self.all_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
     }
@@ -278,14 +278,14 @@ mod tests {
     }
 
     /// Adds `count` events to the entry `index`, which is applied at so many seconds.
-    fn add(kept: &mut KeptEvents, index: u64, count: usize, key: &[u8]) {
+    fn add(kept: &mut EventBuffer, index: u64, count: usize, key: &[u8]) {
         let event = KeyEvent { db: 0, channels: 1, name: b"set", key };
         kept.add(Index(index), at(index), std::iter::repeat_n(event, count));
     }
 
     #[test]
     fn a_reader_goes_on_at_another_member_within_an_entry() {
-        let mut members = [KeptEvents::default(), KeptEvents::default()];
+        let mut members = [EventBuffer::default(), EventBuffer::default()];
         members[1].skip_to(Index(1));
         add(&mut members[0], 1, 1, b"old");
         members.iter_mut().for_each(|kept| add(kept, 2, 5000, b"new"));
@@ -306,7 +306,7 @@ mod tests {
 
     #[test]
     fn a_member_that_has_caught_up_after_the_subscription_is_no_exact_source() {
-        let mut kept = KeptEvents::default();
+        let mut kept = EventBuffer::default();
         (1..=3).for_each(|index| add(&mut kept, index, 1, b"k"));
         kept.on_tick(at(3), true);
         let since =
@@ -322,7 +322,7 @@ mod tests {
     fn the_members_of_a_process_share_one_limit() {
         let (all, key) = (Arc::<AtomicUsize>::default(), vec![0; KEPT_BYTES_SHARED / 100]);
         let mut members =
-            [(); 2].map(|()| KeptEvents::new(Arc::clone(&all), Share::with_shards(3)));
+            [(); 2].map(|()| EventBuffer::new(Arc::clone(&all), Share::with_shards(3)));
         for kept in &mut members {
             (1..=200).for_each(|index| add(kept, index, 1, &key));
         }

@@ -52,7 +52,7 @@ enum Cause {
 
 /// What this node has found at its seeds.
 #[derive(Debug, Default)]
-pub(crate) struct Split {
+pub(crate) struct SplitBrain {
     /// The cluster and the name of the nodes that are in other clusters, by address.
     others: BTreeMap<String, (ClusterId, String)>,
     /// The nodes of other clusters that have called this node as one of their members, by address,
@@ -73,7 +73,7 @@ fn is_alone(replica: &Replica) -> bool {
     members.iter().map(|(node, _)| node).eq([own]) && replica.leader().is_none_or(|it| it == own)
 }
 
-impl Split {
+impl SplitBrain {
     /// The node that `info` describes has answered at the seed `addr`.
     pub(crate) fn answered(
         &mut self,

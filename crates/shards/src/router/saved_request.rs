@@ -13,7 +13,7 @@ use super::submission::Submission;
 const SPARE_MAX: usize = 4096;
 const SPARE_BYTES_MAX: usize = 1024;
 
-pub(super) struct Kept {
+pub(super) struct SavedRequest {
     pub(super) work: Work,
     /// What its client had declared when it sent it.
     pub(super) caller: Rc<Caller>,
@@ -62,32 +62,32 @@ impl Command {
 
 /// Commands that are no longer needed.
 #[derive(Default)]
-pub(super) struct Spare(Vec<Work>);
+pub(super) struct BufferPool(Vec<Work>);
 
-impl Spare {
+impl BufferPool {
     #[inline]
     pub(super) fn keep(&mut self, call: &Call<'_>) -> Work {
         let &Call { spec, db, args, consistency, idempotency } = call;
-        let mut kept = match self.0.pop() {
+        let mut saved = match self.0.pop() {
             Some(Work::Command(spare)) => spare,
             _ => {
                 let (idempotency, bytes, spans) = Default::default();
                 Box::new(Command { spec, db, consistency, idempotency, bytes, spans })
             }
         };
-        (kept.spec, kept.db, kept.consistency) = (spec, db, consistency);
-        kept.idempotency = idempotency.cloned();
-        kept.bytes.clear();
-        kept.spans.clear();
-        kept.bytes.reserve_exact(args.payload_bytes());
-        let Command { bytes, spans, .. } = &mut *kept;
+        (saved.spec, saved.db, saved.consistency) = (spec, db, consistency);
+        saved.idempotency = idempotency.cloned();
+        saved.bytes.clear();
+        saved.spans.clear();
+        saved.bytes.reserve_exact(args.payload_bytes());
+        let Command { bytes, spans, .. } = &mut *saved;
         append(args, bytes, spans);
-        Work::Command(kept)
+        Work::Command(saved)
     }
 
     #[inline]
-    pub(super) fn take_back(&mut self, kept: Option<Kept>) {
-        let Some(Kept { work, .. }) = kept else { return };
+    pub(super) fn recycle(&mut self, saved: Option<SavedRequest>) {
+        let Some(SavedRequest { work, .. }) = saved else { return };
         if let Work::Command(it) = &work
             && it.bytes.capacity() + it.spans.capacity() * size_of::<Span>() <= SPARE_BYTES_MAX
             && self.0.len() < SPARE_MAX
@@ -113,7 +113,7 @@ impl Work {
     }
 }
 
-impl Kept {
+impl SavedRequest {
     /// Its memory while it is held.
     pub(super) fn weight(&self) -> usize {
         let tracked = self.tracked.as_ref().map_or(0, |keys| weight_of(keys.as_args()));

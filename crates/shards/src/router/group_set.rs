@@ -5,9 +5,9 @@ use quorate_api::shards::ShardId;
 
 /// It has space for the root and all shards.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Groups([u64; SHARDS_MAX / 64 + 1]);
+pub(super) struct GroupSet([u64; SHARDS_MAX / 64 + 1]);
 
-impl Groups {
+impl GroupSet {
     #[inline]
     pub(super) fn has(self, shard: ShardId) -> bool {
         self.0.get(usize::from(shard.0 / 64)).is_some_and(|word| word >> (shard.0 % 64) & 1 == 1)

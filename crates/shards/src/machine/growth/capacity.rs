@@ -5,25 +5,25 @@ use quorate_api::limits::SHARDS_MAX;
 use quorate_api::shards::ShardId;
 use quorate_api::size;
 
-use crate::machine::facts::{Facts, size_of};
+use crate::machine::overview::{ClusterOverview, size_of};
 use crate::machine::placement::{Cluster, LACKS_MEMORY, Shard, UNHEARD};
 
 /// The machines that may get the child of a split, and what they have.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Room {
+pub(super) struct Capacity {
     cluster: Cluster,
     /// The parent of the first split.
     root: Shard,
     has_placement: bool,
 }
 
-impl Room {
-    pub(super) fn of(facts: &Facts) -> Self {
-        let (mut cluster, voters) = (facts.cluster(), facts.voters(ShardId::ROOT));
-        if !facts.has_placement() {
+impl Capacity {
+    pub(super) fn of(overview: &ClusterOverview) -> Self {
+        let (mut cluster, voters) = (overview.cluster(), overview.voters(ShardId::ROOT));
+        if !overview.has_placement() {
             // Every machine gets every shard, and the votes follow the root's.
             let known =
-                cluster.hosts.iter().filter(|(name, _)| facts.table.loads.contains_key(*name));
+                cluster.hosts.iter().filter(|(name, _)| overview.table.loads.contains_key(*name));
             let least = known.map(|(_, host)| host.memory_bytes).min().unwrap_or_default();
             cluster.hosts.retain(|name, _| voters.contains(name));
             for host in cluster.hosts.values_mut() {
@@ -31,17 +31,17 @@ impl Room {
             }
         }
         // This member may have the disk engine, which does not know what the data take in memory.
-        let in_memory = facts.table.loads.values().filter(|it| it.max_memory_bytes < u64::MAX);
-        let bytes = in_memory.map(|it| it.root_bytes).fold(size_of(&facts.root), u64::max);
+        let in_memory = overview.table.loads.values().filter(|it| it.max_memory_bytes < u64::MAX);
+        let bytes = in_memory.map(|it| it.root_bytes).fold(size_of(&overview.root), u64::max);
         let root = Shard { bytes, voters, ..Shard::default() };
-        Self { cluster, root, has_placement: facts.has_placement() }
+        Self { cluster, root, has_placement: overview.has_placement() }
     }
 
     /// The same if no key could be evicted to make room.
-    pub(super) fn without_eviction(facts: &Facts) -> Self {
-        let mut facts = facts.clone();
-        facts.root.eviction = <_>::default();
-        Self::of(&facts)
+    pub(super) fn without_eviction(overview: &ClusterOverview) -> Self {
+        let mut overview = overview.clone();
+        overview.root.eviction = <_>::default();
+        Self::of(&overview)
     }
 
     /// Why the machine `name` should get no vote, now or later.
@@ -120,35 +120,35 @@ mod tests {
     const GIB: u64 = 1 << 30;
 
     /// One shard of `bytes` on the first three of so many machines, which have 10 GiB.
-    fn room(machines: usize, bytes: u64) -> Room {
+    fn capacity(machines: usize, bytes: u64) -> Capacity {
         let names = Vec::from_iter((1..=machines).map(|number| format!("n{number}")));
         let host = Host { memory_bytes: 10 * GIB, disk_bytes: 1000 * GIB, ..Host::default() };
         let hosts = names.iter().map(|name| (name.clone(), host.clone())).collect();
         let shard = Shard { bytes, voters: names[..3].to_vec(), ..Shard::default() };
         let shards = [(ShardId::FIRST, shard)].into();
         let cluster = Cluster { hosts, shards, voters: 3, lead_in: None };
-        Room { cluster, has_placement: true, ..Room::default() }
+        Capacity { cluster, has_placement: true, ..Capacity::default() }
     }
 
     #[test]
     fn a_growth_is_refused_beforehand_if_any_of_its_splits_would_be() {
-        assert_eq!(room(3, 5 * GIB).check_growth(64), Ok(()));
-        let why = room(3, GIB).check_growth(65).unwrap_err();
+        assert_eq!(capacity(3, 5 * GIB).check_growth(64), Ok(()));
+        let why = capacity(3, GIB).check_growth(65).unwrap_err();
         assert!(why.starts_with("only 64 shards") && why.contains("as many shards as"), "{why}");
-        assert_eq!(room(6, GIB).check_growth(128), Ok(()));
+        assert_eq!(capacity(6, GIB).check_growth(128), Ok(()));
     }
 
     #[test]
     fn a_shard_with_more_than_half_of_the_memory_needs_as_many_new_machines_as_it_has() {
-        let why = room(5, 6 * GIB).check_growth(2).unwrap_err();
+        let why = capacity(5, 6 * GIB).check_growth(2).unwrap_err();
         assert!(
             why.contains("n1 has too little memory") && why.ends_with("machines join"),
             "{why}"
         );
         assert_eq!(
-            room(6, 6 * GIB).machines_for_child(ShardId::FIRST).unwrap(),
+            capacity(6, 6 * GIB).machines_for_child(ShardId::FIRST).unwrap(),
             ["n4", "n5", "n6"]
         );
-        assert_eq!(room(6, 6 * GIB).check_growth(16), Ok(()));
+        assert_eq!(capacity(6, 6 * GIB).check_growth(16), Ok(()));
     }
 }

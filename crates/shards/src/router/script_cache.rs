@@ -10,7 +10,7 @@ use bytes::Bytes;
 use quorate_api::shards::ShardId;
 use quorate_keyspace::scripts::{SEEN_BYTES_MAX, SHA_DIGITS};
 
-use super::groups::Groups;
+use super::group_set::GroupSet;
 
 pub(super) type Sha = [u8; SHA_DIGITS];
 
@@ -20,13 +20,13 @@ const BYTES_MAX: usize = 16 * 1024 * 1024;
 
 struct Script {
     body: Bytes,
-    kept_by: Groups,
+    mark_cached: GroupSet,
     /// It was used since it got its place in the order.
     is_used: bool,
 }
 
 #[derive(Default)]
-pub(super) struct Bodies {
+pub(super) struct ScriptCache {
     by_sha: BTreeMap<Sha, Script>,
     /// Saves hashing for clients that always send the body.
     by_body: BTreeMap<Bytes, Sha>,
@@ -35,12 +35,12 @@ pub(super) struct Bodies {
     bytes: usize,
 }
 
-impl Bodies {
+impl ScriptCache {
     /// A client has sent `body`.
     pub(super) fn remember(&mut self, body: &[u8]) {
         if let Some(script) = self.by_body.get(body).and_then(|sha| self.by_sha.get_mut(sha)) {
             // This may be the answer to a NOSCRIPT, so any group may have forgotten it.
-            (script.kept_by, script.is_used) = (Groups::default(), true);
+            (script.mark_cached, script.is_used) = (GroupSet::default(), true);
         } else if body.len() <= SEEN_BYTES_MAX {
             while self.order.len() >= SCRIPTS_MAX || self.bytes + body.len() > BYTES_MAX {
                 self.pass_oldest();
@@ -52,7 +52,7 @@ impl Bodies {
                 self.order.push_back(sha);
                 self.by_body.insert(body.clone(), sha);
                 self.by_sha
-                    .insert(sha, Script { body, kept_by: Groups::default(), is_used: false });
+                    .insert(sha, Script { body, mark_cached: GroupSet::default(), is_used: false });
             }
         }
     }
@@ -73,12 +73,12 @@ impl Bodies {
         sha.make_ascii_lowercase();
         let script = self.by_sha.get_mut(&sha)?;
         script.is_used = true;
-        (!script.kept_by.has(shard)).then(|| (sha, script.body.clone()))
+        (!script.mark_cached.has(shard)).then(|| (sha, script.body.clone()))
     }
 
     /// `shard` has run the script from its body, and so keeps it.
-    pub(super) fn kept_by(&mut self, shard: ShardId, sha: &Sha) {
-        self.by_sha.get_mut(sha).into_iter().for_each(|script| script.kept_by.add(shard));
+    pub(super) fn mark_cached(&mut self, shard: ShardId, sha: &Sha) {
+        self.by_sha.get_mut(sha).into_iter().for_each(|script| script.mark_cached.add(shard));
     }
 }
 
@@ -90,14 +90,14 @@ mod tests {
 
     #[test]
     fn a_script_in_use_outlasts_any_number_of_others() {
-        let (mut bodies, sha) = (Bodies::default(), sha1_hex(b"return 1"));
-        bodies.remember(b"return 1");
+        let (mut scripts, sha) = (ScriptCache::default(), sha1_hex(b"return 1"));
+        scripts.remember(b"return 1");
         for number in 0..3 * SCRIPTS_MAX {
             let padding = if number % 50 == 0 { SEEN_BYTES_MAX - 4 } else { 0 };
-            bodies.remember(format!("{number}{}", " ".repeat(padding)).as_bytes());
-            assert!(bodies.lacking(ShardId(2), &sha).is_some());
-            assert!(bodies.by_body.len() <= SCRIPTS_MAX && bodies.bytes <= BYTES_MAX);
+            scripts.remember(format!("{number}{}", " ".repeat(padding)).as_bytes());
+            assert!(scripts.lacking(ShardId(2), &sha).is_some());
+            assert!(scripts.by_body.len() <= SCRIPTS_MAX && scripts.bytes <= BYTES_MAX);
         }
-        assert!(bodies.lacking(ShardId(2), &sha1_hex(b"1")).is_none());
+        assert!(scripts.lacking(ShardId(2), &sha1_hex(b"1")).is_none());
     }
 }
