@@ -15,6 +15,7 @@ use quorate_node::planted::{self, Planted};
 
 use super::exchange::{Answered, BoxedRequest, SessionId, Waiting};
 use super::planted::misroute;
+use super::retry::Mode;
 use super::routes::{ROOT_UPSTREAM, Routes, UpstreamId};
 use super::saved_request::SavedRequest;
 use super::submission::{Kind, Part, PartScope, Parts, State, Submission};
@@ -31,9 +32,7 @@ pub(super) struct Client {
     pub(super) first: u64,
     /// The version of the routes by which it has last judged whether it must be careful.
     pub(super) version: u64,
-    pub(super) is_careful: bool,
-    /// Something has happened to it while it was careful.
-    pub(super) is_due: bool,
+    pub(super) mode: Mode,
     /// The weight of the submissions that it holds.
     pub(super) held_bytes: usize,
     pub(super) tracking: Option<Box<Tracking>>,
@@ -44,19 +43,16 @@ pub(super) struct Client {
 
 impl Client {
     pub(super) fn new(id: SessionId) -> Self {
-        let (queue, first, version, is_careful, is_due, held_bytes) = Default::default();
-        let (sessions, tracking, tracked, waker) = (UpstreamSessions::new(id), None, None, None);
         Self {
-            sessions,
-            queue,
-            first,
-            version,
-            is_careful,
-            is_due,
-            held_bytes,
-            tracking,
-            tracked,
-            waker,
+            sessions: UpstreamSessions::new(id),
+            queue: VecDeque::new(),
+            first: 0,
+            version: 0,
+            mode: Mode::Direct,
+            held_bytes: 0,
+            tracking: None,
+            tracked: None,
+            waker: None,
         }
     }
 
@@ -96,12 +92,15 @@ impl Client {
     /// Takes in a submission, and sends it if that can't break the order.
     #[inline]
     pub(super) fn submit(&mut self, routes: &mut Routes, mut submission: Submission) {
-        if std::mem::replace(&mut self.version, routes.version) != routes.version {
-            self.is_careful |= !self.queue.is_empty();
+        if self.version != routes.version {
+            self.version = routes.version;
+            if !self.queue.is_empty() {
+                self.mode.enforce_order();
+            }
         }
         let parts = submission.parts.all();
-        let is_held =
-            self.is_careful || parts.iter().any(|it| routes.upstream_for(it.shard).is_none());
+        let is_held = self.mode != Mode::Direct
+            || parts.iter().any(|it| routes.upstream_for(it.shard).is_none());
         if let Err(error) = parts.iter().try_for_each(|part| routes.admit(part.shard, is_held)) {
             return self.refuse(Submission::refused(Err(error)));
         }
@@ -109,7 +108,7 @@ impl Client {
             let weight = submission.saved.as_ref().map_or(0, SavedRequest::weight);
             self.held_bytes += weight;
             routes.held_bytes += weight;
-            (self.is_careful, self.is_due) = (true, true);
+            self.mode = Mode::RecheckPending;
             return self.queue.push_back(submission);
         }
         let (number, mut is_misrouted) = (self.first + self.queue.len() as u64, false);
@@ -120,7 +119,9 @@ impl Client {
         for at in 0..submission.parts.all().len() {
             let Some(part) = submission.parts.all().get(at) else { break };
             let Some(upstream) = routes.upstream_for(part.shard) else { break };
-            self.is_careful |= !is_misrouted && !routes.may_follow(part, upstream);
+            if !is_misrouted && !routes.may_follow(part, upstream) {
+                self.mode.enforce_order();
+            }
             self.sessions.send(routes, upstream, &mut submission, (number, at));
             // The root's session has not seen the task that waits.
             if upstream == ROOT_UPSTREAM {
@@ -165,23 +166,25 @@ impl Client {
             if now.since(*held_since.get_or_insert(now)) < routes.patience {
                 if answered.answer.is_ok() {
                     // It was recalled, and may go to the same member again.
-                    part.routes_version = 0;
+                    part.allow_same_route();
                 }
                 // The member may only be behind the map.
                 if matches!(part.target, PartScope::Whole(_))
                     && *kind == Kind::Read
                     && !part.is_strict
                 {
-                    (part.is_strict, part.routes_version) = (true, 0);
+                    part.is_strict = true;
+                    part.allow_same_route();
                 }
-                (part.state, self.is_careful, self.is_due) = (State::Held, true, true);
+                part.hold_for_retry();
+                self.mode = Mode::RecheckPending;
                 return;
             }
             answered = Err(Error::moved()).into();
         }
-        part.state = State::Answered(answered);
-        if self.is_careful {
-            self.is_due = true;
+        part.complete(answered);
+        if self.mode != Mode::Direct {
+            self.mode = Mode::RecheckPending;
         } else if submission.is_answered() {
             routes.spare.recycle(submission.saved.take());
         }
@@ -250,7 +253,7 @@ impl Client {
         let Some(&Part { state: State::Sent(upstream), shard, .. }) =
             submission.parts.all().first()
         else {
-            self.is_due = true;
+            self.mode = Mode::RecheckPending;
             return;
         };
         let Some(blocked) = submission.blocked() else { return };
@@ -302,7 +305,7 @@ impl Client {
         }
         self.overtake();
         // An answer that has just come may yet be taken back.
-        let is_sure = !self.is_due;
+        let is_sure = self.mode != Mode::RecheckPending;
         let Some(Submission { saved, parts, kind, is_change, .. }) =
             self.queue.pop_front_if(|first| is_sure && first.is_answered())
         else {
@@ -335,7 +338,7 @@ impl Client {
                 let part = self.queue.get(place).and_then(|it| it.parts.all().get(at));
                 part.is_some_and(|part| matches!(part.target, PartScope::Unscoped { .. }))
             };
-            if next > self.first && !(self.is_careful && sent.iter().any(is_unscoped)) {
+            if next > self.first && !(self.mode != Mode::Direct && sent.iter().any(is_unscoped)) {
                 return;
             }
             self.poll_root_wait_status(routes);
@@ -386,6 +389,7 @@ impl Client {
 
     /// Ends its sessions, and gives up its answers.
     pub(super) fn close(self, routes: &mut Routes) {
+        assert!(self.held_bytes <= routes.held_bytes, "the router's total includes every client");
         routes.held_bytes -= self.held_bytes;
         for upstream_session in self.sessions.all {
             routes.tell(upstream_session.upstream, self.sessions.id, BoxedRequest::Close);

@@ -12,6 +12,7 @@ use quorate_api::shards::ShardId;
 use super::client::{Client, discard};
 use super::exchange::{Batch, BoxedRequest, Event, Exchange, Request, SessionId, Waiting};
 use super::layout::Layout;
+use super::retry::Mode;
 use super::routes::{Routes, Upstream, UpstreamId};
 
 /// A batch of this weight is sent without waiting for the end of the turn.
@@ -60,9 +61,9 @@ impl ClientTable {
         act: impl FnOnce(&mut Client, &mut Routes) -> T,
     ) -> Option<T> {
         let client = self.clients.get_mut(id.index)?.as_mut().filter(|it| it.sessions.id == id)?;
-        let was_due = client.is_due;
+        let was_due = client.mode == Mode::RecheckPending;
         let result = act(client, &mut self.routes);
-        if client.is_due && !was_due {
+        if client.mode == Mode::RecheckPending && !was_due {
             self.due.push(id);
             self.routes.wake_sender();
         }
@@ -120,7 +121,7 @@ impl ClientTable {
     /// Has all clients that hold requests look at them again.
     pub(super) fn recheck_held_requests(&mut self) {
         if self.routes.held_bytes > 0 {
-            self.with_all(|client, _| client.is_due |= client.is_careful);
+            self.with_all(|client, _| client.mode.schedule_recheck());
         }
     }
 
@@ -136,7 +137,7 @@ impl ClientTable {
         if before.map != routes.layout.map {
             self.with_all(|client, _| client.invalidate_all());
         }
-        self.with_all(|client, _| client.is_due |= client.is_careful);
+        self.with_all(|client, _| client.mode.schedule_recheck());
     }
 
     /// Makes `exchange` the way to `shard`. Somebody must [receive](ClientTable::receive) from it.
@@ -168,7 +169,7 @@ impl ClientTable {
             // Order matters: what it reads after the invalidation must come after the tracking.
             client.track_on(routes, id);
             client.invalidate_all();
-            client.is_due |= client.is_careful;
+            client.mode.schedule_recheck();
         });
         id
     }

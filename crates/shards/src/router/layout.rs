@@ -39,7 +39,7 @@ impl Layout {
                 }
             }
         }
-        stretches.sort_by_key(|range_at| range_at.first);
+        stretches.sort_by_key(|range| range.first);
         Self { map, split, stretches }
     }
 
@@ -69,7 +69,7 @@ impl Layout {
     /// # Panics
     /// There are no shards.
     pub(super) fn range_at(&self, slot: u16) -> SlotRange {
-        let at = self.stretches.partition_point(|range_at| range_at.last < slot);
+        let at = self.stretches.partition_point(|range| range.last < slot);
         *self.stretches.get(at).or(self.stretches.last()).expect("a map with shards")
     }
 

@@ -1,57 +1,162 @@
-//! Decides what a careful client sends: after a refusal, while a shard has no way, and while
-//! earlier requests are on a way or under a map that is no longer current.
+//! Retries requests that a shard has rejected or could not receive, and preserves the order of a
+//! client's requests within each slot.
 //!
-//! A request is sent when no earlier one on its data is held or may yet be refused alone, and no
-//! later one on its data is unanswered. So requests of one slot keep their order, and those of
-//! other slots don't wait. A member answers in order: when an answer comes, all refusals before it
-//! are known.
+//! A split or a move can reject one request of a pipeline while later requests are in flight. The
+//! router then holds the rejected part (see [`State`]), and the client leaves [`Mode::Direct`].
+//! A held part is sent only when both of these conditions are true for its slots:
+//!
+//! 1. No earlier part is held, or in flight on a route that has changed since the part was sent.
+//! 2. No later part is in flight.
+//!
+//! Requests for other slots do not wait. A member responds in request order, so when a response
+//! arrives, the router has seen all earlier rejections from that member.
 
 use quorate_api::{Error, Reply};
 use quorate_node::planted::{self, Planted};
 
 use super::client::{Client, discard};
-use super::routes::Routes;
+use super::routes::{Routes, UpstreamId};
 use super::saved_request::SavedRequest;
 use super::slot_set::SlotSet;
 use super::submission::{Part, State, Submission};
 
+/// Whether the router can send a client's new requests immediately.
+///
+/// | from | event | to |
+/// | --- | --- | --- |
+/// | `Direct` | a part is in flight on a route that has changed or is being split | `Ordered` |
+/// | any | a part is held | `RecheckPending` |
+/// | `Ordered` | a response, a route change, or the periodic timeout check | `RecheckPending` |
+/// | `RecheckPending` | the recheck leaves a part that later parts must wait for | `Ordered` |
+/// | `RecheckPending` | the recheck leaves no such part | `Direct` |
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mode {
+    /// No part is held, and new requests are sent immediately.
+    Direct,
+    /// A new request could overtake a retry, so it is held until the next recheck.
+    Ordered,
+    /// [`Client::recheck`] runs at the end of this event loop iteration. No response is delivered
+    /// to the client before then, because the recheck may discard responses.
+    RecheckPending,
+}
+
+impl Mode {
+    /// Stops sending new requests immediately.
+    pub(super) fn enforce_order(&mut self) {
+        if *self == Self::Direct {
+            *self = Self::Ordered;
+        }
+    }
+
+    /// Schedules a recheck, unless the client has nothing to retry.
+    pub(super) fn schedule_recheck(&mut self) {
+        if *self == Self::Ordered {
+            *self = Self::RecheckPending;
+        }
+    }
+}
+
+/// What a recheck does with one held part.
+enum Action {
+    /// Reply with nil, because the blocking command has timed out or was cancelled.
+    Expire,
+    /// Wait for the response to an earlier part. The router's timeout is suspended, because the
+    /// member that is executing the earlier part enforces its own timeout.
+    AwaitResponse,
+    /// Send the part on this upstream.
+    Send(UpstreamId),
+    /// Keep holding the part, or fail it if the router's timeout has expired.
+    Hold,
+}
+
+/// The state of one pass over a client's parts, from the oldest to the newest.
+struct Pass {
+    /// The slots of earlier parts that remain held.
+    held: SlotSet,
+    /// The slots of earlier parts that are in flight on a changed route, or wait for such a part.
+    unsettled: SlotSet,
+    /// The upstream on which the client's blocking command is waiting.
+    blocked_upstream: Option<UpstreamId>,
+    /// A retry needs `blocked_upstream`. A member executes nothing after a blocked command, so the
+    /// router must withdraw that command first.
+    must_recall: bool,
+    /// The client's mode after the pass.
+    next_mode: Mode,
+}
+
+impl Pass {
+    /// Chooses the action for a held part.
+    fn decide(&mut self, routes: &Routes, part: &Part, has_expired: bool) -> Action {
+        let keeps_order = !planted::is(Planted::RepeatOvertakes);
+        // The member that rejected the part would reject it again until the routes change.
+        let awaits_new_route = part.routes_version == routes.version;
+        let upstream = if awaits_new_route || (keeps_order && self.held.overlaps(part)) {
+            None
+        } else {
+            routes.upstream_for(part.shard)
+        };
+        let is_upstream_blocked = upstream.is_some() && upstream == self.blocked_upstream;
+        self.must_recall |= is_upstream_blocked;
+
+        if has_expired {
+            return Action::Expire;
+        }
+        if keeps_order && self.unsettled.overlaps(part) {
+            return Action::AwaitResponse;
+        }
+        match upstream {
+            Some(upstream) if !part.is_overtaken && !is_upstream_blocked => Action::Send(upstream),
+            _ => Action::Hold,
+        }
+    }
+
+    /// Records whether later parts must wait for `part`, once the pass has processed it.
+    fn observe(&mut self, routes: &Routes, part: &Part) {
+        match part.state {
+            State::Held => self.next_mode = Mode::Ordered,
+            State::Sent(upstream) if !routes.may_follow(part, upstream) => {
+                self.unsettled.add(part);
+                self.next_mode = Mode::Ordered;
+            }
+            State::Sent(_) | State::Answered(_) => {}
+        }
+    }
+}
+
 impl Client {
+    /// Routes the held parts with the current layout, and sends or fails as many as possible.
     pub(super) fn recheck(&mut self, routes: &mut Routes) {
-        if !planted::is(Planted::RepeatOvertakes) {
-            self.take_answers_back(routes);
+        assert_eq!(self.mode, Mode::RecheckPending, "a recheck must be scheduled exactly once");
+        let keeps_order = !planted::is(Planted::RepeatOvertakes);
+        if keeps_order {
+            self.discard_premature_responses(routes);
         }
         for submission in &mut self.queue {
             submission.reroute(&routes.layout, &*routes.env.rng);
         }
-        if !planted::is(Planted::RepeatOvertakes) {
-            self.find_passed();
+        if keeps_order {
+            self.mark_overtaken_parts();
         }
-        self.is_careful = self.send_held(routes);
-        let mut held_bytes = 0;
-        for submission in &mut self.queue {
-            if submission.is_answered() {
-                routes.spare.recycle(submission.saved.take());
-            } else if submission.parts.all().iter().any(Part::is_held) {
-                held_bytes += submission.saved.as_ref().map_or(0, SavedRequest::weight);
-            }
+        self.mode = self.send_held_parts(routes);
+        self.version = routes.version;
+        self.recount_held_bytes(routes);
+        if keeps_order {
+            self.assert_order();
         }
-        routes.held_bytes = routes.held_bytes - self.held_bytes + held_bytes;
-        (self.held_bytes, self.version, self.is_due) = (held_bytes, routes.version, false);
         self.wake();
     }
 
-    /// Holds the parts again that have changed nothing, but were answered behind a refused one.
-    /// They have not seen its effect.
-    fn take_answers_back(&mut self, routes: &Routes) {
+    /// Holds a part again if it was executed while an earlier part for the same slots is held,
+    /// because its response is missing the effect of the earlier part. This is only safe for parts
+    /// that have modified nothing.
+    fn discard_premature_responses(&mut self, routes: &Routes) {
         let mut held = SlotSet::default();
         for Submission { saved, parts, kind, .. } in &mut self.queue {
             for part in parts.all_mut() {
-                let is_idle = part.answer().is_some_and(|it| it.is_ok() && !kind.has_effect(it));
-                if is_idle && saved.is_some() && held.overlaps(part) {
-                    part.routes_version = 0;
-                    if let State::Answered(it) = std::mem::replace(&mut part.state, State::Held) {
-                        discard(routes, it);
-                    }
+                let is_repeatable = saved.is_some()
+                    && part.answer().is_some_and(|it| it.is_ok() && !kind.has_effect(it));
+                if is_repeatable && held.overlaps(part) {
+                    discard(routes, part.revoke_response());
                 }
                 if part.is_held() {
                     held.add(part);
@@ -60,20 +165,21 @@ impl Client {
         }
     }
 
-    /// Finds the held parts that later ones have passed. If one of those has written, or may have,
-    /// the part can't be repeated.
-    fn find_passed(&mut self) {
-        let (mut written, mut sent) = (SlotSet::default(), SlotSet::default());
+    /// Marks each held part for whose slots a later part is in flight. If a later part may already
+    /// have written to those slots, a retry would reorder the two, so the held part fails.
+    fn mark_overtaken_parts(&mut self) {
+        let mut written = SlotSet::default();
+        let mut in_flight = SlotSet::default();
         for Submission { parts, kind, .. } in self.queue.iter_mut().rev() {
             for part in parts.all_mut() {
                 match &part.state {
                     State::Held if written.overlaps(part) => {
                         let reason = "its shard has changed, or the way to it, and a later write \
                                       of this connection may have passed it; send it again";
-                        part.state = State::Answered(Err(Error::not_applied(reason)).into());
+                        part.complete(Err(Error::not_applied(reason)).into());
                     }
-                    State::Held => part.is_overtaken = sent.overlaps(part),
-                    State::Sent(_) => sent.add(part),
+                    State::Held => part.is_overtaken = in_flight.overlaps(part),
+                    State::Sent(_) => in_flight.add(part),
                     State::Answered(it) if kind.has_effect(&it.answer) => written.add(part),
                     State::Answered(_) => {}
                 }
@@ -81,63 +187,84 @@ impl Client {
         }
     }
 
-    /// Sends what may go, and fails what has waited too long. True if later requests may have to
-    /// wait.
-    fn send_held(&mut self, routes: &mut Routes) -> bool {
-        // `unsure`: the data of requests whose answer later ones must wait for.
-        let (mut held, mut unsure, mut is_careful) =
-            (SlotSet::default(), SlotSet::default(), false);
-        let (now, ignores_order) = (routes.env.clock.now(), planted::is(Planted::RepeatOvertakes));
-        // A member takes nothing behind a blocked command, so that must make way for a repeat.
-        let blocked_on = self.blocking().and_then(|it| it.parts.all().first()?.upstream());
-        let mut recalls = false;
+    /// Applies an [`Action`] to every held part, and returns the client's next mode.
+    fn send_held_parts(&mut self, routes: &mut Routes) -> Mode {
+        let now = routes.env.clock.now();
+        let mut pass = Pass {
+            held: SlotSet::default(),
+            unsettled: SlotSet::default(),
+            blocked_upstream: self.blocking().and_then(|it| it.parts.all().first()?.upstream()),
+            must_recall: false,
+            next_mode: Mode::Direct,
+        };
         for (number, submission) in (self.first..).zip(&mut self.queue) {
-            let is_over = submission.blocked().is_some_and(|blocked| blocked.is_over(now));
-            for at in 0..submission.parts.all().len() {
-                let Some(part) = submission.parts.all_mut().get_mut(at) else { break };
-                let upstream = routes.upstream_for(part.shard).filter(|_| {
-                    part.is_held()
-                        && part.routes_version != routes.version
-                        && (ignores_order || !held.overlaps(part))
-                });
-                recalls |= upstream.is_some() && upstream == blocked_on;
-                match (
-                    &part.state,
-                    upstream.filter(|_| !part.is_overtaken && upstream != blocked_on),
-                ) {
-                    (State::Sent(_) | State::Answered(_), _) => {}
-                    _ if is_over => part.state = State::Answered(Ok(Reply::NilArray).into()),
-                    // The member has its own limit for the time of that answer.
-                    _ if !ignores_order && unsure.overlaps(part) => {
-                        unsure.add(part);
+            let has_expired = submission.blocked().is_some_and(|blocked| blocked.is_over(now));
+            for index in 0..submission.parts.all().len() {
+                let part = submission.parts.at(index);
+                if !part.is_held() {
+                    pass.observe(routes, part);
+                    continue;
+                }
+                match pass.decide(routes, part, has_expired) {
+                    Action::Expire => part.complete(Ok(Reply::NilArray).into()),
+                    Action::AwaitResponse => {
+                        pass.unsettled.add(part);
                         submission.held_since = None;
                     }
-                    (_, Some(upstream)) => {
-                        self.sessions.send(routes, upstream, submission, (number, at))
+                    Action::Send(upstream) => {
+                        self.sessions.send(routes, upstream, submission, (number, index));
                     }
-                    (_, None) => {
+                    Action::Hold => {
                         let since = *submission.held_since.get_or_insert(now);
                         match routes.timeout_error(part.shard, since, now) {
-                            Some(error) => part.state = State::Answered(Err(error).into()),
-                            None => held.add(part),
+                            Some(error) => part.complete(Err(error).into()),
+                            None => pass.held.add(part),
                         }
                     }
                 }
-                let Some(part) = submission.parts.all().get(at) else { break };
-                if matches!(part.state, State::Sent(upstream) if !routes.may_follow(part, upstream))
-                {
-                    unsure.add(part);
-                    is_careful = true;
-                }
-                is_careful |= part.is_held();
+                pass.observe(routes, submission.parts.at(index));
             }
         }
-        if let Some(blocked) = self.blocking().and_then(Submission::blocked)
-            && recalls
-            && !std::mem::replace(&mut blocked.is_recalled, true)
+        if pass.must_recall
+            && let Some(blocked) = self.blocking().and_then(Submission::blocked)
+            && !blocked.is_recalled
         {
+            blocked.is_recalled = true;
             self.end_wait(routes);
         }
-        is_careful
+        pass.next_mode
+    }
+
+    /// Frees the saved copies of completed requests, and updates the memory count of held requests.
+    fn recount_held_bytes(&mut self, routes: &mut Routes) {
+        let mut held_bytes = 0;
+        for submission in &mut self.queue {
+            if submission.is_answered() {
+                routes.spare.recycle(submission.saved.take());
+            } else if submission.parts.all().iter().any(Part::is_held) {
+                assert_eq!(self.mode, Mode::Ordered, "new requests would overtake a held part");
+                let weight = submission.saved.as_ref().map(SavedRequest::weight);
+                held_bytes += weight.expect("a held part needs its request for the retry");
+            }
+        }
+        assert!(self.held_bytes <= routes.held_bytes, "the router's total includes every client");
+        routes.held_bytes = routes.held_bytes - self.held_bytes + held_bytes;
+        self.held_bytes = held_bytes;
+    }
+
+    /// Asserts that the recheck has sent no request ahead of a held request for the same slots.
+    fn assert_order(&self) {
+        let mut held = SlotSet::default();
+        for submission in &self.queue {
+            for part in submission.parts.all() {
+                let overtakes = part.upstream().is_some() && held.overlaps(part);
+                assert!(!overtakes, "a part was sent ahead of a held part for the same slots");
+            }
+            for part in submission.parts.all() {
+                if part.is_held() && !part.is_overtaken {
+                    held.add(part);
+                }
+            }
+        }
     }
 }

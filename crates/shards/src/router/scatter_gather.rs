@@ -67,10 +67,10 @@ fn by_stretch(
 
 /// The last shard refuses what is no cursor, and finds nothing beyond the slots.
 fn of_scan(layout: &Layout, args: Args<'_>) -> Part {
-    let range_at = layout.range_at(slot_of_cursor(args.at(1)).unwrap_or(u16::MAX));
+    let range = layout.range_at(slot_of_cursor(args.at(1)).unwrap_or(u16::MAX));
     Part::new(
-        range_at.shard,
-        PartScope::One(Scope::Slots { first: range_at.first, last: range_at.last }),
+        range.shard,
+        PartScope::One(Scope::Slots { first: range.first, last: range.last }),
     )
 }
 

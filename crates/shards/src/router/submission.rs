@@ -27,10 +27,21 @@ pub(super) enum PartScope {
     Unscoped { has_keys: bool },
 }
 
+/// The progress of one part.
+///
+/// | from | event | to |
+/// | --- | --- | --- |
+/// | `Held` | the router sends the part | `Sent` |
+/// | `Held` | the part times out, or can no longer be retried in order | `Answered` |
+/// | `Sent` | the member responds | `Answered` |
+/// | `Sent` | the member rejects the part, or the upstream closes and a retry is safe | `Held` |
+/// | `Answered` | the part modified nothing, and an earlier part for its slots is held | `Held` |
 pub(super) enum State {
-    /// It has not been sent, or was refused.
+    /// The part waits in the router, for its first attempt or for a retry.
     Held,
+    /// The part is in flight on this upstream.
     Sent(UpstreamId),
+    /// The response waits for the front-end to collect it.
     Answered(Answered),
 }
 
@@ -60,7 +71,42 @@ impl Part {
         }
     }
 
-    /// The way on which it is unanswered.
+    /// Changes the state from `Held` to `Sent`.
+    #[inline]
+    pub(super) fn mark_sent(&mut self, upstream: UpstreamId, routes_version: u64) {
+        assert!(self.is_held(), "a part that is in flight or complete must not be sent again");
+        self.state = State::Sent(upstream);
+        self.routes_version = routes_version;
+    }
+
+    /// Changes the state from `Sent` to `Held`.
+    pub(super) fn hold_for_retry(&mut self) {
+        assert!(self.upstream().is_some(), "only a part in flight can be rejected");
+        self.state = State::Held;
+    }
+
+    /// Changes the state to `Answered`.
+    #[inline]
+    pub(super) fn complete(&mut self, response: Answered) {
+        assert!(self.answer().is_none(), "a part has only one response");
+        self.state = State::Answered(response);
+    }
+
+    /// Changes the state from `Answered` to `Held`, and returns the obsolete response.
+    pub(super) fn revoke_response(&mut self) -> Answered {
+        let State::Answered(response) = std::mem::replace(&mut self.state, State::Held) else {
+            unreachable!("the part has no response to revoke");
+        };
+        self.allow_same_route();
+        response
+    }
+
+    /// Allows a retry without waiting for the routes to change.
+    pub(super) fn allow_same_route(&mut self) {
+        self.routes_version = 0;
+    }
+
+    /// The upstream on which the part is in flight.
     pub(super) fn upstream(&self) -> Option<UpstreamId> {
         if let State::Sent(upstream) = self.state { Some(upstream) } else { None }
     }
@@ -119,6 +165,11 @@ impl Parts {
             Self::One(part) => std::slice::from_mut(part),
             Self::Many(scatter) => &mut scatter.parts,
         }
+    }
+
+    /// The part at `index`. Parts are never removed, so an index remains valid.
+    pub(super) fn at(&mut self, index: usize) -> &mut Part {
+        self.all_mut().get_mut(index).expect("parts are never removed")
     }
 
     /// Finds the groups of `work`, or the reply that refuses it.

@@ -18,7 +18,7 @@ use super::routes::{ROOT_UPSTREAM, Routes, UpstreamId};
 use super::saved_request::{SavedRequest, Work};
 use super::script_cache::{ScriptCache, Sha};
 use super::slot_set::slots_of;
-use super::submission::{Part, PartScope, State, Submission};
+use super::submission::{Part, PartScope, Submission};
 
 /// A visit keeps space for so many requests while it has none.
 const SENT_KEPT: usize = 64;
@@ -122,7 +122,7 @@ impl UpstreamSessions {
     ) {
         let Submission { saved: Some(saved), parts, loaded, .. } = submission else { return };
         let Some(part) = parts.all_mut().get_mut(place.1) else { return };
-        (part.state, part.routes_version) = (State::Sent(upstream), routes.version);
+        part.mark_sent(upstream, routes.version);
         let replaced = self.replace(routes, saved, part, loaded);
         let consistency = self.prepare(routes, upstream, saved, part, place);
         let (id, scope) = (self.id, part.scope());
