@@ -45,6 +45,7 @@ mod tracking;
 mod volume;
 mod wait_for_replicas;
 mod watchers;
+mod zone_spread;
 
 pub use config::{Config, Entrance, JoinMode};
 pub use identity::IdentityError;

@@ -38,6 +38,7 @@ use crate::start_error::StartError;
 pub use crate::events::shard_events::ShardEvent;
 pub use crate::figures::Durations;
 pub use crate::health::machines::Obstacles;
+pub use crate::zone_spread::ZoneSpread;
 pub use directories::{WITHOUT_SETTING, cluster_of_shard, directory_of};
 pub use directories::{delete, finish_deleting, shards_in};
 pub use quorate_consensus::Share;

@@ -13,6 +13,8 @@ use std::time::Duration;
 use quorate_api::{MemberPolicy, duration};
 use quorate_consensus::NodeId;
 
+use crate::zone_spread::ZoneSpread;
+
 /// How long a member must have kept up before the policy relies on it.
 const STEADY: Duration = Duration::from_secs(30);
 /// The pause before a swap that only improves the spread over zones.
@@ -150,12 +152,12 @@ impl<'a> Situation<'a> {
     /// The cost of the voters without `old` and with `new`.
     fn cost(&self, old: Option<&Observed<'a>>, new: Option<&Observed<'a>>) -> Cost {
         let staying = self.voters().filter(|it| old.is_none_or(|old| old.node != it.node));
-        let zones = Vec::from_iter(staying.map(|it| it.zone).chain(new.map(|it| it.zone)));
-        let others = |zone| zones.iter().filter(|other| *other == zone).count() - 1;
+        let spread = ZoneSpread::of(staying.map(|it| it.zone).chain(new.map(|it| it.zone)));
+        let excluded = spread.counts().filter(|(zone, _)| !self.policy.may_vote_in(zone));
         Cost {
-            outside: zones.iter().filter(|zone| !self.policy.may_vote_in(zone)).count(),
-            crowding: zones.iter().map(others).sum::<usize>() / 2,
-            lacks_lead_zone: self.policy.lead_in.as_deref().is_some_and(|it| !zones.contains(&it)),
+            outside: excluded.map(|(_, count)| count).sum(),
+            crowding: spread.pairs_in_same_zone(),
+            lacks_lead_zone: spread.is_missing(self.policy.lead_in.as_deref()),
         }
     }
 

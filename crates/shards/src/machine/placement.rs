@@ -15,6 +15,7 @@ use quorate_api::limits::MACHINE_SHARDS_MAX;
 use quorate_api::placement::Move;
 use quorate_api::shards::ShardId;
 use quorate_api::size;
+use quorate_node::shards::ZoneSpread;
 
 /// About what an empty member takes. With smaller shards, only their number matters.
 const MEMBER_BYTES: u64 = 16 << 20;
@@ -176,11 +177,8 @@ impl Cluster {
     /// lead has none. A machine without a zone may be anywhere.
     fn zone_cost(&self, shard: &Shard, from: Option<&str>, to: Option<&str>) -> (usize, bool) {
         let staying = shard.voters.iter().map(String::as_str).filter(|name| Some(*name) != from);
-        let mut zones = Vec::from_iter(staying.chain(to).map(|name| self.zone(name)));
-        zones.sort_unstable();
-        let each = zones.chunk_by(|one, next| one == next && !one.is_empty());
-        let beyond = each.map(|same| same.len().saturating_sub((self.voters / 2).max(1))).sum();
-        (beyond, self.lead_in.as_deref().is_some_and(|zone| !zones.contains(&zone)))
+        let spread = ZoneSpread::of(staying.chain(to).map(|name| self.zone(name)));
+        (spread.voters_beyond_minority(self.voters), spread.is_missing(self.lead_in.as_deref()))
     }
 
     /// The machines that could vote in `shard`, if they answered and had room.
