@@ -85,7 +85,7 @@ pub struct SplitRecord {
 
 impl Step {
     /// The stage after this step at `index`; `None` if it can't follow `before`, and has no effect.
-    pub(crate) fn after(&self, before: Option<Stage>, index: Index) -> Option<Stage> {
+    pub fn after(&self, before: Option<Stage>, index: Index) -> Option<Stage> {
         Some(match (self, before) {
             (Self::Begin(_), before) if !before.is_some_and(Stage::is_open) => Stage::Joining,
             (Self::Join(..), Some(Stage::Joining)) => Stage::Joining,

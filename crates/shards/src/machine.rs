@@ -18,6 +18,7 @@ mod reconfigure;
 mod release;
 mod removal;
 pub(crate) mod requests;
+mod split_phase;
 mod splits;
 mod status;
 mod votes;

@@ -132,29 +132,53 @@ fn learners(replica: &Replica, group: &Group) -> Vec<LearnerReport> {
     reports.collect()
 }
 
-/// Whatever an old `layout` says about a split with a number is still true, or the record knows
-/// better: numbers grow, and a plan leaves the layout only when its parent or its child says so.
+/// Returns the step that this member should propose as the leader of a parent, if any.
+///
+/// | recorded stage | condition | step | next stage |
+/// | --- | --- | --- | --- |
+/// | no open split | the layout has a newer plan for this group | `Begin` | `Joining` |
+/// | `Joining` | all learners have caught up | `Split` | `Made` |
+/// | `Joining` | the plan was cancelled or superseded | `Cancel` | `Cancelled` |
+/// | `Made` | the shard map contains the child | `End` | `Ended` |
+/// | `Made` | an operator has run `shard adopt` | `Adopt` | `Cancelled` |
+///
+/// A stale `layout` is harmless: plan numbers only increase, and a plan is removed from the layout
+/// only after the parent or the child has committed the outcome.
 fn next_step(replica: &Replica, own: ShardId, layout: &Layout, now_ms: u64) -> Option<Step> {
     let configuration = replica.configuration();
-    let is_calm = !replica.is_changing_members() && !configuration.is_joint();
-    if !(replica.is_leading() && configuration.is_voter(replica.node()) && is_calm) {
+    let is_stable = !replica.is_changing_members() && !configuration.is_joint();
+    if !(replica.is_leading() && configuration.is_voter(replica.node()) && is_stable) {
         return None;
     }
     let record = replica.catalog().split();
-    let last = record.map_or(0, |record| record.plan.number);
-    let wish = layout.split.as_ref().filter(|plan| plan.number == last).map(|_| layout.wish);
-    let later = layout.split.as_ref().filter(|plan| plan.number > last);
-    match (record.map(|record| record.stage), wish) {
-        (Some(Stage::Made { .. }), Some(SplitWish::Adopt)) => Some(Step::Adopt),
-        (Some(Stage::Made { .. }), _) => layout.made_by.contains(&last).then_some(Step::End),
+    let stage = record.map(|record| record.stage);
+    let number = record.map_or(0, |record| record.plan.number);
+    let (wish, newer_plan) = match &layout.split {
+        Some(plan) if plan.number == number => (Some(layout.wish), None),
+        Some(plan) if plan.number > number => (None, Some(plan)),
+        _ => (None, None),
+    };
+    let step = match (stage, wish) {
         (Some(Stage::Joining), Some(SplitWish::GoOn)) => {
-            split_if_ready(replica, &record?.plan, now_ms)
+            split_if_ready(replica, &record?.plan, now_ms)?
         }
-        // A state that was restored may have a plan that the root has not.
-        (Some(Stage::Joining), _) => (wish.is_some() || later.is_some()).then_some(Step::Cancel),
-        _ if replica.members().forking().next().is_some() => None,
-        _ => later.filter(|plan| plan.parent == own).cloned().map(Step::Begin),
-    }
+        (Some(Stage::Joining), Some(SplitWish::Cancel | SplitWish::Adopt)) => Step::Cancel,
+        // After a restore, this group can have an open split that the root group does not know.
+        (Some(Stage::Joining), None) if newer_plan.is_some() => Step::Cancel,
+        (Some(Stage::Made { .. }), Some(SplitWish::Adopt)) => Step::Adopt,
+        (Some(Stage::Made { .. }), _) if layout.made_by.contains(&number) => Step::End,
+        (Some(Stage::Joining | Stage::Made { .. }), _) => return None,
+        (None | Some(Stage::Ended | Stage::Cancelled | Stage::Forked { .. }), _) => {
+            let plan = newer_plan?;
+            let has_old_learners = replica.members().forking().next().is_some();
+            if plan.parent != own || has_old_learners {
+                return None;
+            }
+            Step::Begin(plan.clone())
+        }
+    };
+    assert!(step.after(stage, replica.applied()).is_some(), "{step:?} cannot follow {stage:?}");
+    Some(step)
 }
 
 fn split_if_ready(replica: &Replica, plan: &Split, now_ms: u64) -> Option<Step> {

@@ -15,6 +15,7 @@ use quorate_node::planted::{self, Planted};
 use quorate_node::shards::{Layout, SplitReport, SplitWish, Stage};
 
 use super::Machine;
+use super::split_phase::Phase;
 use crate::member::REPORT_EVERY;
 
 /// How long an operator waits for the parent to follow a wish.
@@ -51,7 +52,7 @@ impl Machine {
     }
 
     /// True if this machine knows that the parent has applied the SPLIT of `plan`, and no more.
-    fn is_made(&self, plan: &Split) -> bool {
+    fn has_released_slots(&self, plan: &Split) -> bool {
         self.report_of(plan.parent, plan).is_some_and(|it| matches!(it.stage, Stage::Made { .. }))
     }
 
@@ -62,11 +63,11 @@ impl Machine {
     /// The root or the parent has no leader. If the outcome is unknown, the wish may be stored.
     pub async fn cancel_split(&self) -> Result<AdminReply, Error> {
         let Some((layout, plan)) = self.current_plan().await? else { return Ok(no_split()) };
-        if layout.wish == SplitWish::GoOn && !self.is_made(&plan) {
+        if layout.wish == SplitWish::GoOn && !self.has_released_slots(&plan) {
             self.wish(&layout, SplitWish::Cancel).await?;
         }
         let is_late = || self.layout().is_some_and(|it| it.made_by.contains(&plan.number));
-        self.until(|| self.is_over(&plan) || self.is_made(&plan)).await?;
+        self.until(|| self.is_over(&plan) || self.has_released_slots(&plan)).await?;
         if is_late() || !self.is_over(&plan) {
             let why = format!("shard {} has got its slots, which can't be undone", plan.child);
             return Ok(AdminReply::Refused(why));
@@ -83,7 +84,7 @@ impl Machine {
     pub async fn adopt_split(&self) -> Result<AdminReply, Error> {
         let Some((layout, plan)) = self.current_plan().await? else { return Ok(no_split()) };
         if layout.wish != SplitWish::Adopt {
-            if !self.is_made(&plan) {
+            if !self.has_released_slots(&plan) {
                 return Ok(AdminReply::Refused(format!(
                     "as far as this node knows, {} has not given any slots up: cancel the split, \
                      or ask a node that has a member of it",
@@ -155,28 +156,25 @@ impl Machine {
     /// Takes the plan out of the layout, if a member here knows how it has ended. True if it has.
     async fn end_plan(&self, layout: &Layout) -> bool {
         let Some(plan) = &layout.split else { return false };
-        let mut next = Layout { split: None, wish: SplitWish::GoOn, ..layout.clone() };
-        let has_begun = self.report_of(plan.child, plan).is_some_and(|child| child.has_begun);
-        if self.report_of(plan.parent, plan).is_some_and(|it| it.stage == Stage::Cancelled) {
+        let parent = self.report_of(plan.parent, plan);
+        let child = self.report_of(plan.child, plan);
+        let phase = Phase::observe(parent.as_ref(), child.as_ref());
+        if phase == Phase::Aborted {
             tracing::info!("the plan for shard {} is given up", plan.child);
-        } else if has_begun
-            && layout.wish != SplitWish::Adopt
-            && let Some(map) = layout.map.after(plan)
-        {
-            next.map = Arc::new(map);
-            next.made_by.push(plan.number);
-            if !next.placement.is_empty() {
-                next.placement.push(plan.machines.clone());
-            }
-        } else if planted::is(Planted::SlotsBackAfterTimeout) && self.is_made(plan) {
-            self.0.env.clock.sleep(LAST_CHANCE).await;
-            next = Layout { wish: SplitWish::Adopt, ..layout.clone() };
-            if layout.wish == SplitWish::Adopt {
-                return false;
-            }
-        } else {
-            return false;
         }
+        let next = match phase.final_layout(layout, plan) {
+            Some(next) => next,
+            None if planted::is(Planted::SlotsBackAfterTimeout)
+                && self.has_released_slots(plan) =>
+            {
+                self.0.env.clock.sleep(LAST_CHANCE).await;
+                if layout.wish == SplitWish::Adopt {
+                    return false;
+                }
+                Layout { wish: SplitWish::Adopt, ..layout.clone() }
+            }
+            None => return false,
+        };
         let outcome = self.root().set_layout(next).await;
         tracing::debug!(?outcome, "the end of a split");
         // The root on this machine may take a moment to show it.
