@@ -1,4 +1,4 @@
-//! Admission of peers: answers handshakes, and forwards requests to join to the leader.
+//! Accepts or rejects peer connections, and forwards join requests to the leader.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -16,11 +16,12 @@ use crate::membership::formats::check_format;
 use crate::membership::handshake::Decision;
 use crate::membership::splits::is_unknown_learner;
 use crate::outcome::{
-    ANOTHER_MEMBER, ENDING, IN_NO_CLUSTER, NOT_THAT_NODE, Outcome, REMOVED, parse_refusal, refused,
+    ANOTHER_MEMBER, IN_NO_CLUSTER, NOT_THAT_NODE, Outcome, REMOVED, SHUTTING_DOWN, parse_refusal,
+    refused,
 };
 use crate::{join_memory, take_over};
 
-/// Answers handshakes for a node.
+/// The callbacks through which the peer transport asks this node to validate handshakes.
 pub(crate) struct PeerAdmission(pub(crate) Weak<RefCell<Driver>>);
 
 impl Admission for PeerAdmission {
@@ -50,16 +51,22 @@ impl Admission for PeerAdmission {
         Box::pin(async move {
             loop {
                 let decision = {
-                    let driver = driver.upgrade().ok_or(ENDING)?;
+                    let driver = driver.upgrade().ok_or(SHUTTING_DOWN)?;
                     let driver = &mut *driver.borrow_mut();
-                    if let Some(verdict) = answer_of_take_over(driver, &hello) {
+                    if let Some(verdict) = check_take_over(driver, &hello) {
                         return verdict;
                     }
-                    // The links of its earlier process may have died silently, and keep it out.
-                    if driver.membership.processes.has_successor(&hello.info) {
+                    // The peer has a new process. Half-open connections from its previous process
+                    // would get it rejected as a duplicate, so restore the normal heartbeat rate to
+                    // detect them.
+                    if driver.membership.processes.has_other_process(&hello.info) {
                         driver.health.stretch.doubt(hello.info.node, driver.local.now());
                     }
-                    driver.health.split.was_called(&driver.local, &driver.replica, &hello.info);
+                    driver.health.split.record_handshake(
+                        &driver.local,
+                        &driver.replica,
+                        &hello.info,
+                    );
                     let decision = driver.membership.admit(
                         &driver.local,
                         &mut driver.replica,
@@ -70,22 +77,22 @@ impl Admission for PeerAdmission {
                     decision?
                 };
                 match decision {
-                    Decision::In => return Ok(()),
-                    Decision::Wait(registered) => registered.await.map_err(|_| ENDING)??,
+                    Decision::Accept => return Ok(()),
+                    Decision::Wait(registered) => registered.await.map_err(|_| SHUTTING_DOWN)??,
                 }
             }
         })
     }
 
     fn listens_to(&self, info: &NodeInfo) -> bool {
-        // A removed member may have missed its removal notice. An open connection would keep it
-        // from dialling again and learning of the removal. The same holds for a process that slept
-        // while another one replaced it.
+        // Disconnect a removed member, which may have missed its removal notice. The member then
+        // reconnects and learns of the removal in the handshake. The same applies to a process that
+        // was suspended while another process replaced it.
         self.0.upgrade().is_some_and(|driver| {
             let driver = driver.borrow();
             !driver.membership.is_gone(&driver.replica, info.node)
                 && !is_unknown_learner(&driver.replica, info)
-                && !driver.membership.processes.has_successor(info)
+                && !driver.membership.processes.has_other_process(info)
                 && driver.local.identity.taken_over_by.is_none()
                 && !driver.local.of_root.is_taken_over
         })
@@ -102,23 +109,23 @@ impl Admission for PeerAdmission {
     }
 
     fn met(&self, info: &NodeInfo, wall_ms: u64) -> Result<(), String> {
-        let driver = self.0.upgrade().ok_or(ENDING)?;
+        let driver = self.0.upgrade().ok_or(SHUTTING_DOWN)?;
         let driver = &mut *driver.borrow_mut();
         driver.membership.processes.check_duplicate(info.node, info)?;
         driver.membership.check_log(&mut driver.replica, info)?;
         check_format(&driver.replica, info).map_err(|why| format!("{}: {why}", info.name))?;
-        driver.membership.reported(&mut driver.replica, info);
+        driver.membership.record_peer_info(&mut driver.replica, info);
         if driver.replica.is_across(info.node) {
             return Ok(());
         }
         let now = driver.local.boottime();
-        let told = HealthReport {
+        let report = HealthReport {
             wall_ms,
             max_memory_bytes: info.max_memory_bytes,
             ..HealthReport::default()
         };
         driver.health.gossip.machines.settings.forget_limit_version(info.node);
-        driver.health.gossip.heard(info.node, told, now);
+        driver.health.gossip.heard(info.node, report, now);
         driver.health.gossip.update_replica(&mut driver.replica);
         Ok(())
     }
@@ -130,39 +137,41 @@ impl Admission for PeerAdmission {
             return;
         }
         let is_another_node = reason == NOT_THAT_NODE || reason.starts_with(ANOTHER_MEMBER);
-        let trouble = match driver.replica.members().get(by).filter(|_| is_another_node) {
-            Some(member) => {
+        let trouble = match driver.replica.members().get(by) {
+            Some(member) if is_another_node => {
                 format!("no leader is known; another node answers at {}'s address", member.name)
             }
-            None => format!("another member refuses this node: {reason}"),
+            Some(_) | None => format!("another member refuses this node: {reason}"),
         };
         driver.replica.turned_away(trouble);
         if reason == REMOVED {
             driver.registration.was_removed(&mut driver.local);
         }
         if let Some(by) = take_over::parse_refusal(reason) {
-            serve_no_more(driver, by);
+            fence_node(driver, by);
         }
     }
 
     fn add_member(&self, info: NodeInfo) -> Pin<Box<dyn Future<Output = Result<(), String>>>> {
         let driver = self.0.upgrade();
         Box::pin(async move {
-            let driver = driver.ok_or(ENDING)?;
+            let driver = driver.ok_or(SHUTTING_DOWN)?;
             match add_member(&driver, info).await {
                 Ok(AdminReply::Refused(text)) => Err(text),
                 Ok(_) => Ok(()),
-                // The other end recognizes the error by its first words, see `parse_refusal`.
+                // The peer recovers the kind of error from the message's prefix. See
+                // `parse_refusal`.
                 Err(error) => Err(error.to_string()),
             }
         })
     }
 }
 
-/// The verdict on a handshake that tells of a take-over, or involves a cluster that was taken over.
-fn answer_of_take_over(driver: &mut Driver, hello: &Hello) -> Option<Result<(), String>> {
-    if let Some(by) = driver.take_over.hear(&driver.local, hello) {
-        serve_no_more(driver, by);
+/// Accepts a handshake that announces a cluster take-over, and rejects any other handshake if
+/// either side's cluster was taken over. Returns `None` if the normal admission checks apply.
+fn check_take_over(driver: &mut Driver, hello: &Hello) -> Option<Result<(), String>> {
+    if let Some(by) = driver.take_over.on_handshake(&driver.local, hello) {
+        fence_node(driver, by);
     }
     if matches!(hello.purpose, Purpose::TakenOver { .. }) {
         return Some(Ok(()));
@@ -170,9 +179,10 @@ fn answer_of_take_over(driver: &mut Driver, hello: &Hello) -> Option<Result<(), 
     take_over::refusal(&driver.local, &driver.replica, hello.info.cluster).map(Err)
 }
 
-/// The cluster `by` has taken the place of this node's. Without links the node neither votes nor
-/// acknowledges entries, so it helps no leader that does not know yet.
-fn serve_no_more(driver: &mut Driver, by: ClusterId) {
+/// Rejects clients and closes all peer connections, because the cluster `by` has taken over from
+/// this node's cluster. The node then neither votes nor acknowledges entries, and so can't support
+/// a leader that is unaware of the take-over.
+fn fence_node(driver: &mut Driver, by: ClusterId) {
     if driver.local.identity.taken_over_by.is_some() {
         return;
     }
@@ -183,17 +193,18 @@ fn serve_no_more(driver: &mut Driver, by: ClusterId) {
     driver.replica.wake();
 }
 
-/// Adds the node that `info` describes. A follower asks the leader to do it.
+/// Adds the node that `info` describes to the cluster. A follower forwards the request to the
+/// leader.
 ///
 /// # Errors
-/// The request may succeed later, or may have succeeded. A request that can never succeed is a
-/// refusal, not an error.
+/// The request may succeed on a retry, or may already have succeeded. A permanent rejection is
+/// returned as `AdminReply::Refused` instead of an error.
 pub(crate) async fn add_member(driver: &Rc<RefCell<Driver>>, info: NodeInfo) -> Outcome {
     if let Some(reason) = join_memory::refusal(driver, &info).await? {
         return refused(reason);
     }
-    let (asker, answer) = oneshot::channel();
-    let elsewhere = {
+    let (reply_to, answer) = oneshot::channel();
+    let forward_to = {
         let driver = &mut *driver.borrow_mut();
         if driver.replica.group().is_none() || driver.replica.is_forking() {
             return refused(IN_NO_CLUSTER);
@@ -202,26 +213,24 @@ pub(crate) async fn add_member(driver: &Rc<RefCell<Driver>>, info: NodeInfo) -> 
             return refused(reason);
         }
         if driver.replica.is_leading() {
-            driver.membership.add_member(&driver.local, &mut driver.replica, &info, asker);
+            driver.membership.add_member(&driver.local, &mut driver.replica, &info, reply_to);
             None
         } else {
             let leader =
                 driver.replica.leader().filter(|leader| *leader != driver.local.identity.node);
             let addr = leader
                 .and_then(|leader| driver.membership.addresses.peer_addr(&driver.replica, leader));
-            Some((
-                addr.ok_or_else(|| driver.replica.no_leader())?,
-                driver.local.env.clone(),
-                driver.local.config.secret.clone(),
-            ))
+            let addr = addr.ok_or_else(|| driver.replica.no_leader())?;
+            Some((addr, driver.local.env.clone(), driver.local.config.secret.clone()))
         }
     };
-    if let Some((addr, env, secret)) = elsewhere {
+    if let Some((addr, env, secret)) = forward_to {
         let hello = Hello { purpose: Purpose::Join, info, to: NodeId(0), to_instance: 0 };
         return match dial(&env, &secret, &addr, hello).await {
             Ok(_) => Ok(AdminReply::Done),
             Err(DialError::Refused(reason)) => parse_refusal(reason),
-            // The request may have arrived. It is safe to repeat.
+            // The leader may have received the join request, so the outcome is unknown. Retrying is
+            // safe.
             Err(error) => Err(Error::unknown(format!("the leader at {addr}: {error}"))),
         };
     }

@@ -1,29 +1,30 @@
-//! Bootstrapping a cluster together: N nodes that were started with the same command, in any order,
-//! become one cluster and never two.
+//! Implements `bootstrap-expect`: N nodes that are started with the same command, in any order,
+//! form exactly one cluster.
 //!
-//! There is no coordinator. Each node probes the others until it sees N nodes without a cluster,
-//! itself included. The *plan* for the cluster depends only on their names and instances, so all
-//! nodes that see the same N make the same plan. A node then **pledges**: it saves the plan on its
-//! disk for good, and shows it in its handshakes. When it sees that all N have pledged to one plan,
-//! it starts as a member.
+//! There is no coordinator. Each node probes its seeds until it sees N nodes without a cluster,
+//! including itself. The *plan* for the cluster is derived from their names and data directory IDs,
+//! so all nodes that see the same N nodes compute the same plan. A node then *pledges*: it
+//! permanently saves the plan's cluster ID on disk, and advertises that ID in its handshakes. Once
+//! all N nodes have pledged to the same plan, the node starts as a member.
 //!
 //! ```text
-//! looks around -> N nodes, none in a cluster -> pledges (durable) -> all N have pledged -> starts
-//!              \-> somebody is in a cluster  -> asks to be added
+//! probe -> N nodes, none in a cluster -> pledge (durable) -> all N have pledged -> start
+//!       \-> a node is in a cluster    -> send a join request
 //! ```
 //!
-//! **Never two.** A data directory pledges only once, and a plan starts only when all of its N
-//! directories have pledged to it. So two plans that both start need 2N directories. With fewer,
-//! for example N nodes of which not all lose their disks, at most one cluster starts. Timing,
-//! crashes and stale handshakes do not matter, because a pledge is never taken back.
+//! **Safety.** A data directory pledges only once, and a plan starts only when all of its N
+//! directories have pledged to it. Starting two plans would therefore require 2N directories. With
+//! fewer, for example N nodes of which at least one keeps its disk, at most one cluster starts.
+//! Timing, crashes and stale handshakes do not matter, because a pledge is never revoked.
 //!
-//! **Sooner or later one.** If N nodes can see each other and keep their disks, all pledge to the
-//! same plan. If one loses its disk between pledge and start, the others can't start, and can't
-//! know whether it has started. Then they wait and say so. None holds data yet, so an operator
-//! empties their directories and starts again. See `docs/decisions/0011-bootstrapping-together.md`.
+//! **Liveness.** If N nodes can reach each other and keep their disks, they all pledge to the same
+//! plan. If a node loses its disk between pledging and starting, the other nodes can't start, and
+//! can't determine whether that node had started. They wait and report the problem. None of them
+//! holds data yet, so an operator can empty their directories and restart them. See
+//! `docs/decisions/0011-bootstrapping-together.md`.
 //!
-//! All initial members have the same first state, byte for byte. It has no addresses, because those
-//! may still change. The first leader enters them, as it does when a member moves.
+//! The initial state is byte-identical on all initial members. It omits addresses, which may still
+//! change. The first leader adds the addresses as ordinary address updates.
 
 use std::time::Duration;
 
@@ -32,7 +33,7 @@ use quorate_consensus::peers::{ClusterId, NodeInfo, Purpose, all_addrs};
 use quorate_replica::members::{DesiredRole, Member};
 use quorate_replica::{Replica, Stop};
 
-use crate::joining::ask_to_be_added;
+use crate::joining::request_join;
 use crate::local::LocalNode;
 use crate::membership::addresses::AddressBook;
 use crate::node::Node;
@@ -40,9 +41,9 @@ use crate::registration::Registration;
 use crate::start::{FirstState, bootstrap_cluster};
 
 /// The pause between two rounds of probing the other nodes.
-const PAUSE: Duration = Duration::from_millis(300);
+const PROBE_INTERVAL: Duration = Duration::from_millis(300);
 
-/// A node that takes part.
+/// A node that participates in bootstrapping the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct InitialMember {
     name: String,
@@ -50,7 +51,8 @@ struct InitialMember {
     peer_addr: String,
 }
 
-/// The future cluster: its initial members, sorted by name and numbered from 1.
+/// The cluster to bootstrap. Its initial members are sorted by name, and receive node IDs from 1 in
+/// that order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Plan {
     initial_members: Vec<InitialMember>,
@@ -58,20 +60,20 @@ struct Plan {
     shards: u16,
 }
 
-/// What a node does next.
+/// A bootstrapping node's next action after a round of probes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Step {
-    /// Looks again later; the text says what it waits for.
+    /// Probe again later. The string tells the operator why the node is waiting.
     Wait(String),
-    /// Asks the member at this address to add this node.
+    /// Send a join request to the member of an existing cluster at this address.
     Join(String),
-    /// Pledges to this plan's cluster.
+    /// Durably promise to bootstrap only the cluster with this ID.
     Pledge(ClusterId),
-    /// Starts as a member of this plan's cluster.
+    /// Start as an initial member of the planned cluster.
     Start(Plan),
 }
 
-/// A node that answered, and where.
+/// A node that responded to a probe, and the address that was probed.
 #[derive(Clone, Debug)]
 struct Responder {
     addr: String,
@@ -86,7 +88,7 @@ impl InitialMember {
 }
 
 impl Plan {
-    /// This node is the last of `infos`.
+    /// Builds the bootstrap plan for the nodes `infos`. The last element must describe this node.
     fn of(infos: &[&NodeInfo], format: u64) -> Self {
         let mut initial_members: Vec<_> =
             infos.iter().map(|info| InitialMember::of(info)).collect();
@@ -95,15 +97,17 @@ impl Plan {
         Self { initial_members, format, shards }
     }
 
-    /// The plans that these nodes could agree on, newest format first. Older formats count because
-    /// a node may have pledged before it was upgraded.
+    /// Returns one bootstrap plan for each cluster format that all of `infos` support, newest
+    /// first. Older formats are included because a node may have committed to a plan before it was
+    /// upgraded.
     fn possible(infos: &[&NodeInfo]) -> impl Iterator<Item = Self> {
         let lowest = infos.iter().map(|info| info.formats.lowest).max().unwrap_or_default();
         let highest = infos.iter().map(|info| info.formats.highest).min().unwrap_or_default();
         (lowest..=highest.max(lowest)).rev().map(|format| Self::of(infos, format))
     }
 
-    /// The cluster's id: a hash of the plan, so all initial members compute the same one.
+    /// The cluster ID, which is a hash of the plan, so that all initial members compute the same
+    /// ID.
     fn cluster(&self) -> ClusterId {
         let mut bytes = b"quorate founding 1".to_vec();
         bytes.extend_from_slice(&self.format.to_le_bytes());
@@ -122,7 +126,8 @@ impl Plan {
         (1..).map(NodeId).zip(&self.initial_members)
     }
 
-    /// The first table of members. It has no addresses, so that all initial members build the same.
+    /// The initial member table. It omits addresses, so that all initial members build an identical
+    /// table.
     fn members(&self) -> Vec<(NodeId, Member)> {
         let row = |initial_member: &InitialMember| Member {
             name: initial_member.name.clone(),
@@ -135,21 +140,23 @@ impl Plan {
     }
 }
 
-/// Whether the node is a member of `cluster`, or has pledged to become one.
+/// True if the node has pledged to bootstrap `cluster`, and is not a member of a different cluster.
 fn is_bound_to(info: &NodeInfo, cluster: ClusterId) -> bool {
     info.pledge == cluster && (info.cluster.0 == 0 || info.cluster == cluster)
 }
 
-/// Decides from what this node is (`own`) and sees of the others.
+/// Chooses the next bootstrap step from this node's state `own` and the probe responses `others`.
+/// `nodes` is the expected number of initial members.
 fn decide(own: &NodeInfo, others: &[Responder], nodes: usize) -> Step {
     if own.pledge.0 != 0 {
         return decide_pledged(own, others, nodes);
     }
-    if let Some(member) = others.iter().find(|seen| seen.info.cluster.0 != 0) {
+    if let Some(member) = others.iter().find(|peer| peer.info.cluster.0 != 0) {
         return Step::Join(member.addr.clone());
     }
-    let takes_part = |seen: &&Responder| seen.info.expect != 0;
-    let initial_members: Vec<_> = others.iter().filter(takes_part).map(|seen| &seen.info).collect();
+    let is_bootstrapping = |peer: &&Responder| peer.info.expect != 0;
+    let initial_members: Vec<_> =
+        others.iter().filter(is_bootstrapping).map(|peer| &peer.info).collect();
     if let Some(other) = initial_members.iter().find(|info| info.expect != nodes as u64) {
         return Step::Wait(format!(
             "{} expects {} nodes, this node {nodes}: give all the same bootstrap-expect",
@@ -185,6 +192,7 @@ fn decide(own: &NodeInfo, others: &[Responder], nodes: usize) -> Step {
         });
     }
     let all = [&initial_members[..], &[own]].concat();
+    assert_eq!(all.len(), nodes, "a plan with fewer nodes could start a second cluster");
     let mut clusters = Plan::possible(&all).map(|plan| plan.cluster());
     let cluster = match initial_members.iter().find(|info| info.pledge.0 != 0) {
         Some(bound) => clusters.find(|cluster| *cluster == bound.pledge),
@@ -193,28 +201,33 @@ fn decide(own: &NodeInfo, others: &[Responder], nodes: usize) -> Step {
     let differs = |info: &&&NodeInfo| info.pledge.0 != 0 && Some(info.pledge) != cluster;
     match (initial_members.iter().find(differs), cluster) {
         (None, Some(cluster)) => Step::Pledge(cluster),
-        (bound, _) => Step::Wait(stuck(bound.map_or(&own.name, |bound| &bound.name))),
+        (bound, _) => {
+            Step::Wait(conflicting_pledge_message(bound.map_or(&own.name, |bound| &bound.name)))
+        }
     }
 }
 
+/// Chooses the next bootstrap step for a node that has already pledged to a plan.
 fn decide_pledged(own: &NodeInfo, others: &[Responder], nodes: usize) -> Step {
-    let bound = others.iter().map(|seen| &seen.info).filter(|info| is_bound_to(info, own.pledge));
+    assert_ne!(own.pledge.0, 0, "a node must pledge before it can start");
+    let bound = others.iter().map(|peer| &peer.info).filter(|info| is_bound_to(info, own.pledge));
     let bound: Vec<_> = bound.chain([own]).collect();
     if bound.len() == nodes
         && let Some(plan) = Plan::possible(&bound).find(|plan| plan.cluster() == own.pledge)
     {
         return Step::Start(plan);
     }
-    if let Some(member) = others.iter().find(|seen| seen.info.cluster == own.pledge) {
-        // The cluster knows this node already. The request tells it the present address.
+    if let Some(member) = others.iter().find(|peer| peer.info.cluster == own.pledge) {
+        // This node is already a member of the running cluster. The join request only reports its
+        // current address.
         return Step::Join(member.addr.clone());
     }
-    let other = |seen: &&Responder| {
-        let info = &seen.info;
+    let is_bound_elsewhere = |peer: &&Responder| {
+        let info = &peer.info;
         info.cluster.0 != 0 || (info.expect != 0 && info.pledge.0 != 0 && info.pledge != own.pledge)
     };
-    match others.iter().find(other) {
-        Some(other) => Step::Wait(stuck(&other.info.name)),
+    match others.iter().find(is_bound_elsewhere) {
+        Some(other) => Step::Wait(conflicting_pledge_message(&other.info.name)),
         None => Step::Wait(format!(
             "{} of {nodes} nodes have agreed to bootstrap cluster {}",
             bound.len(),
@@ -223,7 +236,7 @@ fn decide_pledged(own: &NodeInfo, others: &[Responder], nodes: usize) -> Step {
     }
 }
 
-fn stuck(name: &str) -> String {
+fn conflicting_pledge_message(name: &str) -> String {
     format!(
         "this node and {name} have agreed to bootstrap a cluster with other nodes than they see \
          now: a data directory was lost or replaced meanwhile. If no cluster has started, stop the \
@@ -232,14 +245,15 @@ fn stuck(name: &str) -> String {
     )
 }
 
-/// Runs until this node is a member of a cluster.
+/// Probes the seeds until this node has bootstrapped a cluster of `nodes` members or joined an
+/// existing cluster.
 pub(crate) async fn bootstrap_together(node: Node, nodes: usize) {
     let (env, seeds) = {
         let driver = node.driver.borrow();
         (driver.local.env.clone(), driver.local.config.seeds.clone())
     };
     loop {
-        let others = look_around(&node, &seeds).await;
+        let others = probe_seeds(&node, &seeds).await;
         let infos: Vec<_> = others.iter().map(|other| &other.info).collect();
         let step = {
             let driver = &mut *node.driver.borrow_mut();
@@ -251,19 +265,20 @@ pub(crate) async fn bootstrap_together(node: Node, nodes: usize) {
         };
         match step {
             Step::Wait(text) => {
-                node.with(|driver| driver.local.join_status.waits(&mut driver.replica, text));
+                node.with(|driver| driver.local.join_status.set_waiting(&mut driver.replica, text));
             }
             Step::Join(addr) => {
-                if let Err(error) = ask_to_be_added(&node, &addr).await {
+                if let Err(error) = request_join(&node, &addr).await {
                     node.with(|driver| {
                         let status = &mut driver.local.join_status;
-                        status.was_not_added(&mut driver.replica, (&addr, &error), false);
+                        status.record_failure(&mut driver.replica, (&addr, &error), false);
                     });
                 }
             }
             Step::Pledge(cluster) => {
                 let saved = node.with(|driver| driver.registration.pledge(&driver.local, cluster));
-                // The sender is dropped if the save could not start. The next round tries again.
+                // Ignore the error that occurs if saving the pledge could not start. The next loop
+                // iteration retries.
                 drop(saved.await);
             }
             Step::Start(plan) => {
@@ -279,12 +294,12 @@ pub(crate) async fn bootstrap_together(node: Node, nodes: usize) {
                 }
             }
         }
-        env.clock.sleep(PAUSE).await;
+        env.clock.sleep(PROBE_INTERVAL).await;
     }
 }
 
-/// All other nodes that answer, each once.
-async fn look_around(node: &Node, seeds: &[String]) -> Vec<Responder> {
+/// Probes all seed addresses, and returns the other nodes that respond, without duplicates.
+async fn probe_seeds(node: &Node, seeds: &[String]) -> Vec<Responder> {
     let (env, own) = {
         let driver = node.driver.borrow();
         (driver.local.env.clone(), driver.local.identity.instance)
@@ -293,7 +308,7 @@ async fn look_around(node: &Node, seeds: &[String]) -> Vec<Responder> {
     for addr in all_addrs(&env, seeds).await {
         let Ok(welcome) = node.peers.ask(&addr, Purpose::Probe).await else { continue };
         let mut info = welcome.info;
-        if info.instance == own || found.iter().any(|seen| seen.info.instance == info.instance) {
+        if info.instance == own || found.iter().any(|peer| peer.info.instance == info.instance) {
             continue;
         }
         if info.peer_addr.is_empty() {
@@ -304,7 +319,7 @@ async fn look_around(node: &Node, seeds: &[String]) -> Vec<Responder> {
     found
 }
 
-/// Starts as a member of the planned cluster.
+/// Creates the planned cluster's initial state, and starts this node as a member.
 fn start_plan(
     local: &mut LocalNode,
     replica: &mut Replica,
@@ -313,18 +328,14 @@ fn start_plan(
     plan: &Plan,
 ) -> Result<(), Stop> {
     let own = local.identity.instance;
-    let Some((node, _)) =
-        plan.numbered().find(|(_, initial_member)| initial_member.instance == own)
-    else {
+    let Some((node, _)) = plan.numbered().find(|(_, member)| member.instance == own) else {
         return Ok(());
     };
     if replica.group().is_some() || registration.is_under_way() {
         return Ok(());
     }
-    for (node, initial_member) in
-        plan.numbered().filter(|(_, initial_member)| initial_member.instance != own)
-    {
-        addresses.found_at(node, String::new(), initial_member.peer_addr.clone());
+    for (node, member) in plan.numbered().filter(|(_, member)| member.instance != own) {
+        addresses.found_at(node, String::new(), member.peer_addr.clone());
     }
     let initial_members = plan.members();
     let first = FirstState::of(local, plan.cluster(), &initial_members, plan.format);

@@ -1,4 +1,5 @@
-//! The health of this node and of the other members: clocks, disks, links, splits and alarms.
+//! Monitors this node and the other members: clock skew, disk latency, reachability, split brain
+//! and alarms.
 
 pub(crate) mod alarms;
 pub(crate) mod cross_slot_file;
@@ -23,6 +24,7 @@ use crate::health::round_trips::RoundTrips;
 use crate::health::split_brain::SplitBrain;
 use crate::shards::reports::Reports;
 
+/// The state of all health checks on this member.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
     pub(crate) alarms: Alarms,

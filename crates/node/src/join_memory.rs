@@ -10,30 +10,34 @@ use quorate_consensus::peers::{DialError, Hello, NodeInfo, Purpose, Sharding, di
 
 use crate::driver::Driver;
 
-/// Machines of one type report slightly different memory sizes, so their default limits differ. A
-/// new node's limit may be lower by the cluster's limit divided by this.
+/// A joining node's memory limit may be below the cluster's limit by that limit divided by this
+/// number. Hosts of the same type report slightly different memory sizes, so their default limits
+/// differ.
 const TOLERANCE_DIVISOR: u64 = 100;
-/// A cluster counts as nearly empty while its data is below the new node's limit divided by this.
+/// A cluster counts as nearly empty while its data size is at most the joining node's memory limit
+/// divided by this number.
 const NEARLY_EMPTY_DIVISOR: u64 = 16;
 
-/// The facts that decide whether a node has enough memory to join.
+/// The inputs that determine whether a node has enough memory to join.
 #[derive(Clone, Copy, Debug)]
-struct Join {
-    /// The limit that the new node will have as a member.
+struct MemoryCheck {
+    /// The memory limit that the joining node will have as a member.
     node_limit: u64,
-    /// The lowest limit of the present members. `u64::MAX` if all use the disk engine.
+    /// The lowest memory limit of the current members. `u64::MAX` if all members use the disk
+    /// engine.
     cluster_limit: u64,
     leader_limit: u64,
-    /// The value of `quorate config set max-memory`.
+    /// The cluster-wide limit that was set with `quorate config set max-memory`, if any.
     configured_limit: Option<u64>,
     /// The size of the data on the fullest member.
     data_bytes: u64,
-    /// False for a learner or a spare.
+    /// True if the joining node will become a voter, and false for a permanent learner or a spare.
     will_vote: bool,
 }
 
-impl Join {
-    /// Returns `None` if this request needs no check here.
+impl MemoryCheck {
+    /// Collects the inputs of the memory check. Returns `None` unless this node leads the root
+    /// group, and the joining node is new and has a memory limit.
     fn of(driver: &Driver, info: &NodeInfo) -> Option<Self> {
         let Driver { local, replica, health, .. } = driver;
         let members = replica.members();
@@ -60,11 +64,12 @@ impl Join {
     }
 
     fn is_allowed(self) -> bool {
-        // The first member with the memory engine necessarily introduces a limit.
+        // All members use the disk engine, so any node with the memory engine lowers the limit.
+        // Only require that the data fits.
         if self.cluster_limit == u64::MAX {
             return self.data_bytes <= self.node_limit;
         }
-        // Machines of different sizes can form a new cluster with their default limits.
+        // Allow nodes with different default memory limits to form a new, nearly empty cluster.
         let is_forming = self.will_vote
             && self.configured_limit.is_none()
             && self.data_bytes <= self.node_limit / NEARLY_EMPTY_DIVISOR;
@@ -72,15 +77,18 @@ impl Join {
         is_forming || self.node_limit >= required - required / TOLERANCE_DIVISOR
     }
 
-    /// A member that is temporarily below the cluster-wide value must not let smaller nodes in.
-    /// But a new node needs no more memory than the leader, which may not meet that value either.
+    /// The memory limit that a joining node must have. The configured cluster-wide limit applies
+    /// even while a member is temporarily below it, but the joining node never needs more memory
+    /// than the leader.
     fn required_limit(self) -> u64 {
         self.cluster_limit.max(self.configured_limit.unwrap_or(0).min(self.leader_limit))
     }
 
-    /// The text omits the size of the data, because the new node logs every change of the text.
+    /// Builds the rejection message. It omits the changing data size, because the joining node logs
+    /// the message again whenever the text changes.
     fn explain(self, name: &str) -> String {
-        let (own, needed) = (size::show(self.node_limit), size::show(self.required_limit()));
+        let own = size::show(self.node_limit);
+        let needed = size::show(self.required_limit());
         if self.cluster_limit == u64::MAX {
             return format!(
                 "the data does not fit into the max-memory of {name}, {own}; give {name} more \
@@ -108,12 +116,12 @@ impl Join {
 /// Returns the reason if the node that `info` describes has too little memory to join.
 ///
 /// # Errors
-/// The new node can't be reached. The request to join can be retried.
+/// The joining node is unreachable. The join request can be retried.
 pub(crate) async fn refusal(
     driver: &RefCell<Driver>,
     info: &NodeInfo,
 ) -> Result<Option<String>, Error> {
-    let Some(mut join) = Join::of(&driver.borrow(), info) else { return Ok(None) };
+    let Some(mut join) = MemoryCheck::of(&driver.borrow(), info) else { return Ok(None) };
     if let Some(limit) = join.configured_limit
         && limit != join.node_limit
         && limit <= ask_capacity(driver, &info.peer_addr).await?
@@ -123,7 +131,7 @@ pub(crate) async fn refusal(
     Ok((!join.is_allowed()).then(|| join.explain(&info.name)))
 }
 
-/// Asks the node at `addr` for the highest cluster-wide limit that it can adopt.
+/// Asks the node at `addr` for the highest cluster-wide memory limit that it can adopt.
 async fn ask_capacity(driver: &RefCell<Driver>, addr: &str) -> Result<u64, Error> {
     let (env, secret, own) = {
         let Driver { local, replica, .. } = &*driver.borrow();
@@ -131,7 +139,8 @@ async fn ask_capacity(driver: &RefCell<Driver>, addr: &str) -> Result<u64, Error
     };
     match dial(&env, &secret, addr, Hello::to_anyone(own, Purpose::MemoryCapacity)).await {
         Ok(dialled) => Ok(dialled.welcome.info.max_memory_bytes),
-        // Releases up to 0.4.0 reject this purpose as malformed, and adopt no settings.
+        // Releases up to 0.4.0 reject this query as malformed, and never adopt cluster-wide
+        // settings.
         Err(DialError::Stranger(_)) => Ok(0),
         Err(error) => Err(Error::not_applied(format!(
             "the leader can't reach the new node at {addr}: {error}; check its advertised address"
@@ -145,7 +154,7 @@ mod tests {
 
     #[test]
     fn only_a_voter_of_a_nearly_empty_cluster_may_lower_the_limit() {
-        let forming = Join {
+        let forming = MemoryCheck {
             node_limit: 800,
             cluster_limit: 6400,
             leader_limit: 6400,
@@ -155,14 +164,14 @@ mod tests {
         };
         for (join, is_allowed) in [
             (forming, true),
-            (Join { data_bytes: 51, ..forming }, false),
-            (Join { will_vote: false, ..forming }, false),
-            (Join { configured_limit: Some(6400), ..forming }, false),
-            (Join { configured_limit: Some(6400), cluster_limit: 800, ..forming }, false),
-            (Join { node_limit: 6336, data_bytes: 6500, ..forming }, true),
-            (Join { node_limit: 6335, data_bytes: 6500, ..forming }, false),
-            (Join { cluster_limit: u64::MAX, data_bytes: 800, ..forming }, true),
-            (Join { cluster_limit: u64::MAX, data_bytes: 801, ..forming }, false),
+            (MemoryCheck { data_bytes: 51, ..forming }, false),
+            (MemoryCheck { will_vote: false, ..forming }, false),
+            (MemoryCheck { configured_limit: Some(6400), ..forming }, false),
+            (MemoryCheck { configured_limit: Some(6400), cluster_limit: 800, ..forming }, false),
+            (MemoryCheck { node_limit: 6336, data_bytes: 6500, ..forming }, true),
+            (MemoryCheck { node_limit: 6335, data_bytes: 6500, ..forming }, false),
+            (MemoryCheck { cluster_limit: u64::MAX, data_bytes: 800, ..forming }, true),
+            (MemoryCheck { cluster_limit: u64::MAX, data_bytes: 801, ..forming }, false),
         ] {
             assert_eq!(join.is_allowed(), is_allowed, "{join:?}");
         }

@@ -1,5 +1,5 @@
-//! The join status: why a node is in no cluster yet. It is logged when it changes, and shown in the
-//! status.
+//! Tracks why a node has not joined a cluster yet. The reason appears in the node's status, and is
+//! logged whenever it changes.
 
 use std::collections::BTreeMap;
 
@@ -7,17 +7,18 @@ use quorate_consensus::peers::DialError;
 use quorate_replica::Replica;
 
 use crate::config::{Config, JoinMode};
-use crate::outcome::is_final;
+use crate::outcome::is_permanent_refusal;
 
-/// The results of the last attempts to join.
+/// The results of this node's latest attempts to join a cluster.
 #[derive(Debug, Default)]
 pub(crate) struct JoinStatus {
+    /// True if the last join request was rejected for a reason that an operator must fix.
     is_refused: bool,
-    /// The last reason that was logged for each address.
+    /// The last join error that was logged for each address, to avoid duplicate log lines.
     logged: BTreeMap<String, String>,
 }
 
-/// The join status before the first attempt.
+/// The status message that a node shows before its first attempt to join a cluster.
 pub(crate) fn at_first(config: &Config) -> String {
     match &config.entrance {
         _ if config.sharding.shard() != 0 => format!(
@@ -38,7 +39,7 @@ pub(crate) fn at_first(config: &Config) -> String {
 
 impl JoinStatus {
     /// Sets the join status to `text`, and logs it if it has changed.
-    pub(crate) fn waits(&mut self, replica: &mut Replica, text: String) {
+    pub(crate) fn set_waiting(&mut self, replica: &mut Replica, text: String) {
         if replica.waits_for() != text {
             tracing::info!("waiting: {text}");
         }
@@ -47,23 +48,26 @@ impl JoinStatus {
         self.logged.clear();
     }
 
-    /// The node at `addr` has not added this node. `is_usual`: that is no reason to warn yet.
-    pub(crate) fn was_not_added(
+    /// Records a failed join request to `addr`. Logs a warning for a new error, unless
+    /// `is_expected` is set.
+    pub(crate) fn record_failure(
         &mut self,
         replica: &mut Replica,
         (addr, error): (&str, &DialError),
-        is_usual: bool,
+        is_expected: bool,
     ) {
         let reason = error.to_string();
         replica.set_waits_for(format!("{addr}: {reason}"));
-        if !is_usual && self.logged.get(addr) != Some(&reason) {
+        if !is_expected && self.logged.get(addr) != Some(&reason) {
             tracing::warn!(addr, error = reason, "not added yet");
             self.logged.insert(addr.to_owned(), reason);
         }
-        self.is_refused = matches!(error, DialError::Refused(reason) if is_final(reason));
+        self.is_refused =
+            matches!(error, DialError::Refused(reason) if is_permanent_refusal(reason));
     }
 
-    /// The join status, and whether an operator must act on a refusal; `None` in a cluster.
+    /// Returns why this node is still waiting to join, and whether an operator must intervene.
+    /// Returns `None` once the node is in a cluster.
     pub(crate) fn what_it_waits_for(&self, replica: &Replica) -> Option<(String, bool)> {
         replica.is_waiting().then(|| (replica.waits_for().to_owned(), self.is_refused))
     }

@@ -1,5 +1,5 @@
-//! Tasks that ask to be added to a cluster, and look for members that have moved and for other
-//! clusters.
+//! Background tasks that join a cluster, and that probe the seed addresses for members with new
+//! addresses and for other clusters.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,58 +13,64 @@ use quorate_env::Env;
 use tokio::sync::mpsc;
 
 use crate::driver::Driver;
-use crate::membership::joins::OF_ITS_NAME;
+use crate::membership::joins::MEMBER_WITH_SAME_NAME;
 use crate::node::Node;
 use crate::outcome::{NAME_IS_TAKEN, NAMES_ARE_FOR_LIFE, REMOVED};
 
 /// The pause between two attempts to join.
-const JOIN_PAUSE: Duration = Duration::from_millis(300);
+const JOIN_RETRY_INTERVAL: Duration = Duration::from_millis(300);
 
-/// The pause between two searches for unreachable members.
-const SEEK_PAUSE_MIN: Duration = Duration::from_millis(500);
+/// The initial interval between probes of the seeds. It doubles after each round, up to the
+/// maximum.
+const PROBE_INTERVAL_MIN: Duration = Duration::from_millis(500);
 
-const SEEK_PAUSE_MAX: Duration = Duration::from_secs(8);
+const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(8);
 
-/// Asks the node at `addr` to add this one. A node that has missed its removal learns of it here.
-pub(crate) async fn ask_to_be_added(node: &Node, addr: &str) -> Result<(), DialError> {
-    let asked = match node.with(info_for_open_split) {
-        Some(info) => ask_as(node, addr, info).await,
-        None => ask_own_group(node, addr).await,
+/// Sends a join request to the node at `addr`. If this node was removed without being notified, it
+/// learns of the removal from the response.
+pub(crate) async fn request_join(node: &Node, addr: &str) -> Result<(), DialError> {
+    let result = match node.with(info_for_open_split) {
+        Some(info) => request_join_as(node, addr, info).await,
+        None => request_join_own_group(node, addr).await,
     };
-    match &asked {
+    match &result {
         _ if planted::is(Planted::UnforkedIgnoresRemoval)
             && node.with(|it| it.replica.is_forking()) => {}
         Err(DialError::Refused(reason)) if reason == REMOVED => {
             node.with(|driver| driver.registration.was_removed(&mut driver.local));
         }
-        // Asking again can never help. Most other refusals are temporary.
+        // Stop the node: its name belonged to a former member, so no retry can succeed. Most other
+        // rejections are temporary.
         Err(DialError::Refused(reason)) if reason.contains(NAMES_ARE_FOR_LIFE) => {
             node.driver.borrow_mut().stop(format!("{addr} does not add it: {reason}"));
         }
         Err(_) | Ok(()) => {}
     }
-    asked
+    result
 }
 
-/// The handshake with which the learner of a split asks the parent to add it. After the split has
-/// created its shard, that shard decides about the learner, even if the learner has not forked.
+/// The handshake with which a learner in a shard split asks to join the parent group. Returns
+/// `None` once the split has finished, because the new shard then manages the learner's membership,
+/// even if the learner still has the parent's state.
 fn info_for_open_split(driver: &mut Driver) -> Option<NodeInfo> {
     let Driver { local, replica, .. } = driver;
-    local.info_for_parent(replica).filter(|_| !local.of_root.has_split_finished)
+    let info = local.info_for_parent(replica);
+    if local.of_root.has_split_finished { None } else { info }
 }
 
-async fn ask_own_group(node: &Node, addr: &str) -> Result<(), DialError> {
-    let asked = node.peers.ask(addr, Purpose::Join).await.map(drop);
-    if matches!(&asked, Err(DialError::Refused(reason)) if reason.starts_with(NAME_IS_TAKEN))
+async fn request_join_own_group(node: &Node, addr: &str) -> Result<(), DialError> {
+    let result = node.peers.ask(addr, Purpose::Join).await.map(drop);
+    if matches!(&result, Err(DialError::Refused(reason)) if reason.starts_with(NAME_IS_TAKEN))
         && node.with(|driver| driver.local.config.replace_lost)
     {
-        return ask_for_own_place(node, addr).await;
+        return request_replacement(node, addr).await;
     }
-    asked
+    result
 }
 
-/// True if this node has a node number, but no leader reaches it and its own member table can't
-/// explain why. The node may have been removed, or the leader may be dialling an old address.
+/// True if this member has no connection to a leader, and either has no member table of its own or
+/// can't reach some members. The member may have been removed, or the leader may be dialling an old
+/// address.
 fn is_detached(driver: &mut Driver) -> bool {
     let Driver { local, replica, membership, .. } = driver;
     if replica.group().is_none() || local.identity.removed {
@@ -76,39 +82,41 @@ fn is_detached(driver: &mut Driver) -> bool {
     {
         return false;
     }
-    // A learner never forgets its last leader, so check the link as well.
+    // A learner never forgets its last leader, so also check the connection to that leader.
     let is_linked = |leader| leader == replica.node() || replica.is_reachable(leader);
     let has_own_table = replica.members().get(replica.node()).is_some() && !replica.is_forking();
     !replica.leader().is_some_and(is_linked)
-        && (!has_own_table || membership.addresses.misses_members(replica))
+        && (!has_own_table || membership.addresses.has_unreachable_members(replica))
 }
 
 /// Repeats the join request at `addrs` until a leader replies. The leader either records this
 /// node's current address, or replies that this node was removed.
 pub(crate) async fn check_in(node: &Node, addrs: &[String]) {
     for addr in addrs {
-        if node.was_removed() || ask_to_be_added(node, addr).await.is_ok() {
+        if node.was_removed() || request_join(node, addr).await.is_ok() {
             return;
         }
     }
 }
 
-/// Asks for the place of the member that has this node's name. This is never the first request,
-/// because a leader of an earlier version would refuse it even if the name is new.
-async fn ask_for_own_place(node: &Node, addr: &str) -> Result<(), DialError> {
+/// Asks to replace the member that has this node's name. This is only sent after a normal join
+/// request was rejected, because a leader that runs an earlier release would reject it even for an
+/// unused name.
+async fn request_replacement(node: &Node, addr: &str) -> Result<(), DialError> {
     let info = node.with(|it| it.local.info(&it.replica));
-    ask_as(node, addr, NodeInfo { replaces: OF_ITS_NAME, ..info }).await
+    request_join_as(node, addr, NodeInfo { replaces: MEMBER_WITH_SAME_NAME, ..info }).await
 }
 
-async fn ask_as(node: &Node, addr: &str, info: NodeInfo) -> Result<(), DialError> {
+async fn request_join_as(node: &Node, addr: &str, info: NodeInfo) -> Result<(), DialError> {
     let (env, secret) = node.with(|it| (it.local.env.clone(), it.local.config.secret.clone()));
     dial(&env, &secret, addr, Hello::to_anyone(info, Purpose::Join)).await.map(drop)
 }
 
-/// Asks until a member has added this node.
+/// Sends join requests to the known peers and seeds until a member has added this node.
 pub(crate) async fn join(node: Node) {
     let (env, is_shard) = node.with(|it| (it.local.env.clone(), it.local.is_shard()));
-    // Those of a shard's member change with the members of the root.
+    // Read the seeds again for each round, because a shard member's seeds follow the root group's
+    // membership.
     let seeds = || node.with(|it| [it.local.identity.peers.clone(), it.local.config.all_seeds()]);
     if !is_shard && seeds().concat().is_empty() && node.driver.borrow().replica.group().is_none() {
         let addr = node.with(|driver| driver.local.info(&driver.replica)).peer_addr;
@@ -119,7 +127,8 @@ pub(crate) async fn join(node: Node) {
              `quorate serve --bootstrap`"
         );
     }
-    let (mut addrs, began) = (VecDeque::<String>::new(), env.clock.now());
+    let mut addrs = VecDeque::<String>::new();
+    let started_at = env.clock.now();
     loop {
         {
             let driver = node.driver.borrow();
@@ -134,24 +143,26 @@ pub(crate) async fn join(node: Node) {
             if !is_shard {
                 return;
             }
-            env.clock.sleep(JOIN_PAUSE).await;
+            env.clock.sleep(JOIN_RETRY_INTERVAL).await;
             continue;
         };
-        if let Err(error) = ask_to_be_added(&node, &addr).await {
-            let is_usual = is_shard && env.clock.now().since(began) < PASSING_REFUSAL;
+        if let Err(error) = request_join(&node, &addr).await {
+            let is_expected = is_shard && env.clock.now().since(started_at) < PASSING_REFUSAL;
             node.with(|it| {
-                it.local.join_status.was_not_added(&mut it.replica, (&addr, &error), is_usual);
+                it.local.join_status.record_failure(&mut it.replica, (&addr, &error), is_expected);
             });
         } else {
-            // It has added us and will connect. If it does not, we ask it again.
+            // The join request was accepted, and the cluster will connect to this node. Until then,
+            // retry the same address.
             addrs.push_front(addr);
         }
-        env.clock.sleep(JOIN_PAUSE).await;
+        env.clock.sleep(JOIN_RETRY_INTERVAL).await;
     }
 }
 
-/// Probes the seeds for members that have moved, since all of them may have restarted with new
-/// addresses at once. Also probes for other clusters, until every seed is known to be in this one.
+/// Probes the seeds to find members with new addresses, because all members may have changed
+/// addresses at once. Also probes for a split brain, until every seed is known to belong to this
+/// cluster.
 pub(crate) async fn seek(node: Node) {
     let (env, seeds) = {
         let driver = node.driver.borrow();
@@ -160,9 +171,10 @@ pub(crate) async fn seek(node: Node) {
     if seeds.is_empty() && !node.with(|driver| driver.local.is_shard()) {
         return check_in_without_table(&node, &env).await;
     }
-    let (mut pause, mut all_are_ours) = (SEEK_PAUSE_MIN, false);
+    let mut pause = PROBE_INTERVAL_MIN;
+    let mut all_are_ours = false;
     if node.with(|driver| driver.replica.is_closed_to_clients()) {
-        look_first(&node, &env, &seeds).await;
+        probe_at_startup(&node, &env, &seeds).await;
     }
     loop {
         env.clock.sleep(pause).await;
@@ -171,88 +183,92 @@ pub(crate) async fn seek(node: Node) {
         }
         let seeds = node.with(|driver| driver.local.config.all_seeds());
         let has_reason = node.with(|Driver { replica, membership, health, .. }| {
-            let is_members = |seed: &String| replica.members().find(seed).is_some();
-            let may_be_split = !all_are_ours && !seeds.iter().all(is_members);
-            membership.addresses.misses_members(replica)
-                || health.split.needs_a_look(replica)
-                || (replica.group().is_some() && may_be_split)
+            let is_member_addr = |seed: &String| replica.members().find(seed).is_some();
+            let may_be_split_brain = !all_are_ours && !seeds.iter().all(is_member_addr);
+            membership.addresses.has_unreachable_members(replica)
+                || health.split.needs_probe(replica)
+                || (replica.group().is_some() && may_be_split_brain)
         });
-        // The learner of a split needs no probes: its root knows the addresses of all nodes.
+        // A learner in a shard split needs no probes, because the root group knows the addresses of
+        // all nodes.
         let should_probe = has_reason && !node.with(|driver| driver.replica.is_forking());
         if !should_probe && !node.with(is_detached) {
-            pause = SEEK_PAUSE_MIN;
+            pause = PROBE_INTERVAL_MIN;
             continue;
         }
         let addrs = all_addrs(&env, &seeds).await;
         if should_probe {
             all_are_ours = true;
             for addr in &addrs {
-                all_are_ours &= look_at(&node, addr).await;
+                all_are_ours &= probe(&node, addr).await;
             }
-            has_looked(&node, &addrs);
+            finish_probes(&node, &addrs);
         } else {
             check_in(&node, &addrs).await;
         }
-        pause = (pause * 2).min(SEEK_PAUSE_MAX);
+        pause = (pause * 2).min(PROBE_INTERVAL_MAX);
     }
 }
 
-/// A node without seeds that restarts before its first snapshot knows only the node that added it.
+/// Repeats the join request to the saved peers until a leader connects. A node without seeds that
+/// restarts before its first snapshot has no member table, and knows only the node that added it.
 async fn check_in_without_table(node: &Node, env: &Env) {
-    let mut pause = SEEK_PAUSE_MIN;
+    let mut pause = PROBE_INTERVAL_MIN;
     while node.with(|it| is_detached(it) && it.replica.members().is_empty()) {
         env.clock.sleep(pause).await;
         if node.with(|driver| driver.replica.stopped().is_some()) {
             return;
         }
         check_in(node, &node.with(|driver| driver.local.identity.peers.clone())).await;
-        pause = (pause * 2).min(SEEK_PAUSE_MAX);
+        pause = (pause * 2).min(PROBE_INTERVAL_MAX);
     }
 }
 
-/// The first probe of the seeds. A node that is alone serves nobody until it ends, so several seeds
-/// are asked at a time: each machine that is off takes seconds.
-async fn look_first(node: &Node, env: &Env, seeds: &[String]) {
+/// Probes the seeds at startup. The probes run concurrently, because a sole member rejects clients
+/// until they finish, and each probe of a powered-off host takes seconds.
+async fn probe_at_startup(node: &Node, env: &Env, seeds: &[String]) {
     let addrs = all_addrs(env, seeds).await;
-    for some in addrs.chunks(MEMBERS_MAX) {
-        let (looking, mut all_done) = mpsc::channel::<()>(1);
-        for addr in some {
-            let (node, addr, looking) = (node.clone(), addr.clone(), looking.clone());
+    for batch in addrs.chunks(MEMBERS_MAX) {
+        let (in_progress, mut all_done) = mpsc::channel::<()>(1);
+        for addr in batch {
+            let node = node.clone();
+            let addr = addr.clone();
+            let in_progress = in_progress.clone();
             env.tasks.spawn(Box::pin(async move {
-                look_at(&node, &addr).await;
-                drop(looking);
+                probe(&node, &addr).await;
+                drop(in_progress);
             }));
         }
-        drop(looking);
+        drop(in_progress);
         all_done.recv().await;
     }
-    has_looked(node, &addrs);
+    finish_probes(node, &addrs);
 }
 
-fn has_looked(node: &Node, addrs: &[String]) {
+fn finish_probes(node: &Node, addrs: &[String]) {
     node.with(|Driver { local, replica, health, .. }| {
-        health.split.looked_at(addrs);
+        health.split.finish_probe_round(addrs);
         health.split.update_replica(local, replica);
     });
 }
 
-/// Asks who is at `addr`. True if that node is in this node's cluster.
-async fn look_at(node: &Node, addr: &str) -> bool {
+/// Probes the node at `addr`. Returns true if that node belongs to this node's cluster.
+async fn probe(node: &Node, addr: &str) -> bool {
     let Ok(Welcome { info, .. }) = node.peers.ask(addr, Purpose::Probe).await else {
-        node.with(|driver| driver.health.split.was_silent(&driver.replica, addr));
+        node.with(|driver| driver.health.split.record_failed_probe(&driver.replica, addr));
         return false;
     };
     let is_ours = node.with(|Driver { local, replica, membership, health, .. }| {
-        health.split.answered(local, replica, addr, &info);
+        health.split.record_probe(local, replica, addr, &info);
         health.split.update_replica(local, replica);
         membership.addresses.found(local, replica, &info);
         info.cluster == local.identity.cluster
     });
     if node.with(is_detached) {
-        // Ask to be added, so that the member tells the leader our address. If there is no leader,
-        // we ask again later. If all members that we knew have gone, this is also how we learn that
-        // we were removed.
-        drop(ask_to_be_added(node, addr).await);
+        // Send a join request, which passes this node's address to the leader. If there is no
+        // leader, the next probe retries. The response also reveals whether this node was removed,
+        // even if all members that it knew have left.
+        drop(request_join(node, addr).await);
     }
     is_ours
 }

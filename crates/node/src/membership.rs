@@ -1,4 +1,5 @@
-//! Changes of members: proposes them, and acts on them when they are applied.
+//! Proposes membership changes, and updates connections and waiting callers when a change is
+//! applied.
 
 pub(crate) mod addresses;
 mod departure;
@@ -34,30 +35,32 @@ use crate::membership::healing::Healing;
 use crate::membership::stalls::Stalls;
 use crate::membership::votes::promotion;
 use crate::membership::zones::Zones;
-use crate::outcome::{Outcome, UNCONFIRMED, give, patience};
+use crate::outcome::{Outcome, UNCONFIRMED, request_timeout, respond};
 use crate::pubsub::Hub;
 use crate::registration::{LINGER, Registration};
 
-/// A proposed change, or the later entry that confirms it.
+/// A membership request that waits for the log entry at `index` to be applied.
 #[derive(Debug)]
 struct PendingChange {
     index: Index,
     term: Term,
-    awaits: Awaits,
-    asker: oneshot::Sender<Outcome>,
+    awaits: AwaitedEntry,
+    reply_to: oneshot::Sender<Outcome>,
     since: Mono,
 }
 
-/// The entry that a caller waits for.
+/// The kind of log entry that a pending membership request waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Awaits {
-    /// The change.
+enum AwaitedEntry {
+    /// The entry that contains the membership change itself.
     Change,
-    /// An empty entry that the remaining members commit after a removal. See [`departure`].
+    /// The empty entry that the remaining voters commit to confirm a member's removal. See
+    /// [`departure`].
     Confirmation,
 }
 
-/// What this node knows about the members besides the replicated table, and the changes under way.
+/// This node's local, unreplicated information about the members, and its pending membership
+/// changes.
 #[derive(Default)]
 pub(crate) struct Membership {
     pub(crate) addresses: AddressBook,
@@ -71,49 +74,55 @@ pub(crate) struct Membership {
 }
 
 impl Membership {
-    pub(crate) fn new(channels: Hub) -> Self {
-        Self { addresses: AddressBook::new(channels), ..Self::default() }
+    pub(crate) fn new(pubsub: Hub) -> Self {
+        Self { addresses: AddressBook::new(pubsub), ..Self::default() }
     }
 
     pub(crate) fn fail_all(&mut self, error: &Error) {
-        let pending = self.pending.drain(..).chain(self.departure.askers.drain(..));
-        pending.for_each(|pending| give(pending.asker, Err(error.clone())));
+        let pending = self.pending.drain(..).chain(self.departure.pending_removals.drain(..));
+        for pending in pending {
+            respond(pending.reply_to, Err(error.clone()));
+        }
     }
 
-    /// The first entry that somebody waits for.
+    /// The lowest log index that a pending membership request waits for.
     fn first_pending(&self) -> Option<Index> {
         self.pending.iter().map(|pending| pending.index).min()
     }
 
+    /// Proposes a membership change, and sends the outcome to `reply_to` once it is known.
     pub(crate) fn propose_change(
         &mut self,
         replica: &mut Replica,
         change: &Change,
-        asker: oneshot::Sender<Outcome>,
+        reply_to: oneshot::Sender<Outcome>,
     ) {
         if !replica.is_leading() {
-            return give(asker, Err(replica.no_leader()));
+            return respond(reply_to, Err(replica.no_leader()));
         }
         let since = replica.now();
         match replica.change_members(change) {
             Ok((index, term)) => {
-                let awaits = Awaits::Change;
-                self.await_change(replica, PendingChange { index, term, awaits, asker, since });
+                let awaits = AwaitedEntry::Change;
+                self.await_change(replica, PendingChange { index, term, awaits, reply_to, since });
             }
-            Err(ProposeError::Busy) => give(asker, Err(Error::not_applied(crate::shards::BUSY))),
-            Err(error) => give(asker, Err(Error::not_applied(error.to_string()))),
+            Err(ProposeError::Busy) => {
+                respond(reply_to, Err(Error::not_applied(crate::shards::BUSY)));
+            }
+            Err(error) => respond(reply_to, Err(Error::not_applied(error.to_string()))),
         }
         replica.wake();
     }
 
-    /// Asks the replica to hand the entry back when it is applied.
+    /// Registers a pending request, and asks the replica for a notification when its log entry is
+    /// applied.
     fn await_change(&mut self, replica: &mut Replica, pending: PendingChange) {
         self.pending.push(pending);
         replica.await_entries(self.first_pending());
     }
 
-    /// Answers the callers whose changes are at or below the applied index. `entry` was just
-    /// applied.
+    /// Resolves the pending membership requests up to the applied index. `entry` is the entry that
+    /// was just applied, or `None` if a snapshot was installed.
     pub(crate) fn settle_changes(
         &mut self,
         local: &mut LocalNode,
@@ -125,40 +134,37 @@ impl Membership {
             self.settle_departure(local, replica, registration, entry);
         }
         let applied = replica.applied();
-        while let Some(at) = self.pending.iter().position(|one| one.index <= applied) {
-            let pending = self.pending.swap_remove(at);
-            let here =
+        while let Some(position) = self.pending.iter().position(|it| it.index <= applied) {
+            let pending = self.pending.swap_remove(position);
+            let own_entry =
                 entry.filter(|entry| entry.index == pending.index && entry.term == pending.term);
-            let body = here.map(|entry| &entry.body);
-            if pending.awaits == Awaits::Confirmation {
+            let body = own_entry.map(|entry| &entry.body);
+            if pending.awaits == AwaitedEntry::Confirmation {
                 let confirmed = body.map(|_| AdminReply::Done);
-                give(pending.asker, confirmed.ok_or_else(|| Error::unknown(UNCONFIRMED)));
+                respond(pending.reply_to, confirmed.ok_or_else(|| Error::unknown(UNCONFIRMED)));
                 continue;
             }
-            if body.is_some_and(removes) {
-                self.departure.askers.push(pending);
+            if body.is_some_and(removes_member) {
+                self.departure.pending_removals.push(pending);
                 continue;
             }
-            give(
-                pending.asker,
-                match body {
-                    Some(Body::Change { .. }) => Ok(AdminReply::Done),
-                    Some(Body::Empty | Body::Normal(_)) => Err(Error::not_applied(
-                        "another change of members came first; check the members and retry",
-                    )),
-                    None if entry.is_some() => {
-                        Err(Error::not_applied("another node took the lead"))
-                    }
-                    None => Err(Error::unknown(
-                        "this node fell behind; check whether the change took effect",
-                    )),
-                },
-            );
+            let outcome = match body {
+                Some(Body::Change { .. }) => Ok(AdminReply::Done),
+                Some(Body::Empty | Body::Normal(_)) => Err(Error::not_applied(
+                    "another change of members came first; check the members and retry",
+                )),
+                None if entry.is_some() => Err(Error::not_applied("another node took the lead")),
+                None => Err(Error::unknown(
+                    "this node fell behind; check whether the change took effect",
+                )),
+            };
+            respond(pending.reply_to, outcome);
         }
         replica.await_entries(self.first_pending());
     }
 
-    /// Acts on a change of members that was just applied.
+    /// Emits events, notifies removed members and updates connections after a membership change is
+    /// applied.
     pub(crate) fn members_changed(
         &mut self,
         local: &mut LocalNode,
@@ -167,7 +173,8 @@ impl Membership {
         events: &mut Events,
         before: &ClusterState,
     ) -> Result<(), Stop> {
-        // The members of a parent are not this learner's to report, or to tell of their removal.
+        // During a shard split, this learner applies the parent group's membership changes. Events
+        // and removal notices for those changes are left to the parent's own members.
         if before.members.is_forking(replica.node()) {
             self.addresses.link_members(replica);
             registration.remember_peers(local, replica);
@@ -186,7 +193,7 @@ impl Membership {
         local.stop_unless_format_known(replica)
     }
 
-    /// Acts on the table of members from a snapshot that was just installed.
+    /// Emits events and updates connections after a snapshot has replaced the member table.
     pub(crate) fn snapshot_changed_members(
         &mut self,
         local: &mut LocalNode,
@@ -196,7 +203,8 @@ impl Membership {
         before: &ClusterState,
         term: Term,
     ) {
-        // A new member has no earlier table, so it reports no changes.
+        // A new member has no previous member table to compare with, so it emits no membership
+        // events.
         if !before.members.is_empty() && !before.members.is_forking(replica.node()) {
             events.tell_of_change(local, replica, before);
         }
@@ -206,16 +214,17 @@ impl Membership {
         registration.remember_peers(local, replica);
     }
 
-    /// True when `node` has left for good. In a joint configuration it still has a vote, so it must
-    /// keep running, and be listened to, until the others durably know that the joint configuration
-    /// has ended.
+    /// True if the removal of `node` is complete. A removed voter still votes in the joint
+    /// configuration. It must keep running, and peers must accept its messages, until the remaining
+    /// voters have persisted the end of the joint configuration.
     pub(crate) fn is_gone(&self, replica: &Replica, node: NodeId) -> bool {
         replica.members().has_left(node)
             && !replica.configuration().is_voter(node)
-            && self.departure.is_known()
+            && self.departure.is_confirmed()
     }
 
-    /// Raft stops sending to a removed member, so the member needs a notice.
+    /// Notifies removed members of their removal, because Raft stops replicating to them. `before`
+    /// lists the other members before the change, as (node ID, data directory ID, address).
     pub(crate) fn send_removal_notices(
         &mut self,
         replica: &Replica,
@@ -238,8 +247,8 @@ impl Membership {
         self.addresses.departing = departing;
     }
 
-    /// On each tick: promotions, joint configurations to leave, changed addresses, the policy,
-    /// deadlines.
+    /// Times out pending requests and disconnects removed members. On the leader, also proposes
+    /// automatic membership changes and enforces the member policy.
     pub(crate) fn on_tick(
         &mut self,
         local: &LocalNode,
@@ -263,18 +272,21 @@ impl Membership {
         if self.addresses.departing.len() < before {
             self.addresses.link_members(replica);
         }
-        let (late, waiting): (Vec<_>, Vec<_>) = std::mem::take(&mut self.pending)
+        let (timed_out, waiting): (Vec<_>, Vec<_>) = std::mem::take(&mut self.pending)
             .into_iter()
-            .partition(|pending| now.since(pending.since) > patience(local.config.pace));
+            .partition(|pending| now.since(pending.since) > request_timeout(local.config.pace));
         self.pending = waiting;
-        for pending in late {
-            give(pending.asker, Err(Error::unknown("no majority confirmed the change in time")));
+        for pending in timed_out {
+            respond(
+                pending.reply_to,
+                Err(Error::unknown("no majority confirmed the change in time")),
+            );
         }
         let own = replica.node();
-        let leads = replica.is_elected();
-        if leads && !replica.configuration().is_voter(own) {
-            // This node was elected before it knew that it had lost its vote. Raft would let it go
-            // on leading, so hand over.
+        let is_leader = replica.is_elected();
+        if is_leader && !replica.configuration().is_voter(own) {
+            // This node was elected before it learned that it is no longer a voter. Raft would let
+            // it remain leader, so transfer leadership explicitly.
             gossip.hand_over(replica);
         } else if replica.is_leading() {
             self.next_change(local, replica, gossip);
@@ -282,18 +294,20 @@ impl Membership {
         }
     }
 
-    /// Proposes the next change that is due without a request, if there is one.
+    /// Proposes the next automatic membership change, such as a promotion or an address update, if
+    /// one is due.
     fn next_change(&mut self, local: &LocalNode, replica: &mut Replica, gossip: &Gossip) {
         let configuration = replica.configuration();
         let change = if configuration.is_joint() {
-            // After a change of leaders, raft-rs may never leave the joint configuration by itself.
+            // Leave the joint configuration explicitly. After a leader change, raft-rs may never do
+            // so automatically.
             Some(Change { steps: Vec::new(), context: Note::None.encode() })
         } else {
             promotion(replica, gossip)
                 .or_else(|| self.addresses.new_address(local, replica))
                 .or_else(|| self.formats.next_format(local, replica))
                 .or_else(|| self.zones.next_change(replica))
-                .or_else(|| splits::left_over(replica))
+                .or_else(|| splits::remove_leftover_learner(replica))
         };
         let Some(change) = change else { return };
         if let Err(error) = replica.change_members(&change) {
@@ -302,8 +316,8 @@ impl Membership {
     }
 }
 
-/// True when this change removes a member.
-fn removes(body: &Body) -> bool {
+/// True if the log entry is a membership change that removes a member.
+fn removes_member(body: &Body) -> bool {
     let Body::Change { change, .. } = body else { return false };
     change.steps.iter().any(|step| matches!(step, MemberChange::Remove(_)))
 }

@@ -1,4 +1,4 @@
-//! Administrative requests: a follower forwards them, and the leader carries them out.
+//! Executes administrative requests on the leader. Followers forward these requests to the leader.
 
 pub(crate) mod codec;
 pub(crate) mod layout;
@@ -22,71 +22,77 @@ use crate::config::GROUP;
 use crate::health::Health;
 use crate::local::LocalNode;
 use crate::membership::Membership;
-use crate::outcome::{Outcome, UNCONFIRMED, give, handover_time, patience, refused};
+use crate::outcome::{Outcome, UNCONFIRMED, refused, request_timeout, respond, transfer_timeout};
 use crate::requests::codec::{decode_outcome, encode_outcome, encode_request};
 use crate::requests::transfers::Transfers;
 use crate::requests::voters::{Action, demote, leave, promote};
 use crate::status::status;
 
-/// A request that costs the leader its vote.
+/// A request to remove or demote the leader, which is deferred until leadership has been
+/// transferred.
 #[derive(Debug)]
 struct DeferredRequest {
     request: AdminRequest,
-    asker: oneshot::Sender<Outcome>,
+    reply_to: oneshot::Sender<Outcome>,
     since: Mono,
-    /// When the handover was last tried. Raft gives up after an election timeout, so it is
-    /// repeated.
+    /// When the leadership transfer was last attempted. Raft abandons a transfer after an election
+    /// timeout, so this node retries it.
     tried_at: Option<Mono>,
 }
 
-/// A request that was sent to the leader.
+/// An administrative request that was forwarded to another member, usually the leader, and awaits a
+/// response.
 #[derive(Debug)]
 struct ForwardedRequest {
-    asker: oneshot::Sender<Outcome>,
+    reply_to: oneshot::Sender<Outcome>,
     since: Mono,
-    /// The leader, if the request is to remove it.
-    leaver: Option<NodeId>,
+    /// The leader's node ID, if the request removes the leader itself.
+    removed_leader: Option<NodeId>,
 }
 
-/// The requests that wait on this node.
+/// The administrative requests that are pending on this node.
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
-    asked: BTreeMap<u64, ForwardedRequest>,
+    forwarded: BTreeMap<u64, ForwardedRequest>,
     /// Forwarded requests that arrived before this new leader had applied an entry of its term.
     early: Vec<(AdminRequest, oneshot::Sender<Outcome>, Mono)>,
-    /// Callers who asked a leader to leave, and the term in which it was removed.
+    /// Callers whose request to remove the leader is applied but not confirmed yet, each with the
+    /// term of the removal entry.
     unconfirmed_removals: Vec<(Term, oneshot::Sender<Outcome>)>,
-    next_ask: u64,
-    /// Requests that take this node's vote away. The next leader carries them out.
-    for_successor: Vec<DeferredRequest>,
+    last_request_id: u64,
+    /// Requests to remove or demote this leader, which are forwarded once another node is the
+    /// leader.
+    deferred: Vec<DeferredRequest>,
     transfers: Transfers,
 }
 
 impl Requests {
-    /// Forwarded requests get numbers above `epoch`.
+    /// Creates an empty set of pending requests. The IDs of forwarded requests start after `epoch`.
     pub(crate) fn new(epoch: u64) -> Self {
-        Self { next_ask: epoch, ..Self::default() }
+        Self { last_request_id: epoch, ..Self::default() }
     }
 
     pub(crate) fn fail_all(&mut self, error: &Error) {
-        let asked = std::mem::take(&mut self.asked).into_values().map(|asked| asked.asker);
-        let deferred = self.for_successor.drain(..).map(|deferred| deferred.asker);
-        let unconfirmed = self.unconfirmed_removals.drain(..).map(|(_, asker)| asker);
-        let early = self.early.drain(..).map(|(_, asker, _)| asker);
-        for asker in asked.chain(deferred).chain(unconfirmed).chain(early) {
-            give(asker, Err(error.clone()));
+        let forwarded =
+            std::mem::take(&mut self.forwarded).into_values().map(|forwarded| forwarded.reply_to);
+        let deferred = self.deferred.drain(..).map(|deferred| deferred.reply_to);
+        let unconfirmed = self.unconfirmed_removals.drain(..).map(|(_, reply_to)| reply_to);
+        let early = self.early.drain(..).map(|(_, reply_to, _)| reply_to);
+        for reply_to in forwarded.chain(deferred).chain(unconfirmed).chain(early) {
+            respond(reply_to, Err(error.clone()));
         }
         self.transfers.fail_all(error);
     }
 
-    /// The leader has answered request `number`.
+    /// Delivers the response to the forwarded request `number` to the waiting caller.
     pub(crate) fn answered(&mut self, number: u64, answer: Bytes) {
-        if let Some(asked) = self.asked.remove(&number) {
-            give(asked.asker, decode_outcome(answer));
+        if let Some(forwarded) = self.forwarded.remove(&number) {
+            respond(forwarded.reply_to, decode_outcome(answer));
         }
     }
 
-    /// Takes a request that the leader must carry out; a follower passes it on.
+    /// Executes an administrative request if this node is the leader, and otherwise forwards it to
+    /// the leader.
     pub(crate) fn administer(
         &mut self,
         local: &LocalNode,
@@ -94,41 +100,45 @@ impl Requests {
         membership: &mut Membership,
         health: &Health,
         request: AdminRequest,
-        asker: oneshot::Sender<Outcome>,
+        reply_to: oneshot::Sender<Outcome>,
     ) {
         // Read-only scripts run on the client's node, so try to kill them here first.
         if request == AdminRequest::KillScript && replica.kill_reading_scripts() {
-            return give(asker, Ok(AdminReply::Done));
+            return respond(reply_to, Ok(AdminReply::Done));
         }
         if replica.is_elected() {
-            return self.carry_out_admin(local, replica, membership, health, request, asker);
+            return self.execute(local, replica, membership, health, request, reply_to);
         }
         let Some(leader) = replica.leader() else {
             let error = replica.no_leader();
-            return give(asker, Err(error));
+            return respond(reply_to, Err(error));
         };
         if matches!(request, AdminRequest::SetPolicy(_))
             && let Err(why) = policy::check_format(replica)
         {
-            return give(asker, refused(why));
+            return respond(reply_to, refused(why));
         }
-        self.next_ask += 1;
-        let number = self.next_ask;
+        self.last_request_id += 1;
+        let number = self.last_request_id;
         let frame = Frame::AdminAsk { number, request: encode_request(&request) };
         if replica.send_frame(leader, LinkKind::Control, &frame) {
-            let leaver = match &request {
+            let removed_leader = match &request {
                 AdminRequest::Leave { member, .. } => replica.members().find(member),
                 _ => None,
             };
-            let (since, leaver) = (replica.now(), leaver.filter(|leaver| *leaver == leader));
-            self.asked.insert(number, ForwardedRequest { asker, since, leaver });
+            let since = replica.now();
+            let removed_leader = removed_leader.filter(|node| *node == leader);
+            let forwarded = ForwardedRequest { reply_to, since, removed_leader };
+            let previous = self.forwarded.insert(number, forwarded);
+            assert!(previous.is_none(), "the IDs of forwarded requests are never reused");
         } else {
             let error = replica.no_leader();
-            give(asker, Err(error));
+            respond(reply_to, Err(error));
         }
     }
 
-    /// Takes a request that a member has forwarded.
+    /// Handles an administrative request that the member `from` has forwarded, and sends back the
+    /// outcome.
     pub(crate) fn admin_asked(
         &mut self,
         local: &LocalNode,
@@ -138,19 +148,20 @@ impl Requests {
         (from, number): (NodeId, u64),
         request: AdminRequest,
     ) {
-        let (asker, answer) = oneshot::channel();
-        let leads = replica.is_elected();
-        // The leader passes SCRIPT KILL to every member, because read-only scripts can run on any.
+        let (reply_to, answer) = oneshot::channel();
+        let is_leader = replica.is_elected();
+        // The leader forwards SCRIPT KILL to every member, because any member can run read-only
+        // scripts.
         if request == AdminRequest::KillScript && replica.kill_reading_scripts() {
-            give(asker, Ok(AdminReply::Done));
-        } else if leads && !replica.is_leading() && request != AdminRequest::ClusterStatus {
+            respond(reply_to, Ok(AdminReply::Done));
+        } else if is_leader && !replica.is_leading() && request != AdminRequest::ClusterStatus {
             let since = replica.now();
-            self.early.push((request, asker, since));
-        } else if leads {
-            self.carry_out_admin(local, replica, membership, health, request, asker);
+            self.early.push((request, reply_to, since));
+        } else if is_leader {
+            self.execute(local, replica, membership, health, request, reply_to);
         } else {
             let error = replica.no_leader();
-            give(asker, Err(error));
+            respond(reply_to, Err(error));
         }
         let Some(peers) = membership.addresses.peers.clone() else { return };
         local.env.tasks.spawn(Box::pin(async move {
@@ -162,38 +173,41 @@ impl Requests {
         }));
     }
 
-    fn carry_out_admin(
+    fn execute(
         &mut self,
         local: &LocalNode,
         replica: &mut Replica,
         membership: &mut Membership,
         health: &Health,
         request: AdminRequest,
-        asker: oneshot::Sender<Outcome>,
+        reply_to: oneshot::Sender<Outcome>,
     ) {
         let action = match request {
             AdminRequest::Leave { member, caution } => leave(replica, &member, caution),
             AdminRequest::Promote { member } => promote(replica, &member),
             AdminRequest::Demote { member, caution } => demote(replica, &member, caution),
             AdminRequest::Transfer { to } => {
-                let (healing, to) = (&mut membership.healing, to.as_deref());
-                return self.transfers.transfer(replica, &health.gossip, healing, to, asker);
+                let healing = &mut membership.healing;
+                let to = to.as_deref();
+                return self.transfers.transfer(replica, &health.gossip, healing, to, reply_to);
             }
             AdminRequest::SetPolicy(policy) => policy::set_policy(replica, policy),
             AdminRequest::SetLayout(bytes) => layout::set_layout(replica, bytes),
             AdminRequest::CheckFirstSplit { is_forced } => {
-                Action::Answer(layout::check_first_split(local, replica, health, is_forced))
+                Action::Respond(layout::check_first_split(local, replica, health, is_forced))
             }
             AdminRequest::KillScript if replica.kill_script() => {
-                Action::Answer(Ok(AdminReply::Done))
+                Action::Respond(Ok(AdminReply::Done))
             }
-            AdminRequest::KillScript => return self.kill_elsewhere(local, replica, asker),
+            AdminRequest::KillScript => {
+                return self.broadcast_script_kill(local, replica, reply_to);
+            }
             AdminRequest::ClusterStatus => {
-                // WAIT on a follower polls the status until enough members have its write, so send
-                // the appends that are held back.
+                // WAIT on a follower polls the leader's status until enough members have stored the
+                // write. Flush the batched appends, so that batching does not delay WAIT.
                 replica.send_all_bundles();
                 let status = status(local, replica, &membership.addresses, health);
-                Action::Answer(Ok(AdminReply::Status(Box::new(status))))
+                Action::Respond(Ok(AdminReply::Status(Box::new(status))))
             }
             AdminRequest::Join { .. }
             | AdminRequest::Balance { .. }
@@ -202,34 +216,34 @@ impl Requests {
             | AdminRequest::ReadLog { .. }
             | AdminRequest::ListLog { .. }
             | AdminRequest::ListShardLog { .. }
-            | AdminRequest::Wait { .. } => Action::Answer(refused("not a request for the leader")),
+            | AdminRequest::Wait { .. } => Action::Respond(refused("not a request for the leader")),
         };
         match action {
-            Action::Answer(outcome) => give(asker, outcome),
-            Action::Propose(change) => membership.propose_change(replica, &change, asker),
-            Action::HandOverFirst(request) => {
-                self.hand_over_first(local, replica, membership, health, request, asker);
+            Action::Respond(outcome) => respond(reply_to, outcome),
+            Action::Propose(change) => membership.propose_change(replica, &change, reply_to),
+            Action::TransferFirst(request) => {
+                self.defer_until_transfer(local, replica, membership, health, request, reply_to);
             }
         }
     }
 
-    /// Defers a request that takes the leader's own vote away, and hands over. The successor
-    /// carries the request out, so nobody has to wait for an election.
-    fn hand_over_first(
+    /// Defers a request to remove or demote this leader, and starts a leadership transfer. The next
+    /// leader executes the request, so clients don't have to wait for an election timeout.
+    fn defer_until_transfer(
         &mut self,
         local: &LocalNode,
         replica: &mut Replica,
         membership: &mut Membership,
         health: &Health,
         request: AdminRequest,
-        asker: oneshot::Sender<Outcome>,
+        reply_to: oneshot::Sender<Outcome>,
     ) {
         let since = replica.now();
-        self.for_successor.push(DeferredRequest { request, asker, since, tried_at: None });
-        self.settle_for_successor(local, replica, membership, health);
+        self.deferred.push(DeferredRequest { request, reply_to, since, tried_at: None });
+        self.process_deferred(local, replica, membership, health);
     }
 
-    /// On each tick: goes on with the requests that wait, and fails those that are overdue.
+    /// Retries the pending administrative requests, and fails any that have timed out.
     pub(crate) fn on_tick(
         &mut self,
         local: &LocalNode,
@@ -238,105 +252,112 @@ impl Requests {
         health: &Health,
     ) {
         self.transfers.settle_transfers(replica, &health.gossip);
-        self.settle_for_successor(local, replica, membership, health);
-        self.settle_early(local, replica, membership, health);
+        self.process_deferred(local, replica, membership, health);
+        self.process_early(local, replica, membership, health);
         let now = replica.now();
-        let late = |asked: &ForwardedRequest| now.since(asked.since) > patience(local.config.pace);
-        let overdue: Vec<_> =
-            self.asked.iter().filter(|(_, asked)| late(asked)).map(|(number, _)| *number).collect();
+        let has_timed_out = |forwarded: &ForwardedRequest| {
+            now.since(forwarded.since) > request_timeout(local.config.pace)
+        };
+        let overdue: Vec<_> = self
+            .forwarded
+            .iter()
+            .filter(|(_, forwarded)| has_timed_out(forwarded))
+            .map(|(number, _)| *number)
+            .collect();
         for number in overdue {
-            if let Some(asked) = self.asked.remove(&number) {
-                give(asked.asker, Err(Error::unknown("the leader did not answer in time")));
+            if let Some(forwarded) = self.forwarded.remove(&number) {
+                respond(
+                    forwarded.reply_to,
+                    Err(Error::unknown("the leader did not answer in time")),
+                );
             }
         }
     }
 
-    /// Forwards the deferred requests when another node leads. Until then it repeats the handover:
-    /// a new member needs a moment to check its clock before it can lead.
-    fn settle_for_successor(
+    /// Forwards the deferred requests once another node is the leader. Until then, retries the
+    /// leadership transfer, because a new member must verify its clock before it can become leader.
+    fn process_deferred(
         &mut self,
         local: &LocalNode,
         replica: &mut Replica,
         membership: &mut Membership,
         health: &Health,
     ) {
-        let (now, own) = (replica.now(), replica.node());
-        let attempt = replica.election_timeout() * 2;
-        let elsewhere = replica.leader().is_some_and(|leader| leader != own);
-        for mut deferred in std::mem::take(&mut self.for_successor) {
-            if elsewhere {
-                self.administer(
-                    local,
-                    replica,
-                    membership,
-                    health,
-                    deferred.request,
-                    deferred.asker,
-                );
+        let now = replica.now();
+        let own = replica.node();
+        let retry_interval = replica.election_timeout() * 2;
+        let has_other_leader = replica.leader().is_some_and(|leader| leader != own);
+        for mut deferred in std::mem::take(&mut self.deferred) {
+            if has_other_leader {
+                let DeferredRequest { request, reply_to, .. } = deferred;
+                self.administer(local, replica, membership, health, request, reply_to);
                 continue;
             }
-            if now.since(deferred.since) > handover_time(local.config.pace) {
+            if now.since(deferred.since) > transfer_timeout(local.config.pace) {
                 let why = match deferred.tried_at {
                     None => "no other voter is reachable and caught up to take the lead",
                     Some(_) => "nobody else took the lead; look at the other members and retry",
                 };
-                give(deferred.asker, Err(Error::not_applied(why)));
+                respond(deferred.reply_to, Err(Error::not_applied(why)));
                 continue;
             }
-            if deferred.tried_at.is_none_or(|at| now.since(at) > attempt)
+            if deferred.tried_at.is_none_or(|at| now.since(at) > retry_interval)
                 && health.gossip.best_successor(replica).is_some()
             {
                 health.gossip.hand_over(replica);
                 deferred.tried_at = Some(now);
             }
-            self.for_successor.push(deferred);
+            self.deferred.push(deferred);
         }
     }
 
-    /// A new leader can't change anything until an entry of its term is committed. The old leader
-    /// forwards requests at once, so they wait here instead of being refused.
-    fn settle_early(
+    /// Executes the requests that arrived just after this node's election, once it has applied an
+    /// entry of its term. The previous leader forwards requests immediately, so they are queued
+    /// instead of rejected.
+    fn process_early(
         &mut self,
         local: &LocalNode,
         replica: &mut Replica,
         membership: &mut Membership,
         health: &Health,
     ) {
-        let (now, leading) = (replica.now(), replica.is_leading());
+        let now = replica.now();
+        let leading = replica.is_leading();
         let elected = replica.leader() == Some(replica.node());
-        for (request, asker, since) in std::mem::take(&mut self.early) {
+        for (request, reply_to, since) in std::mem::take(&mut self.early) {
             if leading {
-                self.carry_out_admin(local, replica, membership, health, request, asker);
-            } else if elected && now.since(since) <= handover_time(local.config.pace) {
-                self.early.push((request, asker, since));
+                self.execute(local, replica, membership, health, request, reply_to);
+            } else if elected && now.since(since) <= transfer_timeout(local.config.pace) {
+                self.early.push((request, reply_to, since));
             } else {
                 let error = replica.no_leader();
-                give(asker, Err(error));
+                respond(reply_to, Err(error));
             }
         }
     }
 
-    /// A leader that is asked to leave may stop before it can answer. So this node answers the
-    /// caller from the log, when it applies the entry that confirms the removal. `entry` was just
-    /// applied.
+    /// Completes forwarded requests to remove the leader, given the `entry` that was just applied.
+    /// The removed leader may stop before responding, so this node responds to the caller itself
+    /// when it applies the entry that confirms the removal.
     pub(crate) fn confirm_removals(&mut self, entry: &Committed) {
-        let (asked, unconfirmed_removals) = (&mut self.asked, &mut self.unconfirmed_removals);
+        let forwarded = &mut self.forwarded;
+        let unconfirmed_removals = &mut self.unconfirmed_removals;
         match &entry.body {
-            Body::Change { change, .. } if !asked.is_empty() => {
-                let is_gone = |asked: &ForwardedRequest| {
-                    let leaves = |leaver| change.steps.contains(&MemberChange::Remove(leaver));
-                    asked.leaver.is_some_and(leaves)
+            Body::Change { change, .. } if !forwarded.is_empty() => {
+                let is_applied = |request: &ForwardedRequest| {
+                    let is_removed = |node| change.steps.contains(&MemberChange::Remove(node));
+                    request.removed_leader.is_some_and(is_removed)
                 };
-                let gone: Vec<_> =
-                    asked.iter().filter(|(_, one)| is_gone(one)).map(|(at, _)| *at).collect();
-                let askers = gone.iter().filter_map(|number| asked.remove(number));
-                unconfirmed_removals.extend(askers.map(|asked| (entry.term, asked.asker)));
+                let applied = forwarded.iter().filter(|(_, request)| is_applied(request));
+                let numbers: Vec<_> = applied.map(|(number, _)| *number).collect();
+                let requests = numbers.iter().filter_map(|number| forwarded.remove(number));
+                unconfirmed_removals.extend(requests.map(|request| (entry.term, request.reply_to)));
             }
             Body::Empty => {
-                for (term, asker) in unconfirmed_removals.drain(..) {
+                for (term, reply_to) in unconfirmed_removals.drain(..) {
                     let is_confirmed = term == entry.term;
                     let confirmed = is_confirmed.then_some(AdminReply::Done);
-                    give(asker, confirmed.ok_or_else(|| Error::unknown(UNCONFIRMED)));
+                    respond(reply_to, confirmed.ok_or_else(|| Error::unknown(UNCONFIRMED)));
                 }
             }
             Body::Change { .. } | Body::Normal(_) => {}

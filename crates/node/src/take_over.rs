@@ -1,17 +1,19 @@
-//! Take-overs: a cluster that `quorate recover --take-over` has made stops the one that it came
-//! from (`docs/decisions/0068`).
+//! Fences the old cluster after `quorate recover --take-over` has created a new cluster from its
+//! data (`docs/decisions/0068`).
 //!
-//! The word travels three ways, each in a handshake, and so under the cluster's secret:
+//! Old members learn of the take-over in three ways. Each uses a handshake, and so is authenticated
+//! by the cluster secret:
 //!
-//! - every member of the new cluster keeps calling the old addresses;
-//! - it refuses a caller from the old cluster with the reason;
-//! - an old member that knows tells its peers, which the new cluster may not reach.
+//! - Every member of the new cluster periodically notifies the old members' addresses.
+//! - The new cluster rejects connections from old members, and gives the take-over as the reason.
+//! - A notified old member notifies its peers, which the new cluster may be unable to reach.
 //!
-//! An old member that knows serves no client and takes no part in Raft. It ends when those who may
-//! not know are no majority.
+//! A notified old member rejects clients and stops participating in Raft. It exits once the members
+//! that may still be unaware can't form a majority.
 //!
-//! With shards, all this is the root's business. The member of a shard [follows](crate::shards) the
-//! root on its machine: it waits for a standby as long, and then stops with it.
+//! In a sharded cluster, only the root group runs this protocol. A shard member
+//! [follows](crate::shards) the root group's member on its node: it waits equally long for standbys
+//! at startup, and stops together with that member.
 
 mod calls;
 
@@ -29,25 +31,29 @@ use crate::local::LocalNode;
 use crate::membership::addresses::AddressBook;
 use crate::registration::Registration;
 
-/// The time from one round of calls to the next.
-const CALL_EVERY: Duration = Duration::from_secs(1);
-/// After this time an old cluster is called only in one of [`SLOW_ROUNDS`] rounds. The calls never
-/// end, because its disks may come back from snapshots that know nothing.
-const CALLED_OFTEN_FOR: Duration = Duration::from_hours(30 * 24);
+/// The interval between rounds of take-over notifications.
+const NOTIFY_INTERVAL: Duration = Duration::from_secs(1);
+/// This long after a take-over, the old cluster is notified only once per [`SLOW_ROUNDS`] rounds.
+/// Notifications never stop, because old members could be restored from disk snapshots that predate
+/// the take-over.
+const SLOW_DOWN_AFTER: Duration = Duration::from_hours(30 * 24);
 const SLOW_ROUNDS: u64 = 60;
-/// How long a voter that starts waits for the [standbys](is_standby) before it asks for votes. One
-/// of them may have taken over, and then the old cluster should not accept a single write.
-const LEARNER_WAIT: Duration = Duration::from_secs(2);
+/// How long a starting voter waits to reach the [standbys](is_standby) before it campaigns. A
+/// standby may have taken over as a new cluster, in which case the old cluster should not accept
+/// any writes.
+const STANDBY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The beginning of the answer to a member of a cluster that was taken over. The id follows.
+/// The prefix of the rejection sent to a member of a cluster that was taken over. The new cluster's
+/// ID follows. Peers match on this text.
 const TAKEN_OVER: &str = "your cluster was taken over by cluster ";
 
-/// The cluster that has taken over, if that is the `reason` of a refusal.
+/// Extracts the new cluster's ID from a rejection message that announces a take-over.
 pub(crate) fn parse_refusal(reason: &str) -> Option<ClusterId> {
     u64::from_str_radix(reason.strip_prefix(TAKEN_OVER)?, 16).ok().map(ClusterId)
 }
 
-/// For clients and the log. The word "majority" makes the Redis front-end answer CLUSTERDOWN.
+/// The message for clients and the log after this node's cluster was taken over. It must contain
+/// "majority", which makes the Redis front-end reply with CLUSTERDOWN.
 pub(crate) fn explain(by: ClusterId) -> String {
     format!(
         "this node's cluster was taken over by cluster {by}, and serves no more, even with a \
@@ -55,7 +61,8 @@ pub(crate) fn explain(by: ClusterId) -> String {
     )
 }
 
-/// Why the node ends, and never starts again.
+/// The error, with recovery advice, with which a node exits and refuses to restart after its
+/// cluster was taken over.
 pub(crate) fn way_out(by: ClusterId) -> String {
     format!(
         "this node's cluster was taken over by cluster {by}, so it serves no more. Its data \
@@ -65,16 +72,18 @@ pub(crate) fn way_out(by: ClusterId) -> String {
     )
 }
 
-/// True when this node's cluster has taken the place of `cluster`.
+/// True if this node's cluster has taken over from `cluster`.
 pub(crate) fn is_old(replica: &Replica, cluster: ClusterId) -> bool {
     replica.old_clusters().iter().any(|old| old.cluster == cluster)
 }
 
-/// The answer to a caller from `cluster`, if that or this node's cluster was taken over.
+/// The rejection message for a peer from `cluster`, if the peer's cluster or this node's cluster
+/// was taken over.
 pub(crate) fn refusal(local: &LocalNode, replica: &Replica, cluster: ClusterId) -> Option<String> {
     let own = local.identity.cluster;
     match local.identity.taken_over_by {
-        // Not the words that the caller would save: its own root has to hear them.
+        // A shard member avoids the `TAKEN_OVER` prefix, which would make the peer persist the
+        // take-over. The peer must learn of the take-over through its root group.
         None if local.of_root.is_taken_over => Some("its root was taken over".to_owned()),
         Some(by) if cluster == own => Some(format!("{TAKEN_OVER}{by}")),
         Some(by) => Some(format!("its cluster was taken over by cluster {by}")),
@@ -82,57 +91,62 @@ pub(crate) fn refusal(local: &LocalNode, replica: &Replica, cluster: ClusterId) 
     }
 }
 
-/// True for a member in another zone that is not meant to vote. Other learners are not awaited,
-/// because commands fail during the wait: a program may start its only voter first.
+/// True if `node` is a standby: a member in another zone that is not meant to become a voter. A
+/// starting voter does not wait for other learners, because commands fail during the wait, and an
+/// application may start its only voter first.
 fn is_standby(replica: &Replica, node: NodeId, member: &Member) -> bool {
-    let (members, zone) = (replica.members(), replica.members().zone(node));
+    let members = replica.members();
+    let zone = replica.members().zone(node);
     let may_vote = member.desired_role != DesiredRole::StaysLearner
         && members.policy().is_none_or(|policy| policy.may_vote_in(zone));
     let is_elsewhere = !zone.is_empty() && zone != members.zone(replica.node());
     is_elsewhere && !may_vote && !replica.configuration().is_voter(node)
 }
 
-/// The wait of a voter for its learners.
+/// The state of a starting voter's wait for standby members. States advance in declaration order,
+/// and `Since` is skipped if all standbys are reachable.
 #[derive(Clone, Copy, Debug, Default)]
-enum Wait {
-    /// Until the log is replayed, it is not known who they are.
+enum StandbyWait {
+    /// The log is being replayed, so the standby members are not known yet.
     #[default]
     Loading,
+    /// The voter has been waiting for an unreachable standby since this time.
     Since(Mono),
+    /// All standbys were reachable, or the wait has timed out.
     Over,
 }
 
-/// This node's part in a take-over, on either side.
+/// This node's state in a cluster take-over, as a member of either the old or the new cluster.
 #[derive(Debug, Default)]
 pub(crate) struct TakeOver {
     calls: Calls,
     rounds: u64,
-    called_at: Option<Mono>,
-    /// When this node has learned that its cluster was taken over.
-    told_at: Option<Mono>,
-    /// The members that have told this node.
-    told_by: BTreeSet<NodeId>,
-    wait: Wait,
+    last_round_at: Option<Mono>,
+    /// When this node learned that its cluster was taken over.
+    notified_at: Option<Mono>,
+    /// The members of the old cluster that have notified this node of the take-over.
+    notified_by: BTreeSet<NodeId>,
+    wait: StandbyWait,
 }
 
 impl TakeOver {
-    /// Takes a handshake. Returns the cluster that has taken over, if the caller says that of this
-    /// node's.
-    pub(crate) fn hear(&mut self, local: &LocalNode, hello: &Hello) -> Option<ClusterId> {
+    /// Returns the new cluster's ID if the handshake announces that this node's cluster was taken
+    /// over, and records that the sender is aware of the take-over.
+    pub(crate) fn on_handshake(&mut self, local: &LocalNode, hello: &Hello) -> Option<ClusterId> {
         let Purpose::TakenOver { old, by } = hello.purpose else { return None };
         if old.0 == 0 || old != local.identity.cluster {
             return None;
         }
         if hello.info.cluster == old {
-            self.told_by.insert(hello.info.node);
+            self.notified_by.insert(hello.info.node);
         }
         Some(by)
     }
 
-    /// On each tick.
+    /// Sends the take-over notifications that are due, and updates the startup wait for standbys.
     ///
     /// # Errors
-    /// This node's cluster was taken over, and the node has done its part.
+    /// This node must exit: its cluster was taken over, and it has finished notifying its peers.
     pub(crate) fn on_tick(
         &mut self,
         local: &LocalNode,
@@ -143,15 +157,16 @@ impl TakeOver {
         if local.is_shard() {
             return Ok(());
         }
-        self.await_learners(local, replica);
+        self.update_standby_wait(local, replica);
         let Some(by) = local.identity.taken_over_by else {
             if !replica.old_clusters().is_empty() && self.begin_round(local) {
-                self.call_old_clusters(local, replica);
+                self.notify_old_clusters(local, replica);
             }
             return Ok(());
         };
-        if self.told_at.is_none() {
-            (self.told_at, self.called_at) = (Some(local.now()), None);
+        if self.notified_at.is_none() {
+            self.notified_at = Some(local.now());
+            self.last_round_at = None;
         }
         if !self.begin_round(local) {
             return Ok(());
@@ -162,62 +177,70 @@ impl TakeOver {
         peers.extend(local.identity.peers.iter().cloned());
         let has_tried_all = peers.iter().all(|addr| self.calls.has_tried(own, addr));
         let may_not_know = |node| {
-            node != replica.node() && !self.told_by.contains(&node) && !self.calls.knows(own, node)
+            node != replica.node()
+                && !self.notified_by.contains(&node)
+                && !self.calls.has_acknowledged(own, node)
         };
         let may_serve =
             replica.group().is_some() && replica.configuration().has_quorum(may_not_know);
-        let is_saved = self.told_at.is_some_and(|at| registration.may_end(local.now().since(at)));
+        let is_saved =
+            self.notified_at.is_some_and(|at| registration.may_end(local.now().since(at)));
         if has_tried_all && is_saved && !may_serve {
             return Err(Stop(way_out(by)));
         }
-        peers.iter().for_each(|addr| self.calls.tell(local, replica, addr, own, by));
+        for addr in &peers {
+            self.calls.notify(local, replica, addr, own, by);
+        }
         Ok(())
     }
 
-    /// True when the next round of calls is due.
+    /// Starts the next round of take-over notifications if it is due, and returns whether a round
+    /// was started.
     fn begin_round(&mut self, local: &LocalNode) -> bool {
-        let is_due = self.called_at.is_none_or(|at| local.now().since(at) >= CALL_EVERY);
+        let is_due = self.last_round_at.is_none_or(|at| local.now().since(at) >= NOTIFY_INTERVAL);
         if is_due {
-            self.called_at = Some(local.now());
+            self.last_round_at = Some(local.now());
         }
         is_due
     }
 
-    fn call_old_clusters(&mut self, local: &LocalNode, replica: &Replica) {
+    fn notify_old_clusters(&mut self, local: &LocalNode, replica: &Replica) {
         let now_ms = local.env.clock.wall_ms();
         for old in replica.old_clusters() {
             let age = Duration::from_millis(now_ms.saturating_sub(old.at_ms));
-            if age > CALLED_OFTEN_FOR && !self.rounds.is_multiple_of(SLOW_ROUNDS) {
+            if age > SLOW_DOWN_AFTER && !self.rounds.is_multiple_of(SLOW_ROUNDS) {
                 continue;
             }
             for addr in old.addrs.iter().filter(|addr| replica.members().find(addr).is_none()) {
-                self.calls.tell(local, replica, addr, old.cluster, local.identity.cluster);
+                self.calls.notify(local, replica, addr, old.cluster, local.identity.cluster);
             }
         }
         self.rounds += 1;
     }
 
-    /// True until the wait that began with the start is over, or nobody is missing.
+    /// True after startup until all standby members are reachable or the wait for them has timed
+    /// out.
     pub(crate) fn awaits_standby(&self, replica: &Replica) -> bool {
         match self.wait {
-            Wait::Loading => is_replaying(replica) || misses_standby(replica),
-            Wait::Since(_) => true,
-            Wait::Over => false,
+            StandbyWait::Loading => is_replaying(replica) || has_unreachable_standby(replica),
+            StandbyWait::Since(_) => true,
+            StandbyWait::Over => false,
         }
     }
 
-    /// Ends that wait, see [`LEARNER_WAIT`].
-    fn await_learners(&mut self, local: &LocalNode, replica: &mut Replica) {
+    /// Allows this node to campaign once all standby members are reachable or [`STANDBY_TIMEOUT`]
+    /// has elapsed.
+    fn update_standby_wait(&mut self, local: &LocalNode, replica: &mut Replica) {
         let since = match self.wait {
-            Wait::Over => return,
-            Wait::Since(since) => since,
-            Wait::Loading if is_replaying(replica) => return,
-            Wait::Loading => local.now(),
+            StandbyWait::Over => return,
+            StandbyWait::Since(since) => since,
+            StandbyWait::Loading if is_replaying(replica) => return,
+            StandbyWait::Loading => local.now(),
         };
-        if misses_standby(replica) && local.now().since(since) < LEARNER_WAIT {
-            self.wait = Wait::Since(since);
+        if has_unreachable_standby(replica) && local.now().since(since) < STANDBY_TIMEOUT {
+            self.wait = StandbyWait::Since(since);
         } else {
-            self.wait = Wait::Over;
+            self.wait = StandbyWait::Over;
             replica.await_learners(false);
         }
     }
@@ -227,8 +250,9 @@ fn is_replaying(replica: &Replica) -> bool {
     replica.group().map(Group::committed_at_start) > Some(replica.applied())
 }
 
-/// A learner that accepts this node's link is still in its cluster.
-fn misses_standby(replica: &Replica) -> bool {
+/// True if a standby member is unreachable. A standby that accepts this node's connection is still
+/// in the same cluster, and so has not taken over.
+fn has_unreachable_standby(replica: &Replica) -> bool {
     let mut members = replica.members().iter();
     members.any(|(node, member)| is_standby(replica, node, member) && !replica.is_reachable(node))
 }

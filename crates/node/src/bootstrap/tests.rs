@@ -1,4 +1,4 @@
-//! Decisions of single nodes, and all interleavings of three nodes.
+//! Tests individual bootstrap decisions, and model-checks all interleavings of three nodes.
 
 use std::collections::BTreeSet;
 
@@ -80,11 +80,12 @@ fn initial_members_of_several_versions_begin_with_the_newest_format_that_all_of_
     };
     let plan = |format| Plan::of(&[&info(1), &info(2), &info(3)], format).cluster();
     assert_eq!(pledge(&knows(1, 2), &[knows(2, 2), knows(3, 2)]), plan(2));
-    let (new, old) = (knows(1, 2), knows(2, 1));
+    let new = knows(1, 2);
+    let old = knows(2, 1);
     assert_eq!(pledge(&new, &[old.clone(), knows(3, 2)]), plan(1));
     assert_eq!(pledge(&old, &[new, knows(3, 2)]), plan(1));
 
-    // All were upgraded between their pledges and the start.
+    // All nodes were upgraded after pledging to a plan, but before starting the cluster.
     let pledged = |number| NodeInfo { pledge: plan(1), ..knows(number, 2) };
     assert_eq!(pledge(&knows(1, 2), &[pledged(2), knows(3, 2)]), plan(1));
     let Step::Start(started) = decide(&pledged(1), &seen(&[pledged(2), pledged(3)]), 3) else {
@@ -93,14 +94,14 @@ fn initial_members_of_several_versions_begin_with_the_newest_format_that_all_of_
     assert_eq!(started.format, 1);
 }
 
-/// The state of all nodes at one moment, and what each last saw of the others.
+/// One state of the model: the state of every node, and each node's latest probe results.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct World {
-    /// Instance, pledge, cluster of each of the nodes.
+    /// For each node: (data directory ID, pledged cluster ID, actual cluster ID).
     nodes: Vec<(u64, u64, u64)>,
-    /// For each pair: what the first saw of the second last.
+    /// `views[a][b]` is the state of node `b` when node `a` last probed it.
     views: Vec<Vec<Option<(u64, u64, u64)>>>,
-    /// Which nodes have lost their disks so far.
+    /// The number of disk losses so far.
     lost: usize,
     /// Every cluster that ever started.
     started: BTreeSet<u64>,
@@ -119,8 +120,8 @@ impl World {
         NodeInfo { instance, pledge: ClusterId(pledge), cluster: ClusterId(cluster), ..base }
     }
 
-    /// Every world that is one event away: a look, a decision by what was seen (however long ago),
-    /// a loss.
+    /// Returns all states that follow from one event: a probe, a decision based on possibly stale
+    /// probe results, or a disk loss.
     fn next(&self, losses: usize) -> Vec<Self> {
         let mut all = Vec::new();
         for node in 0..NODES {
@@ -158,14 +159,14 @@ impl World {
                 world.nodes[node] = (instance, cluster, cluster);
                 world.started.insert(cluster);
             }
-            // Joining bootstraps nothing: it is up to the cluster there.
+            // Waiting and joining never create a cluster, so the model ignores these steps.
             Step::Wait(_) | Step::Join(_) => return None,
         }
         Some(world)
     }
 }
 
-/// All worlds that are reachable while at most `losses` nodes lose their disks.
+/// Returns all model states that are reachable with at most `losses` disk losses.
 fn explore(losses: usize) -> BTreeSet<World> {
     let mut known = BTreeSet::from([World::new()]);
     let mut open = vec![World::new()];
@@ -191,7 +192,7 @@ fn in_every_order_of_events_one_cluster_at_most_is_bootstrapped() {
 fn while_no_disk_is_lost_all_can_still_start_wherever_they_are() {
     for world in explore(0) {
         let mut world = world;
-        // From here on everybody looks at everybody, in turn, until nothing changes.
+        // Let each node probe all other nodes and decide, for enough rounds to converge.
         for _ in 0..4 {
             for node in 0..NODES {
                 for other in (0..NODES).filter(|other| *other != node) {

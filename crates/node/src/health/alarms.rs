@@ -1,8 +1,8 @@
-//! Raises and ends alarms, and logs that (`docs/decisions/0052`).
+//! Raises and clears alarms, and logs each change (`docs/decisions/0052`).
 //!
-//! Each member watches only its own condition, and sends the kinds that it has raised with its
-//! health report. So every node knows the alarms of all members that it hears, without a leader and
-//! without a write.
+//! Each member checks only its own condition, and includes its active alarms in its health reports.
+//! Every node therefore knows the alarms of all reachable members, even if the cluster has no
+//! leader or can't accept writes.
 
 mod messages;
 
@@ -23,81 +23,89 @@ use crate::local::LocalNode;
 use crate::shards::Table;
 use crate::status::backup_status;
 
-/// The pause between two checks for causes of alarms.
-const PERIOD: Duration = Duration::from_millis(250);
-/// A cause that also occurs briefly in a healthy cluster, such as an election, must last this long
-/// to raise its alarm.
-const RAISED_AFTER: Duration = Duration::from_secs(2);
-/// How long a split or a move must be blocked. The restart of a node blocks them for less time.
-const BLOCKED_AFTER: Duration = Duration::from_secs(30);
-/// How long the alarm for full memory or a full disk outlasts its cause. A store at its limit
-/// accepts a write whenever a key has gone, so the alarm would flicker.
-const HELD_FOR: Duration = Duration::from_secs(3);
-/// If an alarm comes back within this time, its next end is logged only once it has been gone this
-/// long. This keeps a flickering alarm from flooding the log.
-const LOG_QUIET: Duration = Duration::from_secs(60);
+/// How often a node checks the conditions that raise alarms.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// Conditions that also occur briefly in a healthy cluster, such as having no leader during an
+/// election, must last this long to raise an alarm.
+const RAISE_DELAY: Duration = Duration::from_secs(2);
+/// How long a shard split or move must be blocked to raise an alarm. A node restart blocks these
+/// operations for a shorter time, and so raises no alarm.
+const BLOCKED_RAISE_DELAY: Duration = Duration::from_secs(30);
+/// How long the alarm for full memory or a full disk stays active after the condition has ended. A
+/// full store accepts a write whenever a key is removed, so the alarm would otherwise flap.
+const HOLD_TIME: Duration = Duration::from_secs(3);
+/// An alarm that recurs within this time is flapping. To avoid flooding the log, the node logs the
+/// end of a flapping alarm only after the alarm has stayed clear for this time.
+const FLAP_WINDOW: Duration = Duration::from_secs(60);
 
-/// Turns the repeated checks of one cause into an alarm that does not flicker.
+/// Delays raising or clearing one kind of alarm, so that brief changes don't make the alarm flap.
 #[derive(Clone, Copy, Debug, Default)]
 struct Debounce {
+    /// When the alarm's condition began. `None` once the condition and its hold time have ended.
     since: Option<Mono>,
+    /// When a check last detected the alarm's condition.
     seen_at: Mono,
 }
 
 impl Debounce {
+    /// Records whether this check detected the condition, and returns whether the alarm is active.
     fn is_raised(&mut self, kind: AlarmKind, is_seen: bool, now: Mono) -> bool {
-        let (after, held_for) = match kind {
-            AlarmKind::MemoryFull | AlarmKind::DiskFull => (Duration::ZERO, HELD_FOR),
+        let (raise_delay, hold_time) = match kind {
+            AlarmKind::MemoryFull | AlarmKind::DiskFull => (Duration::ZERO, HOLD_TIME),
             AlarmKind::NoLeader
             | AlarmKind::NotServing
             | AlarmKind::DiskStalled
-            | AlarmKind::OpenFiles => (RAISED_AFTER, Duration::ZERO),
-            AlarmKind::ShardsBlocked => (BLOCKED_AFTER, Duration::ZERO),
+            | AlarmKind::OpenFiles => (RAISE_DELAY, Duration::ZERO),
+            AlarmKind::ShardsBlocked => (BLOCKED_RAISE_DELAY, Duration::ZERO),
             _ => (Duration::ZERO, Duration::ZERO),
         };
         if is_seen {
-            (self.since, self.seen_at) = (self.since.or(Some(now)), now);
-        } else if now.since(self.seen_at) >= held_for {
+            self.since = self.since.or(Some(now));
+            self.seen_at = now;
+        } else if now.since(self.seen_at) >= hold_time {
             self.since = None;
         }
-        self.since.is_some_and(|since| now.since(since) >= after)
+        self.since.is_some_and(|since| now.since(since) >= raise_delay)
     }
 }
 
-/// What the log has said about one kind.
+/// Tracks whether one kind of alarm was last logged as raised or as ended.
 #[derive(Clone, Copy, Debug, Default)]
-struct Logged {
+struct LogState {
     is_raised: bool,
+    /// The time of the last check at which the alarm was active.
     raised_at: Option<Mono>,
-    /// How long the alarm must be gone before the log says so.
-    quiet: Duration,
+    /// How long the alarm must stay clear before its end is logged.
+    clear_delay: Duration,
 }
 
-impl Logged {
-    /// True if the log should now say that the alarm `is_raised`, or that it has ended.
-    fn changes(&mut self, is_raised: bool, now: Mono) -> bool {
-        let gone_for = self.raised_at.map_or(Duration::MAX, |at| now.since(at));
+impl LogState {
+    /// Records the alarm's current state. Returns true if the caller should log a state change.
+    fn update(&mut self, is_raised: bool, now: Mono) -> bool {
+        let clear_for = self.raised_at.map_or(Duration::MAX, |at| now.since(at));
         let was_raised = self.is_raised;
         if is_raised && !was_raised {
-            self.quiet = if gone_for < LOG_QUIET { LOG_QUIET } else { Duration::ZERO };
+            self.clear_delay = if clear_for < FLAP_WINDOW { FLAP_WINDOW } else { Duration::ZERO };
         }
-        self.raised_at = if is_raised { Some(now) } else { self.raised_at };
-        self.is_raised = is_raised || gone_for < self.quiet && was_raised;
+        if is_raised {
+            self.raised_at = Some(now);
+        }
+        self.is_raised = is_raised || (clear_for < self.clear_delay && was_raised);
         self.is_raised != was_raised
     }
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Alarms {
-    next: Mono,
-    kinds: BTreeMap<AlarmKind, (Debounce, Logged)>,
+    next_check: Mono,
+    kinds: BTreeMap<AlarmKind, (Debounce, LogState)>,
     raised: Vec<Alarm>,
-    /// The lowest `max-memory` at the last look.
+    /// The lowest `max-memory` among the members at the previous alarm check.
     memory_limit: u64,
 }
 
-/// The causes that this node has at this moment.
-fn look(
+/// Returns the alarm conditions that currently hold on this node, before debouncing.
+fn detect_conditions(
     local: &LocalNode,
     replica: &Replica,
     isolation: &Isolation,
@@ -106,24 +114,28 @@ fn look(
 ) -> AlarmKinds {
     let mut seen = replica.refusals();
     if replica.is_loading() {
-        // A loading replica's state is old, so report only disk trouble, which may block the
-        // loading.
-        let mut of_disk = AlarmKinds::default();
+        // A replica that is still loading has stale state. Report only disk problems, because they
+        // can prevent the replica from loading.
+        let mut disk_alarms = AlarmKinds::default();
         for kind in [AlarmKind::DiskFull, AlarmKind::DiskStalled] {
-            of_disk.add_if(kind, seen.has(kind));
+            disk_alarms.add_if(kind, seen.has(kind));
         }
-        return of_disk;
+        return disk_alarms;
     }
-    // A node that serves no clients counts as cut off even if it leads, so don't raise `NoLeader`.
+    // A node that is closed to clients counts as cut off even if it is the leader. Such a node
+    // raises `NotServing` instead of `NoLeader`.
     let lacks_leader = isolation.is_cut_off() && !seen.has(AlarmKind::NotServing);
     seen.add_if(AlarmKind::NoLeader, lacks_leader);
     seen.add_if(AlarmKind::NotCatchingUp, replica.not_catching_up().is_some());
-    // A shard has its own archive, but its backups are the root's.
-    if let Some(backup) = backup.filter(|_| !local.is_shard()) {
+    // Only the root group raises these backup alarms. A shard has its own log archive, but the root
+    // group manages its backups.
+    if let Some(backup) = backup
+        && !local.is_shard()
+    {
         seen.add_if(AlarmKind::BackupFailed, backup.history.failure.is_some());
         seen.add_if(AlarmKind::BackupOverdue, backup.is_overdue);
-        let is_beside_data = local.config.backups_on_data_volume.load(Ordering::Relaxed);
-        seen.add_if(AlarmKind::BackupOnDataVolume, is_beside_data);
+        let is_on_data_volume = local.config.backups_on_data_volume.load(Ordering::Relaxed);
+        seen.add_if(AlarmKind::BackupOnDataVolume, is_on_data_volume);
     }
     if let Some(archive) = backup.and_then(|backup| backup.archive.as_ref()) {
         seen.add_if(AlarmKind::ArchiveOverdue, archive.is_overdue);
@@ -134,9 +146,10 @@ fn look(
     seen
 }
 
-/// True if this node learns of the cause from the log or the leader. Other members' reports of it
-/// are then ignored, because those members may be behind.
-fn is_known_here(kind: AlarmKind, local: &LocalNode) -> bool {
+/// True if this node can evaluate the alarm `kind` itself, from the Raft log or from the leader.
+/// The node then ignores that alarm in other members' health reports, because those members may
+/// lag.
+fn is_evaluated_locally(kind: AlarmKind, local: &LocalNode) -> bool {
     match kind {
         AlarmKind::Importing
         | AlarmKind::RaisedByHand
@@ -150,14 +163,17 @@ fn is_known_here(kind: AlarmKind, local: &LocalNode) -> bool {
     }
 }
 
-/// Whose clients are affected when the members `raisers` have raised `kind`.
+/// Determines whether an alarm that the members `raisers` have raised affects the clients of the
+/// whole cluster, of this node, or only of other nodes.
 fn scope(kind: AlarmKind, raisers: &[NodeId], replica: &Replica) -> AlarmScope {
-    let (own, voters) = (replica.node(), &replica.configuration().voters);
-    let is_fit =
+    let own = replica.node();
+    let voters = &replica.configuration().voters;
+    let is_healthy =
         |node: &&NodeId| !raisers.contains(node) && (**node == own || replica.is_reachable(**node));
-    // A follower that is beyond the memory limit still takes the leader's entries.
-    let lacks_majority =
-        kind != AlarmKind::MemoryFull && voters.iter().filter(is_fit).count() <= voters.len() / 2;
+    // A follower that exceeds its memory limit still appends entries, so `MemoryFull` can't cost
+    // the cluster its quorum.
+    let lacks_majority = kind != AlarmKind::MemoryFull
+        && voters.iter().filter(is_healthy).count() <= voters.len() / 2;
     if !kind.refuses_writes()
         || matches!(kind, AlarmKind::Importing | AlarmKind::RaisedByHand)
         || lacks_majority
@@ -172,12 +188,13 @@ fn scope(kind: AlarmKind, raisers: &[NodeId], replica: &Replica) -> AlarmScope {
 }
 
 impl Alarms {
-    /// The alarms of this node and of the members that it hears.
+    /// The active alarms of this node and of the other reachable members.
     pub(crate) fn raised(&self) -> &[Alarm] {
         &self.raised
     }
 
-    /// On each tick.
+    /// Periodically re-evaluates all alarms, logs changes, and passes this node's alarms to
+    /// `gossip`.
     pub(crate) fn on_tick(
         &mut self,
         local: &LocalNode,
@@ -188,38 +205,40 @@ impl Alarms {
         table: &Table,
     ) {
         let now = replica.now();
-        // A node in no cluster raises no alarms: its join status says what it waits for.
-        if now < self.next || replica.group().is_none() {
+        // A node that has not joined a cluster raises no alarms. Its join status explains the
+        // delay.
+        if now < self.next_check || replica.group().is_none() {
             return;
         }
-        self.next = now + PERIOD;
+        self.next_check = now + CHECK_INTERVAL;
         let backup = backup_status(local, replica, archive);
         let coverage = &archive.coverage;
-        let mut seen = look(local, replica, isolation, backup.as_ref(), coverage);
+        let mut seen = detect_conditions(local, replica, isolation, backup.as_ref(), coverage);
         let mut own = AlarmKinds::default();
         let obstacle = table.split_obstacle.as_deref().or(table.obstacle.as_deref());
         seen.add_if(AlarmKind::ShardsBlocked, obstacle.is_some());
         let archive = backup.and_then(|backup| backup.archive).unwrap_or_default();
-        // If it were held, the alarm would say that the new limit is reached.
-        if std::mem::replace(&mut self.memory_limit, replica.smallest_memory_bytes())
-            < self.memory_limit
-        {
+        // Reset the `MemoryFull` alarm when `max-memory` is increased. During its hold time, the
+        // alarm would wrongly report that the data has reached the new limit.
+        let previous_limit = self.memory_limit;
+        self.memory_limit = replica.smallest_memory_bytes();
+        if previous_limit < self.memory_limit {
             self.kinds.entry(AlarmKind::MemoryFull).or_default().0 = Debounce::default();
         }
         let details = messages::Details { archive: &archive, coverage, obstacle };
         self.raised.clear();
         for kind in AlarmKind::ALL {
-            let (debounce, logged) = self.kinds.entry(kind).or_default();
+            let (debounce, log_state) = self.kinds.entry(kind).or_default();
             own.add_if(kind, debounce.is_raised(kind, seen.has(kind), now));
             let mut raisers = Vec::from_iter(own.has(kind).then(|| replica.node()));
-            if !is_known_here(kind, local) {
+            if !is_evaluated_locally(kind, local) {
                 raisers.extend(gossip.raisers(kind, replica));
             }
             let alarm = (!raisers.is_empty()).then(|| {
                 let scope = scope(kind, &raisers, replica);
                 messages::alarm(kind, scope, &raisers, (local, replica, gossip), details)
             });
-            match (logged.changes(alarm.is_some(), now), &alarm) {
+            match (log_state.update(alarm.is_some(), now), &alarm) {
                 (true, Some(Alarm { text, advice, .. })) => {
                     tracing::warn!("alarm {}: {text}. To end it, {advice}", kind.as_str());
                 }
@@ -228,7 +247,7 @@ impl Alarms {
             }
             self.raised.extend(alarm);
         }
-        gossip.tell_alarms(own, now);
+        gossip.set_own_alarms(own, now);
     }
 }
 
@@ -240,7 +259,8 @@ mod tests {
         Mono(Duration::from_secs(second))
     }
 
-    /// The seconds in which `kind` is raised, if its cause is there in the seconds `seen`.
+    /// Returns the seconds at which the alarm is active if its condition holds at the seconds
+    /// `seen`.
     fn raised(kind: AlarmKind, seen: &[u64]) -> Vec<u64> {
         let mut debounce = Debounce::default();
         (0..20).filter(|now| debounce.is_raised(kind, seen.contains(now), at(*now))).collect()
@@ -254,9 +274,9 @@ mod tests {
 
     #[test]
     fn an_alarm_that_comes_and_goes_does_not_flood_the_log() {
-        let mut logged = Logged::default();
+        let mut log_state = LogState::default();
         let is_raised = |now: u64| (now < 1000 && now % 10 == 5) || now == 2000;
-        let lines = (0..3000).filter(|now| logged.changes(is_raised(*now), at(*now)));
+        let lines = (0..3000).filter(|now| log_state.update(is_raised(*now), at(*now)));
         assert_eq!(Vec::from_iter(lines), [5, 6, 15, 995 + 60, 2000, 2001]);
     }
 }

@@ -1,5 +1,6 @@
-//! Saves the history of cross-slot requests, so that the first split can warn of them even after
-//! all nodes have restarted. The history is only advice, so no error here stops the node.
+//! Persists the history of cross-slot requests, which would fail in a sharded cluster. The first
+//! shard split can then warn about such requests even after all nodes have restarted. The history
+//! is advisory, so I/O errors never stop the node.
 
 use std::io;
 use std::path::Path;
@@ -17,23 +18,24 @@ use crate::local::LocalNode;
 const FILE: &str = "cross-slot";
 const FORMAT: u8 = 1;
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-/// An additional kind is saved at the next check. Other changes and retries wait for this long.
+/// The minimum interval between writes of the history file, including retries. A new kind of
+/// cross-slot request is exempt, and is saved at the next check.
 const REFRESH_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(crate) struct CrossSlotFile {
-    /// The history that was loaded, or passed to the last write.
+    /// The history that was most recently loaded from the file or submitted for writing.
     saved: CrossSlotHistory,
     /// True if the file may differ from `saved`, because reading or writing it failed.
     needs_rewrite: bool,
-    /// The result of the write in progress.
+    /// Receives the result of the file write that is in progress.
     writing: Option<oneshot::Receiver<io::Result<()>>>,
     next_check: Mono,
     next_refresh: Mono,
 }
 
 impl CrossSlotFile {
-    /// Passes the saved history to `replica`. Waits for the device.
+    /// Reads the history file and merges its content into `replica`. Blocks on disk I/O.
     pub(crate) fn load(&mut self, local: &LocalNode, replica: &Replica) {
         if !has_file(local) {
             return;
@@ -50,7 +52,8 @@ impl CrossSlotFile {
         replica.merge_cross_slot_history(self.saved.clone());
     }
 
-    /// Writes the history on `lane` if it has changed.
+    /// Saves the history of cross-slot requests on the worker thread `lane` if the history has
+    /// changed.
     pub(crate) fn on_tick(&mut self, local: &LocalNode, replica: &Replica, lane: &dyn Lane) {
         let now = local.now();
         if !has_file(local) || now < self.next_check || self.poll_write() {

@@ -1,10 +1,10 @@
-//! Watches this node's disk, and hands leadership over if it is too slow.
+//! Monitors this node's disk latency, and transfers leadership if the disk is too slow.
 //!
-//! A node applies entries only when its own disk has them, so a leader with a slow disk answers
-//! slowly however fast the others are. Each member measures how long its log writes take, including
-//! the one under way (a disk that hangs completes none), and reports that once a second. A slow
-//! leader hands over to a voter whose disk is much faster. If all are slow, or share one device,
-//! the leader stays.
+//! A node applies an entry only after writing it to its own disk, so a leader with a slow disk
+//! responds slowly regardless of its followers. Each member measures the latency of its log writes
+//! and reports it once per second. The measurement includes the write in progress, because a hung
+//! disk never completes a write. A slow leader transfers leadership to a voter with a much faster
+//! disk. If all disks are slow, or the voters share one device, the leader does not change.
 
 use std::time::Duration;
 
@@ -17,72 +17,76 @@ use crate::events::Events;
 use crate::health::gossip::{Gossip, NO_SPACE, SLOW};
 use crate::local::LocalNode;
 
-/// The delay that is reported for a disk that was full a moment ago.
-const HAD_NO_SPACE: Duration = Duration::from_secs(3599);
+/// A sentinel for the disk latency in health reports, which means that the disk was recently full.
+const RECENTLY_FULL: Duration = Duration::from_secs(3599);
 
-/// Another voter's disk must be this many times faster to justify a handover.
-const FASTER: u32 = 4;
+/// Another voter's disk must be this many times faster to justify a leadership transfer.
+const SPEEDUP_MIN: u32 = 4;
 
-/// The pause between two handovers because of the disk.
-const PAUSE: Duration = Duration::from_secs(10);
+/// The minimum interval between leadership transfers that are caused by a slow disk.
+const TRANSFER_INTERVAL: Duration = Duration::from_secs(10);
 
-/// A leader whose disk has become slow waits this long before it decides, to learn whether other
-/// disks became slow at the same time.
-const GRACE: Duration = Duration::from_millis(200);
+/// How long a leader with a slow disk waits before transferring leadership. During this time,
+/// health reports show whether the other voters' disks have become slow as well.
+const GRACE_PERIOD: Duration = Duration::from_millis(200);
 
-/// The pause between two events about a slow disk.
-const TOLD_EVERY: Duration = Duration::from_secs(60);
+/// The minimum interval between two `DiskSlow` events.
+const EVENT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Half the time for which a slow write is remembered.
-const MEMORY: Duration = Duration::from_secs(5);
+/// The length of one window of disk latency measurements. A slow write counts for up to two
+/// windows.
+const WINDOW: Duration = Duration::from_secs(5);
 
-/// The slowest write of the last [`MEMORY`], and of the one before.
+/// The highest log write latency in the current and the previous [`WINDOW`].
 #[derive(Debug, Default)]
 struct WorstDelay {
-    since: Mono,
-    now: Duration,
-    before: Duration,
+    window_start: Mono,
+    current: Duration,
+    previous: Duration,
 }
 
 impl WorstDelay {
-    fn note(&mut self, delay: Duration, now: Mono) {
-        if now.since(self.since) > MEMORY {
-            (self.since, self.before, self.now) = (now, self.now, Duration::ZERO);
+    fn record(&mut self, delay: Duration, now: Mono) {
+        if now.since(self.window_start) > WINDOW {
+            self.window_start = now;
+            self.previous = self.current;
+            self.current = Duration::ZERO;
         }
-        self.now = self.now.max(delay);
+        self.current = self.current.max(delay);
     }
 
     fn get(&self) -> Duration {
-        self.now.max(self.before)
+        self.current.max(self.previous)
     }
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct DiskWatch {
-    /// When this node last handed over because of its disk.
-    for_disk_at: Option<Mono>,
-    /// Since when this node's disk is too slow to lead.
+    /// When this node last started a leadership transfer because its disk was slow.
+    last_transfer_at: Option<Mono>,
+    /// When this node's disk became too slow for a leader. `None` while the latency is normal.
     slow_since: Option<Mono>,
-    /// When the last event about the slow disk was sent.
-    told_at: Option<Mono>,
+    /// When this node last emitted a `DiskSlow` event.
+    last_event_at: Option<Mono>,
     worst: WorstDelay,
 }
 
-/// How long recent writes of the log took.
+/// The latency of recent log writes, or the sentinel [`NO_SPACE`] if disk space is insufficient.
 fn disk_delay(replica: &Replica) -> Duration {
     if replica.lacks_space() || replica.is_short_of_space() {
         NO_SPACE
     } else {
-        // Cap the delay, or a machine that was suspended during a write would report a full disk.
-        replica.log_delay().min(HAD_NO_SPACE / 2)
+        // Cap the latency below the sentinel values. Otherwise a host that was suspended during a
+        // write would report a full disk.
+        replica.log_delay().min(RECENTLY_FULL / 2)
     }
 }
 
 impl DiskWatch {
-    /// Why this node's disk makes it a bad leader, or made it one a moment ago.
+    /// Describes the problem if this node's disk is slow or full, or was in the last few seconds.
     pub(crate) fn disk_trouble(&self, replica: &Replica) -> Option<String> {
         let delay = self.worst_disk_delay(replica);
-        if delay >= HAD_NO_SPACE {
+        if delay >= RECENTLY_FULL {
             return Some(
                 "the disk is full or too small for more data, or was a moment ago".to_owned(),
             );
@@ -91,13 +95,14 @@ impl DiskWatch {
         (delay >= SLOW).then(text)
     }
 
-    /// The time of the slowest write in the last seconds, for the health report.
+    /// The highest log write latency of the last few seconds, as sent in health reports.
     pub(crate) fn worst_disk_delay(&self, replica: &Replica) -> Duration {
-        let now = disk_delay(replica);
-        if now >= NO_SPACE { now } else { self.worst.get() }
+        let current = disk_delay(replica);
+        if current >= NO_SPACE { current } else { self.worst.get() }
     }
 
-    /// On each tick: a leader whose disk is too slow hands over.
+    /// Records the disk latency on each tick. If this node is the leader and its disk is too slow,
+    /// transfers leadership to a voter with a faster disk.
     pub(crate) fn watch_disk(
         &mut self,
         local: &LocalNode,
@@ -105,38 +110,46 @@ impl DiskWatch {
         gossip: &mut Gossip,
         events: &mut Events,
     ) {
-        let (now, delay) = (replica.now(), disk_delay(replica));
-        self.worst.note(delay.min(HAD_NO_SPACE), now);
-        let Some(trouble) = self.disk_trouble(replica).filter(|_| delay >= SLOW) else {
+        let now = replica.now();
+        let delay = disk_delay(replica);
+        self.worst.record(delay.min(RECENTLY_FULL), now);
+        let trouble = self.disk_trouble(replica);
+        let trouble = if delay >= SLOW { trouble } else { None };
+        let Some(trouble) = trouble else {
             if self.slow_since.take().is_some() {
-                // The leader needs to know whether a majority has disk space.
+                // Report the recovery immediately, because the leader tracks whether a majority has
+                // disk space.
                 gossip.hurry(now);
             }
             return;
         };
         let Some(since) = self.slow_since else {
             self.slow_since = Some(now);
-            // The others need to know this when they choose a successor.
+            // Report the slow disk immediately, so that the leader avoids this node as a transfer
+            // target.
             gossip.hurry(now);
-            if self.told_at.is_none_or(|at| now.since(at) > TOLD_EVERY) {
-                self.told_at = Some(now);
-                let (kind, name) = (EventKind::DiskSlow, local.identity.name.clone());
+            if self.last_event_at.is_none_or(|at| now.since(at) > EVENT_INTERVAL) {
+                self.last_event_at = Some(now);
+                let kind = EventKind::DiskSlow;
+                let name = local.identity.name.clone();
                 events.tell(local, kind, Index(0), &name, format!("{name}: {trouble}"));
             }
             return;
         };
-        let leads = replica.is_elected();
-        let lately = |at: Mono| now.since(at) < PAUSE;
-        let waits = now.since(since) < GRACE || self.for_disk_at.is_some_and(lately);
-        if !leads || waits {
+        let is_leader = replica.is_elected();
+        let is_recent = |at: Mono| now.since(at) < TRANSFER_INTERVAL;
+        let must_wait =
+            now.since(since) < GRACE_PERIOD || self.last_transfer_at.is_some_and(is_recent);
+        if !is_leader || must_wait {
             return;
         }
-        let worth_it = delay / FASTER;
-        let target = gossip.successor_that(replica, |node| gossip.disk_delay(node) <= worth_it);
+        let target_delay_max = delay / SPEEDUP_MIN;
+        let target =
+            gossip.successor_that(replica, |node| gossip.disk_delay(node) <= target_delay_max);
         if let Some(target) = target {
             let member = replica.name_of(target);
             tracing::warn!(member, to = target.0, trouble, "handing leadership over");
-            self.for_disk_at = Some(now);
+            self.last_transfer_at = Some(now);
             replica.transfer(target);
         }
     }

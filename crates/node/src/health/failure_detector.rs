@@ -1,5 +1,5 @@
-//! The failure detector: which members can't be reached, since when, and what an operator can do
-//! about it.
+//! Tracks which members are unreachable and for how long, and emits events with advice for
+//! operators.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,23 +12,25 @@ use quorate_replica::Replica;
 use crate::events::Events;
 use crate::local::LocalNode;
 
-/// A member that is unreachable this long is reported. A restart takes less time.
-const POINTED_OUT_AFTER: Duration = Duration::from_secs(10);
+/// How long a member must be unreachable before this node emits an event. A normal restart is
+/// shorter.
+const REPORT_AFTER: Duration = Duration::from_secs(10);
 
-/// Since when a member is silent.
+/// An ongoing period during which a member is unreachable.
 #[derive(Clone, Copy, Debug)]
 struct Outage {
     since: Mono,
-    pointed_out: bool,
+    /// True once this node has emitted a `MemberSilent` event for the outage.
+    is_reported: bool,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct FailureDetector(BTreeMap<NodeId, Outage>);
 
 impl FailureDetector {
-    /// How long `node` has been silent.
+    /// How long `node` has been unreachable. Zero if it is reachable.
     pub(crate) fn of(&self, node: NodeId, now: Mono) -> Duration {
-        self.0.get(&node).map_or(Duration::ZERO, |silent| now.since(silent.since))
+        self.0.get(&node).map_or(Duration::ZERO, |outage| now.since(outage.since))
     }
 
     /// True if `node` could not be reached at the last tick.
@@ -36,8 +38,8 @@ impl FailureDetector {
         self.0.contains_key(&node)
     }
 
-    /// On each tick: notes which members are unreachable, and for how long. Returns true if a
-    /// member has become unreachable, or reachable again.
+    /// Updates the reachability of the other members on each tick. Returns true if any member has
+    /// become unreachable or reachable again.
     pub(crate) fn check_members(
         &mut self,
         local: &LocalNode,
@@ -45,7 +47,8 @@ impl FailureDetector {
         events: &mut Events,
     ) -> bool {
         let mut has_changed = false;
-        let (now, own) = (replica.now(), replica.node());
+        let now = replica.now();
+        let own = replica.node();
         let members: Vec<_> =
             replica.members().iter().map(|(node, it)| (node, it.name.clone())).collect();
         self.0.retain(|node, _| members.iter().any(|(member, _)| member == node));
@@ -53,18 +56,19 @@ impl FailureDetector {
             let is_reachable = replica.is_reachable(node);
             has_changed |= is_reachable == self.is_down(node);
             if is_reachable {
-                if self.0.remove(&node).is_some_and(|silent| silent.pointed_out) {
+                if self.0.remove(&node).is_some_and(|outage| outage.is_reported) {
                     let text = format!("{name} can be reached again");
                     events.tell(local, EventKind::MemberBack, Index(0), &name, text);
                 }
                 continue;
             }
-            let silent = self.0.entry(node).or_insert(Outage { since: now, pointed_out: false });
-            if silent.pointed_out || now.since(silent.since) < POINTED_OUT_AFTER {
+            let outage = self.0.entry(node).or_insert(Outage { since: now, is_reported: false });
+            if outage.is_reported || now.since(outage.since) < REPORT_AFTER {
                 continue;
             }
-            silent.pointed_out = true;
-            let (seconds, advice) = (POINTED_OUT_AFTER.as_secs(), advice(replica, node, &name));
+            outage.is_reported = true;
+            let seconds = REPORT_AFTER.as_secs();
+            let advice = advice(replica, node, &name);
             let text = format!("{name} can't be reached for {seconds} s; {advice}");
             events.tell(local, EventKind::MemberSilent, Index(0), &name, text);
         }

@@ -1,9 +1,10 @@
-//! Health gossip (not Raft's heartbeat): once a second each member sends its wall clock, disk
-//! delay, alarms and state digest to all others. The reports decide who is fit to lead.
+//! Health gossip, which is separate from Raft heartbeats. Once per second, each member sends its
+//! wall-clock time, disk latency, alarms and state digest to the other members. These health
+//! reports determine which members are eligible for leadership.
 //!
-//! A node whose wall clock is far from the majority's must not lead, because its timestamps would
-//! expire keys for good. So a node asks for votes only when it knows that its clock is near those
-//! of a majority. [`quorate_replica::divergence`] compares the digests.
+//! A node whose wall clock differs too much from the majority's must not become leader, because its
+//! timestamps would irreversibly expire keys. A node therefore campaigns only after it has compared
+//! its clock with the other voters' clocks. [`quorate_replica::divergence`] compares the digests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,163 +21,182 @@ use super::gossip_interval::GossipInterval;
 use crate::health::machines::Machines;
 use crate::local::LocalNode;
 
-/// A disk that takes longer for a write is too slow to lead. Clients begin to notice this delay,
-/// and an election would cost about as much.
+/// The write latency at which a disk is too slow for a leader. Clients begin to notice this
+/// latency, and an election would delay them for about as long.
 pub(crate) const SLOW: Duration = Duration::from_millis(500);
 
-/// The delay that is reported for a full disk.
+/// A sentinel for the disk latency in health reports, which means that the disk is full.
 pub(crate) const NO_SPACE: Duration = Duration::from_secs(3600);
 
-/// With shards, machines count as equally full if they differ by their limit divided by this.
-const ALIKE_PART: u64 = 16;
+/// In a sharded cluster, nodes count as equally full if their available memory differs by at most
+/// the memory limit divided by this number.
+const TOLERANCE_DIVISOR: u64 = 16;
 
-const PERIOD: Duration = Duration::from_secs(1);
-/// How far a wall clock may be from the majority's for its node to lead.
-const CLOCK_BOUND_MS: u64 = 5_000;
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// The maximum difference between two wall clocks that still counts as agreement. A node whose
+/// clock disagrees with a majority of the voters can't become leader.
+const CLOCK_SKEW_MS_MAX: u64 = 5_000;
 
-/// A member's report about itself.
+/// The health status that a member periodically sends to the other members.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct HealthReport {
-    /// The member's wall clock when it sent the report. It is extrapolated to the present before it
-    /// is compared with ours, so that a jump of our clock shows at once.
+    /// The sender's wall-clock time when it sent the report. The receiver adds the time since
+    /// arrival before each comparison, and so immediately detects a jump of its own clock.
     pub(crate) wall_ms: u64,
     pub(crate) max_memory_bytes: u64,
-    /// Its clock makes it a bad leader.
+    /// True if the sender must not become leader, because its wall clock is skewed or not verified
+    /// yet.
     pub(crate) lagging: bool,
-    /// The time of its slowest write in the last seconds.
+    /// The sender's highest log write latency in the last few seconds.
     pub(crate) disk_delay_ms: u64,
-    /// The [`AlarmKinds`] that it has raised.
+    /// The sender's active alarms, as an [`AlarmKinds`] bit set.
     pub(crate) alarms: u64,
 }
 
-/// The last report of a member.
+/// The most recent health report received from a member.
 #[derive(Debug)]
 struct LastReport {
-    /// When the report arrived, by the clock that keeps counting while the machine sleeps.
+    /// When the report arrived, on the monotonic clock that also advances while the host is
+    /// suspended.
     at: Mono,
-    told: HealthReport,
+    report: HealthReport,
 }
 
 impl LastReport {
-    /// Its wall clock, as of now.
+    /// Estimates the sender's current wall-clock time by adding the time since the report arrived.
     fn wall_ms_at(&self, now: Mono) -> u64 {
-        let passed_ms = u64::try_from(now.since(self.at).as_millis()).unwrap_or(u64::MAX);
-        self.told.wall_ms.saturating_add(passed_ms)
+        let elapsed_ms = u64::try_from(now.since(self.at).as_millis()).unwrap_or(u64::MAX);
+        self.report.wall_ms.saturating_add(elapsed_ms)
     }
 }
 
-/// What the voters' wall clocks say about ours.
+/// The result of comparing this node's wall clock with the other voters' clocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Clocks {
-    /// Too few are known.
+enum ClockStatus {
+    /// Too few voters have recently reported their clocks.
     #[default]
     Unknown,
-    /// The known clocks disagree, and one more is needed to decide.
-    Doubtful,
-    /// A majority's clocks are near ours; or all clocks are known, and neither side has a majority.
-    Near,
-    /// A majority's clocks are far from ours.
-    Far,
+    /// Some voters' clocks disagree with this node's, and more reports are needed to find a
+    /// majority.
+    Disputed,
+    /// A majority of the voters agrees with this node's clock, or all have reported and the result
+    /// is a tie.
+    InSync,
+    /// A majority of the voters disagrees with this node's clock.
+    Skewed,
 }
 
-impl Clocks {
-    /// `near` and `far` count the voters' clocks that are near ours (ours included) and far from
-    /// it.
-    fn judge(voters: usize, near: usize, far: usize) -> Self {
+impl ClockStatus {
+    /// Classifies this node's clock. `near` counts the voters whose clocks agree with it, including
+    /// this node, and `far` counts the voters whose clocks disagree.
+    fn classify_clock(voters: usize, near: usize, far: usize) -> Self {
         let half = voters / 2;
-        match (near > half, far > half) {
-            (_, true) => Self::Far,
-            (true, false) => Self::Near,
-            (false, false) if near + far >= voters => Self::Near,
-            (false, false) if far > 0 => Self::Doubtful,
-            (false, false) => Self::Unknown,
+        if far > half {
+            Self::Skewed
+        } else if near > half || near + far >= voters {
+            Self::InSync
+        } else if far > 0 {
+            Self::Disputed
+        } else {
+            Self::Unknown
         }
     }
 
     fn may_lead(self) -> bool {
-        self == Self::Near
+        self == Self::InSync
     }
 }
 
+/// Sends this member's health reports, and stores the latest report from each other member.
 #[derive(Debug, Default)]
 pub(crate) struct Gossip {
-    heard: BTreeMap<NodeId, LastReport>,
-    next: Mono,
-    clocks: Clocks,
+    last_reports: BTreeMap<NodeId, LastReport>,
+    next_report: Mono,
+    clock_status: ClockStatus,
     /// The alarms that this node has raised.
     alarms: AlarmKinds,
-    /// The memory limit and the alarms in its last report.
-    told: (u64, AlarmKinds),
-    /// The delay of the disk in its last report.
+    /// The memory limit and the alarms in this node's last periodic health report.
+    last_sent: (u64, AlarmKinds),
+    /// The disk latency in this node's last health report.
     disk_delay_ms: u64,
     pub(crate) machines: Machines,
 }
 
 impl Gossip {
-    pub(crate) fn heard(&mut self, from: NodeId, told: HealthReport, at: Mono) {
-        self.heard.insert(from, LastReport { at, told });
+    /// Stores a health report that arrived from the member `from` at time `at`.
+    pub(crate) fn heard(&mut self, from: NodeId, report: HealthReport, at: Mono) {
+        self.last_reports.insert(from, LastReport { at, report });
     }
 
-    /// Sends the next report now, not in a second.
+    /// Makes the next health report due immediately.
     pub(crate) fn hurry(&mut self, now: Mono) {
-        self.next = now;
+        self.next_report = now;
     }
 
-    /// Sets the alarms in this node's reports. A change is reported at once.
-    pub(crate) fn tell_alarms(&mut self, alarms: AlarmKinds, now: Mono) {
+    /// Sets the alarms to include in this node's health reports. A change triggers an immediate
+    /// report.
+    pub(crate) fn set_own_alarms(&mut self, alarms: AlarmKinds, now: Mono) {
         if std::mem::replace(&mut self.alarms, alarms) != alarms {
             self.hurry(now);
         }
     }
 
-    /// The other members that have raised `kind`. A silent member's last report does not count.
+    /// The other members that have raised the alarm `kind`. Ignores unreachable members and stale
+    /// reports.
     pub(crate) fn raisers(&self, kind: AlarmKind, replica: &Replica) -> Vec<NodeId> {
-        let has_raised = |(node, heard): &(&NodeId, &LastReport)| {
-            AlarmKinds(heard.told.alarms).has(kind)
+        let has_raised = |(node, last): &(&NodeId, &LastReport)| {
+            AlarmKinds(last.report.alarms).has(kind)
                 && replica.is_reachable(**node)
-                && replica.boottime().since(heard.at) < FRESH
+                && replica.boottime().since(last.at) < FRESH
         };
-        self.heard.iter().filter(has_raised).map(|(node, _)| *node).collect()
+        self.last_reports.iter().filter(has_raised).map(|(node, _)| *node).collect()
     }
 
-    /// The disk delay that `node` reported last.
+    /// The disk latency in the latest health report from `node`, or zero if there is no report.
     pub(crate) fn disk_delay(&self, node: NodeId) -> Duration {
-        self.heard
+        self.last_reports
             .get(&node)
-            .map_or(Duration::ZERO, |heard| Duration::from_millis(heard.told.disk_delay_ms))
+            .map_or(Duration::ZERO, |last| Duration::from_millis(last.report.disk_delay_ms))
     }
 
-    /// By how many milliseconds the wall clock of `node` is ahead of `wall_ms`, if it has reported
-    /// lately.
+    /// How many milliseconds the wall clock of `node` is ahead of `wall_ms`. Returns `None` if
+    /// `node` has not sent a health report recently.
     pub(crate) fn clock_ahead_ms(&self, node: NodeId, now: Mono, wall_ms: u64) -> Option<i64> {
-        let heard = self.heard.get(&node).filter(|heard| now.since(heard.at) < FRESH)?;
-        heard.wall_ms_at(now).checked_signed_diff(wall_ms)
+        let last = self.last_reports.get(&node).filter(|last| now.since(last.at) < FRESH)?;
+        last.wall_ms_at(now).checked_signed_diff(wall_ms)
     }
 
-    /// The members whose disks take at least `delay`.
+    /// The other members whose reported disk latency is at least `delay`.
     pub(crate) fn slower_than(&self, delay: Duration) -> BTreeSet<NodeId> {
-        self.heard.keys().copied().filter(|node| self.disk_delay(*node) >= delay).collect()
+        self.last_reports.keys().copied().filter(|node| self.disk_delay(*node) >= delay).collect()
     }
 
-    /// The smallest limit of all members: a follower must be able to apply what is admitted.
+    /// The lowest memory limit of all members, including this node's limit `own`. The lowest limit
+    /// applies to the whole group, because every follower must be able to apply the accepted
+    /// writes.
     pub(crate) fn smallest_memory(&self, own: u64) -> u64 {
-        self.with_current_limit().map(|(_, heard)| heard.told.max_memory_bytes).fold(own, u64::min)
+        self.with_current_limit().map(|(_, last)| last.report.max_memory_bytes).fold(own, u64::min)
     }
 
-    /// The last reports, except those whose memory limit a cluster-wide value has superseded.
+    /// The latest health report of each member, omitting members whose reported memory limit
+    /// predates the current cluster-wide `max-memory` setting.
     fn with_current_limit(&self) -> impl Iterator<Item = (&NodeId, &LastReport)> {
-        self.heard.iter().filter(|(node, _)| !self.machines.settings.is_limit_outdated(**node))
+        self.last_reports
+            .iter()
+            .filter(|(node, _)| !self.machines.settings.is_limit_outdated(**node))
     }
 
-    /// The machines of the other members, with their loads as of `now`, or only with their limits.
+    /// The memory pressure on each other member's node. Contains only the memory limit if `now` is
+    /// `None`, or if the member has not recently reported its memory usage.
     fn loads(&self, now: Option<Mono>) -> impl Iterator<Item = (NodeId, MemoryPressure)> {
-        self.with_current_limit().map(move |(node, heard)| {
+        self.with_current_limit().map(move |(node, last)| {
             let load = now.and_then(|now| self.machines.load(*node, now));
-            (*node, load.unwrap_or(MemoryPressure::unknown(heard.told.max_memory_bytes)))
+            (*node, load.unwrap_or(MemoryPressure::unknown(last.report.max_memory_bytes)))
         })
     }
 
-    /// The members that have the least room for data. Without shards, that is their limit.
+    /// The members with the least memory available for this group's data. In an unsharded cluster,
+    /// these are the members with the lowest `max-memory`.
     pub(crate) fn fullest(&self, replica: &Replica) -> Vec<(NodeId, MemoryPressure)> {
         let own =
             replica.machine_load().unwrap_or(MemoryPressure::unknown(replica.own_memory_limit()));
@@ -186,78 +206,92 @@ impl Gossip {
         let least =
             all.iter().map(|(_, load)| *load).min_by_key(|load| load.room(evicts)).unwrap_or(own);
         let is_exact = evicts || replica.neighbours().is_none();
-        let alike = if is_exact { 0 } else { least.limit_bytes / ALIKE_PART };
-        all.retain(|(_, load)| load.room(evicts) <= least.room(evicts) + i128::from(alike));
+        let tolerance = if is_exact { 0 } else { least.limit_bytes / TOLERANCE_DIVISOR };
+        all.retain(|(_, load)| load.room(evicts) <= least.room(evicts) + i128::from(tolerance));
         all
     }
 
-    /// True when `node` has reported that its clock makes it a bad leader.
-    pub(crate) fn is_lagging(&self, node: NodeId) -> bool {
-        self.heard.get(&node).is_some_and(|heard| heard.told.lagging)
+    /// True if `node` has reported that it must not become leader, because its wall clock is skewed
+    /// or not verified yet.
+    pub(crate) fn has_untrusted_clock(&self, node: NodeId) -> bool {
+        self.last_reports.get(&node).is_some_and(|last| last.report.lagging)
     }
 
-    /// Compares this node's wall clock, which shows `wall_ms`, with those of the voters. Also
-    /// returns who confirms it.
-    fn judge(&self, own: NodeId, voters: &[NodeId], now: Mono, wall_ms: u64) -> (Clocks, Witness) {
-        let others = self.heard.iter().filter(|(node, heard)| {
-            **node != own && voters.contains(node) && now.since(heard.at) < FRESH
+    /// Compares this node's wall-clock time `wall_ms` with the other voters' clocks. The returned
+    /// [`Witness`] indicates whether a majority confirms this node's time.
+    fn classify_clock(
+        &self,
+        own: NodeId,
+        voters: &[NodeId],
+        now: Mono,
+        wall_ms: u64,
+    ) -> (ClockStatus, Witness) {
+        let others = self.last_reports.iter().filter(|(node, last)| {
+            **node != own && voters.contains(node) && now.since(last.at) < FRESH
         });
-        let (mut near, mut far) = (1, 0);
-        for (_, heard) in others {
-            let theirs_ms = heard.wall_ms_at(now);
-            if theirs_ms.abs_diff(wall_ms) > CLOCK_BOUND_MS { far += 1 } else { near += 1 }
+        let mut near = 1;
+        let mut far = 0;
+        for (_, last) in others {
+            let theirs_ms = last.wall_ms_at(now);
+            if theirs_ms.abs_diff(wall_ms) > CLOCK_SKEW_MS_MAX { far += 1 } else { near += 1 }
         }
         let witness = match voters.len() {
             0 | 1 => Witness::Nobody,
             all if near > all / 2 => Witness::Majority,
             _ => Witness::Contradiction,
         };
-        (Clocks::judge(voters.len(), near, far), witness)
+        (ClockStatus::classify_clock(voters.len(), near, far), witness)
     }
 
-    /// Once a second: sends this node's report, and acts on those of the others.
+    /// Once per second, sends this node's health report and evaluates the other members' reports.
     pub(crate) fn exchange(
         &mut self,
         local: &LocalNode,
         replica: &mut Replica,
-        stretch: &GossipInterval,
+        gossip_interval: &GossipInterval,
         disk_delay: impl FnOnce(&Replica) -> Duration,
     ) {
         let now = replica.now();
-        let Some(group) = replica.group().filter(|_| now >= self.next) else {
+        let Some(group) = replica.group() else { return };
+        if now < self.next_report {
             return;
-        };
-        let (configuration, leads) = (group.configuration(), group.role() == GroupRole::Leader);
-        self.next = now + PERIOD;
-        // A shard's member that is about to end must be the last choice as a leader. Otherwise the
-        // other machines would hand leads back to it, to spread them.
+        }
+        let configuration = group.configuration();
+        let is_leader = group.role() == GroupRole::Leader;
+        self.next_report = now + REPORT_INTERVAL;
+        // A shard member that is shutting down reports a slow disk, which makes it the last choice
+        // for leadership. Otherwise leader balancing would transfer leadership back to this node.
         let least = if local.is_shard() && replica.is_ending() { SLOW } else { Duration::ZERO };
         let disk_delay = disk_delay(replica).max(least);
         self.disk_delay_ms = u64::try_from(disk_delay.as_millis()).unwrap_or(u64::MAX);
         let checkpoint = replica.checkpoint_to_tell();
         let report = self.report(local, replica, checkpoint);
         let members = configuration.members();
-        self.machines.keep(&members);
-        // Also report to senders that are not in our configuration. A node that is new or behind
-        // learns of them only from a leader, and they can't ask for votes without knowing its
-        // clock.
-        let unlisted = self.heard.keys().copied().filter(|node| !members.contains(node));
+        self.machines.retain_members(&members);
+        // Also report to nodes that have sent reports but are not in the local Raft configuration.
+        // A new or lagging node learns about such members only from a leader, but they can't
+        // campaign until they know this node's clock.
+        let unlisted = self.last_reports.keys().copied().filter(|node| !members.contains(node));
         let unlisted: Vec<_> = unlisted.collect();
-        // A joining node has no configuration until its snapshot arrives. It must keep the clocks
-        // from the handshakes, because it may be asked to lead before the next reports arrive.
+        // A joining node has no Raft configuration until its snapshot arrives. Keep the clock
+        // readings from its handshakes, because a leadership transfer may arrive before the next
+        // health reports.
         if !members.is_empty() {
-            self.heard.retain(|node, _| members.contains(node));
+            self.last_reports.retain(|node, _| members.contains(node));
         }
         self.update_replica(replica);
-        // An alarm counts only while its report is fresh.
-        let facts = (replica.own_memory_limit(), self.alarms);
-        let is_for_all = std::mem::replace(&mut self.told, facts) != facts || self.alarms.0 != 0;
+        // Send the report to every member if the memory limit or the alarms have changed, and while
+        // any alarm is active, because receivers ignore the alarms in stale reports.
+        let limit_and_alarms = (replica.own_memory_limit(), self.alarms);
+        let has_changed =
+            std::mem::replace(&mut self.last_sent, limit_and_alarms) != limit_and_alarms;
+        let must_broadcast = has_changed || self.alarms.0 != 0;
         for node in members.into_iter().chain(unlisted).filter(|node| *node != replica.node()) {
-            if is_for_all || stretch.is_due(node, now) {
+            if must_broadcast || gossip_interval.is_due(node, now) {
                 replica.send_frame(node, LinkKind::Control, &report);
             }
         }
-        if self.clocks == Clocks::Far && leads {
+        if self.clock_status == ClockStatus::Skewed && is_leader {
             self.hand_over(replica);
         }
         replica.tell_finding();
@@ -274,24 +308,25 @@ impl Gossip {
             wall_ms: local.env.clock.wall_ms(),
             checkpoint,
             max_memory_bytes: replica.own_memory_limit(),
-            lagging: !self.clocks.may_lead(),
+            lagging: !self.clock_status.may_lead(),
             disk_delay_ms: self.disk_delay_ms,
             alarms: self.alarms.0,
-            more: self.machines.tell(local, replica),
+            more: self.machines.encode(local, replica),
         }
     }
 
-    /// With shards, on each tick: tells the leader at once if this machine's load has changed much.
+    /// Sends the leader an extra health report if this node's memory pressure has changed
+    /// significantly. Called on each tick in a sharded cluster.
     pub(crate) fn follow_loads(&mut self, local: &LocalNode, replica: &mut Replica) {
         self.update_replica(replica);
         if let Some(leader) = replica.leader().filter(|leader| *leader != replica.node())
-            && self.machines.has_news(replica)
+            && self.machines.needs_extra_report(replica)
         {
             replica.send_frame(leader, LinkKind::Control, &self.report(local, replica, None));
         }
     }
 
-    /// Changes this node's memory limit, from the next command on.
+    /// Sets this node's memory limit, which takes effect with the next command.
     pub(crate) fn limit_memory(&self, replica: &mut Replica, bytes: u64) {
         replica.limit_memory(bytes);
         self.update_replica(replica);
@@ -303,57 +338,73 @@ impl Gossip {
         }
     }
 
-    /// Decides whether this node may ask for votes. Must run before Raft's tick.
+    /// Compares this node's wall clock with the voters' clocks to decide whether this node may
+    /// campaign. Must run before the Raft tick.
     pub(crate) fn check_clock(&mut self, local: &LocalNode, replica: &mut Replica) {
-        // Reports from before this machine slept must count as old.
-        let (now, wall_ms) = (local.boottime(), local.env.clock.wall_ms());
+        // Use the clock that advances while the host is suspended, so that health reports from
+        // before a suspension count as stale.
+        let now = local.boottime();
+        let wall_ms = local.env.clock.wall_ms();
         let Some(group) = replica.group() else { return };
-        let voters = match replica.is_forking() {
-            true => replica.members().forking().map(|(node, _)| node).collect(),
-            false => group.configuration().voters,
+        let voters = if replica.is_forking() {
+            replica.members().forking().map(|(node, _)| node).collect()
+        } else {
+            group.configuration().voters
         };
-        let (clocks, witness) = self.judge(local.identity.node, &voters, now, wall_ms);
-        // Until it has its snapshot, a learner does not know with whom it will fork.
-        let clocks =
-            if replica.is_forking() && voters.is_empty() { Clocks::Unknown } else { clocks };
-        replica.set_may_lead(clocks.may_lead());
-        replica.set_knows_clocks(clocks != Clocks::Unknown);
-        // If only a voter that may not lead had the last entries, nobody could succeed this leader.
-        if voters.iter().any(|voter| *voter != local.identity.node && self.is_lagging(*voter)) {
+        let (clock_status, witness) =
+            self.classify_clock(local.identity.node, &voters, now, wall_ms);
+        // A learner that was added for a shard split does not know the new shard's voters until its
+        // snapshot arrives, so it can't verify its clock yet.
+        let clock_status = if replica.is_forking() && voters.is_empty() {
+            ClockStatus::Unknown
+        } else {
+            clock_status
+        };
+        replica.set_may_lead(clock_status.may_lead());
+        replica.set_knows_clocks(clock_status != ClockStatus::Unknown);
+        // If a voter can't become leader because of its clock, replicate to all members without
+        // delay. If only that voter had the latest entries, no member could succeed this leader.
+        if voters
+            .iter()
+            .any(|voter| *voter != local.identity.node && self.has_untrusted_clock(*voter))
+        {
             replica.hurry_all();
         }
-        if clocks == Clocks::Near {
+        if clock_status == ClockStatus::InSync {
             replica.found_near(wall_ms, now, witness);
         }
-        let before = std::mem::replace(&mut self.clocks, clocks);
-        if clocks != before {
-            // The others need to know this at once when they choose a successor.
+        let before = std::mem::replace(&mut self.clock_status, clock_status);
+        if clock_status != before {
+            // Report the new clock status immediately, because the leader uses it to choose a
+            // transfer target.
             self.hurry(replica.now());
         }
         let node = &local.identity.name;
-        match clocks {
-            _ if clocks == before => {}
-            Clocks::Far => tracing::warn!(
+        match clock_status {
+            _ if clock_status == before => {}
+            ClockStatus::Skewed => tracing::warn!(
                 node,
                 "the wall clock is far from the majority's: this node will not lead"
             ),
-            Clocks::Doubtful => tracing::warn!(
+            ClockStatus::Disputed => tracing::warn!(
                 node,
                 "wall clocks differ, and too few are known to tell which is right: \
                  this node asks for no votes"
             ),
-            Clocks::Near if before != Clocks::Unknown => {
+            ClockStatus::InSync if before != ClockStatus::Unknown => {
                 tracing::info!(node, "the wall clock is near the majority's again");
             }
-            Clocks::Near | Clocks::Unknown => {}
+            ClockStatus::InSync | ClockStatus::Unknown => {}
         }
     }
 
-    /// The reachable voter with the longest log. Voters with slow disks come last.
+    /// The best target for a leadership transfer: the reachable voter with a verified clock and the
+    /// longest log. Voters with slow disks rank last.
     pub(crate) fn best_successor(&self, replica: &Replica) -> Option<NodeId> {
         self.successor_that(replica, |_| true)
     }
 
+    /// The best target for a leadership transfer among the voters for which `fits` returns true.
     pub(crate) fn successor_that(
         &self,
         replica: &Replica,
@@ -363,38 +414,41 @@ impl Gossip {
         let fits = |node: NodeId| {
             node != replica.node()
                 && replica.configuration().is_voter(node)
-                && !self.is_lagging(node)
+                && !self.has_untrusted_clock(node)
                 && replica.is_reachable(node)
                 && fits(node)
         };
         let progress = group.progress().into_iter().filter(|p| p.active && fits(p.node));
-        let rank = |node| self.disk_delay(node) < SLOW;
-        let best = progress.max_by_key(|progress| (rank(progress.node), progress.matched));
+        let has_fast_disk = |node| self.disk_delay(node) < SLOW;
+        let best = progress.max_by_key(|progress| (has_fast_disk(progress.node), progress.matched));
         best.map(|progress| progress.node)
     }
 
-    /// Hands leadership to the best successor, if there is one.
+    /// Starts a leadership transfer to the most suitable voter, if any voter is eligible.
     pub(crate) fn hand_over(&self, replica: &mut Replica) {
         if let Some(target) = self.best_successor(replica) {
             replica.transfer(target);
         }
     }
 
-    /// Gives the replica the smallest memory limit, and the members whose disks are full.
+    /// Updates `replica` with the lowest memory limit of all members, the other nodes' memory
+    /// pressure, and the set of members whose disks are full.
     pub(crate) fn update_replica(&self, replica: &mut Replica) {
         let memory_limit = self.smallest_memory(replica.own_memory_limit());
-        // A follower hears of the loads too late to refuse a write by them.
+        // Only the leader uses the other nodes' memory usage. A follower receives updates too late
+        // to reject writes based on them.
         let now = replica.is_elected().then(|| replica.boottime());
         replica.set_other_machines(self.loads(now).map(|(_, load)| load));
         replica.set_cluster_limits(memory_limit, self.slower_than(NO_SPACE));
     }
 
-    /// A colon and the reason why `node` can't lead; empty if no reason is known.
-    pub(crate) fn why_it_does_not_lead(&self, replica: &Replica, node: NodeId) -> String {
+    /// Explains why `node` can't become leader, as a suffix for an error message that starts with a
+    /// colon. Returns an empty string if no reason is known.
+    pub(crate) fn explain_ineligibility(&self, replica: &Replica, node: NodeId) -> String {
         let name = replica.members().get(node).map_or("it", |member| member.name.as_str());
         if !replica.is_reachable(node) {
             format!(": {name} can't be reached")
-        } else if self.is_lagging(node) {
+        } else if self.has_untrusted_clock(node) {
             format!(
                 ": the clock of {name} is far from the others', or it knows too few of theirs yet"
             )
@@ -414,43 +468,48 @@ mod tests {
     const NOW: Mono = Mono(Duration::from_secs(100));
     const WALL_MS: u64 = 1_790_000_000_000;
 
-    /// Checks our clock. `others` has the members, and how far their clocks were ahead `ago`.
-    fn judge(voters: u64, others: &[(u64, i64)], ago: Duration) -> Clocks {
+    /// Classifies the clock of node 1. `others` lists the ID and clock offset in milliseconds of
+    /// each reporting member, and `ago` is the age of their reports.
+    fn classify_clock(voters: u64, others: &[(u64, i64)], ago: Duration) -> ClockStatus {
         let mut gossip = Gossip::default();
         for (node, ahead_ms) in others {
             let then_ms = WALL_MS - u64::try_from(ago.as_millis()).unwrap();
             let wall_ms = then_ms.checked_add_signed(*ahead_ms).unwrap();
-            let told = HealthReport { wall_ms, ..HealthReport::default() };
-            gossip.heard(NodeId(*node), told, Mono(NOW.0 - ago));
+            let report = HealthReport { wall_ms, ..HealthReport::default() };
+            gossip.heard(NodeId(*node), report, Mono(NOW.0 - ago));
         }
         let voters: Vec<_> = (1..=voters).map(NodeId).collect();
-        gossip.judge(OWN, &voters, NOW, WALL_MS).0
+        gossip.classify_clock(OWN, &voters, NOW, WALL_MS).0
     }
 
-    const LATELY: Duration = Duration::from_secs(2);
+    const RECENT: Duration = Duration::from_secs(2);
     const HOUR: i64 = 3_600_000;
 
     #[test]
     fn a_node_that_knows_too_few_clocks_may_not_lead() {
-        assert!(judge(1, &[], LATELY).may_lead(), "it is the majority");
-        assert!(!judge(2, &[], LATELY).may_lead());
-        assert!(!judge(3, &[], LATELY).may_lead());
-        assert!(judge(3, &[(2, 10)], LATELY).may_lead());
-        assert!(!judge(5, &[(2, 10)], LATELY).may_lead());
-        assert!(!judge(3, &[(7, 10)], LATELY).may_lead(), "node 7 has no vote");
-        assert!(!judge(3, &[(2, 10)], FRESH).may_lead(), "too long ago");
+        assert!(classify_clock(1, &[], RECENT).may_lead(), "it is the majority");
+        assert!(!classify_clock(2, &[], RECENT).may_lead());
+        assert!(!classify_clock(3, &[], RECENT).may_lead());
+        assert!(classify_clock(3, &[(2, 10)], RECENT).may_lead());
+        assert!(!classify_clock(5, &[(2, 10)], RECENT).may_lead());
+        assert!(!classify_clock(3, &[(7, 10)], RECENT).may_lead(), "node 7 has no vote");
+        assert!(!classify_clock(3, &[(2, 10)], FRESH).may_lead(), "too long ago");
     }
 
     #[test]
     fn a_node_far_from_the_majority_may_not_lead_and_one_far_node_does_not_matter() {
-        assert_eq!(judge(3, &[(2, HOUR), (3, HOUR)], LATELY), Clocks::Far);
-        assert_eq!(judge(3, &[(2, 10), (3, HOUR)], LATELY), Clocks::Near);
-        assert_eq!(judge(3, &[(2, -HOUR), (3, HOUR)], LATELY), Clocks::Far);
+        assert_eq!(classify_clock(3, &[(2, HOUR), (3, HOUR)], RECENT), ClockStatus::Skewed);
+        assert_eq!(classify_clock(3, &[(2, 10), (3, HOUR)], RECENT), ClockStatus::InSync);
+        assert_eq!(classify_clock(3, &[(2, -HOUR), (3, HOUR)], RECENT), ClockStatus::Skewed);
     }
 
     #[test]
     fn clocks_that_disagree_need_one_more_to_tell_who_is_right() {
-        assert_eq!(judge(3, &[(2, HOUR)], LATELY), Clocks::Doubtful);
-        assert_eq!(judge(2, &[(2, HOUR)], LATELY), Clocks::Near, "of two, nobody ever can");
+        assert_eq!(classify_clock(3, &[(2, HOUR)], RECENT), ClockStatus::Disputed);
+        assert_eq!(
+            classify_clock(2, &[(2, HOUR)], RECENT),
+            ClockStatus::InSync,
+            "of two, nobody ever can"
+        );
     }
 }

@@ -1,6 +1,8 @@
-//! With shards, members without a vote hear from each other so much less often as they are many, so
-//! what one of them sends while it is idle does not grow with the cluster (`docs/decisions/0076`).
-//! The leader, which hears all of them as often as ever, tells them whom it misses.
+//! Reduces gossip between the learners of a sharded cluster (`docs/decisions/0076`).
+//!
+//! A learner multiplies the interval of its messages to each other learner by the number of other
+//! learners, so its idle traffic does not grow with the cluster. The leader still exchanges
+//! messages with all learners at the normal rate, and notifies them when a learner is unreachable.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,60 +15,69 @@ use quorate_replica::frames::Frame;
 
 use crate::local::LocalNode;
 
-/// How often the leader names a member that it misses, and how long one member's turn lasts.
-const PERIOD: Duration = Duration::from_secs(1);
-/// A doubt lasts so many election timeouts, in which a dead link is given up.
-const DOUBT_TIMEOUTS: u32 = 8;
+/// How often the leader announces unreachable learners to the other learners.
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
+/// How many election timeouts a possibly failed learner stays suspected. This is long enough for a
+/// dead connection to time out.
+const SUSPICION_TIMEOUTS: u32 = 8;
 
 #[derive(Debug, Default)]
 pub(crate) struct GossipInterval {
-    /// The other members without a vote; none if this one has one, or has no leader.
-    others: Vec<NodeId>,
-    /// Those that may be gone, and since when.
-    doubted: BTreeMap<NodeId, Mono>,
-    next_report: Mono,
+    /// The learners that this member contacts at a reduced rate. Empty if this member is a voter or
+    /// has no reachable leader.
+    other_learners: Vec<NodeId>,
+    /// The learners that may have failed, and when each was last suspected.
+    suspected: BTreeMap<NodeId, Mono>,
+    /// When the leader next announces unreachable learners.
+    next_announcement: Mono,
 }
 
 impl GossipInterval {
-    /// How many times less often than usual `node` hears from this member.
+    /// The factor by which this member lengthens its heartbeat interval for `node`. Normally 1.
     pub(crate) fn of(&self, node: NodeId) -> u32 {
-        let is_stretched = self.others.contains(&node) && !self.doubted.contains_key(&node);
-        if is_stretched { u32::try_from(self.others.len()).unwrap_or(u32::MAX) } else { 1 }
+        let is_reduced = self.other_learners.contains(&node) && !self.suspected.contains_key(&node);
+        if is_reduced { u32::try_from(self.other_learners.len()).unwrap_or(u32::MAX) } else { 1 }
     }
 
-    /// True if `node` gets a report that is sent once a second, and says nothing new.
+    /// True if this second's routine report should be sent to `node`. A learner at the reduced rate
+    /// reports to one other learner per second, round-robin, and always reports to the voters.
     pub(crate) fn is_due(&self, node: NodeId, now: Mono) -> bool {
-        let turn = now.0.as_secs().checked_rem(self.others.len() as u64);
-        let whose = turn.and_then(|turn| self.others.get(usize::try_from(turn).ok()?));
-        whose == Some(&node) || !self.others.contains(&node)
+        let position = now.0.as_secs().checked_rem(self.other_learners.len() as u64);
+        let recipient =
+            position.and_then(|position| self.other_learners.get(usize::try_from(position).ok()?));
+        recipient == Some(&node) || !self.other_learners.contains(&node)
     }
 
-    /// The process of `node` may be gone, so its links get the usual beats for a while.
+    /// Marks `node` as possibly failed, which temporarily restores the normal heartbeat rate on its
+    /// connections.
     pub(crate) fn doubt(&mut self, node: NodeId, now: Mono) {
-        if self.others.contains(&node) {
-            self.doubted.insert(node, now);
+        if self.other_learners.contains(&node) {
+            self.suspected.insert(node, now);
         }
     }
 
-    /// On each tick.
+    /// Updates the list of learners to contact at a reduced rate. On the leader, also announces
+    /// unreachable learners.
     pub(crate) fn on_tick(&mut self, local: &LocalNode, replica: &Replica) {
         if !local.is_shard() && replica.layout().is_none() {
             return;
         }
-        let (now, own) = (replica.now(), replica.node());
-        let doubt_time = PERIOD + replica.election_timeout() * DOUBT_TIMEOUTS;
-        self.doubted.retain(|_, since| now.since(*since) < doubt_time);
+        let now = replica.now();
+        let own = replica.node();
+        let suspicion_time = ANNOUNCE_INTERVAL + replica.election_timeout() * SUSPICION_TIMEOUTS;
+        self.suspected.retain(|_, since| now.since(*since) < suspicion_time);
         let members = || replica.members().iter().map(|(node, _)| node);
         let learners = || members().filter(|node| !replica.configuration().is_voter(*node));
-        self.others.clear();
-        // Without a leader, it may have a vote and not know that. An election needs its reports.
+        self.other_learners.clear();
+        // Reduce the gossip rate only while the leader is reachable. Otherwise this learner may
+        // have been promoted without knowing it, and an election would need its health reports.
         if learners().any(|it| it == own)
             && replica.leader().is_some_and(|it| replica.is_reachable(it))
         {
-            self.others.extend(learners().filter(|node| *node != own));
+            self.other_learners.extend(learners().filter(|node| *node != own));
         }
-        if replica.is_leading() && now >= self.next_report {
-            self.next_report = now + PERIOD;
+        if replica.is_leading() && now >= self.next_announcement {
+            self.next_announcement = now + ANNOUNCE_INTERVAL;
             for node in learners().filter(|node| *node != own && !replica.is_reachable(*node)) {
                 for to in learners() {
                     replica.send_frame(to, LinkKind::Control, &Frame::Missed { node });

@@ -1,5 +1,5 @@
-//! Notices that this node is cut off from the majority, and tells the front-ends when they should
-//! look at the topology again.
+//! Detects when this node is cut off from the majority, and notifies the protocol front-ends when
+//! the cluster topology may have changed.
 
 use quorate_consensus::{NodeId, Pace};
 use quorate_replica::Replica;
@@ -8,11 +8,12 @@ use tokio::sync::watch;
 use super::gossip_interval::GossipInterval;
 use crate::topology::catching_up::CatchingUp;
 
-/// A node is cut off after this many election timeouts without a leader. A change of leaders with a
-/// split vote takes less, and must not cost the clients their connections.
+/// A node counts as cut off after this many election timeouts without a leader. An election is
+/// shorter, even with a split vote, and so does not disconnect clients.
 const CUT_OFF_TIMEOUTS: u32 = 3;
-/// While the node is cut off, front-ends are told again after this many election timeouts.
-/// Subscribers that have reconnected lose their connections each time, so it must be rare.
+/// While the node is cut off, it notifies the protocol front-ends again after this many election
+/// timeouts. The interval is long because each notification disconnects subscribers that have
+/// reconnected.
 const REPEAT_TIMEOUTS: u32 = 16;
 
 #[derive(Debug, Default)]
@@ -21,17 +22,17 @@ pub(crate) struct Isolation {
     ticks: u32,
     is_cut_off: bool,
     last_leader: Option<NodeId>,
-    /// How many leaders it has had.
+    /// How many times this node has seen a new leader, or regained a leader after being cut off.
     pub(crate) leader_changes: u64,
     pub(crate) catching_up: CatchingUp,
     changes: watch::Sender<()>,
 }
 
-/// True if the replica has a leader that it can reach, and is open to clients. The link counts
-/// because a learner never campaigns, and so never forgets its leader.
-fn is_led(replica: &Replica) -> bool {
-    let is_near = |leader| leader == replica.node() || replica.is_reachable(leader);
-    !replica.is_closed_to_clients() && replica.leader().is_some_and(is_near)
+/// True if the replica has a reachable leader and is open to clients. Knowing a leader is not
+/// enough, because a learner never campaigns and so never forgets its last leader.
+fn can_serve_clients(replica: &Replica) -> bool {
+    let is_connected = |leader| leader == replica.node() || replica.is_reachable(leader);
+    !replica.is_closed_to_clients() && replica.leader().is_some_and(is_connected)
 }
 
 impl Isolation {
@@ -39,7 +40,7 @@ impl Isolation {
         self.is_cut_off
     }
 
-    /// The leader; while none is known, the one before.
+    /// The current leader, or the previous leader while none is known.
     pub(crate) fn last_leader(&self) -> Option<NodeId> {
         self.last_leader
     }
@@ -48,15 +49,16 @@ impl Isolation {
         self.changes.subscribe()
     }
 
-    /// Tells the front-ends that a member was added, removed or moved, or that its reachability has
-    /// changed.
+    /// Notifies the protocol front-ends that a member was added or removed, or that a member's
+    /// address or reachability has changed.
     pub(crate) fn members_changed(&self) {
         self.changes.send_replace(());
     }
 
-    /// Takes note of the leader. Must be called whenever it may have changed.
+    /// Records the current leader, and notifies the protocol front-ends of a change. Must be called
+    /// whenever the leader may have changed.
     pub(crate) fn observe(&mut self, replica: &Replica) {
-        if !is_led(replica) {
+        if !can_serve_clients(replica) {
             return;
         }
         self.ticks = 0;
@@ -71,22 +73,31 @@ impl Isolation {
         }
     }
 
-    /// On each tick.
-    pub(crate) fn on_tick(&mut self, replica: &Replica, pace: Pace, stretch: &GossipInterval) {
+    /// Counts the ticks without a leader, and marks this node as cut off after
+    /// [`CUT_OFF_TIMEOUTS`].
+    pub(crate) fn on_tick(
+        &mut self,
+        replica: &Replica,
+        pace: Pace,
+        gossip_interval: &GossipInterval,
+    ) {
         self.ticks = self.ticks.wrapping_add(1);
         self.observe(replica);
         if self.is_cut_off {
             self.catching_up.doubt_itself();
         }
-        if self.catching_up.on_tick(replica, pace.election_ticks, stretch) && !self.is_cut_off {
+        if self.catching_up.on_tick(replica, pace.election_ticks, gossip_interval)
+            && !self.is_cut_off
+        {
             self.changes.send_replace(());
         }
         let ticks = |timeouts| pace.election_ticks.saturating_mul(timeouts);
-        let beyond = self.ticks.checked_sub(ticks(CUT_OFF_TIMEOUTS));
-        if !beyond.is_some_and(|beyond| beyond.is_multiple_of(ticks(REPEAT_TIMEOUTS))) {
+        let ticks_cut_off = self.ticks.checked_sub(ticks(CUT_OFF_TIMEOUTS));
+        if !ticks_cut_off.is_some_and(|elapsed| elapsed.is_multiple_of(ticks(REPEAT_TIMEOUTS))) {
             return;
         }
-        // Don't warn if the node has never had a leader: it reports elsewhere what it waits for.
+        // Don't warn if the node has never had a leader, because its startup delay is reported
+        // separately.
         if !std::mem::replace(&mut self.is_cut_off, true) && self.last_leader.is_some() {
             tracing::warn!("cut off from the majority: Redis clients are sent to other nodes");
         }

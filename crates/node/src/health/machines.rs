@@ -1,12 +1,14 @@
-//! The end of a health report, from cluster format 4 on: how full the sender's machine is
-//! (`docs/decisions/0073`), and what speaks against a first split.
+//! Encodes and decodes the tagged sections at the end of a health report. From cluster format 4,
+//! they contain the memory pressure on the sender's node (`docs/decisions/0073`) and the inputs for
+//! the checks before the first shard split. Tag 1 is sent in sharded clusters, and tags 2 to 4 in
+//! unsharded clusters.
 //!
 //! ```text
-//! 1 | limit | the other members' data | part with eviction | shards          with shards
-//! 2 | can run shards u8 | requests across slots | last, Unix ms | list of names      without
-//! 3 | limit for the data | free bytes of the volume | memory of the engine           without
-//! 4 | list of (name | last, Unix ms | example) of requests across slots              without
-//! 8 and 9: see `cluster_settings`                                             in every format
+//! 1 | memory limit | bytes of the node's other replicas | quota with eviction | shard count
+//! 2 | can run shards u8 | cross-slot request count | last seen, Unix ms | list of request names
+//! 3 | memory limit | free disk bytes | memory used by the engine
+//! 4 | list of cross-slot requests: (name | last seen, Unix ms | example)
+//! 8 and 9: sent in every cluster format, see `cluster_settings`
 //! ```
 
 use std::collections::BTreeMap;
@@ -27,37 +29,42 @@ use crate::shards::FIRST_FORMAT;
 
 const LOAD: u8 = 1;
 const OBSTACLES: u8 = 2;
-const ROOM: u8 = 3;
+const CAPACITY: u8 = 3;
 const CROSS_SLOT_HISTORY: u8 = 4;
 
-/// A load counts for so long: through a restart, but not for a machine that has died while full.
+/// How long a node's reported memory pressure stays valid. The value outlasts a restart, but
+/// expires so that a node that failed while full does not block writes permanently.
 const LOAD_LIFETIME: Duration = Duration::from_secs(30);
 
-/// What speaks against the first split of a cluster.
+/// The conditions that can prevent the first shard split of an unsharded cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Obstacles {
-    /// The members that run inside of a program, which can't have shards.
+    /// The members that are embedded in an application. Embedded nodes do not support shards.
     pub embedded: Vec<String>,
-    /// The members of which this is not known. Before cluster format 4, that is all others.
+    /// The members that have not reported whether they support shards. Before cluster format 4,
+    /// this includes every member except this node.
     pub unheard: Vec<String>,
-    /// The requests that shards would refuse, of all members together.
+    /// The cross-slot requests that any member has seen. A sharded cluster would reject these
+    /// requests.
     pub cross_slot: CrossSlot,
 }
 
-/// What the other members have told.
+/// The memory usage, capacity and settings that the other members have sent in health reports.
 #[derive(Debug, Default)]
 pub(crate) struct Machines {
     loads: BTreeMap<NodeId, (Mono, MemoryPressure)>,
-    /// Whether each can run shards, and its count of requests across slots.
+    /// For each member: whether it supports shards, and how many cross-slot requests it has seen.
     obstacles: BTreeMap<NodeId, (bool, u64)>,
-    /// The limit of each for the data, the free bytes of its volume, and what its engine takes.
-    rooms: BTreeMap<NodeId, [u64; 3]>,
-    /// The free bytes of this member's volume, once it is measured.
+    /// For each member: its memory limit, its free disk space and its engine's memory usage, in
+    /// bytes.
+    capacities: BTreeMap<NodeId, [u64; 3]>,
+    /// The free space on this member's data volume. `None` until the first measurement.
     pub(crate) free_disk_bytes: Option<u64>,
-    /// The load in this member's last report.
-    told: Option<MemoryPressure>,
-    /// The leader at that time. Others may have heard only an older one.
-    told_to: Option<NodeId>,
+    /// The memory pressure that this member sent in its last health report.
+    sent_load: Option<MemoryPressure>,
+    /// The leader when this member sent its last health report. Extra reports go only to the
+    /// leader, so a new leader may have an older value of the memory pressure.
+    sent_to_leader: Option<NodeId>,
     pub(crate) settings: ClusterSettings,
 }
 
@@ -66,46 +73,58 @@ pub(super) fn can_run_shards(local: &LocalNode) -> bool {
 }
 
 impl Machines {
-    /// The end of this member's next report.
-    pub(crate) fn tell(&mut self, local: &LocalNode, replica: &Replica) -> Bytes {
+    /// Encodes the tagged sections for this member's next health report.
+    pub(crate) fn encode(&mut self, local: &LocalNode, replica: &Replica) -> Bytes {
         let mut out = Vec::new();
         let mut put = |tag, numbers: &[u64]| {
             out.push(tag);
-            numbers.iter().for_each(|number| put_varint(&mut out, *number));
+            for number in numbers {
+                put_varint(&mut out, *number);
+            }
         };
-        (self.told, self.told_to) = (replica.machine_load(), replica.leader());
-        if let Some(MemoryPressure { limit_bytes, others_bytes, part_bytes, shards }) = self.told {
+        self.sent_load = replica.machine_load();
+        self.sent_to_leader = replica.leader();
+        if let Some(MemoryPressure { limit_bytes, others_bytes, part_bytes, shards }) =
+            self.sent_load
+        {
             put(LOAD, &[limit_bytes, others_bytes, part_bytes, shards]);
         }
         if replica.format() >= FIRST_FORMAT && replica.is_without_shards() && !local.is_shard() {
             let CrossSlot { count, last_ms, names } = replica.cross_slot();
-            if let Some(room) = self.own_room(replica) {
-                put(ROOM, &room);
+            if let Some(capacity) = self.own_capacity(replica) {
+                put(CAPACITY, &capacity);
             }
             put(OBSTACLES, &[can_run_shards(local).into(), count, last_ms, names.len() as u64]);
-            names.iter().for_each(|name| put_bytes(&mut out, name.as_bytes()));
+            for name in &names {
+                put_bytes(&mut out, name.as_bytes());
+            }
             if !names.is_empty() {
                 // Order matters: version 0.4.0 stops reading at this tag.
                 out.push(CROSS_SLOT_HISTORY);
                 replica.cross_slot_history().encode(&mut out);
             }
         }
-        // The member of a shard can start before its root has published any settings. A report
-        // without a version would make an outdated limit count.
+        // A shard member can start before the root group on its node has published the cluster
+        // settings. Its report must still include a settings version, or receivers would enforce an
+        // outdated memory limit.
         if local.is_shard() {
             self.settings.expect_publication();
         }
-        // Earlier releases stop reading at the first unknown tag, so new parts come last.
+        // Earlier releases stop reading at the first unknown tag, so new sections must come last.
         self.settings.encode(&mut out);
         out.into()
     }
 
-    /// True if the leader must hear of this machine's load before the next report is due.
-    pub(crate) fn has_news(&self, replica: &Replica) -> bool {
-        replica.has_load_changed(self.told.filter(|_| self.told_to == replica.leader()))
+    /// True if this node's memory pressure differs enough from the value last sent to the current
+    /// leader to require an extra health report.
+    pub(crate) fn needs_extra_report(&self, replica: &Replica) -> bool {
+        let known_to_leader =
+            if self.sent_to_leader == replica.leader() { self.sent_load } else { None };
+        replica.has_load_changed(known_to_leader)
     }
 
-    /// Reads what [`Machines::tell`] wrote, up to a part of a later version.
+    /// Decodes and stores the tagged sections of a health report from the member `from`. Stops at
+    /// the first unknown tag, which a later release may have added.
     pub(crate) fn hear(
         &mut self,
         replica: &Replica,
@@ -118,21 +137,25 @@ impl Machines {
         while reader.left() > 0 {
             match reader.u8()? {
                 LOAD => {
-                    let (limit_bytes, others_bytes) = (reader.varint()?, reader.varint()?);
-                    let (part_bytes, shards) = (reader.varint()?, reader.varint()?);
+                    let limit_bytes = reader.varint()?;
+                    let others_bytes = reader.varint()?;
+                    let part_bytes = reader.varint()?;
+                    let shards = reader.varint()?;
                     let load = MemoryPressure { limit_bytes, others_bytes, part_bytes, shards };
                     self.loads.insert(from, (replica.boottime(), load));
                 }
                 OBSTACLES => {
-                    let (can_run, count) = (reader.bool()?, reader.varint()?);
+                    let can_run = reader.bool()?;
+                    let count = reader.varint()?;
                     let last_ms = reader.varint()?;
                     let names = (0..reader.count(1)?).map(|_| reader.text());
                     let names = names.collect::<Result<_, _>>()?;
                     history = CrossSlotHistory::from_summary(&CrossSlot { count, last_ms, names });
                     self.obstacles.insert(from, (can_run, count));
                 }
-                ROOM => {
-                    self.rooms.insert(from, [reader.varint()?, reader.varint()?, reader.varint()?]);
+                CAPACITY => {
+                    self.capacities
+                        .insert(from, [reader.varint()?, reader.varint()?, reader.varint()?]);
                 }
                 CROSS_SLOT_HISTORY => history = CrossSlotHistory::decode(reader)?,
                 LIMIT_VERSION => self.settings.set_limit_version(from, Some(reader.varint()?)),
@@ -144,37 +167,41 @@ impl Machines {
         Ok(())
     }
 
-    /// Forgets all others than `members`.
-    pub(crate) fn keep(&mut self, members: &[NodeId]) {
+    /// Discards the reported data of all nodes that are not in `members`.
+    pub(crate) fn retain_members(&mut self, members: &[NodeId]) {
         self.loads.retain(|node, _| members.contains(node));
         self.obstacles.retain(|node, _| members.contains(node));
         self.settings.keep(members);
-        self.rooms.retain(|node, _| members.contains(node));
+        self.capacities.retain(|node, _| members.contains(node));
     }
 
-    fn own_room(&self, replica: &Replica) -> Option<[u64; 3]> {
+    fn own_capacity(&self, replica: &Replica) -> Option<[u64; 3]> {
         let memory_bytes = replica.keyspace().engine().stats().memory_bytes;
         Some([replica.own_memory_limit(), self.free_disk_bytes?, memory_bytes])
     }
 
-    /// Without shards: the limits and sizes of the members that have told theirs.
-    pub(crate) fn rooms(&self, replica: &Replica) -> Vec<placement::MachineLoad> {
-        let own = self.own_room(replica);
+    /// The memory limit, free disk space and memory usage of each member that has reported them.
+    /// Only members of an unsharded cluster report these values.
+    pub(crate) fn capacities(&self, replica: &Replica) -> Vec<placement::MachineLoad> {
+        let own = self.own_capacity(replica);
         let loads = replica.members().iter().filter_map(|(node, member)| {
-            let room = if node == replica.node() { own.as_ref() } else { self.rooms.get(&node) }?;
-            let (name, &[max_memory_bytes, free_disk_bytes, root_bytes]) =
-                (member.name.clone(), room);
+            let capacity =
+                if node == replica.node() { own.as_ref() } else { self.capacities.get(&node) }?;
+            let name = member.name.clone();
+            let &[max_memory_bytes, free_disk_bytes, root_bytes] = capacity;
             let load = placement::MachineLoad { name, root_bytes, ..<_>::default() };
             Some(placement::MachineLoad { max_memory_bytes, free_disk_bytes, ..load })
         });
         loads.collect()
     }
 
-    /// The load of the machine of `node`, if it has told one lately.
+    /// The memory pressure that `node` has reported, unless that report has expired.
     pub(crate) fn load(&self, node: NodeId, now: Mono) -> Option<MemoryPressure> {
         self.loads.get(&node).filter(|(at, _)| now.since(*at) < LOAD_LIFETIME).map(|it| it.1)
     }
 
+    /// Collects the obstacles to the first shard split from this node and the other members'
+    /// reports.
     pub(crate) fn obstacles(&self, local: &LocalNode, replica: &Replica) -> Obstacles {
         let mut found = Obstacles { cross_slot: replica.cross_slot(), ..Obstacles::default() };
         for (node, member) in replica.members().iter() {
@@ -183,7 +210,9 @@ impl Machines {
                 found.unheard.push(member.name.clone());
                 continue;
             };
-            found.embedded.extend((!can_run).then(|| member.name.clone()));
+            if !can_run {
+                found.embedded.push(member.name.clone());
+            }
             found.cross_slot.count = found.cross_slot.count.saturating_add(count);
         }
         found

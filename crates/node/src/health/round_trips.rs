@@ -1,5 +1,6 @@
-//! Measures the round trip to each member, once a second, on the link that carries the heartbeats.
-//! It includes the time that both nodes take to get to the message, as Raft's own messages do.
+//! Measures the round-trip time to each member with a ping once per second, on the connection that
+//! carries Raft heartbeats. The result includes queueing delays on both nodes, which also affect
+//! Raft messages.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,37 +14,38 @@ use quorate_replica::frames::Frame;
 
 use super::gossip_interval::GossipInterval;
 
-const PERIOD: Duration = Duration::from_secs(1);
-/// The cluster format from which pings are sent. Members of earlier releases would log each ping as
-/// a malformed frame.
+const PING_INTERVAL: Duration = Duration::from_secs(1);
+/// The lowest cluster format in which members send pings. Earlier releases would log each ping as a
+/// malformed frame.
 const PING_FORMAT: u64 = 3;
 
 #[derive(Debug, Default)]
 pub(crate) struct RoundTrips {
     pub(crate) by_member: BTreeMap<NodeId, Histogram>,
-    next: Mono,
+    next_ping: Mono,
 }
 
 impl RoundTrips {
-    /// On each tick.
-    pub(crate) fn on_tick(&mut self, replica: &Replica, stretch: &GossipInterval) {
+    /// Pings the other members if the next measurement is due.
+    pub(crate) fn on_tick(&mut self, replica: &Replica, gossip_interval: &GossipInterval) {
         let now = replica.now();
-        if now < self.next || replica.format() < PING_FORMAT {
+        if now < self.next_ping || replica.format() < PING_FORMAT {
             return;
         }
-        self.next = now + PERIOD;
+        self.next_ping = now + PING_INTERVAL;
         let others = replica.members().iter().map(|(node, _)| node);
         let others = Vec::from_iter(others.filter(|node| *node != replica.node()));
         self.by_member.retain(|node, _| others.contains(node));
         let ping = Frame::Ping { sent_ns: u64::try_from(now.0.as_nanos()).unwrap_or(u64::MAX) };
         for node in others {
             self.by_member.entry(node).or_default();
-            if stretch.is_due(node, now) {
+            if gossip_interval.is_due(node, now) {
                 replica.send_frame(node, LinkKind::Control, &ping);
             }
         }
     }
 
+    /// Records the round-trip time when the member `from` responds to the ping sent at `sent_ns`.
     pub(crate) fn answered(&self, from: NodeId, sent_ns: u64, now: Mono) {
         if let Some(histogram) = self.by_member.get(&from) {
             histogram.add(now.since(Mono(Duration::from_nanos(sent_ns))), 1);

@@ -1,22 +1,27 @@
-//! Splits: nodes that were meant to be one cluster, and are several.
+//! Detects a split brain: nodes that were meant to form one cluster have formed separate clusters.
 //!
-//! A data directory that has bootstrapped a cluster stays in it, whatever the settings say later.
-//! If that has happened on several machines, each would grant the same lock. So a member reports
-//! other clusters at its seeds. And it serves no client while it is the only member, and
+//! A data directory stays in the cluster that it bootstrapped, even if the settings change later.
+//! If several nodes have bootstrapped separately, each could grant the same lock. A member
+//! therefore reports any other cluster that it finds at its seed addresses. The sole member of a
+//! cluster also rejects clients in these cases:
 //!
-//! - it expects more initial members, and has never had another member. It need not meet the others
-//!   for this: they may be cut off.
-//! - or it has met another cluster at a seed, or has not looked there yet.
+//! - The node is configured to expect more initial members, and its cluster has never had another
+//!   member. This applies even if the other nodes are unreachable, because the network may be
+//!   partitioned.
+//! - The node has found another cluster at a seed address, or has not probed its seeds yet.
 //!
-//! A member that was left alone by removals or by a recovery serves, because its operator has
-//! decided so. It still adds nodes that ask, which is how a restored cluster gets its members.
+//! The first rule does not apply to a member that is alone after removals or a recovery, because an
+//! operator chose that state. A sole member still accepts join requests, which is how a restored
+//! cluster gains members.
 //!
-//! A first node that has lost its disk bootstraps again, and has no seeds. But the members of its
-//! old cluster call it, and it reports them. It serves all the same: a cluster with an outdated
-//! address must not be able to close a node that has nothing to do with it.
+//! If the first node of a cluster loses its disk, it bootstraps a new cluster and has no seeds to
+//! probe. The members of its old cluster still connect to it, and the node reports them. The node
+//! keeps serving clients, because a cluster with an outdated address must not be able to disable an
+//! unrelated node.
 //!
-//! A cluster that has [taken over](crate::take_over) is the one that its operator has chosen. It
-//! serves whatever is at its seeds, and a member of the old cluster serves nobody.
+//! A cluster that has [taken over](crate::take_over) was chosen by an operator, so it serves
+//! clients regardless of other clusters at its seeds. Members of the old cluster reject all
+//! clients.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,53 +34,61 @@ use crate::config::JoinMode;
 use crate::local::LocalNode;
 use crate::take_over;
 
-/// The most nodes of other clusters that a message names. One seed may resolve to many addresses.
-const NAMED_MAX: usize = 4;
+/// The maximum number of nodes from other clusters to list in a message. One seed can resolve to
+/// many addresses.
+const LISTED_NODES_MAX: usize = 4;
 
-/// How long a caller is reported. A member that misses another one calls every few seconds.
-const CALLER_KEPT: Duration = Duration::from_secs(30);
+/// How long a node from another cluster stays in the status after its last connection attempt. A
+/// member redials an unreachable peer every few seconds.
+const CALLER_RETENTION: Duration = Duration::from_secs(30);
 
 const WAY_OUT: &str = "Keep the nodes of one cluster. Stop all others, empty their data \
     directories and start them again: they join it. If this node is meant to be alone, start it \
     without the settings bootstrap-expect, peers and join";
 
-/// Why a member serves no client.
+/// The reason why a member rejects all clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Cause {
-    /// It was told to expect this many initial members.
-    Expects(usize),
+    /// The node is the only member, but `bootstrap-expect` specifies this many initial members.
+    ExpectsMembers(usize),
+    /// The node is the only member, and has found another cluster at a seed address.
     OtherCluster,
-    NotLookedYet,
-    /// This cluster has taken the place of the node's own.
+    /// The node is the only member, and has not probed its seed addresses yet.
+    NotProbedYet,
+    /// The cluster with this ID has taken over from the node's cluster.
     TakenOver(ClusterId),
 }
 
-/// What this node has found at its seeds.
+/// Tracks other clusters that this node has detected, and decides whether the node may serve
+/// clients.
 #[derive(Debug, Default)]
 pub(crate) struct SplitBrain {
-    /// The cluster and the name of the nodes that are in other clusters, by address.
-    others: BTreeMap<String, (ClusterId, String)>,
-    /// The nodes of other clusters that have called this node as one of their members, by address,
-    /// and when they last did.
+    /// The cluster ID and node name at each seed address that belongs to another cluster.
+    foreign_seeds: BTreeMap<String, (ClusterId, String)>,
+    /// Nodes from other clusters that have connected to this node, expecting one of their own
+    /// members. Maps each address to the cluster ID, the node name and the time of the last
+    /// handshake.
     callers: BTreeMap<String, ((ClusterId, String), Mono)>,
-    /// The node was started alone, and has not looked at its seeds since.
-    must_look: bool,
+    /// True if the node started as the only member, and has not probed its seed addresses yet.
+    needs_first_probe: bool,
     cause: Option<Cause>,
     is_cause_logged: bool,
-    /// In a shard: why the root on this machine serves no client.
-    of_root: Option<String>,
+    /// On a shard member: the reason why the root group's member on this node rejects clients.
+    root_reason: Option<String>,
 }
 
-/// True when this node is the only member of its cluster. While it replays its log, its table may
-/// say so although another node leads.
-fn is_alone(replica: &Replica) -> bool {
-    let (members, own) = (replica.members(), replica.node());
+/// True if this node is the only member of its cluster. Also checks the leader, because during log
+/// replay the member table can list only this node although another node is the leader.
+fn is_sole_member(replica: &Replica) -> bool {
+    let members = replica.members();
+    let own = replica.node();
     members.iter().map(|(node, _)| node).eq([own]) && replica.leader().is_none_or(|it| it == own)
 }
 
 impl SplitBrain {
-    /// The node that `info` describes has answered at the seed `addr`.
-    pub(crate) fn answered(
+    /// Records the response to a probe of the seed `addr`, and warns if the responder is in another
+    /// cluster.
+    pub(crate) fn record_probe(
         &mut self,
         local: &LocalNode,
         replica: &Replica,
@@ -84,11 +97,11 @@ impl SplitBrain {
     ) {
         let own = local.identity.cluster;
         if info.cluster.0 == 0 || info.cluster == own || take_over::is_old(replica, info.cluster) {
-            self.others.remove(addr);
+            self.foreign_seeds.remove(addr);
             return;
         }
         let other = (info.cluster, info.name.clone());
-        if self.others.insert(addr.to_owned(), other.clone()) != Some(other) {
+        if self.foreign_seeds.insert(addr.to_owned(), other.clone()) != Some(other) {
             tracing::warn!(
                 addr, node = info.name, cluster = %info.cluster, own_cluster = %own,
                 "a peer is in another cluster, and shares no data with this node. {WAY_OUT}"
@@ -96,19 +109,26 @@ impl SplitBrain {
         }
     }
 
-    /// Records a handshake from the node that `info` describes, if it is in another cluster and
-    /// this node is alone.
-    pub(crate) fn was_called(&mut self, local: &LocalNode, replica: &Replica, info: &NodeInfo) {
-        let (own, addr) = (local.identity.cluster, &info.peer_addr);
+    /// Records an incoming handshake if the caller is in another cluster and this node is the only
+    /// member of its own cluster.
+    pub(crate) fn record_handshake(
+        &mut self,
+        local: &LocalNode,
+        replica: &Replica,
+        info: &NodeInfo,
+    ) {
+        let own = local.identity.cluster;
+        let addr = &info.peer_addr;
         if info.cluster.0 == 0 || info.cluster == own || local.is_parent(info) {
             self.callers.remove(addr);
             return;
         }
         let is_new = !self.callers.contains_key(addr);
-        if !is_alone(replica) || (is_new && self.callers.len() >= NAMED_MAX) {
+        if !is_sole_member(replica) || (is_new && self.callers.len() >= LISTED_NODES_MAX) {
             return;
         }
         self.callers.insert(addr.clone(), ((info.cluster, info.name.clone()), local.now()));
+        assert!(self.callers.len() <= LISTED_NODES_MAX, "the map of callers is bounded");
         if is_new {
             tracing::warn!(
                 addr, node = info.name, cluster = %info.cluster, own_cluster = %own,
@@ -119,34 +139,36 @@ impl SplitBrain {
         }
     }
 
-    /// Notes that nobody answered at the seed `addr`. A node that is alone remembers what it found
-    /// there before, because the other cluster may only be cut off and still be serving.
-    pub(crate) fn was_silent(&mut self, replica: &Replica, addr: &str) {
-        if !is_alone(replica) {
-            self.others.remove(addr);
+    /// Records a failed probe of the seed `addr`. A sole member remembers any cluster that it found
+    /// there earlier, because that cluster may still be serving clients behind a network partition.
+    pub(crate) fn record_failed_probe(&mut self, replica: &Replica, addr: &str) {
+        if !is_sole_member(replica) {
+            self.foreign_seeds.remove(addr);
         }
     }
 
-    /// The node has looked at all of `addrs`, which are its seeds at present.
-    pub(crate) fn looked_at(&mut self, addrs: &[String]) {
-        self.others.retain(|addr, _| addrs.contains(addr));
-        self.must_look = false;
+    /// Completes a round of probes of the current seed addresses `addrs`, and discards the results
+    /// for all other addresses.
+    pub(crate) fn finish_probe_round(&mut self, addrs: &[String]) {
+        self.foreign_seeds.retain(|addr, _| addrs.contains(addr));
+        self.needs_first_probe = false;
     }
 
-    /// True while the seeds must be probed: to keep the known other clusters up to date, or because
-    /// this node is alone and the result decides whether it serves clients.
-    pub(crate) fn needs_a_look(&self, replica: &Replica) -> bool {
-        !self.others.is_empty() || is_alone(replica)
+    /// True if the seeds must be probed again: either another cluster was found there, or this node
+    /// is the only member and the result decides whether it serves clients.
+    pub(crate) fn needs_probe(&self, replica: &Replica) -> bool {
+        !self.foreign_seeds.is_empty() || is_sole_member(replica)
     }
 
-    /// The nodes of other clusters, as a sentence.
+    /// Describes the detected nodes of other clusters for the status output. `None` if there are
+    /// none.
     pub(crate) fn other_clusters(&self) -> Option<String> {
         let describe = |(addr, (cluster, name)): (&String, &(ClusterId, String))| {
             format!("{name} at {addr} is in cluster {cluster}")
         };
         let callers = self.callers.iter().map(|(addr, (caller, _))| (addr, caller));
-        let all: BTreeMap<_, _> = callers.chain(&self.others).collect();
-        let named: Vec<_> = all.into_iter().take(NAMED_MAX).map(describe).collect();
+        let all: BTreeMap<_, _> = callers.chain(&self.foreign_seeds).collect();
+        let named: Vec<_> = all.into_iter().take(LISTED_NODES_MAX).map(describe).collect();
         (!named.is_empty()).then(|| named.join(", "))
     }
 
@@ -155,47 +177,49 @@ impl SplitBrain {
             return Some(Cause::TakenOver(by));
         }
         match local.config.entrance {
-            _ if !is_alone(replica) || !replica.old_clusters().is_empty() => None,
+            _ if !is_sole_member(replica) || !replica.old_clusters().is_empty() => None,
             JoinMode::Expect(nodes @ 2..) if !replica.members().has_leavers() => {
-                Some(Cause::Expects(nodes))
+                Some(Cause::ExpectsMembers(nodes))
             }
-            _ if !self.others.is_empty() => Some(Cause::OtherCluster),
-            _ if self.must_look => Some(Cause::NotLookedYet),
+            _ if !self.foreign_seeds.is_empty() => Some(Cause::OtherCluster),
+            _ if self.needs_first_probe => Some(Cause::NotProbedYet),
             _ => None,
         }
     }
 
-    /// The member of a shard serves no client while its root serves none.
+    /// Makes a shard member reject clients while the root group's member on the same node rejects
+    /// them. `reason` is `None` while the root group's member serves clients.
     pub(crate) fn follow_root(&mut self, replica: &mut Replica, reason: Option<&str>) {
-        if self.of_root.as_deref() != reason {
-            self.of_root = reason.map(str::to_owned);
-            self.close(replica);
+        if self.root_reason.as_deref() != reason {
+            self.root_reason = reason.map(str::to_owned);
+            self.update_client_access(replica);
         }
     }
 
-    fn close(&self, replica: &mut Replica) {
-        replica.close_to_clients(self.cause.map(explain).or_else(|| self.of_root.clone()));
+    fn update_client_access(&self, replica: &mut Replica) {
+        replica.close_to_clients(self.cause.map(explain).or_else(|| self.root_reason.clone()));
     }
 
-    /// Must be called before the first client is let in.
+    /// Runs the first split-brain check. Must be called before the node accepts its first client.
     pub(crate) fn begin(&mut self, local: &LocalNode, replica: &mut Replica) {
-        self.must_look = is_alone(replica) && !local.config.all_seeds().is_empty();
+        self.needs_first_probe = is_sole_member(replica) && !local.config.all_seeds().is_empty();
         self.update_replica(local, replica);
     }
 
-    /// Decides whether the replica serves clients: on each tick, and after each finding.
+    /// Decides whether the replica may serve clients. Called on each tick and after each probe
+    /// result.
     pub(crate) fn update_replica(&mut self, local: &LocalNode, replica: &mut Replica) {
-        self.callers.retain(|_, (_, called)| local.now().since(*called) < CALLER_KEPT);
+        self.callers.retain(|_, (_, called)| local.now().since(*called) < CALLER_RETENTION);
         let cause = self.cause(local, replica);
         if cause != self.cause {
             if std::mem::take(&mut self.is_cause_logged) && cause.is_none() {
                 tracing::info!("this node serves clients again");
             }
             self.cause = cause;
-            self.close(replica);
+            self.update_client_access(replica);
         }
-        // Log only as the leader: any other node's table of members may be out of date.
-        if let Some(cause @ (Cause::Expects(_) | Cause::OtherCluster)) = cause
+        // Only the leader logs the warning, because any other node's member table may be outdated.
+        if let Some(cause @ (Cause::ExpectsMembers(_) | Cause::OtherCluster)) = cause
             && replica.is_leading()
             && !std::mem::replace(&mut self.is_cause_logged, true)
         {
@@ -204,10 +228,11 @@ impl SplitBrain {
     }
 }
 
-/// The word "majority" makes the Redis front-end answer CLUSTERDOWN: an immediate retry is useless.
+/// The error message for rejected clients. If the message contains "majority", the Redis front-end
+/// replies with CLUSTERDOWN, which tells clients that an immediate retry is useless.
 fn explain(cause: Cause) -> String {
     match cause {
-        Cause::Expects(nodes) => format!(
+        Cause::ExpectsMembers(nodes) => format!(
             "this node is alone, which is no majority of the {nodes} nodes that it expects: its \
              data directory has a cluster of its own. {WAY_OUT}"
         ),
@@ -215,7 +240,7 @@ fn explain(cause: Cause) -> String {
             "this node is alone and a peer is in another cluster, so it is no majority of the \
              nodes that were meant to be one. {WAY_OUT}"
         ),
-        Cause::NotLookedYet => {
+        Cause::NotProbedYet => {
             "this node is alone, and is looking whether its peers are in another cluster".to_owned()
         }
         Cause::TakenOver(by) => take_over::explain(by),

@@ -1,4 +1,5 @@
-//! The addresses of the other members, from the table, from handshakes and from probes.
+//! Tracks the other members' addresses, as learned from the replicated member table, handshakes and
+//! probes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -13,7 +14,7 @@ use quorate_replica::members::{DesiredRole, Member, Members, Note};
 use crate::local::LocalNode;
 use crate::pubsub::Hub;
 
-/// The row in the members table for a new node.
+/// Builds a row of the member table from a node's handshake.
 pub(super) fn member_of(info: &NodeInfo, desired_role: DesiredRole) -> Member {
     Member {
         name: info.name.clone(),
@@ -26,34 +27,40 @@ pub(super) fn member_of(info: &NodeInfo, desired_role: DesiredRole) -> Member {
 
 #[derive(Default)]
 pub(crate) struct AddressBook {
-    /// Members that have connected but are not in our table yet: instance and address.
+    /// The data directory ID and peer address of members that have connected but are not in the
+    /// local member table yet.
     unlisted: BTreeMap<NodeId, (u64, String)>,
-    /// In the learner of a split: those of them that are in its parent.
-    pub(super) of_parent: BTreeSet<NodeId>,
-    /// Members whose addresses have changed, as they say in the handshake.
+    /// On a learner that was added for a shard split: the connected members of the parent group
+    /// that are not in the local member table yet.
+    pub(super) unlisted_in_parent: BTreeSet<NodeId>,
+    /// The handshakes of members whose advertised addresses differ from the member table.
     moved: BTreeMap<NodeId, NodeInfo>,
-    /// Members that were found elsewhere: the address in the table, and the real one.
+    /// Members that were discovered at a new peer address: (address in the member table, actual
+    /// address).
     found: BTreeMap<NodeId, (String, String)>,
-    /// Members that have just left, and when.
+    /// Recently removed members that stay connected to receive a removal notice, each with the time
+    /// of its removal or its last notice.
     pub(super) departing: Vec<((NodeId, u64, String), Mono)>,
-    /// The client and peer addresses of initial members, by instance, until the leader has put them
-    /// into the table.
+    /// The client and peer addresses of the nodes seen during bootstrap, by data directory ID. Used
+    /// until the leader has written these addresses to the member table.
     initial_members: BTreeMap<u64, (String, String)>,
-    /// Forgets the subscriptions of members whose links are dropped.
-    channels: Hub,
+    /// The Pub/Sub hub, which must discard a member's subscriptions when the member's connections
+    /// are dropped.
+    pubsub: Hub,
     /// The connections to the other members.
     pub(crate) peers: Option<Rc<Peers>>,
 }
 
 impl AddressBook {
-    pub(super) fn new(channels: Hub) -> Self {
-        Self { channels, ..Self::default() }
+    pub(super) fn new(pubsub: Hub) -> Self {
+        Self { pubsub, ..Self::default() }
     }
 
-    /// Remembers where the nodes are that may become initial members.
+    /// Records the addresses of the nodes that may become initial members during bootstrap.
     pub(crate) fn note_initial_members(&mut self, initial_members: &[&NodeInfo]) {
         if self.initial_members.len() >= MEMBERS_MAX {
-            // Bound the map: a node that keeps losing its disk comes with a new instance each time.
+            // Limit the map's size: a node that repeatedly loses its disk has a new data directory
+            // ID each time.
             self.initial_members.clear();
         }
         for info in initial_members {
@@ -62,25 +69,29 @@ impl AddressBook {
         }
     }
 
-    /// Forgets a move of `node`, because it is at the address in the table again.
-    pub(crate) fn came_back(&mut self, node: NodeId) {
+    /// Cancels a pending address update for `node`, because its addresses match the member table
+    /// again.
+    pub(crate) fn cancel_address_update(&mut self, node: NodeId) {
         self.moved.remove(&node);
     }
 
-    pub(crate) fn moved(&mut self, info: &NodeInfo) {
+    /// Queues an update of the member table with the addresses in `info`.
+    pub(crate) fn queue_address_update(&mut self, info: &NodeInfo) {
         if !info.peer_addr.is_empty() {
             self.moved.insert(info.node, info.clone());
         }
     }
 
-    /// All other members, with the learners of a split: number, instance, address.
+    /// Lists all other members, including learners added for a shard split, as (node ID, data
+    /// directory ID, peer address).
     fn other_members(&self, replica: &Replica) -> Vec<(NodeId, u64, String)> {
         let forking = replica.members().forking().filter(|(node, _)| *node != replica.node());
-        let forking = forking.map(|(node, row)| (node, row.instance, self.place(node, row)));
+        let forking = forking.map(|(node, row)| (node, row.instance, self.dial_addr(node, row)));
         self.others_in(replica, replica.members()).into_iter().chain(forking).collect()
     }
 
-    /// The other members in `members`.
+    /// Lists every member in `members` except this node, as (node ID, data directory ID, peer
+    /// address).
     pub(crate) fn others_in(
         &self,
         replica: &Replica,
@@ -88,13 +99,12 @@ impl AddressBook {
     ) -> Vec<(NodeId, u64, String)> {
         let own = replica.node();
         let others = members.iter().filter(|(node, _)| *node != own);
-        let place =
-            |(node, member): (NodeId, &Member)| (node, member.instance, self.place(node, member));
-        others.map(place).collect()
+        others.map(|(node, member)| (node, member.instance, self.dial_addr(node, member))).collect()
     }
 
-    /// The address at which `node` was found, unless the table has changed since.
-    fn place(&self, node: NodeId, member: &Member) -> String {
+    /// The address to dial for `node`. A discovered address overrides the member table until the
+    /// address in the table changes.
+    fn dial_addr(&self, node: NodeId, member: &Member) -> String {
         match self.found.get(&node) {
             Some((stored, found)) if *stored == member.peer_addr => found.clone(),
             _ => member.peer_addr.clone(),
@@ -103,11 +113,11 @@ impl AddressBook {
 
     /// The address at which peers reach a member.
     pub(crate) fn peer_addr(&self, replica: &Replica, node: NodeId) -> Option<String> {
-        replica.members().get(node).map(|member| self.place(node, member))
+        replica.members().get(node).map(|member| self.dial_addr(node, member))
     }
 
-    /// The client and peer addresses of a member. For an initial member that has none in the table
-    /// yet, these are the addresses that it gave itself.
+    /// The client and peer addresses of a member. If the member table has no addresses for an
+    /// initial member yet, returns the addresses that the member has advertised.
     pub(crate) fn addrs(
         &self,
         local: &LocalNode,
@@ -127,14 +137,15 @@ impl AddressBook {
         }
     }
 
-    /// True while a member can't be reached.
-    pub(crate) fn misses_members(&self, replica: &Replica) -> bool {
+    /// True if at least one other member is unreachable.
+    pub(crate) fn has_unreachable_members(&self, replica: &Replica) -> bool {
         let mut others = self.other_members(replica).into_iter();
         replica.group().is_some() && others.any(|(node, ..)| !replica.is_reachable(node))
     }
 
-    /// Notes the address that an authenticated member gives. We use it if the address in the table
-    /// fails, because the table can't be corrected without a majority.
+    /// Switches to the address that an authenticated member advertises, if the member is currently
+    /// unreachable. This can't wait for an update of the member table, which requires a connected
+    /// majority.
     pub(crate) fn found(&mut self, local: &LocalNode, replica: &Replica, info: &NodeInfo) {
         if info.cluster != local.identity.cluster || info.peer_addr.is_empty() {
             return;
@@ -145,7 +156,7 @@ impl AddressBook {
         };
         if info.node == replica.node()
             || replica.is_reachable(info.node)
-            || self.place(info.node, member) == info.peer_addr
+            || self.dial_addr(info.node, member) == info.peer_addr
         {
             return;
         }
@@ -155,17 +166,20 @@ impl AddressBook {
         self.link_members(replica);
     }
 
-    /// `node`, whose address in the table is `stored`, was found at `addr`.
+    /// Records that `node` was discovered at `addr`, while the member table lists the address
+    /// `stored`.
     pub(crate) fn found_at(&mut self, node: NodeId, stored: String, addr: String) {
         drop(self.found.insert(node, (stored, addr)));
     }
 
-    /// Keeps links to all other members, and for a moment to those who have just left.
+    /// Updates the set of peer connections to cover all other members, including recently removed
+    /// members.
     pub(crate) fn link_members(&mut self, replica: &Replica) {
-        let (members, configuration) = (replica.members(), replica.configuration());
+        let members = replica.members();
+        let configuration = replica.configuration();
         let is_gone = |node| members.has_left(node) && !configuration.is_voter(node);
-        // An initial member has no address in the table at first, so keep the one from its
-        // handshake.
+        // The member table has no address for an initial member at first, so keep the address from
+        // that member's handshake.
         for (node, (_, addr)) in &self.unlisted {
             if members.get(*node).is_some_and(|member| member.peer_addr.is_empty()) {
                 let at = (String::new(), addr.clone());
@@ -177,45 +191,47 @@ impl AddressBook {
         });
         self.unlisted.retain(|node, _| members.get(*node).is_none() && !is_gone(*node));
         if !replica.is_forking() {
-            let of_parent = std::mem::take(&mut self.of_parent);
-            self.unlisted.retain(|node, _| !of_parent.contains(node));
+            let unlisted_in_parent = std::mem::take(&mut self.unlisted_in_parent);
+            self.unlisted.retain(|node, _| !unlisted_in_parent.contains(node));
         }
         let mut others = self.other_members(replica);
-        let met = self.unlisted.iter();
-        others.extend(met.map(|(node, (instance, addr))| (*node, *instance, addr.clone())));
+        let unlisted = self.unlisted.iter();
+        others.extend(unlisted.map(|(node, (instance, addr))| (*node, *instance, addr.clone())));
         others.extend(self.departing.iter().map(|(member, _)| member.clone()));
-        // The addresses of initial members are not known until they are discovered.
+        // Skip initial members whose addresses have not been discovered yet.
         others.retain(|(_, _, addr)| !addr.is_empty());
-        self.channels.keep(|node| others.iter().any(|(other, ..)| *other == node));
+        self.pubsub.keep(|node| others.iter().any(|(other, ..)| *other == node));
         if let Some(peers) = &self.peers {
             peers.keep(&others);
         }
     }
 
-    /// Closes all links, and opens none again.
+    /// Permanently closes all peer connections.
     pub(crate) fn drop_links(&mut self) {
         if let Some(peers) = self.peers.take() {
             peers.keep(&[]);
         }
     }
 
-    /// The change that updates the address of a member that has moved, the leader included.
+    /// Returns a membership change that writes one member's new addresses to the member table, if
+    /// any member, including the leader, has changed its addresses.
     pub(crate) fn new_address(&mut self, local: &LocalNode, replica: &Replica) -> Option<Change> {
         let own = local.info(replica);
         let differs = |known: &Member| *known != member_of(&own, known.desired_role);
         if replica.members().get(own.node).is_some_and(differs) {
-            self.moved(&own);
+            self.queue_address_update(&own);
         }
-        // Keep the address until the table has it: the member will not send it again.
+        // Keep each address update queued until the member table contains it, because the member
+        // will not resend it.
         let (node, member) = loop {
             let (node, info) = self.moved.first_key_value()?;
             let known = replica.members().get(*node);
-            let same = |known: &&Member| {
+            let needs_update = |known: &&Member| {
                 known.instance == info.instance
                     && known.name == info.name
                     && **known != member_of(info, known.desired_role)
             };
-            if let Some(known) = known.filter(same) {
+            if let Some(known) = known.filter(needs_update) {
                 break (*node, member_of(info, known.desired_role));
             }
             self.moved.pop_first();
@@ -229,14 +245,16 @@ impl AddressBook {
         Some(Change { steps: vec![step], context: Note::Put(node, member).encode() })
     }
 
-    /// Links to a member that is not in our table yet. The table may be behind, and that member
-    /// needs answers too.
+    /// Connects to a peer that is not in the local member table yet. The table may be outdated, and
+    /// the peer needs responses to its messages.
     pub(crate) fn note_unlisted(&mut self, local: &LocalNode, replica: &Replica, info: &NodeInfo) {
         if replica.members().get(info.node).is_none() {
-            self.of_parent.remove(&info.node);
-            self.of_parent.extend(local.is_parent(info).then_some(info.node));
-            let met = (info.instance, info.peer_addr.clone());
-            self.unlisted.insert(info.node, met);
+            self.unlisted_in_parent.remove(&info.node);
+            if local.is_parent(info) {
+                self.unlisted_in_parent.insert(info.node);
+            }
+            let peer_entry = (info.instance, info.peer_addr.clone());
+            self.unlisted.insert(info.node, peer_entry);
             self.link_members(replica);
         }
     }

@@ -1,97 +1,119 @@
-//! Departures: when a voter that leaves is not needed any more.
+//! Determines when a removed voter can safely stop.
 //!
-//! A change of members takes effect when it is applied. But the commit index is written without a
-//! sync. A member that restarts without it needs the old voters, including the one that has left
-//! and may be destroyed. So the leader appends an empty entry after it has applied the change. When
-//! that entry is committed, a majority of the remaining voters has the change's commit index on
-//! disk. Only then does the caller get its answer, and the removed member may stop.
+//! A membership change takes effect when it is applied, but the commit index is written without
+//! fsync. A member that loses its commit index in a crash needs a quorum of the old voters again,
+//! although the removed voter may already be destroyed. The leader therefore appends an empty
+//! confirmation entry after applying the change. Once that entry is committed, a majority of the
+//! remaining voters has persisted a commit index that includes the change. Only then does the
+//! caller receive a response, and the removed member may stop.
 
 use quorate_api::Error;
 use quorate_consensus::{Body, Committed, Configuration, Index, Term};
 use quorate_replica::Replica;
 
-use super::{Awaits, PendingChange};
+use super::{AwaitedEntry, PendingChange};
 use crate::local::LocalNode;
 use crate::membership::Membership;
-use crate::outcome::{UNCONFIRMED, give, patience};
+use crate::outcome::{UNCONFIRMED, request_timeout, respond};
 use crate::registration::Registration;
 
-/// The last change that took a vote away.
+/// Tracks the confirmation of the latest membership change that removed or demoted a voter.
 #[derive(Debug, Default)]
 pub(crate) struct Departure {
-    /// Its index, until a majority of the remaining voters durably knows of it.
-    unknown: Option<Index>,
-    /// The term in which this node, as leader, has appended the confirming entry.
-    confirmed_in: Option<Term>,
+    /// The log index of the membership change. `None` once a majority of the remaining voters has
+    /// persisted that the change is committed.
+    unconfirmed_index: Option<Index>,
+    /// The term in which this node, as leader, appended the empty entry that confirms the
+    /// membership change.
+    confirmation_term: Option<Term>,
     /// The term of the last entry that was applied.
     term: Term,
-    /// Callers whose removals are applied but not confirmed.
-    pub(super) askers: Vec<PendingChange>,
+    /// Removal requests whose membership change is applied, but whose confirmation entry is not
+    /// appended yet.
+    pub(super) pending_removals: Vec<PendingChange>,
 }
 
 impl Departure {
-    pub(crate) fn is_known(&self) -> bool {
-        self.unknown.is_none()
+    pub(crate) fn is_confirmed(&self) -> bool {
+        self.unconfirmed_index.is_none()
     }
 }
 
-/// True when somebody had a vote before and has none after.
-fn takes_a_vote(before: &Configuration, after: &Configuration) -> bool {
+/// True if a voter in `before` is not a voter in `after`.
+fn removes_voter(before: &Configuration, after: &Configuration) -> bool {
     let mut members = before.members();
     members.retain(|node| before.is_voter(*node) && !after.is_voter(*node));
     !members.is_empty()
 }
 
 impl Membership {
-    /// Notes an applied change of members as unconfirmed, if it took a vote away.
+    /// Marks the membership change that was just applied as unconfirmed, if it removed or demoted a
+    /// voter.
     pub(crate) fn note_departure(&mut self, replica: &Replica, before: &Configuration) {
-        if takes_a_vote(before, replica.configuration()) {
+        if removes_voter(before, replica.configuration()) {
             let departure = &mut self.departure;
-            (departure.unknown, departure.confirmed_in) = (Some(replica.applied()), None);
+            departure.unconfirmed_index = Some(replica.applied());
+            departure.confirmation_term = None;
         }
     }
 
-    /// Call this after loading a state that ends in `term` from the disk or a snapshot. A removal
-    /// in that state is committed, but is treated as unconfirmed because it may be.
+    /// Treats past member removals as unconfirmed after state is loaded from disk or from a
+    /// snapshot, because that state does not show whether they were confirmed. `term` is the term
+    /// of its last entry.
     pub(crate) fn doubt_departures(&mut self, replica: &Replica, term: Term) {
         if replica.members().has_leavers() {
             let departure = &mut self.departure;
             departure.term = term;
-            (departure.unknown, departure.confirmed_in) = (Some(replica.applied()), None);
+            departure.unconfirmed_index = Some(replica.applied());
+            departure.confirmation_term = None;
         }
     }
 
-    /// The leader appends the confirming entry, unless another change is under way. Members
-    /// recognize it as an empty entry that is not the first of its term.
+    /// On the leader, appends the entry that confirms a voter's removal, unless another membership
+    /// change is in progress. Members treat any empty entry that is not the first of its term as a
+    /// confirmation.
     pub(crate) fn confirm_departures(&mut self, replica: &mut Replica) {
-        let (leading, term, now) = (replica.is_leading(), replica.term(), replica.now());
+        let leading = replica.is_leading();
+        let term = replica.term();
+        let now = replica.now();
         let is_joint = replica.configuration().is_joint();
         let departure = &mut self.departure;
-        let (lost, mut askers): (Vec<_>, Vec<_>) = std::mem::take(&mut departure.askers)
-            .into_iter()
-            .partition(|it| it.term != term || now.since(it.since) > patience(replica.pace()));
-        for asker in lost {
-            give(asker.asker, Err(Error::unknown(UNCONFIRMED)));
+        let (expired, mut pending_removals): (Vec<_>, Vec<_>) =
+            std::mem::take(&mut departure.pending_removals).into_iter().partition(|it| {
+                it.term != term || now.since(it.since) > request_timeout(replica.pace())
+            });
+        for pending in expired {
+            respond(pending.reply_to, Err(Error::unknown(UNCONFIRMED)));
         }
-        let unknown = departure.unknown.is_some() && departure.confirmed_in != Some(term);
-        let wanted = unknown || replica.wants_confirmation();
-        let is_calm = replica.group().is_some_and(|group| !is_joint && !group.is_changing());
+        let is_unconfirmed =
+            departure.unconfirmed_index.is_some() && departure.confirmation_term != Some(term);
+        let needs_confirmation = is_unconfirmed || replica.wants_confirmation();
+        let is_stable = replica.group().is_some_and(|group| !is_joint && !group.is_changing());
         if leading
-            && is_calm
-            && (wanted || !askers.is_empty())
+            && is_stable
+            && (needs_confirmation || !pending_removals.is_empty())
             && let Ok((index, term)) = replica.confirm_removals()
         {
-            departure.confirmed_in = Some(term);
-            for asker in askers.drain(..) {
-                let awaits = Awaits::Confirmation;
-                self.await_change(replica, PendingChange { index, term, awaits, ..asker });
+            departure.confirmation_term = Some(term);
+            for pending in pending_removals.drain(..) {
+                assert_eq!(
+                    pending.awaits,
+                    AwaitedEntry::Change,
+                    "a removal is confirmed only once"
+                );
+                let awaits = AwaitedEntry::Confirmation;
+                self.await_change(replica, PendingChange { index, term, awaits, ..pending });
             }
             replica.wake();
         }
-        self.departure.askers = askers;
+        assert!(
+            self.departure.pending_removals.is_empty(),
+            "overwriting the list would drop a caller"
+        );
+        self.departure.pending_removals = pending_removals;
     }
 
-    /// Checks whether `entry`, which was just applied, confirms a change.
+    /// Completes a voter's removal if `entry`, which was just applied, is the confirmation entry.
     pub(crate) fn settle_departure(
         &mut self,
         local: &mut LocalNode,
@@ -101,7 +123,7 @@ impl Membership {
     ) {
         let departure = &mut self.departure;
         let is_first = std::mem::replace(&mut departure.term, entry.term) != entry.term;
-        if is_first || entry.body != Body::Empty || departure.unknown.take().is_none() {
+        if is_first || entry.body != Body::Empty || departure.unconfirmed_index.take().is_none() {
             return;
         }
         self.send_removal_notices(replica, Vec::new());

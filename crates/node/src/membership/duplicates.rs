@@ -1,22 +1,24 @@
-//! Duplicates: two processes that run as the same member, because a copy of a data directory was
-//! started.
+//! Detects two processes that run as the same member, which happens when a node is started on a
+//! copy of a data directory.
 //!
-//! They share number, name and log, but acknowledge different entries. An entry could then be on
-//! one disk less than the leader believes. So a node admits only one process for each member, the
-//! one that it knows already, and tells the other one why. It admits the next process when the last
-//! connection of the first has ended, so a dead process does not keep its successor out.
+//! Both processes start with the same node ID, name and log, but acknowledge different entries. An
+//! entry could then be stored on fewer disks than the leader assumes. A node therefore admits only
+//! the process that is already connected, and rejects the second process with an explanation. Once
+//! the first process has no connections left, the node admits another, so that a member can
+//! restart.
 
 use std::collections::BTreeMap;
 
 use quorate_consensus::NodeId;
 use quorate_consensus::peers::NodeInfo;
 
-/// The process of a member that was let in last.
+/// The most recently admitted process of one member.
 #[derive(Debug)]
 pub(crate) struct Process {
+    /// The random ID that the process chose at startup.
     run: u64,
     addr: String,
-    /// Connections on which it speaks to this node.
+    /// The number of open connections on which the process sends messages to this node.
     connections: usize,
 }
 
@@ -25,21 +27,22 @@ pub(crate) struct Process {
 pub(crate) struct DuplicateDetector(BTreeMap<NodeId, Process>);
 
 impl DuplicateDetector {
-    /// True when this process is the last one that was admitted for its member.
+    /// True if `info` describes the most recently admitted process of its member.
     pub(crate) fn knows_process(&self, info: &NodeInfo) -> bool {
         let known = self.0.get(&info.node);
         info.run != 0 && known.is_some_and(|process| process.run == info.run)
     }
 
-    /// True when another process of the same member was admitted later.
-    pub(crate) fn has_successor(&self, info: &NodeInfo) -> bool {
+    /// True if the most recently admitted process of this member is not the process that `info`
+    /// describes.
+    pub(crate) fn has_other_process(&self, info: &NodeInfo) -> bool {
         self.0.get(&info.node).is_some_and(|process| process.run != info.run)
     }
 
     /// Checks that no other process is connected as `node`.
     ///
     /// # Errors
-    /// Another process is connected. The text says where it runs, and what to do.
+    /// Another process is connected. The message contains its address and advice for the operator.
     pub(crate) fn check_duplicate(&self, node: NodeId, info: &NodeInfo) -> Result<(), String> {
         let other = self.0.get(&node);
         match other.filter(|other| other.run != info.run && other.connections > 0) {
@@ -52,8 +55,9 @@ impl DuplicateDetector {
         }
     }
 
-    /// Remembers that the process was admitted; true if it is new.
-    pub(crate) fn let_in(&mut self, info: &NodeInfo) -> bool {
+    /// Records that the process in `info` was admitted. Returns true if the process was not already
+    /// known.
+    pub(crate) fn record_admission(&mut self, info: &NodeInfo) -> bool {
         let is_new = !self.knows_process(info);
         if is_new {
             let process = Process { run: info.run, addr: info.peer_addr.clone(), connections: 0 };
@@ -62,12 +66,16 @@ impl DuplicateDetector {
         is_new
     }
 
-    /// Counts a connection from the process that begins or ends.
+    /// Updates the connection count of the process in `info`. `begins` is true when a connection
+    /// opens, and false when it closes.
     pub(crate) fn count_connection(&mut self, info: &NodeInfo, begins: bool) {
         let known = self.0.get_mut(&info.node);
         if let Some(process) = known.filter(|process| process.run == info.run) {
-            let (more, less) = (process.connections + 1, process.connections.saturating_sub(1));
-            process.connections = if begins { more } else { less };
+            if begins {
+                process.connections += 1;
+            } else {
+                process.connections = process.connections.saturating_sub(1);
+            }
         }
     }
 }

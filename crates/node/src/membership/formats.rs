@@ -1,4 +1,5 @@
-//! Which cluster formats the members know, and when the next one is written.
+//! Tracks which cluster format versions the members support, and decides when to upgrade the
+//! format.
 
 use std::collections::BTreeMap;
 
@@ -10,45 +11,47 @@ use quorate_replica::members::Note;
 
 use crate::local::LocalNode;
 
-/// The formats that each member supports, as it said in the handshake.
+/// The cluster format versions that each member has advertised in its handshake.
 #[derive(Debug, Default)]
 pub(crate) struct MemberFormats {
-    of_members: BTreeMap<NodeId, Formats>,
-    /// In a shard: the root's format, beyond which it does not go. Otherwise the root could admit
-    /// or keep a machine that a shard then refuses.
+    by_member: BTreeMap<NodeId, Formats>,
+    /// On a shard member: the root group's format version, which the shard must not exceed.
+    /// Otherwise the root group could admit or keep a node that the shard rejects as too old.
     pub(crate) of_root: Option<u64>,
 }
 
 impl MemberFormats {
     pub(crate) fn get(&self, node: NodeId) -> Option<Formats> {
-        self.of_members.get(&node).copied()
+        self.by_member.get(&node).copied()
     }
 
-    /// Remembers the formats from a member's handshake.
+    /// Records the supported format versions from a member's handshake.
     pub(crate) fn note_formats(&mut self, info: &NodeInfo) {
-        self.of_members.insert(info.node, info.formats);
+        self.by_member.insert(info.node, info.formats);
     }
 
-    /// The change to the next format, if all members are reachable and support it. There is no way
-    /// back, so it waits even for a member that is only briefly away.
+    /// Returns the change that upgrades to the next cluster format, if all members are reachable
+    /// and support it. The upgrade is irreversible, so it waits even for a briefly unreachable
+    /// member.
     pub(crate) fn next_format(&self, local: &LocalNode, replica: &Replica) -> Option<Change> {
         let format = replica.format() + 1;
         let own = replica.node();
-        let knows = |node| match self.get(node) {
+        let supports_format = |node| match self.get(node) {
             _ if node == own => local.config.formats.contains(format),
             Some(formats) => replica.is_reachable(node) && formats.contains(format),
             None => false,
         };
         let is_allowed = self.of_root.is_none_or(|of_root| format <= of_root);
-        (is_allowed && replica.members().iter().all(|(node, _)| knows(node))).then(|| {
-            // This node has a vote already, so only the note has an effect.
+        (is_allowed && replica.members().iter().all(|(node, _)| supports_format(node))).then(|| {
+            // Promoting the leader, which is already a voter, is a no-op. The change only
+            // replicates the new format version.
             let steps = vec![MemberChange::Promote(own)];
             Change { steps, context: Note::Format(format).encode() }
         })
     }
 }
 
-/// Checks that the node supports the cluster's format.
+/// Checks that the peer that `info` describes supports the cluster's current format version.
 pub(crate) fn check_format(replica: &Replica, info: &NodeInfo) -> Result<(), String> {
     mismatch(replica.format(), info.formats).map_or(Ok(()), Err)
 }

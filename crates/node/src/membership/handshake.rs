@@ -1,4 +1,4 @@
-//! Checks what a peer says in its handshake.
+//! Validates a peer's handshake, and decides whether to accept the connection.
 
 use quorate_consensus::peers::{Hello, NodeInfo};
 use quorate_replica::Replica;
@@ -10,14 +10,16 @@ use crate::membership::splits::check_caller;
 use crate::outcome::{ANOTHER_MEMBER, REMOVED};
 use crate::registration::{Registered, Registration};
 
-/// The decision about a peer that is not refused.
+/// The result of a handshake that was not rejected.
 pub(crate) enum Decision {
-    In,
-    /// This node is about to become a member: ask again then.
+    Accept,
+    /// This node is registering as a member. Evaluate the handshake again when the registration
+    /// completes.
     Wait(Registered),
 }
 
 impl Membership {
+    /// Validates an incoming handshake. An error contains the reason to send to the rejected peer.
     pub(crate) fn admit(
         &mut self,
         local: &LocalNode,
@@ -44,15 +46,17 @@ impl Membership {
         if replica.node().0 == 0 {
             return registration.become_member(local, hello).map(Decision::Wait);
         }
-        // Check for removal before checking whom the caller wants. All members that it knew may
-        // have been replaced at their addresses, and then it can learn of its removal only here.
+        // Order matters: check whether the caller was removed before checking that it has reached
+        // the intended node. If new nodes have taken the addresses of all members that the caller
+        // knew, this response is its only way to learn of the removal.
         if self.is_gone(replica, info.node) {
             return Err(REMOVED.to_owned());
         }
         if hello.to != replica.node() {
             return Err(format!("{ANOTHER_MEMBER} {}, not {}", replica.node(), hello.to));
         }
-        // The children of two plans for one shard have one cluster, and may have the same numbers.
+        // Two attempts to split off the same shard share a cluster ID and may reuse node IDs, so a
+        // shard member also checks the data directory ID.
         if local.is_shard() && hello.to_instance != local.identity.instance {
             return Err(format!("{ANOTHER_MEMBER} {} with another directory", replica.node()));
         }
@@ -64,15 +68,15 @@ impl Membership {
         self.processes.check_duplicate(info.node, info)?;
         self.check_log(replica, info)?;
         check_format(replica, info)?;
-        self.reported(replica, info);
+        self.record_peer_info(replica, info);
         self.addresses.found(local, replica, info);
         self.addresses.note_unlisted(local, replica, info);
-        Ok(Decision::In)
+        Ok(Decision::Accept)
     }
 
-    /// Refuses a peer whose log is shorter than what it has acknowledged: its lost entries would
-    /// count towards a majority. A process that was admitted before is not checked, because it may
-    /// have acknowledged more on its other link during this handshake.
+    /// Rejects a peer that has lost log entries that it acknowledged, because the leader would
+    /// still count those entries toward a quorum. An already admitted process is exempt, because it
+    /// may have acknowledged newer entries on its other connection during this handshake.
     pub(crate) fn check_log(
         &mut self,
         replica: &mut Replica,
@@ -91,7 +95,7 @@ impl Membership {
                 info.name, seen.matched, info.last.0
             )),
             _ => {
-                if self.processes.let_in(info) {
+                if self.processes.record_admission(info) {
                     replica.dispel_doubts();
                 }
                 Ok(())
@@ -99,8 +103,9 @@ impl Membership {
         }
     }
 
-    /// Takes in the facts of a handshake, whichever side began it.
-    pub(crate) fn reported(&mut self, replica: &mut Replica, info: &NodeInfo) {
+    /// Records a peer's last log entry, supported formats and addresses from an incoming or
+    /// outgoing handshake.
+    pub(crate) fn record_peer_info(&mut self, replica: &mut Replica, info: &NodeInfo) {
         replica.reported(info.node, info.last);
         self.formats.note_formats(info);
         let known = replica.members().get(info.node);
@@ -108,9 +113,9 @@ impl Membership {
             member.peer_addr != info.peer_addr || member.client_addr != info.client_addr
         });
         if moved {
-            self.addresses.moved(info);
+            self.addresses.queue_address_update(info);
         } else {
-            self.addresses.came_back(info.node);
+            self.addresses.cancel_address_update(info.node);
         }
     }
 }

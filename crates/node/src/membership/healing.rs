@@ -1,5 +1,6 @@
-//! Healing: the leader observes the members, asks the [policy](super::policy) for the next step,
-//! and takes it.
+//! Enforces the member policy. The leader tracks each member's health, asks the
+//! [policy](super::policy) for the next step, such as replacing a failed voter, and executes that
+//! step.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use quorate_replica::Replica;
 use quorate_replica::frames::Frame;
 use quorate_replica::members::{DesiredRole, Member, Note};
 
-use super::policy::{Failure, Observed, Role, SPREAD_PAUSE, Situation, Step, decide};
+use super::policy::{Failure, ObservedMember, REBALANCE_INTERVAL, Role, Situation, Step, decide};
 use super::stalls::Stalls;
 use crate::events::Events;
 use crate::health::Health;
@@ -21,59 +22,66 @@ use crate::health::gossip::SLOW;
 use crate::local::LocalNode;
 use crate::shards::has_placement;
 
-/// For so long after an operator's transfer, the policy does not move the lead.
-const CHOICE_LASTS: Duration = Duration::from_hours(1);
+/// How long the member policy refrains from transferring leadership after an operator has requested
+/// a transfer.
+const MANUAL_TRANSFER_HOLD: Duration = Duration::from_hours(1);
 
-/// For how long a member has been in each state; `None`: it is not.
+/// How long a member has continuously been in each state. A duration is `None` while the member is
+/// not in that state.
 #[derive(Clone, Copy, Debug, Default)]
-struct Times {
-    silent: Option<Duration>,
-    kept_up: Option<Duration>,
-    fit: Option<Duration>,
-    gets_snapshot: bool,
+struct HealthTimers {
+    unreachable_for: Option<Duration>,
+    caught_up_for: Option<Duration>,
+    healthy_for: Option<Duration>,
+    is_receiving_snapshot: bool,
     is_stalled: bool,
-    /// Grows while the member is unreachable or stalled, and shrinks equally fast while it works.
-    /// So this reaches its limit, `replace_after`, only if the member fails most of the time.
+    /// A counter that increases while the member is unreachable or stalled, and decreases at the
+    /// same rate while the member is healthy. It reaches its limit, `replace_after`, only if the
+    /// member is failing most of the time.
     downtime: Duration,
 }
 
-impl Times {
-    /// Why the policy should replace this member, if it should.
+impl HealthTimers {
+    /// Returns the reason to replace this member, or `None` if the member does not count as failed.
     fn failure(&self, replace_after: Duration) -> Option<Failure> {
-        if self.silent >= Some(replace_after) {
-            Some(Failure::Silent)
+        if self.unreachable_for >= Some(replace_after) {
+            Some(Failure::Unreachable)
         } else if self.downtime < replace_after {
             None
         } else if self.is_stalled {
             Some(Failure::Stalled)
         } else {
-            self.silent.map(|_| Failure::Flapping)
+            self.unreachable_for.map(|_| Failure::Flapping)
         }
     }
 }
 
-/// What a leader has observed in its term. The next leader begins anew.
+/// The leader's observations of member health in its current term. A new leader starts from zero.
 #[derive(Debug, Default)]
 struct Observations {
     term: Term,
     at: Mono,
-    members: BTreeMap<NodeId, Times>,
+    members: BTreeMap<NodeId, HealthTimers>,
     since_swap: Duration,
-    /// Since the policy has last tried a handover. A failed one delays writes.
-    since_handover: Option<Duration>,
+    /// The time since the policy last attempted a leadership transfer. Attempts are rate-limited,
+    /// because a failed transfer delays writes.
+    since_transfer: Option<Duration>,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Healing {
-    /// `None` unless this node leads, and there is a policy.
-    seen: Option<Observations>,
-    /// When an operator last chose the leader.
-    chosen_at: Option<Mono>,
+    /// The observed health of the members. `None` unless this node is the leader and a member
+    /// policy is set.
+    observations: Option<Observations>,
+    /// When an operator last requested a leadership transfer.
+    manual_transfer_at: Option<Mono>,
 }
 
-/// True for a learner that wants a vote, and for which the policy has none at present.
+/// True if `node` is a learner that waits for promotion, but the member policy already has enough
+/// voters or excludes the learner's zone.
 pub(crate) fn is_spare(replica: &Replica, node: NodeId) -> bool {
-    let (members, configuration) = (replica.members(), replica.configuration());
+    let members = replica.members();
+    let configuration = replica.configuration();
     let has_no_vote = members.policy().is_some_and(|policy| {
         configuration.voters.len() >= policy.voters || !policy.may_vote_in(members.zone(node))
     });
@@ -89,15 +97,16 @@ fn role(replica: &Replica, node: NodeId, member: &Member) -> Option<Role> {
     }
 }
 
-/// The change that removes a member without a vote, and frees its name.
+/// Builds the membership change that removes a non-voting member and allows its name to be reused.
 pub(super) fn forget(node: NodeId, reason: String) -> Change {
     let context = Note::Forgotten(node, reason).encode();
     Change { steps: vec![MemberChange::Remove(node)], context }
 }
 
 impl Healing {
-    /// An operator asks this leader for a transfer. All members must know, because any may be next.
-    pub(crate) fn announce_choice(&mut self, replica: &Replica) {
+    /// Notifies all members that an operator has requested a leadership transfer, so that the next
+    /// leader does not undo the transfer to satisfy the member policy.
+    pub(crate) fn announce_manual_transfer(&mut self, replica: &Replica) {
         if replica.members().policy().is_some() {
             self.leader_was_chosen(replica.now());
             for (node, _) in replica.members().iter().filter(|(node, _)| *node != replica.node()) {
@@ -107,60 +116,76 @@ impl Healing {
     }
 
     pub(crate) fn leader_was_chosen(&mut self, now: Mono) {
-        self.chosen_at = Some(now);
+        self.manual_transfer_at = Some(now);
     }
 
-    /// A new policy is the operator's last word about the leader.
+    /// Lets a new member policy override an operator's earlier manual choice of leader.
     pub(super) fn policy_changed(&mut self) {
-        self.chosen_at = None;
+        self.manual_transfer_at = None;
     }
 
-    /// For how long `node` has been silent, if the policy may give its place to another node.
-    pub(super) fn lost_for(&self, replica: &Replica, node: NodeId) -> Option<Duration> {
-        let (members, seen) = (replica.members(), self.seen.as_ref()?);
-        let after = members.policy().filter(|_| seen.term == replica.term())?.replace_after;
+    /// How long `node` has been unreachable. Returns `None` unless the member policy allows another
+    /// node to replace it.
+    pub(super) fn replaceable_downtime(&self, replica: &Replica, node: NodeId) -> Option<Duration> {
+        let members = replica.members();
+        let observations = self.observations.as_ref()?;
+        let policy = members.policy()?;
+        if observations.term != replica.term() {
+            return None;
+        }
         role(replica, node, members.get(node)?)?;
-        seen.members.get(&node)?.silent.filter(|silent| *silent >= after)
+        observations
+            .members
+            .get(&node)?
+            .unreachable_for
+            .filter(|time| *time >= policy.replace_after)
     }
 
-    /// The members that the policy should replace, with the reasons. There are none unless a
-    /// majority responds: otherwise the leader itself may be the one that is cut off.
+    /// The members that the policy should replace, with the reason for each. Empty unless a
+    /// majority responds, because the leader itself may be partitioned.
     pub(crate) fn failed(&self, replica: &Replica) -> BTreeMap<u64, String> {
-        let seen = self.seen.as_ref().filter(|seen| seen.term == replica.term());
-        let Some((seen, policy)) = seen.zip(replica.members().policy()) else {
+        let observations =
+            self.observations.as_ref().filter(|observations| observations.term == replica.term());
+        let Some((observations, policy)) = observations.zip(replica.members().policy()) else {
             return BTreeMap::new();
         };
-        let answers = |node| seen.members.get(&node).is_some_and(|it| it.silent.is_none());
-        if !replica.configuration().has_quorum(answers) {
+        let responds =
+            |node| observations.members.get(&node).is_some_and(|it| it.unreachable_for.is_none());
+        if !replica.configuration().has_quorum(responds) {
             return BTreeMap::new();
         }
         let failed = replica.members().iter().filter_map(|(node, member)| {
             role(replica, node, member)?;
-            let failure = seen.members.get(&node)?.failure(policy.replace_after)?;
+            let failure = observations.members.get(&node)?.failure(policy.replace_after)?;
             Some((node.0, failure.describe(&member.name, policy)))
         });
         failed.collect()
     }
 
-    /// On each tick.
+    /// Updates the leader's health timers for each member. Called on each tick.
     pub(super) fn observe(&mut self, replica: &Replica, health: &Health, stalls: &Stalls) {
-        let policy = replica.members().policy().filter(|_| replica.is_leading());
+        let policy = match replica.members().policy() {
+            Some(policy) if replica.is_leading() => Some(policy),
+            Some(_) | None => None,
+        };
         let Some((group, policy)) = replica.group().zip(policy) else {
-            self.seen = None;
+            self.observations = None;
             return;
         };
         let gossip = &health.gossip;
-        let (term, now) = (replica.term(), replica.now());
-        self.seen.take_if(|seen| seen.term != term);
+        let term = replica.term();
+        let now = replica.now();
+        self.observations.take_if(|observations| observations.term != term);
         let begin = || Observations { term, at: now, ..Observations::default() };
-        let seen = self.seen.get_or_insert_with(begin);
-        // A leader that was paused has heard nobody meanwhile, and that is not the others' silence.
-        let passed =
-            now.since(std::mem::replace(&mut seen.at, now)).min(replica.election_timeout());
-        let grown = |time: Option<Duration>| time.map_or(Duration::ZERO, |time| time + passed);
-        seen.since_swap += passed;
-        seen.since_handover = seen.since_handover.map(|time| time + passed);
-        let before = std::mem::take(&mut seen.members);
+        let observations = self.observations.get_or_insert_with(begin);
+        // Cap the elapsed time, so that a pause of the leader's process does not count as downtime
+        // of the other members.
+        let elapsed =
+            now.since(std::mem::replace(&mut observations.at, now)).min(replica.election_timeout());
+        let advance = |time: Option<Duration>| time.map_or(Duration::ZERO, |time| time + elapsed);
+        observations.since_swap += elapsed;
+        observations.since_transfer = observations.since_transfer.map(|time| time + elapsed);
+        let before = std::mem::take(&mut observations.members);
         // An idle root group may not notice a disk problem that stalls the node's shards.
         let in_shards = health.reports.table.stalled_nodes();
         let is_stalled = |node| {
@@ -171,71 +196,97 @@ impl Healing {
             && replica.configuration().has_quorum(|node| !is_stalled(node));
         for progress in group.progress() {
             let node = progress.node;
-            let (is_own, was) = (node == replica.node(), before.get(&node).copied());
-            let was = was.unwrap_or_default();
-            let answers = replica.is_reachable(node) && (progress.active || progress.snapshot);
-            let is_stalled = (is_own || answers) && is_stalled(node);
-            let keeps_up = !is_stalled && (is_own || (answers && group.has_caught_up(&progress)));
-            let has_failed = was.is_stalled || was.silent.is_some();
+            let is_own = node == replica.node();
+            let previous = before.get(&node).copied().unwrap_or_default();
+            let responds = replica.is_reachable(node) && (progress.active || progress.snapshot);
+            let is_stalled = (is_own || responds) && is_stalled(node);
+            let keeps_up = !is_stalled && (is_own || (responds && group.has_caught_up(&progress)));
+            let has_failed = previous.is_stalled || previous.unreachable_for.is_some();
             let downtime = if has_failed && has_healthy_majority {
-                was.downtime + passed
+                previous.downtime + elapsed
             } else {
-                was.downtime.saturating_sub(passed)
+                previous.downtime.saturating_sub(elapsed)
             };
-            // Otherwise a node that keeps failing would get its vote back for the sake of its zone.
+            // A spare counts as reliable only when its downtime counter is back at zero. Otherwise
+            // a flapping node would be promoted again to balance the zones.
             let is_reliable = downtime.is_zero() || replica.configuration().is_voter(node);
-            let is_fit = answers
+            let is_healthy = responds
                 && is_reliable
                 && !is_stalled
-                && !gossip.is_lagging(node)
+                && !gossip.has_untrusted_clock(node)
                 && gossip.disk_delay(node) < SLOW;
-            let times = Times {
-                silent: (!is_own && !answers).then(|| grown(was.silent)),
-                kept_up: keeps_up.then(|| grown(was.kept_up)),
-                fit: is_fit.then(|| grown(was.fit)),
-                gets_snapshot: progress.snapshot,
+            let timers = HealthTimers {
+                unreachable_for: (!is_own && !responds).then(|| advance(previous.unreachable_for)),
+                caught_up_for: keeps_up.then(|| advance(previous.caught_up_for)),
+                healthy_for: is_healthy.then(|| advance(previous.healthy_for)),
+                is_receiving_snapshot: progress.snapshot,
                 is_stalled,
                 downtime: downtime.min(policy.replace_after),
             };
-            seen.members.insert(node, times);
+            observations.members.insert(node, timers);
         }
     }
 
+    /// Collects the policy's inputs. Returns `None` while a membership change is in progress.
     fn situation<'a>(&self, replica: &'a Replica) -> Option<Situation<'a>> {
-        let (members, seen) = (replica.members(), self.seen.as_ref()?);
+        let members = replica.members();
+        let observations = self.observations.as_ref()?;
         if replica.is_changing_members() {
             return None;
         }
         let observed = members.iter().filter_map(|(node, member)| {
-            let times = seen.members.get(&node)?;
-            let failure = times.failure(members.policy()?.replace_after);
-            let Times { silent, kept_up, fit, gets_snapshot, .. } = *times;
-            let (name, zone) = (member.name.as_str(), members.zone(node));
+            let timers = observations.members.get(&node)?;
+            let failure = timers.failure(members.policy()?.replace_after);
+            let HealthTimers {
+                unreachable_for,
+                caught_up_for,
+                healthy_for,
+                is_receiving_snapshot,
+                ..
+            } = *timers;
+            let name = member.name.as_str();
+            let zone = members.zone(node);
             let role = role(replica, node, member)?;
-            Some(Observed { node, name, zone, role, failure, silent, kept_up, fit, gets_snapshot })
+            Some(ObservedMember {
+                node,
+                name,
+                zone,
+                role,
+                failure,
+                unreachable_for,
+                caught_up_for,
+                healthy_for,
+                is_receiving_snapshot,
+            })
         });
-        let is_chosen = self.chosen_at.is_some_and(|at| replica.now().since(at) < CHOICE_LASTS);
+        let is_chosen = self
+            .manual_transfer_at
+            .is_some_and(|at| replica.now().since(at) < MANUAL_TRANSFER_HOLD);
         Some(Situation {
             policy: members.policy()?,
             leader: replica.node(),
             members: observed.collect(),
-            since_swap: seen.since_swap,
+            since_swap: observations.since_swap,
             may_shrink: has_placement(replica),
-            may_move_lead: !is_chosen && seen.since_handover.is_none_or(|it| it >= SPREAD_PAUSE),
+            may_transfer: !is_chosen
+                && observations.since_transfer.is_none_or(|it| it >= REBALANCE_INTERVAL),
         })
     }
 
-    /// Takes the step that is due, if there is one.
+    /// Executes the member policy's next step, if one is due.
     pub(super) fn step(&mut self, local: &LocalNode, replica: &mut Replica, events: &mut Events) {
         let decision = self.situation(replica).and_then(|situation| decide(&situation));
-        let (Some((step, reason)), Some(seen)) = (decision, &mut self.seen) else { return };
+        let (Some((step, reason)), Some(observations)) = (decision, &mut self.observations) else {
+            return;
+        };
         let change = match step {
             Step::Swap { old, new } => {
+                assert_ne!(old, replica.node(), "the policy never swaps out the leader");
                 let mut steps = vec![MemberChange::Promote(new), MemberChange::AddLearner(old)];
                 if planted::is(Planted::SwapInTwoSteps) {
                     steps.remove(0);
                 }
-                seen.since_swap = Duration::ZERO;
+                observations.since_swap = Duration::ZERO;
                 Change { steps, context: Note::Reason(new, reason).encode() }
             }
             Step::Promote(new) => {
@@ -243,13 +294,15 @@ impl Healing {
                 Change { steps: vec![MemberChange::Promote(new)], context }
             }
             Step::Demote(old) => {
+                assert_ne!(old, replica.node(), "the policy never demotes the leader");
                 let context = Note::Reason(old, reason).encode();
                 Change { steps: vec![MemberChange::AddLearner(old)], context }
             }
             Step::Forget(old) if replica.is_needed_by_shards(old) => return,
             Step::Forget(old) => forget(old, reason),
-            Step::HandOver(new) => {
-                seen.since_handover = Some(Duration::ZERO);
+            Step::TransferLeadership(new) => {
+                assert_ne!(new, replica.node(), "the leader can't be its own transfer target");
+                observations.since_transfer = Some(Duration::ZERO);
                 events.tell(local, EventKind::PolicyStep, Index(0), &replica.name_of(new), reason);
                 return replica.transfer(new);
             }

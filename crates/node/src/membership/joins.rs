@@ -1,4 +1,4 @@
-//! Requests to join: the checks of a new node, and the role that it gets.
+//! Handles join requests on the leader: validates the joining node and chooses its role.
 
 use quorate_api::limits::MEMBERS_MAX;
 use quorate_api::{AdminReply, Error, duration};
@@ -13,107 +13,114 @@ use crate::membership::Membership;
 use crate::membership::addresses::member_of;
 use crate::membership::formats::check_format;
 use crate::membership::healing::forget;
-use crate::outcome::{NAME_IS_TAKEN, NAMES_ARE_FOR_LIFE, Outcome, REMOVED, give, refused};
+use crate::outcome::{NAME_IS_TAKEN, NAMES_ARE_FOR_LIFE, Outcome, REMOVED, refused, respond};
 use crate::shards::directories::check_number;
 use crate::shards::has_placement;
 
-/// A value of `replaces` that means the member with the name and the address of the asking node. A
-/// node with an empty directory does not know that member's number.
-pub(crate) const OF_ITS_NAME: NodeId = NodeId(u64::MAX);
+/// A sentinel for `NodeInfo::replaces`: replace the member that has the joining node's name and
+/// address. A node with an empty data directory does not know that member's node ID.
+pub(crate) const MEMBER_WITH_SAME_NAME: NodeId = NodeId(u64::MAX);
 
 impl Membership {
-    /// The node that `info` describes asks to be added.
+    /// Handles a join request from the node that `info` describes, and sends the outcome to
+    /// `reply_to`.
     pub(crate) fn add_member(
         &mut self,
         local: &LocalNode,
         replica: &mut Replica,
         info: &NodeInfo,
-        asker: oneshot::Sender<Outcome>,
+        reply_to: oneshot::Sender<Outcome>,
     ) {
-        if let Err(why) = check_origin(local, replica, info) {
-            return give(asker, refused(why));
+        if let Err(why) = check_compatibility(local, replica, info) {
+            return respond(reply_to, refused(why));
         }
         if let Sharding::Split { number, .. } = info.sharding {
-            return self.add_learner_of_split(replica, (info, number), asker);
+            return self.add_learner_of_split(replica, (info, number), reply_to);
         }
         let members = replica.members();
         let namesake = members.by_name(&info.name);
-        // The directory of a member that was replaced under its name may turn up again.
+        // A former member may return with its old data directory after a replacement has taken its
+        // name. Don't confuse the two.
         let has_left = members.has_left(info.node) || members.has_left(info.lost_node);
         if let Some((node, member)) =
             namesake.filter(|(_, member)| member.instance == info.instance || !has_left)
         {
-            let same = member.instance == info.instance;
+            let is_same_directory = member.instance == info.instance;
             // Refuse a second process on a copy of the member's directory. The copy may be damaged,
             // because it was made while the node was running.
-            if same && let Err(why) = self.processes.check_duplicate(node, info) {
-                return give(asker, Err(Error::not_applied(why)));
+            if is_same_directory && let Err(why) = self.processes.check_duplicate(node, info) {
+                return respond(reply_to, Err(Error::not_applied(why)));
             }
-            // The node has lost entries that it acknowledged under its old number, so it gets a new
-            // one.
-            if same && info.lost_node == node {
+            // The node has lost entries that it acknowledged under its old node ID, so assign a new
+            // ID.
+            if is_same_directory && info.lost_node == node {
                 let desired_role = member.desired_role;
-                return self.replace(replica, node, info, desired_role, asker);
+                return self.replace(replica, node, info, desired_role, reply_to);
             }
-            if same && info.replaces.0 != 0 && info.replaces != OF_ITS_NAME {
-                return self.name_successor(replica, node, info, asker);
+            if is_same_directory && info.replaces.0 != 0 && info.replaces != MEMBER_WITH_SAME_NAME {
+                return self.designate_successor(replica, node, info, reply_to);
             }
-            // The node asks again because the first answer was lost, or because it has a new
-            // address.
-            if same {
+            // An existing member is repeating its join request, because the response was lost or
+            // its address has changed.
+            if is_same_directory {
                 if *member != member_of(info, member.desired_role) {
-                    // A node that restarted before it saved its number sends 0.
-                    self.addresses.moved(&NodeInfo { node, ..info.clone() });
+                    // Fill in the node ID, because a node that restarted before saving its ID sends
+                    // 0.
+                    self.addresses.queue_address_update(&NodeInfo { node, ..info.clone() });
                 }
-                return give(asker, Ok(AdminReply::Done));
+                return respond(reply_to, Ok(AdminReply::Done));
             }
             let desired_role = member.desired_role;
-            return match self.check_takeover(replica, (node, member), info) {
-                Ok(()) => self.replace(replica, node, info, desired_role, asker),
-                Err(outcome) => give(asker, outcome),
+            return match self.check_same_name_replacement(replica, (node, member), info) {
+                Ok(()) => self.replace(replica, node, info, desired_role, reply_to),
+                Err(outcome) => respond(reply_to, outcome),
             };
         }
-        // The node has lost its log and wants to come back, but has missed its removal.
+        // Reject a node that tries to rejoin after losing its log, if it was removed in the
+        // meantime.
         let is_known = namesake.is_some() || members.name_was_used(&info.name);
         if is_known && members.has_left(info.lost_node) {
-            return give(asker, refused(REMOVED));
+            return respond(reply_to, refused(REMOVED));
         }
-        // A former member is looking for us. It must not stop while its vote may be needed.
+        // The request comes from a removed member. Report the removal only once it is complete,
+        // because the member then stops, and its vote may be needed until then.
         if members.has_left(info.node) {
             if self.is_gone(replica, info.node) {
-                return give(asker, refused(REMOVED));
+                return respond(reply_to, refused(REMOVED));
             }
-            return give(asker, Err(Error::not_applied("the node is about to leave; wait")));
+            return respond(reply_to, Err(Error::not_applied("the node is about to leave; wait")));
         }
         if info.node >= members.next_node() && info.cluster.0 != 0 {
-            // A later leader has assigned that number. The node must not get a second one.
-            return give(asker, Err(replica.no_leader()));
+            // A newer leader must have assigned this node ID. Don't assign the node a second ID.
+            return respond(reply_to, Err(replica.no_leader()));
         }
-        // With shards, the root has decided about names and addresses.
+        // A shard skips the checks for reused names and addresses, because the root group has
+        // already validated the node.
         if members.name_was_used(&info.name) && !local.is_shard() {
             let text = format!(
                 "a node called {:?} has been a member before; {NAMES_ARE_FOR_LIFE}, choose another \
                  id",
                 info.name
             );
-            return give(asker, refused(text));
+            return respond(reply_to, refused(text));
         }
-        self.add_new_member(local, replica, info.clone(), asker);
+        self.add_new_member(local, replica, info.clone(), reply_to);
     }
 
-    /// Adds a node whose name is free.
+    /// Adds a node whose name no current member uses. The node starts as a learner.
     fn add_new_member(
         &mut self,
         local: &LocalNode,
         replica: &mut Replica,
         mut info: NodeInfo,
-        asker: oneshot::Sender<Outcome>,
+        reply_to: oneshot::Sender<Outcome>,
     ) {
-        match self.lost_in_the_way(local, replica, &info) {
+        match self.blocking_failed_member(local, replica, &info) {
             Some(old)
                 if !replica.configuration().is_voter(old) && !replica.is_needed_by_shards(old) =>
             {
-                let (name, new) = (replica.name_of(old), &info.name);
+                let name = replica.name_of(old);
+                let new = &info.name;
                 let reason =
                     format!("{name} is removed, because it is silent and {new} needs its place");
                 if let Err(error) = replica.change_members(&forget(old, reason)) {
@@ -121,29 +128,31 @@ impl Membership {
                 }
                 replica.wake();
                 let text = format!("the silent spare {name} is being removed first; retry");
-                return give(asker, Err(Error::not_applied(text)));
+                return respond(reply_to, Err(Error::not_applied(text)));
             }
             Some(old) if !info.learner => info.replaces = old,
             Some(_) | None => {}
         }
-        let (info, members) = (&info, replica.members());
-        let has_space = self.check_space(local, replica, info);
-        let desired_role = match has_space.and_then(|()| desired_role_of(replica, info)) {
+        let info = &info;
+        let members = replica.members();
+        let checked = self.check_address_and_limit(local, replica, info);
+        let desired_role = match checked.and_then(|()| desired_role_of(replica, info)) {
             Ok(desired_role) => desired_role,
-            Err(why) => return give(asker, refused(why)),
+            Err(why) => return respond(reply_to, refused(why)),
         };
         let node = members.next_node();
         let context = Note::Put(node, member_of(info, desired_role)).encode();
         self.propose_change(
             replica,
             &Change { steps: vec![MemberChange::AddLearner(node)], context },
-            asker,
+            reply_to,
         );
     }
 
-    /// A member that the policy has given up, and whose address or row in the table the new node
-    /// needs. Without this, healing would end when an address comes back or the table is full.
-    fn lost_in_the_way(
+    /// Finds a failed member that blocks the joining node, because the member has the same address
+    /// or the member table is full. Unless such members are removed, the member policy could not
+    /// admit replacements.
+    fn blocking_failed_member(
         &self,
         local: &LocalNode,
         replica: &Replica,
@@ -151,37 +160,45 @@ impl Membership {
     ) -> Option<NodeId> {
         let members = replica.members();
         let lost = members.iter().filter_map(|(node, member)| {
-            let silent = self.healing.lost_for(replica, node).filter(|_| info.replaces.0 == 0)?;
-            let is_there = self.addresses.addrs(local, replica, node, member).1 == info.peer_addr;
+            let unreachable_for = self.healing.replaceable_downtime(replica, node)?;
+            if info.replaces.0 != 0 {
+                return None;
+            }
+            let has_same_addr =
+                self.addresses.addrs(local, replica, node, member).1 == info.peer_addr;
             let is_spare = !replica.configuration().is_voter(node);
-            let takes_row = is_spare && members.len() >= MEMBERS_MAX;
-            let is_replaced = is_there && has_placement(replica);
-            let may_go = !is_spare || !replica.is_needed_by_shards(node) || is_replaced;
-            (may_go && (is_there || takes_row)).then_some((is_spare, is_there, silent, node))
+            let needs_row = is_spare && members.len() >= MEMBERS_MAX;
+            let is_replaced = has_same_addr && has_placement(replica);
+            let is_removable = !is_spare || !replica.is_needed_by_shards(node) || is_replaced;
+            let priority = (is_spare, has_same_addr, unreachable_for, node);
+            (is_removable && (has_same_addr || needs_row)).then_some(priority)
         });
         lost.max().map(|(.., node)| node)
     }
 
-    /// Checks that the new node's address is free, or will be, and that another member fits in.
-    fn check_space(
+    /// Checks that the cluster is below its member limit, and that no member uses the joining
+    /// node's address, except for the member that the node replaces.
+    fn check_address_and_limit(
         &self,
         local: &LocalNode,
         replica: &Replica,
         info: &NodeInfo,
     ) -> Result<(), String> {
-        let (members, addr) = (replica.members(), &info.peer_addr);
+        let members = replica.members();
+        let addr = &info.peer_addr;
         let mut staying = members.iter().filter(|(node, _)| *node != info.replaces);
-        // The table has no address for an initial member until a leader has written it.
-        let is_there = |(node, member): &(NodeId, &Member)| {
+        // Use the address book, because the member table has no address for an initial member until
+        // a leader writes it.
+        let has_same_addr = |(node, member): &(NodeId, &Member)| {
             self.addresses.addrs(local, replica, *node, member).1 == *addr
         };
-        if let Some((node, Member { name, .. })) =
-            staying.find(is_there).filter(|_| !local.is_shard())
+        if let Some((node, Member { name, .. })) = staying.find(has_same_addr)
+            && !local.is_shard()
         {
             return Err(format!(
                 "member {name:?} has the address {addr}; give the new node its own, or let it take \
                  that member's place: `quorate member replace {name}`{}",
-                by_policy(replica, node, info)
+                policy_hint(replica, node, info)
             ));
         }
         if members.len() >= MEMBERS_MAX {
@@ -190,39 +207,41 @@ impl Membership {
         Ok(())
     }
 
-    /// Checks that the node which `info` describes may take the place of the member of its name,
-    /// which has another data directory.
-    fn check_takeover(
+    /// Checks whether the joining node may replace the member that has the same name but a
+    /// different data directory.
+    fn check_same_name_replacement(
         &self,
         replica: &Replica,
         (old, member): (NodeId, &Member),
         info: &NodeInfo,
     ) -> Result<(), Outcome> {
         let name = &member.name;
-        let its_address = self.addresses.peer_addr(replica, old).unwrap_or_default();
-        let is_at_its_address = its_address == info.peer_addr;
-        // An initial member that was lost before its address was in the log has none to compare
-        // with.
-        let may_be_it = is_at_its_address || its_address.is_empty() || info.sharding.shard() != 0;
-        let is_lost = self.healing.lost_for(replica, old).is_some() && !info.learner;
-        let is_wanted = info.replaces == old
-            || (info.replaces == OF_ITS_NAME && may_be_it)
+        let member_addr = self.addresses.peer_addr(replica, old).unwrap_or_default();
+        let is_at_member_addr = member_addr == info.peer_addr;
+        // Skip the address comparison for an initial member that failed before its address was
+        // written to the log.
+        let may_be_same_node =
+            is_at_member_addr || member_addr.is_empty() || info.sharding.shard() != 0;
+        let is_lost = self.healing.replaceable_downtime(replica, old).is_some() && !info.learner;
+        let is_requested = info.replaces == old
+            || (info.replaces == MEMBER_WITH_SAME_NAME && may_be_same_node)
             || (info.replaces.0 == 0 && is_lost);
-        if !is_wanted || info.cluster.0 != 0 {
-            let addr = if is_at_its_address { "" } else { &info.peer_addr };
+        if !is_requested || info.cluster.0 != 0 {
+            let addr = if is_at_member_addr { "" } else { &info.peer_addr };
             let command = format!("quorate member replace {name} {addr}");
             return Err(refused(format!(
                 "{NAME_IS_TAKEN} {name:?} already; give the new node another id. If that member \
                  has lost its data, let the new node take its place: `{}`{}",
                 command.trim_end(),
-                by_policy(replica, old, info)
+                policy_hint(replica, old, info)
             )));
         }
-        // Two machines may have been given the same settings by mistake.
-        let runs = old == replica.node()
+        // Never replace a running member: two nodes may have been configured with the same name by
+        // mistake.
+        let is_running = old == replica.node()
             || replica.is_reachable(old)
             || self.processes.check_duplicate(old, info).is_err();
-        if runs {
+        if is_running {
             return Err(Err(Error::not_applied(format!(
                 "member {name} is still running at {}; stop it first, or give the new node another \
                  id",
@@ -232,28 +251,28 @@ impl Membership {
         check_no_successor(replica, old, member).map_err(refused)
     }
 
-    /// Makes `node`, which is a member already, the successor of `info.replaces`.
-    fn name_successor(
+    /// Designates the existing member `node` as the replacement for the member `info.replaces`.
+    fn designate_successor(
         &mut self,
         replica: &mut Replica,
         node: NodeId,
         info: &NodeInfo,
-        asker: oneshot::Sender<Outcome>,
+        reply_to: oneshot::Sender<Outcome>,
     ) {
         let old = info.replaces;
         let members = replica.members();
         let Some(row) = members.get(node) else {
-            return give(
-                asker,
+            return respond(
+                reply_to,
                 Err(Error::not_applied(
                     "the member has just left; check the \
                 members",
                 )),
             );
         };
-        // The request is being repeated because the first answer was lost.
+        // The replacement is already recorded, so this request is a retry after a lost response.
         if row.desired_role == DesiredRole::Replaces(old) {
-            return give(asker, Ok(AdminReply::Done));
+            return respond(reply_to, Ok(AdminReply::Done));
         }
         let name = &row.name;
         if node == old {
@@ -261,7 +280,7 @@ impl Membership {
                 "{name} can't take its own place: it is a member and has its data directory. Give \
                  the address of a new node that waits"
             );
-            return give(asker, refused(text));
+            return respond(reply_to, refused(text));
         }
         if replica.configuration().is_voter(node) {
             let gone = members.get(old).map_or("the other", |member| member.name.as_str());
@@ -269,52 +288,61 @@ impl Membership {
                 "{name} is a voter already, and can't replace another one: give the address of a \
                  node without one, or go on with fewer voters (`quorate member remove {gone}`)"
             );
-            return give(asker, refused(text));
+            return respond(reply_to, refused(text));
         }
         match desired_role_of(replica, info) {
             Ok(desired_role) => {
                 let context = Note::Put(node, Member { desired_role, ..row.clone() }).encode();
                 let steps = vec![MemberChange::AddLearner(node)];
-                self.propose_change(replica, &Change { steps, context }, asker);
+                self.propose_change(replica, &Change { steps, context }, reply_to);
             }
-            Err(why) => give(asker, refused(why)),
+            Err(why) => respond(reply_to, refused(why)),
         }
     }
 
-    /// A member that has lost its log, or a part of it, comes back under a new number, without a
-    /// vote. Under the old number it could vote twice in a term.
+    /// Removes a member that has lost all or part of its log, and adds it again as a learner with a
+    /// new node ID. With its old ID, the member could vote twice in one term.
     fn replace(
         &mut self,
         replica: &mut Replica,
         old: NodeId,
         info: &NodeInfo,
         desired_role: DesiredRole,
-        asker: oneshot::Sender<Outcome>,
+        reply_to: oneshot::Sender<Outcome>,
     ) {
-        // As a spare it would get a vote only if the policy has one for it, which may be never.
+        // With a member policy, mark a former voter as the replacement for its old ID. As an
+        // ordinary spare, the node might never be promoted again.
         let had_vote = replica.configuration().is_voter(old);
         let is_successor = had_vote && replica.members().policy().is_some();
         let desired_role = if is_successor { DesiredRole::Replaces(old) } else { desired_role };
         let node = replica.members().next_node();
         let context = Note::Replace(old, node, member_of(info, desired_role)).encode();
         let steps = vec![MemberChange::Remove(old), MemberChange::AddLearner(node)];
-        self.propose_change(replica, &Change { steps, context }, asker);
+        self.propose_change(replica, &Change { steps, context }, reply_to);
     }
 }
 
-/// The end of a refusal, if the policy will give the place of `old` to the new node.
-fn by_policy(replica: &Replica, old: NodeId, info: &NodeInfo) -> String {
+/// A suffix for a rejection message, which explains when the member policy will replace `old` with
+/// the joining node. Empty if the policy will not do so.
+fn policy_hint(replica: &Replica, old: NodeId, info: &NodeInfo) -> String {
     let members = replica.members();
-    let votes = members.get(old).is_some_and(|it| it.desired_role != DesiredRole::StaysLearner);
-    let policy = members.policy().filter(|_| votes && !info.learner && info.cluster.0 == 0);
-    policy.map_or_else(String::new, |policy| {
-        let after = duration::show(policy.replace_after);
-        format!(". The policy does that when the member has been silent for {after}")
-    })
+    let may_vote = members.get(old).is_some_and(|it| it.desired_role != DesiredRole::StaysLearner);
+    match members.policy() {
+        Some(policy) if may_vote && !info.learner && info.cluster.0 == 0 => {
+            let after = duration::show(policy.replace_after);
+            format!(". The policy does that when the member has been silent for {after}")
+        }
+        Some(_) | None => String::new(),
+    }
 }
 
-/// Checks that the node can belong to this cluster at all.
-fn check_origin(local: &LocalNode, replica: &Replica, info: &NodeInfo) -> Result<(), String> {
+/// Checks that the joining node is not bound to another cluster, and that its shard settings and
+/// format versions are compatible with this cluster.
+fn check_compatibility(
+    local: &LocalNode,
+    replica: &Replica,
+    info: &NodeInfo,
+) -> Result<(), String> {
     let own = local.identity.cluster;
     if info.cluster.0 != 0 && info.cluster != own {
         return Err(format!("the node belongs to cluster {}, this is {own}", info.cluster));
@@ -329,9 +357,9 @@ fn check_origin(local: &LocalNode, replica: &Replica, info: &NodeInfo) -> Result
     check_format(replica, info)
 }
 
-/// Why an operator can't add this node as a learner: it is a voter already, or about to be one. The
-/// leader can't check that, because a voter that was once started as a learner sends the same
-/// request.
+/// Returns an error message if an operator tries to add a node as a learner although the node is a
+/// voter or awaits promotion. The leader's join handler can't make this check, because a voter that
+/// was originally started as a learner sends an identical join request.
 pub(crate) fn is_no_learner(replica: &Replica, info: &NodeInfo) -> Option<String> {
     let (node, member) = replica.members().by_name(&info.name)?;
     let stays =
@@ -345,7 +373,7 @@ pub(crate) fn is_no_learner(replica: &Replica, info: &NodeInfo) -> Option<String
     })
 }
 
-/// The role that the new node will get.
+/// Chooses the joining node's eventual role: voter, permanent learner, or replacement for a member.
 fn desired_role_of(replica: &Replica, info: &NodeInfo) -> Result<DesiredRole, String> {
     let old = info.replaces;
     if old.0 == 0 {
@@ -355,7 +383,8 @@ fn desired_role_of(replica: &Replica, info: &NodeInfo) -> Result<DesiredRole, St
     let Some(member) = members.get(old) else {
         return Err("the node that is to be replaced is no member any more".to_owned());
     };
-    // With a placement, the root's spares vote in shards.
+    // When shards are distributed across nodes, a spare of the root group can be a voter in shards,
+    // and so can be replaced like a voter.
     let has_shards = has_placement(replica) && member.desired_role != DesiredRole::StaysLearner;
     if !replica.configuration().is_voter(old) && !has_shards {
         let name = &member.name;
@@ -366,13 +395,11 @@ fn desired_role_of(replica: &Replica, info: &NodeInfo) -> Result<DesiredRole, St
     check_no_successor(replica, old, member).map(|()| DesiredRole::Replaces(old))
 }
 
-/// Checks that `old` has no successor yet. Two successors of one member would both get a vote.
+/// Checks that no member is already designated to replace `old`. Two replacements would both become
+/// voters.
 fn check_no_successor(replica: &Replica, old: NodeId, member: &Member) -> Result<(), String> {
-    match replica
-        .members()
-        .iter()
-        .find(|(_, successor)| successor.desired_role == DesiredRole::Replaces(old))
-    {
+    let replaces_old = DesiredRole::Replaces(old);
+    match replica.members().iter().find(|(_, other)| other.desired_role == replaces_old) {
         Some((_, successor)) => {
             Err(format!("{} is about to take the place of {} already", successor.name, member.name))
         }

@@ -1,8 +1,10 @@
-//! The learners of a split: how they and the members of the parent call each other, and how the
-//! parent's leader adds and drops them (`docs/decisions/0074`).
+//! Membership during a shard split (`docs/decisions/0074`). The future members of the new shard,
+//! called split learners, first join the parent group as learners, and later fork into their own
+//! Raft group. This module handles their handshakes, and their addition and removal by the parent's
+//! leader.
 //!
-//! A learner is in the child's cluster from the start, so its links to the other learners outlast
-//! the fork. A connection to or from the parent names the parent's cluster.
+//! A split learner has the new shard's cluster ID from the start, so its connections to other split
+//! learners survive the fork. Connections to or from the parent group use the parent's cluster ID.
 
 use quorate_api::shards::ShardId;
 use quorate_api::{AdminReply, Error};
@@ -16,11 +18,11 @@ use tokio::sync::oneshot;
 use crate::local::LocalNode;
 use crate::membership::Membership;
 use crate::membership::addresses::member_of;
-use crate::outcome::{NOT_THAT_NODE, Outcome, REMOVED, give, refused};
+use crate::outcome::{NOT_THAT_NODE, Outcome, REMOVED, refused, respond};
 use crate::shards::directories::cluster_of_shard;
 
 impl LocalNode {
-    /// The cluster of this machine's root.
+    /// The cluster ID of this node's root group.
     fn root(&self) -> ClusterId {
         if let Sharding::Shard { root, .. } = self.config.sharding {
             root
@@ -29,7 +31,8 @@ impl LocalNode {
         }
     }
 
-    /// The cluster that a member with this identity belongs to, once `caller` has added it.
+    /// The cluster ID that this member adopts when `caller` adds it: the new shard's ID if a split
+    /// created this member, and otherwise the caller's ID.
     pub(crate) fn cluster_when_added(&self, caller: &NodeInfo) -> ClusterId {
         match self.identity.origin {
             Some(_) => cluster_of_shard(self.root(), ShardId(self.identity.shard)),
@@ -37,15 +40,21 @@ impl LocalNode {
         }
     }
 
-    /// True if a split has made this member, and `caller` is in its parent.
+    /// True if a shard split created this member, and `caller` belongs to the parent group of that
+    /// split.
     pub(crate) fn is_parent(&self, caller: &NodeInfo) -> bool {
         let parent = self.identity.origin.map(|it| cluster_of_shard(self.root(), it.parent));
         parent == Some(caller.cluster)
     }
 
-    /// What a learner says to the members of its parent; `None` for any other node.
+    /// The handshake that this member sends to the parent group while it is a learner in a shard
+    /// split. Returns `None` at any other time.
     pub(crate) fn info_for_parent(&self, replica: &Replica) -> Option<NodeInfo> {
-        let (origin, root) = (self.identity.origin.filter(|_| replica.is_forking())?, self.root());
+        let origin = self.identity.origin?;
+        if !replica.is_forking() {
+            return None;
+        }
+        let root = self.root();
         let sharding = Sharding::Split { parent: origin.parent.0, root, number: origin.split };
         Some(NodeInfo {
             cluster: cluster_of_shard(root, origin.parent),
@@ -55,13 +64,14 @@ impl LocalNode {
     }
 }
 
-/// True if `caller` is the learner of a split, and this table does not have it. It must not pass
-/// for a member that is new.
+/// True if `caller` identifies itself as a learner in a shard split, but the local member table
+/// does not list it as one. Such a caller must not be mistaken for a newly added member.
 pub(crate) fn is_unknown_learner(replica: &Replica, caller: &NodeInfo) -> bool {
     matches!(caller.sharding, Sharding::Split { .. }) && !replica.members().is_forking(caller.node)
 }
 
-/// Checks that a split does not stand between `caller` and this node.
+/// Rejects a handshake that conflicts with the state of a shard split, such as a connection from
+/// the parent group after this member has forked into the new shard.
 pub(super) fn check_caller(
     local: &LocalNode,
     replica: &Replica,
@@ -73,10 +83,12 @@ pub(super) fn check_caller(
     if local.is_parent(caller) && !replica.is_forking() {
         return Err(format!("{IN_A_SPLIT}this learner has become a member of the new shard"));
     }
-    // A learner gets its number from the parent, and any other member from its own shard.
-    let may_add = match replica.is_forking() {
-        true => local.is_parent(caller),
-        false => caller.cluster == cluster_of_shard(local.root(), ShardId(local.identity.shard)),
+    // Only the parent group may assign a node ID to a learner in a shard split. Any other shard
+    // member receives its ID from its own shard.
+    let may_add = if replica.is_forking() {
+        local.is_parent(caller)
+    } else {
+        caller.cluster == cluster_of_shard(local.root(), ShardId(local.identity.shard))
     };
     if local.is_shard() && replica.node().0 == 0 && !may_add {
         return Err(NOT_THAT_NODE.to_owned());
@@ -84,8 +96,9 @@ pub(super) fn check_caller(
     Ok(())
 }
 
-/// The change that drops a learner whose split is over.
-pub(super) fn left_over(replica: &Replica) -> Option<Change> {
+/// Returns the membership change that removes a learner left over from a finished or cancelled
+/// shard split.
+pub(super) fn remove_leftover_learner(replica: &Replica) -> Option<Change> {
     let (node, _) = replica.members().forking().next()?;
     replica.catalog().split().is_none_or(|it| !it.stage.is_open()).then(|| drop_learner(node))
 }
@@ -95,12 +108,13 @@ fn drop_learner(node: NodeId) -> Change {
 }
 
 impl Membership {
-    /// What this node says when it calls `to`. A machine hands a connection to the member that its
-    /// HELLO names.
+    /// The handshake to send when connecting to the member `to`. The receiving node routes a
+    /// connection by the group in the handshake, so during a shard split the handshake must name
+    /// the group of `to`.
     pub(crate) fn info_for(&self, local: &LocalNode, replica: &Replica, to: NodeId) -> NodeInfo {
         let is_across = match replica.members().get(to) {
             Some(_) => replica.is_across(to),
-            None => self.addresses.of_parent.contains(&to),
+            None => self.addresses.unlisted_in_parent.contains(&to),
         };
         let across = || {
             local.info_for_parent(replica).or_else(|| {
@@ -109,44 +123,54 @@ impl Membership {
                 Some(NodeInfo { sharding, ..local.info(replica) })
             })
         };
-        is_across.then(across).flatten().unwrap_or_else(|| local.info(replica))
+        if is_across && let Some(info) = across() {
+            return info;
+        }
+        local.info(replica)
     }
 
-    /// A machine asks to add its learner for the split `number`.
+    /// Handles a node's request to join the parent group as a learner for the shard split `number`.
     pub(super) fn add_learner_of_split(
         &mut self,
         replica: &mut Replica,
         (info, number): (&NodeInfo, u64),
-        asker: oneshot::Sender<Outcome>,
+        reply_to: oneshot::Sender<Outcome>,
     ) {
         let record = replica.catalog().split().filter(|it| it.plan.number == number);
         let known = replica.members().forking().find(|(node, row)| {
             record.is_some() && row.instance == info.instance && *node != info.lost_node
         });
-        // The learner repeats its request, possibly from a new address.
+        // The learner is already registered and is repeating its join request, possibly from a new
+        // address.
         if let Some((node, _)) = known.filter(|(node, _)| [0, node.0].contains(&info.node.0)) {
-            self.addresses.moved(&NodeInfo { node, ..info.clone() });
-            return give(asker, Ok(AdminReply::Done));
+            self.addresses.queue_address_update(&NodeInfo { node, ..info.clone() });
+            return respond(reply_to, Ok(AdminReply::Done));
         }
         let Some(record) = record.filter(|it| it.stage == Stage::Joining) else {
             let why = "the split has not begun yet, or takes no learners any more";
-            return give(asker, Err(Error::not_applied(why)));
+            return respond(reply_to, Err(Error::not_applied(why)));
         };
         if !record.plan.machines.contains(&info.name) {
-            return give(asker, refused(format!("the split has no place for {:?}", info.name)));
+            return respond(
+                reply_to,
+                refused(format!("the split has no place for {:?}", info.name)),
+            );
         }
         if info.node >= replica.members().next_node() {
-            // A later leader has assigned that number.
-            return give(asker, Err(replica.no_leader()));
+            // A newer leader must have assigned this node ID, so this leader is stale.
+            return respond(reply_to, Err(replica.no_leader()));
         }
         if info.node.0 != 0 {
-            // The learner was dropped before SPLIT, so its node must start a new one.
-            return give(asker, refused(REMOVED));
+            // The learner was removed before the split took effect, so its node must create a new
+            // learner.
+            return respond(reply_to, refused(REMOVED));
         }
         let row = member_of(info, DesiredRole::StaysLearner);
         let earlier = replica.members().forking().find(|(_, it)| it.name == row.name);
         match earlier.map(|(node, _)| node) {
-            // That one has lost its log or its directory, unless this request is an old one.
+            // The same node already has a learner for this split. Either that learner has lost its
+            // log or data directory, or this request is stale, so remove the learner only if it is
+            // unreachable.
             Some(node) => {
                 if !replica.is_reachable(node)
                     && let Err(error) = replica.change_members(&drop_learner(node))
@@ -155,13 +179,13 @@ impl Membership {
                 }
                 replica.wake();
                 let why = "the earlier learner of this machine is dropped first; retry";
-                give(asker, Err(Error::not_applied(why)));
+                respond(reply_to, Err(Error::not_applied(why)));
             }
             None => {
                 let node = replica.members().next_node();
                 let context = Note::OfSplit(Step::Join(node, row)).encode();
                 let change = Change { steps: vec![MemberChange::AddLearner(node)], context };
-                self.propose_change(replica, &change, asker);
+                self.propose_change(replica, &change, reply_to);
             }
         }
     }

@@ -10,31 +10,40 @@ use quorate_replica::Replica;
 
 use crate::health::gossip::{Gossip, NO_SPACE};
 
-/// A member that lacks committed entries is stalled if it acknowledges none for this long.
+/// A member that is missing committed entries counts as stalled if it acknowledges no entry for
+/// this long.
 const STALLED_AFTER: Duration = Duration::from_secs(5);
 
-/// The leader's view of the members' progress.
+/// The leader's view of the members' replication progress.
 #[derive(Debug, Default)]
 pub(crate) struct Stalls {
     observed_at: Mono,
-    /// For each member that is behind: its last acknowledged entry, and how long it has been there.
+    /// For each lagging member: its last acknowledged log index, and how long that index has been
+    /// unchanged.
     waiting: BTreeMap<NodeId, (Index, Duration)>,
     stalled: BTreeSet<NodeId>,
     has_healthy_majority: bool,
 }
 
 impl Stalls {
-    /// Updates the view on each tick. Only a leader has one.
+    /// Recomputes the set of stalled members on each tick. The set is empty unless this node is the
+    /// leader.
     pub(super) fn observe(&mut self, replica: &Replica, gossip: &Gossip) {
         let before = std::mem::take(self);
-        let Some(group) = replica.group().filter(|_| replica.is_leading()) else { return };
+        let Some(group) = replica.group() else { return };
+        if !replica.is_leading() {
+            return;
+        }
         self.observed_at = replica.now();
-        // A pause of the leader does not count against the members.
+        // Cap the elapsed time, so that a pause of the leader's process does not make members
+        // appear stalled.
         let elapsed = self.observed_at.since(before.observed_at).min(replica.election_timeout());
         let mut healthy = Vec::new();
         for progress in group.progress() {
-            let (node, is_own) = (progress.node, progress.node == replica.node());
-            // A member whose disk hangs keeps its links open, but may send no Raft messages.
+            let node = progress.node;
+            let is_own = progress.node == replica.node();
+            // Check the connection instead of Raft activity: a member with a hung disk stays
+            // connected, but may send no Raft messages.
             if !is_own && !replica.is_reachable(node) {
                 continue;
             }
@@ -43,7 +52,8 @@ impl Stalls {
             } else {
                 gossip.disk_delay(node) >= NO_SPACE
             };
-            // A snapshot can take long, so it counts as progress unless the member's disk hangs.
+            // A snapshot transfer can be slow, so a member that needs a snapshot counts as
+            // progressing unless its disk hangs.
             let needs_snapshot = progress.snapshot || !group.reaches_back_to(progress.needs_after);
             let is_excused = needs_snapshot && gossip.disk_delay(node) < STALLED_AFTER;
             let mut waited = Duration::ZERO;
@@ -65,7 +75,7 @@ impl Stalls {
             replica.configuration().has_quorum(|node| healthy.contains(&node));
     }
 
-    /// True if `node` responds but makes no progress.
+    /// True if `node` is reachable but stores no new log entries.
     pub(crate) fn is_stalled(&self, node: NodeId) -> bool {
         self.stalled.contains(&node)
     }

@@ -9,14 +9,16 @@ use quorate_replica::members::{DesiredRole, Member, Note};
 
 use crate::health::gossip::Gossip;
 
+/// Checks that a majority of the voters would still be reachable without `node`, unless the request
+/// is forced.
 pub(crate) fn check_majority_without(
     replica: &Replica,
     node: NodeId,
     caution: Caution,
 ) -> Result<(), String> {
-    let mut left = replica.configuration().clone();
-    left.voters.retain(|voter| *voter != node);
-    let missing = missing_for_majority(replica, &left);
+    let mut remaining = replica.configuration().clone();
+    remaining.voters.retain(|voter| *voter != node);
+    let missing = missing_for_majority(replica, &remaining);
     if caution == Caution::Force || missing.is_empty() {
         return Ok(());
     }
@@ -39,17 +41,18 @@ pub(crate) fn missing_for_majority(
     configuration: &Configuration,
 ) -> Vec<NodeId> {
     let progress = replica.group().map(Group::progress).unwrap_or_default();
-    // `active` can be an election timeout old, but a broken link is known at once.
-    let linked = |voter| voter == replica.node() || replica.is_reachable(voter);
-    // A new leader has heard only from a majority. The others have had no time to answer, so a link
-    // is enough to count them.
-    let is_new = replica.group().is_some_and(Group::leads_newly);
+    // Also check the connection. Raft's `active` flag can be an election timeout old, whereas a
+    // broken connection is detected immediately.
+    let is_connected = |voter| voter == replica.node() || replica.is_reachable(voter);
+    // A newly elected leader may have responses from only a majority. The other voters have had no
+    // time to respond, so an open connection is enough to count them as reachable.
+    let is_new_leader = replica.group().is_some_and(Group::leads_newly);
     let has_answered = |voter| progress.iter().any(|p| p.node == voter && p.active);
-    let is_there = |voter| linked(voter) && (is_new || has_answered(voter));
-    if configuration.has_quorum(is_there) {
+    let is_available = |voter| is_connected(voter) && (is_new_leader || has_answered(voter));
+    if configuration.has_quorum(is_available) {
         return Vec::new();
     }
-    configuration.voters.iter().copied().filter(|voter| !is_there(*voter)).collect()
+    configuration.voters.iter().copied().filter(|voter| !is_available(*voter)).collect()
 }
 
 pub(crate) fn has_caught_up(replica: &Replica, node: NodeId) -> bool {
@@ -57,7 +60,8 @@ pub(crate) fn has_caught_up(replica: &Replica, node: NodeId) -> bool {
     group.progress().iter().any(|progress| progress.node == node && group.has_caught_up(progress))
 }
 
-/// The change that promotes a learner which has caught up.
+/// Returns the next membership change that promotes a caught-up learner or completes a voter's
+/// replacement.
 pub(crate) fn promotion(replica: &mut Replica, gossip: &Gossip) -> Option<Change> {
     if let Some((old, new)) = voting_successor(replica)
         && let Some(change) = finish_replacement(replica, gossip, old, new)
@@ -65,22 +69,23 @@ pub(crate) fn promotion(replica: &mut Replica, gossip: &Gossip) -> Option<Change
         return Some(change);
     }
     let configuration = replica.configuration();
-    // With a policy, only that adds voters.
-    let has_space = configuration.voters.len() < VOTERS_MAX && replica.members().policy().is_none();
+    // If a member policy is set, only the policy increases the number of voters.
+    let has_vacancy =
+        configuration.voters.len() < VOTERS_MAX && replica.members().policy().is_none();
     let mut ready = configuration.learners.clone();
     ready.retain(|node| has_caught_up(replica, *node));
-    if planted::is(Planted::MembersWithoutJoint) && has_space && ready.len() > 1 {
+    if planted::is(Planted::MembersWithoutJoint) && has_vacancy && ready.len() > 1 {
         let steps = ready.iter().map(|node| MemberChange::Promote(*node)).collect();
         return Some(Change { steps, context: Note::None.encode() });
     }
     for node in ready {
         match replica.members().get(node).map(|member| member.desired_role) {
-            Some(DesiredRole::Vote) if has_space => {
+            Some(DesiredRole::Vote) if has_vacancy => {
                 let steps = vec![MemberChange::Promote(node)];
                 return Some(Change { steps, context: Note::None.encode() });
             }
             Some(DesiredRole::Replaces(old)) => {
-                if let Some(change) = succession(replica, gossip, old, node, has_space) {
+                if let Some(change) = succession(replica, gossip, old, node, has_vacancy) {
                     return Some(change);
                 }
             }
@@ -90,21 +95,23 @@ pub(crate) fn promotion(replica: &mut Replica, gossip: &Gossip) -> Option<Change
     None
 }
 
-/// `new` gets the vote that `old` gives up, in one step.
+/// Returns the membership change that replaces `old` with the learner `new`, atomically where
+/// possible. Returns `None` if the replacement must wait.
 fn succession(
     replica: &mut Replica,
     gossip: &Gossip,
     old: NodeId,
     new: NodeId,
-    has_space: bool,
+    has_vacancy: bool,
 ) -> Option<Change> {
     if replica.is_needed_by_shards(old) {
         return None;
     }
     let configuration = replica.configuration();
     if !configuration.is_voter(old) && replica.members().policy().is_some() {
-        // A spare may have got the vote of `old` meanwhile. Then `new` waits as the next spare. A
-        // policy wants an odd number of voters, so with an even one that vote is still missing.
+        // The policy may already have replaced `old` with a spare, in which case `new` becomes a
+        // spare. A policy always specifies an odd number of voters, so an even number means that
+        // `new` is still needed as a voter.
         let step = match replica.members().get(old) {
             Some(_) => MemberChange::Remove(old),
             None if configuration.voters.len().is_multiple_of(2) => MemberChange::Promote(new),
@@ -116,11 +123,11 @@ fn succession(
         // `old` was removed or demoted meanwhile, so only the promotion is left.
         let member = replica.members().get(new)?.clone();
         let context = Note::Put(new, Member { desired_role: DesiredRole::Vote, ..member }).encode();
-        return has_space.then(|| Change { steps: vec![MemberChange::Promote(new)], context });
+        return has_vacancy.then(|| Change { steps: vec![MemberChange::Promote(new)], context });
     }
     if configuration.voters == [old] {
-        // A sole voter has nobody to hand over to, so promote `new` first. [`finish_replacement`]
-        // then removes `old`.
+        // A sole voter has no target for a leadership transfer, so promote `new` first.
+        // `finish_replacement` then removes `old`.
         return Some(Change {
             steps: vec![MemberChange::Promote(new)],
             context: Note::None.encode(),
@@ -133,7 +140,8 @@ fn succession(
         return None;
     }
     if old == replica.node() {
-        // A leader does not remove itself: hand over, and the next leader makes the change.
+        // A leader never removes itself. Transfer leadership, and let the next leader make the
+        // change.
         gossip.hand_over(replica);
         return None;
     }
@@ -141,7 +149,7 @@ fn succession(
     Some(Change { steps, context: Note::Succeed(old, new).encode() })
 }
 
-/// A member that is being replaced, and its successor, if the successor has a vote already.
+/// Finds an unfinished replacement in which the new member is already a voter. Returns (old, new).
 fn voting_successor(replica: &Replica) -> Option<(NodeId, NodeId)> {
     let configuration = replica.configuration();
     replica.members().iter().find_map(|(node, member)| match member.desired_role {
@@ -150,8 +158,8 @@ fn voting_successor(replica: &Replica) -> Option<(NodeId, NodeId)> {
     })
 }
 
-/// `new` has got a vote beside `old`, which was the only voter. `new` takes the lead, and then
-/// `old` leaves.
+/// Completes the replacement of the formerly sole voter `old` after `new` was promoted: first
+/// transfers leadership away from `old`, and then removes `old`.
 fn finish_replacement(
     replica: &mut Replica,
     gossip: &Gossip,

@@ -1,5 +1,6 @@
-//! Gets the zones of the members into the table. A member tells the leader for as long as the table
-//! differs from its settings, so a cluster without zones sends nothing.
+//! Records each member's configured zone in the replicated member table. A member reports its zone
+//! to the leader only while the table differs from its configuration, so a cluster without zones
+//! sends no such messages.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,33 +16,39 @@ use quorate_replica::members::policy::POLICY_FORMAT;
 
 use crate::local::LocalNode;
 
-const PAUSE: Duration = Duration::from_secs(1);
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct Zones {
-    /// On the leader: what members have told, until it is proposed.
-    told: BTreeMap<NodeId, String>,
-    next: Mono,
+    /// On the leader: the zones that members have reported and that are not proposed yet.
+    reported: BTreeMap<NodeId, String>,
+    next_report: Mono,
 }
 
 impl Zones {
-    /// `from` says that it is in `zone`.
+    /// On the leader, queues an update of the member table after the member `from` has reported its
+    /// `zone`.
     pub(crate) fn told(&mut self, replica: &Replica, from: NodeId, zone: String) {
         let is_valid = zone.is_empty() || check_name(&zone).is_ok();
         if is_valid && replica.is_leading() && replica.members().get(from).is_some() {
-            self.told.insert(from, zone);
+            self.reported.insert(from, zone);
         }
     }
 
     pub(super) fn on_tick(&mut self, local: &LocalNode, replica: &Replica) {
-        let (own, zone) = (replica.node(), &local.config.zone);
-        if replica.members().zone(own) == zone.as_str() || replica.now() < self.next {
+        let own = replica.node();
+        let zone = &local.config.zone;
+        if replica.members().zone(own) == zone.as_str() || replica.now() < self.next_report {
             return;
         }
-        // A new member does not know the format yet. Earlier releases ignore the frame.
-        let may_tell = replica.format() >= POLICY_FORMAT || !replica.has_state();
-        let Some(leader) = replica.leader().filter(|_| may_tell) else { return };
-        self.next = replica.now() + PAUSE;
+        // A new member does not know the cluster format yet, so it reports its zone anyway. Earlier
+        // releases ignore the frame.
+        let may_report = replica.format() >= POLICY_FORMAT || !replica.has_state();
+        let Some(leader) = replica.leader() else { return };
+        if !may_report {
+            return;
+        }
+        self.next_report = replica.now() + REPORT_INTERVAL;
         if leader == own {
             self.told(replica, own, zone.clone());
         } else {
@@ -49,14 +56,16 @@ impl Zones {
         }
     }
 
-    /// The change that corrects the zone of a member. If it fails, the member tells it again.
+    /// Returns the change that updates one member's zone in the member table. If the proposal
+    /// fails, the member reports its zone again.
     pub(super) fn next_change(&mut self, replica: &Replica) -> Option<Change> {
-        if self.told.is_empty() || replica.is_changing_members() {
+        if self.reported.is_empty() || replica.is_changing_members() {
             return None;
         }
-        while let Some((node, zone)) = self.told.pop_first() {
+        while let Some((node, zone)) = self.reported.pop_first() {
             if replica.members().zone(node) != zone && replica.format() >= POLICY_FORMAT {
-                // This node has a vote already, so only the note has an effect.
+                // Promoting the leader, which is already a voter, is a no-op. The change only
+                // replicates the zone.
                 let steps = vec![MemberChange::Promote(replica.node())];
                 return Some(Change { steps, context: Note::Zone(node, zone).encode() });
             }

@@ -1,6 +1,6 @@
-//! Administrative requests and answers between members: `tag u8 | fields`.
+//! The wire format of administrative requests and responses between members: `tag u8 | fields`.
 //!
-//! Only requests that the leader must carry out are sent.
+//! Members send only the requests that the leader must execute.
 
 use bytes::Bytes;
 use quorate_api::placement::LayoutStatus;
@@ -28,7 +28,7 @@ fn read_caution(reader: &mut Reader) -> Result<Caution, DecodeError> {
     Ok(if reader.bool()? { Caution::Force } else { Caution::KeepMajority })
 }
 
-/// The bytes of a request.
+/// Encodes an administrative request for forwarding to another member.
 pub fn encode_request(request: &AdminRequest) -> Bytes {
     let mut out = Vec::new();
     match request {
@@ -61,7 +61,8 @@ pub fn encode_request(request: &AdminRequest) -> Bytes {
             put_bytes(&mut out, layout);
         }
         AdminRequest::CheckFirstSplit { is_forced } => out.extend([9, u8::from(*is_forced)]),
-        // These are carried out by the node that was asked, and never sent.
+        // The node that receives these requests from a client executes them, and never forwards
+        // them.
         AdminRequest::Join { .. }
         | AdminRequest::Balance { .. }
         | AdminRequest::Shards(_)
@@ -76,7 +77,7 @@ pub fn encode_request(request: &AdminRequest) -> Bytes {
     out.into()
 }
 
-/// Reads a request; `None` if it is malformed.
+/// Decodes an administrative request. Returns `None` if the request is malformed.
 pub fn decode_request(bytes: Bytes) -> Option<AdminRequest> {
     let mut reader = Reader::new(bytes);
     let request = match reader.u8().ok()? {
@@ -100,7 +101,7 @@ pub fn decode_request(bytes: Bytes) -> Option<AdminRequest> {
     reader.end().ok().map(|()| request)
 }
 
-/// The bytes of an answer.
+/// Encodes the response to a forwarded administrative request.
 pub fn encode_outcome(outcome: &Result<AdminReply, Error>) -> Bytes {
     let mut out = Vec::new();
     match outcome {
@@ -113,11 +114,14 @@ pub fn encode_outcome(outcome: &Result<AdminReply, Error>) -> Bytes {
             out.push(3);
             put_status(&mut out, status);
         }
-        // Only the answer about a first split is sent, and that has nothing else.
+        // The only layout sent between members is the response to `CheckFirstSplit`, which sets
+        // only `loads`.
         Ok(AdminReply::Layout(layout)) => {
             out.push(4);
             put_varint(&mut out, layout.loads.len() as u64);
-            layout.loads.iter().for_each(|load| put_load(&mut out, load));
+            for load in &layout.loads {
+                put_load(&mut out, load);
+            }
         }
         Ok(
             AdminReply::LogEntry { .. }
@@ -133,7 +137,8 @@ pub fn encode_outcome(outcome: &Result<AdminReply, Error>) -> Bytes {
     out.into()
 }
 
-/// Reads an answer; one that can't be read leaves the outcome unknown.
+/// Decodes the response to a forwarded request. A malformed response becomes an "outcome unknown"
+/// error.
 pub fn decode_outcome(bytes: Bytes) -> Result<AdminReply, Error> {
     read_outcome(bytes).unwrap_or_else(|_| Err(Error::unknown("the leader's answer can't be read")))
 }
@@ -157,7 +162,7 @@ fn read_outcome(bytes: Bytes) -> Result<Outcome, DecodeError> {
 pub(crate) const ROLES: [Role; 6] =
     [Role::Waiting, Role::Learner, Role::Follower, Role::Candidate, Role::Leader, Role::Stopped];
 
-/// Encodes only the fields about the cluster, not the figures of one node.
+/// Encodes the status fields that describe the cluster, and omits per-node metrics.
 fn put_status(out: &mut Vec<u8>, status: &Status) {
     for text in [&status.id, &status.addr, &status.cluster] {
         put_bytes(out, text.as_bytes());
@@ -231,7 +236,7 @@ fn read_status(reader: &mut Reader) -> Result<Status, DecodeError> {
             peer_addr: reader.text()?,
             voter: reader.bool()?,
             leader: reader.bool()?,
-            // Not sent: each node judges this for its own clients.
+            // This field is not transmitted, because each node computes it for its own clients.
             is_catching_up: false,
             alive: reader.bool()?,
             wish: if reader.bool()? { Wish::StaysLearner } else { Wish::Vote },
@@ -248,7 +253,8 @@ fn read_status(reader: &mut Reader) -> Result<Status, DecodeError> {
     }
     if reader.left() > 0 {
         for member in &mut status.members {
-            (member.zone, member.is_spare) = (reader.text()?, reader.bool()?);
+            member.zone = reader.text()?;
+            member.is_spare = reader.bool()?;
         }
         status.policy = read_policy(reader)?;
     }

@@ -1,4 +1,4 @@
-//! Decides about requests to change the root's record of the shards.
+//! Validates requests to change the shard layout, which the root group stores.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::local::LocalNode;
 use crate::outcome::{Outcome, refused};
 use crate::shards::FIRST_FORMAT;
 
-/// Why the cluster's format allows no shards.
+/// Returns an error message if the cluster format is too old for shards.
 pub(crate) fn lack_of_format(replica: &Replica) -> Option<String> {
     (replica.format() < FIRST_FORMAT).then(|| {
         format!(
@@ -32,7 +32,9 @@ pub(crate) fn lack_of_format(replica: &Replica) -> Option<String> {
     })
 }
 
-/// A member that can't run shards would be locked out, and one that is away may be such a member.
+/// Checks that an unsharded cluster is ready for its first shard split, and returns each node's
+/// capacity. Every member must be reachable and support shards, because the split would lock out a
+/// member that does not support them.
 pub(super) fn check_first_split(
     local: &LocalNode,
     replica: &Replica,
@@ -41,12 +43,12 @@ pub(super) fn check_first_split(
 ) -> Outcome {
     let machines = &health.gossip.machines;
     let Obstacles { embedded, unheard, .. } = machines.obstacles(local, replica);
-    let is_away = |node| node != replica.node() && !replica.is_reachable(node);
-    if let Some((_, away)) = replica.members().iter().find(|(node, _)| is_away(*node)) {
+    let is_unreachable = |node| node != replica.node() && !replica.is_reachable(node);
+    if let Some((_, member)) = replica.members().iter().find(|(node, _)| is_unreachable(*node)) {
         return refused(format!(
             "{} can't be reached, and the first split needs all members: bring it back, or \
              remove it",
-            away.name
+            member.name
         ));
     }
     if let Some(name) = embedded.first() {
@@ -54,7 +56,7 @@ pub(super) fn check_first_split(
             "{name} runs inside of a program, and can't have shards: replace it by `quorate serve`"
         ));
     }
-    let loads = machines.rooms(replica);
+    let loads = machines.capacities(replica);
     let mut names = replica.members().iter().map(|(_, member)| &member.name);
     let without_load = names.find(|name| loads.iter().all(|load| load.name != **name));
     if let Some(name) = unheard.first().or(without_load) {
@@ -84,36 +86,41 @@ fn describe_cross_slot(history: &CrossSlotHistory, now_ms: u64) -> String {
 
 pub(super) fn set_layout(replica: &Replica, bytes: Bytes) -> Action {
     if let Some(why) = lack_of_format(replica) {
-        return Action::Answer(refused(why));
+        return Action::Respond(refused(why));
     }
-    // Every member would stop at an entry that it can't read.
+    // Validate the layout before proposing it, because an undecodable log entry would stop every
+    // member.
     let mut layout = match Layout::decode(bytes) {
         Ok(layout) => layout,
-        Err(error) => return Action::Answer(refused(format!("this is no map of shards: {error}"))),
+        Err(error) => {
+            return Action::Respond(refused(format!("this is no map of shards: {error}")));
+        }
     };
     if !replica.catalog().is_next(&layout) {
         let why = "the map of shards has changed meanwhile; retry";
-        return Action::Answer(Err(Error::not_applied(why)));
+        return Action::Respond(Err(Error::not_applied(why)));
     }
-    let under_way = replica.layout().and_then(|layout| layout.split.as_ref());
-    if let Some(plan) = layout.split.clone().filter(|plan| Some(plan) != under_way) {
-        if under_way.is_some() {
-            return Action::Answer(refused("another split is under way: wait, or cancel it"));
+    let in_progress = replica.layout().and_then(|layout| layout.split.as_ref());
+    if let Some(plan) = layout.split.clone().filter(|plan| Some(plan) != in_progress) {
+        if in_progress.is_some() {
+            return Action::Respond(refused("another split is under way: wait, or cancel it"));
         }
         if let Err(why) = check_plan(replica, &layout, &plan) {
-            return Action::Answer(refused(why));
+            return Action::Respond(refused(why));
         }
-        // Versions never repeat, so no parent takes this plan for one that it has cancelled.
+        // Use the layout version as the split's ID. Versions never repeat, so the parent shard
+        // can't confuse this split with a cancelled one.
         let layout = Arc::make_mut(&mut layout);
         layout.split = Some(Split { number: layout.version, ..plan });
         layout.wish = SplitWish::GoOn;
     }
-    // This node has a vote already, so only the note has an effect.
+    // Promoting the leader, which is already a voter, is a no-op. The change only replicates the
+    // layout.
     let steps = vec![MemberChange::Promote(replica.node())];
     Action::Propose(Change { steps, context: Note::Layout(layout).encode() })
 }
 
-/// Checks that a new plan can come to its end.
+/// Checks that a new split plan has a valid shard ID, valid slots and a valid set of nodes.
 fn check_plan(replica: &Replica, layout: &Layout, plan: &Split) -> Result<(), String> {
     let Split { parent, child, slots, machines, .. } = plan;
     if layout.map.after(plan).is_none() {

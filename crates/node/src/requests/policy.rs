@@ -1,4 +1,4 @@
-//! Decides about requests to set or remove the policy for members.
+//! Validates requests to set or remove the member policy.
 
 use quorate_api::{AdminReply, MemberPolicy};
 use quorate_consensus::{Change, MemberChange};
@@ -11,8 +11,8 @@ use crate::membership::healing::is_spare;
 use crate::outcome::refused;
 use crate::shards::has_placement;
 
-/// Checks that the cluster can have a policy. A follower does so too, because a leader of an
-/// earlier release would not answer.
+/// Checks that the cluster format supports a member policy. A follower also checks this before
+/// forwarding the request, because a leader that runs an earlier release would not respond.
 pub(super) fn check_format(replica: &Replica) -> Result<(), String> {
     if replica.format() >= POLICY_FORMAT {
         return Ok(());
@@ -27,22 +27,24 @@ pub(super) fn check_format(replica: &Replica) -> Result<(), String> {
 pub(super) fn set_policy(replica: &Replica, policy: Option<MemberPolicy>) -> Action {
     let members = replica.members();
     if policy.as_ref() == members.policy() {
-        return Action::Answer(Ok(AdminReply::Done));
+        return Action::Respond(Ok(AdminReply::Done));
     }
     if policy.is_none() && has_placement(replica) {
-        return Action::Answer(refused(
+        return Action::Respond(refused(
             "the policy says how many voters each shard has, and the shards are spread over the \
              machines: change its settings instead",
         ));
     }
     let checked = policy.as_ref().map_or(Ok(()), MemberPolicy::check);
     if let Err(why) = checked.and_then(|()| check_format(replica)) {
-        return Action::Answer(refused(why));
+        return Action::Respond(refused(why));
     }
-    // Without a policy all spares would get a vote, which nobody has asked for.
+    // When the policy is removed, make its spares permanent learners. Otherwise all spares would be
+    // promoted automatically.
     let nodes = members.iter().map(|(node, _)| node);
     let learners = nodes.filter(|node| policy.is_none() && is_spare(replica, *node)).collect();
-    // This node has a vote already, so only the note has an effect.
+    // Promoting the leader, which is already a voter, is a no-op. The change only replicates the
+    // policy.
     let steps = vec![MemberChange::Promote(replica.node())];
     Action::Propose(Change { steps, context: Note::Policy(policy, learners).encode() })
 }

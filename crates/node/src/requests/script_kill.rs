@@ -1,5 +1,5 @@
-//! SCRIPT KILL of a script that only reads. Such a script runs on its client's node, which may be
-//! any member.
+//! Implements SCRIPT KILL for read-only scripts. Such a script runs on the node to which its client
+//! is connected, which can be any member.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -14,44 +14,53 @@ use tokio::sync::oneshot;
 use super::codec::encode_request;
 use super::{ForwardedRequest, Requests};
 use crate::local::LocalNode;
-use crate::outcome::{Outcome, give, refused};
+use crate::outcome::{Outcome, refused, respond};
 
 impl Requests {
-    /// Called when the leader runs no script: passes the request to all other members. They kill
-    /// their scripts and pass nothing on. A member of 0.2.0 only answers that it does not lead.
-    pub(super) fn kill_elsewhere(
+    /// Forwards SCRIPT KILL to all other members when no script is running on the leader. Each
+    /// member kills its own scripts and does not forward the request. Version 0.2.0 only responds
+    /// that it is not the leader.
+    pub(super) fn broadcast_script_kill(
         &mut self,
         local: &LocalNode,
         replica: &Replica,
-        asker: oneshot::Sender<Outcome>,
+        reply_to: oneshot::Sender<Outcome>,
     ) {
-        let (request, mut answers) = (encode_request(&AdminRequest::KillScript), Vec::new());
+        let request = encode_request(&AdminRequest::KillScript);
+        let mut responses = Vec::new();
         let members = replica.members().iter().map(|(node, _)| node);
         for node in members.filter(|node| *node != replica.node()) {
-            self.next_ask += 1;
-            let frame = Frame::AdminAsk { number: self.next_ask, request: request.clone() };
+            self.last_request_id += 1;
+            let frame = Frame::AdminAsk { number: self.last_request_id, request: request.clone() };
             if replica.send_frame(node, LinkKind::Control, &frame) {
-                let (asker, answer) = oneshot::channel();
-                let asked = ForwardedRequest { asker, since: replica.now(), leaver: None };
-                self.asked.insert(self.next_ask, asked);
-                answers.push(answer);
+                let (reply_to, response) = oneshot::channel();
+                let forwarded =
+                    ForwardedRequest { reply_to, since: replica.now(), removed_leader: None };
+                let previous = self.forwarded.insert(self.last_request_id, forwarded);
+                assert!(previous.is_none(), "the IDs of forwarded requests are never reused");
+                responses.push(response);
             }
         }
-        // A member that is silent for so long counts as down, and must not hold the reply back.
-        let mut patience = local.env.clock.sleep(replica.election_timeout() * 2);
+        // Stop waiting after two election timeouts, so that a failed member does not block the
+        // reply.
+        let mut timeout = local.env.clock.sleep(replica.election_timeout() * 2);
         let is_killed = poll_fn(move |cx| {
             let mut is_killed = false;
-            answers.retain_mut(|answer| {
-                let Poll::Ready(outcome) = Pin::new(answer).poll(cx) else { return true };
+            responses.retain_mut(|response| {
+                let Poll::Ready(outcome) = Pin::new(response).poll(cx) else { return true };
                 is_killed |= matches!(outcome, Ok(Ok(AdminReply::Done)));
                 false
             });
-            let is_over = is_killed || answers.is_empty() || patience.as_mut().poll(cx).is_ready();
+            let is_over = is_killed || responses.is_empty() || timeout.as_mut().poll(cx).is_ready();
             if is_over { Poll::Ready(is_killed) } else { Poll::Pending }
         });
         local.env.tasks.spawn(Box::pin(async move {
-            let none = || refused("no script is executed");
-            give(asker, if is_killed.await { Ok(AdminReply::Done) } else { none() });
+            let outcome = if is_killed.await {
+                Ok(AdminReply::Done)
+            } else {
+                refused("no script is executed")
+            };
+            respond(reply_to, outcome);
         }));
     }
 }

@@ -1,4 +1,4 @@
-//! Leadership transfers that an operator has asked for.
+//! Executes the leadership transfers that operators request.
 
 use quorate_api::{AdminReply, Error};
 use quorate_consensus::{NodeId, Term};
@@ -8,37 +8,39 @@ use tokio::sync::oneshot;
 
 use crate::health::gossip::Gossip;
 use crate::membership::healing::Healing;
-use crate::outcome::{Outcome, give, handover_time, refused};
+use crate::outcome::{Outcome, refused, respond, transfer_timeout};
 
-/// A caller waits for another leader.
+/// A requested leadership transfer whose caller is waiting for the result.
 #[derive(Debug)]
 struct Transfer {
     to: NodeId,
-    /// True if the caller named `to`. Otherwise any other leader satisfies the request.
-    is_named: bool,
-    /// The term that is to end.
-    of: Term,
-    asker: oneshot::Sender<Outcome>,
+    /// True if the caller specified the transfer target. Otherwise any new leader satisfies the
+    /// request.
+    has_explicit_target: bool,
+    /// The Raft term in which the transfer was requested.
+    start_term: Term,
+    reply_to: oneshot::Sender<Outcome>,
     since: Mono,
-    /// When the transfer was last tried. Raft gives up after an election timeout, so it is
-    /// repeated.
+    /// When the leadership transfer was last attempted. Raft abandons a transfer after an election
+    /// timeout, so this node retries it.
     tried_at: Option<Mono>,
 }
 
 impl Transfer {
     /// The reply to the caller after leadership has moved from this node to `leader`.
     fn outcome(&self, replica: &Replica, leader: NodeId) -> Outcome {
-        if leader == self.to || !self.is_named {
+        if leader == self.to || !self.has_explicit_target {
             return Ok(AdminReply::Done);
         }
-        let (leader, target) = (replica.name_of(leader), replica.name_of(self.to));
+        let leader = replica.name_of(leader);
+        let target = replica.name_of(self.to);
         Err(Error::not_applied(format!(
             "{leader} was elected instead of {target}; retry the transfer"
         )))
     }
 }
 
-/// The transfers under way.
+/// The requested leadership transfers that are in progress.
 #[derive(Debug, Default)]
 pub(crate) struct Transfers {
     waiting: Vec<Transfer>,
@@ -46,83 +48,98 @@ pub(crate) struct Transfers {
 
 impl Transfers {
     pub(crate) fn fail_all(&mut self, error: &Error) {
-        self.waiting.drain(..).for_each(|transfer| give(transfer.asker, Err(error.clone())));
+        for transfer in self.waiting.drain(..) {
+            respond(transfer.reply_to, Err(error.clone()));
+        }
     }
 
-    /// Hands over to `to`, or to the best successor.
+    /// Starts a leadership transfer to the member `to`, or to the most suitable voter if `to` is
+    /// `None`.
     pub(crate) fn transfer(
         &mut self,
         replica: &mut Replica,
         gossip: &Gossip,
         healing: &mut Healing,
         to: Option<&str>,
-        asker: oneshot::Sender<Outcome>,
+        reply_to: oneshot::Sender<Outcome>,
     ) {
         let target = match to {
             None => gossip.best_successor(replica),
             Some(name) => match replica.members().find(name) {
                 None => {
-                    return give(
-                        asker,
+                    return respond(
+                        reply_to,
                         refused(format!("no member has the name or address {name:?}")),
                     );
                 }
                 Some(node) if node == replica.node() => {
-                    healing.announce_choice(replica);
-                    return give(asker, Ok(AdminReply::Done));
+                    healing.announce_manual_transfer(replica);
+                    return respond(reply_to, Ok(AdminReply::Done));
                 }
                 Some(node) if !replica.configuration().is_voter(node) => {
-                    return give(asker, refused(format!("{name:?} has no vote (yet)")));
+                    return respond(reply_to, refused(format!("{name:?} has no vote (yet)")));
                 }
                 node => node,
             },
         };
         let Some(target) = target else {
-            return give(
-                asker,
+            return respond(
+                reply_to,
                 Err(Error::not_applied("no other voter is reachable and caught up")),
             );
         };
-        healing.announce_choice(replica);
-        let (of, since) = (replica.term(), replica.now());
-        let transfer =
-            Transfer { to: target, is_named: to.is_some(), of, asker, since, tried_at: None };
+        assert_ne!(target, replica.node(), "the leader can't be its own transfer target");
+        healing.announce_manual_transfer(replica);
+        let start_term = replica.term();
+        let since = replica.now();
+        let transfer = Transfer {
+            to: target,
+            has_explicit_target: to.is_some(),
+            start_term,
+            reply_to,
+            since,
+            tried_at: None,
+        };
         self.waiting.push(transfer);
         self.settle_transfers(replica, gossip);
         replica.wake();
     }
 
+    /// Responds to the callers whose transfers have finished or timed out, and retries the other
+    /// transfers.
     pub(crate) fn settle_transfers(&mut self, replica: &mut Replica, gossip: &Gossip) {
-        let (now, term, leader) = (replica.now(), replica.term(), replica.leader());
-        let attempt = replica.election_timeout() * 2;
-        for mut waits in std::mem::take(&mut self.waiting) {
+        let now = replica.now();
+        let term = replica.term();
+        let leader = replica.leader();
+        let retry_interval = replica.election_timeout() * 2;
+        for mut pending in std::mem::take(&mut self.waiting) {
             // The target can lose the election that the transfer starts. If this node is elected
             // again, the transfer is retried below.
-            if term > waits.of
+            if term > pending.start_term
                 && let Some(leader) = leader
                 && leader != replica.node()
             {
-                let outcome = waits.outcome(replica, leader);
-                give(waits.asker, outcome);
+                let outcome = pending.outcome(replica, leader);
+                respond(pending.reply_to, outcome);
                 continue;
             }
-            if now.since(waits.since) > handover_time(replica.pace()) {
-                let why = gossip.why_it_does_not_lead(replica, waits.to);
+            if now.since(pending.since) > transfer_timeout(replica.pace()) {
+                let why = gossip.explain_ineligibility(replica, pending.to);
                 let text = format!("the transfer did not happen{why}; the old leader goes on");
-                give(waits.asker, Err(Error::not_applied(text)));
+                respond(pending.reply_to, Err(Error::not_applied(text)));
                 continue;
             }
-            // A new member can't lead until it has checked its clock. Asking it now would only
-            // delay writes.
-            let may_lead = !gossip.is_lagging(waits.to);
+            // A new member can't become leader until it has verified its clock. Starting the
+            // transfer earlier would only delay writes.
+            let may_lead = !gossip.has_untrusted_clock(pending.to);
             if may_lead
-                && waits.tried_at.is_none_or(|at| now.since(at) > attempt)
+                && pending.tried_at.is_none_or(|at| now.since(at) > retry_interval)
                 && replica.is_elected()
             {
-                replica.transfer(waits.to);
-                waits.tried_at = Some(now);
+                replica.transfer(pending.to);
+                pending.tried_at = Some(now);
             }
-            self.waiting.push(waits);
+            self.waiting.push(pending);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Decides about requests to remove, demote or promote a member.
+//! Validates requests to remove, demote or promote a member, and builds the membership changes.
 
 use quorate_api::limits::VOTERS_MAX;
 use quorate_api::{AdminReply, AdminRequest, Caution, Error};
@@ -11,62 +11,63 @@ use crate::membership::votes::{check_majority_without, has_caught_up};
 use crate::outcome::{Outcome, refused};
 use crate::shards::STILL_VOTES;
 
-/// What the leader does about a request.
+/// The leader's next action for an administrative request.
 pub(crate) enum Action {
-    Answer(Outcome),
+    Respond(Outcome),
     Propose(Change),
-    /// The request takes the leader's own vote away, so its successor must carry it out.
-    HandOverFirst(AdminRequest),
+    /// The request removes or demotes the leader, so leadership must be transferred before it is
+    /// executed.
+    TransferFirst(AdminRequest),
 }
 
-/// Removes a member.
+/// Handles a request to remove `member` from the cluster.
 pub(crate) fn leave(replica: &Replica, member: &str, caution: Caution) -> Action {
     let Some(node) = replica.members().find(member) else {
-        return Action::Answer(refused(format!("no member has the name or address {member:?}")));
+        return Action::Respond(refused(format!("no member has the name or address {member:?}")));
     };
     let configuration = replica.configuration();
     if configuration.voters == [node] {
-        return Action::Answer(refused("the last voter can't leave: the data would be gone"));
+        return Action::Respond(refused("the last voter can't leave: the data would be gone"));
     }
     if configuration.is_voter(node)
         && let Err(why) = check_majority_without(replica, node, caution)
     {
-        return Action::Answer(refused(why));
+        return Action::Respond(refused(why));
     }
     if caution != Caution::Force && replica.is_needed_by_shards(node) {
         let text = format!("{} {STILL_VOTES}", replica.name_of(node));
-        return Action::Answer(Err(Error::not_applied(text)));
+        return Action::Respond(Err(Error::not_applied(text)));
     }
     if node == replica.node() {
         let request = AdminRequest::Leave { member: member.to_owned(), caution };
-        return Action::HandOverFirst(request);
+        return Action::TransferFirst(request);
     }
     let context = Note::Gone(node).encode();
     Action::Propose(Change { steps: vec![MemberChange::Remove(node)], context })
 }
 
-/// Takes a voter's vote away.
+/// Handles a request to make `member` a permanent learner.
 pub(crate) fn demote(replica: &Replica, member: &str, caution: Caution) -> Action {
     let Some((node, row)) = row(replica, member) else {
-        return Action::Answer(refused(format!("no member has the name or address {member:?}")));
+        return Action::Respond(refused(format!("no member has the name or address {member:?}")));
     };
     let configuration = replica.configuration();
     let is_voter = configuration.is_voter(node);
     if !is_voter && row.desired_role == DesiredRole::StaysLearner {
-        return Action::Answer(Ok(AdminReply::Done));
+        return Action::Respond(Ok(AdminReply::Done));
     }
     if configuration.voters == [node] {
-        return Action::Answer(refused(
+        return Action::Respond(refused(
             "the last voter can't give its vote up: nobody could decide",
         ));
     }
     if is_voter {
         if let Err(why) = check_majority_without(replica, node, caution) {
-            return Action::Answer(refused(why));
+            return Action::Respond(refused(why));
         }
         if node == replica.node() {
             let request = AdminRequest::Demote { member: member.to_owned(), caution };
-            return Action::HandOverFirst(request);
+            return Action::TransferFirst(request);
         }
     }
     let context =
@@ -74,25 +75,26 @@ pub(crate) fn demote(replica: &Replica, member: &str, caution: Caution) -> Actio
     Action::Propose(Change { steps: vec![MemberChange::AddLearner(node)], context })
 }
 
-/// Gives a learner a vote: now, or when it has caught up. With a policy it may become a spare.
+/// Handles a request to promote a learner, either immediately or once it has caught up. With a
+/// member policy, the learner may become a spare instead.
 pub(crate) fn promote(replica: &Replica, member: &str) -> Action {
     let Some((node, row)) = row(replica, member) else {
-        return Action::Answer(refused(format!("no member has the name or address {member:?}")));
+        return Action::Respond(refused(format!("no member has the name or address {member:?}")));
     };
     let configuration = replica.configuration();
     if configuration.is_voter(node) {
-        return Action::Answer(Ok(AdminReply::Done));
+        return Action::Respond(Ok(AdminReply::Done));
     }
     let policy = replica.members().policy();
     if let Some(policy) = policy.filter(|_| is_spare(replica, node)) {
-        return Action::Answer(refused(format!(
+        return Action::Respond(refused(format!(
             "{} is a spare, and the policy has no vote for it ({policy}). Demote or replace a \
              voter, or change the policy: `quorate member policy`",
             row.name
         )));
     }
     if configuration.voters.len() >= VOTERS_MAX && policy.is_none() {
-        return Action::Answer(refused(format!("a cluster has at most {VOTERS_MAX} voters")));
+        return Action::Respond(refused(format!("a cluster has at most {VOTERS_MAX} voters")));
     }
     let step = if has_caught_up(replica, node) && policy.is_none() {
         MemberChange::Promote(node)

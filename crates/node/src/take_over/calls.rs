@@ -1,4 +1,4 @@
-//! The calls that tell old members of a take-over, and what came of them.
+//! Notifies the members of an old cluster that it was taken over, and tracks the results.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -10,19 +10,21 @@ use quorate_replica::Replica;
 
 use crate::local::LocalNode;
 
-/// The calls to one address, for one old cluster.
+/// The state of the take-over notifications to one address of an old cluster.
 #[derive(Debug, Default)]
-struct Callee {
-    is_under_way: bool,
+struct Recipient {
+    is_in_progress: bool,
     was_tried: bool,
-    /// The member of the old cluster that has last answered there, and so knows.
+    /// The member of the old cluster that last acknowledged a take-over notification at this
+    /// address.
     member: Option<NodeId>,
     has_warned: bool,
 }
 
-impl Callee {
-    /// Takes the outcome of a call: the number and the name of an old member, if one has answered.
-    fn note(&mut self, addr: &str, outcome: Result<Option<(NodeId, String)>, DialError>) {
+impl Recipient {
+    /// Records the result of a take-over notification. `outcome` contains the responder's node ID
+    /// and name if the responder is a member of the old cluster.
+    fn record(&mut self, addr: &str, outcome: Result<Option<(NodeId, String)>, DialError>) {
         match outcome {
             Ok(Some((node, name))) if self.member != Some(node) => {
                 self.member = Some(node);
@@ -36,20 +38,22 @@ impl Callee {
                      If it is an old member, with another secret or a version before 0.4.0, stop it"
                 );
             }
-            // Silence is what a lost region sounds like, and another cluster's node is harmless.
+            // Log nothing: connection failures are expected after the loss of a region, and a node
+            // from an unrelated cluster is harmless.
             Ok(_) | Err(_) => {}
         }
     }
 }
 
-/// Shared with the tasks that dial. There is at most one for each address and old cluster.
+/// The state of all take-over notifications, shared with the tasks that send them. At most one task
+/// runs for each pair of old cluster and address.
 #[derive(Debug, Default)]
-pub(super) struct Calls(Rc<RefCell<BTreeMap<(ClusterId, String), Callee>>>);
+pub(super) struct Calls(Rc<RefCell<BTreeMap<(ClusterId, String), Recipient>>>);
 
 impl Calls {
-    /// Tells whoever is at `addr` that the cluster `by` has taken the place of `old`, unless the
-    /// last such call is still under way.
-    pub(super) fn tell(
+    /// Notifies the node at `addr` that the cluster `by` has taken over from `old`, unless the
+    /// previous notification is still in progress.
+    pub(super) fn notify(
         &self,
         local: &LocalNode,
         replica: &Replica,
@@ -59,35 +63,42 @@ impl Calls {
     ) {
         let key = (old, addr.to_owned());
         let mut all = self.0.borrow_mut();
-        if std::mem::replace(&mut all.entry(key.clone()).or_default().is_under_way, true) {
+        if std::mem::replace(&mut all.entry(key.clone()).or_default().is_in_progress, true) {
             return;
         }
         drop(all);
         let hello = Hello::to_anyone(local.info(replica), Purpose::TakenOver { old, by });
-        let (env, secret, all) =
-            (local.env.clone(), local.config.secret.clone(), Rc::clone(&self.0));
+        let env = local.env.clone();
+        let secret = local.config.secret.clone();
+        let all = Rc::clone(&self.0);
         local.env.tasks.spawn(Box::pin(async move {
-            // A name may stand for several nodes, and each of them accepts this call.
+            // A host name can resolve to several nodes. Notify each address separately, because any
+            // node accepts the notification.
             for addr in all_addrs(&env, std::slice::from_ref(&key.1)).await {
                 let dialled = dial(&env, &secret, &addr, hello.clone()).await;
                 let info = dialled.map(|dialled| dialled.welcome.info);
                 let member =
                     info.map(|info| (info.cluster == old).then_some((info.node, info.name)));
-                all.borrow_mut().entry(key.clone()).or_default().note(&addr, member);
+                all.borrow_mut().entry(key.clone()).or_default().record(&addr, member);
             }
-            if let Some(callee) = all.borrow_mut().get_mut(&key) {
-                (callee.is_under_way, callee.was_tried) = (false, true);
+            if let Some(recipient) = all.borrow_mut().get_mut(&key) {
+                assert!(recipient.is_in_progress, "only one task at a time notifies an address");
+                recipient.is_in_progress = false;
+                recipient.was_tried = true;
             }
         }));
     }
 
-    /// True when a call to `addr` has ended, in whatever way.
+    /// True if an attempt to notify `addr` of the take-over has finished, successfully or not.
     pub(super) fn has_tried(&self, old: ClusterId, addr: &str) -> bool {
-        self.0.borrow().get(&(old, addr.to_owned())).is_some_and(|callee| callee.was_tried)
+        self.0.borrow().get(&(old, addr.to_owned())).is_some_and(|recipient| recipient.was_tried)
     }
 
-    /// True when the member `node` of `old` has accepted a call.
-    pub(super) fn knows(&self, old: ClusterId, node: NodeId) -> bool {
-        self.0.borrow().iter().any(|((of, _), callee)| *of == old && callee.member == Some(node))
+    /// True if the member `node` of the cluster `old` has acknowledged a take-over notification.
+    pub(super) fn has_acknowledged(&self, old: ClusterId, node: NodeId) -> bool {
+        self.0
+            .borrow()
+            .iter()
+            .any(|((of, _), recipient)| *of == old && recipient.member == Some(node))
     }
 }

@@ -1,4 +1,4 @@
-//! What an alarm says: what is wrong, on which members, and the way out.
+//! Builds the text of each alarm: the problem, the affected members, and advice for the operator.
 
 use quorate_api::alarm::{Alarm, AlarmKind, AlarmScope, raising_memory};
 use quorate_api::backup::History;
@@ -11,16 +11,16 @@ use crate::archive::Coverage;
 use crate::health::gossip::Gossip;
 use crate::local::LocalNode;
 
-/// The facts that only some kinds of alarm mention.
+/// Additional inputs for the messages of backup, archive and shard alarms.
 #[derive(Clone, Copy)]
 pub(super) struct Details<'a> {
     pub(super) archive: &'a ArchiveStatus,
     pub(super) coverage: &'a Coverage,
-    /// Why a split or a move is blocked.
+    /// The reason why a shard split or move is blocked.
     pub(super) obstacle: Option<&'a str>,
 }
 
-/// The alarm of `kind`, which the members `raisers` have raised.
+/// Builds the message and advice for the alarm `kind`, which the members `raisers` have raised.
 pub(super) fn alarm(
     kind: AlarmKind,
     scope: AlarmScope,
@@ -47,19 +47,19 @@ pub(super) fn alarm(
     let (cause, mut advice) = match failure {
         Some(failure) => (
             format!("the last attempt, by {}, reports: {}", failure.by, failure.reason),
-            TRIED_AGAIN.to_owned(),
+            RETRY_ADVICE.to_owned(),
         ),
         None => cause_and_advice(kind, &members, (local, replica, gossip), details),
     };
     if kind == AlarmKind::MemoryFull {
-        let mut silent = fullest();
-        silent.retain(|node| *node != replica.node() && !replica.is_reachable(*node));
-        let silent = names(replica, &silent);
-        if let Some(first) = silent.first() {
+        let mut unreachable = fullest();
+        unreachable.retain(|node| *node != replica.node() && !replica.is_reachable(*node));
+        let unreachable = names(replica, &unreachable);
+        if let Some(first) = unreachable.first() {
             advice += &format!(
                 ". There is no answer from {}: start it with a higher max-memory, or run \
                  `quorate member remove {first}`",
-                silent.join(", ")
+                unreachable.join(", ")
             );
         }
     }
@@ -82,7 +82,7 @@ pub(super) fn alarm(
     Alarm { kind, scope, members, text, advice, shards: Vec::new() }
 }
 
-const TRIED_AGAIN: &str = "remove the cause; the members try again by themselves";
+const RETRY_ADVICE: &str = "remove the cause; the members try again by themselves";
 
 fn names(replica: &Replica, nodes: &[NodeId]) -> Vec<String> {
     let mut names = Vec::from_iter(nodes.iter().map(|node| replica.name_of(*node)));
@@ -90,7 +90,7 @@ fn names(replica: &Replica, nodes: &[NodeId]) -> Vec<String> {
     names
 }
 
-/// The cause is on `members`.
+/// Returns the alarm's cause and the advice for the operator. `members` names the affected members.
 fn cause_and_advice(
     kind: AlarmKind,
     members: &[String],
@@ -146,7 +146,7 @@ fn cause_and_advice(
             obstacle.unwrap_or_default(),
             "remove the cause, and the operation resumes; `quorate shard list` shows its state",
         ),
-        AlarmKind::BackupFailed => plain("the last attempt has failed", TRIED_AGAIN),
+        AlarmKind::BackupFailed => plain("the last attempt has failed", RETRY_ADVICE),
         AlarmKind::BackupOverdue => {
             coverage.backup_lapse().unwrap_or_else(|| backup_overdue(replica))
         }
@@ -179,7 +179,7 @@ fn archive_overdue(archive: &ArchiveStatus, replica: &Replica) -> (String, Strin
             format!(", because it needs cluster format {}", crate::archive::FORMAT),
             "upgrade the other members",
         ),
-        Some(failure) => (format!("; {failure}"), TRIED_AGAIN),
+        Some(failure) => (format!("; {failure}"), RETRY_ADVICE),
         None if !archive.is_overdue => {
             (String::new(), "follow the advice of this alarm on a member that has archive-every")
         }
@@ -195,7 +195,7 @@ fn archive_gap(archive: &ArchiveStatus) -> (String, String) {
     );
     let cause = format!("the archive lacks {entries}, so nothing after them can be restored");
     match &archive.failure {
-        Some(failure) => (format!("{cause}; {failure}"), TRIED_AGAIN.to_owned()),
+        Some(failure) => (format!("{cause}; {failure}"), RETRY_ADVICE.to_owned()),
         None => (cause, "wait for the backup that is due when the archive goes on".to_owned()),
     }
 }
@@ -215,10 +215,12 @@ fn memory_full(
         let or_else = if policy.is_volatile() { "; only keys with a TTL are evicted" } else { "" };
         (format!(", and {} finds no key to evict", policy.name()), or_else)
     };
-    // The memory of a disk engine is its cache, which says nothing about the data.
+    // The disk engine uses memory as a cache, so its memory usage does not indicate the data size.
     let stats = (!local.config.keeps_on_disk()).then(|| replica.keyspace().engine().stats());
-    // Advice that began with a shard's share would lower the limit.
-    let (fullest, smallest) = (gossip.fullest(replica), replica.smallest_memory_bytes());
+    // Base the recommended `max-memory` on the limit of a whole node. A value derived from one
+    // shard's share of that limit would lower the limit instead of raising it.
+    let fullest = gossip.fullest(replica);
+    let smallest = replica.smallest_memory_bytes();
     let limit = fullest.iter().map(|(_, load)| load.limit_bytes).min().unwrap_or(smallest);
     let lowest = if limit == smallest { "the lowest " } else { "" };
     let others = fullest.iter().map(|(_, load)| load.others_bytes).max().unwrap_or(0);
