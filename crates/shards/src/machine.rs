@@ -1,4 +1,16 @@
-//! The members of one process: the root's node, and one for each shard that it has.
+//! Runs all Raft members of one node: its member of the root group, and one member for each shard
+//! that the node stores.
+//!
+//! In these comments, a *node* is a process. [`Machine`] represents the process, and each of its
+//! Raft members is an instance of [`Node`]. The modules below share these terms:
+//!
+//! The *layout* is replicated by the root group. It contains the shard map (which shard owns each
+//! slot), the planned split, the replica moves and the *placement* (which nodes should vote in each
+//! shard). The placement is empty until the first rebalance; until then, every node stores every
+//! shard.
+//!
+//! The *status table* is not replicated. The root group's leader assembles it from periodic reports
+//! of all nodes, and sends it back to them, so it can be stale.
 
 mod archive_watermarks;
 pub(crate) mod backups;
@@ -44,78 +56,89 @@ use self::connections::Connections;
 use self::reconcile::Reconciler;
 use crate::member::{Member, REPORT_EVERY, SharedLanes};
 
-/// How long another machine may take to say which shard it wants.
-const HELLO_TIME: Duration = Duration::from_secs(3);
+/// The timeout for an incoming peer connection to identify the shard that it is for.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The pause after work that has failed.
-const FAILED_WORK_PAUSE: Duration = Duration::from_secs(1);
+/// The delay before a failed background operation can be started again.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Work of which a machine does one at a time.
+/// Identifies a background operation. A node never runs two operations with the same identifier
+/// concurrently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Work {
-    /// It changes the members or the leader of a shard that it leads, or confirms its voters.
+    /// Changes the membership of a shard that this node leads, transfers the shard's leadership, or
+    /// confirms the shard's voters.
     Shard(ShardId),
-    /// It starts the members that it lacks.
-    Fetch,
+    /// Starts a member for each shard that this node should store but does not store yet.
+    Join,
+    /// Removes this node's member from the shard.
     Leave(ShardId),
-    /// As the root's leader, it changes the layout.
+    /// Updates the shard layout. Runs only on the root group's leader.
     Layout,
-    /// As the root's leader, it asks shards for their sizes. That takes long, and no move may wait.
+    /// Queries the shards for their data sizes. Runs only on the root group's leader. Sampling is
+    /// slow, so it is separate from `Layout`, where it would delay replica moves.
     Sample,
-    /// As the root's leader, it removes a machine that has been emptied.
+    /// Removes the node with this number from the cluster after its replicas have moved away. Runs
+    /// only on the root group's leader.
     Remove(u64),
 }
 
-/// Runs `job` on `lane`.
+/// Runs `job` on the worker thread `lane`, and returns the job's result.
 async fn run_on<T: Send + 'static>(lane: &dyn Lane, job: impl FnOnce() -> T + Send + 'static) -> T {
     let (done, result) = oneshot::channel();
-    // The caller may have gone.
+    // The send fails only if the caller no longer waits for the result.
     lane.submit(Box::new(move || drop(done.send(job()))));
     match result.await {
         Ok(result) => result,
-        // A lane drops a job only when the process ends.
+        // A worker thread drops a queued job only when the process is exiting.
         Err(_) => std::future::pending().await,
     }
 }
 
-/// The members of this process, on the root's thread. Cheap to clone.
+/// A handle to all Raft members of this node. The handle stays on the root group's thread, and is
+/// cheap to clone.
 #[derive(Clone)]
-pub struct Machine(Rc<Parts>);
+pub struct Machine(Rc<Inner>);
 
-struct Parts {
+struct Inner {
     env: Env,
     root: Node,
     members: RefCell<BTreeMap<ShardId, Member>>,
-    /// The shards whose members have been taken out, until their directories are deleted.
+    /// The shards whose local member has been removed from `members`, but whose directory has not
+    /// been deleted yet.
     stopping: RefCell<BTreeSet<ShardId>>,
-    deleting: Box<dyn Lane>,
-    /// The counters of the members that have left.
-    former: RefCell<Status>,
-    /// The writes and reads of each member at the last change of the layout.
-    earlier_commands: RefCell<BTreeMap<ShardId, (u64, u64)>>,
+    /// The worker thread that deletes shard directories.
+    deletion_lane: Box<dyn Lane>,
+    /// The accumulated counters of deleted shard members, so that the node's totals never decrease.
+    former_counters: RefCell<Status>,
+    /// Each local member's write count and read count at the time of the last layout change.
+    command_baselines: RefCell<BTreeMap<ShardId, (u64, u64)>>,
     lanes: SharedLanes,
     neighbours: Neighbours,
-    /// Wakes the rounds.
-    news: mpsc::Sender<()>,
-    /// True until the members that it has begun with have loaded their data.
+    /// Wakes the reconciler, so that it runs before its next periodic tick.
+    wakeup: mpsc::Sender<()>,
+    /// True until the shard members that were found on disk at startup have loaded their data.
     is_loading: Cell<bool>,
-    /// True from the moment at which the process begins to shut down.
+    /// True once the process has begun to shut down.
     is_draining: Cell<bool>,
-    working: RefCell<BTreeSet<Work>>,
-    /// The voters that it has last confirmed as the leader of a shard, and the root's entry before.
+    /// The background operations that are running, or are in the delay that follows each run.
+    operations: RefCell<BTreeSet<Work>>,
+    /// The last voter list that this node confirmed as the leader of each shard, with the log index
+    /// that the node had applied in the root group before the confirmation.
     confirmed: RefCell<BTreeMap<ShardId, (u64, Vec<String>)>>,
-    /// The shards that this machine leads, and that have lacked a change of the root for too long.
-    lack_copy: RefCell<Vec<ShardId>>,
-    /// No lead is handed over before this.
+    /// The shards led by this node that are overdue in copying a change of users, functions or
+    /// settings from the root group.
+    overdue_copies: RefCell<Vec<ShardId>>,
+    /// The earliest time at which leader balancing may start another leadership transfer.
     next_transfer: Cell<Mono>,
     changes: watch::Sender<()>,
-    ends: RefCell<ArchiveWatermarks>,
+    watermarks: RefCell<ArchiveWatermarks>,
     samples: RefCell<growth::Samples>,
     connections: Connections,
-    /// Limits the requests to shards on other machines.
-    asking: Semaphore,
-    /// Why a member had to stop.
-    end: watch::Sender<Option<String>>,
+    /// Limits the number of concurrent requests to shard members on other nodes.
+    request_permits: Semaphore,
+    /// The error message, once a shard member has failed and the process must exit.
+    failure: watch::Sender<Option<String>>,
 }
 
 impl std::fmt::Debug for Machine {
@@ -125,87 +148,93 @@ impl std::fmt::Debug for Machine {
 }
 
 impl Machine {
-    /// Starts the members whose directories are below that of `root`. They need neither its state
-    /// nor its majority to vote.
+    /// Starts a member for each shard directory in the data directory of `root`. Shard members can
+    /// vote even while the root group is still loading or has no quorum.
     pub fn start(env: &Env, root: Node) -> Self {
-        let (news, woken) = mpsc::channel(1);
+        let (wakeup, wakeups) = mpsc::channel(1);
         let neighbours = Neighbours::default();
         root.share_process(neighbours.clone());
-        let machine = Self(Rc::new(Parts {
+        let machine = Self(Rc::new(Inner {
             env: env.clone(),
             root,
             members: RefCell::default(),
             stopping: RefCell::default(),
-            deleting: env.tasks.lane("shard-files"),
-            former: RefCell::default(),
-            earlier_commands: RefCell::default(),
+            deletion_lane: env.tasks.lane("shard-files"),
+            former_counters: RefCell::default(),
+            command_baselines: RefCell::default(),
             lanes: SharedLanes::default(),
             neighbours,
-            news,
+            wakeup,
             is_loading: Cell::new(true),
             is_draining: Cell::new(false),
-            working: RefCell::default(),
+            operations: RefCell::default(),
             confirmed: RefCell::default(),
-            lack_copy: RefCell::default(),
+            overdue_copies: RefCell::default(),
             next_transfer: Cell::default(),
             changes: watch::Sender::new(()),
-            ends: RefCell::default(),
+            watermarks: RefCell::default(),
             samples: RefCell::default(),
             connections: Connections::default(),
-            asking: Semaphore::new(requests::ASKED_MAX),
-            end: watch::Sender::new(None),
+            request_permits: Semaphore::new(requests::REMOTE_REQUESTS_MAX),
+            failure: watch::Sender::new(None),
         }));
         machine.start_members();
-        // At the first split it has none, and the root serves on.
-        machine.0.is_loading.set(machine.directories() > 0);
-        env.tasks.spawn(Box::pin(Reconciler::new(machine.clone()).run(woken)));
-        env.tasks.spawn(Box::pin(machine.clone().keep_ends()));
-        env.tasks.spawn(Box::pin(events::pass_on(machine.clone())));
+        // At the first split, the node has no shard directory yet. The node must not report that it
+        // is loading then, because the root group is still serving clients.
+        machine.0.is_loading.set(machine.directory_count() > 0);
+        env.tasks.spawn(Box::pin(Reconciler::new(machine.clone()).run(wakeups)));
+        env.tasks.spawn(Box::pin(machine.clone().maintain_watermarks()));
+        env.tasks.spawn(Box::pin(events::forward(machine.clone())));
         env.tasks.spawn(Box::pin(key_events::read_all(machine.clone())));
         env.tasks.spawn(Box::pin(splits::run(machine.clone())));
         machine
     }
 
-    /// The member of the root.
+    /// Returns this node's member of the root group.
     pub fn root(&self) -> &Node {
         &self.0.root
     }
 
-    /// The members that it has now, in the order of their shards.
+    /// Returns this node's shard members, sorted by shard ID.
     pub fn members(&self) -> Vec<Member> {
         self.0.members.borrow().values().cloned().collect()
     }
 
-    /// Its member of `shard`, if it has one.
+    /// Returns this node's member of `shard`, if there is one.
     pub fn member(&self, shard: ShardId) -> Option<Member> {
         self.0.members.borrow().get(&shard).cloned()
     }
 
-    /// The map of the shards, and the split under way; `None` until the root has them.
+    /// Returns the shard layout, which includes the shard map and any split in progress. Returns
+    /// `None` until the local member of the root group has a layout.
     pub fn layout(&self) -> Option<Arc<Layout>> {
         self.root().layout()
     }
 
-    /// True while any member that it has begun with loads its data.
+    /// Returns true while the root group's member, or a shard member found at startup, is loading
+    /// its data.
     pub fn is_loading(&self) -> bool {
         self.0.is_loading.get() || self.root().is_loading()
     }
 
-    /// Runs `task`, which says whether it has succeeded, unless the same `work` is under way.
-    fn begin(&self, work: Work, task: impl Future<Output = bool> + 'static) {
-        if !self.0.working.borrow_mut().insert(work) {
+    /// Spawns `task`, unless an operation with the identifier `work` is already in progress. The
+    /// task returns true on success.
+    fn spawn_exclusive(&self, work: Work, task: impl Future<Output = bool> + 'static) {
+        if !self.0.operations.borrow_mut().insert(work) {
             return;
         }
         let machine = self.clone();
         self.0.env.tasks.spawn(Box::pin(async move {
-            // The next decision needs a report that shows the result.
-            let pause = if task.await { REPORT_EVERY } else { FAILED_WORK_PAUSE };
+            // Block a repeat of the operation until a new status report can reflect its result.
+            let pause = if task.await { REPORT_EVERY } else { RETRY_DELAY };
             machine.0.env.clock.sleep(pause).await;
-            machine.0.working.borrow_mut().remove(&work);
+            let was_running = machine.0.operations.borrow_mut().remove(&work);
+            assert!(was_running, "only the operation's own task may unregister {work:?}");
         }));
     }
 
-    /// Passes an operator's request to the root. The shards follow its members.
+    /// Executes an administrative request. Membership changes go to the root group, and the shards
+    /// then adjust their own membership to match.
     pub fn administer(&self, request: AdminRequest) -> Administering {
         match request {
             AdminRequest::Leave { member, caution } => {
@@ -220,8 +249,9 @@ impl Machine {
                 Box::pin(async move { machine.ask_root(request).await })
             }
             AdminRequest::Shards(order) => {
-                let (env, root) = (self.0.env.clone(), self.root().clone());
-                Box::pin(growth::follow(env, root, Some(self.clone()), order))
+                let env = self.0.env.clone();
+                let root = self.root().clone();
+                Box::pin(growth::execute(env, root, Some(self.clone()), order))
             }
             AdminRequest::Balance { dry_run } => {
                 let machine = self.clone();
@@ -230,38 +260,43 @@ impl Machine {
             AdminRequest::ListShardLog { shard, before, limit }
                 if self.layout().is_some_and(|layout| layout.map.slots(shard).is_some()) =>
             {
-                let (machine, request) = (self.clone(), AdminRequest::ListLog { before, limit });
+                let machine = self.clone();
+                let request = AdminRequest::ListLog { before, limit };
                 Box::pin(async move { machine.ask_shard(shard, request).await })
             }
             request => self.root().administer(request),
         }
     }
 
-    /// Signals when the layout has changed, a member has come, has begun to serve or has gone, a
-    /// shard has got another leader or has lost it, or the machine was removed.
+    /// Returns a channel that is notified when the layout changes, when a local member starts,
+    /// begins to serve or is deleted, when a shard changes or loses its leader, and when this node
+    /// is removed from the cluster.
     pub fn changes(&self) -> watch::Receiver<()> {
         self.0.changes.subscribe()
     }
 
-    /// As [`Node::serve_peer`], for the member that the connection names.
+    /// Dispatches an incoming peer connection to the local member of the Raft group that its
+    /// handshake names. See [`Node::serve_peer`] for the return value.
     pub async fn serve_peer(&self, stream: Box<dyn Stream>) -> Option<Box<dyn Stream>> {
-        let late = async {
-            self.0.env.clock.sleep(HELLO_TIME).await;
+        let timeout = async {
+            self.0.env.clock.sleep(HANDSHAKE_TIMEOUT).await;
             None
         };
-        let (shard, mut stream) = first(async { named_shard(stream).await.ok() }, late).await?;
-        // The root refuses a connection for a shard that this machine lacks.
+        let (shard, mut stream) = first(async { named_shard(stream).await.ok() }, timeout).await?;
+        // The root group's member handles every connection that names no local shard member. It
+        // rejects Raft connections for shards that this node does not store.
         let Some(member) = self.member(ShardId(shard)) else {
             let began = self.0.env.clock.now();
             let (stream, visitor) = self.root().serve_machine(stream).await?;
             let Some(visitor) = visitor else { return Some(stream) };
-            self.serve_visitor(visitor, stream, began).await;
+            self.serve_shard_connection(visitor, stream, began).await;
             return None;
         };
-        // The other machine dials again until the member has loaded its data.
+        // While the member is still opening its data, drop the connection. The peer reconnects.
         if member.is_open() {
             let serving = member.ask(|node| async move {
-                // If this fails, the connection works all the same.
+                // If the socket cannot move to this thread's executor, it still works on the old
+                // one.
                 drop(stream.move_to_this_thread());
                 drop(node.serve_peer(stream).await);
             });
@@ -270,37 +305,38 @@ impl Machine {
         None
     }
 
-    /// Resolves with the reason when the member of a shard has to stop, or can't start.
+    /// Waits until a shard member fails or cannot start, and returns the error message.
     pub async fn ended(&self) -> String {
-        let mut end = self.0.end.subscribe();
-        let why = end.wait_for(Option::is_some).await.ok().and_then(|why| why.clone());
+        let mut failure = self.0.failure.subscribe();
+        let why = failure.wait_for(Option::is_some).await.ok().and_then(|why| why.clone());
         why.unwrap_or_default()
     }
 
-    /// Resolves when the root has removed this machine.
+    /// Waits until the root group has removed this node from the cluster.
     pub async fn removed(&self) {
         let mut changes = self.changes();
-        // The machine has the sender.
+        // `changed` cannot fail, because `self` owns the channel's sender.
         while !self.root().was_removed() && changes.changed().await.is_ok() {}
     }
 
-    /// As [`Node::drain`], for all members at once.
+    /// Prepares for a graceful shutdown by running [`Node::drain`] on all local members
+    /// concurrently.
     pub async fn drain(&self) {
         self.0.is_draining.set(true);
-        self.with_last_ends(self.end_links(self.drain_members())).await;
+        self.with_final_watermarks(self.close_links(self.drain_members())).await;
     }
 
     async fn drain_members(&self) {
         let open = self.members().into_iter().filter(|member| member.is_open());
         let draining =
-            Vec::from_iter(open.map(|it| it.ask(|node| async move { node.drain().await })));
+            Vec::from_iter(open.map(|member| member.ask(|node| async move { node.drain().await })));
         self.root().drain().await;
         for member in draining {
             member.await;
         }
     }
 
-    /// As [`Node::close`], for the members of the shards. [`Machine::drain`] must come first.
+    /// Calls [`Node::close`] on every local shard member. Call [`Machine::drain`] first.
     pub async fn close(&self) {
         for member in self.members().iter().filter(|member| member.is_open()) {
             member.ask(|node| async move { node.close() }).await;

@@ -1,4 +1,4 @@
-//! The member of one shard on this machine: a node on a thread of its own.
+//! Runs this node's member of one shard: a [`Node`] on a dedicated thread.
 
 mod tasks;
 
@@ -16,146 +16,157 @@ use quorate_node::{Config, IdentityError, Node, StartError};
 use tokio::sync::{mpsc, oneshot, watch};
 
 pub(crate) use self::tasks::SharedLanes;
-use self::tasks::{ShardTasks, Stop};
+use self::tasks::{ShardTasks, StopSignal};
 
-/// How often a member reports to its machine.
+/// How often a shard member publishes its status to the root group's thread.
 pub(crate) const REPORT_EVERY: Duration = Duration::from_millis(200);
-/// The same while it loads its data, because the whole machine waits for that.
+/// How often a shard member publishes its status while loading its data. The interval is short
+/// because the whole node waits for loading to finish.
 const LOADING_REPORT_EVERY: Duration = Duration::from_millis(20);
 
 type Job = Box<dyn FnOnce(Env, Node) -> Task + Send>;
 
-/// The member of a shard, as other threads see it. Its thread ends with the last clone.
+/// A handle through which other threads access a local shard member. The member's thread exits when
+/// the last clone is dropped.
 #[derive(Clone, Debug)]
 pub struct Member {
     shard: ShardId,
-    /// Each caller limits what it has waiting here.
+    /// The queue of jobs for the member's thread. The queue is unbounded, so each caller must limit
+    /// its own outstanding jobs.
     jobs: mpsc::UnboundedSender<Job>,
     state: watch::Receiver<State>,
-    /// True once it retires. Each of its relays has a receiver.
+    /// Set to true when the member stops accepting client requests in order to leave its shard.
+    /// Each relay (a task that executes a router's requests on this member) holds a receiver.
     retirement: watch::Sender<bool>,
-    stop: Stop,
+    stop: StopSignal,
 }
 
-/// What a member has told its machine.
+/// The state that a shard member publishes to other threads.
 #[derive(Debug, Default)]
 struct State {
     report: Arc<ShardReport>,
-    /// Histograms can't be shared between threads without the lock.
+    /// The member's latency histograms. They are not `Sync`, so sharing them requires the mutex.
     durations: Mutex<Durations>,
-    /// Its node exists, and takes jobs.
+    /// True once the member's [`Node`] has been created and can run jobs.
     is_open: bool,
-    /// Why it had to stop, or could not start.
-    end: Option<String>,
-    /// It has ended because its shard has removed it.
+    /// The reason why the member stopped or could not start. `None` until then.
+    exit_reason: Option<String>,
+    /// True if the member stopped because it was removed from its shard's Raft group.
     was_removed: bool,
 }
 
-/// A member's way to its machine.
+/// Publishes a shard member's state from the member's thread to the root group's thread.
 #[derive(Clone)]
 struct Reporter {
     state: watch::Sender<State>,
-    /// Wakes the machine.
-    news: mpsc::Sender<()>,
+    /// Wakes the node's reconciler, which then reads the published state.
+    wakeup: mpsc::Sender<()>,
 }
 
 impl Member {
-    /// Starts the thread, which loads the data. The member sends on `news` when it has done so,
-    /// when its leader changes, and when it ends.
+    /// Starts the member's thread, which loads the shard's data. The member signals `wakeup` when
+    /// it finishes loading, when its role or leader changes, and when it stops.
     pub(crate) fn start(
         env: &Env,
         shard: ShardId,
         config: Config,
         lanes: SharedLanes,
-        news: mpsc::Sender<()>,
+        wakeup: mpsc::Sender<()>,
     ) -> Self {
-        let (id, engine) = (config.id.clone(), config.cellar.kind().name());
+        let id = config.id.clone();
+        let engine = config.cellar.kind().name();
         let status = Status { id, engine, role: Role::Waiting, loading: true, ..Status::default() };
         let report = Arc::new(ShardReport { status: Arc::new(status), ..ShardReport::default() });
-        let (told, state) = watch::channel(State { report, ..State::default() });
-        let (reporter, (jobs, waiting)) =
-            (Reporter { state: told, news }, mpsc::unbounded_channel());
+        let (state_sender, state) = watch::channel(State { report, ..State::default() });
+        let reporter = Reporter { state: state_sender, wakeup };
+        let (jobs, job_receiver) = mpsc::unbounded_channel();
         let tasks = Arc::new(ShardTasks::new(Arc::clone(&env.tasks), lanes, shard));
-        let (span, stop, theirs) = (tasks.span(), tasks.stop(), reporter.clone());
-        let limit = stop.limit();
-        let own = Env { tasks, ..env.clone() };
+        let span = tasks.span();
+        let stop = tasks.stop_signal();
+        let thread_reporter = reporter.clone();
+        let cancellable = stop.cancellable();
+        let shard_env = Env { tasks, ..env.clone() };
         let main = move || -> Task {
-            let living = live(own, config, waiting, theirs);
-            limit(Box::pin(tracing::Instrument::instrument(living, span)))
+            let running = run_member(shard_env, config, job_receiver, thread_reporter);
+            cancellable(Box::pin(tracing::Instrument::instrument(running, span)))
         };
         if let Err(error) = env.tasks.spawn_thread(&format!("shard-{shard}"), Box::new(main)) {
-            reporter.end(format!("its thread can't be started: {error}"), false);
+            reporter.report_exit(format!("its thread can't be started: {error}"), false);
         }
         Self { shard, jobs, state, retirement: watch::Sender::new(false), stop }
     }
 
-    /// Its shard.
+    /// Returns the ID of the shard that this member belongs to.
     pub fn shard(&self) -> ShardId {
         self.shard
     }
 
-    /// Runs the task that `main` makes on the member's thread. Calls of `main` keep their order,
-    /// and wait until the node exists.
+    /// Calls `main` on the member's thread, and spawns the task that `main` returns. Calls run in
+    /// submission order, and are queued until the member's [`Node`] has been created.
     pub fn spawn(&self, main: impl FnOnce(Env, Node) -> Task + Send + 'static) {
-        // The machine hears of a member that has ended by itself.
+        // The send fails only if the member has stopped, which the reconciler detects separately.
         drop(self.jobs.send(Box::new(main)));
     }
 
-    /// As [`Member::spawn`], and returns the result; `None` if the member has ended.
+    /// Runs `main` on the member's thread, like [`Member::spawn`], and returns the result. Returns
+    /// `None` if the member has stopped.
     pub fn ask<T, F, M>(&self, main: M) -> impl Future<Output = Option<T>> + use<T, F, M>
     where
         T: Send + 'static,
         F: Future<Output = T> + 'static,
         M: FnOnce(Node) -> F + Send + 'static,
     {
-        let (asker, answer) = oneshot::channel();
+        let (sender, result) = oneshot::channel();
         self.spawn(move |_, node| {
             let work = main(node);
-            // The caller may have gone.
-            Box::pin(async move { drop(asker.send(work.await)) })
+            // The send fails only if the caller no longer waits for the result.
+            Box::pin(async move { drop(sender.send(work.await)) })
         });
-        async { answer.await.ok() }
+        async { result.await.ok() }
     }
 
-    /// True if it is a member of its own shard, and has a state.
+    /// Returns true if the member has joined its shard and has the shard's data. During a split, a
+    /// learner that is still copying the parent shard does not qualify.
     pub fn serves(&self) -> bool {
         self.state.borrow().report.serves
     }
 
-    /// Answers the requests that wait, and ends all its tasks. Resolves when nothing of it is left
-    /// that could touch its directory.
+    /// Replies to the member's pending requests, and cancels all of its tasks. Returns once no task
+    /// or job remains that could access the member's directory.
     pub(crate) async fn stop(&self) {
         if self.is_open() {
             self.ask(|node| async move { node.close() }).await;
         }
-        self.stop.all().await;
+        self.stop.cancel_and_wait().await;
     }
 
-    /// True if it has ended because its shard has removed it.
+    /// Returns true if the member stopped because it was removed from its shard's Raft group.
     pub(crate) fn was_removed(&self) -> bool {
         self.state.borrow().was_removed
     }
 
-    /// Its status at its last report.
+    /// Returns the status that the member published most recently.
     pub fn status(&self) -> Arc<Status> {
         Arc::clone(&self.state.borrow().report.status)
     }
 
-    /// Tells all routers, also those of other machines, to leave this member, and to take their
-    /// blocked commands along. Resolves when they have all their answers, or have not left within
-    /// half a minute. It serves no router again.
+    /// Permanently stops serving client requests. Tells the routers of all nodes to switch to
+    /// another member of the shard, and to resubmit their blocked commands there. The future
+    /// completes when each router has received its outstanding responses, or after a 30-second
+    /// timeout.
     pub fn retire(&self) -> impl Future<Output = ()> + use<> {
         let retirement = self.retirement.clone();
         retirement.send_replace(true);
         async move { retirement.closed().await }
     }
 
-    /// True after [`Member::retire`].
+    /// Returns true once [`Member::retire`] has been called.
     pub fn is_retiring(&self) -> bool {
         *self.retirement.borrow()
     }
 
-    /// For a relay. [`Member::retire`] waits until it is dropped.
+    /// Returns a receiver that tells a task serving client requests when this member retires.
+    /// [`Member::retire`] waits until all receivers have been dropped.
     pub(crate) fn retirement(&self) -> watch::Receiver<bool> {
         self.retirement.subscribe()
     }
@@ -164,56 +175,64 @@ impl Member {
         Arc::clone(&self.state.borrow().report)
     }
 
-    /// Adds its durations at its last report to `sum`.
+    /// Merges the member's most recently published latency histograms into `sum`.
     pub(crate) fn add_durations_to(&self, sum: &Durations) {
         sum.merge(&self.state.borrow().durations.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// True when jobs run at once. Loading may take minutes, and they would pile up.
+    /// Returns true once the member can run jobs immediately. Loading can take minutes, so callers
+    /// check this to keep jobs from accumulating in the queue.
     pub(crate) fn is_open(&self) -> bool {
         self.state.borrow().is_open
     }
 
-    /// Why it had to stop, or could not start.
-    pub(crate) fn end(&self) -> Option<String> {
-        self.state.borrow().end.clone()
+    /// Returns the reason why the member stopped or could not start, if either has happened.
+    pub(crate) fn exit_reason(&self) -> Option<String> {
+        self.state.borrow().exit_reason.clone()
     }
 }
 
 impl Reporter {
-    fn wake_machine(&self) {
-        // If the channel is full, the machine is about to look anyway.
-        self.news.try_send(()).unwrap_or_default();
+    fn wake_reconciler(&self) {
+        // A full channel means that a wakeup is already pending.
+        self.wakeup.try_send(()).unwrap_or_default();
     }
 
-    fn end(&self, why: String, was_removed: bool) {
-        self.state.send_modify(|state| (state.end, state.was_removed) = (Some(why), was_removed));
-        self.wake_machine();
+    fn report_exit(&self, why: String, was_removed: bool) {
+        self.state.send_modify(|state| {
+            state.exit_reason = Some(why);
+            state.was_removed = was_removed;
+        });
+        self.wake_reconciler();
     }
 
-    async fn report_for_ever(self, env: Env, node: Node) {
+    async fn report_periodically(self, env: Env, node: Node) {
         let mut changes = node.topology_changes();
         loop {
             let report = Arc::new(node.shard_report());
-            let overview = |ShardReport { status, serves, .. }: &ShardReport| {
+            let summary = |ShardReport { status, serves, .. }: &ShardReport| {
                 (status.loading, status.leader, status.role, *serves)
             };
-            let (now, before) = (overview(&report), overview(&self.state.borrow().report));
+            let now = summary(&report);
+            let before = summary(&self.state.borrow().report);
             let pause = if report.status.loading { LOADING_REPORT_EVERY } else { REPORT_EVERY };
             let durations = Mutex::new(node.durations());
             self.state.send_modify(|state| {
-                (state.report, state.durations, state.is_open) = (report, durations, true);
+                state.report = report;
+                state.durations = durations;
+                state.is_open = true;
             });
             if now != before {
-                self.wake_machine();
+                self.wake_reconciler();
             }
-            // The node, which has the sender, outlives this task.
+            // `changed` cannot fail, because `node` owns the sender and outlives this loop.
             first(env.clock.sleep(pause), async { drop(changes.changed().await) }).await;
         }
     }
 }
 
-async fn live(
+/// The main task of a member's thread: starts the [`Node`], and then runs the submitted jobs.
+async fn run_member(
     env: Env,
     config: Config,
     mut jobs: mpsc::UnboundedReceiver<Job>,
@@ -227,17 +246,21 @@ async fn live(
         Ok(node) => node,
         Err(error) => {
             let was_removed = matches!(error, StartError::Identity(IdentityError::Removed { .. }));
-            return reporter.end(error.to_string(), was_removed);
+            return reporter.report_exit(error.to_string(), was_removed);
         }
     };
-    // Order matters: the first job tells the node about its machine, before it runs.
+    // Order matters: the first job attaches `node` to the process's shared resources and passes it
+    // the root group's state, which must happen before `node.run()` starts.
     if let Some(job) = jobs.recv().await {
         env.tasks.spawn(job(env.clone(), node.clone()));
     }
-    let (running, of_end) = (node.clone(), reporter.clone());
-    env.tasks
-        .spawn(Box::pin(async move { of_end.end(running.run().await.0, running.was_removed()) }));
-    env.tasks.spawn(Box::pin(reporter.report_for_ever(env.clone(), node.clone())));
+    let running = node.clone();
+    let exit_reporter = reporter.clone();
+    env.tasks.spawn(Box::pin(async move {
+        let reason = running.run().await.0;
+        exit_reporter.report_exit(reason, running.was_removed());
+    }));
+    env.tasks.spawn(Box::pin(reporter.report_periodically(env.clone(), node.clone())));
     while let Some(job) = jobs.recv().await {
         env.tasks.spawn(job(env.clone(), node.clone()));
     }

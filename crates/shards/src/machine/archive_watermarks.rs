@@ -1,14 +1,17 @@
-//! The archives of all groups as one (`docs/decisions/0072`).
+//! Tracks the time up to which the log archives of all Raft groups are complete, for point-in-time
+//! recovery (`docs/decisions/0072`).
 //!
-//! An idle group adds no files, so its archive looks like one that has stopped. The place therefore
-//! has the *ends*: for each group an entry, and a time up to which no client's write has followed
-//! it. Without them, a restore to a time would fail at the first idle group, or lose the last
-//! writes of one that is behind.
+//! An idle group uploads no files, so its archive looks the same as an archive whose uploads have
+//! failed. The backup location therefore stores a *watermark* for each group (an "end" in the file
+//! format): a log index, and a time up to which no client write followed that index. Without
+//! watermarks, a point-in-time recovery would either fail at the first idle group, or lose the last
+//! writes of a group whose archive is behind.
 //!
-//! A machine finds the ends of its own members, and has the others from the table of the reports.
+//! A node computes the watermarks of its local members, and reads the other watermarks from the
+//! cluster-wide status table.
 //!
-//! If a shard is not archived, or its archive is overdue, its end names its last applied entry. A
-//! restore to the end then finds that entries are missing, and fails.
+//! If a shard is not archived, or its archive is overdue, its watermark contains its last applied
+//! index. A restore to the end of the archive then detects the missing entries, and fails.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,29 +30,34 @@ use tokio::sync::oneshot;
 use super::Machine;
 use crate::member::{Member, REPORT_EVERY};
 
-/// The ends are stored at most so often in each interval of the archive.
-const STORED_PER_INTERVAL: u32 = 4;
-/// How long each of the two steps may delay a shutdown.
-const ENDING_PATIENCE: Duration = Duration::from_secs(1);
+/// The maximum number of watermark uploads per archive interval.
+const UPLOADS_PER_INTERVAL: u32 = 4;
+/// The shutdown timeout for determining the final archive watermarks, and again for uploading them.
+const SHUTDOWN_STEP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What a machine knows about the ends.
+/// This node's record of how far each Raft group's log archive is complete.
 #[derive(Debug, Default)]
 pub(super) struct ArchiveWatermarks {
-    /// All else holds only for its place and key.
+    /// The backup schedule. The other fields are valid only for its backup location and encryption
+    /// key, and are reset when the schedule changes.
     schedule: Option<Schedule>,
-    /// The root, and the shards whose members here know how far their archives are.
+    /// The archive progress of each group, including the root group, whose local member knows the
+    /// last archived entry.
     groups: BTreeMap<ShardId, Group>,
-    /// The root's first.
+    /// The most recently uploaded watermarks, indexed by shard ID. Index 0 is the root group.
     stored: Vec<Point>,
+    /// When this node last attempted to upload the watermarks.
     tried_at: Option<Mono>,
+    /// The error message of the last watermark upload, if that upload failed.
     failure: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Group {
     row: ArchiveRow,
-    /// The next time, which holds once no write up to this entry waits for the archive.
-    awaited: Option<Point>,
+    /// The group's next watermark. Its timestamp becomes valid once all client writes up to its log
+    /// index have been archived.
+    pending: Option<Point>,
 }
 
 fn archive_of(status: &Status) -> Option<&ArchiveStatus> {
@@ -57,158 +65,195 @@ fn archive_of(status: &Status) -> Option<&ArchiveStatus> {
 }
 
 impl Machine {
-    /// Keeps the ends up to date, for as long as the machine runs.
-    pub(super) async fn keep_ends(self) {
+    /// Periodically advances and uploads the archive watermarks, until the node shuts down.
+    pub(super) async fn maintain_watermarks(self) {
         while !self.0.is_draining.get() {
             self.0.env.clock.sleep(REPORT_EVERY).await;
-            if self.follow_archives() {
-                self.ask_for_writes(self.latest(|row| row.archived_ms)).await;
-                self.store_ends().await;
+            if self.refresh_watermarks() {
+                self.prepare_watermarks(self.latest_timestamp(|row| row.archived_ms)).await;
+                self.upload_watermarks().await;
             }
         }
     }
 
-    /// Runs `draining`, in which the members store their last entries, and then stores the ends.
-    /// Whoever stops a cluster after a mistake needs both.
-    pub(super) async fn with_last_ends(&self, draining: impl Future<Output = ()>) {
+    /// Runs `draining`, during which the members archive their last entries, and then uploads the
+    /// final watermarks. An operator who stops the cluster after a mistake needs both the entries
+    /// and the watermarks for point-in-time recovery.
+    pub(super) async fn with_final_watermarks(&self, draining: impl Future<Output = ()>) {
         let clock = &self.0.env.clock;
         if self.root().archive().is_none() {
             return draining.await;
         }
-        let asking = async {
-            // The next reports have the times of the last writes.
+        let preparing = async {
+            // Wait for the members' next status reports, which contain the times of the last
+            // writes.
             clock.sleep(2 * REPORT_EVERY).await;
-            if self.follow_archives() {
-                self.0.ends.borrow_mut().groups.values_mut().for_each(|group| group.awaited = None);
-                self.ask_for_writes(u64::MAX).await;
+            if self.refresh_watermarks() {
+                for group in self.0.watermarks.borrow_mut().groups.values_mut() {
+                    group.pending = None;
+                }
+                self.prepare_watermarks(u64::MAX).await;
             }
         };
-        first(asking, clock.sleep(ENDING_PATIENCE)).await;
+        first(preparing, clock.sleep(SHUTDOWN_STEP_TIMEOUT)).await;
         draining.await;
-        let storing = async {
-            let is_awaited = || self.0.ends.borrow().groups.values().any(|it| it.awaited.is_some());
-            while self.follow_archives() && is_awaited() {
+        let uploading = async {
+            let is_pending =
+                || self.0.watermarks.borrow().groups.values().any(|group| group.pending.is_some());
+            while self.refresh_watermarks() && is_pending() {
                 clock.sleep(REPORT_EVERY / 4).await;
             }
-            self.0.ends.borrow_mut().tried_at = None;
-            self.store_ends().await;
+            self.0.watermarks.borrow_mut().tried_at = None;
+            self.upload_watermarks().await;
         };
-        first(storing, clock.sleep(ENDING_PATIENCE)).await;
+        first(uploading, clock.sleep(SHUTDOWN_STEP_TIMEOUT)).await;
     }
 
-    /// Takes in how far the archives of its members are. False if there is no archive.
-    fn follow_archives(&self) -> bool {
-        let (root, ends) = (self.root(), &mut *self.0.ends.borrow_mut());
+    /// Updates the watermarks from the archive progress of the local members. Returns false if log
+    /// archiving is not configured.
+    fn refresh_watermarks(&self) -> bool {
+        let root = self.root();
+        let watermarks = &mut *self.0.watermarks.borrow_mut();
         let schedule = root.archive().map(|(schedule, _)| schedule);
-        if ends.schedule != schedule {
-            *ends = ArchiveWatermarks { schedule, ..ArchiveWatermarks::default() };
+        if watermarks.schedule != schedule {
+            *watermarks = ArchiveWatermarks { schedule, ..ArchiveWatermarks::default() };
             root.tell_ends(0);
         }
-        let Some(schedule) = &ends.schedule else { return false };
+        let Some(schedule) = &watermarks.schedule else { return false };
         let shards = self.members().into_iter().filter(Member::serves);
-        let all = shards.map(|member| (member.shard(), member.status()));
-        let follow = |(shard, status): (ShardId, Arc<Status>)| {
-            let backup = status.backup.as_ref().filter(|it| it.schedule == *schedule)?;
-            let (archive, end) = backup.archive.as_ref().and_then(|it| Some((it, it.end?)))?;
-            let mut group = ends.groups.get(&shard).copied().unwrap_or_default();
-            if let Some(awaited) = group.awaited.take_if(|it| it.index <= archive.settled) {
-                group.row.end = Point { index: end.index, at_ms: awaited.at_ms };
+        let statuses = shards.map(|member| (member.shard(), member.status()));
+        let refresh = |(shard, status): (ShardId, Arc<Status>)| {
+            let backup = status.backup.as_ref().filter(|backup| backup.schedule == *schedule)?;
+            let archive = backup.archive.as_ref()?;
+            let end = archive.end?;
+            let mut group = watermarks.groups.get(&shard).copied().unwrap_or_default();
+            if let Some(pending) = group.pending.take_if(|point| point.index <= archive.settled) {
+                group.row.end = Point { index: end.index, at_ms: pending.at_ms };
             }
-            (group.row.stamp_ms, group.row.archived_ms) = (status.stamp_ms, end.at_ms);
+            group.row.stamp_ms = status.stamp_ms;
+            group.row.archived_ms = end.at_ms;
             Some((shard, group))
         };
-        let all = all.chain([(ShardId::ROOT, Arc::new(root.status()))]);
-        ends.groups = all.filter_map(follow).collect();
+        let statuses = statuses.chain([(ShardId::ROOT, Arc::new(root.status()))]);
+        watermarks.groups = statuses.filter_map(refresh).collect();
         true
     }
 
-    /// The latest `time` of any group.
-    fn latest(&self, time: impl Fn(&ArchiveRow) -> u64) -> u64 {
-        let (ends, table) = (self.0.ends.borrow(), self.root().table());
-        let own = ends.groups.values().map(|group| &group.row);
+    /// Returns the maximum, over all local and remote groups, of the timestamp that `time` selects.
+    fn latest_timestamp(&self, time: impl Fn(&ArchiveRow) -> u64) -> u64 {
+        let watermarks = self.0.watermarks.borrow();
+        let table = self.root().table();
+        let own = watermarks.groups.values().map(|group| &group.row);
         own.chain(table.shards.values().map(|row| &row.archive)).map(time).max().unwrap_or(0)
     }
 
-    /// Asks its members whose end is before `due_ms` how far their logs are. The time is that of
-    /// the latest entry of any group: no machine's own clock says what the archive has.
-    async fn ask_for_writes(&self, due_ms: u64) {
-        let at_ms = self.latest(|row| row.stamp_ms);
+    /// Creates a pending watermark, using a linearizable read, for each local member whose
+    /// watermark is older than `due_ms`. The new timestamp is that of the latest applied entry of
+    /// any group, because a node's own clock says nothing about the timestamps in the archive.
+    async fn prepare_watermarks(&self, due_ms: u64) {
+        let at_ms = self.latest_timestamp(|row| row.stamp_ms);
         let is_due = |shard: ShardId| {
-            let group = self.0.ends.borrow().groups.get(&shard).copied();
-            group.is_some_and(|it| it.awaited.is_none() && it.row.end.at_ms < due_ms.min(at_ms))
+            let group = self.0.watermarks.borrow().groups.get(&shard).copied();
+            group.is_some_and(|group| {
+                group.pending.is_none() && group.row.end.at_ms < due_ms.min(at_ms)
+            })
         };
-        let ask = |it: &Member| (it.shard(), it.ask(|node| async move { node.read_index().await }));
-        let asked = Vec::from_iter(self.members().iter().filter(|it| is_due(it.shard())).map(ask));
-        // A group without a leader is asked again in the next round.
-        let note = |shard: ShardId, index: Option<u64>| {
-            if let Some(group) = self.0.ends.borrow_mut().groups.get_mut(&shard) {
-                group.awaited = index.map(|index| Point { index, at_ms }).or(group.awaited);
+        let ask = |member: &Member| {
+            (member.shard(), member.ask(|node| async move { node.read_index().await }))
+        };
+        let reads =
+            Vec::from_iter(self.members().iter().filter(|member| is_due(member.shard())).map(ask));
+        // If the read fails, for example because the group has no leader, the next round retries
+        // it.
+        let set_pending = |shard: ShardId, index: Option<u64>| {
+            if let Some(group) = self.0.watermarks.borrow_mut().groups.get_mut(&shard) {
+                group.pending = index.map(|index| Point { index, at_ms }).or(group.pending);
             }
         };
-        if is_due(ShardId::ROOT) && self.stores_ends() {
-            note(ShardId::ROOT, self.root().read_index().await.ok());
+        if is_due(ShardId::ROOT) && self.should_upload_watermarks() {
+            set_pending(ShardId::ROOT, self.root().read_index().await.ok());
         }
-        for (shard, index) in asked {
-            note(shard, index.await.and_then(Result::ok));
+        for (shard, index) in reads {
+            set_pending(shard, index.await.and_then(Result::ok));
         }
     }
 
-    /// With a placement there may be many machines, so normally only the root's leader stores the
-    /// ends. Other machines do so for groups whose leader does not write to this archive.
-    fn stores_ends(&self) -> bool {
-        if self.0.is_draining.get() || self.layout().is_some_and(|it| it.placement.is_empty()) {
+    /// Returns true if this node should upload the archive watermarks. After the first rebalance
+    /// there may be many nodes, so normally only the root group's leader uploads. Another node
+    /// uploads during its shutdown, or if the leader of one of its groups does not archive to the
+    /// same location.
+    fn should_upload_watermarks(&self) -> bool {
+        if self.0.is_draining.get()
+            || self.layout().is_some_and(|layout| layout.placement.is_empty())
+        {
             return true;
         }
-        let (root, table, ends) = (self.root().status(), self.root().table(), self.0.ends.borrow());
-        let of_root = root.members.iter().filter(|it| it.node == root.leader).map(|it| &it.id);
-        let of_shards = ends.groups.keys().filter_map(|it| Some(&table.shards.get(it)?.status.id));
+        let root = self.root().status();
+        let table = self.root().table();
+        let watermarks = self.0.watermarks.borrow();
+        let root_leader = root
+            .members
+            .iter()
+            .filter(|member| member.node == root.leader)
+            .map(|member| &member.id);
+        let shard_leaders =
+            watermarks.groups.keys().filter_map(|shard| Some(&table.shards.get(shard)?.status.id));
         root.role == Role::Leader
-            || of_root.chain(of_shards).any(|leader| !self.root().shares_archive_with(leader))
+            || root_leader
+                .chain(shard_leaders)
+                .any(|leader| !self.root().shares_archive_with(leader))
     }
 
-    /// The end of each group in the map, the root's first.
-    fn all_ends(&self) -> Vec<Point> {
-        let (known, table) = (self.0.ends.borrow(), self.root().table());
+    /// Returns the archive watermark of the root group, followed by the watermark of each shard.
+    fn all_watermarks(&self) -> Vec<Point> {
+        let known = self.0.watermarks.borrow();
+        let table = self.root().table();
         let unarchived = self.root().unarchived_shards();
         let end = |shard| {
             let own = known.groups.get(&shard).map(|group| group.row.end).unwrap_or_default();
-            let told = match table.shards.get(&shard) {
+            let reported = match table.shards.get(&shard) {
                 Some(row) if unarchived.contains(&shard) => {
                     Point { index: row.status.applied, at_ms: 0 }
                 }
                 Some(row) if self.root().shares_archive_with(&row.status.id) => row.archive.end,
                 _ => Point::default(),
             };
-            Point { index: own.index.max(told.index), at_ms: own.at_ms.max(told.at_ms) }
+            Point { index: own.index.max(reported.index), at_ms: own.at_ms.max(reported.at_ms) }
         };
         (0..=self.layout().map_or(0, |layout| layout.map.count())).map(ShardId).map(end).collect()
     }
 
-    async fn store_ends(&self) {
-        let is_due = self.follow_archives() && self.stores_ends();
-        let Some((schedule, errands)) = self.root().archive().filter(|_| is_due) else { return };
-        let (now, every) = (self.0.env.clock.now(), schedule.archive_every.unwrap_or_default());
-        let ends = self.all_ends();
+    /// Uploads the watermarks to the backup location if they have changed, subject to a rate limit.
+    async fn upload_watermarks(&self) {
+        let is_due = self.refresh_watermarks() && self.should_upload_watermarks();
+        let Some((schedule, uploader)) = self.root().archive() else { return };
+        if !is_due {
+            return;
+        }
+        let now = self.0.env.clock.now();
+        let every = schedule.archive_every.unwrap_or_default();
+        let ends = self.all_watermarks();
         {
-            let known = &mut *self.0.ends.borrow_mut();
-            let is_early = |at| now.since(at) < every / STORED_PER_INTERVAL;
+            let known = &mut *self.0.watermarks.borrow_mut();
+            let is_early = |at| now.since(at) < every / UPLOADS_PER_INTERVAL;
             let is_known = ends.iter().any(|end| end.at_ms > 0);
             if !is_known || ends == known.stored || known.tried_at.is_some_and(is_early) {
                 return;
             }
             known.tried_at = Some(now);
         }
-        let (Status { cluster, id: by, .. }, (done, answer)) =
-            (self.root().status(), oneshot::channel());
-        // If nobody takes it, the answer is dropped, too: the process is ending.
-        drop(errands.send(Errand::StoreEnds { cluster, by, ends: ends.clone(), done }).await);
-        let Ok(outcome) = answer.await else { return };
-        let known = &mut *self.0.ends.borrow_mut();
+        let Status { cluster, id: by, .. } = self.root().status();
+        let (done, response) = oneshot::channel();
+        // The send fails only if the process is exiting. That also drops `done`, so the wait for
+        // the response ends.
+        drop(uploader.send(Errand::StoreEnds { cluster, by, ends: ends.clone(), done }).await);
+        let Ok(outcome) = response.await else { return };
+        let known = &mut *self.0.watermarks.borrow_mut();
         match &outcome {
             _ if known.schedule != Some(schedule) => return,
             Ok(()) => {
-                let all_ms = ends.iter().map(|end| end.at_ms).min().unwrap_or(0);
-                self.root().tell_ends(all_ms.max(self.root().table().ends_ms));
+                let complete_ms = ends.iter().map(|end| end.at_ms).min().unwrap_or(0);
+                self.root().tell_ends(complete_ms.max(self.root().table().ends_ms));
                 known.stored = ends;
             }
             Err(why) if known.failure.is_none() => {
@@ -221,7 +266,8 @@ impl Machine {
 }
 
 impl ArchiveWatermarks {
-    /// What the machine reports of `shard`, whose member has this `status`.
+    /// Returns the archive progress of `shard` for this node's status report. `status` describes
+    /// the shard's local member.
     pub(super) fn row(&self, shard: ShardId, status: &Status) -> ArchiveRow {
         let from = archive_of(status).and_then(|archive| archive.restorable).map(|span| span.0);
         let mut row = self.groups.get(&shard).map(|group| group.row).unwrap_or_default();
@@ -231,49 +277,56 @@ impl ArchiveWatermarks {
         ArchiveRow { from_ms: from.map_or(0, |from| from.at_ms), ..row }
     }
 
-    /// Makes the root's archive in `status` that of all groups. Of shards on other machines, only
-    /// the span counts: their members raise the alarms, or the root if they have no archive.
-    pub(super) fn cover_shards(&self, status: &mut Status, table: &Table) {
-        let Some(all) = status.backup.as_mut().and_then(|it| it.archive.as_mut()) else { return };
+    /// Extends the root group's archive status in `status` to cover all shards. A remote shard
+    /// affects only the restorable time range: its own members raise its alarms, or the root group
+    /// does if the shard is not archived.
+    pub(super) fn merge_into_status(&self, status: &mut Status, table: &Table) {
+        let Some(total) = status.backup.as_mut().and_then(|backup| backup.archive.as_mut()) else {
+            return;
+        };
         let span = |shard: ShardId, archive: &ArchiveStatus| {
             let (from, to) = archive.restorable?;
             let end = self.stored.get(usize::from(shard.0)).filter(|end| end.index <= to.index);
             let at_ms = end.map_or(0, |end| end.at_ms).max(table.ends_ms).max(to.at_ms);
             Some((from, Point { at_ms, ..to }))
         };
-        all.restorable = span(ShardId::ROOT, all);
-        for of in &status.shards {
-            let own = of.member.as_deref().and_then(archive_of);
-            let told =
-                table.shards.get(&of.shard).map(|row| row.archive).filter(|it| it.from_ms > 0);
+        total.restorable = span(ShardId::ROOT, total);
+        for entry in &status.shards {
+            let own = entry.member.as_deref().and_then(archive_of);
+            let reported =
+                table.shards.get(&entry.shard).map(|row| row.archive).filter(|row| row.from_ms > 0);
             let times = match own {
-                Some(own) => span(of.shard, own).map(|(from, to)| (from.at_ms, to.at_ms)),
-                None => told.map(|it| (it.from_ms, it.archived_ms.max(table.ends_ms))),
+                Some(own) => span(entry.shard, own).map(|(from, to)| (from.at_ms, to.at_ms)),
+                None => reported.map(|row| (row.from_ms, row.archived_ms.max(table.ends_ms))),
             };
-            all.restorable = all.restorable.zip(times).map(|(all, (from_ms, to_ms))| {
-                let from = Point { at_ms: all.0.at_ms.max(from_ms), ..all.0 };
-                (from, Point { at_ms: all.1.at_ms.min(to_ms).max(from.at_ms), ..all.1 })
-            });
+            total.restorable =
+                total.restorable.zip(times).map(|((first, last), (from_ms, to_ms))| {
+                    let from = Point { at_ms: first.at_ms.max(from_ms), ..first };
+                    (from, Point { at_ms: last.at_ms.min(to_ms).max(from.at_ms), ..last })
+                });
             if let Some(own) = own {
-                add(all, of.shard, own);
+                merge_archive_status(total, entry.shard, own);
             }
         }
-        let of_ends = |why| format!("{} reports: {why}", status.id);
-        all.failure = all.failure.take().or_else(|| self.failure.as_ref().map(of_ends));
+        let describe_failure = |why| format!("{} reports: {why}", status.id);
+        total.failure =
+            total.failure.take().or_else(|| self.failure.as_ref().map(describe_failure));
     }
 }
 
-fn add(all: &mut ArchiveStatus, shard: ShardId, its: &ArchiveStatus) {
-    all.lag_ms = all.lag_ms.max(its.lag_ms);
-    all.is_overdue |= its.is_overdue;
-    if all.gap.is_none() && its.gap.is_some() {
-        (all.gap, all.shard_of_gap) = (its.gap, Some(shard));
+/// Merges the lag, errors and counters of one shard's archive into `total`.
+fn merge_archive_status(total: &mut ArchiveStatus, shard: ShardId, archive: &ArchiveStatus) {
+    total.lag_ms = total.lag_ms.max(archive.lag_ms);
+    total.is_overdue |= archive.is_overdue;
+    if total.gap.is_none() && archive.gap.is_some() {
+        total.gap = archive.gap;
+        total.shard_of_gap = Some(shard);
     }
-    if all.failure.is_none() {
-        all.failure = its.failure.as_ref().map(|why| format!("shard {shard}: {why}"));
+    if total.failure.is_none() {
+        total.failure = archive.failure.as_ref().map(|why| format!("shard {shard}: {why}"));
     }
-    all.counts.files += its.counts.files;
-    all.counts.bytes += its.counts.bytes;
-    all.counts.failures += its.counts.failures;
-    all.counts.gaps += its.counts.gaps;
+    total.counts.files += archive.counts.files;
+    total.counts.bytes += archive.counts.bytes;
+    total.counts.failures += archive.counts.failures;
+    total.counts.gaps += archive.counts.gaps;
 }

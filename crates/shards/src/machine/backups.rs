@@ -1,8 +1,9 @@
-//! A backup or an export of all groups, from any machine (`docs/decisions/0072`).
+//! Creates a backup or an export of all Raft groups. Any node can do this (`docs/decisions/0072`).
 //!
-//! The root is frozen first, and then each shard of its map, here or on another machine. A shard
-//! refuses unless it has the slots that this map gives it. So each slot is in the file once, and
-//! only the moment from SPLIT to the new map makes the machine begin again.
+//! The node first freezes the root group (takes a point-in-time view of its data), and then each
+//! shard in the frozen shard map, locally or on another node. A shard rejects the request unless it
+//! owns exactly the slots that this map assigns to it, so the file contains every slot once. The
+//! node has to retry only in the interval between a SPLIT entry and the update of the shard map.
 
 use std::time::Duration;
 
@@ -17,20 +18,23 @@ use quorate_node::shards::links::{DecodeError, Reader as Decoder, put_varint};
 use tokio::sync::{mpsc, oneshot};
 
 use super::Machine;
-use super::requests::{Outlet, Pieces, ShardRequest};
+use super::requests::{PieceSender, Pieces, ShardRequest};
 use crate::member::REPORT_EVERY;
 
-/// How long a split may take from SPLIT to the new map.
-const SPLIT_PATIENCE: Duration = Duration::from_secs(10);
+/// How long a backup retries while a split has released slots that the shard map does not assign to
+/// the new shard yet.
+const SPLIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A request for the part of a shard. The first piece comes at once, and the others after
-/// [`Pieces::go_on`].
+/// A request for one shard's part of a backup or an export. The member sends the first chunk
+/// immediately, and the remaining chunks after [`Pieces::go_on`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PartRequest {
-    /// `None` for a backup, whose first piece is its row in the table.
+    /// The export options, or `None` for a backup. In a backup, the first chunk of the response is
+    /// the shard's entry in the file's table of contents.
     pub(crate) export: Option<Export>,
     pub(crate) consistency: Consistency,
-    /// How many slots the shard must have.
+    /// The number of slots that the shard must own. The member rejects the request if the number
+    /// differs.
     pub(crate) slots: usize,
     pub(crate) is_remote: bool,
 }
@@ -39,14 +43,16 @@ fn stopped() -> Error {
     Error::not_applied("the node has stopped")
 }
 
-/// Why a file fails, if the group of `shard` has failed with `error`.
+/// Converts an `error` from `shard` into the error for the whole backup or export, adding the
+/// shard's name where that is useful.
 pub(crate) fn in_group(shard: ShardId, error: Error) -> Error {
     match error {
         error if error.is_moved() => error,
         Error::NotApplied { reason, .. } | Error::Unknown { reason } => {
             Error::not_applied(format!("{}: {reason}", shard.name()))
         }
-        // Its own reason would say that this node was removed from the cluster.
+        // Replace the message of a stopped shard member, which would wrongly tell the user that
+        // this node was removed from the cluster.
         Error::Stopped { .. } if shard != ShardId::ROOT => {
             Error::not_applied(format!("{}: its member has moved or stopped; retry", shard.name()))
         }
@@ -55,8 +61,8 @@ pub(crate) fn in_group(shard: ShardId, error: Error) -> Error {
 }
 
 impl PartRequest {
-    /// Runs on the member's thread.
-    pub(super) async fn serve(self, node: Node, mut outlet: Outlet) -> Result<(), Error> {
+    /// Streams the shard's part of the backup or export to `sender`. Runs on the member's thread.
+    pub(super) async fn serve(self, node: Node, mut sender: PieceSender) -> Result<(), Error> {
         let (holding, head, mut pieces) = if let Some(export) = self.export {
             let (holding, mut file) = node.export_part(export, self.consistency).await?;
             (holding, file.pieces.recv().await.ok_or_else(stopped)??, file.pieces)
@@ -69,10 +75,10 @@ impl PartRequest {
         if holding.slots != self.slots {
             return Err(Error::moved());
         }
-        outlet.put(head).await?;
-        outlet.await_turn().await?;
+        sender.put(head).await?;
+        sender.wait_for_resume().await?;
         while let Some(piece) = pieces.recv().await {
-            outlet.put(piece?).await?;
+            sender.put(piece?).await?;
         }
         Ok(())
     }
@@ -80,17 +86,23 @@ impl PartRequest {
 
 fn encode_part(Part { state, keys }: Part) -> Bytes {
     let mut out = Vec::new();
-    [state.index, state.at_ms, keys].into_iter().for_each(|it| put_varint(&mut out, it));
+    for number in [state.index, state.at_ms, keys] {
+        put_varint(&mut out, number);
+    }
     out.into()
 }
 
 fn decode_part(bytes: Bytes) -> Result<Part, DecodeError> {
-    let from = &mut Decoder::new(bytes);
-    Ok(Part { state: Point { index: from.varint()?, at_ms: from.varint()? }, keys: from.varint()? })
+    let decoder = &mut Decoder::new(bytes);
+    Ok(Part {
+        state: Point { index: decoder.varint()?, at_ms: decoder.varint()? },
+        keys: decoder.varint()?,
+    })
 }
 
 impl Machine {
-    /// Repeats `attempt` while it meets a split.
+    /// Runs `attempt`, and retries until a timeout while it fails because a split is transferring
+    /// slots.
     pub(crate) async fn between_splits<T>(
         &self,
         attempt: impl AsyncFn() -> Result<T, Error>,
@@ -99,7 +111,7 @@ impl Machine {
             return Err(Error::loading());
         }
         let clock = &self.0.env.clock;
-        let deadline = clock.now() + SPLIT_PATIENCE;
+        let deadline = clock.now() + SPLIT_TIMEOUT;
         while clock.now() < deadline {
             match attempt().await {
                 Err(error) if error.is_moved() => clock.sleep(REPORT_EVERY).await,
@@ -112,8 +124,8 @@ impl Machine {
         ))
     }
 
-    /// Freezes the shards of a root that has `holding`. Returns the first piece of each, and the
-    /// others.
+    /// Takes a point-in-time view of every shard in the shard map of `holding`, concurrently.
+    /// Returns each shard's first chunk and the stream of its remaining chunks.
     pub(crate) async fn freeze_shards(
         &self,
         holding: &Holding,
@@ -122,20 +134,23 @@ impl Machine {
         if holding.map.count() == 0 && holding.slots == 0 {
             return Err(Error::moved());
         }
-        let mut asked = Vec::new();
+        let mut pending = Vec::new();
         for (shard, slots) in holding.map.iter() {
             let request =
                 PartRequest { export, consistency, slots: slots.count(), is_remote: false };
-            let (machine, (asker, answer)) = (self.clone(), oneshot::channel());
+            let machine = self.clone();
+            let (sender, response) = oneshot::channel();
             self.0.env.tasks.spawn(Box::pin(async move {
-                // If another shard has failed, this frees the state.
-                drop(asker.send(machine.freeze_shard(shard, request).await));
+                // If the caller has given up because another shard failed, the send fails, and
+                // dropping the result releases this shard's point-in-time view.
+                drop(sender.send(machine.freeze_shard(shard, request).await));
             }));
-            asked.push((shard, answer));
+            pending.push((shard, response));
         }
         let mut parts = Vec::new();
-        for (shard, answer) in asked {
-            parts.push(answer.await.map_err(|_| stopped())?.map_err(|it| in_group(shard, it))?);
+        for (shard, response) in pending {
+            let outcome = response.await.map_err(|_| stopped())?;
+            parts.push(outcome.map_err(|error| in_group(shard, error))?);
         }
         Ok(parts)
     }
@@ -146,24 +161,25 @@ impl Machine {
         request: PartRequest,
     ) -> Result<(Bytes, Pieces), Error> {
         let mut pieces =
-            if let Some(here) = self.request_here(shard, ShardRequest::Part(request)).await {
-                here
+            if let Some(local) = self.request_local(shard, ShardRequest::Part(request)).await {
+                local
             } else {
                 let request = ShardRequest::Part(PartRequest { is_remote: true, ..request });
-                self.request_elsewhere(shard, &request).await?
+                self.request_remote(shard, &request).await?
             };
         Ok((pieces.next().await?.ok_or_else(stopped)?, pieces))
     }
 
-    /// A backup of all groups. They are frozen together, but not at one moment.
+    /// Starts a backup of the root group and all shards. Each group's data is consistent, but the
+    /// groups are captured at slightly different times.
     pub(crate) async fn back_up(
         self,
-        wanted: Consistency,
+        consistency: Consistency,
         reader: Reader,
     ) -> Result<Backup, Error> {
         let freezing = self.between_splits(async || {
-            let root = self.root().freeze(wanted, reader).await?;
-            let shards = self.freeze_shards(&root.holding, (None, wanted)).await?;
+            let root = self.root().freeze(consistency, reader).await?;
+            let shards = self.freeze_shards(&root.holding, (None, consistency)).await?;
             Ok((root, shards))
         });
         let (Frozen { header, versioned_keys, holding, pieces: root, .. }, shards) =
@@ -172,13 +188,15 @@ impl Machine {
         let parts = heads.into_iter().map(decode_part).collect::<Result<_, _>>();
         let parts = parts.map_err(|it| Error::not_applied(format!("a shard's answer: {it}")))?;
         let map = holding.map.as_ref().clone();
-        let start = Contents { header, shards: parts, versioned_keys, map }.encode();
-        let (node, (taker, pieces)) = (self.root().clone(), mpsc::channel(1));
+        let contents = Contents { header, shards: parts, versioned_keys, map }.encode();
+        let node = self.root().clone();
+        let (output, pieces) = mpsc::channel(1);
         self.0.env.tasks.spawn(Box::pin(async move {
-            // Order matters: the other states are freed before the reader is waited for.
-            match send_parts(start.into(), root, shards, &taker).await {
+            // Order matters: on failure, `send_parts` releases all point-in-time views before this
+            // task waits for a possibly slow reader to receive the error.
+            match send_parts(contents.into(), root, shards, &output).await {
                 Ok(()) => node.note_backup(reader),
-                Err(error) => drop(taker.send(Err(error)).await),
+                Err(error) => drop(output.send(Err(error)).await),
             }
         }));
         tracing::info!(index = header.index.0, "backup begun");
@@ -187,15 +205,15 @@ impl Machine {
 }
 
 async fn send_parts(
-    start: Bytes,
+    contents: Bytes,
     mut root: mpsc::Receiver<Result<Bytes, Error>>,
     shards: Vec<Pieces>,
-    taker: &mpsc::Sender<Result<Bytes, Error>>,
+    output: &mpsc::Sender<Result<Bytes, Error>>,
 ) -> Result<(), Error> {
     let send = async |bytes: Bytes| {
-        if bytes.is_empty() { Ok(()) } else { taker.send(Ok(bytes)).await.map_err(|_| stopped()) }
+        if bytes.is_empty() { Ok(()) } else { output.send(Ok(bytes)).await.map_err(|_| stopped()) }
     };
-    send(start).await?;
+    send(contents).await?;
     while let Some(piece) = root.recv().await {
         send(piece.map_err(|error| in_group(ShardId::ROOT, error))?).await?;
     }

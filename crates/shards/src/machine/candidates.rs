@@ -1,4 +1,4 @@
-//! Which other machines may have a member of a shard.
+//! Finds the other nodes to which requests for a shard can be sent.
 
 use std::collections::BTreeSet;
 
@@ -8,13 +8,13 @@ use quorate_api::shards::ShardId;
 use super::Machine;
 
 impl Machine {
-    /// The other machines that may have a member of `shard` which serves, the best first: those
-    /// that answer, and of these its leader.
+    /// Returns the other nodes that may have a serving member of `shard`, in order of preference.
+    /// Reachable nodes come first, and among them the shard's leader.
     pub fn candidates(&self, shard: ShardId) -> Vec<String> {
         let overview = self.overview();
-        let known = self.known(&overview, shard);
+        let known = self.best_known_status(&overview, shard);
         let split = overview.layout.split.as_ref().filter(|split| split.child == shard);
-        let others = overview.root.members.iter().filter(|it| it.id != overview.root.id);
+        let others = overview.root.members.iter().filter(|node| node.id != overview.root.id);
         let ranked = others.filter_map(|machine| {
             let row = known.members.iter().find(|row| row.id == machine.id);
             let wanted = match split {
@@ -22,10 +22,13 @@ impl Machine {
                 Some(_) => Wanted::Nothing,
                 None => overview.wanted(machine, shard),
             };
-            let (leads, votes) = row.map_or((false, false), |row| (row.leader, row.voter));
-            // A root without a leader may have missed moves.
-            let may_have = row.is_some() || wanted != Wanted::Nothing || overview.root.leader == 0;
-            may_have.then_some((machine.silent_ms > 0, !leads, wanted, !votes, &machine.id))
+            let (is_leader, is_voter) = row.map_or((false, false), |row| (row.leader, row.voter));
+            // While the root group has no known leader, this node may have missed replica moves, so
+            // every node is a candidate.
+            let may_store_shard =
+                row.is_some() || wanted != Wanted::Nothing || overview.root.leader == 0;
+            let rank = (machine.silent_ms > 0, !is_leader, wanted, !is_voter, &machine.id);
+            may_store_shard.then_some(rank)
         });
         BTreeSet::from_iter(ranked).into_iter().map(|(.., name)| name.clone()).collect()
     }

@@ -1,6 +1,7 @@
-//! Connections to shards on other machines, and from other machines to this one's members
-//! (`docs/decisions/0076`). The roots do the handshake. The first message says what the connection
-//! is for, and the member accepts or refuses that.
+//! Opens connections to shard members on other nodes, and accepts connections to local shard
+//! members (`docs/decisions/0076`). The two nodes' root group members perform the handshake. The
+//! first message then either opens a *link*, which forwards client commands, or contains a
+//! [`ShardRequest`]. The shard member accepts or refuses the connection.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -28,32 +29,39 @@ use super::Machine;
 use super::requests::{self, ShardRequest};
 use crate::router::remote;
 
-/// Enough for an answer at its limit, which may take more bytes here than in a client's protocol.
+/// The maximum size of a message between nodes. It must fit the largest allowed reply, whose
+/// internal encoding can be larger than its encoding in the client's protocol.
 pub(crate) const LARGEST_MESSAGE_BYTES: usize = 3 * OUTPUT_BYTES_MAX;
-/// How long a machine that shuts down waits for the links to its members to end.
-const LEAVING_TIME: Duration = Duration::from_secs(2);
+/// How long a node that is shutting down waits for other nodes to close the connections on which
+/// they forward client commands.
+const LINK_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The first message of a link for commands. Any other is a [`ShardRequest`].
+/// The first message on a connection that forwards client commands. Any other first message is a
+/// [`ShardRequest`].
 const LINK: &[u8] = &[1];
-/// The first byte of the answer to the first message. A refusal goes on with its reason.
+/// The first byte of the response when a member accepts a new connection.
 const ACCEPTED: u8 = 1;
+/// The first byte of the response when a connection is refused. The reason follows as text.
 const REFUSED: u8 = 0;
 
-/// What all links of a machine have in common.
+/// The state shared by all connections that forward client commands to or from this node.
 #[derive(Default)]
 pub(crate) struct Connections {
-    /// Encodes and decodes large messages.
+    /// The worker thread that encodes and decodes large messages.
     pub(crate) worker: Arc<Worker>,
-    /// The bytes of large answers that this machine's members have not sent yet.
+    /// The total size of the large responses that local members have not yet sent to other nodes.
     unsent_bytes: Arc<AtomicUsize>,
-    /// For each shard: an entry at or after all that a link has answered. It is 0 unless a link
-    /// or a member of this machine may have answered anything.
+    /// For each shard, a log index that covers all responses that this node has received from
+    /// remote members. `WAIT` uses this index. It is 0 only if this node's clients cannot have used
+    /// the shard, either remotely or through a local member.
     answered: RefCell<BTreeMap<ShardId, Rc<Cell<u64>>>>,
-    /// True once the machine shuts down. Each link to one of its members has a receiver.
+    /// Set to true when this node begins to shut down. Each incoming connection that forwards
+    /// client commands holds a receiver.
     leaving: watch::Sender<bool>,
 }
 
-/// What a member needs to serve a link.
+/// The shared resources and shutdown signals that a member needs to serve client commands forwarded
+/// by another node.
 pub(crate) struct Terms {
     pub(crate) worker: Arc<Worker>,
     pub(crate) unsent_bytes: Arc<AtomicUsize>,
@@ -62,43 +70,49 @@ pub(crate) struct Terms {
 }
 
 impl Connections {
-    /// The place for that entry.
+    /// Returns the shared cell that tracks the highest applied index that remote members of `shard`
+    /// have sent with their responses.
     pub(crate) fn answered_up_to(&self, shard: ShardId) -> Rc<Cell<u64>> {
         Rc::clone(self.answered.borrow_mut().entry(shard).or_default())
     }
 
-    /// The shards that clients may have used, each with that entry.
+    /// Returns the shards that this node's clients may have used, each with a log index that covers
+    /// all responses received from the shard's remote members.
     pub(crate) fn used(&self) -> Vec<(ShardId, u64)> {
         let answered = self.answered.borrow();
-        answered.iter().map(|(shard, it)| (*shard, it.get())).filter(|(_, it)| *it > 0).collect()
+        let indexes = answered.iter().map(|(shard, index)| (*shard, index.get()));
+        indexes.filter(|(_, index)| *index > 0).collect()
     }
 
-    /// This machine has got a member of `shard`.
-    pub(super) fn note_member(&self, shard: ShardId) {
+    /// Records that this node has a member of `shard`, so that `WAIT` includes the shard.
+    pub(super) fn mark_used(&self, shard: ShardId) {
         self.answered_up_to(shard).update(|index| index.max(1));
     }
 }
 
-/// One message of its parts.
+/// Concatenates the fragments of a message. A single fragment is not copied.
 pub(crate) fn joined(mut parts: Vec<Bytes>) -> Bytes {
     if parts.len() == 1 { parts.swap_remove(0) } else { parts.concat().into() }
 }
 
-/// Sends what is queued, and beats. True when nothing is left.
-pub(super) fn keep_up(connection: &mut Connection, cx: &mut Context<'_>) -> io::Result<bool> {
+/// Queues a heartbeat if one is due, and flushes the connection. Returns true if all queued data
+/// has been written.
+pub(super) fn flush_with_heartbeat(
+    connection: &mut Connection,
+    cx: &mut Context<'_>,
+) -> io::Result<bool> {
     if connection.is_beat_due(cx)? {
         connection.send(Bytes::new());
     }
     connection.flush(cx)
 }
 
-/// The next message. Dropping the future loses nothing.
+/// Waits for the next message, and sends heartbeats meanwhile. This function is cancel safe.
 pub(super) async fn receive(connection: &mut Connection) -> io::Result<Bytes> {
     poll_fn(|cx| match connection.receive(cx)? {
         Some(parts) => Poll::Ready(Ok(joined(parts))),
-        None => {
-            keep_up(connection, cx).map_or_else(|error| Poll::Ready(Err(error)), |_| Poll::Pending)
-        }
+        None => flush_with_heartbeat(connection, cx)
+            .map_or_else(|error| Poll::Ready(Err(error)), |_| Poll::Pending),
     })
     .await
 }
@@ -109,7 +123,8 @@ fn framed(env: &Env, node: &Node, stream: Box<dyn Stream>) -> Connection {
 
 async fn refuse(mut connection: Connection, why: &str) {
     connection.send([&[REFUSED], why.as_bytes()].concat());
-    // The other end closes it. If this one did, the reason could be lost.
+    // Wait for the peer to close the connection. Closing it here could discard the refusal before
+    // the peer has read it.
     while receive(&mut connection).await.is_ok() {}
 }
 
@@ -118,22 +133,27 @@ impl Machine {
         &self.0.connections
     }
 
-    /// Opens a connection to a member of `shard` on another machine, for `request`, or else for
-    /// commands. A machine that is silent for an election timeout does not hold the next one up.
+    /// Connects to a member of `shard` on another node. The connection carries `request`, or client
+    /// commands if `request` is `None`. If a node does not respond within an election timeout, the
+    /// next candidate is tried in parallel.
     pub(crate) async fn connect(
         &self,
         shard: ShardId,
         request: Option<&ShardRequest>,
     ) -> Result<Connection, Error> {
-        let (clock, root) = (&self.0.env.clock, self.root());
+        let clock = &self.0.env.clock;
+        let root = self.root();
         let mut names = self.candidates(shard);
         names.sort_by_key(|name| !root.reaches(name));
-        let (mut names, mut reasons) = (names.iter(), Vec::new());
+        let mut untried = names.iter();
+        let mut reasons = Vec::new();
         let mut attempts: Vec<(&String, Pin<Box<_>>)> = Vec::new();
         loop {
-            let next = names.next();
-            attempts.extend(next.map(|name| (name, Box::pin(self.attempt(name, shard, request)))));
+            if let Some(name) = untried.next() {
+                attempts.push((name, Box::pin(self.connect_to(name, shard, request))));
+            }
             if attempts.is_empty() {
+                assert_eq!(reasons.len(), names.len(), "every candidate must have failed once");
                 let why =
                     if reasons.is_empty() { "none is known".into() } else { reasons.join("; ") };
                 return Err(Error::not_applied(format!(
@@ -141,46 +161,55 @@ impl Machine {
                 )));
             }
             let ended = poll_fn(|cx| {
-                let mut all = attempts.iter_mut().map(|(_, it)| it.as_mut().poll(cx)).enumerate();
-                let found = all.find(|(_, outcome)| outcome.is_ready());
-                found.map_or(Poll::Pending, |(at, outcome)| outcome.map(|it| Some((at, it))))
+                let mut polls =
+                    attempts.iter_mut().map(|(_, pending)| pending.as_mut().poll(cx)).enumerate();
+                let found = polls.find(|(_, outcome)| outcome.is_ready());
+                found.map_or(Poll::Pending, |(index, outcome)| {
+                    outcome.map(|result| Some((index, result)))
+                })
             });
-            let late = async {
+            let timeout = async {
                 clock.sleep(root.election_timeout()).await;
                 None
             };
-            match first(ended, late).await {
+            match first(ended, timeout).await {
                 Some((_, Ok(connection))) => return Ok(connection),
-                Some((at, Err(why))) => reasons.push(format!("{}: {why}", attempts.remove(at).0)),
+                Some((index, Err(why))) => {
+                    reasons.push(format!("{}: {why}", attempts.remove(index).0));
+                }
                 None => {}
             }
         }
     }
 
-    async fn attempt(
+    async fn connect_to(
         &self,
         name: &str,
         shard: ShardId,
         request: Option<&ShardRequest>,
     ) -> Result<Connection, String> {
-        let (env, root) = (&self.0.env, self.root());
+        let env = &self.0.env;
+        let root = self.root();
         let mut connection = framed(env, root, root.dial_shard(name, shard).await?);
-        connection.send(request.map_or_else(|| LINK.to_vec(), |it| it.encode(env.clock.now())));
-        let verdict = receive(&mut connection).await.map_err(|error| error.to_string())?;
-        match verdict.split_first() {
+        connection
+            .send(request.map_or_else(|| LINK.to_vec(), |request| request.encode(env.clock.now())));
+        let response = receive(&mut connection).await.map_err(|error| error.to_string())?;
+        match response.split_first() {
             Some((&ACCEPTED, _)) => Ok(connection),
-            _ => Err(String::from_utf8_lossy(verdict.get(1..).unwrap_or_default()).into_owned()),
+            _ => Err(String::from_utf8_lossy(response.get(1..).unwrap_or_default()).into_owned()),
         }
     }
 
-    /// Serves a connection whose handshake has begun at `began`, until it ends.
-    pub(super) async fn serve_visitor(
+    /// Hands an incoming connection to the local member of the requested shard, and waits until the
+    /// connection ends. `began` is the time at which the handshake started.
+    pub(super) async fn serve_shard_connection(
         &self,
         visitor: Visitor,
         mut stream: Box<dyn Stream>,
         began: Mono,
     ) {
-        let (env, connections) = (&self.0.env, self.connections());
+        let env = &self.0.env;
+        let connections = self.connections();
         let member = match self.member(visitor.shard) {
             _ if *connections.leaving.borrow() => Err("it is shutting down"),
             Some(member) if member.is_retiring() => Err("its member is leaving"),
@@ -198,29 +227,32 @@ impl Machine {
             leaving: connections.leaving.subscribe(),
             retirement: member.retirement(),
         };
-        let (mut is_served, served) = oneshot::channel::<()>();
+        let (mut serving_guard, served) = oneshot::channel::<()>();
         member.spawn(move |env, node| {
-            // If this fails, the connection works all the same.
+            // If the socket cannot move to this thread's executor, it still works on the old one.
             drop(stream.move_to_this_thread());
             let serving = Box::pin(serve(env, node, stream, terms, began));
-            Box::pin(async move { first(serving, is_served.closed()).await })
+            Box::pin(async move { first(serving, serving_guard.closed()).await })
         });
-        // The member's thread ends with its last clone, so none is kept while the connection lasts.
+        // The member's thread exits only when its last handle is dropped, so do not hold a handle
+        // for the lifetime of the connection.
         drop(member);
         first(async { drop(served.await) }, self.root().turns_away(&visitor)).await;
     }
 
-    /// Tells the links to this machine's members to end, and waits for that while `draining` runs.
-    pub(super) async fn end_links(&self, draining: impl Future<Output = ()>) {
+    /// Asks other nodes to stop forwarding client commands to this node, and runs `draining`. Then
+    /// waits until their connections have closed, or until a timeout.
+    pub(super) async fn close_links(&self, draining: impl Future<Output = ()>) {
         let leaving = &self.connections().leaving;
         leaving.send_replace(true);
-        let late = self.0.env.clock.sleep(LEAVING_TIME);
+        let timeout = self.0.env.clock.sleep(LINK_CLOSE_TIMEOUT);
         draining.await;
-        first(leaving.closed(), late).await;
+        first(leaving.closed(), timeout).await;
     }
 }
 
-/// Runs on the member's thread.
+/// Reads a connection's first message, and then serves either forwarded client commands or one
+/// [`ShardRequest`]. Runs on the member's thread.
 async fn serve(env: Env, node: Node, stream: Box<dyn Stream>, terms: Terms, began: Mono) {
     let mut connection = framed(&env, &node, stream);
     let Ok(opening) = receive(&mut connection).await else { return };
@@ -231,10 +263,10 @@ async fn serve(env: Env, node: Node, stream: Box<dyn Stream>, terms: Terms, bega
     drop(terms);
     let request = ShardRequest::decode(opening, began)
         .map_err(|error| Error::not_applied(format!("it can't read the request: {error}")));
-    match request.and_then(|request| request.begin(&env, &node)) {
+    match request.and_then(|request| request.start(&env, &node)) {
         Ok(pieces) => {
             connection.send(vec![ACCEPTED]);
-            requests::deliver(connection, pieces).await;
+            requests::send_response(connection, pieces).await;
         }
         Err(Error::NotApplied { reason, .. }) => refuse(connection, &reason).await,
         Err(error) => refuse(connection, &error.to_string()).await,

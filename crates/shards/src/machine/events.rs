@@ -1,22 +1,25 @@
-//! Brings the events of the shards to the root, which has the readers.
+//! Forwards cluster events from the local shard members to the root group's member, from which
+//! clients read the node's events.
 
 use std::time::Duration;
 
 use super::Machine;
 
-/// What happens in several shards within this time becomes one event.
-const COLLECTED_FOR: Duration = Duration::from_secs(1);
+/// How often events are collected from the shards. If several shards report the same occurrence
+/// within one interval, it is published as a single event.
+const COLLECT_EVERY: Duration = Duration::from_secs(1);
 
-pub(super) async fn pass_on(machine: Machine) {
+pub(super) async fn forward(machine: Machine) {
     loop {
-        machine.0.env.clock.sleep(COLLECTED_FOR).await;
+        machine.0.env.clock.sleep(COLLECT_EVERY).await;
         let open = machine.members().into_iter().filter(|member| member.is_open());
-        let asked =
-            open.map(|it| (it.shard(), it.ask(|node| async move { node.take_shard_events() })));
-        let mut happened = Vec::new();
-        for (shard, events) in Vec::from_iter(asked) {
-            happened.extend(events.await.into_iter().flatten().map(|event| (shard, event)));
+        let pending = open.map(|member| {
+            (member.shard(), member.ask(|node| async move { node.take_shard_events() }))
+        });
+        let mut collected = Vec::new();
+        for (shard, events) in Vec::from_iter(pending) {
+            collected.extend(events.await.into_iter().flatten().map(|event| (shard, event)));
         }
-        machine.root().tell_of_shards(happened);
+        machine.root().tell_of_shards(collected);
     }
 }

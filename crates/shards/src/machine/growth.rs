@@ -1,7 +1,9 @@
-//! An operator's orders about splits, and the planner that follows them (`docs/decisions/0074`).
+//! Handles the operator's requests to add shards, and plans the resulting splits
+//! (`docs/decisions/0074`).
 //!
-//! An order only changes the layout. The root's leader plans one split after the other from that,
-//! so a growth goes on whoever dies. Before the first split there is only the root.
+//! A request only updates the replicated layout. The root group's leader then plans one split at a
+//! time from the layout, so the operation survives node failures. Before the first split, the root
+//! group is the only Raft group.
 
 mod capacity;
 mod sizes;
@@ -27,21 +29,23 @@ pub(super) use self::sizes::Samples;
 use self::sizes::Sizes;
 use super::moves::{self, change_layout};
 use super::overview::ClusterOverview;
-use super::placement::{LACKS_DISK, LACKS_MEMORY};
+use super::placement::{INSUFFICIENT_DISK, INSUFFICIENT_MEMORY};
 use super::status::describe_layout;
 use super::{Machine, Work, run_on};
 use crate::member::REPORT_EVERY;
 
 type Outcome = Result<AdminReply, Error>;
 
-/// How long an order waits for reports: the first of new machines and shards, or of more room.
-const REPORT_TIME: Duration = Duration::from_secs(3);
+/// How long an operation waits for status reports: either the first report of a new node or shard,
+/// or a report that shows newly freed capacity.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 const IMPORTING: &str = "an import has not ended, and a split would stop it. Let it finish, or \
     give it up with IMPORT END";
 
-/// Carries `order` out. `machine` is `None` until the root has a layout.
-pub(crate) async fn follow(
+/// Executes an operator's request to show the layout, or to start, cancel or revert splits.
+/// `machine` is `None` until the root group has a shard layout.
+pub(crate) async fn execute(
     env: Env,
     root: Node,
     machine: Option<Machine>,
@@ -60,18 +64,19 @@ pub(crate) async fn follow(
         }
         (Order::Grow { shards, is_forced } | Order::CheckGrow { shards, is_forced }, _) => {
             let grow = async |overview: &ClusterOverview| {
-                let next = grown(&env, &root, overview, shards, is_forced).await?;
+                let next = plan_growth(&env, &root, overview, shards, is_forced).await?;
                 Ok(next.map(|next| to_store(overview, next)))
             };
-            order_splits(&env, &root, grow).await
+            request_splits(&env, &root, grow).await
         }
         (Order::Split(slots) | Order::CheckSplit(slots), Some(_)) => {
             let is_importing = is_importing(&root).await?;
-            let split = |overview: &ClusterOverview| match set_apart(overview, &slots)? {
+            let split = |overview: &ClusterOverview| match plan_slot_split(overview, &slots)? {
                 next if is_importing && next != *overview.layout => Err(IMPORTING.to_owned()),
                 next => Ok(to_store(overview, next)),
             };
-            order_splits(&env, &root, async |overview: &ClusterOverview| Ok(split(overview))).await
+            request_splits(&env, &root, async |overview: &ClusterOverview| Ok(split(overview)))
+                .await
         }
         (Order::Cancel, Some(machine)) => cancel(&machine).await,
         (Order::Adopt, Some(machine)) => machine.adopt_split().await,
@@ -85,48 +90,54 @@ pub(crate) async fn follow(
     }
 }
 
-/// The operator may have just made the room that a refusal has asked for, and reports lag behind.
-async fn order_splits(
+/// Stores a layout change that requests splits. If memory or disk space is insufficient, waits and
+/// retries once: the operator may have just freed space, which status reports show with a delay.
+async fn request_splits(
     env: &Env,
     root: &Node,
     change: impl AsyncFn(&ClusterOverview) -> Result<Result<Layout, String>, Error>,
 ) -> Outcome {
     await_reports(env, root).await;
     match change_layout(env, root, &change).await? {
-        AdminReply::Refused(why) if why.contains(LACKS_MEMORY) || why.contains(LACKS_DISK) => {}
+        AdminReply::Refused(why)
+            if why.contains(INSUFFICIENT_MEMORY) || why.contains(INSUFFICIENT_DISK) => {}
         reply => return Ok(reply),
     }
-    env.clock.sleep(REPORT_TIME).await;
+    env.clock.sleep(REPORT_TIMEOUT).await;
     change_layout(env, root, &change).await
 }
 
+/// Waits until every shard and every reachable node has reported its status, or until a timeout.
 pub(super) async fn await_reports(env: &Env, root: &Node) {
-    let deadline = env.clock.now() + REPORT_TIME;
-    let lacks_one = |overview: ClusterOverview| {
-        overview.shards().any(|it| !overview.table.shards.contains_key(&it))
-            || lacks_load(&overview)
+    let deadline = env.clock.now() + REPORT_TIMEOUT;
+    let is_report_missing = |overview: ClusterOverview| {
+        overview.shards().any(|shard| !overview.table.shards.contains_key(&shard))
+            || is_load_missing(&overview)
     };
-    while lacks_one(ClusterOverview::of(root)) && env.clock.now() < deadline {
+    while is_report_missing(ClusterOverview::of(root)) && env.clock.now() < deadline {
         env.clock.sleep(REPORT_EVERY).await;
     }
 }
 
-/// True if a machine answers, and has not reported yet.
-fn lacks_load(ClusterOverview { root, layout, table, .. }: &ClusterOverview) -> bool {
-    let mut heard = root.members.iter().filter(|it| it.silent_ms == 0);
-    layout.version != 0 && heard.any(|it| !table.loads.contains_key(&it.id))
+/// Returns true if a reachable node has not reported its resource usage yet.
+fn is_load_missing(ClusterOverview { root, layout, table, .. }: &ClusterOverview) -> bool {
+    let mut reachable = root.members.iter().filter(|node| node.silent_ms == 0);
+    layout.version != 0 && reachable.any(|node| !table.loads.contains_key(&node.id))
 }
 
-/// True from the first step of an import to its end, also if its process has died.
+/// Returns true if an import has started and not ended, even if the importing process has crashed.
 async fn is_importing(root: &Node) -> Result<bool, Error> {
-    let (mut session, spec) = (root.open(), command::spec(CommandId::ImportStatus));
-    let (args, consistency) = (OwnedArgs::new([spec.name]), Consistency::Linearizable);
+    let mut session = root.open();
+    let spec = command::spec(CommandId::ImportStatus);
+    let args = OwnedArgs::new([spec.name]);
+    let consistency = Consistency::Linearizable;
     session.submit(OwnedCall { spec, db: 0, args, consistency, idempotency: None }.as_call());
     Ok(matches!(poll_fn(|cx| session.poll_answer(cx)).await?, Reply::Array(_)))
 }
 
-/// The layout that wants so many `shards`, or why they can't be made.
-async fn grown(
+/// Returns a layout whose target shard count is `shards`. The inner error explains why the cluster
+/// cannot grow to that count.
+async fn plan_growth(
     env: &Env,
     root: &Node,
     overview: &ClusterOverview,
@@ -150,7 +161,8 @@ async fn grown(
     let mut overview = overview.clone();
     if count == 0 {
         match root.check_first_split(true).await? {
-            // Only machines report, and there are none yet.
+            // Nodes send no periodic resource reports before the cluster has shards, so use the
+            // resource usage in the leader's reply.
             AdminReply::Layout(found) => {
                 let loads = found.loads.into_iter().map(|load| (load.name.clone(), load));
                 Arc::make_mut(&mut overview.table).loads = loads.collect();
@@ -159,39 +171,42 @@ async fn grown(
             other => return Err(Error::not_applied(format!("the leader has answered {other:?}"))),
         }
     }
-    let (mut capacity, mut unevicted) =
-        (Capacity::of(&overview), Capacity::without_eviction(&overview));
+    let mut capacity = Capacity::of(&overview);
+    let mut without_eviction = Capacity::without_eviction(&overview);
     let forecast = move || {
         capacity.check_growth(shards)?;
-        Ok(unevicted.check_growth(shards).err())
+        Ok(without_eviction.check_growth(shards).err())
     };
-    let evicts = match run_on(&*env.tasks.lane("placement"), forecast).await {
-        Ok(harm) => harm,
+    let eviction_warning = match run_on(&*env.tasks.lane("placement"), forecast).await {
+        Ok(warning) => warning,
         Err(why) => return Ok(Err(why)),
     };
     if is_forced {
         return Ok(Ok(next));
     }
-    // Force overrules all of these, so the operator must have seen them all.
-    let mut harms = Vec::new();
+    // `--force` overrides all of the following checks at once, so report every failed check to the
+    // operator, not only the first.
+    let mut warnings = Vec::new();
     if count == 0
         && let AdminReply::Refused(why) = root.check_first_split(false).await?
     {
-        harms.push(why);
+        warnings.push(why);
     }
-    harms.extend(
-        evicts.map(|why| format!("{why}. Or force the split, which evicts up to half of the keys")),
+    warnings.extend(
+        eviction_warning
+            .map(|why| format!("{why}. Or force the split, which evicts up to half of the keys")),
     );
     if is_importing(root).await? {
-        harms.push(format!("{IMPORTING}. Or force the split, and run the import again"));
+        warnings.push(format!("{IMPORTING}. Or force the split, and run the import again"));
     }
-    Ok(if harms.is_empty() { Ok(next) } else { Err(harms.join(". Also, ")) })
+    Ok(if warnings.is_empty() { Ok(next) } else { Err(warnings.join(". Also, ")) })
 }
 
-/// The layout with a plan that gives `slots` to a new shard, or why there can't be one.
-fn set_apart(overview: &ClusterOverview, slots: &Slots) -> Result<Layout, String> {
+/// Returns a layout with a planned split that moves `slots` into a new shard, or the reason why
+/// that split is not possible.
+fn plan_slot_split(overview: &ClusterOverview, slots: &Slots) -> Result<Layout, String> {
     let Layout { map, split, .. } = &*overview.layout;
-    let is_planned = split.as_ref().is_some_and(|it| it.slots == *slots);
+    let is_planned = split.as_ref().is_some_and(|plan| plan.slots == *slots);
     if is_planned || map.iter().any(|(_, own)| own == slots) {
         return Ok(Layout::clone(&overview.layout));
     }
@@ -200,7 +215,8 @@ fn set_apart(overview: &ClusterOverview, slots: &Slots) -> Result<Layout, String
             "shard {child} is being made: wait for it, or stop that with `quorate shard cancel`"
         ));
     }
-    let mut owners = slots.ranges().iter().cloned().flatten().map(|it| (it, map.shard_of(it)));
+    let mut owners =
+        slots.ranges().iter().cloned().flatten().map(|slot| (slot, map.shard_of(slot)));
     let (first, parent) = owners.next().ok_or("no slot is given")?;
     if parent == ShardId::ROOT {
         return Err(NO_SHARDS.to_owned());
@@ -230,16 +246,19 @@ fn is_moving(overview: &ClusterOverview, shard: ShardId) -> bool {
 }
 
 fn with_plan(layout: &Layout, parent: ShardId, slots: Slots, machines: Vec<String>) -> Layout {
+    assert!(layout.split.is_none(), "a new plan must not replace a split in progress");
     let child = ShardId(layout.map.count() + 1);
     Layout { split: Some(Split { number: 0, parent, child, slots, machines }), ..layout.clone() }
 }
 
+/// Cancels the remaining splits, the moves that can be reverted, and the split in progress.
 async fn cancel(machine: &Machine) -> Outcome {
     let overview = machine.current_overview().await?;
     let before = &overview.layout;
-    let has_more = before.wanted_shards > before.map.count() + u16::from(before.split.is_some())
-        || moves::cancelled(&overview).moves != before.moves;
-    if has_more {
+    let planned_count = before.map.count() + u16::from(before.split.is_some());
+    let has_pending_work =
+        before.wanted_shards > planned_count || moves::cancelled(&overview).moves != before.moves;
+    if has_pending_work {
         let stop = |overview: &ClusterOverview| {
             Ok(Layout { wanted_shards: 0, ..moves::cancelled(overview) })
         };
@@ -249,7 +268,7 @@ async fn cancel(machine: &Machine) -> Outcome {
         }
     }
     match machine.cancel_split().await? {
-        AdminReply::Refused(_) if has_more => Ok(AdminReply::Done),
+        AdminReply::Refused(_) if has_pending_work => Ok(AdminReply::Done),
         AdminReply::Refused(why) if !before.moves.is_empty() => Ok(AdminReply::Refused(format!(
             "{why}, and the moves can't be taken back: they have given a vote already, or can't be \
              avoided. Those to a machine end when it is removed"
@@ -258,11 +277,18 @@ async fn cancel(machine: &Machine) -> Outcome {
     }
 }
 
-/// On the root's leader: plans the next split, or says why it waits. Reports lag, so it says that
-/// only when it has been unable to plan for a while, `since` that time.
-pub(super) fn steer(machine: &Machine, overview: &ClusterOverview, since: &mut Option<Mono>) {
-    let (now, before) = (machine.0.env.clock.now(), since.take());
-    let (root, layout) = (machine.root(), &overview.layout);
+/// On the root group's leader, plans the next split or publishes the reason why splitting is
+/// blocked. Status reports can be stale, so a planning failure is published only after it has
+/// lasted for [`REPORT_TIMEOUT`]. `blocked_since` records when planning began to fail.
+pub(super) fn reconcile(
+    machine: &Machine,
+    overview: &ClusterOverview,
+    blocked_since: &mut Option<Mono>,
+) {
+    let now = machine.0.env.clock.now();
+    let previous = blocked_since.take();
+    let root = machine.root();
+    let layout = &overview.layout;
     if layout.map.count() >= layout.wanted_shards {
         machine.0.samples.take();
     }
@@ -270,56 +296,72 @@ pub(super) fn steer(machine: &Machine, overview: &ClusterOverview, since: &mut O
         return;
     }
     let obstacle = match &layout.split {
-        Some(plan) => watch(machine, overview, plan),
-        None if layout.map.count() < layout.wanted_shards => {
-            let why = plan_next(machine, overview).err();
-            why.filter(|_| now.since(*since.insert(before.unwrap_or(now))) >= REPORT_TIME)
-        }
+        Some(plan) => monitor_split(machine, overview, plan),
+        None if layout.map.count() < layout.wanted_shards => match plan_next(machine, overview) {
+            Ok(()) => None,
+            Err(why) => {
+                let first_failure = previous.unwrap_or(now);
+                *blocked_since = Some(first_failure);
+                (now.since(first_failure) >= REPORT_TIMEOUT).then_some(why)
+            }
+        },
         None => None,
     };
-    if let Some(why) = obstacle.as_ref().filter(|_| overview.table.split_obstacle.is_none()) {
+    if let Some(why) = &obstacle
+        && overview.table.split_obstacle.is_none()
+    {
         tracing::info!("the split waits: {why}");
     }
     root.tell_split_obstacle(obstacle);
 }
 
-/// Returns what `plan` waits for. It is given up if it waits for a machine that is lost or has to
-/// go, because it keeps its parent from moving. If that is too late, the wish has no effect.
-fn watch(machine: &Machine, overview: &ClusterOverview, plan: &Split) -> Option<String> {
+/// Returns a message if the split `plan` is waiting for an unreachable node. If one of the plan's
+/// nodes has failed or must leave, also requests a cancellation, because the parent shard cannot
+/// move during a split. The request has no effect once the parent has released the slots.
+fn monitor_split(machine: &Machine, overview: &ClusterOverview, plan: &Split) -> Option<String> {
     let capacity = Capacity::of(overview);
-    let fault = plan.machines.iter().find_map(|name| capacity.fault(name));
-    if let Some(why) = fault.filter(|_| overview.layout.wish == SplitWish::GoOn) {
+    let exclusion_reason = plan.machines.iter().find_map(|name| capacity.exclusion_reason(name));
+    if let Some(why) = exclusion_reason
+        && overview.layout.wish == SplitWish::GoOn
+    {
         let next = Layout { wish: SplitWish::Cancel, ..Layout::clone(&overview.layout) };
-        let (root, child) = (machine.root().clone(), plan.child);
-        machine.begin(Work::Layout, async move {
+        let root = machine.root().clone();
+        let child = plan.child;
+        machine.spawn_exclusive(Work::Layout, async move {
             tracing::warn!("the plan for shard {child} is given up, because {why}");
             root.set_layout(next).await == Ok(AdminReply::Done)
         });
     }
-    let is_silent = |name: &&String| overview.machine(name).is_some_and(|it| it.silent_ms > 0);
-    plan.machines.iter().find(is_silent).map(|name| format!("{name} does not answer"))
+    let is_unreachable =
+        |name: &&String| overview.machine(name).is_some_and(|node| node.silent_ms > 0);
+    plan.machines.iter().find(is_unreachable).map(|name| format!("{name} does not answer"))
 }
 
-/// The largest shard. While that moves, one that the growth would halve later anyway.
+/// Chooses the next shard to split, normally the largest. While the largest shard is moving,
+/// prefers another shard that must be split anyway to reach the target shard count.
 fn next_parent<'a>(overview: &'a ClusterOverview, sizes: &Sizes) -> Option<(ShardId, &'a Slots)> {
     let Layout { map, wanted_shards, .. } = &*overview.layout;
     let size = |(shard, slots): &(ShardId, &Slots)| (sizes.get(shard).copied(), slots.count());
-    let mut all = Vec::from_iter(map.iter().filter(|(_, slots)| slots.count() > 1));
-    all.sort_by_key(|it| Reverse(size(it)));
-    let (bytes, slots) = size(all.first()?);
-    let due = all.iter().take(wanted_shards.saturating_sub(map.count()).into());
-    let mut due = due.filter(|it| size(it) > (bytes.map(|bytes| bytes / 2), slots / 2));
-    due.find(|(shard, _)| !is_moving(overview, *shard)).or(all.first()).copied()
+    let mut by_size = Vec::from_iter(map.iter().filter(|(_, slots)| slots.count() > 1));
+    by_size.sort_by_key(|candidate| Reverse(size(candidate)));
+    let (bytes, slots) = size(by_size.first()?);
+    let due = by_size.iter().take(wanted_shards.saturating_sub(map.count()).into());
+    let mut due =
+        due.filter(|candidate| size(candidate) > (bytes.map(|bytes| bytes / 2), slots / 2));
+    due.find(|(shard, _)| !is_moving(overview, *shard)).or(by_size.first()).copied()
 }
 
+/// Starts storing the plan for the next split. Does nothing during a transient delay, and returns
+/// an error message if the split is blocked.
 fn plan_next(machine: &Machine, overview: &ClusterOverview) -> Result<(), String> {
     let is_cleaning = |shard| overview.table.shards.get(&shard).is_none_or(|row| row.is_in_split);
     let Some(sizes) = sizes::of(machine, overview)? else { return Ok(()) };
     let largest = next_parent(overview, &sizes);
-    let (parent, slots) = largest.map_or((ShardId::ROOT, Slots::all()), |it| (it.0, it.1.clone()));
+    let (parent, slots) =
+        largest.map_or((ShardId::ROOT, Slots::all()), |(shard, slots)| (shard, slots.clone()));
     let is_large = sizes.contains_key(&parent);
-    // Foreign keys count as data until they are removed: it may not be the largest, and there may
-    // be room in a moment.
+    // After a split, a shard's size includes keys that it no longer owns. Wait until those keys are
+    // deleted: the shard may then not be the largest, and more capacity may be available.
     if is_large && is_cleaning(parent) {
         return Ok(());
     }
@@ -327,18 +369,19 @@ fn plan_next(machine: &Machine, overview: &ClusterOverview) -> Result<(), String
         Ok(machines) => machines,
         Err(_) if overview.shards().any(is_cleaning) && has_all_leaders(overview) => return Ok(()),
         Err(_) if is_in_split(machine.root().split_report().as_ref()) => return Ok(()),
-        Err(_) if lacks_load(overview) => return Ok(()),
+        Err(_) if is_load_missing(overview) => return Ok(()),
         Err(why) => return Err(why),
     };
-    let (theirs, layout) = (machine.clone(), overview.layout.clone());
-    machine.begin(Work::Layout, async move {
+    let planner = machine.clone();
+    let layout = overview.layout.clone();
+    machine.spawn_exclusive(Work::Layout, async move {
         let planning = async {
             let slots = match parent {
                 ShardId::ROOT => slots,
-                _ if is_large => theirs.upper_half(parent, slots).await?,
+                _ if is_large => planner.upper_half(parent, slots).await?,
                 _ => upper_slots(&slots),
             };
-            theirs.root().set_layout(with_plan(&layout, parent, slots, machines)).await
+            planner.root().set_layout(with_plan(&layout, parent, slots, machines)).await
         };
         let outcome = planning.await;
         tracing::debug!(?outcome, "the plan for a split of {}", parent.name());
@@ -351,65 +394,72 @@ fn has_all_leaders(overview: &ClusterOverview) -> bool {
     overview.table.shards.values().all(|row| row.status.leader != 0)
 }
 
+/// Returns the upper half of `slots`, by slot count rather than by data size.
 fn upper_slots(slots: &Slots) -> Slots {
     let middle = slots.ranges().iter().cloned().flatten().nth(slots.count() / 2);
     slots.filter(|slot| Some(slot) >= middle)
 }
 
 impl Machine {
-    /// How far the split under way has got, if this machine leads its parent.
+    /// Returns the progress of the current split, if this node leads the group that is being split.
     pub(super) fn own_progress(&self, overview: &ClusterOverview) -> Option<SplitProgress> {
         let parent = overview.layout.split.as_ref()?.parent;
         let role = match parent {
             ShardId::ROOT => overview.root.role,
             _ => self.member(parent)?.status().role,
         };
-        progress_of(self.split_report(parent).filter(|_| role == Role::Leader)?)
+        let report = self.split_report(parent)?;
+        if role == Role::Leader { progress_of(report) } else { None }
     }
 }
 
-/// True until the group has ended its part in a split, and has only its own keys.
+/// Returns true while a group is taking part in a split, or still stores keys that belong to the
+/// other half of the split.
 pub(super) fn is_in_split(report: Option<&SplitReport>) -> bool {
     report.is_some_and(|it| it.stage.is_open() || it.has_foreign)
 }
 
 fn progress_of(report: SplitReport) -> Option<SplitProgress> {
     let Split { number, parent, child, machines, .. } = report.plan;
-    let lacks = |name: String| {
-        let learner = report.learners.iter().find(|it| it.machine == name);
-        (name, learner.and_then(|it| it.lacks_bytes))
+    let missing_bytes = |name: String| {
+        let learner = report.learners.iter().find(|learner| learner.machine == name);
+        (name, learner.and_then(|learner| learner.lacks_bytes))
     };
     let (step, learners) = match report.stage {
-        Stage::Joining => (SplitStep::Copying, machines.into_iter().map(lacks).collect()),
+        Stage::Joining => (SplitStep::Copying, machines.into_iter().map(missing_bytes).collect()),
         Stage::Made { .. } => (SplitStep::Forking, Vec::new()),
         Stage::Ended | Stage::Cancelled | Stage::Forked { .. } => return None,
     };
     Some(SplitProgress { number, parent, child, step, learners })
 }
 
-/// The split under way, as any machine can know it.
+/// Returns the progress of the current split from the layout and the cluster-wide status table,
+/// which are available on every node.
 pub(super) fn progress(overview: &ClusterOverview, root: &Node) -> Option<SplitProgress> {
     let last = overview.table.progress.clone();
     if let Some(&Split { number, parent, child, .. }) = overview.layout.split.as_ref() {
         let planned = SplitProgress { number, parent, child, ..SplitProgress::default() };
-        return Some(last.filter(|it| it.number == number).unwrap_or(planned));
+        return Some(last.filter(|reported| reported.number == number).unwrap_or(planned));
     }
-    // A shard that has not reported yet may have just been made.
+    // A split may have just created a shard that has not reported yet. Assume that such a shard is
+    // still deleting keys, unless the shard has existed since bootstrap.
     let is_new = |shard: ShardId| shard.0 > overview.layout.initial_shards;
-    let is_cleaning = |it| overview.table.shards.get(&it).map_or(is_new(it), |row| row.is_in_split);
-    (overview.shards().any(is_cleaning) || is_in_split(root.split_report().as_ref())).then(|| {
-        SplitProgress {
-            step: SplitStep::Cleaning,
-            learners: Vec::new(),
-            ..last.unwrap_or_default()
-        }
+    let is_cleaning =
+        |shard| overview.table.shards.get(&shard).map_or(is_new(shard), |row| row.is_in_split);
+    if !overview.shards().any(is_cleaning) && !is_in_split(root.split_report().as_ref()) {
+        return None;
+    }
+    Some(SplitProgress {
+        step: SplitStep::Cleaning,
+        learners: Vec::new(),
+        ..last.unwrap_or_default()
     })
 }
 
-/// What a root without a machine does with `request`.
+/// Executes an administrative request on a node that has no shards yet, only the root group.
 pub(crate) fn administer(env: &Env, root: &Node, request: AdminRequest) -> Administering {
     match request {
-        AdminRequest::Shards(order) => Box::pin(follow(env.clone(), root.clone(), None, order)),
+        AdminRequest::Shards(order) => Box::pin(execute(env.clone(), root.clone(), None, order)),
         request => root.administer(request),
     }
 }
@@ -426,7 +476,8 @@ mod tests {
     fn while_the_largest_shard_moves_another_is_split_if_that_changes_only_the_order() {
         let parent = |wanted_shards, moving: &[u16]| {
             let begun = |it: &u16| Move { shard: ShardId(*it), begun_in: 1, ..Move::default() };
-            let (map, moves) = (ShardMap::even(4).into(), moving.iter().map(begun).collect());
+            let map = ShardMap::even(4).into();
+            let moves = moving.iter().map(begun).collect();
             let layout = Layout { map, wanted_shards, moves, ..Layout::default() }.into();
             next_parent(&ClusterOverview { layout, ..ClusterOverview::default() }, &Sizes::new())
                 .unwrap()

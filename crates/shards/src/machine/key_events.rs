@@ -1,5 +1,6 @@
-//! While this machine has subscribers that may hear keyspace events, it reads those of each shard
-//! from one member: its own if it can, or else one on another machine (`docs/decisions/0076`).
+//! Streams keyspace notifications from all shards to this node while it has subscribers for them.
+//! The node reads each shard's events from one member: the local member if possible, and otherwise
+//! a member on another node (`docs/decisions/0076`).
 
 use std::time::Duration;
 
@@ -14,22 +15,28 @@ use tokio::sync::watch;
 use super::Machine;
 use super::requests::{Pieces, ShardRequest};
 
-/// The pauses after no member has accepted. The events are kept meanwhile.
-const PAUSE_MIN: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// How often a machine that reads from another one looks whether it still has to.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The initial delay of the exponential backoff between attempts to open a shard's event stream.
+/// The shard's members buffer the events in the meantime.
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// While a node reads keyspace events from another node, how often it checks whether it can switch
+/// to a local member or notifications have been disabled.
+const RECHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// Starts a reader for each shard of the map. That of a new shard begins at the time of the
-/// subscription, like the others, and so at the fork: its members have no earlier events.
+/// Starts a keyspace event reader for each current and future shard. Every reader starts at the
+/// time of the subscription. For a shard that is created later, that means its first event, because
+/// the new shard has no events from before the split.
 pub(super) async fn read_all(machine: Machine) {
-    let (mut changes, mut started) = (machine.changes(), 0);
-    // Order matters: the root notes the time of subscriptions from here on, before the first fork.
+    let mut changes = machine.changes();
+    let mut started = 0;
+    // Order matters: this call starts the recording of subscription times, which must begin before
+    // the first split creates a shard.
     let demand = machine.root().key_event_demand();
     loop {
         while started < machine.layout().map_or(0, |layout| layout.map.count()) {
             started += 1;
-            let (shard, after) = (ShardId(started), Position::default());
+            let shard = ShardId(started);
+            let after = Position::default();
             let feed = Feed { machine: machine.clone(), shard, after, since: None };
             machine.0.env.tasks.spawn(Box::pin(feed.run(demand.clone())));
         }
@@ -39,11 +46,14 @@ pub(super) async fn read_all(machine: Machine) {
     }
 }
 
+/// Reads the keyspace events of one shard, and resumes on another member after a failure.
 struct Feed {
     machine: Machine,
     shard: ShardId,
+    /// The stream position up to which events have been delivered.
     after: Position,
-    /// The time of the subscription, until a member has turned it into a position.
+    /// The time of the subscription, at which the event stream starts. Cleared once a member has
+    /// responded with a stream position.
     since: Option<Mono>,
 }
 
@@ -65,14 +75,14 @@ impl Feed {
     }
 
     async fn read(&mut self) {
-        let mut pause = PAUSE_MIN;
+        let mut backoff = BACKOFF_MIN;
         loop {
-            if let Some((pieces, is_here)) = self.open().await {
-                self.hear(pieces, is_here).await;
-                pause = PAUSE_MIN;
+            if let Some((pieces, is_local)) = self.open().await {
+                self.deliver(pieces, is_local).await;
+                backoff = BACKOFF_MIN;
             }
-            self.machine.0.env.clock.sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+            self.machine.0.env.clock.sleep(backoff).await;
+            backoff = (backoff * 2).min(BACKOFF_MAX);
         }
     }
 
@@ -80,19 +90,21 @@ impl Feed {
         ShardRequest::KeyEvents(Start { after: self.after, since: self.since, is_exact })
     }
 
-    /// A pattern such as `*` must cost no connections in a cluster that has no events.
-    fn are_events_on(&self) -> bool {
+    /// Returns true if keyspace notifications are enabled. While they are disabled, a subscription
+    /// to a pattern such as `*` must not open connections to other nodes.
+    fn are_events_enabled(&self) -> bool {
         !self.machine.root().channels().key_events().is_empty()
     }
 
-    /// The pieces of the best member, and whether it is on this machine.
+    /// Opens the shard's event stream, and also returns whether its source is the local member.
+    /// Prefers a member that can resume without losing events, and then the local member.
     async fn open(&self) -> Option<(Pieces, bool)> {
         for request in [self.request(true), self.request(false)] {
-            if let Some(pieces) = self.machine.request_here(self.shard, request.clone()).await {
+            if let Some(pieces) = self.machine.request_local(self.shard, request.clone()).await {
                 return Some((pieces, true));
             }
-            if self.are_events_on() {
-                match self.machine.request_elsewhere(self.shard, &request).await {
+            if self.are_events_enabled() {
+                match self.machine.request_remote(self.shard, &request).await {
                     Ok(pieces) => return Some((pieces, false)),
                     Err(error) => tracing::debug!(%error, ?request, "no keyspace events are heard"),
                 }
@@ -101,29 +113,35 @@ impl Feed {
         None
     }
 
-    /// Delivers the events until their member fails.
-    async fn hear(&mut self, mut pieces: Pieces, mut is_here: bool) {
+    /// Delivers events from `pieces` to this node's subscribers until the stream ends or fails.
+    /// Switches from a remote member to the local member when that becomes possible.
+    async fn deliver(&mut self, mut pieces: Pieces, mut is_local: bool) {
         let machine = self.machine.clone();
-        let mut look = machine.0.env.clock.sleep(LOOK_EVERY);
+        let mut recheck = machine.0.env.clock.sleep(RECHECK_EVERY);
         loop {
             let due = async {
-                if is_here {
+                if is_local {
                     std::future::pending::<()>().await;
                 }
-                look.as_mut().await;
+                recheck.as_mut().await;
                 None
             };
             match first(due, async { Some(pieces.next().await) }).await {
                 Some(Ok(Some(piece))) => match machine.root().hear_key_events(piece) {
-                    Ok(after) => (self.after, self.since) = (after, None),
+                    Ok(after) => {
+                        self.after = after;
+                        self.since = None;
+                    }
                     Err(error) => return tracing::warn!(%error, "malformed keyspace events"),
                 },
                 Some(Ok(None) | Err(_)) => return,
-                None if !self.are_events_on() => return,
+                None if !self.are_events_enabled() => return,
                 None => {
-                    look = machine.0.env.clock.sleep(LOOK_EVERY);
-                    if let Some(own) = machine.request_here(self.shard, self.request(true)).await {
-                        (pieces, is_here) = (own, true);
+                    recheck = machine.0.env.clock.sleep(RECHECK_EVERY);
+                    if let Some(local) = machine.request_local(self.shard, self.request(true)).await
+                    {
+                        pieces = local;
+                        is_local = true;
                     }
                 }
             }

@@ -1,50 +1,55 @@
-//! Spreads the leads of the shards over the machines. Each machine decides for the shards that it
-//! leads, because only a leader knows who is fit to follow it.
+//! Distributes shard leadership evenly over the nodes. Each node decides for the shards that it
+//! leads, because only a leader knows which followers are ready to take over.
 
 use std::collections::VecDeque;
 
 use quorate_api::shards::ShardId;
 
-/// A shard that has a leader.
+/// A shard's current leader and possible next leaders, as input for leader balancing.
 pub(super) struct Shard<'a> {
     pub(super) shard: ShardId,
     pub(super) leader: &'a str,
-    /// The machines that could take the lead.
+    /// The nodes that are eligible to take over the shard's leadership.
     pub(super) successors: Vec<&'a str>,
 }
 
-/// The shard that the machine `own` should hand over, and to whom. Each transfer goes to the zone
-/// that should lead, narrows a difference of at least two leads, or is the first on a shortest way
-/// to a machine with two leads less. So they come to an end.
+/// Returns a shard whose leadership the node `own` should transfer, and the target node.
+///
+/// A transfer must move leadership into the preferred leader zone, or to a node that leads at least
+/// two fewer shards, or be the first in a shortest chain of transfers to such a node. These
+/// conditions guarantee that balancing terminates.
 pub(super) fn next_transfer<'a>(
     own: &str,
     shards: &[Shard<'a>],
     is_in_lead_zone: impl Fn(&str) -> bool,
 ) -> Option<(ShardId, &'a str)> {
-    let leads = |name: &str| shards.iter().filter(|shard| shard.leader == name).count();
+    let leader_count = |name: &str| shards.iter().filter(|shard| shard.leader == name).count();
     let transfers = |from: &str| {
         let led = shards.iter().filter(|shard| shard.leader == from);
-        Vec::from_iter(led.flat_map(|it| it.successors.iter().map(|to| (it.shard, *to))))
+        Vec::from_iter(led.flat_map(|group| group.successors.iter().map(|to| (group.shard, *to))))
     };
-    let cost = |name: &str| (!is_in_lead_zone(name), leads(name));
-    let (mut first, (is_outside, most)) = (transfers(own), cost(own));
-    first.sort_by_cached_key(|(_, to)| cost(to));
-    let (mut ways, mut seen) =
-        (VecDeque::from_iter(first.iter().map(|it| (*it, it.1))), Vec::new());
-    while let Some((transfer, name)) = ways.pop_front() {
+    let cost = |name: &str| (!is_in_lead_zone(name), leader_count(name));
+    let mut direct = transfers(own);
+    let (is_outside, own_count) = cost(own);
+    direct.sort_by_cached_key(|(_, to)| cost(to));
+    // Search breadth-first. Each item is the first transfer of a chain, and the chain's last node.
+    let mut queue = VecDeque::from_iter(direct.iter().map(|&(shard, to)| ((shard, to), to)));
+    let mut seen = Vec::new();
+    while let Some((transfer, name)) = queue.pop_front() {
         if seen.contains(&name) {
             continue;
         }
         seen.push(name);
-        let (its_outside, its_leads) = cost(name);
-        // Another machine needs no help to give a lead to the zone.
-        if (its_outside, its_leads + 1) < (is_outside, most)
-            && (name == transfer.1 || its_outside == is_outside)
+        let (is_target_outside, target_count) = cost(name);
+        // Entering the preferred leader zone justifies only a direct transfer, not a chain, because
+        // the intermediate node can transfer its own leadership into that zone.
+        if (is_target_outside, target_count + 1) < (is_outside, own_count)
+            && (name == transfer.1 || is_target_outside == is_outside)
         {
             return Some(transfer);
         }
-        if (its_outside, its_leads + 1) == (is_outside, most) {
-            ways.extend(transfers(name).into_iter().map(|(_, next)| (transfer, next)));
+        if (is_target_outside, target_count + 1) == (is_outside, own_count) {
+            queue.extend(transfers(name).into_iter().map(|(_, next)| (transfer, next)));
         }
     }
     None
@@ -56,9 +61,9 @@ mod tests {
 
     const MACHINES: [&str; 4] = ["a", "b", "c", "d"];
 
-    /// Each shard has the names of the machines that could lead it, its leader first. Lets all
-    /// machines decide at the same time, until none has anything to do. Returns how many shards
-    /// each one leads then, and the number of transfers.
+    /// Simulates leader balancing, with all nodes deciding simultaneously until no transfer
+    /// remains. Each element of `voters` lists one shard's voters, leader first. Returns the number
+    /// of shards that each node leads in the end, and the number of transfers.
     fn spread(voters: &[&'static str], zone: &str) -> ([usize; 4], usize) {
         let mut leaders = Vec::from_iter(voters.iter().map(|names| &names[..1]));
         let mut count = 0;
@@ -77,7 +82,9 @@ mod tests {
             }
             count += transfers.len();
             assert!(count < 100, "no end: {leaders:?}");
-            transfers.into_iter().for_each(|(at, to)| leaders[usize::from(at.0)] = to);
+            for (shard, to) in transfers {
+                leaders[usize::from(shard.0)] = to;
+            }
         }
     }
 

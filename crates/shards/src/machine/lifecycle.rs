@@ -1,8 +1,8 @@
 //! The lifecycle of this node's member of a shard (`docs/decisions/0078`).
 //!
-//! A member's [`State`] follows from its directory and its thread, and the cluster's [`Demand`]
-//! from the root's layout. [`next_action`] compares the two. No progress is stored, so a node that
-//! restarts at any step continues from what is on its disk.
+//! A member's [`State`] is derived from its directory and its thread. The desired state,
+//! [`Demand`], is derived from the root group's layout. [`next_action`] compares the two. No
+//! progress is stored, so a node that restarts at any step continues from the files on its disk.
 //!
 //! ```text
 //! Absent -> Loading -> Unregistered -> Learner <-> Voter
@@ -27,65 +27,70 @@ use super::overview::{ClusterOverview, has_or_gets_vote};
 /// The state of this node's member of one shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
-    /// The shard has no directory.
+    /// This node has no directory for the shard.
     Absent,
     /// The member is opening its directory.
     Loading,
-    /// The member has no node number, so no group depends on it.
+    /// The shard's leader has not assigned the member a Raft node ID yet, so the group does not
+    /// depend on the member.
     Unregistered,
-    /// The member has a node number but no vote. It may have no data yet.
+    /// The member has joined the Raft group, but does not vote. It may have no data yet.
     Learner,
     /// The member has a vote or a pending promotion, according to its own state or its leader.
     Voter,
-    /// The member serves no more requests, and asks to be removed.
+    /// The member has stopped serving client requests, and is asking its shard to remove it.
     Retiring,
     /// The group has told the member that it was removed, and the member has stopped.
     Removed,
     /// The member could not start, or has stopped because of an error.
     Failed,
-    /// The directory is being deleted.
+    /// The member's directory is being deleted.
     Deleting,
 }
 
-/// What the cluster wants this node to have of one shard.
+/// The desired state of one shard on this node, according to the root group's layout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Demand {
-    /// A voter or a learner of the shard.
+    /// The node should be a voter or a learner of the shard.
     Member,
-    /// A learner of the split that creates the shard.
+    /// A split is creating the shard, and the node should copy the parent group as a learner.
     SplitLearner,
-    /// An existing member stays, but none is created: the root is behind, or a move is queued.
+    /// The node keeps an existing member, but does not create one. This applies while the local
+    /// layout may be stale, or a move of the shard to this node is queued.
     Keep,
-    /// No member.
+    /// The node should not have a member of the shard.
     Nothing,
     /// The directory belongs to a split that was cancelled, so its group will never exist.
-    Void,
+    Orphaned,
 }
 
-/// A transition that the node itself starts.
+/// A lifecycle transition that this node starts for one of its shard members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     Join,
     JoinSplit,
-    /// Retires the member. An unregistered member is deleted at once.
+    /// Makes the member stop serving and leave its shard. A member that has not joined the Raft
+    /// group yet is deleted immediately.
     Leave,
-    /// Deletes a member that has no group.
+    /// Deletes a member whose Raft group will never exist, for example after a cancelled split.
     Discard,
     /// Deletes a member that its group has removed.
     Delete,
     StopProcess,
 }
 
-/// The root's demand alone never deletes a registered member of an existing group, because the
-/// group may still need its vote. A removed member is deleted even if the shard is wanted here
-/// again: its node number is used up, so a new member must join.
+/// Returns the action that moves a member from `state` toward the desired state `demand`.
+///
+/// The layout alone never causes a registered member of an existing group to be deleted, because
+/// the group may still need the member's vote. A removed member is deleted even if the shard is
+/// assigned to this node again: Raft node IDs are never reused, so a new member must join.
 pub(super) fn next_action(state: State, demand: Demand) -> Option<Action> {
     match (state, demand) {
         (State::Failed, _) => Some(Action::StopProcess),
         (State::Removed, _) => Some(Action::Delete),
         (State::Absent, Demand::Member) => Some(Action::Join),
         (State::Absent, Demand::SplitLearner) => Some(Action::JoinSplit),
-        (State::Unregistered | State::Learner | State::Voter, Demand::Void) => {
+        (State::Unregistered | State::Learner | State::Voter, Demand::Orphaned) => {
             Some(Action::Discard)
         }
         (State::Unregistered | State::Learner, Demand::Nothing) => Some(Action::Leave),
@@ -105,11 +110,13 @@ impl State {
         report: &ShardReport,
     ) -> Self {
         let own = &report.status;
-        // A member that replays its log may not know of its vote yet.
+        // A member that is replaying its log may not know yet that it is a voter, so also consult
+        // the cluster-wide status table.
         let row = overview.table.shards.get(&shard);
         let is_listed_as_voter =
             row.is_none_or(|row| row.member(&own.id).is_some_and(has_or_gets_vote));
-        let votes = own.members.iter().any(|it| it.node == own.node && has_or_gets_vote(it));
+        let votes =
+            own.members.iter().any(|member| member.node == own.node && has_or_gets_vote(member));
         if is_listed_as_voter || votes {
             Self::Voter
         } else if own.node == 0 {
@@ -121,27 +128,32 @@ impl State {
 }
 
 impl Demand {
-    /// The demand for `shard`. `report` describes this node's member, if it has one.
+    /// Returns the desired state of `shard` on this node. `report` describes the local member, if
+    /// there is one.
     pub(super) fn of(
         overview: &ClusterOverview,
         shard: ShardId,
         report: Option<&ShardReport>,
     ) -> Self {
-        let (layout, name) = (&overview.layout, &overview.root.id);
+        let layout = &overview.layout;
+        let name = &overview.root.id;
         if layout.version == 0 {
             return Self::Keep;
         }
         if report.is_some_and(|report| has_no_group(overview, shard, report)) {
-            return Self::Void;
+            return Self::Orphaned;
         }
         if !overview.has_shard(shard) {
-            let plan = layout.split.as_ref().filter(|_| layout.wish == SplitWish::GoOn);
-            let is_planned = plan.is_some_and(|it| it.child == shard && it.machines.contains(name));
+            let is_planned = layout.wish == SplitWish::GoOn
+                && layout
+                    .split
+                    .as_ref()
+                    .is_some_and(|plan| plan.child == shard && plan.machines.contains(name));
             return if is_planned { Self::SplitLearner } else { Self::Keep };
         }
-        match overview.own(shard) {
+        match overview.own_role(shard) {
             Some(Wanted::Voter | Wanted::Learner) => Self::Member,
-            Some(Wanted::Nothing) if !overview.is_coming(shard, name) => Self::Nothing,
+            Some(Wanted::Nothing) if !overview.has_queued_move_to(shard, name) => Self::Nothing,
             Some(Wanted::Nothing) | None => Self::Keep,
         }
     }
@@ -150,7 +162,7 @@ impl Demand {
 /// True if the member is not, and will never be, a member of a shard in the layout.
 fn has_no_group(overview: &ClusterOverview, shard: ShardId, report: &ShardReport) -> bool {
     let layout = &overview.layout;
-    let plan = layout.split.as_ref().filter(|_| layout.wish != SplitWish::Adopt);
+    let plan = if layout.wish == SplitWish::Adopt { None } else { layout.split.as_ref() };
     match report.origin {
         Some(split) => {
             !layout.made_by.contains(&split) && plan.is_none_or(|plan| plan.number != split)

@@ -1,8 +1,9 @@
-//! Moves of shards between machines (`docs/decisions/0075`).
+//! Plans, starts and completes moves of shard replicas between nodes (`docs/decisions/0075`).
 //!
-//! The root's leader changes the placement, a few moves at a time, and the shards follow it. Only
-//! the moves of a balance wait in the layout. Those that can't be avoided are planned anew each
-//! time, from the root's table of members.
+//! The root group's leader starts a move by changing the placement (the desired voters of each
+//! shard), a few moves at a time. Each shard then adjusts its own membership. Only rebalancing
+//! moves are queued in the layout. Repair moves, such as a move off a failed node, are recomputed
+//! from the root group's member list in every round.
 
 use std::time::Duration;
 
@@ -20,29 +21,35 @@ use super::watchdog::Watchdog;
 use super::{Machine, Work, run_on};
 use crate::member::REPORT_EVERY;
 
-/// The moves to one machine that are under way at a time, and as many from it.
-const AT_A_TIME: usize = 2;
-/// How long an operator's change is tried, while others come first.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// The maximum number of concurrent replica moves to one node. The same limit applies separately to
+/// moves from one node.
+const CONCURRENT_MOVES_MAX: usize = 2;
+/// How long an operator's change is retried while it conflicts with other changes of the root
+/// group.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Machine {
-    /// Plans the moves that spread the shards evenly. Unless `dry_run`, they replace those that
-    /// wait in the root's layout, and go on whichever node dies. A root without a policy gets one.
+    /// Plans replica moves that distribute the shards evenly over the nodes. Unless `dry_run` is
+    /// set, the plan replaces the queued moves in the replicated layout, so it survives node
+    /// failures, and a cluster without a member policy receives the default policy.
     ///
     /// # Errors
-    /// The root can't be read or changed, or a shard has not been reported yet.
+    /// The root group cannot be read or updated, or a shard has not reported its status yet.
     pub async fn balance(&self, dry_run: bool) -> Result<Vec<Move>, Error> {
         self.root().catch_up().await?;
-        // The plan would leave out a machine that has just joined.
+        // Wait for missing status reports, or the plan would ignore a node that has just joined.
         await_reports(&self.0.env, self.root()).await;
         let overview = self.current_overview().await?;
         if overview.shards().next().is_none() {
             return Err(Error::not_applied(NO_SHARDS));
         }
-        if let Some(shard) = overview.shards().find(|it| !overview.table.shards.contains_key(it)) {
+        if let Some(shard) =
+            overview.shards().find(|shard| !overview.table.shards.contains_key(shard))
+        {
             return Err(Error::not_applied(format!("no member of shard {shard} has reported")));
         }
-        let (before, lane) = (overview.cluster(), self.0.env.tasks.lane("placement"));
+        let before = overview.cluster();
+        let lane = self.0.env.tasks.lane("placement");
         let plan = move || {
             let mut after = before.clone();
             after.balance();
@@ -52,26 +59,28 @@ impl Machine {
         if dry_run {
             return Ok(moves);
         }
-        // Order matters: without a policy, every machine that joins would vote in the root.
+        // Order matters: set the member policy before the placement. Without a policy, every node
+        // that joins would become a voter of the root group.
         if overview.root.policy.is_none() {
             let policy = AdminRequest::SetPolicy(Some(MemberPolicy::default()));
-            done(self.root().administer(policy).await?)?;
+            refusal_to_error(self.root().administer(policy).await?)?;
         }
-        let order = |overview: &ClusterOverview| {
+        let enqueue = |overview: &ClusterOverview| {
             let mut next = Layout::clone(&overview.layout);
             next.placement = overview.cluster().placement();
             next.moves.retain(Move::has_begun);
             next.moves.extend(moves.iter().cloned());
             Ok(next)
         };
-        done(self.change_layout(order).await?).map(|()| moves)
+        refusal_to_error(self.change_layout(enqueue).await?).map(|()| moves)
     }
 
-    /// Passes an operator's request to the root. Each step of a split or a move is a change of its
-    /// members, too, and there is one at a time, so the request waits for its turn.
+    /// Sends an administrative request to the root group, and retries while the group is busy. The
+    /// root group allows one membership change at a time, and each step of a split or a move counts
+    /// as such a change.
     pub(super) async fn ask_root(&self, request: AdminRequest) -> Result<AdminReply, Error> {
         let clock = &self.0.env.clock;
-        let deadline = clock.now() + PATIENCE;
+        let deadline = clock.now() + RETRY_TIMEOUT;
         loop {
             match self.root().administer(request.clone()).await {
                 Err(Error::NotApplied { reason, .. })
@@ -82,7 +91,8 @@ impl Machine {
         }
     }
 
-    /// Sets the layout that `change` makes of the current one, or refuses with its reason.
+    /// Stores the layout that `change` computes from the current cluster state. If `change` returns
+    /// an error message, replies with a refusal that contains the message.
     pub(super) async fn change_layout(
         &self,
         change: impl Fn(&ClusterOverview) -> Result<Layout, String>,
@@ -94,13 +104,15 @@ impl Machine {
     }
 }
 
-/// The same for a root that may have no machine, and a change that may have to ask others.
+/// Reads the root group linearizably, and stores the layout that `change` computes, retrying on
+/// conflicts. Unlike [`Machine::change_layout`], this also works before the cluster has shards, and
+/// `change` can query other nodes. The inner error of `change` becomes a refusal.
 pub(super) async fn change_layout(
     env: &Env,
     root: &Node,
     change: impl AsyncFn(&ClusterOverview) -> Result<Result<Layout, String>, Error>,
 ) -> Result<AdminReply, Error> {
-    let deadline = env.clock.now() + PATIENCE;
+    let deadline = env.clock.now() + RETRY_TIMEOUT;
     loop {
         root.catch_up().await?;
         let overview = ClusterOverview::of(root);
@@ -117,85 +129,99 @@ pub(super) async fn change_layout(
     }
 }
 
-fn done(reply: AdminReply) -> Result<(), Error> {
+fn refusal_to_error(reply: AdminReply) -> Result<(), Error> {
     if let AdminReply::Refused(why) = reply { Err(Error::not_applied(why)) } else { Ok(()) }
 }
 
-/// On the root's leader: ends and begins moves, and removes the machines that they have emptied.
-pub(super) fn steer(machine: &Machine, overview: &ClusterOverview, watchdog: &mut Watchdog) {
+/// Completes and starts replica moves, and removes leaving nodes that are empty or down. Acts only
+/// on the root group's leader.
+pub(super) fn reconcile(machine: &Machine, overview: &ClusterOverview, watchdog: &mut Watchdog) {
     if overview.root.role != Role::Leader {
         *watchdog = Watchdog::default();
         return;
     }
     let root = machine.root();
     let blocked = watchdog.observe(overview, machine.0.env.clock.now());
-    let blocked = blocked.filter(|_| overview.table.split_obstacle.is_none());
+    let blocked = if overview.table.split_obstacle.is_none() { blocked } else { None };
     if !overview.has_placement() {
         return root.tell_obstacle(blocked);
     }
     let (next, obstacle) = next_layout(overview);
     let obstacle = obstacle.or(blocked);
-    if let Some(why) = obstacle.as_ref().filter(|_| overview.table.obstacle.is_none()) {
+    if let Some(why) = &obstacle
+        && overview.table.obstacle.is_none()
+    {
         tracing::warn!("{why}");
     }
     root.tell_obstacle(obstacle);
     if next != *overview.layout {
         let root = root.clone();
-        machine.begin(
-            Work::Layout,
-            async move { root.set_layout(next).await == Ok(AdminReply::Done) },
-        );
+        machine.spawn_exclusive(Work::Layout, async move {
+            root.set_layout(next).await == Ok(AdminReply::Done)
+        });
     }
-    // The root itself refuses while a shard needs the machine.
+    // Trying to remove a leaving node too early is safe: the root group rejects the removal while a
+    // shard still needs the node.
     let leaving =
-        overview.root.members.iter().filter(|it| overview.layout.leaving.contains(&it.node));
-    let is_empty = |name: &String| overview.table.loads.get(name).is_some_and(|it| it.shards == 0);
-    for emptied in leaving.filter(|it| is_empty(&it.id) || !it.alive) {
-        let (member, caution) = (emptied.id.clone(), Caution::KeepMajority);
+        overview.root.members.iter().filter(|node| overview.layout.leaving.contains(&node.node));
+    let is_empty =
+        |name: &String| overview.table.loads.get(name).is_some_and(|load| load.shards == 0);
+    for emptied in leaving.filter(|node| is_empty(&node.id) || !node.alive) {
+        let member = emptied.id.clone();
+        let caution = Caution::KeepMajority;
         let removing = root.administer(AdminRequest::Leave { member, caution });
-        machine.begin(Work::Remove(emptied.node), async { removing.await == Ok(AdminReply::Done) });
+        machine.spawn_exclusive(Work::Remove(emptied.node), async {
+            removing.await == Ok(AdminReply::Done)
+        });
     }
 }
 
-/// The layout without the moves that are over, and with those begun that can begin. Also returns
-/// why a shard that must move can't.
+/// Computes the next layout by deleting finished moves and starting every move that can start. Also
+/// returns a message for the operator if a move is blocked.
 fn next_layout(overview: &ClusterOverview) -> (Layout, Option<String>) {
     let mut next = Layout::clone(&overview.layout);
-    next.leaving.retain(|node| overview.root.members.iter().any(|it| it.node == *node));
-    let (mut begun, mut waiting): (Vec<_>, Vec<_>) =
+    next.leaving.retain(|node| overview.root.members.iter().any(|member| member.node == *node));
+    let (mut running, mut queue): (Vec<_>, Vec<_>) =
         std::mem::take(&mut next.moves).into_iter().partition(Move::has_begun);
-    begun.retain(|it| !is_over(overview, it));
-    let mut now = overview.cluster();
-    let mut planned = now.clone();
-    waiting.retain(|it| planned.apply(it));
+    running.retain(|started| !is_finished(overview, started));
+    let mut current = overview.cluster();
+    let mut planned = current.clone();
+    queue.retain(|queued| planned.apply(queued));
     let mut repaired = planned.clone();
     repaired.repair();
     let repairs = planned.moves_to(&repaired);
     for repair in &repairs {
-        begin(overview, &mut now, &mut begun, repair);
+        try_start(overview, &mut current, &mut running, repair);
     }
-    waiting.retain(|it| {
-        begun.iter().any(|other| other.shard == it.shard)
-            || !begin(overview, &mut now, &mut begun, it)
+    queue.retain(|queued| {
+        running.iter().any(|other| other.shard == queued.shard)
+            || !try_start(overview, &mut current, &mut running, queued)
     });
-    if begun.is_empty() {
-        // The shards have grown since the balance, and no other move will make room.
-        waiting.retain(|it| now.has_room(it, Moment::Later));
+    if running.is_empty() {
+        // Drop queued moves that no longer fit on their destination because shards have grown since
+        // the rebalance was planned. No move is running that could free space.
+        queue.retain(|queued| current.has_capacity(queued, Moment::Later));
     }
-    (next.placement, next.moves) = (now.placement(), [begun, waiting].concat());
-    let of_move = || next.moves.iter().chain(&repairs).find_map(|it| hindrance(overview, it));
-    let obstacle = repaired.obstacle(|_| true).or_else(of_move);
+    next.placement = current.placement();
+    next.moves = [running, queue].concat();
+    let blocked_move =
+        || next.moves.iter().chain(&repairs).find_map(|pending| blocking_reason(overview, pending));
+    let obstacle = repaired.obstacle(|_| true).or_else(blocked_move);
     (next, obstacle)
 }
 
-/// Why `it` waits until a machine comes back or is given up. An election alone is no such cause.
-/// The words are those of `Status::obstacles`, so that it is not listed twice.
-fn hindrance(overview: &ClusterOverview, Move { shard, to, .. }: &Move) -> Option<String> {
-    let is_silent = |name: &String| overview.machine(name).is_some_and(|it| it.silent_ms > 0);
+/// Returns a message if the move is blocked until an unreachable node recovers or is replaced. An
+/// ordinary election does not count as blocking. The wording must match `Status::obstacles`, so
+/// that the status does not list the problem twice.
+fn blocking_reason(overview: &ClusterOverview, Move { shard, to, .. }: &Move) -> Option<String> {
+    let is_unreachable =
+        |name: &String| overview.machine(name).is_some_and(|node| node.silent_ms > 0);
     let status = &overview.table.shards.get(shard)?.status;
     let why = match to {
-        Some(to) if is_silent(to) => format!("{to} does not answer"),
-        _ if status.leader == 0 && status.members.iter().any(|it| is_silent(&it.id)) => {
+        Some(to) if is_unreachable(to) => format!("{to} does not answer"),
+        _ if status.leader == 0
+            && status.members.iter().any(|member| is_unreachable(&member.id)) =>
+        {
             "it has no leader".to_owned()
         }
         _ => return None,
@@ -203,57 +229,78 @@ fn hindrance(overview: &ClusterOverview, Move { shard, to, .. }: &Move) -> Optio
     Some(format!("the move of shard {shard} waits: {why}"))
 }
 
-/// The layout without the moves that wait, and with those taken back that have brought no vote yet.
-/// Moves that can't be avoided stay: they would be planned again at once.
+/// Returns the layout after a cancellation: queued moves are dropped, and running moves are
+/// reverted if their destination is not a voter yet. Repair moves are kept, because the planner
+/// would recreate them immediately.
 pub(super) fn cancelled(overview: &ClusterOverview) -> Layout {
-    let (mut next, mut cluster) = (Layout::clone(&overview.layout), overview.cluster());
-    let mut take_back = |it: &Move| {
-        let row = overview.table.shards.get(&it.shard);
-        let votes = |name: &String| row.and_then(|row| row.member(name)).is_some_and(|it| it.voter);
-        it.from.as_ref().zip(it.to.as_ref()).is_some_and(|(from, to)| votes(from) && !votes(to))
-            && cluster.apply(&Move { from: it.to.clone(), to: it.from.clone(), ..it.clone() })
+    let mut next = Layout::clone(&overview.layout);
+    let mut cluster = overview.cluster();
+    let mut try_revert = |started: &Move| {
+        let row = overview.table.shards.get(&started.shard);
+        let votes =
+            |name: &String| row.and_then(|row| row.member(name)).is_some_and(|member| member.voter);
+        let (Some(from), Some(to)) = (&started.from, &started.to) else { return false };
+        if !votes(from) || votes(to) {
+            return false;
+        }
+        cluster.apply(&Move { from: Some(to.clone()), to: Some(from.clone()), ..started.clone() })
     };
-    next.moves.retain(|it| it.has_begun() && !take_back(it));
+    next.moves.retain(|pending| pending.has_begun() && !try_revert(pending));
     if overview.has_placement() {
         next.placement = cluster.placement();
     }
     next
 }
 
-/// Changes the placement of `now` by `it`, if that can begin. True if it has.
-fn begin(overview: &ClusterOverview, now: &mut Cluster, begun: &mut Vec<Move>, it: &Move) -> bool {
-    let is_busy = |end: fn(&Move) -> Option<&String>| {
-        end(it).is_some() && begun.iter().filter(|other| end(other) == end(it)).count() >= AT_A_TIME
+/// Starts `candidate` if possible, by applying the move to the placement in `current` and adding it
+/// to `running`. Returns true if the move was started.
+fn try_start(
+    overview: &ClusterOverview,
+    current: &mut Cluster,
+    running: &mut Vec<Move>,
+    candidate: &Move,
+) -> bool {
+    assert!(!candidate.has_begun(), "a move must not start twice");
+    let is_busy = |endpoint: fn(&Move) -> Option<&String>| {
+        endpoint(candidate).is_some()
+            && running.iter().filter(|other| endpoint(other) == endpoint(candidate)).count()
+                >= CONCURRENT_MOVES_MAX
     };
-    // A machine that is gone has no work with a move.
-    let is_there =
-        it.from.as_ref().and_then(|name| overview.machine(name)).is_some_and(|it| it.alive);
-    let has_to_wait = is_busy(|it| it.to.as_ref()) || (is_there && is_busy(|it| it.from.as_ref()));
-    let is_led = overview.table.shards.get(&it.shard).is_some_and(|row| row.status.leader != 0);
-    let begins = is_led
+    // A move puts no load on a source node that is down, so the limit on concurrent outgoing moves
+    // applies only to a live source.
+    let source = candidate.from.as_ref().and_then(|name| overview.machine(name));
+    let is_source_alive = source.is_some_and(|node| node.alive);
+    let has_to_wait = is_busy(|other| other.to.as_ref())
+        || (is_source_alive && is_busy(|other| other.from.as_ref()));
+    let has_leader =
+        overview.table.shards.get(&candidate.shard).is_some_and(|row| row.status.leader != 0);
+    let has_started = has_leader
         && !has_to_wait
-        && !overview.is_being_split(it.shard)
-        && now.has_room(it, Moment::Now)
-        && now.apply(it);
-    if begins {
-        begun.push(Move { begun_in: overview.layout.version + 1, ..it.clone() });
+        && !overview.is_being_split(candidate.shard)
+        && current.has_capacity(candidate, Moment::Now)
+        && current.apply(candidate);
+    if has_started {
+        running.push(Move { begun_in: overview.layout.version + 1, ..candidate.clone() });
     }
-    begins
+    has_started
 }
 
-/// True when the shard has completed `it`, or a later move has taken it back.
-fn is_over(overview: &ClusterOverview, Move { shard, from, to, .. }: &Move) -> bool {
+/// Returns true if the shard has completed the move, or a later move has reverted it.
+fn is_finished(overview: &ClusterOverview, Move { shard, from, to, .. }: &Move) -> bool {
     let placed = overview.voters(*shard);
-    if from.iter().any(|name| placed.contains(name)) || to.iter().any(|it| !placed.contains(it)) {
+    if from.iter().any(|name| placed.contains(name)) || to.iter().any(|name| !placed.contains(name))
+    {
         return true;
     }
     let Some(row) = overview.table.shards.get(shard) else { return false };
     let may_stay = |name: &str| {
-        overview.is_coming(*shard, name)
+        overview.has_queued_move_to(*shard, name)
             || overview
                 .machine(name)
-                .is_some_and(|it| overview.wanted(it, *shard) == Wanted::Learner)
+                .is_some_and(|node| overview.wanted(node, *shard) == Wanted::Learner)
     };
-    let has_gone = |name: &String| row.member(name).is_none_or(|it| !it.voter && may_stay(name));
-    from.iter().all(has_gone) && to.iter().all(|name| row.member(name).is_some_and(|it| it.voter))
+    let has_gone =
+        |name: &String| row.member(name).is_none_or(|member| !member.voter && may_stay(name));
+    from.iter().all(has_gone)
+        && to.iter().all(|name| row.member(name).is_some_and(|member| member.voter))
 }

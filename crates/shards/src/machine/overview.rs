@@ -1,4 +1,5 @@
-//! What a machine knows about the whole cluster at one moment. Decisions are functions of this.
+//! A point-in-time view of the whole cluster, as this node knows it. Decisions about membership,
+//! moves and splits are functions of this view.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,42 +14,45 @@ use quorate_node::planted::{self, Planted};
 use quorate_node::shards::{Layout, NO_SHARDS, Table};
 
 use super::Machine;
-use super::placement::{Cluster, Fitness, Host, Shard};
+use super::placement::{Cluster, Eligibility, Host, Shard};
 
-/// A machine gets no shard that leaves less than its memory limit divided by this. At the limit,
-/// all of its shards would refuse writes.
-const FREE_PART: u64 = 10;
+/// The planner keeps a node's memory limit divided by this value free when it places shards,
+/// because all shards on a node reject writes once the node reaches its limit.
+const MEMORY_RESERVE_DIVISOR: u64 = 10;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct ClusterOverview {
     pub(super) root: Status,
     pub(super) layout: Arc<Layout>,
     pub(super) table: Arc<Table>,
-    /// On the root's leader: the nodes that the policy should replace, with the reasons.
+    /// The nodes that the member policy should replace, by node number, each with the reason. Only
+    /// the root group's leader has this information.
     pub(super) failed: BTreeMap<u64, String>,
     /// The root group is in a joint configuration, so `root` shows one voter too many.
     pub(super) is_root_swapping: bool,
 }
 
 impl Machine {
-    /// The root may be behind. The layout is empty until it has its state.
+    /// Returns this node's view of the cluster, which may be stale. The layout is empty until the
+    /// local member of the root group has loaded its state.
     pub(super) fn overview(&self) -> ClusterOverview {
         ClusterOverview::of(self.root())
     }
 
-    /// The same after a linearizable read of the root.
+    /// Returns this node's view of the cluster after a linearizable read of the root group.
     pub(super) async fn current_overview(&self) -> Result<ClusterOverview, Error> {
         self.root().catch_up().await?;
         self.layout().map(|_| self.overview()).ok_or_else(|| Error::not_applied(NO_SHARDS))
     }
 }
 
-/// The size of the data of a group. The disk engine's files may be smaller.
-pub(super) fn size_of(group: &Status) -> u64 {
+/// Returns the size of a Raft group's data in bytes. The result is at least the payload size,
+/// because the disk engine's files can be smaller than the data that they contain.
+pub(super) fn data_size(group: &Status) -> u64 {
     group.data_bytes().max(group.engine_payload_bytes)
 }
 
-/// True if `row` has a vote, or gets one as soon as it has caught up.
+/// Returns true if the member `row` is a voter, or will be promoted once it has caught up.
 pub(super) fn has_or_gets_vote(row: &MemberStatus) -> bool {
     row.voter || row.wish != Wish::StaysLearner
 }
@@ -65,7 +69,7 @@ impl ClusterOverview {
         }
     }
 
-    /// The shards of the map. The child of a split is none of them yet.
+    /// Returns the IDs in the shard map. A shard that a split is still creating is not included.
     pub(super) fn shards(&self) -> impl Iterator<Item = ShardId> + use<> {
         (1..=self.layout.map.count()).map(ShardId)
     }
@@ -82,129 +86,140 @@ impl ClusterOverview {
         self.layout.split.as_ref().is_some_and(|split| split.parent == shard)
     }
 
-    /// The root's row of a machine, by its name or an address.
-    pub(super) fn machine(&self, what: &str) -> Option<&MemberStatus> {
-        self.root
-            .members
-            .iter()
-            .find(|it| [&it.id, &it.addr, &it.peer_addr].iter().any(|it| *it == what))
+    /// Looks up a node in the root group's member list by name, client address or peer address.
+    pub(super) fn machine(&self, name_or_addr: &str) -> Option<&MemberStatus> {
+        self.root.members.iter().find(|node| {
+            [&node.id, &node.addr, &node.peer_addr].iter().any(|name| *name == name_or_addr)
+        })
     }
 
-    /// What `machine` should be in `shard`.
+    /// Returns the role that the node `machine` should have in `shard`: voter, learner or none.
     pub(super) fn wanted(&self, machine: &MemberStatus, shard: ShardId) -> Wanted {
         match shard.pick(&self.layout.placement) {
-            None if self.follows_with_vote(machine) => Wanted::Voter,
+            None if self.votes_without_placement(machine) => Wanted::Voter,
             Some(names) if names.contains(&machine.id) => Wanted::Voter,
             Some(_) if usize::from(shard.0) > MACHINE_SHARDS_MAX => Wanted::Nothing,
-            Some(_) if !self.has_all_shards(machine) => Wanted::Nothing,
+            Some(_) if !self.stores_all_shards(machine) => Wanted::Nothing,
             None | Some(_) => Wanted::Learner,
         }
     }
 
-    /// The same for this machine; `None` while the root does not list it.
-    pub(super) fn own(&self, shard: ShardId) -> Option<Wanted> {
+    /// Returns the role that this node should have in `shard`, or `None` if the root group's member
+    /// list does not contain this node.
+    pub(super) fn own_role(&self, shard: ShardId) -> Option<Wanted> {
         self.machine(&self.root.id).map(|own| self.wanted(own, shard))
     }
 
-    /// The machines that should vote in `shard`.
+    /// Returns the names of the nodes that should vote in `shard`.
     pub(super) fn voters(&self, shard: ShardId) -> Vec<String> {
         shard.pick(&self.layout.placement).cloned().unwrap_or_else(|| {
-            let voters = self.root.members.iter().filter(|it| self.follows_with_vote(it));
-            voters.map(|it| it.id.clone()).collect()
+            let voters = self.root.members.iter().filter(|node| self.votes_without_placement(node));
+            voters.map(|node| node.id.clone()).collect()
         })
     }
 
-    /// True if a move that waits brings `shard` to the machine `name`. A member that is there
-    /// already then stays, or its data would be copied again.
-    pub(super) fn is_coming(&self, shard: ShardId, name: &str) -> bool {
-        let mut waiting = self.layout.moves.iter().filter(|it| !it.has_begun());
-        waiting.any(|it| it.shard == shard && it.to.as_deref() == Some(name))
+    /// Returns true if a queued move will bring `shard` to the node `name`. That node then keeps
+    /// any replica that it already has, to avoid copying the data again.
+    pub(super) fn has_queued_move_to(&self, shard: ShardId, name: &str) -> bool {
+        let mut waiting = self.layout.moves.iter().filter(|queued| !queued.has_begun());
+        waiting.any(|queued| queued.shard == shard && queued.to.as_deref() == Some(name))
     }
 
-    /// True if `machine` should vote in shards that follow the root. In a replacement they go
-    /// first, because the old machine's process ends with the root's step.
-    fn follows_with_vote(&self, machine: &MemberStatus) -> bool {
+    /// Returns true if the node `machine` should vote in the shards while they mirror the root
+    /// group's voters (before the first rebalance). When a node is replaced, the shards switch to
+    /// the new node first, because the old process exits as soon as the root group switches.
+    fn votes_without_placement(&self, machine: &MemberStatus) -> bool {
         let root = &self.root.members;
-        let replaces = root.iter().any(|it| it.voter && machine.wish == Wish::Replaces(it.node));
+        let replaces = root.iter().any(|old| old.voter && machine.wish == Wish::Replaces(old.node));
         (machine.voter || replaces) && self.successor(machine).is_none()
     }
 
     fn successor(&self, machine: &MemberStatus) -> Option<&MemberStatus> {
-        self.root.members.iter().find(|it| it.wish == Wish::Replaces(machine.node))
+        self.root.members.iter().find(|node| node.wish == Wish::Replaces(machine.node))
     }
 
-    /// True for a replica for reads, and for a standby. A new machine has no zone for a moment.
-    fn has_all_shards(&self, machine: &MemberStatus) -> bool {
+    /// Returns true if the node should store every shard as a learner: it is a read replica, or a
+    /// standby outside the voting zones. A new node whose zone is not known yet is not a standby.
+    fn stores_all_shards(&self, machine: &MemberStatus) -> bool {
         let is_outside = |policy: &MemberPolicy| !policy.may_vote_in(&machine.zone);
         let is_standby =
             !machine.zone.is_empty() && self.root.policy.as_ref().is_some_and(is_outside);
         (!has_or_gets_vote(machine) || is_standby) && !self.layout.leaving.contains(&machine.node)
     }
 
-    /// Why the shards should leave `machine`, if it has failed. The root's leader may lack a link
-    /// that all other nodes have, so the shards must confirm the failure.
+    /// Returns the reason why the node `machine` counts as failed, if the shards' reports confirm
+    /// the failure. Confirmation is required because the root group's leader may be the only node
+    /// that cannot reach `machine`.
     fn failure(&self, machine: &MemberStatus) -> Option<&String> {
         let reason = self.failed.get(&machine.node)?;
         let mut led = self.table.shards.values().filter(|row| row.status.leader != 0);
         let is_confirmed = planted::is(Planted::HealsOnOwnWord)
             || self.table.stalled_nodes().contains(machine.id.as_str())
-            || !led.any(|row| row.member(&machine.id).is_some_and(|it| it.alive));
+            || !led.any(|row| row.member(&machine.id).is_some_and(|member| member.alive));
         is_confirmed.then_some(reason)
     }
 
     fn host(&self, machine: &MemberStatus, policy: &MemberPolicy) -> Host {
-        let (name, load) = (&machine.id, self.table.loads.get(&machine.id));
-        let successor = self.successor(machine).map(|it| it.id.clone());
-        let fitness = if self.layout.leaving.contains(&machine.node) {
-            Fitness::Leaving(format!("{name} is to be removed"))
+        let name = &machine.id;
+        let load = self.table.loads.get(&machine.id);
+        let successor = self.successor(machine).map(|node| node.id.clone());
+        let eligibility = if self.layout.leaving.contains(&machine.node) {
+            Eligibility::Leaving(format!("{name} is to be removed"))
         } else if !has_or_gets_vote(machine) {
-            Fitness::Leaving(format!("{name} is a learner"))
+            Eligibility::Leaving(format!("{name} is a learner"))
         } else if let Some(successor) = &successor {
-            Fitness::Unfit(format!("{successor} replaces {name}"))
+            Eligibility::Ineligible(format!("{successor} replaces {name}"))
         } else if let Some(reason) = self.failure(machine) {
-            Fitness::Unfit(reason.clone())
+            Eligibility::Ineligible(reason.clone())
         } else if !policy.may_vote_in(&machine.zone) {
-            Fitness::Unfit(format!("{name} is not in {}", policy.vote_in.join(" or ")))
+            Eligibility::Ineligible(format!("{name} is not in {}", policy.vote_in.join(" or ")))
         } else if machine.silent_ms > 0 || load.is_none() {
-            Fitness::Away
+            Eligibility::Unavailable
         } else {
-            Fitness::Fit
+            Eligibility::Eligible
         };
-        let is_unheard = machine.silent_ms == 0 && load.is_none();
+        let is_unreported = machine.silent_ms == 0 && load.is_none();
         let load = load.cloned().unwrap_or_default();
-        // A cache is always full, and its shards make room for another one.
+        // Ignore the memory limit if the eviction policy can evict any key. Such a cache is
+        // normally full, and the existing shards evict keys to free memory for a new shard.
         let eviction = self.root.eviction.policy;
-        let makes_room = eviction.evicts() && !eviction.is_volatile();
-        let limit = if makes_room { u64::MAX } else { load.max_memory_bytes };
-        let memory_bytes = limit - limit / FREE_PART;
+        let can_evict = eviction.evicts() && !eviction.is_volatile();
+        let limit = if can_evict { u64::MAX } else { load.max_memory_bytes };
+        let memory_bytes = limit - limit / MEMORY_RESERVE_DIVISOR;
         Host {
             zone: machine.zone.clone(),
-            fitness,
-            is_unheard,
+            eligibility,
+            is_unreported,
             successor,
             memory_bytes: memory_bytes.saturating_sub(load.root_bytes),
             disk_bytes: load.free_disk_bytes.saturating_add(load.disk_bytes),
         }
     }
 
-    /// The cluster as the planner sees it.
+    /// Builds the placement planner's model of the cluster.
     pub(super) fn cluster(&self) -> Cluster {
         let policy = self.root.policy.clone().unwrap_or_default();
-        let hosts = self.root.members.iter().map(|it| (it.id.clone(), self.host(it, &policy)));
-        let (hosts, voters) = (hosts.collect(), policy.voters);
+        let hosts =
+            self.root.members.iter().map(|node| (node.id.clone(), self.host(node, &policy)));
+        let hosts = hosts.collect();
+        let voters = policy.voters;
         let mut cluster = Cluster { hosts, voters, lead_in: policy.lead_in, ..Cluster::default() };
         for id in self.shards() {
             let status = self.table.shards.get(&id).map(|row| &*row.status);
             let shard = Shard {
-                bytes: status.map_or(0, size_of),
+                bytes: status.map_or(0, data_size),
                 voters: self.voters(id),
-                holders: status.iter().flat_map(|it| &it.members).map(|it| it.id.clone()).collect(),
-                is_fixed: status.is_none() || self.is_being_split(id),
+                replicas: status
+                    .iter()
+                    .flat_map(|status| &status.members)
+                    .map(|member| member.id.clone())
+                    .collect(),
+                is_pinned: status.is_none() || self.is_being_split(id),
             };
             for name in &shard.voters {
                 if !cluster.hosts.contains_key(name) {
-                    let fitness = Fitness::Leaving(format!("{name} is no member any more"));
-                    cluster.hosts.insert(name.clone(), Host { fitness, ..Host::default() });
+                    let eligibility = Eligibility::Leaving(format!("{name} is no member any more"));
+                    cluster.hosts.insert(name.clone(), Host { eligibility, ..Host::default() });
                 }
             }
             cluster.shards.insert(id, shard);

@@ -1,9 +1,10 @@
-//! Decides which machines vote in which shard: pure functions of sizes, zones and limits
-//! (`docs/decisions/0075`).
+//! The placement planner, which decides which nodes vote in each shard. It consists of pure
+//! functions of shard sizes, zones and node limits (`docs/decisions/0075`).
 //!
-//! Each step takes a vote from a machine that should have none, brings a shard nearer to its number
-//! of voters, lowers its cost in zones, or lowers the sum of the squares of the machines' weights.
-//! No step undoes what comes earlier in this list, so planning ends.
+//! Each planning step achieves one of four goals, in order of priority: it removes a voter from an
+//! ineligible node, brings a shard closer to the configured voter count, improves a shard's
+//! distribution over zones, or reduces the sum of the squared node weights. No step harms a goal
+//! with a higher priority, so planning terminates.
 
 #[cfg(test)]
 mod tests;
@@ -17,71 +18,79 @@ use quorate_api::shards::ShardId;
 use quorate_api::size;
 use quorate_node::shards::ZoneSpread;
 
-/// About what an empty member takes. With smaller shards, only their number matters.
+/// The approximate memory usage of an empty shard replica. Shards that are smaller than this are
+/// balanced mainly by count rather than by size.
 const MEMBER_BYTES: u64 = 16 << 20;
-/// What an empty member needs on the disk.
+/// The disk space that an empty shard replica requires.
 const MEMBER_DISK_BYTES: u64 = 32 << 20;
-/// What a machine lacks in its first second.
-pub(super) const UNHEARD: &str = "has not reported yet";
-pub(super) const LACKS_MEMORY: &str = "has too little memory";
-pub(super) const LACKS_DISK: &str = "has too little disk space";
+/// The reason why a node cannot receive a replica before it has sent its first status report.
+pub(super) const NOT_REPORTED: &str = "has not reported yet";
+pub(super) const INSUFFICIENT_MEMORY: &str = "has too little memory";
+pub(super) const INSUFFICIENT_DISK: &str = "has too little disk space";
 
-/// Whether a machine may have votes. A text is the reason why not.
+/// Whether a node is eligible to vote in shards. The strings explain why the node is not eligible.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) enum Fitness {
+pub(super) enum Eligibility {
     #[default]
-    Fit,
-    /// It keeps its votes, and gets no more: it is silent, or has not reported yet.
-    Away,
-    /// Its votes go to other machines, as far as those have room.
-    Unfit(String),
-    /// The same, and it also gives up the votes for which there is no other machine.
+    Eligible,
+    /// The node is unreachable or has not reported yet. It keeps its replicas, but receives no new
+    /// ones.
+    Unavailable,
+    /// The node's voting replicas move to other nodes, as far as those nodes have capacity.
+    Ineligible(String),
+    /// The node's voting replicas move to other nodes. If no other node is eligible to vote in a
+    /// shard, the shard continues with one voter fewer.
     Leaving(String),
 }
 
-/// A machine.
+/// The placement planner's model of one node.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Host {
     pub(super) zone: String,
-    pub(super) fitness: Fitness,
-    /// It answers, but its limits are not known yet.
-    pub(super) is_unheard: bool,
-    /// The machine that is to replace it.
+    pub(super) eligibility: Eligibility,
+    /// True if the node is reachable but has not reported its memory and disk limits yet.
+    pub(super) is_unreported: bool,
+    /// The name of the node that is replacing this node, if any.
     pub(super) successor: Option<String>,
-    /// What the data of its shards may take.
+    /// The total memory that the data of all shards on this node may use.
     pub(super) memory_bytes: u64,
-    /// What their files may take.
+    /// The total disk space that the files of all shards on this node may use.
     pub(super) disk_bytes: u64,
 }
 
+/// The placement planner's model of one shard.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Shard {
     pub(super) bytes: u64,
     pub(super) voters: Vec<String>,
-    /// The machines that have a member of it now.
-    pub(super) holders: Vec<String>,
-    /// It must stay where it is.
-    pub(super) is_fixed: bool,
+    /// The nodes that currently store a replica of the shard, as voters or learners.
+    pub(super) replicas: Vec<String>,
+    /// True if the planner must not move the shard, because the shard is being split or has not
+    /// reported its status.
+    pub(super) is_pinned: bool,
 }
 
+/// The placement planner's model of the cluster. Planning modifies the shards' voter lists in
+/// place.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Cluster {
-    /// All that vote in a shard, or could.
+    /// All nodes that vote in a shard or could become voters, by name.
     pub(super) hosts: BTreeMap<String, Host>,
     pub(super) shards: BTreeMap<ShardId, Shard>,
     /// How many voters a shard should have.
     pub(super) voters: usize,
+    /// The preferred zone for leaders, in which every shard should have a voter.
     pub(super) lead_in: Option<String>,
 }
 
-/// Some shards together.
+/// The number and total data size of a set of shards.
 #[derive(Clone, Copy, Debug, Default)]
 struct Load {
     count: u64,
     bytes: u64,
 }
 
-/// A shard, the machine that loses its vote there, and the one that gets one.
+/// One change to the placement: the shard, the voter to remove, and the voter to add.
 type Step = (ShardId, Option<String>, Option<String>);
 
 fn step(shard: ShardId, from: Option<&str>, to: Option<&str>) -> Step {
@@ -90,182 +99,212 @@ fn step(shard: ShardId, from: Option<&str>, to: Option<&str>) -> Step {
 
 impl Shard {
     fn has_voter(&self, name: &str) -> bool {
-        self.voters.iter().any(|it| it == name)
+        self.voters.iter().any(|voter| voter == name)
     }
 
     fn is_on(&self, name: &str) -> bool {
-        self.holders.iter().any(|it| it == name)
+        self.replicas.iter().any(|holder| holder == name)
     }
 }
 
 impl Host {
-    /// Why it should have no votes.
-    fn fault(&self) -> Option<&str> {
-        match &self.fitness {
-            Fitness::Fit | Fitness::Away => None,
-            Fitness::Unfit(why) | Fitness::Leaving(why) => Some(why),
+    /// Returns the reason why this node must not vote in any shard, or `None` if it may vote.
+    fn exclusion_reason(&self) -> Option<&str> {
+        match &self.eligibility {
+            Eligibility::Eligible | Eligibility::Unavailable => None,
+            Eligibility::Ineligible(why) | Eligibility::Leaving(why) => Some(why),
         }
     }
 
-    /// Why it can't take a shard of `bytes` beside `load`.
-    fn lack(&self, load: Load, bytes: u64) -> Option<&'static str> {
-        let (count, bytes) = (load.count + 1, load.bytes + bytes);
-        // Two snapshots, and the smallest log.
+    /// Returns the reason why this node cannot store a shard of size `bytes` in addition to `load`,
+    /// or `None` if the shard fits.
+    fn rejection_reason(&self, load: Load, bytes: u64) -> Option<&'static str> {
+        let count = load.count + 1;
+        let bytes = load.bytes + bytes;
+        // Each shard needs disk space for two snapshots and a Raft log of the minimum size.
         let disk_bytes = 2 * bytes + bytes / 4 + count * MEMBER_DISK_BYTES;
-        let lacks = [
-            (self.is_unheard, UNHEARD),
-            (self.fitness != Fitness::Fit, "does not answer"),
+        let checks = [
+            (self.is_unreported, NOT_REPORTED),
+            (self.eligibility != Eligibility::Eligible, "does not answer"),
             (count > MACHINE_SHARDS_MAX as u64, "has as many shards as a machine can have"),
-            (bytes > self.memory_bytes, LACKS_MEMORY),
-            (disk_bytes > self.disk_bytes, LACKS_DISK),
+            (bytes > self.memory_bytes, INSUFFICIENT_MEMORY),
+            (disk_bytes > self.disk_bytes, INSUFFICIENT_DISK),
         ];
-        lacks.into_iter().find(|(is_so, _)| *is_so).map(|(_, why)| why)
+        checks.into_iter().find(|(has_failed, _)| *has_failed).map(|(_, why)| why)
     }
 }
 
-/// What a placement means.
+/// Read-only queries about the placement: node load, capacity and zone distribution.
 impl Cluster {
-    fn load(&self, counts: impl Fn(&Shard) -> bool) -> Load {
-        let add =
-            |sum: Load, it: &Shard| Load { count: sum.count + 1, bytes: sum.bytes + it.bytes };
-        self.shards.values().filter(|shard| counts(shard)).fold(Load::default(), add)
+    fn load(&self, includes: impl Fn(&Shard) -> bool) -> Load {
+        let add = |sum: Load, shard: &Shard| Load {
+            count: sum.count + 1,
+            bytes: sum.bytes + shard.bytes,
+        };
+        self.shards.values().filter(|shard| includes(shard)).fold(Load::default(), add)
     }
 
-    /// What the machine has when all shards have followed the placement.
-    fn planned(&self, name: &str) -> Load {
+    /// Returns the load that the node `name` will have once all shards match the placement.
+    fn planned_load(&self, name: &str) -> Load {
         self.load(|shard| shard.has_voter(name))
     }
 
-    /// The most that it has until then.
-    fn present(&self, name: &str) -> Load {
+    /// Returns the highest load that the node `name` can reach while replicas move: the shards that
+    /// it stores now, plus the shards that are assigned to it.
+    fn peak_load(&self, name: &str) -> Load {
         self.load(|shard| shard.has_voter(name) || shard.is_on(name))
     }
 
-    /// A shard weighs its size and this, which is the average size. So both count and size matter.
-    fn unit(&self) -> u64 {
+    /// Returns the base weight of a shard: the average shard size, but at least [`MEMBER_BYTES`]. A
+    /// shard's weight is its size plus this base, so balancing considers both count and size.
+    fn base_weight(&self) -> u64 {
         let all = self.load(|_| true);
         (all.bytes / all.count.max(1)).max(MEMBER_BYTES)
     }
 
-    fn weight(&self, name: &str, unit: u64) -> u64 {
-        let Load { count, bytes } = self.planned(name);
-        bytes + count * unit
+    fn weight(&self, name: &str, base_weight: u64) -> u64 {
+        let Load { count, bytes } = self.planned_load(name);
+        bytes + count * base_weight
     }
 
-    pub(super) fn fault(&self, name: &str) -> Option<&str> {
-        self.hosts.get(name)?.fault()
+    pub(super) fn exclusion_reason(&self, name: &str) -> Option<&str> {
+        self.hosts.get(name)?.exclusion_reason()
     }
 
     fn is_leaving(&self, name: &str) -> bool {
-        self.hosts.get(name).is_some_and(|host| matches!(host.fitness, Fitness::Leaving(_)))
+        self.hosts.get(name).is_some_and(|host| matches!(host.eligibility, Eligibility::Leaving(_)))
     }
 
-    /// True if the node `name` may give up its vote in `shard` without a new voter. That includes a
-    /// replaced node whose successor already has another node's vote there.
+    /// Returns true if the node `name` may stop voting in `shard` without a new voter being added.
+    /// That applies to a leaving node, and to a replaced node whose healthy successor already votes
+    /// in the shard.
     fn may_drop(&self, shard: &Shard, name: &str) -> bool {
         let successor = self.hosts.get(name).and_then(|host| host.successor.as_deref());
-        let is_fit =
-            |name| self.hosts.get(name).is_some_and(|it: &Host| it.fitness == Fitness::Fit);
-        self.is_leaving(name) || successor.is_some_and(|it| shard.has_voter(it) && is_fit(it))
+        let is_eligible = |name| {
+            self.hosts
+                .get(name)
+                .is_some_and(|host: &Host| host.eligibility == Eligibility::Eligible)
+        };
+        self.is_leaving(name)
+            || successor
+                .is_some_and(|successor| shard.has_voter(successor) && is_eligible(successor))
     }
 
     fn zone(&self, name: &str) -> &str {
         self.hosts.get(name).map_or("", |host| &host.zone)
     }
 
-    /// After a step: the voters by which zones exceed a minority, and whether the zone that should
-    /// lead has none. A machine without a zone may be anywhere.
+    /// Rates the zone distribution of `shard` after removing the voter `from` and adding the voter
+    /// `to`; lower is better. Returns the number of voters by which zones exceed a minority, and
+    /// whether the preferred leader zone has no voter. A node without a zone counts toward no zone.
     fn zone_cost(&self, shard: &Shard, from: Option<&str>, to: Option<&str>) -> (usize, bool) {
         let staying = shard.voters.iter().map(String::as_str).filter(|name| Some(*name) != from);
         let spread = ZoneSpread::of(staying.chain(to).map(|name| self.zone(name)));
         (spread.voters_beyond_minority(self.voters), spread.is_missing(self.lead_in.as_deref()))
     }
 
-    /// The machines that could vote in `shard`, if they answered and had room.
-    fn others<'a>(&'a self, shard: &'a Shard) -> impl Iterator<Item = (&'a str, &'a Host)> {
+    /// Returns the nodes that are eligible to become new voters of `shard`, ignoring their
+    /// reachability and capacity.
+    fn candidates<'a>(&'a self, shard: &'a Shard) -> impl Iterator<Item = (&'a str, &'a Host)> {
         let all = self.hosts.iter().map(|(name, host)| (name.as_str(), host));
-        all.filter(|(name, host)| host.fault().is_none() && !shard.has_voter(name))
+        all.filter(|(name, host)| host.exclusion_reason().is_none() && !shard.has_voter(name))
     }
 
-    /// Those of them that can.
+    /// Returns the nodes that can become new voters of `shard`: they are eligible and reachable,
+    /// and have enough capacity.
     fn targets<'a>(&'a self, shard: &'a Shard) -> impl Iterator<Item = &'a str> {
-        let others = self.others(shard);
-        let fitting =
-            others.filter(|(name, it)| it.lack(self.planned(name), shard.bytes).is_none());
+        let others = self.candidates(shard);
+        let fitting = others.filter(|(name, host)| {
+            host.rejection_reason(self.planned_load(name), shard.bytes).is_none()
+        });
         fitting.map(|(name, _)| name)
     }
 
     fn movable(&self) -> impl Iterator<Item = (ShardId, &Shard)> {
-        self.shards.iter().filter(|(_, shard)| !shard.is_fixed).map(|(id, shard)| (*id, shard))
+        self.shards.iter().filter(|(_, shard)| !shard.is_pinned).map(|(id, shard)| (*id, shard))
     }
 
-    /// What some other machines lack for `shard`, when each has the load that `load` says.
-    fn lacks(&self, shard: &Shard, load: impl Fn(&str) -> Load) -> Option<String> {
-        let lack = |(name, host): (&str, &Host)| {
-            Some((host.lack(load(name), shard.bytes)?, name.to_owned()))
+    /// Describes why candidate nodes cannot store `shard`, assuming that `load` returns each node's
+    /// load. Returns `None` if no candidate is rejected.
+    fn describe_rejections(&self, shard: &Shard, load: impl Fn(&str) -> Load) -> Option<String> {
+        let rejection = |(name, host): (&str, &Host)| {
+            Some((host.rejection_reason(load(name), shard.bytes)?, name.to_owned()))
         };
-        let mut all = Vec::from_iter(self.others(shard).filter_map(lack));
-        all.sort_by_key(|(why, _)| Reverse(*why));
-        // The machines that are full must not hide the one that is silent.
-        let some = all.chunk_by(|one, next| one.0 == next.0).flat_map(|same| same.iter().take(3));
-        let lacks = Vec::from_iter(some.map(|(why, name)| format!("{name} {why}")));
-        (!lacks.is_empty()).then(|| lacks.join(", "))
+        let mut rejections = Vec::from_iter(self.candidates(shard).filter_map(rejection));
+        rejections.sort_by_key(|(why, _)| Reverse(*why));
+        // List up to three nodes per reason, so that many full nodes do not hide an unreachable
+        // one.
+        let examples =
+            rejections.chunk_by(|one, next| one.0 == next.0).flat_map(|same| same.iter().take(3));
+        let messages = Vec::from_iter(examples.map(|(why, name)| format!("{name} {why}")));
+        (!messages.is_empty()).then(|| messages.join(", "))
     }
 
-    /// Why no other machine takes `shard`.
-    fn why_none(&self, shard: &Shard) -> String {
-        let Some(lacks) = self.lacks(shard, |name| self.planned(name)) else {
+    /// Explains to the operator why no other node can receive a replica of `shard`.
+    fn explain_no_target(&self, shard: &Shard) -> String {
+        let Some(lacks) = self.describe_rejections(shard, |name| self.planned_load(name)) else {
             return "no other machine may vote; let one join".to_owned();
         };
         let bytes = size::rounded(shard.bytes);
         format!("no other machine can take {bytes} ({lacks}); let one join, or make room")
     }
 
-    /// After [`Cluster::repair`]: why a shard stays on a machine that it should leave, and that
-    /// `matters`.
-    pub(super) fn obstacle(&self, matters: impl Fn(&str) -> bool) -> Option<String> {
+    /// Explains why a shard still has a voter on an ineligible node after [`Cluster::repair`].
+    /// Considers only the nodes for which `is_relevant` returns true.
+    pub(super) fn obstacle(&self, is_relevant: impl Fn(&str) -> bool) -> Option<String> {
         self.movable().find_map(|(id, shard)| {
-            let name = shard.voters.iter().find(|it| matters(it) && self.fault(it).is_some())?;
-            let why = self.why_none(shard);
+            let name = shard
+                .voters
+                .iter()
+                .find(|voter| is_relevant(voter) && self.exclusion_reason(voter).is_some())?;
+            let why = self.explain_no_target(shard);
             Some(format!("shard {id} can't leave {name}: {why}"))
         })
     }
 
-    /// What a machine that answers lacks for all the shards that a learner gets.
-    pub(super) fn lack_as_learner(&self, name: &str) -> Option<&'static str> {
+    /// Returns the reason why the node `name` cannot store all shards, as a learner must. Returns
+    /// `None` if the shards fit, or if the node is unavailable or ineligible and so is not checked.
+    pub(super) fn learner_rejection_reason(&self, name: &str) -> Option<&'static str> {
         let mut sizes = self.shards.values().take(MACHINE_SHARDS_MAX).map(|shard| shard.bytes);
         let first = sizes.next()?;
         let others = Load { count: sizes.len() as u64, bytes: sizes.sum() };
-        self.hosts.get(name).filter(|host| host.fitness == Fitness::Fit)?.lack(others, first)
+        self.hosts
+            .get(name)
+            .filter(|host| host.eligibility == Eligibility::Eligible)?
+            .rejection_reason(others, first)
     }
 
-    /// True if the machine that gets a vote by `it` has room: now, or else when the shards have
-    /// followed the placement.
-    pub(super) fn has_room(&self, it: &Move, moment: Moment) -> bool {
-        let Some((to, shard)) = it.to.as_ref().zip(self.shards.get(&it.shard)) else { return true };
+    /// Returns true if the destination node of `shard_move` has capacity for the shard at `moment`.
+    pub(super) fn has_capacity(&self, shard_move: &Move, moment: Moment) -> bool {
+        let Some((to, shard)) = shard_move.to.as_ref().zip(self.shards.get(&shard_move.shard))
+        else {
+            return true;
+        };
         let Some(host) = self.hosts.get(to) else { return false };
         match moment {
-            Moment::Now if shard.is_on(to) => host.fitness == Fitness::Fit,
-            Moment::Now => host.lack(self.present(to), shard.bytes).is_none(),
-            Moment::Later if host.fitness == Fitness::Away => true,
-            Moment::Later => host.lack(self.planned(to), shard.bytes).is_none(),
+            Moment::Now if shard.is_on(to) => host.eligibility == Eligibility::Eligible,
+            Moment::Now => host.rejection_reason(self.peak_load(to), shard.bytes).is_none(),
+            Moment::Later if host.eligibility == Eligibility::Unavailable => true,
+            Moment::Later => host.rejection_reason(self.planned_load(to), shard.bytes).is_none(),
         }
     }
 
-    /// The machines for the child of a split, as many as `parent` has. Each needs room for a whole
-    /// copy of it. They are the parent's own as far as those have room.
+    /// Chooses the voters of the shard that a split of `parent` creates, as many as `parent` has.
+    /// Each node needs capacity for a full copy of `parent`. The parent's own voters are preferred.
     pub(super) fn machines_for_child(&self, parent: &Shard) -> Result<Vec<String>, String> {
-        let (mut child, unit) = (Shard { bytes: parent.bytes, ..Shard::default() }, self.unit());
+        let mut child = Shard { bytes: parent.bytes, ..Shard::default() };
+        let base_weight = self.base_weight();
         while child.voters.len() < parent.voters.len() {
             let fits = |(name, host): &(&str, &Host)| {
-                host.lack(self.present(name), parent.bytes).is_none()
+                host.rejection_reason(self.peak_load(name), parent.bytes).is_none()
             };
-            let best = self.others(&child).filter(fits).map(|(name, _)| name).min_by_key(|name| {
-                let zones = self.zone_cost(&child, None, Some(name));
-                (!parent.has_voter(name), zones, self.weight(name, unit))
-            });
-            let lacks = || self.lacks(&child, |name| self.present(name));
-            let why = || lacks().unwrap_or_else(|| "too few machines may vote".to_owned());
+            let best =
+                self.candidates(&child).filter(fits).map(|(name, _)| name).min_by_key(|name| {
+                    let zones = self.zone_cost(&child, None, Some(name));
+                    (!parent.has_voter(name), zones, self.weight(name, base_weight))
+                });
+            let rejections = || self.describe_rejections(&child, |name| self.peak_load(name));
+            let why = || rejections().unwrap_or_else(|| "too few machines may vote".to_owned());
             let best = best.ok_or_else(why)?.to_owned();
             child.voters.push(best);
         }
@@ -273,161 +312,194 @@ impl Cluster {
     }
 }
 
-/// When a machine must have room.
+/// The point in time for which a node's capacity is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Moment {
+    /// Immediately, while the node still stores replicas that are about to move away.
     Now,
+    /// After all shards match the placement.
     Later,
 }
 
-/// Planning.
+/// The planning algorithms, which modify the placement.
 impl Cluster {
-    /// Takes the steps that can't be avoided: away from machines that should not vote, and to the
-    /// right number of voters. Large shards go first, while there is most room.
+    /// Makes the mandatory placement changes: moves voters off ineligible nodes, and restores each
+    /// shard's voter count. Large shards are placed first, while the most capacity is free.
     pub(super) fn repair(&mut self) {
-        let mut order = Vec::from_iter(self.movable().map(|(id, it)| (Reverse(it.bytes), id)));
+        let mut order =
+            Vec::from_iter(self.movable().map(|(id, shard)| (Reverse(shard.bytes), id)));
         order.sort_unstable();
-        // A shard that loses a voter may make room for one that came before it.
+        // Rescan from the largest shard after each step, because removing a voter may free capacity
+        // for a shard that did not fit earlier.
         while let Some(step) = order.iter().find_map(|(_, id)| self.next_repair(*id)) {
-            self.take(step);
+            self.apply_step(step);
         }
     }
 
-    /// Also spreads the shards over zones and machines.
+    /// Repairs the placement, and then distributes the voters evenly over zones and nodes.
     pub(super) fn balance(&mut self) {
         loop {
-            // Each step may have made room for a repair.
+            // The previous balancing step may have freed the capacity that a repair needs.
             self.repair();
-            let Some(step) = self.better_zones().or_else(|| self.more_even()) else { return };
-            self.take(step);
+            let Some(step) = self.next_zone_step().or_else(|| self.next_load_step()) else {
+                return;
+            };
+            self.apply_step(step);
         }
     }
 
-    fn take(&mut self, (id, from, to): Step) {
+    fn apply_step(&mut self, (id, from, to): Step) {
         if let Some(shard) = self.shards.get_mut(&id) {
+            assert!(from.iter().all(|name| shard.has_voter(name)), "the source must be a voter");
+            assert!(!to.iter().any(|name| shard.has_voter(name)), "a node must not vote twice");
             shard.voters.retain(|name| Some(name) != from.as_ref());
             shard.voters.extend(to);
         }
     }
 
-    /// Carries `it` out, unless it makes no sense any more. True if it has.
-    pub(super) fn apply(&mut self, it: &Move) -> bool {
-        let Some(shard) = self.shards.get(&it.shard) else { return false };
-        let may_vote = |to: &String| self.others(shard).any(|(name, _)| name == to);
-        let makes_sense = match (&it.from, &it.to) {
+    /// Applies `shard_move` to the placement if the move is still valid. Returns true if it was
+    /// applied.
+    pub(super) fn apply(&mut self, shard_move: &Move) -> bool {
+        let Some(shard) = self.shards.get(&shard_move.shard) else { return false };
+        let may_vote = |to: &String| self.candidates(shard).any(|(name, _)| name == to);
+        let is_valid = match (&shard_move.from, &shard_move.to) {
             (Some(from), _) if !shard.has_voter(from) => false,
             (Some(_), Some(to)) => may_vote(to),
             (Some(from), None) if self.may_drop(shard, from) => shard.voters.len() > 1,
             (Some(_), None) => shard.voters.len() > self.voters,
             (None, to) => to.as_ref().is_some_and(may_vote) && shard.voters.len() < self.voters,
         };
-        if makes_sense {
-            self.take((it.shard, it.from.clone(), it.to.clone()));
+        if is_valid {
+            self.apply_step((shard_move.shard, shard_move.from.clone(), shard_move.to.clone()));
         }
-        makes_sense
+        is_valid
     }
 
     fn next_repair(&self, id: ShardId) -> Option<Step> {
         let shard = self.shards.get(&id)?;
-        let voters = || shard.voters.iter().filter_map(|it| self.hosts.get_key_value(it));
+        let voters = || shard.voters.iter().filter_map(|voter| self.hosts.get_key_value(voter));
         if shard.voters.len() > self.voters {
-            let unit = self.unit();
+            let base_weight = self.base_weight();
             let (worst, _) = voters().min_by_key(|(name, host)| {
                 let zones = self.zone_cost(shard, Some(name), None);
-                let is_fit = host.fitness == Fitness::Fit;
-                let may_stay = (!self.is_leaving(name), host.fault().is_none());
-                (may_stay, zones, is_fit, Reverse(self.weight(name, unit)))
+                let is_eligible = host.eligibility == Eligibility::Eligible;
+                let may_stay = (!self.is_leaving(name), host.exclusion_reason().is_none());
+                (may_stay, zones, is_eligible, Reverse(self.weight(name, base_weight)))
             })?;
             return Some(step(id, Some(worst), None));
         }
-        let away = voters().filter(|(_, host)| host.fault().is_some()).find_map(|(name, _)| {
-            let to = self.best_target(shard, Some(name));
-            let is_last = self.others(shard).next().is_none() && shard.voters.len() > 1;
-            let may_go = to.is_some() || (is_last && self.may_drop(shard, name));
-            may_go.then(|| step(id, Some(name), to))
-        });
-        if away.is_some() || shard.voters.len() == self.voters {
-            return away;
+        let evacuation =
+            voters().filter(|(_, host)| host.exclusion_reason().is_some()).find_map(|(name, _)| {
+                let to = self.best_target(shard, Some(name));
+                let has_no_replacement =
+                    self.candidates(shard).next().is_none() && shard.voters.len() > 1;
+                let may_go = to.is_some() || (has_no_replacement && self.may_drop(shard, name));
+                may_go.then(|| step(id, Some(name), to))
+            });
+        if evacuation.is_some() || shard.voters.len() == self.voters {
+            return evacuation;
         }
         Some(step(id, None, Some(self.best_target(shard, None)?)))
     }
 
     fn best_target<'a>(&'a self, shard: &'a Shard, from: Option<&str>) -> Option<&'a str> {
         let successor = from.and_then(|from| self.hosts.get(from)?.successor.as_deref());
-        // One that has just joined reports in a moment.
-        if successor.and_then(|it| self.hosts.get(it)).is_some_and(|it| it.fitness == Fitness::Away)
+        // If the designated replacement node is unavailable, wait instead of choosing another node.
+        // The replacement may have just joined, and will then report its capacity shortly.
+        if successor
+            .and_then(|name| self.hosts.get(name))
+            .is_some_and(|host| host.eligibility == Eligibility::Unavailable)
         {
             return None;
         }
-        let unit = self.unit();
+        let base_weight = self.base_weight();
         self.targets(shard).min_by_key(|to| {
             let zones = self.zone_cost(shard, from, Some(to));
-            (Some(*to) != successor, zones, !shard.is_on(to), self.weight(to, unit))
+            (Some(*to) != successor, zones, !shard.is_on(to), self.weight(to, base_weight))
         })
     }
 
-    fn better_zones(&self) -> Option<Step> {
-        let unit = self.unit();
+    /// Finds a step that improves the distribution of a shard's voters over zones.
+    fn next_zone_step(&self) -> Option<Step> {
+        let base_weight = self.base_weight();
         self.movable().find_map(|(id, shard)| {
-            let now = Some(self.zone_cost(shard, None, None)).filter(|it| *it != (0, false))?;
+            let current_cost = self.zone_cost(shard, None, None);
+            if current_cost == (0, false) {
+                return None;
+            }
             let pairs =
-                self.targets(shard).flat_map(|to| shard.voters.iter().map(move |it| (it, to)));
+                self.targets(shard).flat_map(|to| shard.voters.iter().map(move |from| (from, to)));
             let cost = |from: &str, to: &str| self.zone_cost(shard, Some(from), Some(to));
-            let (from, to) = pairs.filter(|(from, to)| cost(from, to) < now).min_by_key(|it| {
-                (cost(it.0, it.1), self.weight(it.1, unit), Reverse(self.weight(it.0, unit)))
+            let improving = pairs.filter(|(from, to)| cost(from, to) < current_cost);
+            let (from, to) = improving.min_by_key(|&(from, to)| {
+                (
+                    cost(from, to),
+                    self.weight(to, base_weight),
+                    Reverse(self.weight(from, base_weight)),
+                )
             })?;
             Some(step(id, Some(from), Some(to)))
         })
     }
 
-    /// A step from the heaviest machine that has one to the lightest. The difference must be half
-    /// as much again as the shard weighs, or sizes that drift would move shards back and forth.
-    fn more_even(&self) -> Option<Step> {
-        let unit = self.unit();
-        let fit = self.hosts.iter().filter(|(_, host)| host.fitness == Fitness::Fit);
-        let mut all = Vec::from_iter(
-            fit.map(|(name, host)| (self.weight(name, unit), name, host, self.planned(name))),
-        );
-        all.sort_by_key(|(weight, ..)| *weight);
-        let mut pairs = all.iter().rev().flat_map(|from| all.iter().map(move |to| (from, to)));
+    /// Finds a step that moves a replica from the most loaded possible node to the least loaded
+    /// one. The nodes' weights must differ by at least 1.5 times the shard's weight, or small
+    /// changes in size would move shards back and forth.
+    fn next_load_step(&self) -> Option<Step> {
+        let base_weight = self.base_weight();
+        let eligible =
+            self.hosts.iter().filter(|(_, host)| host.eligibility == Eligibility::Eligible);
+        let mut by_weight = Vec::from_iter(eligible.map(|(name, host)| {
+            (self.weight(name, base_weight), name, host, self.planned_load(name))
+        }));
+        by_weight.sort_by_key(|(weight, ..)| *weight);
+        let mut pairs =
+            by_weight.iter().rev().flat_map(|from| by_weight.iter().map(move |to| (from, to)));
         pairs.find_map(|(&(heavy, from, ..), &(light, to, host, load))| {
-            let difference = heavy.checked_sub(light).filter(|it| *it > unit)?;
+            let difference = heavy.checked_sub(light).filter(|gap| *gap > base_weight)?;
             let fits = |(_, shard): &(ShardId, &Shard)| {
-                2 * difference >= 3 * (shard.bytes + unit)
+                2 * difference >= 3 * (shard.bytes + base_weight)
                     && shard.has_voter(from)
                     && !shard.has_voter(to)
-                    && host.lack(load, shard.bytes).is_none()
+                    && host.rejection_reason(load, shard.bytes).is_none()
                     && self.zone_cost(shard, Some(from), Some(to))
                         <= self.zone_cost(shard, None, None)
             };
             let (id, _) = self.movable().filter(fits).min_by_key(|(_, shard)| {
-                // Nothing is copied for a shard that `to` has, or that `from` was only to get.
+                // The step causes no extra data transfer if `to` already stores the shard, or if
+                // the replica on `from` is only planned.
                 let is_free = shard.is_on(to) || !shard.is_on(from);
-                (!is_free, (difference / 2).abs_diff(shard.bytes + unit))
+                (!is_free, (difference / 2).abs_diff(shard.bytes + base_weight))
             })?;
             Some(step(id, Some(from), Some(to)))
         })
     }
 
-    /// The moves that lead from this placement to that of `after`, without the steps in between.
+    /// Returns the moves that transform this placement directly into the placement of `after`,
+    /// skipping the planner's intermediate steps.
     pub(super) fn moves_to(&self, after: &Self) -> Vec<Move> {
+        assert!(self.shards.keys().eq(after.shards.keys()), "planning must keep the same shards");
         let mut moves = Vec::new();
         for ((id, old), new) in self.shards.iter().zip(after.shards.values()) {
-            let only = |one: &Shard, other: &Shard| {
+            let voters_only_in = |one: &Shard, other: &Shard| {
                 let mut names = one.voters.clone();
                 names.retain(|name| !other.has_voter(name));
-                // Then a move stays within its zone, if it can. Those that may go without a
-                // successor come last, where there is none.
+                // Sort by zone, so that sources pair up with destinations in the same zone where
+                // possible. Leaving nodes sort last, because they may remain without a destination.
                 names.sort_by_key(|name| (self.is_leaving(name), self.zone(name)));
                 names.into_iter()
             };
-            let (mut froms, mut tos) = (only(old, new), only(new, old));
+            let mut sources = voters_only_in(old, new);
+            let mut destinations = voters_only_in(new, old);
             let is_for_zones = self.zone_cost(new, None, None) < self.zone_cost(old, None, None);
             loop {
-                let (from, to) = (froms.next(), tos.next());
+                let from = sources.next();
+                let to = destinations.next();
                 let reason = match (&from, &to) {
                     (None, None) => break,
-                    (Some(from), _) if let Some(why) = self.fault(from) => why.to_owned(),
+                    (Some(from), _) if let Some(why) = self.exclusion_reason(from) => {
+                        why.to_owned()
+                    }
                     (Some(_), None) => format!("it has more than {} voters", self.voters),
                     (None, Some(_)) => format!("it has fewer than {} voters", self.voters),
                     _ if is_for_zones => "that suits the zones better".to_owned(),
@@ -439,7 +511,7 @@ impl Cluster {
         moves
     }
 
-    /// The voters of each shard, shard 1 first.
+    /// Returns the voters of each shard, in the order of shard IDs.
     pub(super) fn placement(&self) -> Vec<Vec<String>> {
         self.shards.values().map(|shard| shard.voters.clone()).collect()
     }

@@ -11,14 +11,16 @@ use super::Machine;
 use super::votes::{Step, next_step};
 use crate::member::Member;
 
-/// How long the learner of a removed node stays in the shard. The node replies to its clients' last
-/// writes when it applies them, and receives no entries after its removal.
-const LAST_REPLIES: Duration = Duration::from_secs(1);
+/// How long a shard's leader waits before removing a reachable learner. The learner's node replies
+/// to its clients' last writes only when it applies them, and it receives no entries after the
+/// removal.
+const REMOVAL_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 /// Makes the next membership change of `member`'s shard. Returns false if the change failed.
 pub(super) async fn take_next_step(machine: Machine, member: Member) -> bool {
-    // Order matters: a node joins the root before it joins a shard. So if a node is in the report,
-    // but not in a root that is current after the report, it has left.
+    // Order matters: read the shard's report before the linearizable read of the root group. A node
+    // joins the root group before any shard, so a node that is in the report but missing from the
+    // root group afterwards must have left the cluster.
     let report = member.report();
     if !planted::is(Planted::RemovalOnStaleRoot) && machine.root().catch_up().await.is_err() {
         return false;
@@ -27,16 +29,18 @@ pub(super) async fn take_next_step(machine: Machine, member: Member) -> bool {
     let Some((step, row)) = next_step(&overview, member.shard(), &report) else { return true };
     let row = row.clone();
     if step == Step::Remove && row.alive && !row.voter {
-        machine.0.env.clock.sleep(LAST_REPLIES).await;
+        machine.0.env.clock.sleep(REMOVAL_GRACE_PERIOD).await;
     }
     let changing = member.ask(move |node| async move {
-        // If the report is outdated, the next round decides again.
+        // Skip the change if leadership or membership has changed since the report. The reconciler
+        // decides again in its next round.
         !still_leads(&node, &report.status) || has_succeeded(&apply(&node, step, row).await)
     });
     changing.await.unwrap_or_default()
 }
 
-/// True if `node` is the leader, and its members still have the roles in `reported`.
+/// Returns true if `node` still leads its shard, and the shard's members still have the roles
+/// listed in `reported`.
 fn still_leads(node: &Node, reported: &Status) -> bool {
     let status = node.status();
     let role = |row: &MemberStatus| (row.node, row.voter, row.wish, row.leader);
@@ -45,11 +49,14 @@ fn still_leads(node: &Node, reported: &Status) -> bool {
         && status.members.iter().map(role).eq(reported.members.iter().map(role))
 }
 
-/// The shard refuses a step that would leave no reachable majority.
+/// Applies the membership change `step` to the member `row`. The shard rejects a change that would
+/// leave it without a reachable majority.
 async fn apply(node: &Node, step: Step, row: MemberStatus) -> Result<AdminReply, Error> {
-    let (member, caution) = (row.id, Caution::KeepMajority);
+    let member = row.id;
+    let caution = Caution::KeepMajority;
     let request = match step {
-        // The next leader takes the step.
+        // A leader that must lose its vote transfers leadership first, and the new leader then
+        // makes the change.
         Step::SwapWith(_) | Step::Demote if row.leader => AdminRequest::Transfer { to: None },
         Step::SwapWith(new) => return node.swap_voter(row.node, new).await,
         Step::Promote => AdminRequest::Promote { member },
@@ -62,7 +69,8 @@ async fn apply(node: &Node, step: Step, row: MemberStatus) -> Result<AdminReply,
 /// Transfers the leadership of `member`'s shard. Returns false if the transfer failed.
 pub(super) async fn transfer_leadership(member: Member, to: String) -> bool {
     let transferring = member.ask(move |node| async move {
-        // The target may have begun to shut down since it was chosen. Only a leader has successors.
+        // Skip the transfer if the target is no longer eligible, for example because it is shutting
+        // down. `successors` is also empty if this member is no longer the leader.
         !node.shard_report().successors.contains(&to)
             || has_succeeded(&node.administer(AdminRequest::Transfer { to: Some(to) }).await)
     });

@@ -1,8 +1,9 @@
-//! Finds the machines that no shard needs. The root removes no others.
+//! Determines which nodes no shard depends on. The root group removes only such nodes.
 //!
-//! The table only suggests that. A row may be old, and a shard's leader may be about to give a vote
-//! by an old wish. So each leader has to confirm its voters: it reads the root, and then its shard.
-//! That happens once for each question, and for each leader.
+//! The cluster-wide status table is not sufficient proof: a row may be stale, and a shard's leader
+//! may be about to promote a node based on an old layout. Each shard's leader must therefore
+//! confirm its voters, with a linearizable read of the root group and then of its shard. A leader
+//! does this once per confirmation request, and a new leader repeats it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,41 +17,52 @@ use quorate_node::planted::{self, Planted};
 
 use super::Machine;
 use super::overview::{ClusterOverview, has_or_gets_vote};
-use super::reconcile::since;
+use super::reconcile::track_first_seen;
 use crate::member::Member;
 
 #[derive(Default)]
-pub(super) struct Release {
-    /// On the root's leader: since which of its entries the table needs each machine no more.
+pub(super) struct RemovalGate {
+    /// Maps the number of each node that no shard appears to need to the root group's applied index
+    /// at which that was first observed. Empty except on the root group's leader.
     unneeded: BTreeMap<u64, u64>,
 }
 
-impl Release {
-    /// Tells the root which of its members it may remove.
+impl RemovalGate {
+    /// Tells the root group which nodes it can safely remove, and requests any missing voter
+    /// confirmations from the shard leaders.
     pub(super) fn round(&mut self, machine: &Machine, overview: &ClusterOverview) {
-        let is_trusting = planted::is(Planted::RemovalOnStaleShard);
+        let skips_confirmation = planted::is(Planted::RemovalOnStaleShard);
         let view = |shard| match overview.table.shards.get(&shard) {
-            _ if is_trusting => Some(machine.known(overview, shard)),
+            _ if skips_confirmation => Some(machine.best_known_status(overview, shard)),
             row => row.map(|row| Arc::clone(&row.status)),
         };
-        let leads = overview.root.role == Role::Leader;
-        let unneeded =
-            overview.root.members.iter().filter(|it| leads && !is_needed(overview, it, view));
-        self.unneeded = since(&self.unneeded, unneeded.map(|it| it.node), overview.root.applied);
-        let each =
-            overview.shards().map(|it| overview.table.shards.get(&it).map_or(0, |it| it.confirmed));
-        let confirmed = each.min().filter(|_| !is_trusting).unwrap_or(u64::MAX);
+        let is_leader = overview.root.role == Role::Leader;
+        let unneeded = overview
+            .root
+            .members
+            .iter()
+            .filter(|member| is_leader && !is_needed(overview, member, view));
+        self.unneeded = track_first_seen(
+            &self.unneeded,
+            unneeded.map(|member| member.node),
+            overview.root.applied,
+        );
+        let confirmations = overview
+            .shards()
+            .map(|shard| overview.table.shards.get(&shard).map_or(0, |row| row.confirmed));
+        let confirmed =
+            if skips_confirmation { u64::MAX } else { confirmations.min().unwrap_or(u64::MAX) };
         let released = self.unneeded.iter().filter(|(_, index)| **index <= confirmed);
         machine.root().release(released.map(|(node, _)| *node));
-        let open = self.unneeded.values().copied().filter(|index| *index > confirmed).max();
-        if leads {
-            machine.root().ask_to_confirm(open.unwrap_or(0));
+        let unconfirmed = self.unneeded.values().copied().filter(|index| *index > confirmed).max();
+        if is_leader {
+            machine.root().ask_to_confirm(unconfirmed.unwrap_or(0));
         }
     }
 }
 
-/// True unless all shards can do without `machine`. A member that is to leave must have done so,
-/// because it may still answer for other machines.
+/// Returns true if any shard may still depend on the node `machine`. A member that should leave a
+/// shard counts until it has left, because it may still be serving requests from other nodes.
 fn is_needed(
     overview: &ClusterOverview,
     machine: &MemberStatus,
@@ -66,18 +78,20 @@ fn is_needed(
         }
     };
     overview.shards().any(needs)
-        || overview.layout.split.iter().any(|it| it.machines.contains(&machine.id))
+        || overview.layout.split.iter().any(|plan| plan.machines.contains(&machine.id))
 }
 
-/// Confirms the voters of the shard that `member` leads. No change of them may be under way.
+/// Reads the voters of the shard that `member` leads linearizably, and records them for the next
+/// status report. Must not run concurrently with a membership change. Returns true on success.
 pub(super) async fn confirm(machine: Machine, member: Member) -> bool {
-    // Order matters: each later change of the shard follows a root that is at least so far.
+    // Order matters: read the root group before the shard, so that every later membership change of
+    // the shard is based on a root group state that is at least this recent.
     let Ok(overview) = machine.current_overview().await else { return false };
-    let current = |node: Node| async move {
+    let read_voters = |node: Node| async move {
         node.catch_up().await.ok()?;
         node.shard_report().voters
     };
-    let Some(voters) = member.ask(current).await.flatten() else { return false };
+    let Some(voters) = member.ask(read_voters).await.flatten() else { return false };
     machine.0.confirmed.borrow_mut().insert(member.shard(), (overview.root.applied, voters));
     true
 }
@@ -96,7 +110,8 @@ mod tests {
             ("", None, true),
             ("a b", Some("A"), true),
         ] {
-            let (overview, members) = (overview("A b", placed), shard.map(table));
+            let overview = overview("A b", placed);
+            let members = shard.map(table);
             let status = members.map(|members| Arc::new(Status { members, ..Status::default() }));
             let found = is_needed(&overview, &overview.root.members[1], |_| status.clone());
             assert_eq!(found, expected, "{placed:?} {shard:?}");

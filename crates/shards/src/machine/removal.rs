@@ -1,9 +1,10 @@
-//! Takes a machine out of the shards. Its process ends when the root removes it, so that comes
-//! last.
+//! Removes a node from a sharded cluster, and demotes or promotes a node. A node's process exits
+//! when the root group removes it, so the node must give up its votes in the shards first.
 //!
-//! While every machine has every shard, it first becomes a learner. If the caller fails after that,
-//! the request can be repeated. With a placement it is marked in the layout, and the root's leader
-//! empties and removes it.
+//! While every node stores every shard, the node is first demoted to a learner. If the caller fails
+//! after that step, the request can safely be repeated. Once shards are placed on specific nodes,
+//! the node is marked as leaving in the layout instead. The root group's leader then moves the
+//! node's replicas away and removes the node.
 
 use std::time::Duration;
 
@@ -12,40 +13,44 @@ use quorate_node::shards::{Layout, STILL_VOTES};
 
 use super::Machine;
 use super::overview::ClusterOverview;
-use super::placement::Fitness;
+use super::placement::Eligibility;
 use crate::member::REPORT_EVERY;
 
-/// How long the caller waits for the shards. Each may have to hand its lead over first.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a removal request waits for the shards to release the node. Each shard may have to
+/// transfer its leadership first.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Outcome = Result<AdminReply, Error>;
 
+/// Removes the node `member` gracefully. With [`Caution::Force`], falls back to removing the node
+/// directly from the root group if the graceful removal fails.
 pub(super) async fn remove(machine: Machine, member: String, caution: Caution) -> Outcome {
-    let outcome = remove_carefully(&machine, &member).await;
+    let outcome = remove_gracefully(&machine, &member).await;
     let has_failed = matches!(outcome, Ok(AdminReply::Refused(_)) | Err(Error::NotApplied { .. }));
     let overview = machine.overview();
-    let is_there = overview.has_placement() && overview.machine(&member).is_some();
-    if caution == Caution::Force && (has_failed || (outcome.is_err() && is_there)) {
+    let is_still_placed = overview.has_placement() && overview.machine(&member).is_some();
+    if caution == Caution::Force && (has_failed || (outcome.is_err() && is_still_placed)) {
         return machine.ask_root(AdminRequest::Leave { member, caution }).await;
     }
     outcome
 }
 
-async fn remove_carefully(machine: &Machine, member: &str) -> Outcome {
-    let (clock, caution) = (&machine.0.env.clock, Caution::KeepMajority);
+async fn remove_gracefully(machine: &Machine, member: &str) -> Outcome {
+    let clock = &machine.0.env.clock;
+    let caution = Caution::KeepMajority;
     let leave = || machine.ask_root(AdminRequest::Leave { member: member.to_owned(), caution });
     match leave().await {
         Err(Error::NotApplied { reason, .. }) if reason.ends_with(STILL_VOTES) => {}
         outcome => return outcome,
     }
     if machine.current_overview().await?.has_placement() {
-        return empty(machine, member).await;
+        return decommission(machine, member).await;
     }
     match machine.ask_root(AdminRequest::Demote { member: member.to_owned(), caution }).await {
         Ok(AdminReply::Done) => {}
         outcome => return outcome,
     }
-    let deadline = clock.now() + PATIENCE;
+    let deadline = clock.now() + REMOVAL_TIMEOUT;
     loop {
         clock.sleep(REPORT_EVERY).await;
         match leave().await {
@@ -62,21 +67,25 @@ async fn remove_carefully(machine: &Machine, member: &str) -> Outcome {
     }
 }
 
-async fn empty(machine: &Machine, member: &str) -> Outcome {
-    let order = |overview: &ClusterOverview| {
+/// Marks the node `member` as leaving, and waits for the root group's leader to move the node's
+/// replicas away and remove the node.
+async fn decommission(machine: &Machine, member: &str) -> Outcome {
+    let mark_leaving = |overview: &ClusterOverview| {
         let mut next = Layout::clone(&overview.layout);
-        if let Some(row) = overview.machine(member).filter(|it| !next.leaving.contains(&it.node)) {
-            check_room(overview, &row.id)?;
+        if let Some(row) =
+            overview.machine(member).filter(|node| !next.leaving.contains(&node.node))
+        {
+            check_replacement_capacity(overview, &row.id)?;
             next.leaving.push(row.node);
         }
         Ok(next)
     };
-    match machine.change_layout(order).await? {
+    match machine.change_layout(mark_leaving).await? {
         AdminReply::Done => {}
         refusal => return Ok(refusal),
     }
     let clock = &machine.0.env.clock;
-    let deadline = clock.now() + PATIENCE;
+    let deadline = clock.now() + REMOVAL_TIMEOUT;
     while clock.now() < deadline {
         clock.sleep(REPORT_EVERY).await;
         if machine.overview().machine(member).is_none() {
@@ -89,50 +98,58 @@ async fn empty(machine: &Machine, member: &str) -> Outcome {
     )))
 }
 
-/// Checks that the other machines can take the votes of the machine `name`.
-fn check_room(overview: &ClusterOverview, name: &str) -> Result<(), String> {
+/// Checks that every shard in which the node `name` votes can move off that node, given the
+/// capacity of the other nodes.
+fn check_replacement_capacity(overview: &ClusterOverview, name: &str) -> Result<(), String> {
     let mut cluster = overview.cluster();
     if let Some(host) = cluster.hosts.get_mut(name) {
-        host.fitness = Fitness::Leaving(String::new());
+        host.eligibility = Eligibility::Leaving(String::new());
     }
     cluster.repair();
-    cluster.obstacle(|it| it == name).map_or(Ok(()), Err)
+    cluster.obstacle(|node| node == name).map_or(Ok(()), Err)
 }
 
-/// A learner that is full would stop the writes of all shards.
-fn check_room_of_learner(overview: &ClusterOverview, name: &str) -> Result<(), String> {
-    let Some(lack) = overview.cluster().lack_as_learner(name) else { return Ok(()) };
+/// Checks that the node `name` has the capacity to be a learner, which stores every shard. A
+/// learner that reached its limits would block writes in all shards.
+fn check_learner_capacity(overview: &ClusterOverview, name: &str) -> Result<(), String> {
+    let Some(lack) = overview.cluster().learner_rejection_reason(name) else { return Ok(()) };
     Err(format!(
         "a learner has a copy of every shard, and {name} {lack} for that: make room, or take it \
          out with `quorate member remove {name}`"
     ))
 }
 
-/// A learner votes in no shard and copies all, so both it and the others must have room.
+/// Demotes the node `member` to a learner. A learner stores every shard but votes in none, so the
+/// node needs capacity for all shards, and the other nodes need capacity to replace it as a voter.
 pub(super) async fn demote(machine: Machine, member: String, caution: Caution) -> Outcome {
     let overview = machine.overview();
-    let row =
-        overview.machine(&member).filter(|_| overview.has_placement() && caution != Caution::Force);
-    let check =
-        |name| check_room(&overview, name).and_then(|()| check_room_of_learner(&overview, name));
-    if let Some(why) = row.and_then(|row| check(row.id.as_str()).err()) {
+    let check = |name| {
+        check_replacement_capacity(&overview, name)
+            .and_then(|()| check_learner_capacity(&overview, name))
+    };
+    if overview.has_placement()
+        && caution != Caution::Force
+        && let Some(row) = overview.machine(&member)
+        && let Err(why) = check(row.id.as_str())
+    {
         return Ok(AdminReply::Refused(why));
     }
     machine.ask_root(AdminRequest::Demote { member, caution }).await
 }
 
-/// Also takes back the removal of a machine that is being emptied.
+/// Promotes the node `member` to a voter. If the node's replicas are being moved away for a
+/// removal, cancels the removal instead.
 pub(super) async fn promote(machine: Machine, member: String) -> Outcome {
     let overview = machine.overview();
     let Some(row) =
-        overview.machine(&member).filter(|it| overview.layout.leaving.contains(&it.node))
+        overview.machine(&member).filter(|node| overview.layout.leaving.contains(&node.node))
     else {
         return machine.ask_root(AdminRequest::Promote { member }).await;
     };
-    let keep = |overview: &ClusterOverview| {
+    let cancel_removal = |overview: &ClusterOverview| {
         let mut next = Layout::clone(&overview.layout);
         next.leaving.retain(|node| *node != row.node);
         Ok(next)
     };
-    machine.change_layout(keep).await
+    machine.change_layout(cancel_removal).await
 }

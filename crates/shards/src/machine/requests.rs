@@ -1,6 +1,6 @@
-//! Requests to a shard, wherever it is: to this machine's member if that serves, or else over a
-//! connection of their own. The answer is a stream of pieces, and the member makes the next one
-//! only as fast as they are taken.
+//! Sends internal requests to a shard: to the local member if it can serve them, and otherwise over
+//! a dedicated connection to another node. A response is a stream of byte chunks, called pieces.
+//! The stream has backpressure, so the member produces pieces only as fast as they are consumed.
 
 pub(crate) mod codec;
 
@@ -20,99 +20,112 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::Machine;
 use super::backups::PartRequest;
-use super::connections::{joined, keep_up, receive};
+use super::connections::{flush_with_heartbeat, joined, receive};
 
-/// The most connections that a machine has open for [`Machine::ask_shard`]. Further calls wait.
-pub(super) const ASKED_MAX: usize = 64;
+/// The maximum number of connections that a node keeps open for [`Machine::ask_shard`]. Additional
+/// calls wait.
+pub(super) const REMOTE_REQUESTS_MAX: usize = 64;
 
-/// A new kind needs its bytes in [`codec`], and its work in [`ShardRequest::begin`].
+/// An internal request to a shard. A new variant needs an encoding in [`codec`] and a handler in
+/// [`ShardRequest::start`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ShardRequest {
-    /// Its one piece is the reply. A wait is also for all that the member has applied.
+    /// An administrative request, whose response is a single encoded reply. For `WAIT`, the member
+    /// raises the awaited log index to at least its own applied index.
     Admin(AdminRequest),
-    /// The pieces are for [`Node::hear_key_events`], and never end.
+    /// Requests an endless stream of keyspace events, which [`Node::hear_key_events`] decodes.
     KeyEvents(Start),
-    /// Its one piece has the one of these slots that has about half of their data below it, and
-    /// the bytes of all.
-    Middle(Slots),
-    /// Its part of a backup or of an export.
+    /// Requests the slot that divides the data of the given slots roughly in half, and the total
+    /// size of that data in bytes.
+    Median(Slots),
+    /// Requests the shard's part of a backup or an export.
     Part(PartRequest),
 }
 
-/// A piece, the end, or why there are no more.
+/// One item of a response stream: a chunk of bytes, `None` at the end of the stream, or an error.
 type Item = Result<Option<Bytes>, Error>;
 
-/// The answer to a request. Dropping it ends the member's work.
+/// The receiving end of a shard's response stream. Dropping it cancels the request on the member.
 #[derive(Debug)]
-pub(crate) struct Pieces(mpsc::Receiver<Item>, Option<oneshot::Sender<()>>);
+pub(crate) struct Pieces {
+    items: mpsc::Receiver<Item>,
+    resume: Option<oneshot::Sender<()>>,
+}
 
-/// Where a member puts the pieces.
-pub(super) struct Outlet(mpsc::Sender<Item>, oneshot::Receiver<()>);
+/// The sending end of a response stream, to which the shard member writes.
+pub(super) struct PieceSender {
+    items: mpsc::Sender<Item>,
+    resume: oneshot::Receiver<()>,
+}
 
-/// The only message of the machine that has asked, after its request.
-const GO_ON: &[u8] = &[1];
+/// Tells a remote member to resume a paused response stream. This is the only message that the
+/// requesting node sends after the request itself.
+const RESUME: &[u8] = &[1];
 
 fn stopped() -> Error {
     Error::unknown("the member of the shard has stopped, or can't be reached any more")
 }
 
 impl Pieces {
-    /// The next piece; `None` after the last one. Dropping the future loses nothing.
+    /// Returns the next chunk of the response, or `None` at the end. This method is cancel safe.
     pub(crate) async fn next(&mut self) -> Item {
-        self.0.recv().await.unwrap_or_else(|| Err(stopped()))
+        self.items.recv().await.unwrap_or_else(|| Err(stopped()))
     }
 
-    /// Tells a member that waits for its turn to make the other pieces. Otherwise each shard of a
-    /// backup would fill the buffers on its way.
+    /// Tells a member that paused after its first chunk to send the rest of the response. A backup
+    /// reads one shard at a time; without the pause, every other shard would fill its buffers.
     pub(crate) fn go_on(&mut self) {
-        // A member that has ended says so in its next piece.
-        self.1.take().and_then(|turn| turn.send(()).ok()).unwrap_or_default();
+        // Ignore a failed send: if the member has stopped, the next read of the stream reports it.
+        if let Some(resume) = self.resume.take() {
+            resume.send(()).unwrap_or_default();
+        }
     }
 }
 
-impl Outlet {
-    /// Waits until the piece before is taken.
+impl PieceSender {
+    /// Sends one chunk of the response, after waiting until the previous chunk has been consumed.
     pub(super) async fn put(&self, piece: Bytes) -> Result<(), Error> {
-        self.0.send(Ok(Some(piece))).await.map_err(|_| stopped())
+        self.items.send(Ok(Some(piece))).await.map_err(|_| stopped())
     }
 
-    /// Waits for [`Pieces::go_on`]. Call it once.
-    pub(super) async fn await_turn(&mut self) -> Result<(), Error> {
-        (&mut self.1).await.map_err(|_| stopped())
+    /// Pauses until the requester calls [`Pieces::go_on`]. Must be called at most once.
+    pub(super) async fn wait_for_resume(&mut self) -> Result<(), Error> {
+        (&mut self.resume).await.map_err(|_| stopped())
     }
 }
 
 impl ShardRequest {
-    /// Starts the work, on the member's thread. After an error, another member is asked.
-    pub(super) fn begin(self, env: &Env, node: &Node) -> Result<Pieces, Error> {
+    /// Starts executing the request, and returns the response stream. Must run on the member's
+    /// thread. If this returns an error, the requester tries another member.
+    pub(super) fn start(self, env: &Env, node: &Node) -> Result<Pieces, Error> {
         let (sender, pieces) = mpsc::channel(1);
-        let (turn, awaited) = oneshot::channel();
-        let outlet = Outlet(sender.clone(), awaited);
+        let (resume, resume_receiver) = oneshot::channel();
+        let output = PieceSender { items: sender.clone(), resume: resume_receiver };
         let work: Pin<Box<dyn Future<Output = Result<(), Error>>>> = match self {
             Self::Admin(mut request) => {
                 if let AdminRequest::Wait { index, .. } = &mut request {
                     *index = node.applied_index().max(*index);
                 }
-                let asking = node.administer(request);
-                Box::pin(async move { outlet.put(codec::encode_reply(asking.await?)).await })
+                let reply = node.administer(request);
+                Box::pin(async move { output.put(codec::encode_reply(reply.await?)).await })
             }
-            Self::Middle(slots) => {
+            Self::Median(slots) => {
                 let node = node.clone();
                 Box::pin(async move {
                     let half = node.upper_half(slots).await?;
-                    let middle = half
+                    let median = half
                         .and_then(|(half, bytes)| Some((*half.ranges().first()?.start(), bytes)));
-                    let middle =
-                        middle.ok_or_else(|| Error::not_applied("one slot has no halves"))?;
-                    outlet.put(codec::encode_middle(middle)).await
+                    let median =
+                        median.ok_or_else(|| Error::not_applied("one slot has no halves"))?;
+                    output.put(codec::encode_median(median)).await
                 })
             }
-            Self::Part(request) => Box::pin(request.serve(node.clone(), outlet)),
+            Self::Part(request) => Box::pin(request.serve(node.clone(), output)),
             Self::KeyEvents(start) => {
                 let mut events = node.read_key_events(start)?;
                 Box::pin(async move {
                     loop {
-                        outlet.put(events.next().await?).await?;
+                        output.put(events.next().await?).await?;
                     }
                 })
             }
@@ -121,98 +134,102 @@ impl ShardRequest {
             let working = async { drop(sender.send(work.await.map(|()| None)).await) };
             first(working, sender.closed()).await;
         }));
-        Ok(Pieces(pieces, Some(turn)))
+        Ok(Pieces { items: pieces, resume: Some(resume) })
     }
 }
 
 impl Machine {
-    /// Passes an operator's request to a member of `shard`, here or on another machine. The reply
-    /// to [`AdminRequest::ClusterStatus`] has the leader's view of the group, without its figures.
+    /// Sends an administrative request to a local or remote member of `shard`. The reply to
+    /// [`AdminRequest::ClusterStatus`] contains the leader's view of the group, but no metrics.
     ///
     /// # Errors
-    /// Those of the request, or no member can be reached.
+    /// The request fails, or no member of the shard is reachable.
     pub async fn ask_shard(
         &self,
         shard: ShardId,
         request: AdminRequest,
     ) -> Result<AdminReply, Error> {
-        codec::decode_reply(self.ask_for_piece(shard, ShardRequest::Admin(request)).await?)
+        codec::decode_reply(self.request_first_piece(shard, ShardRequest::Admin(request)).await?)
     }
 
-    /// The first piece of the answer of any member of `shard`.
-    pub(super) async fn ask_for_piece(
+    /// Sends `request` to a local or remote member of `shard`, and returns the first chunk of the
+    /// response.
+    pub(super) async fn request_first_piece(
         &self,
         shard: ShardId,
         request: ShardRequest,
     ) -> Result<Bytes, Error> {
-        let (mut pieces, _permit) = match self.request_here(shard, request.clone()).await {
+        let (mut pieces, _permit) = match self.request_local(shard, request.clone()).await {
             Some(pieces) => (pieces, None),
             None => {
-                let permit = self.0.asking.acquire().await.ok();
-                (self.request_elsewhere(shard, &request).await?, permit)
+                let permit = self.0.request_permits.acquire().await.ok();
+                (self.request_remote(shard, &request).await?, permit)
             }
         };
         pieces.next().await?.ok_or_else(stopped)
     }
 
-    /// `None` unless this machine's member serves, and accepts the request.
-    pub(crate) async fn request_here(
+    /// Sends `request` to the local member of `shard`. Returns `None` if no local member is
+    /// serving, or if the member rejects the request.
+    pub(crate) async fn request_local(
         &self,
         shard: ShardId,
         request: ShardRequest,
     ) -> Option<Pieces> {
-        let (asker, answer) = oneshot::channel();
+        let (sender, response) = oneshot::channel();
         self.member(shard).filter(|member| member.serves())?.spawn(move |env, node| {
-            // The caller may have gone.
-            drop(asker.send(request.begin(&env, &node)));
+            // The send fails only if the caller no longer waits for the result.
+            drop(sender.send(request.start(&env, &node)));
             Box::pin(async {})
         });
-        answer.await.ok()?.ok()
+        response.await.ok()?.ok()
     }
 
-    /// Asks the members on other machines, until one accepts the request.
-    pub(crate) async fn request_elsewhere(
+    /// Tries the members of `shard` on other nodes until one of them accepts `request`.
+    pub(crate) async fn request_remote(
         &self,
         shard: ShardId,
         request: &ShardRequest,
     ) -> Result<Pieces, Error> {
         let connection = self.connect(shard, Some(request)).await?;
-        let ((sender, pieces), (turn, awaited)) = (mpsc::channel(1), oneshot::channel());
+        let (sender, pieces) = mpsc::channel(1);
+        let (resume, resume_receiver) = oneshot::channel();
         self.0.env.tasks.spawn(Box::pin(async move {
-            first(fetch(connection, &sender, awaited), sender.closed()).await;
+            first(receive_response(connection, &sender, resume_receiver), sender.closed()).await;
         }));
-        Ok(Pieces(pieces, Some(turn)))
+        Ok(Pieces { items: pieces, resume: Some(resume) })
     }
 }
 
-/// Takes the pieces from the connection, as fast as they are wanted.
-async fn fetch(
+/// Forwards response chunks from `connection` to `sender`, only as fast as they are consumed. Also
+/// forwards the `resume` signal to the remote member.
+async fn receive_response(
     mut connection: Connection,
     sender: &mpsc::Sender<Item>,
-    turn: oneshot::Receiver<()>,
+    resume: oneshot::Receiver<()>,
 ) {
-    let mut turn = Some(turn);
+    let mut resume = Some(resume);
     loop {
-        let is_turn = async {
-            match &mut turn {
-                Some(turn) => turn.await.unwrap_or_default(),
+        let resumed = async {
+            match &mut resume {
+                Some(resume) => resume.await.unwrap_or_default(),
                 None => std::future::pending().await,
             }
             None
         };
-        let message = match first(async { Some(receive(&mut connection).await) }, is_turn).await {
+        let message = match first(async { Some(receive(&mut connection).await) }, resumed).await {
             Some(Ok(message)) => message,
             Some(Err(_)) => return,
             None => {
-                turn = None;
-                connection.send(GO_ON.to_vec());
+                resume = None;
+                connection.send(RESUME.to_vec());
                 continue;
             }
         };
         let item = codec::decode_item(message);
         let is_last = !matches!(item, Ok(Some(_)));
         let broken = poll_fn(|cx| {
-            keep_up(&mut connection, cx).map_or(Poll::Ready(false), |_| Poll::Pending)
+            flush_with_heartbeat(&mut connection, cx).map_or(Poll::Ready(false), |_| Poll::Pending)
         });
         if !first(async { sender.send(item).await.is_ok() }, broken).await || is_last {
             return;
@@ -220,19 +237,20 @@ async fn fetch(
     }
 }
 
-/// Sends the pieces, until the other end closes the connection.
-pub(super) async fn deliver(mut connection: Connection, mut pieces: Pieces) {
+/// Writes the response stream `pieces` to `connection`, and returns when the requester closes the
+/// connection.
+pub(super) async fn send_response(mut connection: Connection, mut pieces: Pieces) {
     let mut is_done = false;
     let ended = poll_fn(|cx| -> Poll<io::Result<()>> {
         while let Some(parts) = connection.receive(cx)? {
-            if joined(parts) != GO_ON {
+            if joined(parts) != RESUME {
                 return Poll::Ready(Err(io::ErrorKind::InvalidData.into()));
             }
             pieces.go_on();
         }
-        while keep_up(&mut connection, cx)?
+        while flush_with_heartbeat(&mut connection, cx)?
             && !is_done
-            && let Poll::Ready(item) = pieces.0.poll_recv(cx)
+            && let Poll::Ready(item) = pieces.items.poll_recv(cx)
         {
             let item = item.unwrap_or_else(|| Err(stopped()));
             is_done = !matches!(item, Ok(Some(_)));

@@ -1,8 +1,10 @@
-//! Brings the split in the root's layout to its end (`docs/decisions/0074`).
+//! Drives the split that is planned in the root group's layout to completion
+//! (`docs/decisions/0074`).
 //!
-//! Every machine looks at the layout and at its members, and does what is due there. It keeps
-//! nothing from one look to the next, so any machine may die at any step. No client waits for these
-//! looks: from SPLIT to the child's first commit, the members go on by themselves.
+//! Every node periodically compares the layout with its local members, and performs the next step.
+//! The loop keeps no state between iterations, so any node can crash at any step. Clients never
+//! wait for this loop: between the parent's SPLIT entry and the new shard's first commit, the
+//! members proceed on their own.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,27 +20,31 @@ use super::Machine;
 use super::split_phase::Phase;
 use crate::member::REPORT_EVERY;
 
-/// How long an operator waits for the parent to follow a wish.
-const PATIENCE: Duration = Duration::from_secs(15);
-/// Before an adoption, a member of the child that knows of a commit has this long to say so.
-const LAST_CHANCE: Duration = Duration::from_secs(3);
+/// How long `shard cancel` and `shard adopt` wait for the group that is being split to act on the
+/// request.
+const ABORT_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long `shard adopt` waits before returning the slots to the parent shard. During this time,
+/// any node that has seen the new shard commit an entry can complete the split instead.
+const ADOPTION_GRACE_PERIOD: Duration = Duration::from_secs(3);
 
 pub(super) async fn run(machine: Machine) {
     let mut changes = machine.changes();
     while !machine.0.is_draining.get() {
-        if let Some(layout) = machine.layout()
-            && machine.lead_parents(&layout).await | machine.end_plan(&layout).await
-        {
-            continue;
+        if let Some(layout) = machine.layout() {
+            let has_advanced = machine.advance_parents(&layout).await;
+            let has_ended = machine.end_plan(&layout).await;
+            if has_advanced || has_ended {
+                continue;
+            }
         }
-        // The machine has the sender.
+        // `changed` cannot fail, because `machine` owns the channel's sender.
         let changed = async { drop(changes.changed().await) };
         first(machine.0.env.clock.sleep(REPORT_EVERY), changed).await;
     }
 }
 
 impl Machine {
-    /// The last split that `group` has had a part in, as this machine's member of it has reported.
+    /// Returns the local member's report on the most recent split that involved `group`.
     pub fn split_report(&self, group: ShardId) -> Option<SplitReport> {
         if group == ShardId::ROOT {
             return self.root().split_report();
@@ -46,41 +52,47 @@ impl Machine {
         self.member(group)?.report().split.clone()
     }
 
-    /// The same, if it is about `plan`.
+    /// Returns the split report of the local member of `group`, if the report describes `plan`.
     fn report_of(&self, group: ShardId, plan: &Split) -> Option<SplitReport> {
         self.split_report(group).filter(|report| report.plan.number == plan.number)
     }
 
-    /// True if this machine knows that the parent has applied the SPLIT of `plan`, and no more.
+    /// Returns true if the local member of the parent group has applied the SPLIT entry of `plan`,
+    /// and the split has neither ended nor been reverted there.
     fn has_released_slots(&self, plan: &Split) -> bool {
-        self.report_of(plan.parent, plan).is_some_and(|it| matches!(it.stage, Stage::Made { .. }))
+        self.report_of(plan.parent, plan)
+            .is_some_and(|report| matches!(report.stage, Stage::Made { .. }))
     }
 
-    /// Cancels the split under way, and the growth that it is a part of. It is refused if the
-    /// parent has given the slots up first; the split then goes on.
+    /// Cancels the split in progress and any further splits requested by `shard grow`. If the
+    /// parent group has already released the slots, the request is refused and the split continues.
     ///
     /// # Errors
-    /// The root or the parent has no leader. If the outcome is unknown, the wish may be stored.
+    /// The root group or the parent group has no leader. If the outcome is unknown, the
+    /// cancellation may have been stored and may still take effect.
     pub async fn cancel_split(&self) -> Result<AdminReply, Error> {
         let Some((layout, plan)) = self.current_plan().await? else { return Ok(no_split()) };
         if layout.wish == SplitWish::GoOn && !self.has_released_slots(&plan) {
-            self.wish(&layout, SplitWish::Cancel).await?;
+            self.request_abort(&layout, SplitWish::Cancel).await?;
         }
-        let is_late = || self.layout().is_some_and(|it| it.made_by.contains(&plan.number));
-        self.until(|| self.is_over(&plan) || self.has_released_slots(&plan)).await?;
-        if is_late() || !self.is_over(&plan) {
+        let has_completed =
+            || self.layout().is_some_and(|current| current.made_by.contains(&plan.number));
+        self.wait_until(|| self.has_plan_ended(&plan) || self.has_released_slots(&plan)).await?;
+        if has_completed() || !self.has_plan_ended(&plan) {
             let why = format!("shard {} has got its slots, which can't be undone", plan.child);
             return Ok(AdminReply::Refused(why));
         }
         Ok(AdminReply::Done)
     }
 
-    /// Gives the slots of the split under way back to its parent, which still has their keys as of
-    /// SPLIT. The caller vouches that a majority of the child's members is lost for good: whatever
-    /// they have accepted is lost, and they must not come back.
+    /// Returns the slots of the split in progress to the parent group, which still stores their
+    /// keys as of the SPLIT entry. The caller guarantees that a majority of the new shard's members
+    /// is permanently lost and will not return. Any writes that the new shard has acknowledged are
+    /// lost.
     ///
     /// # Errors
-    /// As for [`Machine::cancel_split`].
+    /// The root group or the parent group has no leader. If the outcome is unknown, the request may
+    /// have been stored and may still take effect.
     pub async fn adopt_split(&self) -> Result<AdminReply, Error> {
         let Some((layout, plan)) = self.current_plan().await? else { return Ok(no_split()) };
         if layout.wish != SplitWish::Adopt {
@@ -91,14 +103,15 @@ impl Machine {
                     plan.parent.name()
                 )));
             }
-            self.0.env.clock.sleep(LAST_CHANCE).await;
-            if self.is_over(&plan) {
+            self.0.env.clock.sleep(ADOPTION_GRACE_PERIOD).await;
+            if self.has_plan_ended(&plan) {
                 return Ok(AdminReply::Refused("the split has ended by itself".to_owned()));
             }
-            // This and the end of the split both change this version, so only one of them happens.
-            self.wish(&layout, SplitWish::Adopt).await?;
+            // Reverting the split and completing it both compare-and-swap the same layout version,
+            // so only one of the two can succeed.
+            self.request_abort(&layout, SplitWish::Adopt).await?;
         }
-        self.until(|| self.is_over(&plan)).await?;
+        self.wait_until(|| self.has_plan_ended(&plan)).await?;
         Ok(AdminReply::Done)
     }
 
@@ -107,21 +120,21 @@ impl Machine {
         Ok(self.layout().and_then(|layout| layout.split.clone().map(|plan| (layout, plan))))
     }
 
-    fn is_over(&self, plan: &Split) -> bool {
+    fn has_plan_ended(&self, plan: &Split) -> bool {
         self.layout().is_some_and(|layout| layout.split.as_ref() != Some(plan))
     }
 
-    async fn wish(&self, layout: &Layout, wish: SplitWish) -> Result<(), Error> {
-        let wished = Layout { wish, wanted_shards: 0, ..layout.clone() };
-        match self.root().set_layout(wished).await? {
+    async fn request_abort(&self, layout: &Layout, wish: SplitWish) -> Result<(), Error> {
+        let next = Layout { wish, wanted_shards: 0, ..layout.clone() };
+        match self.root().set_layout(next).await? {
             AdminReply::Refused(why) => Err(Error::not_applied(why)),
             _ => Ok(()),
         }
     }
 
-    async fn until(&self, is_done: impl Fn() -> bool) -> Result<(), Error> {
+    async fn wait_until(&self, is_done: impl Fn() -> bool) -> Result<(), Error> {
         let clock = &self.0.env.clock;
-        let deadline = clock.now() + PATIENCE;
+        let deadline = clock.now() + ABORT_TIMEOUT;
         while !is_done() {
             if clock.now() > deadline {
                 return Err(Error::unknown(
@@ -134,8 +147,9 @@ impl Machine {
         Ok(())
     }
 
-    /// Lets each parent that this machine leads take its next step. True if one has.
-    async fn lead_parents(&self, layout: &Arc<Layout>) -> bool {
+    /// Performs the next split step in each group that this node leads and that is being split.
+    /// Returns true if any group made progress.
+    async fn advance_parents(&self, layout: &Arc<Layout>) -> bool {
         let is_due = |group, report: Option<&SplitReport>| {
             layout.split.as_ref().is_some_and(|plan| plan.parent == group)
                 || report.is_some_and(|report| report.stage.is_open())
@@ -144,7 +158,8 @@ impl Machine {
         let mut has_stepped =
             is_due(ShardId::ROOT, root.split_report().as_ref()) && root.lead_split(layout).await;
         for member in self.members() {
-            let (report, layout) = (member.report(), Arc::clone(layout));
+            let report = member.report();
+            let layout = Arc::clone(layout);
             if report.status.role == Role::Leader && is_due(member.shard(), report.split.as_ref()) {
                 let step = member.ask(move |node| async move { node.lead_split(&layout).await });
                 has_stepped |= step.await == Some(true);
@@ -153,7 +168,8 @@ impl Machine {
         has_stepped
     }
 
-    /// Takes the plan out of the layout, if a member here knows how it has ended. True if it has.
+    /// Removes the planned split from the layout if a local member knows that the split has
+    /// completed or was aborted. Returns true if the plan was removed.
     async fn end_plan(&self, layout: &Layout) -> bool {
         let Some(plan) = &layout.split else { return false };
         let parent = self.report_of(plan.parent, plan);
@@ -167,7 +183,7 @@ impl Machine {
             None if planted::is(Planted::SlotsBackAfterTimeout)
                 && self.has_released_slots(plan) =>
             {
-                self.0.env.clock.sleep(LAST_CHANCE).await;
+                self.0.env.clock.sleep(ADOPTION_GRACE_PERIOD).await;
                 if layout.wish == SplitWish::Adopt {
                     return false;
                 }
@@ -177,8 +193,9 @@ impl Machine {
         };
         let outcome = self.root().set_layout(next).await;
         tracing::debug!(?outcome, "the end of a split");
-        // The root on this machine may take a moment to show it.
-        outcome == Ok(AdminReply::Done) && self.is_over(plan)
+        // Report progress only once the local member of the root group has applied the new layout,
+        // which may take a moment.
+        outcome == Ok(AdminReply::Done) && self.has_plan_ended(plan)
     }
 }
 

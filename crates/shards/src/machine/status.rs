@@ -1,4 +1,5 @@
-//! What a machine tells about itself, and about the shards: also about those that it lacks.
+//! Builds the node's status, which also covers shards stored on other nodes, and the node's reports
+//! to the root group's leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,10 +16,13 @@ use super::{Machine, growth};
 use crate::member::Member;
 
 impl Machine {
-    /// The status of the root, with those of the shards, and with the amounts of all members.
+    /// Returns the node's status: the root group's status, an entry for each shard, and metrics
+    /// that are aggregated over all local members.
     pub fn status(&self) -> Status {
-        let (overview, members) = (self.overview(), self.members());
-        // The root may still replay its log, and know fewer shards than the machine has.
+        let overview = self.overview();
+        let members = self.members();
+        // List the local shards as well as those in the shard map. While the root group's log is
+        // being replayed, the map can be missing shards that this node already stores.
         let child = overview.layout.split.as_ref().map(|split| split.child);
         let own = members.iter().map(Member::shard).filter(|shard| Some(*shard) != child);
         let all = BTreeSet::from_iter(overview.shards().chain(own));
@@ -26,77 +30,100 @@ impl Machine {
         let layout = describe_layout(&overview, self.root());
         let mut status = Status { shards, layout, ..overview.root };
         for member in &members {
-            add_amounts(&mut status, &member.status());
+            add_gauges(&mut status, &member.status());
             add_counters(&mut status, &member.status());
         }
-        add_counters(&mut status, &self.0.former.borrow());
+        add_counters(&mut status, &self.0.former_counters.borrow());
         status.loading |= self.0.is_loading.get();
         status.max_memory_bytes = self.root().root_report().smallest_memory_bytes;
-        self.0.ends.borrow().cover_shards(&mut status, &overview.table);
+        self.0.watermarks.borrow().merge_into_status(&mut status, &overview.table);
         status
     }
 
     fn describe(&self, overview: &ClusterOverview, shard: ShardId) -> ShardStatus {
-        let (member, row) = (self.member(shard), overview.table.shards.get(&shard));
+        let member = self.member(shard);
+        let row = overview.table.shards.get(&shard);
         let lacks_copy = match member {
-            Some(_) => self.0.lack_copy.borrow().contains(&shard),
+            Some(_) => self.0.overdue_copies.borrow().contains(&shard),
             None => row.is_some_and(|row| row.lacks_copy),
         };
-        let (own, wanted) = (member.as_ref().map(Member::status), overview.own(shard));
-        let mut moves =
-            overview.layout.moves.iter().filter(|it| it.has_begun() && it.shard == shard);
-        let is_coming = moves.any(|it| it.to.as_ref() == Some(&overview.root.id));
-        let earlier = self.0.earlier_commands.borrow().get(&shard).copied().unwrap_or_default();
-        let recent = |it: &Arc<Status>| {
-            (it.writes.saturating_sub(earlier.0), it.reads.saturating_sub(earlier.1))
+        let own = member.as_ref().map(Member::status);
+        let wanted = overview.own_role(shard);
+        let mut moves = overview
+            .layout
+            .moves
+            .iter()
+            .filter(|running| running.has_begun() && running.shard == shard);
+        let is_incoming = moves.any(|running| running.to.as_ref() == Some(&overview.root.id));
+        let (earlier_writes, earlier_reads) =
+            self.0.command_baselines.borrow().get(&shard).copied().unwrap_or_default();
+        let recent = |status: &Arc<Status>| {
+            (
+                status.writes.saturating_sub(earlier_writes),
+                status.reads.saturating_sub(earlier_reads),
+            )
         };
         ShardStatus {
             shard,
             slots: overview.layout.map.slots(shard).cloned().unwrap_or_default(),
-            is_moving: own.is_some() && (is_coming || wanted == Some(Wanted::Nothing)),
+            is_moving: own.is_some() && (is_incoming || wanted == Some(Wanted::Nothing)),
             recent_commands: own.as_ref().map(recent).unwrap_or_default(),
             member: own,
-            known: self.known(overview, shard),
+            known: self.best_known_status(overview, shard),
             wanted: wanted.unwrap_or_default(),
             lacks_copy,
         }
     }
 
-    /// Starts [`ShardStatus::recent_commands`] from zero.
-    pub(super) fn count_commands_anew(&self) {
+    /// Resets [`ShardStatus::recent_commands`] to zero for every local shard member.
+    pub(super) fn reset_recent_commands(&self) {
         let all = self.members().into_iter().map(|member| (member.shard(), member.status()));
-        self.0.earlier_commands.replace(all.map(|(at, it)| (at, (it.writes, it.reads))).collect());
+        let counts = all.map(|(shard, status)| (shard, (status.writes, status.reads)));
+        self.0.command_baselines.replace(counts.collect());
     }
 
-    /// See [`ShardStatus::known`]. A new member is behind until it has applied its own addition.
-    pub(super) fn known(&self, overview: &ClusterOverview, shard: ShardId) -> Arc<Status> {
+    /// Returns the best available status of `shard`, for [`ShardStatus::known`]. Prefers the local
+    /// member's status to the cluster-wide status table, unless the member is so new that it has
+    /// not applied the entry that added it.
+    pub(super) fn best_known_status(
+        &self,
+        overview: &ClusterOverview,
+        shard: ShardId,
+    ) -> Arc<Status> {
         let own = self.member(shard).filter(Member::serves).map(|member| member.status());
-        let is_listed = |own: &Arc<Status>| own.members.iter().any(|it| it.node == own.node);
+        let is_listed =
+            |own: &Arc<Status>| own.members.iter().any(|member| member.node == own.node);
         let reported = || overview.table.shards.get(&shard).map(|row| Arc::clone(&row.status));
         own.clone().filter(is_listed).or_else(reported).or(own).unwrap_or_default()
     }
 
-    /// What it reports about itself.
+    /// Returns this node's resource usage, for the report to the root group's leader.
     pub(super) fn load(&self, root: &Status) -> MachineLoad {
         let members = Vec::from_iter(self.members().iter().map(Member::status));
         let root_bytes = root.engine_memory_bytes;
         MachineLoad {
             name: root.id.clone(),
-            shards: self.directories() as u64,
-            memory_bytes: root_bytes + members.iter().map(|it| it.engine_memory_bytes).sum::<u64>(),
+            shards: self.directory_count() as u64,
+            memory_bytes: root_bytes
+                + members.iter().map(|status| status.engine_memory_bytes).sum::<u64>(),
             root_bytes,
-            disk_bytes: members.iter().map(|it| it.disk_bytes()).sum(),
-            arriving_bytes: members.iter().filter_map(|it| Some(it.snapshot_arriving?.0)).sum(),
+            disk_bytes: members.iter().map(|status| status.disk_bytes()).sum(),
+            arriving_bytes: members
+                .iter()
+                .filter_map(|status| Some(status.snapshot_arriving?.0))
+                .sum(),
             ..MachineLoad::default()
         }
     }
 
-    /// What it reports about its shards.
+    /// Returns the status of each serving local member, for the report to the root group's leader.
     pub(super) fn rows(&self, overview: &ClusterOverview) -> BTreeMap<ShardId, Row> {
         let row = |member: &Member| {
-            let (shard, report) = (member.shard(), member.report());
-            let (status, successors) = (Arc::clone(&report.status), report.successors.clone());
-            let lacks_copy = self.0.lack_copy.borrow().contains(&shard);
+            let shard = member.shard();
+            let report = member.report();
+            let status = Arc::clone(&report.status);
+            let successors = report.successors.clone();
+            let lacks_copy = self.0.overdue_copies.borrow().contains(&shard);
             let confirmed = match self.0.confirmed.borrow().get(&shard) {
                 Some((index, voters))
                     if status.role == Role::Leader && report.voters.as_ref() == Some(voters) =>
@@ -105,7 +132,7 @@ impl Machine {
                 }
                 _ => 0,
             };
-            let archive = self.0.ends.borrow().row(shard, &status);
+            let archive = self.0.watermarks.borrow().row(shard, &status);
             let is_in_split = growth::is_in_split(report.split.as_ref());
             let stalled = report.stalled.clone();
             (
@@ -114,13 +141,17 @@ impl Machine {
             )
         };
         let members = self.members();
-        members.iter().filter(|it| it.serves() && overview.has_shard(it.shard())).map(row).collect()
+        members
+            .iter()
+            .filter(|member| member.serves() && overview.has_shard(member.shard()))
+            .map(row)
+            .collect()
     }
 }
 
 pub(super) fn describe_layout(overview: &ClusterOverview, node: &Node) -> Option<LayoutStatus> {
     let ClusterOverview { root, layout, table, .. } = overview;
-    let leaving = root.members.iter().filter(|it| layout.leaving.contains(&it.node));
+    let leaving = root.members.iter().filter(|node| layout.leaving.contains(&node.node));
     (layout.version != 0).then(|| LayoutStatus {
         version: layout.version,
         wanted_shards: layout.wanted_shards,
@@ -130,52 +161,59 @@ pub(super) fn describe_layout(overview: &ClusterOverview, node: &Node) -> Option
         split_obstacle: table.split_obstacle.clone(),
         placement: layout.placement.clone(),
         moves: layout.moves.clone(),
-        leaving: leaving.map(|it| it.id.clone()).collect(),
+        leaving: leaving.map(|node| node.id.clone()).collect(),
         obstacle: table.obstacle.clone(),
         loads: table.loads.values().cloned().collect(),
     })
 }
 
-fn add_amounts(sum: &mut Status, of: &Status) {
+/// Merges the gauges of one shard member, such as memory and disk usage, into the node's totals.
+fn add_gauges(sum: &mut Status, member: &Status) {
     let pairs = [
-        (&mut sum.engine_records, of.engine_records),
-        (&mut sum.engine_payload_bytes, of.engine_payload_bytes),
-        (&mut sum.engine_memory_bytes, of.engine_memory_bytes),
-        (&mut sum.engine_waiting_bytes, of.engine_waiting_bytes),
-        (&mut sum.engine_held_bytes, of.engine_held_bytes),
-        (&mut sum.engine_waiting, of.engine_waiting),
-        (&mut sum.engine_disk_bytes, of.engine_disk_bytes),
-        (&mut sum.log_bytes, of.log_bytes),
-        (&mut sum.log_segments, of.log_segments),
-        (&mut sum.snapshot_bytes, of.snapshot_bytes),
+        (&mut sum.engine_records, member.engine_records),
+        (&mut sum.engine_payload_bytes, member.engine_payload_bytes),
+        (&mut sum.engine_memory_bytes, member.engine_memory_bytes),
+        (&mut sum.engine_waiting_bytes, member.engine_waiting_bytes),
+        (&mut sum.engine_held_bytes, member.engine_held_bytes),
+        (&mut sum.engine_waiting, member.engine_waiting),
+        (&mut sum.engine_disk_bytes, member.engine_disk_bytes),
+        (&mut sum.log_bytes, member.log_bytes),
+        (&mut sum.log_segments, member.log_segments),
+        (&mut sum.snapshot_bytes, member.snapshot_bytes),
     ];
-    pairs.into_iter().for_each(|(sum, more)| *sum += more);
-    // Most scripts are in every shard.
-    sum.scripts = sum.scripts.max(of.scripts);
-    // All have the same disk, and an idle root does not notice that it is slow.
-    sum.fsync_p99_us = sum.fsync_p99_us.max(of.fsync_p99_us);
-    sum.disk_slow = sum.disk_slow.take().or_else(|| of.disk_slow.clone());
+    for (total, value) in pairs {
+        *total += value;
+    }
+    // Most scripts are cached in every shard, so a sum would count them several times.
+    sum.scripts = sum.scripts.max(member.scripts);
+    // All members share one disk. Report the worst latency, because an idle root group would not
+    // notice a slow disk.
+    sum.fsync_p99_us = sum.fsync_p99_us.max(member.fsync_p99_us);
+    sum.disk_slow = sum.disk_slow.take().or_else(|| member.disk_slow.clone());
 }
 
-/// These count since the start of the process, so they must not fall when a member leaves.
-pub(super) fn add_counters(sum: &mut Status, of: &Status) {
+/// Adds the counters of one shard member to `sum`. Counters are cumulative since the process
+/// started, so the node's totals must also include members that have been deleted.
+pub(super) fn add_counters(sum: &mut Status, member: &Status) {
     let pairs = [
-        (&mut sum.engine_waited_reads, of.engine_waited_reads),
-        (&mut sum.engine_flushes, of.engine_flushes),
-        (&mut sum.fsyncs, of.fsyncs),
-        (&mut sum.snapshots_made, of.snapshots_made),
-        (&mut sum.snapshots_sent, of.snapshots_sent),
-        (&mut sum.snapshots_installed, of.snapshots_installed),
-        (&mut sum.cold_reads, of.cold_reads),
-        (&mut sum.script_reruns, of.script_reruns),
-        (&mut sum.writes, of.writes),
-        (&mut sum.reads, of.reads),
-        (&mut sum.forwarded, of.forwarded),
-        (&mut sum.expired_keys, of.expired_keys),
-        (&mut sum.evicted_keys, of.evicted_keys),
-        (&mut sum.keyspace_hits, of.keyspace_hits),
-        (&mut sum.keyspace_misses, of.keyspace_misses),
-        (&mut sum.lazily_freed, of.lazily_freed),
+        (&mut sum.engine_waited_reads, member.engine_waited_reads),
+        (&mut sum.engine_flushes, member.engine_flushes),
+        (&mut sum.fsyncs, member.fsyncs),
+        (&mut sum.snapshots_made, member.snapshots_made),
+        (&mut sum.snapshots_sent, member.snapshots_sent),
+        (&mut sum.snapshots_installed, member.snapshots_installed),
+        (&mut sum.cold_reads, member.cold_reads),
+        (&mut sum.script_reruns, member.script_reruns),
+        (&mut sum.writes, member.writes),
+        (&mut sum.reads, member.reads),
+        (&mut sum.forwarded, member.forwarded),
+        (&mut sum.expired_keys, member.expired_keys),
+        (&mut sum.evicted_keys, member.evicted_keys),
+        (&mut sum.keyspace_hits, member.keyspace_hits),
+        (&mut sum.keyspace_misses, member.keyspace_misses),
+        (&mut sum.lazily_freed, member.lazily_freed),
     ];
-    pairs.into_iter().for_each(|(sum, more)| *sum += more);
+    for (total, value) in pairs {
+        *total += value;
+    }
 }

@@ -1,8 +1,9 @@
-//! Decides the next membership change of a shard: a pure function of the root's layout and the
-//! report of the shard's leader.
+//! Chooses the next membership change of a shard. The choice is a pure function of the root group's
+//! layout and the status report of the shard's leader.
 //!
-//! A node itself asks to be added to a shard as a learner, and to be removed when it is a learner
-//! again. A voter is replaced by a swap, so the quorum neither grows nor shrinks in between.
+//! A node sends its own requests to join a shard as a learner, and to leave the shard after a
+//! demotion. The leader replaces a voter by swapping it with a learner in one joint configuration
+//! change, so the quorum size stays constant.
 
 use quorate_api::limits::VOTERS_MAX;
 use quorate_api::placement::Wanted;
@@ -13,13 +14,14 @@ use quorate_node::shards::ShardReport;
 
 use super::overview::{ClusterOverview, has_or_gets_vote};
 
-/// The leader removes an unwanted learner that has been unreachable for this long.
-const SILENT_MS: u64 = 3000;
+/// A shard's leader removes a learner that should leave the shard once the learner has been
+/// unreachable for this many milliseconds.
+const UNREACHABLE_MS: u64 = 3000;
 
-/// What happens to a member of a shard.
+/// A membership change that a shard's leader applies to one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// The member gets a vote when it has caught up.
+    /// The member becomes a voter once it has caught up with the leader's log.
     Promote,
     Demote,
     /// The member becomes a learner, and the learner with this node number becomes a voter.
@@ -27,7 +29,7 @@ pub(super) enum Step {
     Remove,
 }
 
-/// A shard's members, compared with what the root wants.
+/// Compares a shard's actual membership with the membership that the root group specifies.
 struct Comparison<'a> {
     overview: &'a ClusterOverview,
     shard: ShardId,
@@ -36,7 +38,8 @@ struct Comparison<'a> {
     wanted_voters: usize,
 }
 
-/// The next change of `shard`, whose leader has made `report`, and the member that it affects.
+/// Returns the next membership change of `shard`, and the member that the change affects. `report`
+/// must come from the shard's leader.
 pub(super) fn next_step<'a>(
     overview: &'a ClusterOverview,
     shard: ShardId,
@@ -50,12 +53,14 @@ pub(super) fn next_step<'a>(
     let wanted_voters = overview.voters(shard).len();
     let comparison = Comparison { overview, shard, report, voters, wanted_voters };
     let steps = rows.iter().filter_map(|row| comparison.step_for(row));
-    // A step that can't cost the majority comes first, so that a refusal delays nothing else.
+    // Prefer a change that cannot endanger the quorum. The shard may reject a riskier change, which
+    // would then block the other changes.
     steps.min_by_key(|(_, row)| (row.voter, comparison.is_healthy(row), row.leader))
 }
 
 impl<'a> Comparison<'a> {
-    /// `None` if the member's node has left the cluster.
+    /// Returns the role that the member `row` should have in the shard, or `None` if the member's
+    /// node has left the cluster.
     fn wanted(&self, row: &MemberStatus) -> Option<Wanted> {
         Some(self.overview.wanted(self.overview.machine(&row.id)?, self.shard))
     }
@@ -67,7 +72,7 @@ impl<'a> Comparison<'a> {
     fn step_for(&self, row: &'a MemberStatus) -> Option<(Step, &'a MemberStatus)> {
         let has_surplus =
             self.voters > self.wanted_voters || planted::is(Planted::MoveTakesVoteFirst);
-        let cannot_leave = row.silent_ms >= SILENT_MS || self.report.stalled.contains(&row.id);
+        let cannot_leave = row.silent_ms >= UNREACHABLE_MS || self.report.stalled.contains(&row.id);
         let step = match self.wanted(row) {
             None => Some(Step::Remove),
             Some(Wanted::Voter) if row.voter => None,
@@ -82,6 +87,7 @@ impl<'a> Comparison<'a> {
     }
 
     fn step_for_future_voter(&self, new: &'a MemberStatus) -> Option<(Step, &'a MemberStatus)> {
+        assert!(!new.voter, "only a learner can be promoted or replace a voter");
         let rows = self.report.status.members.iter();
         let others = rows.filter(|row| row.node != new.node && has_or_gets_vote(row)).count();
         // A sole voter is the leader, and needs a second voter to transfer its leadership to.
@@ -101,13 +107,16 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// Chooses among the voters that should lose their vote. A failed voter comes first, and then
-    /// one in the zone of `new`, so that no zone gains a majority in between.
+    /// Chooses which outgoing voter the learner `new` replaces. Prefers a failed voter, and then a
+    /// voter in the same zone as `new`, so that no zone temporarily holds a majority.
     fn voter_replaced_by(&self, new: &MemberStatus) -> Option<&'a MemberStatus> {
         let zone = |row: &MemberStatus| self.overview.machine(&row.id).map(|node| &node.zone);
         let is_planned = |old: &MemberStatus| {
-            let mut moves = self.overview.layout.moves.iter().filter(|it| it.shard == self.shard);
-            moves.any(|it| it.from.as_ref() == Some(&old.id) && it.to.as_ref() == Some(&new.id))
+            let mut moves =
+                self.overview.layout.moves.iter().filter(|planned| planned.shard == self.shard);
+            moves.any(|planned| {
+                planned.from.as_ref() == Some(&old.id) && planned.to.as_ref() == Some(&new.id)
+            })
         };
         let rows = self.report.status.members.iter();
         let outgoing = rows.filter(|row| row.voter && self.wanted(row) != Some(Wanted::Voter));
@@ -125,7 +134,8 @@ pub(super) mod tests {
 
     use super::*;
 
-    /// Capitals vote. `d>a` is to replace `A`, `d+` is about to vote, and `C!` is down.
+    /// Parses a member list with one letter per member. Uppercase letters are voters, `d>a` will
+    /// replace `A`, `d+` has a pending promotion, and `C!` is down.
     pub(in crate::machine) fn table(text: &str) -> Vec<MemberStatus> {
         let number = |name: &str| u64::from(name.as_bytes()[0].to_ascii_lowercase());
         let row = |word: &str| {
@@ -135,14 +145,17 @@ pub(super) mod tests {
                 None if voter || word.contains('+') => Wish::Vote,
                 None => Wish::StaysLearner,
             };
-            let (node, id, alive) = (number(word), word[..1].to_lowercase(), !word.contains('!'));
-            let silent_ms = if alive { 0 } else { SILENT_MS };
+            let node = number(word);
+            let id = word[..1].to_lowercase();
+            let alive = !word.contains('!');
+            let silent_ms = if alive { 0 } else { UNREACHABLE_MS };
             MemberStatus { node, id, voter, wish, alive, silent_ms, ..MemberStatus::default() }
         };
         text.split(' ').map(row).collect()
     }
 
-    /// One shard, with a placement unless `placed` is empty.
+    /// Builds a cluster with one shard. `root` lists the root group's members, and `placed` lists
+    /// the shard's desired voters. If `placed` is empty, the cluster has no placement.
     pub(in crate::machine) fn overview(root: &str, placed: &str) -> ClusterOverview {
         let names = Vec::from_iter(placed.split_whitespace().map(str::to_owned));
         let placement = if names.is_empty() { Vec::new() } else { vec![names] };
@@ -155,7 +168,8 @@ pub(super) mod tests {
         placed_step(root, "", shard)
     }
 
-    /// In `shard`, `d~` has not caught up, and `d?` is stalled.
+    /// Returns the next membership change as text. In the member list `shard`, `d~` marks a member
+    /// that has not caught up, and `d?` marks a stalled member.
     fn placed_step(root: &str, placed: &str, shard: &str) -> String {
         step_with(&overview(root, placed), shard)
     }

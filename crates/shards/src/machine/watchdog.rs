@@ -1,5 +1,5 @@
-//! Notices a move or a split whose copy makes no progress, whatever the cause. The root's leader
-//! reports that as the obstacle if it knows no more specific one.
+//! Detects a move or a split whose data transfer makes no progress, whatever the cause. The root
+//! group's leader reports the stall to the operator unless it knows a more specific cause.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use super::overview::ClusterOverview;
 
 const BLOCKED_AFTER: Duration = Duration::from_secs(60);
 
-/// One copy of a shard's data.
+/// Identifies one transfer of a shard's data to a target node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Transfer {
     /// The version of the layout that started the operation.
@@ -21,12 +21,13 @@ struct Transfer {
     target: String,
 }
 
-/// What was last reported about a [`Transfer`].
+/// The most recently reported progress of a [`Transfer`].
 #[derive(Clone, Copy, Debug)]
 struct Sample {
-    /// How much of the log the target lacks; `u64::MAX` until it has its snapshot.
+    /// How far the target node lags behind the log: in entries for a move, and in bytes for a
+    /// split. `u64::MAX` until the target has received its snapshot.
     missing: u64,
-    /// The snapshot bytes that the target is receiving, for all its shards.
+    /// The bytes that the target node has received so far of all its incoming shard snapshots.
     arriving_bytes: u64,
     progressed_at: Mono,
 }
@@ -35,7 +36,8 @@ struct Sample {
 pub(super) struct Watchdog(BTreeMap<Transfer, Sample>);
 
 impl Watchdog {
-    /// Samples all copies. Returns an obstacle if one of them has not progressed for too long.
+    /// Samples the progress of all data transfers. Returns a message for the operator if a transfer
+    /// has made no progress for [`BLOCKED_AFTER`].
     pub(super) fn observe(&mut self, overview: &ClusterOverview, now: Mono) -> Option<String> {
         let before = std::mem::take(&mut self.0);
         for (transfer, missing) in transfers(overview) {
@@ -49,7 +51,7 @@ impl Watchdog {
             self.0.insert(transfer, Sample { missing, arriving_bytes, progressed_at });
         }
         let (Transfer { shard, target, .. }, _) =
-            self.0.iter().find(|(_, it)| now.since(it.progressed_at) >= BLOCKED_AFTER)?;
+            self.0.iter().find(|(_, sample)| now.since(sample.progressed_at) >= BLOCKED_AFTER)?;
         Some(format!(
             "the copy of shard {shard} to {target} has made no progress for {}; check the log, the \
              disk and the network of {target}",
@@ -58,13 +60,14 @@ impl Watchdog {
     }
 }
 
-/// The copies in progress, and how much of the log each target lacks.
+/// Returns the data transfers in progress, each with its target's replication lag if that is known.
 fn transfers(overview: &ClusterOverview) -> Vec<(Transfer, Option<u64>)> {
     let mut all = Vec::new();
     for begun in overview.layout.moves.iter().filter(|it| it.has_begun()) {
         let Some(target) = begun.to.clone() else { continue };
         let row = overview.table.shards.get(&begun.shard).and_then(|row| row.member(&target));
-        // The promotion counts as one more entry, so a learner that is never promoted is noticed.
+        // Count a pending promotion as one entry of lag, so that the watchdog also detects a
+        // learner that has caught up but is never promoted.
         let lag = row.filter(|row| row.matched > 0).map(|row| row.lag + u64::from(!row.voter));
         all.push((Transfer { version: begun.begun_in, shard: begun.shard, target }, lag));
     }

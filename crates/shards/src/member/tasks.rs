@@ -1,5 +1,6 @@
-//! The tasks and lanes of a shard's member. Their log lines name the shard. A lane gets its thread
-//! with its first job, and many shards share a few threads of each kind (`docs/decisions/0073`).
+//! Provides a shard member with tasks and worker threads ([`Lane`]) whose log lines include the
+//! shard ID. A worker thread starts when it receives its first job, and all shards of a node share
+//! a few threads for each purpose (`docs/decisions/0073`).
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -14,16 +15,18 @@ use quorate_env::{Lane, Tasks, Usage};
 use tokio::sync::watch;
 use tracing::{Instrument as _, Span};
 
-/// How many lanes called `name` all shards have together.
+/// Returns the maximum number of worker threads called `name` that all shards of a node share.
 ///
-/// Invariant: a job on a shared lane waits for no client, and for no job that has not begun.
+/// Invariant: a job on a shared worker thread never waits for a client, or for a job that has not
+/// started yet.
 fn lanes_max(name: &str) -> u16 {
     match name {
-        // Writes wait for the log, a backup waits for its reader, and a start soon ends.
+        // These threads are not shared between shards: log jobs delay client writes, a backup job
+        // waits for the backup's reader, and a startup thread is short-lived.
         "log" | "log-files" | "backup" | "start" => u16::MAX,
-        // One job may take all memory that is free.
+        // Run one of these jobs at a time, because a single job may use all free memory.
         "long-reads" | "staging" => 1,
-        // One job may take a hundred megabytes.
+        // Run only a few of these jobs at a time, because each may use 100 MB of memory.
         "scripts" | "script-reads" | "long-entries" => 4,
         _ => 8,
     }
@@ -37,35 +40,39 @@ enum Kind {
 }
 
 type OpenLane = Mutex<Box<dyn Lane>>;
-/// A lane's name and kind, and which one of those it is.
-type Place = (String, Kind, u16);
+/// Identifies a shared worker thread by its name, its kind, and its index among the threads with
+/// that name and kind.
+type LaneKey = (String, Kind, u16);
 
-/// The lanes of all shards of a process.
+/// The pool of worker threads that all shards of a node share.
 #[derive(Clone, Default)]
-pub(crate) struct SharedLanes(Arc<Mutex<BTreeMap<Place, Weak<OpenLane>>>>);
+pub(crate) struct SharedLanes(Arc<Mutex<BTreeMap<LaneKey, Weak<OpenLane>>>>);
 
+/// Wraps the process's [`Tasks`] for one shard member, adding log context and cancellation.
 #[derive(Clone)]
 pub(super) struct ShardTasks {
-    machine: Arc<dyn Tasks>,
+    inner: Arc<dyn Tasks>,
     lanes: SharedLanes,
     shard: ShardId,
     span: Span,
-    stop: Stop,
+    stop: StopSignal,
 }
 
-/// Ends all tasks of a member. Each task and each job has a receiver for as long as it exists.
+/// Cancels all tasks of a shard member. Every task and worker job holds a receiver while it exists,
+/// so the channel closes when the last one has finished.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Stop(watch::Sender<bool>);
+pub(super) struct StopSignal(watch::Sender<bool>);
 
-impl Stop {
-    /// Resolves when the tasks are dropped, and the jobs are done.
-    pub(super) async fn all(&self) {
+impl StopSignal {
+    /// Cancels the member's tasks, and waits until they are dropped and all worker jobs are done.
+    pub(super) async fn cancel_and_wait(&self) {
         self.0.send_replace(true);
         self.0.closed().await;
     }
 
-    /// Makes a task end with the member. It counts from now on, although it is made later.
-    pub(super) fn limit(&self) -> impl FnOnce(Task) -> Task + Send + use<> {
+    /// Returns a wrapper that cancels a task when the member stops. Stopping also waits for the
+    /// wrapper itself, which covers a task that has not been created yet.
+    pub(super) fn cancellable(&self) -> impl FnOnce(Task) -> Task + Send + use<> {
         let mut stop = self.0.subscribe();
         move |task| {
             Box::pin(async move {
@@ -74,7 +81,8 @@ impl Stop {
         }
     }
 
-    fn count(&self, job: Job) -> impl FnOnce() + Send + use<> {
+    /// Wraps `job` so that stopping the member waits for the job to finish.
+    fn track(&self, job: Job) -> impl FnOnce() + Send + use<> {
         let running = self.0.subscribe();
         move || {
             job();
@@ -83,9 +91,10 @@ impl Stop {
     }
 }
 
-struct LateLane {
+/// A handle that acquires its shared worker thread when the first job is submitted.
+struct LazyLane {
     tasks: ShardTasks,
-    place: Place,
+    key: LaneKey,
     lane: OnceCell<Arc<OpenLane>>,
 }
 
@@ -94,13 +103,13 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl ShardTasks {
-    pub(super) fn new(machine: Arc<dyn Tasks>, lanes: SharedLanes, shard: ShardId) -> Self {
-        // At the level of errors, so that the lines of every level have it.
+    pub(super) fn new(inner: Arc<dyn Tasks>, lanes: SharedLanes, shard: ShardId) -> Self {
+        // The span has the error level, so that log lines include the shard ID at every log level.
         let span = tracing::error_span!(parent: None, "shard", shard = shard.0);
-        Self { machine, lanes, shard, span, stop: Stop::default() }
+        Self { inner, lanes, shard, span, stop: StopSignal::default() }
     }
 
-    pub(super) fn stop(&self) -> Stop {
+    pub(super) fn stop_signal(&self) -> StopSignal {
         self.stop.clone()
     }
 
@@ -108,22 +117,23 @@ impl ShardTasks {
         self.span.clone()
     }
 
-    /// A shard always gets the same lane, which keeps its jobs in order.
-    fn late(&self, name: &str, kind: Kind) -> Box<dyn Lane> {
-        let place = (name.to_owned(), kind, self.shard.0 % lanes_max(name));
-        Box::new(LateLane { tasks: self.clone(), place, lane: OnceCell::new() })
+    /// Returns a handle to a shared worker thread called `name`. A shard is always assigned the
+    /// same thread, so the shard's jobs run in submission order.
+    fn lazy_lane(&self, name: &str, kind: Kind) -> Box<dyn Lane> {
+        let key = (name.to_owned(), kind, self.shard.0 % lanes_max(name));
+        Box::new(LazyLane { tasks: self.clone(), key, lane: OnceCell::new() })
     }
 
-    fn open(&self, place: &Place) -> Arc<OpenLane> {
+    fn open(&self, key: &LaneKey) -> Arc<OpenLane> {
         let mut lanes = lock(&self.lanes.0);
-        lanes.get(place).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let (name, kind, _) = place;
+        lanes.get(key).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let (name, kind, _) = key;
             let lane = Arc::new(Mutex::new(match kind {
-                Kind::Normal => self.machine.lane(name),
-                Kind::Background => self.machine.background_lane(name),
-                Kind::Gathering => self.machine.gathering_lane(name),
+                Kind::Normal => self.inner.lane(name),
+                Kind::Background => self.inner.background_lane(name),
+                Kind::Gathering => self.inner.gathering_lane(name),
             }));
-            lanes.insert(place.clone(), Arc::downgrade(&lane));
+            lanes.insert(key.clone(), Arc::downgrade(&lane));
             lane
         })
     }
@@ -131,47 +141,48 @@ impl ShardTasks {
 
 impl Tasks for ShardTasks {
     fn spawn(&self, task: Task) {
-        self.machine.spawn(Box::pin(self.stop.limit()(task).instrument(self.span())));
+        self.inner.spawn(Box::pin(self.stop.cancellable()(task).instrument(self.span())));
     }
 
     fn spawn_thread(&self, name: &str, main: Box<dyn FnOnce() -> Task + Send>) -> io::Result<()> {
-        self.machine.spawn_thread(name, main)
+        self.inner.spawn_thread(name, main)
     }
 
     fn wake_later(&self, waker: &Waker) {
-        self.machine.wake_later(waker);
+        self.inner.wake_later(waker);
     }
 
     fn lane(&self, name: &str) -> Box<dyn Lane> {
-        self.late(name, Kind::Normal)
+        self.lazy_lane(name, Kind::Normal)
     }
 
     fn background_lane(&self, name: &str) -> Box<dyn Lane> {
-        self.late(name, Kind::Background)
+        self.lazy_lane(name, Kind::Background)
     }
 
     fn gathering_lane(&self, name: &str) -> Box<dyn Lane> {
-        self.late(name, Kind::Gathering)
+        self.lazy_lane(name, Kind::Gathering)
     }
 
     fn usage(&self) -> Option<Usage> {
-        self.machine.usage()
+        self.inner.usage()
     }
 }
 
-impl LateLane {
+impl LazyLane {
     fn lane(&self) -> MutexGuard<'_, Box<dyn Lane>> {
-        lock(self.lane.get_or_init(|| self.tasks.open(&self.place)))
+        lock(self.lane.get_or_init(|| self.tasks.open(&self.key)))
     }
 }
 
-impl Lane for LateLane {
+impl Lane for LazyLane {
     fn submit(&self, job: Job) {
-        let (span, job) = (self.tasks.span(), self.tasks.stop.count(job));
+        let span = self.tasks.span();
+        let job = self.tasks.stop.track(job);
         self.lane().submit(Box::new(move || span.in_scope(job)));
     }
 
     fn run_here(&self, job: Job) {
-        self.lane().run_here(Box::new(self.tasks.stop.count(job)));
+        self.lane().run_here(Box::new(self.tasks.stop.track(job)));
     }
 }

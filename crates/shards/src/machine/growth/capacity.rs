@@ -1,58 +1,66 @@
-//! Whether the machines have room for splits: pure functions of sizes and limits.
+//! Checks whether the nodes have enough memory and disk space for splits. All checks are pure
+//! functions of shard sizes and node limits.
 
 use quorate_api::alarm::raising_memory;
 use quorate_api::limits::SHARDS_MAX;
 use quorate_api::shards::ShardId;
 use quorate_api::size;
 
-use crate::machine::overview::{ClusterOverview, size_of};
-use crate::machine::placement::{Cluster, LACKS_MEMORY, Shard, UNHEARD};
+use crate::machine::overview::{ClusterOverview, data_size};
+use crate::machine::placement::{Cluster, INSUFFICIENT_MEMORY, NOT_REPORTED, Shard};
 
-/// The machines that may get the child of a split, and what they have.
+/// The nodes that could store the shard that a split creates, with their limits and current shards.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Capacity {
     cluster: Cluster,
-    /// The parent of the first split.
+    /// The size and voters of the root group, whose data the first split copies.
     root: Shard,
     has_placement: bool,
 }
 
 impl Capacity {
     pub(super) fn of(overview: &ClusterOverview) -> Self {
-        let (mut cluster, voters) = (overview.cluster(), overview.voters(ShardId::ROOT));
+        let mut cluster = overview.cluster();
+        let voters = overview.voters(ShardId::ROOT);
         if !overview.has_placement() {
-            // Every machine gets every shard, and the votes follow the root's.
+            // Before the first rebalance, every node stores every shard, so the smallest memory
+            // limit applies. The root group's voters are also the voters of every shard.
             let known =
                 cluster.hosts.iter().filter(|(name, _)| overview.table.loads.contains_key(*name));
-            let least = known.map(|(_, host)| host.memory_bytes).min().unwrap_or_default();
+            let smallest_limit = known.map(|(_, host)| host.memory_bytes).min().unwrap_or_default();
             cluster.hosts.retain(|name, _| voters.contains(name));
             for host in cluster.hosts.values_mut() {
-                host.memory_bytes = least;
+                host.memory_bytes = smallest_limit;
             }
         }
-        // This member may have the disk engine, which does not know what the data take in memory.
-        let in_memory = overview.table.loads.values().filter(|it| it.max_memory_bytes < u64::MAX);
-        let bytes = in_memory.map(|it| it.root_bytes).fold(size_of(&overview.root), u64::max);
+        // This node may use the disk engine, which cannot tell how large the data is in memory, so
+        // also consider the sizes reported by nodes that have a memory limit.
+        let in_memory =
+            overview.table.loads.values().filter(|load| load.max_memory_bytes < u64::MAX);
+        let bytes = in_memory.map(|load| load.root_bytes).fold(data_size(&overview.root), u64::max);
         let root = Shard { bytes, voters, ..Shard::default() };
         Self { cluster, root, has_placement: overview.has_placement() }
     }
 
-    /// The same if no key could be evicted to make room.
+    /// Computes the nodes' capacity under the assumption that no keys can be evicted to free
+    /// memory.
     pub(super) fn without_eviction(overview: &ClusterOverview) -> Self {
         let mut overview = overview.clone();
         overview.root.eviction = <_>::default();
         Self::of(&overview)
     }
 
-    /// Why the machine `name` should get no vote, now or later.
-    pub(super) fn fault(&self, name: &str) -> Option<String> {
+    /// Returns the reason why the node `name` must not vote in a new shard. A node that is only
+    /// temporarily unreachable is not excluded.
+    pub(super) fn exclusion_reason(&self, name: &str) -> Option<String> {
         match self.cluster.hosts.get(name) {
-            Some(_) => self.cluster.fault(name).map(str::to_owned),
+            Some(_) => self.cluster.exclusion_reason(name).map(str::to_owned),
             None => Some(format!("{name} does not vote any more")),
         }
     }
 
-    /// The voters of the next child of `parent`, or why there are none, with the way out.
+    /// Chooses the voters of the shard that a split of `parent` would create. If too few nodes
+    /// qualify, returns a message with the cause and a remedy.
     pub(super) fn machines_for_child(&self, parent: ShardId) -> Result<Vec<String>, String> {
         if self.cluster.shards.len() >= SHARDS_MAX {
             return Err(format!("a cluster has at most {SHARDS_MAX} shards"));
@@ -60,11 +68,11 @@ impl Capacity {
         let shard = self.cluster.shards.get(&parent).unwrap_or(&self.root);
         self.cluster.machines_for_child(shard).map_err(|lacks| {
             let way_out = match (parent, self.has_placement) {
-                _ if lacks.contains(UNHEARD) => "Retry in a moment",
+                _ if lacks.contains(NOT_REPORTED) => "Retry in a moment",
                 _ if lacks.contains("does not answer") && !lacks.contains(" has ") => {
                     "Bring it back, or replace it"
                 }
-                (ShardId::ROOT, _) if lacks.contains(LACKS_MEMORY) => &format!(
+                (ShardId::ROOT, _) if lacks.contains(INSUFFICIENT_MEMORY) => &format!(
                     "Until then every member has all keys, so more machines don't help. Raise the \
                      memory limit for the time of the growth, with {}. If the machines lack that \
                      memory, replace them by larger ones, or by nodes with the disk engine",
@@ -77,7 +85,8 @@ impl Capacity {
                 (_, false) => "Make room, or run `quorate shard balance` and let new machines join",
                 (_, true) => "Make room, or let new machines join",
             };
-            let (bytes, count) = (size::rounded(shard.bytes), shard.voters.len());
+            let bytes = size::rounded(shard.bytes);
+            let count = shard.voters.len();
             let machines = if count == 1 { "1 machine" } else { &format!("{count} machines") };
             format!(
                 "a split of {} needs room for a copy of it, {bytes}, on {machines}, but {lacks}. \
@@ -87,14 +96,19 @@ impl Capacity {
         })
     }
 
-    /// Checks each split up to so many `shards`, as if it halved the data exactly.
+    /// Simulates splits until the cluster has `shards` shards, and checks the capacity for each
+    /// split. Assumes that a split divides the data exactly in half.
     pub(super) fn check_growth(&mut self, shards: u16) -> Result<(), String> {
-        let had = u16::try_from(self.cluster.shards.len()).unwrap_or(u16::MAX);
-        for count in had..shards {
+        let initial_count = u16::try_from(self.cluster.shards.len()).unwrap_or(u16::MAX);
+        for count in initial_count..shards {
             let largest = self.cluster.shards.iter().max_by_key(|(_, shard)| shard.bytes);
             let parent = largest.map_or(ShardId::ROOT, |(id, _)| *id);
             let voters = self.machines_for_child(parent).map_err(|why| {
-                if count == had { why } else { format!("only {count} shards are possible: {why}") }
+                if count == initial_count {
+                    why
+                } else {
+                    format!("only {count} shards are possible: {why}")
+                }
             })?;
             let bytes = if let Some(shard) = self.cluster.shards.get_mut(&parent) {
                 shard.bytes /= 2;
@@ -106,7 +120,8 @@ impl Capacity {
                 self.root.bytes
             };
             let child = Shard { bytes, voters, ..Shard::default() };
-            self.cluster.shards.insert(ShardId(count + 1), child);
+            let replaced = self.cluster.shards.insert(ShardId(count + 1), child);
+            assert!(replaced.is_none(), "shard IDs must be consecutive");
         }
         Ok(())
     }
@@ -119,7 +134,8 @@ mod tests {
 
     const GIB: u64 = 1 << 30;
 
-    /// One shard of `bytes` on the first three of so many machines, which have 10 GiB.
+    /// Builds a cluster of `machines` nodes with 10 GiB of memory each. The first three nodes store
+    /// one shard of size `bytes`.
     fn capacity(machines: usize, bytes: u64) -> Capacity {
         let names = Vec::from_iter((1..=machines).map(|number| format!("n{number}")));
         let host = Host { memory_bytes: 10 * GIB, disk_bytes: 1000 * GIB, ..Host::default() };

@@ -1,6 +1,8 @@
-//! How much data a split of each shard would divide. Its reported size won't do: the files of the
-//! disk engine shrink long after a split, and the databases 1 to 15 stay whole. A growth would
-//! halve the same shard again and again, and shards are never merged.
+//! Estimates how much data a split of each shard would divide, by sampling the shard's keys.
+//!
+//! A shard's reported size is unsuitable: the disk engine's files shrink only long after a split,
+//! and databases 1 to 15 are never divided. With reported sizes, the planner would split the same
+//! shard repeatedly, which cannot be undone.
 
 use std::collections::BTreeMap;
 
@@ -11,45 +13,53 @@ use crate::machine::overview::ClusterOverview;
 use crate::machine::requests::{ShardRequest, codec};
 use crate::machine::{Machine, Work};
 
-/// A shard with less than this is judged and halved by its slots. Its keys say little about those
-/// that will come.
+/// A shard with less data than this is ranked and split by slot count instead of by data size,
+/// because so few keys do not predict the distribution of future keys.
 const SMALL_BYTES: u64 = 1 << 20;
 
-/// The bytes that the root's leader has found in this growth, or why it could not, by a shard and
-/// the number of its slots. So only the two halves of a split are asked again.
+/// Caches each shard's sampled size in bytes, or the sampling error, while shards are being added.
+/// The key includes the shard's slot count, so only the two halves of a split are sampled again.
 pub(in crate::machine) type Samples = BTreeMap<(ShardId, usize), Result<u64, Error>>;
 
-/// The bytes of the shards that are not small.
+/// The sampled size in bytes of each shard that contains at least [`SMALL_BYTES`] of data.
 pub(super) type Sizes = BTreeMap<ShardId, u64>;
 
-/// `None` while shards are asked.
+/// Returns the sampled shard sizes. If samples are missing, requests them in the background and
+/// returns `None`, or an error message if a shard cannot be sampled.
 pub(super) fn of(machine: &Machine, overview: &ClusterOverview) -> Result<Option<Sizes>, String> {
-    let (mut sizes, mut lacking, mut failure) = (Sizes::new(), Vec::new(), None);
+    let mut sizes = Sizes::new();
+    let mut unsampled = Vec::new();
+    let mut failure = None;
     let status = |shard| overview.table.shards.get(&shard).map(|row| &row.status);
     for (shard, slots) in overview.layout.map.iter().filter(|(_, slots)| slots.count() > 1) {
         match machine.0.samples.borrow().get(&(shard, slots.count())) {
-            Some(&Ok(bytes)) => sizes.extend((bytes >= SMALL_BYTES).then_some((shard, bytes))),
+            Some(&Ok(bytes)) if bytes < SMALL_BYTES => {}
+            Some(&Ok(bytes)) => {
+                sizes.insert(shard, bytes);
+            }
             Some(Err(error)) => {
                 failure = Some(format!("the size of shard {shard} can't be found: {error}"));
-                lacking.push((shard, slots.clone()));
+                unsampled.push((shard, slots.clone()));
             }
-            None if status(shard).is_some_and(|it| it.engine_payload_bytes < SMALL_BYTES) => {}
-            None => lacking.push((shard, slots.clone())),
+            None if status(shard)
+                .is_some_and(|reported| reported.engine_payload_bytes < SMALL_BYTES) => {}
+            None => unsampled.push((shard, slots.clone())),
         }
     }
-    if lacking.is_empty() {
+    if unsampled.is_empty() {
         return Ok(Some(sizes));
     }
-    let mut shards = lacking.iter().map(|(shard, _)| *shard);
-    let leaderless = shards.find(|shard| status(*shard).is_none_or(|it| it.leader == 0));
-    let theirs = machine.clone();
-    machine.begin(Work::Sample, async move {
-        for (shard, slots) in lacking {
-            let found = theirs.middle(shard, &slots).await;
+    let mut shards = unsampled.iter().map(|(shard, _)| *shard);
+    let leaderless =
+        shards.find(|shard| status(*shard).is_none_or(|reported| reported.leader == 0));
+    let sampler = machine.clone();
+    machine.spawn_exclusive(Work::Sample, async move {
+        for (shard, slots) in unsampled {
+            let found = sampler.sample_median(shard, &slots).await;
             tracing::debug!(?found, "the middle and the size of shard {shard}");
             let has_failed = found.is_err();
             let bytes = found.map(|(_, bytes)| bytes);
-            theirs.0.samples.borrow_mut().insert((shard, slots.count()), bytes);
+            sampler.0.samples.borrow_mut().insert((shard, slots.count()), bytes);
             if has_failed {
                 return false;
             }
@@ -61,13 +71,18 @@ pub(super) fn of(machine: &Machine, overview: &ClusterOverview) -> Result<Option
 }
 
 impl Machine {
-    /// The highest of `slots` that have about half of the data of `shard`.
+    /// Returns the highest-numbered slots of `slots` that together contain about half of the data
+    /// in `shard`.
     pub(super) async fn upper_half(&self, shard: ShardId, slots: Slots) -> Result<Slots, Error> {
-        let (middle, _) = self.middle(shard, &slots).await?;
-        Ok(slots.filter(|slot| slot >= middle))
+        let (median, _) = self.sample_median(shard, &slots).await?;
+        Ok(slots.filter(|slot| slot >= median))
     }
 
-    async fn middle(&self, shard: ShardId, slots: &Slots) -> Result<(u16, u64), Error> {
-        codec::decode_middle(self.ask_for_piece(shard, ShardRequest::Middle(slots.clone())).await?)
+    /// Asks `shard` for the slot that divides the data of `slots` in half, and for the total size
+    /// of that data in bytes.
+    async fn sample_median(&self, shard: ShardId, slots: &Slots) -> Result<(u16, u64), Error> {
+        codec::decode_median(
+            self.request_first_piece(shard, ShardRequest::Median(slots.clone())).await?,
+        )
     }
 }

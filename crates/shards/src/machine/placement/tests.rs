@@ -1,17 +1,20 @@
-//! The planner, on chosen and on random clusters.
+//! Tests the placement planner on fixed examples and on random clusters.
 
 use super::*;
 
 const GIB: u64 = 1 << 30;
 
-/// Machines `n0`, `n1`, ... in these zones. The first three have all `shards`, of 1 GiB each.
+/// Builds a cluster with one node (`n0`, `n1`, ...) per element of `zones`. The first three nodes
+/// store all shards, and each shard contains 1 GiB.
 fn cluster(zones: &[&str], shards: u16) -> Cluster {
     let host = |(number, zone): (usize, &&str)| {
-        let (zone, memory_bytes, disk_bytes) = ((*zone).to_owned(), u64::MAX, u64::MAX);
+        let zone = (*zone).to_owned();
+        let memory_bytes = u64::MAX;
+        let disk_bytes = u64::MAX;
         (format!("n{number}"), Host { zone, memory_bytes, disk_bytes, ..Host::default() })
     };
     let voters = ["n0", "n1", "n2"].map(str::to_owned).to_vec();
-    let shard = Shard { bytes: GIB, holders: voters.clone(), voters, is_fixed: false };
+    let shard = Shard { bytes: GIB, replicas: voters.clone(), voters, is_pinned: false };
     let shards = (1..=shards).map(|id| (ShardId(id), shard.clone())).collect();
     Cluster {
         hosts: zones.iter().enumerate().map(host).collect(),
@@ -32,7 +35,7 @@ fn after(before: &Cluster, plan: fn(&mut Cluster)) -> Cluster {
 }
 
 fn counts(cluster: &Cluster) -> Vec<u64> {
-    cluster.hosts.keys().map(|name| cluster.planned(name).count).collect()
+    cluster.hosts.keys().map(|name| cluster.planned_load(name).count).collect()
 }
 
 #[test]
@@ -43,7 +46,7 @@ fn equal_shards_end_up_even_and_no_more_of_them_move_than_the_new_machines_get()
         let after = after(&before, Cluster::balance);
         let each = counts(&after);
         assert!(each.iter().max().unwrap() - each.iter().min().unwrap() <= 1, "{each:?}");
-        let kept: u64 = ["n0", "n1", "n2"].map(|name| after.planned(name).count).iter().sum();
+        let kept: u64 = ["n0", "n1", "n2"].map(|name| after.planned_load(name).count).iter().sum();
         assert_eq!(before.moves_to(&after).len() as u64, 3 * u64::from(shards) - kept);
     }
 }
@@ -55,14 +58,14 @@ fn machines_with_a_large_shard_get_fewer_others() {
     let after = after(&before, Cluster::balance);
     for name in after.hosts.keys() {
         let has_large = after.shards[&ShardId(1)].has_voter(name);
-        assert_eq!(after.planned(name).count <= 3, has_large, "{:?}", counts(&after));
+        assert_eq!(after.planned_load(name).count <= 3, has_large, "{:?}", counts(&after));
     }
 }
 
 #[test]
 fn a_repair_moves_only_what_is_on_the_unfit_machine_and_says_what_has_no_room() {
     let mut before = cluster(&[""; 4], 2);
-    host(&mut before, "n0").fitness = Fitness::Unfit("n0 is lost".to_owned());
+    host(&mut before, "n0").eligibility = Eligibility::Ineligible("n0 is lost".to_owned());
     host(&mut before, "n3").memory_bytes = GIB;
     let after = after(&before, Cluster::repair);
     let moves = Vec::from_iter(before.moves_to(&after).iter().map(Move::to_string));
@@ -73,9 +76,11 @@ fn a_repair_moves_only_what_is_on_the_unfit_machine_and_says_what_has_no_room() 
 
 #[test]
 fn only_a_machine_that_leaves_gives_up_a_vote_without_a_successor() {
-    for (fitness, left) in [(Fitness::Unfit as fn(_) -> _, 1), (Fitness::Leaving, 0)] {
+    for (eligibility, left) in
+        [(Eligibility::Ineligible as fn(_) -> _, 1), (Eligibility::Leaving, 0)]
+    {
         let mut before = cluster(&[""; 3], 1);
-        host(&mut before, "n0").fitness = fitness(String::new());
+        host(&mut before, "n0").eligibility = eligibility(String::new());
         assert_eq!(counts(&after(&before, Cluster::repair)), [left, 1, 1]);
     }
 }
@@ -84,9 +89,10 @@ fn only_a_machine_that_leaves_gives_up_a_vote_without_a_successor() {
 fn a_successor_gets_all_shards_of_the_machine_that_it_replaces_once_it_has_reported() {
     let mut before = cluster(&[""; 5], 4);
     let old = host(&mut before, "n0");
-    (old.fitness, old.successor) = (Fitness::Unfit(String::new()), Some("n4".to_owned()));
+    old.eligibility = Eligibility::Ineligible(String::new());
+    old.successor = Some("n4".to_owned());
     assert_eq!(counts(&after(&before, Cluster::repair)), [0, 4, 4, 0, 4]);
-    host(&mut before, "n4").fitness = Fitness::Away;
+    host(&mut before, "n4").eligibility = Eligibility::Unavailable;
     assert_eq!(counts(&after(&before, Cluster::repair)), [4, 4, 4, 0, 0]);
 }
 
@@ -97,7 +103,9 @@ fn a_child_stays_on_the_machines_of_its_parent_as_far_as_they_have_room() {
     assert_eq!(child(&cluster).unwrap(), ["n0", "n1", "n2"]);
     host(&mut cluster, "n1").memory_bytes = 2 * GIB - 1;
     assert_eq!(child(&cluster).unwrap(), ["n0", "n2", "n4"]);
-    ["n3", "n4"].into_iter().for_each(|name| host(&mut cluster, name).disk_bytes = 2 * GIB);
+    for name in ["n3", "n4"] {
+        host(&mut cluster, name).disk_bytes = 2 * GIB;
+    }
     assert!(child(&cluster).unwrap_err().contains("n3 has too little disk space"));
 }
 
@@ -107,15 +115,17 @@ fn random(seed: u64) -> Cluster {
         state = state.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1);
         usize::try_from(state >> 33).unwrap() % bound
     };
-    let (kinds, most) = (1 + below(4), if seed.is_multiple_of(16) { 128 } else { 16 });
-    let zones = Vec::from_iter((0..3 + below(9)).map(|_| ["a", "b", "c", "d"][below(kinds)]));
-    let mut cluster = cluster(&zones, u16::try_from(1 + below(most)).unwrap());
-    (cluster.voters, cluster.lead_in) = ([3, 3, 5][below(3)], (below(4) == 0).then(|| "a".into()));
+    let zone_count = 1 + below(4);
+    let shards_max = if seed.is_multiple_of(16) { 128 } else { 16 };
+    let zones = Vec::from_iter((0..3 + below(9)).map(|_| ["a", "b", "c", "d"][below(zone_count)]));
+    let mut cluster = cluster(&zones, u16::try_from(1 + below(shards_max)).unwrap());
+    cluster.voters = [3, 3, 5][below(3)];
+    cluster.lead_in = (below(4) == 0).then(|| "a".into());
     for host in cluster.hosts.values_mut() {
         match below(12) {
-            0 => host.fitness = Fitness::Away,
-            1 => host.fitness = Fitness::Unfit(String::new()),
-            2 => host.fitness = Fitness::Leaving(String::new()),
+            0 => host.eligibility = Eligibility::Unavailable,
+            1 => host.eligibility = Eligibility::Ineligible(String::new()),
+            2 => host.eligibility = Eligibility::Leaving(String::new()),
             3 | 4 => host.memory_bytes = below(8) as u64 * GIB,
             5 => host.disk_bytes = below(16) as u64 * GIB,
             _ => {}
@@ -125,36 +135,39 @@ fn random(seed: u64) -> Cluster {
         shard.voters = (0..=below(7)).map(|_| format!("n{}", below(zones.len()))).collect();
         shard.voters.sort();
         shard.voters.dedup();
-        shard.holders.clone_from(&shard.voters);
-        (shard.bytes, shard.is_fixed) = (GIB >> below(6) << below(3), below(20) == 0);
+        shard.replicas.clone_from(&shard.voters);
+        shard.bytes = GIB >> below(6) << below(3);
+        shard.is_pinned = below(20) == 0;
     }
     cluster
 }
 
 fn check(before: &Cluster, after: &Cluster) -> Result<(), String> {
     let ensure = |holds: bool, what: &str| if holds { Ok(()) } else { Err(what.to_owned()) };
-    let (moves, mut moved) = (before.moves_to(after), before.clone());
+    let moves = before.moves_to(after);
+    let mut moved = before.clone();
     ensure(moves.iter().all(|it| moved.apply(it)), "a move can't be carried out")?;
     ensure(moved.moves_to(after).is_empty(), "the moves lead elsewhere")?;
     ensure(after.moves_to(&self::after(after, Cluster::balance)).is_empty(), "no rest")?;
     for to in moves.iter().filter_map(|it| it.to.as_ref()) {
-        let (host, Load { count, bytes }) = (&after.hosts[to], after.planned(to));
+        let host = &after.hosts[to];
+        let Load { count, bytes } = after.planned_load(to);
         let fits = count <= 64 && bytes <= host.memory_bytes && 2 * bytes <= host.disk_bytes;
-        ensure(fits && host.fitness == Fitness::Fit, "a target has no room")?;
+        ensure(fits && host.eligibility == Eligibility::Eligible, "a target has no room")?;
     }
-    ensure(moves.iter().all(|it| !before.shards[&it.shard].is_fixed), "a fixed shard moves")?;
+    ensure(moves.iter().all(|it| !before.shards[&it.shard].is_pinned), "a fixed shard moves")?;
     for (_, shard) in after.movable() {
         let targets = Vec::from_iter(after.targets(shard));
         let is_whole = shard.voters.len() == after.voters
-            && shard.voters.iter().all(|name| after.fault(name).is_none());
+            && shard.voters.iter().all(|name| after.exclusion_reason(name).is_none());
         ensure((1..=after.voters).contains(&shard.voters.len()), "a wrong number of voters")?;
         ensure(is_whole || targets.is_empty(), "a shard is not repaired")?;
         let in_zone = |of: &str| {
             shard.voters.iter().filter(|name| after.zone(name) == after.zone(of)).count()
         };
         let has_majority = shard.voters.iter().any(|name| in_zone(name) > after.voters / 2);
-        let has_way_out = targets.iter().any(|name| in_zone(name) < after.voters / 2);
-        ensure(!(has_majority && has_way_out), "a zone has a majority without need")?;
+        let has_alternative = targets.iter().any(|name| in_zone(name) < after.voters / 2);
+        ensure(!(has_majority && has_alternative), "a zone has a majority without need")?;
     }
     Ok(())
 }
@@ -177,8 +190,9 @@ fn the_most_shards_fit_on_six_machines_and_no_split_makes_one_more() {
     assert_eq!(counts(&after(&cluster(&[""; 6], 128), Cluster::balance)), [64; 6]);
     assert_eq!(counts(&after(&cluster(&[""; 4], 128), Cluster::balance))[3], 64);
     for count in [127, 128] {
-        let (parent, child, slots) =
-            (ShardId(1), ShardId(count + 1), Slots::all().filter(|it| it == 0));
+        let parent = ShardId(1);
+        let child = ShardId(count + 1);
+        let slots = Slots::all().filter(|it| it == 0);
         let split = Split { number: 1, parent, child, slots, machines: Vec::new() };
         assert_eq!(ShardMap::even(count).after(&split).is_some(), count < 128);
     }
@@ -186,14 +200,15 @@ fn the_most_shards_fit_on_six_machines_and_no_split_makes_one_more() {
 
 #[test]
 fn a_replaced_node_leaves_a_shard_in_which_its_healthy_successor_already_votes() {
-    for (fitness, expected) in [(Fitness::Fit, 3), (Fitness::Away, 4)] {
+    for (eligibility, expected) in [(Eligibility::Eligible, 3), (Eligibility::Unavailable, 4)] {
         let names = ["old", "new", "a", "b"].map(str::to_owned);
         let mut cluster = Cluster { voters: 5, ..Cluster::default() };
         cluster.hosts.extend(names.clone().map(|name| (name, Host::default())));
         cluster.shards.insert(ShardId(1), Shard { voters: names.into(), ..Shard::default() });
-        cluster.hosts.get_mut("new").unwrap().fitness = fitness;
+        cluster.hosts.get_mut("new").unwrap().eligibility = eligibility;
         let old = cluster.hosts.get_mut("old").unwrap();
-        (old.fitness, old.successor) = (Fitness::Unfit(String::new()), Some("new".to_owned()));
+        old.eligibility = Eligibility::Ineligible(String::new());
+        old.successor = Some("new".to_owned());
         let mut repaired = cluster.clone();
         repaired.repair();
         for step in cluster.moves_to(&repaired) {

@@ -1,4 +1,5 @@
-//! The bytes of requests to shards, and of their pieces. `docs/internals/format.md` draws them.
+//! Encodes and decodes internal shard requests and their responses. `docs/internals/format.md`
+//! specifies the wire format.
 
 use std::time::Duration;
 
@@ -18,27 +19,30 @@ use crate::fields::{
     read_size, read_time, read_word,
 };
 
-// A link for commands has the tag 1.
-const OF_LEADER: u8 = 2;
+// Request tags start at 2, because tag 1 opens a connection that forwards client commands.
+const ADMIN: u8 = 2;
 const WAIT: u8 = 3;
 const LIST_LOG: u8 = 4;
 const KEY_EVENTS: u8 = 5;
-const MIDDLE: u8 = 9;
+const MEDIAN: u8 = 9;
 const PART: u8 = 6;
 
 const PIECE: u8 = 1;
 const END: u8 = 2;
 
-const KINDS: &[&str] = &["command", "configuration", "empty"];
+const ENTRY_KINDS: &[&str] = &["command", "configuration", "empty"];
 
 fn tagged(tag: u8, numbers: &[u64]) -> Vec<u8> {
     let mut out = vec![tag];
-    numbers.iter().for_each(|number| put_varint(&mut out, *number));
+    for number in numbers {
+        put_varint(&mut out, *number);
+    }
     out
 }
 
 impl ShardRequest {
-    /// A time travels as its distance from `now`.
+    /// Encodes the request. Monotonic clocks differ between nodes, so a timestamp is encoded as its
+    /// age at `now`.
     pub(in crate::machine) fn encode(&self, now: Mono) -> Vec<u8> {
         match *self {
             Self::Admin(AdminRequest::Wait { index, replicas, timeout_ms }) => {
@@ -47,15 +51,16 @@ impl ShardRequest {
             Self::Admin(AdminRequest::ListLog { before, limit }) => {
                 tagged(LIST_LOG, &[before, limit])
             }
-            Self::Admin(ref request) => [&[OF_LEADER][..], &encode_request(request)].concat(),
-            Self::Middle(ref slots) => {
-                let mut out = vec![MIDDLE];
+            Self::Admin(ref request) => [&[ADMIN][..], &encode_request(request)].concat(),
+            Self::Median(ref slots) => {
+                let mut out = vec![MEDIAN];
                 put_bytes(&mut out, slots.to_string().as_bytes());
                 out
             }
             Self::Part(PartRequest { export, consistency, slots, is_remote: _ }) => {
-                let target =
-                    export.and_then(|it| Target::ALL.iter().position(|one| *one == it.target));
+                let target = export.and_then(|export| {
+                    Target::ALL.iter().position(|target| *target == export.target)
+                });
                 let mut out = tagged(PART, &[slots as u64, target.map_or(0, |at| at as u64 + 1)]);
                 put_consistency(&mut out, consistency);
                 out
@@ -68,11 +73,12 @@ impl ShardRequest {
         }
     }
 
-    /// `began` is a moment before the request was encoded, so a time is never later than meant.
+    /// Decodes a request. An encoded age is converted to a timestamp relative to `began`, a local
+    /// time before the sender encoded the request. The result can thus be early, but never late.
     pub(in crate::machine) fn decode(bytes: Bytes, began: Mono) -> Result<Self, DecodeError> {
         let reader = &mut Reader::new(bytes);
         let request = match reader.u8()? {
-            OF_LEADER => Self::Admin(decode_request(reader.rest()).ok_or(DecodeError::Range)?),
+            ADMIN => Self::Admin(decode_request(reader.rest()).ok_or(DecodeError::Range)?),
             WAIT => Self::Admin(AdminRequest::Wait {
                 index: reader.varint()?,
                 replicas: reader.varint()?,
@@ -82,7 +88,7 @@ impl ShardRequest {
                 before: reader.varint()?,
                 limit: reader.varint()?,
             }),
-            MIDDLE => Self::Middle(reader.text()?.parse().map_err(|_| DecodeError::Range)?),
+            MEDIAN => Self::Median(reader.text()?.parse().map_err(|_| DecodeError::Range)?),
             PART => Self::Part(PartRequest {
                 slots: read_size(reader)?,
                 export: read_export(reader)?,
@@ -130,14 +136,14 @@ pub(super) fn decode_item(bytes: Bytes) -> Item {
     }
 }
 
-pub(super) fn encode_middle((slot, bytes): (u16, u64)) -> Bytes {
+pub(super) fn encode_median((slot, bytes): (u16, u64)) -> Bytes {
     let mut out = Vec::new();
     put_varint(&mut out, slot.into());
     put_varint(&mut out, bytes);
     out.into()
 }
 
-pub(in crate::machine) fn decode_middle(bytes: Bytes) -> Result<(u16, u64), Error> {
+pub(in crate::machine) fn decode_median(bytes: Bytes) -> Result<(u16, u64), Error> {
     let reader = &mut Reader::new(bytes);
     Ok((read_size(reader).map_err(unreadable)?, reader.varint().map_err(unreadable)?))
 }
@@ -150,14 +156,14 @@ pub(super) fn encode_reply(reply: AdminReply) -> Bytes {
             put_list(&mut out, &entries, put_entry);
             out.into()
         }
-        reply => [&[OF_LEADER][..], &encode_outcome(&Ok(reply))].concat().into(),
+        reply => [&[ADMIN][..], &encode_outcome(&Ok(reply))].concat().into(),
     }
 }
 
 pub(super) fn decode_reply(bytes: Bytes) -> Result<AdminReply, Error> {
     let reader = &mut Reader::new(bytes);
     match reader.u8().map_err(unreadable)? {
-        OF_LEADER => decode_outcome(reader.rest()),
+        ADMIN => decode_outcome(reader.rest()),
         WAIT => reader.varint().map(AdminReply::Replicas).map_err(unreadable),
         LIST_LOG => read_excerpt(reader).map(AdminReply::Log).map_err(unreadable),
         tag => Err(unreadable(DecodeError::Tag(tag.into()))),
@@ -191,17 +197,19 @@ fn read_excerpt(reader: &mut Reader) -> Result<Excerpt, DecodeError> {
             term: reader.varint()?,
             bytes: read_size(reader)?,
             more: read_size(reader)?,
-            kind: read_word(reader, KINDS)?,
+            kind: read_word(reader, ENTRY_KINDS)?,
             at_ms: read_option(reader, Reader::varint)?,
             text: read_option(reader, Reader::text)?,
             commands: read_list(reader, command)?,
         })
     };
-    let (first, last, commit) = (reader.varint()?, reader.varint()?, reader.varint()?);
+    let first = reader.varint()?;
+    let last = reader.varint()?;
+    let commit = reader.varint()?;
     Ok(Excerpt { first, last, commit, entries: read_list(reader, entry)? })
 }
 
-/// Gives `bytes` to each decoder of this file.
+/// Runs the request, stream item and reply decoders on `bytes`, for fuzzing.
 pub(crate) fn decode_everything(bytes: &Bytes) {
     drop(ShardRequest::decode(bytes.clone(), Mono::default()));
     drop((decode_item(bytes.clone()), decode_reply(bytes.clone())));
@@ -220,7 +228,7 @@ mod tests {
         assert_eq!(ShardRequest::Admin(wait.clone()).encode(at(0)), b"\x03\x07\x02\xe8\x07");
         let log = AdminRequest::ListLog { before: 5, limit: 3 };
         let admin = [wait, log, AdminRequest::KillScript, AdminRequest::ClusterStatus];
-        let others = [events(None), ShardRequest::Middle("1-5,9".parse().unwrap())];
+        let others = [events(None), ShardRequest::Median("1-5,9".parse().unwrap())];
         for request in admin.map(ShardRequest::Admin).into_iter().chain(others) {
             assert_eq!(ShardRequest::decode(request.encode(at(0)).into(), at(0)), Ok(request));
         }
@@ -241,7 +249,8 @@ mod tests {
             assert_eq!(decode_item(encode_item(&item).into()), item);
         }
         let commands = vec![Command { db: 3, args: vec!["SET".into(), "k".into()], is_cut: true }];
-        let (at_ms, text) = (Some(77), Some("text".to_owned()));
+        let at_ms = Some(77);
+        let text = Some("text".to_owned());
         let entry =
             Entry { index: 4, term: 2, kind: "command", at_ms, bytes: 9, commands, more: 1, text };
         let log = AdminReply::Log(Excerpt { first: 1, last: 5, commit: 4, entries: vec![entry] });
