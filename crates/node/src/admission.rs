@@ -60,9 +60,9 @@ impl Admission for PeerAdmission {
                     // would get it rejected as a duplicate, so restore the normal heartbeat rate to
                     // detect them.
                     if driver.membership.processes.has_other_process(&hello.info) {
-                        driver.health.stretch.doubt(hello.info.node, driver.local.now());
+                        driver.health.gossip_interval.doubt(hello.info.node, driver.local.now());
                     }
-                    driver.health.split.record_handshake(
+                    driver.health.split_brain.record_handshake(
                         &driver.local,
                         &driver.replica,
                         &hello.info,
@@ -105,7 +105,7 @@ impl Admission for PeerAdmission {
     }
 
     fn stretch(&self, node: NodeId) -> u32 {
-        self.0.upgrade().map_or(1, |driver| driver.borrow().health.stretch.of(node))
+        self.0.upgrade().map_or(1, |driver| driver.borrow().health.gossip_interval.of(node))
     }
 
     fn met(&self, info: &NodeInfo, wall_ms: u64) -> Result<(), String> {
@@ -189,7 +189,7 @@ fn fence_node(driver: &mut Driver, by: ClusterId) {
     tracing::error!("{}. It ends when its peers know, too", take_over::explain(by));
     driver.registration.was_taken_over(&mut driver.local, by);
     driver.membership.addresses.drop_links();
-    driver.health.split.update_replica(&driver.local, &mut driver.replica);
+    driver.health.split_brain.update_replica(&driver.local, &mut driver.replica);
     driver.replica.wake();
 }
 

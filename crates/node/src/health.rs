@@ -35,7 +35,7 @@ pub(crate) struct Health {
     pub(crate) detector: FailureDetector,
     pub(crate) isolation: Isolation,
     pub(crate) round_trips: RoundTrips,
-    pub(crate) split: SplitBrain,
-    pub(crate) stretch: GossipInterval,
+    pub(crate) split_brain: SplitBrain,
+    pub(crate) gossip_interval: GossipInterval,
     pub(crate) reports: Reports,
 }

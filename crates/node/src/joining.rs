@@ -186,7 +186,7 @@ pub(crate) async fn seek(node: Node) {
             let is_member_addr = |seed: &String| replica.members().find(seed).is_some();
             let may_be_split_brain = !all_are_ours && !seeds.iter().all(is_member_addr);
             membership.addresses.has_unreachable_members(replica)
-                || health.split.needs_probe(replica)
+                || health.split_brain.needs_probe(replica)
                 || (replica.group().is_some() && may_be_split_brain)
         });
         // A learner in a shard split needs no probes, because the root group knows the addresses of
@@ -247,20 +247,20 @@ async fn probe_at_startup(node: &Node, env: &Env, seeds: &[String]) {
 
 fn finish_probes(node: &Node, addrs: &[String]) {
     node.with(|Driver { local, replica, health, .. }| {
-        health.split.finish_probe_round(addrs);
-        health.split.update_replica(local, replica);
+        health.split_brain.finish_probe_round(addrs);
+        health.split_brain.update_replica(local, replica);
     });
 }
 
 /// Probes the node at `addr`. Returns true if that node belongs to this node's cluster.
 async fn probe(node: &Node, addr: &str) -> bool {
     let Ok(Welcome { info, .. }) = node.peers.ask(addr, Purpose::Probe).await else {
-        node.with(|driver| driver.health.split.record_failed_probe(&driver.replica, addr));
+        node.with(|driver| driver.health.split_brain.record_failed_probe(&driver.replica, addr));
         return false;
     };
     let is_ours = node.with(|Driver { local, replica, membership, health, .. }| {
-        health.split.record_probe(local, replica, addr, &info);
-        health.split.update_replica(local, replica);
+        health.split_brain.record_probe(local, replica, addr, &info);
+        health.split_brain.update_replica(local, replica);
         membership.addresses.found(local, replica, &info);
         info.cluster == local.identity.cluster
     });

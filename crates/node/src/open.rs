@@ -195,7 +195,7 @@ pub(crate) fn build(
     enter(&mut driver.local, &mut driver.replica, &mut driver.membership.addresses)?;
     driver.registration.follow_layout(&mut driver.local, &driver.replica);
     driver.replica.await_learners(true);
-    driver.health.split.begin(&driver.local, &mut driver.replica);
+    driver.health.split_brain.begin(&driver.local, &mut driver.replica);
     Ok(driver)
 }
 

@@ -317,7 +317,7 @@ impl Node {
         }
         membership.formats.of_root = Some(root.format);
         local.config.seeds = root.seeds(ShardId(local.config.sharding.shard()));
-        health.split.follow_root(replica, root.closed.as_deref());
+        health.split_brain.follow_root(replica, root.closed.as_deref());
         replica.set_busy_reply_threshold(root.busy_reply_threshold);
         health.gossip.machines.settings.versions = root.limit_versions;
         if replica.machine_memory_bytes() != root.memory_bytes {

@@ -43,7 +43,7 @@ pub(crate) fn status(
     if let Some((waits_for, is_refused)) = local.join_status.what_it_waits_for(replica) {
         (status.waits_for, status.is_refused) = (Some(waits_for), is_refused);
     }
-    status.other_clusters = health.split.other_clusters();
+    status.other_clusters = health.split_brain.other_clusters();
     status.disk_slow = health.disk.disk_trouble(replica);
     status.backup = backup_status(local, replica, &health.archive);
     status.alarms = health.alarms.raised().to_vec();

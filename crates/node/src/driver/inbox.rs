@@ -103,7 +103,7 @@ impl Driver {
             Frame::Removed => self.registration.told_of_removal(&mut self.local, from),
             Frame::Zone { zone } => self.membership.zones.told(&self.replica, from, zone),
             Frame::LeaderChosen => self.membership.healing.leader_was_chosen(self.replica.now()),
-            Frame::Missed { node } => self.health.stretch.doubt(node, self.local.now()),
+            Frame::Missed { node } => self.health.gossip_interval.doubt(node, self.local.now()),
             Frame::AdminAsk { number, request } => {
                 if let Some(request) = decode_request(request) {
                     let Self { local, replica, membership, health, requests, .. } = self;

@@ -107,9 +107,9 @@ impl Driver {
         if self.health.detector.check_members(&self.local, &self.replica, &mut self.events) {
             self.health.isolation.members_changed();
         }
-        self.health.split.update_replica(&self.local, &mut self.replica);
-        self.health.stretch.on_tick(&self.local, &self.replica);
-        self.health.isolation.on_tick(&self.replica, self.local.config.pace, &self.health.stretch);
+        self.health.split_brain.update_replica(&self.local, &mut self.replica);
+        self.health.gossip_interval.on_tick(&self.local, &self.replica);
+        self.health.isolation.on_tick(&self.replica, self.local.config.pace, &self.health.gossip_interval);
         self.channels.on_tick(&self.replica);
         if self.local.is_shard() {
             let is_behind =
@@ -134,15 +134,15 @@ impl Driver {
         self.replica.tick_state()?;
         self.volume.on_tick(&self.local, &self.replica);
         self.health.cross_slot_file.on_tick(&self.local, &self.replica, &*self.volume.lane);
-        self.health.round_trips.on_tick(&self.replica, &self.health.stretch);
-        let Health { alarms, archive, gossip, isolation, reports, stretch, .. } = &mut self.health;
-        archive.check_coverage(&self.local, &self.replica, stretch, &reports.table);
-        archive.on_tick(&self.local, &mut self.replica, stretch);
+        self.health.round_trips.on_tick(&self.replica, &self.health.gossip_interval);
+        let Health { alarms, archive, gossip, isolation, reports, gossip_interval, .. } = &mut self.health;
+        archive.check_coverage(&self.local, &self.replica, gossip_interval, &reports.table);
+        archive.on_tick(&self.local, &mut self.replica, gossip_interval);
         alarms.on_tick(&self.local, &self.replica, gossip, isolation, archive, &reports.table);
         self.health.gossip.exchange(
             &self.local,
             &mut self.replica,
-            &self.health.stretch,
+            &self.health.gossip_interval,
             |replica| self.health.disk.worst_disk_delay(replica),
         );
         self.handle_effects()
