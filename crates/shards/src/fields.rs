@@ -1,4 +1,5 @@
-//! Lists, options and times in the messages between machines.
+//! Encodes and decodes common field types of the messages between nodes: lists, options, durations
+//! and consistency levels.
 
 use std::time::Duration;
 
@@ -14,7 +15,8 @@ where
     items.for_each(|item| put(out, item));
 }
 
-/// No memory is reserved for the count: each item must really be there.
+/// Decodes a list that is prefixed with its length. The length is untrusted, so memory is allocated
+/// only for items that have been decoded.
 pub(crate) fn read_list<T>(
     reader: &mut Reader,
     mut read: impl FnMut(&mut Reader) -> Result<T, DecodeError>,
@@ -33,7 +35,7 @@ pub(crate) fn read_option<T>(
     reader.bool()?.then(|| read(reader)).transpose()
 }
 
-/// In microseconds.
+/// Encodes a duration as a number of microseconds.
 pub(crate) fn put_time(out: &mut Vec<u8>, time: Duration) {
     put_varint(out, u64::try_from(time.as_micros()).unwrap_or(u64::MAX));
 }
@@ -46,7 +48,8 @@ pub(crate) fn read_size<T: TryFrom<u64>>(reader: &mut Reader) -> Result<T, Decod
     T::try_from(reader.varint()?).map_err(|_| DecodeError::Range)
 }
 
-/// A text that is one of `words`. One of a later version is `unknown`.
+/// Decodes a string and returns the matching entry of `words`. Returns `"unknown"` for any other
+/// string, which a peer with a newer version may send.
 pub(crate) fn read_word(
     reader: &mut Reader,
     words: &[&'static str],

@@ -1,9 +1,13 @@
-//! A machine of a cluster with shards: its members, and the way of commands to them
+//! Sharding: runs a node's members of the shards, and routes commands to the shards
 //! (`docs/decisions/0070`).
 //!
-//! A shard is a whole Raft group, and each [`Member`] is an ordinary node on a thread of its own.
-//! The [`Machine`] starts them beside the root's node, and keeps them in step with it. The
-//! [`Router`] takes that node's place for the front-ends. Without shards, none of this exists.
+//! Each shard is an independent Raft group. Another Raft group, the root group, stores the shard
+//! layout and cluster-wide data such as users. A [`Member`] runs one member of a shard on a
+//! dedicated thread. The [`Machine`] starts these members next to the node's member of the root
+//! group, and reconciles them with the root group's state. The protocol front-ends submit commands
+//! to the [`Router`], which forwards each command to the group that owns its data.
+//!
+//! An unsharded cluster uses only [`Clients`], which passes every command to the root group.
 
 mod fields;
 mod machine;
@@ -14,8 +18,8 @@ pub use machine::Machine;
 pub use member::Member;
 pub use router::{Clients, Router};
 
-/// For fuzzers: gives bytes from another machine to every decoder of this crate. None may panic,
-/// or allocate much more than it was given.
+/// Fuzzing entry point: runs every decoder of this crate on `bytes`, as if a peer had sent them. No
+/// decoder may panic, or allocate much more memory than the size of the input.
 pub fn decode_everything(bytes: &[u8]) {
     let bytes = bytes::Bytes::copy_from_slice(bytes);
     machine::requests::codec::decode_everything(&bytes);

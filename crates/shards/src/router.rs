@@ -1,12 +1,46 @@
-//! The router: takes the node's place for all front-ends, and sends each command to the group that
-//! has its data (`docs/decisions/0071`).
+//! The router forwards each client command to the Raft group that owns the command's data, and
+//! returns the responses in request order (`docs/decisions/0071`).
+//!
+//! The router implements [`Api`], so the protocol front-ends use it like an unsharded node. The
+//! front-ends, the router and the node's member of the root group share one thread. Each shard
+//! member runs on its own thread, on this node or on another node.
+//!
+//! # Terms
+//!
+//! - A **submission** is one command or transaction from a client. The router keeps a copy until
+//!   the response arrives, so that it can retry the submission.
+//! - A **part** is the portion of a submission that is sent to one group as one request. `GET` has
+//!   one part, and `DBSIZE` has one part per shard. A part is **held** while it waits in the router
+//!   to be sent or retried.
+//! - An **upstream** is the router's channel to one member of a shard, shared by all clients. Each
+//!   shard has at most one current upstream, preferably to the local member. A **retired** upstream
+//!   receives no new requests, and closes after its last response.
+//! - An **exchange** is the pair of queues behind an upstream. It carries batches of requests to
+//!   the member's thread, and **events** (responses and notifications) back.
+//! - A **relay** is the task on the member's thread that serves an exchange. It opens one session
+//!   on the member for each client, submits the requests, and sends the events back.
+//! - The **weight** of a request or batch is its estimated memory usage in bytes.
+//!
+//! # The path of a request
 //!
 //! ```text
-//!   root's thread                                         a member's thread, here or elsewhere
-//!   session ── client ── visits ─┬─ the root's session
-//!              (queue, repeats)  └─ way ══ a batch per turn ══►  relay ── a session for each client
-//!                                     ◄══ answers ═══════════
+//!   the root group's thread                                    a shard member's thread
+//!
+//!   RoutedSession ── Client ─┬─ Upstream ══ Exchange ══ batches ══► Relay ── member's sessions
+//!                            │           ◄═══════════════ events ══
+//!                            └─ session on the root group
 //! ```
+//!
+//! 1. [`session`] saves a copy of the request, and [`submission`] divides it into parts.
+//! 2. [`client`] queues the submission, and [`routes`] appends each part to its upstream's batch.
+//!    The batches are sent at the end of the event loop iteration.
+//! 3. [`relay`] submits the parts to the member. If the member is on another node, [`remote`]
+//!    carries the batches and events over the network.
+//! 4. [`client_table`] delivers each response to its client, and [`scatter_gather`] merges the
+//!    responses of a submission with several parts.
+//!
+//! A shard rejects a part whose slots it no longer owns. [`retry`] then sends the part to the new
+//! owner, and preserves the order of the client's requests within each slot.
 
 mod admin;
 mod alarms;
@@ -59,11 +93,12 @@ use self::shard_access::Host;
 use self::shared::Shared;
 use crate::Machine;
 
-/// A machine with shards, as its front-ends see it.
+/// The [`Api`] of a node in a sharded cluster. Forwards each command to the Raft group that owns
+/// the command's data.
 pub struct Router {
     machine: Machine,
     shared: Rc<Shared>,
-    /// Those of the process, if they are known.
+    /// The number of CPU cores available to the process, if known.
     cores: Option<usize>,
 }
 
@@ -73,9 +108,13 @@ impl std::fmt::Debug for Router {
     }
 }
 
-/// The sessions of a root's clients. They use the root alone until a [`Router`] starts, and then
-/// pass to it with all that they have under way.
-pub struct Clients(Rc<Shared>, Node);
+/// Opens client sessions on a node that may become sharded later. The sessions use the root group
+/// directly until a [`Router`] starts. The router then takes over the sessions, including their
+/// outstanding requests.
+pub struct Clients {
+    shared: Rc<Shared>,
+    root: Node,
+}
 
 impl std::fmt::Debug for Clients {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -84,32 +123,39 @@ impl std::fmt::Debug for Clients {
 }
 
 impl Clients {
-    /// It starts no task.
+    /// Creates the state that all sessions share, without starting any background task.
     pub fn new(env: &Env, root: Node) -> Self {
-        Self(Shared::new(env, Rc::new(root.clone())), root)
+        Self { shared: Shared::new(env, Rc::new(root.clone())), root }
     }
 
-    /// As [`Api::administer`], until there is a router. It takes the order for the first split.
+    /// Implements [`Api::administer`] until a router starts. This includes the request for the
+    /// first split, which turns an unsharded cluster into a sharded one.
     pub fn administer(&self, request: AdminRequest) -> Administering {
-        crate::machine::growth::administer(&self.0.env, &self.1, request)
+        crate::machine::growth::administer(&self.shared.env, &self.root, request)
     }
 
-    /// As [`Api::open`].
+    /// Opens a client session, like [`Api::open`].
     pub fn open(&self) -> Box<dyn Session> {
-        Box::new(RoutedSession::open(&self.0))
+        Box::new(RoutedSession::open(&self.shared))
     }
 }
 
 impl Router {
-    /// Starts its tasks, on this thread and on those of the members.
+    /// Creates the router and starts its background tasks, both on the current thread and on the
+    /// threads of the local shard members.
     pub fn start(clients: &Clients, machine: Machine) -> Rc<dyn Api> {
-        let (shared, env) = (Rc::clone(&clients.0), &clients.0.env);
+        let shared = Rc::clone(&clients.shared);
+        let env = &clients.shared.env;
         shared.start(Rc::new(Host { env: env.clone(), machine: machine.clone() }));
-        env.tasks.spawn(Box::pin(shared_state::keep_all(Rc::downgrade(&shared), machine.clone())));
+        env.tasks.spawn(Box::pin(shared_state::sync_all_shards(
+            Rc::downgrade(&shared),
+            machine.clone(),
+        )));
         Rc::new(Self { machine, shared, cores: env.tasks.usage().map(|usage| usage.cores) })
     }
 
-    /// Members that load don't keep a machine from serving, if it reaches others.
+    /// Returns the node's status. The node does not report `loading` for local shard members that
+    /// are still loading their data if the router can reach their shards on other nodes.
     fn machine_status(&self) -> Status {
         Status { loading: self.is_loading(), ..self.machine.status() }
     }
@@ -125,7 +171,8 @@ impl Api for Router {
     }
 
     fn figures(&self) -> Figures {
-        let (root, members) = (self.machine.root(), self.machine.members());
+        let root = self.machine.root();
+        let members = self.machine.members();
         let durations = root.durations();
         members.iter().for_each(|member| member.add_durations_to(&durations));
         let mut figures = root.figures_with(&self.status(), &durations);
@@ -164,8 +211,7 @@ impl Api for Router {
     }
 
     fn export(&self, export: Export, consistency: Consistency) -> Backing {
-        let machine = (self.shared.env.clone(), self.machine.clone());
-        Box::pin(export::export(machine, export, consistency))
+        Box::pin(export::export(self.shared.env.clone(), self.machine.clone(), export, consistency))
     }
 
     fn free(&self, garbage: Box<dyn Send>) {
@@ -181,9 +227,9 @@ impl Api for Router {
     }
 
     fn running_function(&self) -> Option<Running> {
-        let of_shards =
-            self.shared.table.borrow().routes.reports().into_iter().map(|it| it.running);
-        let all = of_shards.chain([self.machine.root().running_function()]);
+        let in_shards =
+            self.shared.table.borrow().routes.reports().into_iter().map(|report| report.running);
+        let all = in_shards.chain([self.machine.root().running_function()]);
         all.flatten().max_by_key(|running| running.duration)
     }
 
@@ -196,7 +242,7 @@ impl Api for Router {
     }
 
     fn tracking(&self) -> TrackingFigures {
-        // Every group has all prefixes.
+        // Every group tracks the same prefixes, so only the key and item counts are summed.
         let mut sum = self.machine.root().tracking();
         for report in self.shared.table.borrow().routes.reports() {
             sum.keys += report.tracking.keys;

@@ -1,4 +1,4 @@
-//! WAIT and SCRIPT KILL, which ask every group.
+//! Implements `WAIT` and `SCRIPT KILL` by querying the root group and the shards.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -13,39 +13,49 @@ use crate::Machine;
 
 type Outcome = Result<AdminReply, Error>;
 
-/// A shard is asked to wait this long at a time, so that other requests get its connection's place.
+/// The maximum duration of one `WAIT` request to a shard. A longer wait is divided into several
+/// requests, so that it does not monopolize one of the node's limited connections.
 const WAIT_STEP: Duration = Duration::from_secs(1);
 
-/// The outcomes of requests that run at the same time, as they arrive.
-async fn all(mut requests: Vec<Administering>) -> Vec<Outcome> {
+/// Runs `requests` concurrently, and returns their results in order of completion.
+async fn join_all(mut requests: Vec<Administering>) -> Vec<Outcome> {
     let mut outcomes = Vec::new();
     poll_fn(|cx| {
-        requests.retain_mut(|it| it.as_mut().poll(cx).map(|it| outcomes.push(it)).is_pending());
+        requests.retain_mut(|request| match request.as_mut().poll(cx) {
+            Poll::Ready(outcome) => {
+                outcomes.push(outcome);
+                false
+            }
+            Poll::Pending => true,
+        });
         if requests.is_empty() { Poll::Ready(()) } else { Poll::Pending }
     })
     .await;
     outcomes
 }
 
-/// The shards of the map.
+/// Returns the IDs of all shards in the shard map, excluding the root group.
 fn shards(machine: &Machine) -> impl Iterator<Item = ShardId> + use<> {
     (1..=machine.layout().map_or(0, |layout| layout.map.count())).map(ShardId)
 }
 
-/// True if this machine has no vote in `shard`, and that has three voters or more. Then whatever it
-/// has answered is on a member besides its leader, also if it has lost a voter since its last
-/// report. A learner here may be about to leave, and would then never get the leader's answer.
+/// Returns whether `WAIT 1` can succeed without querying `shard`: the shard has at least three
+/// voters, and this node is not one of them. Every acknowledged write is then on a follower, even
+/// if the shard has lost a voter since its last report. A local learner is not queried, because it
+/// may be about to be removed and would then never receive the leader's response.
 fn has_a_replica_elsewhere(machine: &Machine, shard: ShardId) -> bool {
     let table = machine.root().table();
     let members = table.shards.get(&shard).into_iter().flat_map(|row| &row.status.members);
-    let votes = |own: &Status| own.members.iter().any(|it| it.node == own.node && it.voter);
-    !machine.member(shard).is_some_and(|member| votes(&member.status()))
-        && members.filter(|it| it.voter).count() >= 3
+    let is_voter =
+        |own: &Status| own.members.iter().any(|member| member.node == own.node && member.voter);
+    !machine.member(shard).is_some_and(|member| is_voter(&member.status()))
+        && members.filter(|member| member.voter).count() >= 3
 }
 
-/// The fewest replicas that any group has. `index` is the root's. A shard waits for all that the
-/// member which is asked has applied, and that a link has answered. That includes every write that
-/// was answered on this machine.
+/// Implements `WAIT`: returns the lowest replica count among the root group and the shards that
+/// this node has used. `index` is a log index of the root group. Each shard waits for all entries
+/// that the queried member has applied or that a remote member has acknowledged to this node, which
+/// includes every write acknowledged to this node's clients.
 pub(super) fn wait(
     env: &Env,
     machine: &Machine,
@@ -57,18 +67,21 @@ pub(super) fn wait(
     let mut requests =
         vec![machine.root().administer(AdminRequest::Wait { index, replicas, timeout_ms })];
     for (shard, index) in machine.connections().used() {
-        // The learner of a split belongs to no shard yet.
+        // Skip a shard that a split is still creating: this node runs a learner for it, but the
+        // shard is not in the map yet.
         if index == 1 && !shards(machine).any(|it| it == shard) {
             continue;
         }
-        // A connection for each call would use up the ports of a machine whose clients always wait.
+        // Avoid querying the shard if possible. Each query opens a connection, so clients that send
+        // `WAIT` after every write would exhaust the host's ports.
         if replicas <= 1 && has_a_replica_elsewhere(machine, shard) {
             requests.push(Box::pin(async { Ok(AdminReply::Replicas(1)) }));
             continue;
         }
-        let (env, machine) = (env.clone(), machine.clone());
+        let env = env.clone();
+        let machine = machine.clone();
         requests.push(Box::pin(async move {
-            let mut most = 0;
+            let mut highest = 0;
             loop {
                 let began = env.clock.now();
                 let step = deadline.map_or(WAIT_STEP, |it| it.since(began).min(WAIT_STEP));
@@ -77,19 +90,21 @@ pub(super) fn wait(
                     .ask_shard(shard, AdminRequest::Wait { index, replicas, timeout_ms })
                     .await?;
                 let AdminReply::Replicas(count) = reply else { return Ok(reply) };
-                // The last step may be too short for a follower to ask its leader.
-                most = count.max(most);
-                // A member that has stopped answers at once.
+                // Keep the highest count, because the last request's timeout may be too short for a
+                // follower to query its leader.
+                highest = count.max(highest);
+                // A stopped member responds immediately, so repeating the request after an early
+                // response would be a busy loop.
                 let has_waited = step == WAIT_STEP && env.clock.now().since(began) > step / 2;
-                if most >= replicas || !has_waited {
-                    return Ok(AdminReply::Replicas(most));
+                if highest >= replicas || !has_waited {
+                    return Ok(AdminReply::Replicas(highest));
                 }
             }
         }));
     }
     Box::pin(async move {
         let mut fewest = u64::MAX;
-        for outcome in all(requests).await {
+        for outcome in join_all(requests).await {
             match outcome? {
                 AdminReply::Replicas(count) => fewest = fewest.min(count),
                 other => return Ok(other),
@@ -99,7 +114,8 @@ pub(super) fn wait(
     })
 }
 
-/// Done if any group has ended a script. Otherwise a group that can't tell goes before the refusal.
+/// Sends `SCRIPT KILL` to every group, and succeeds if any group has killed a script. Otherwise an
+/// error from a group that could not respond takes precedence over a negative reply.
 pub(super) fn kill_script(machine: &Machine) -> Administering {
     let mut requests = vec![machine.root().administer(AdminRequest::KillScript)];
     for shard in shards(machine) {
@@ -110,6 +126,6 @@ pub(super) fn kill_script(machine: &Machine) -> Administering {
     }
     let rank = |outcome: &Outcome| (*outcome != Ok(AdminReply::Done), outcome.is_ok());
     Box::pin(async move {
-        all(requests).await.into_iter().min_by_key(rank).expect("the root has answered")
+        join_all(requests).await.into_iter().min_by_key(rank).expect("the root has answered")
     })
 }

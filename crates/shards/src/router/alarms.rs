@@ -1,13 +1,15 @@
-//! The alarms of a machine: one of each kind, made of those of the root and of the shards.
+//! Merges the alarms of a node's root group member and shard members into at most one alarm of each
+//! kind.
 
 use quorate_api::alarm::{Alarm, AlarmKind};
 use quorate_api::shards::{ShardId, ShardStatus, by_cause, name_groups};
 
-/// An alarm is one line, so it describes no more causes than this.
+/// The maximum number of causes that a merged alarm describes, because its text must fit on one
+/// line.
 const CAUSES_MAX: usize = 3;
 
-pub(super) fn of_machine(of_root: &[Alarm], shards: &[ShardStatus]) -> Vec<Alarm> {
-    let mut all = Vec::from_iter(of_root.iter().map(|alarm| (ShardId::ROOT, alarm)));
+pub(super) fn of_machine(root_alarms: &[Alarm], shards: &[ShardStatus]) -> Vec<Alarm> {
+    let mut all = Vec::from_iter(root_alarms.iter().map(|alarm| (ShardId::ROOT, alarm)));
     for ShardStatus { shard, member, .. } in shards {
         all.extend(member.iter().flat_map(|it| &it.alarms).map(|alarm| (*shard, alarm)));
     }
@@ -15,35 +17,42 @@ pub(super) fn of_machine(of_root: &[Alarm], shards: &[ShardStatus]) -> Vec<Alarm
     AlarmKind::ALL.into_iter().filter_map(|kind| merged(of_kind(kind), shards.len())).collect()
 }
 
-/// The members where the cause is. The texts for one cause differ with the leader of each group.
+/// Returns the key by which alarms with the same cause are grouped: the affected members, or the
+/// text if the alarm names no member. The text alone is unsuitable, because it depends on each
+/// group's leader.
 fn cause(alarm: &Alarm) -> (&[String], Option<&str>) {
     (&alarm.members, alarm.members.is_empty().then_some(&alarm.text))
 }
 
-/// One alarm for those of one kind, in a cluster with `count` shards.
-fn merged(mut raised: Vec<(ShardId, &Alarm)>, count: usize) -> Option<Alarm> {
+/// Merges alarms of the same kind from several groups into one alarm. `shard_count` is the total
+/// number of shards in the cluster.
+fn merged(mut raised: Vec<(ShardId, &Alarm)>, shard_count: usize) -> Option<Alarm> {
     let shards = Vec::from_iter(raised.iter().map(|(shard, _)| *shard));
-    // Order matters: the words for each cause are those of the group that it harms most.
+    // Order matters: sort the most severely affected group first, because the first alarm for each
+    // cause supplies the text.
     raised.sort_by_key(|(_, alarm)| alarm.scope);
     let &Alarm { kind, scope, .. } = raised.first()?.1;
     let causes = by_cause(raised.iter().map(|(shard, alarm)| (*shard, cause(alarm))));
-    let (mut texts, mut advices) = (Vec::new(), Vec::new());
+    let mut texts = Vec::new();
+    let mut advices = Vec::new();
     for (wanted, groups) in causes.iter().take(CAUSES_MAX) {
         let (_, Alarm { text, advice, .. }) = raised.iter().find(|(_, it)| cause(it) == *wanted)?;
-        let is_of_root = matches!(
+        let is_root_only = matches!(
             kind,
             AlarmKind::Importing | AlarmKind::RaisedByHand | AlarmKind::ShardsBlocked
         ) || (kind.affects() == "backups" && *groups == [ShardId::ROOT]);
-        texts.push(if is_of_root || groups.len() > count {
+        texts.push(if is_root_only || groups.len() > shard_count {
             text.clone()
         } else {
-            format!("in {}, {text}", name_groups(groups, count))
+            format!("in {}, {text}", name_groups(groups, shard_count))
         });
         if !advices.contains(&advice.as_str()) {
             advices.push(advice.as_str());
         }
     }
-    texts.extend((causes.len() > CAUSES_MAX).then(|| "other shards have it, too".to_owned()));
+    if causes.len() > CAUSES_MAX {
+        texts.push("other shards have it, too".to_owned());
+    }
     let mut members = Vec::from_iter(raised.iter().flat_map(|(_, it)| it.members.iter().cloned()));
     members.sort();
     members.dedup();
@@ -57,8 +66,10 @@ mod tests {
     use super::*;
 
     fn full(member: &str, scope: AlarmScope) -> Alarm {
-        let (kind, members) = (AlarmKind::DiskFull, vec![member.to_owned()]);
-        let (text, advice) = (format!("{member} is full for {scope:?}"), format!("free {member}"));
+        let kind = AlarmKind::DiskFull;
+        let members = vec![member.to_owned()];
+        let text = format!("{member} is full for {scope:?}");
+        let advice = format!("free {member}");
         Alarm { kind, scope, members, text, advice, shards: Vec::new() }
     }
 

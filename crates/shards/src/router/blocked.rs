@@ -1,4 +1,5 @@
-//! A blocking command, which may have to go on at another member.
+//! The state that the router needs to resume a blocking command, such as `BLPOP`, on another member
+//! after a shard splits or moves.
 
 use std::time::Duration;
 
@@ -10,43 +11,53 @@ use quorate_keyspace::{Patience, blocked_on};
 use super::exchange::Waiting;
 
 pub(super) struct Blocked {
-    /// When its time is over, if ever.
-    until: Option<Mono>,
-    /// What a member has said of it last. Once it has waited, it is never `No` again.
+    /// When the blocking command times out, or `None` if it waits indefinitely.
+    deadline: Option<Mono>,
+    /// The last wait status that a member reported for the command. Once the command has blocked,
+    /// the status never returns to `No`.
     pub(super) waiting: Waiting,
-    /// The IDs after which an XREAD waits.
+    /// For `XREAD`: the stream IDs after which the command waits, with `$` resolved to a concrete
+    /// ID.
     pub(super) ids: Option<OwnedArgs>,
-    /// Its client wants it to end.
-    pub(super) is_cut: bool,
-    /// The router has ended it at its member, so its nil is no answer.
+    /// The client's front-end has asked to end the wait early, as if the command had timed out.
+    pub(super) is_cancelled: bool,
+    /// The router has withdrawn the command from its member in order to send it again. The
+    /// resulting nil reply triggers that retry, and is not passed to the client.
     pub(super) is_recalled: bool,
 }
 
 impl Blocked {
     pub(super) fn new(spec: &Spec, args: Args<'_>, now: Mono) -> Self {
         let patience = blocked_on(spec, args).map_or(Patience::Forever, |it| it.patience);
-        let until = patience.ends(now.0).map(Mono);
-        Self { until, waiting: Waiting::No, ids: None, is_cut: false, is_recalled: false }
+        let deadline = patience.ends(now.0).map(Mono);
+        Self { deadline, waiting: Waiting::No, ids: None, is_cancelled: false, is_recalled: false }
     }
 
-    /// True if it may end with nil, without another look at its keys.
-    pub(super) fn is_over(&self, now: Mono) -> bool {
-        self.is_cut || (self.waiting != Waiting::No && self.until.is_some_and(|it| it <= now))
+    /// Returns whether the router may reply with nil without checking the command's keys again:
+    /// either the command was cancelled, or it has already blocked once and its deadline has
+    /// passed.
+    pub(super) fn has_expired(&self, now: Mono) -> bool {
+        self.is_cancelled
+            || (self.waiting != Waiting::No
+                && self.deadline.is_some_and(|deadline| deadline <= now))
     }
 
-    /// Its arguments `args` with the time that is left, and with IDs in place of `$`.
+    /// Returns a copy of `args` in which the timeout is replaced by the remaining time, and each
+    /// `$` by its resolved stream ID, if known.
     pub(super) fn args(&self, spec: &Spec, args: Args<'_>, now: Mono) -> OwnedArgs {
         let mut words = Vec::from_iter(args.iter_from(0));
         if let Some(ids) = self.ids.as_ref().map(OwnedArgs::as_args) {
             words.truncate(words.len().saturating_sub(ids.len()));
             words.extend(ids.iter_from(0));
         }
-        let Some(until) = self.until else { return OwnedArgs::new(words) };
-        // It is rounded up: 0 would mean for ever, and no wait may end early.
-        let ms = until.since(now).max(Duration::from_nanos(1)).as_nanos().div_ceil(1_000_000);
-        let (seconds, ms) = (format!("{}.{:03}", ms / 1000, ms % 1000), ms.to_string());
+        let Some(deadline) = self.deadline else { return OwnedArgs::new(words) };
+        // Round the remaining time up to at least 1 ms: a timeout of 0 would block indefinitely,
+        // and the command must not time out early.
+        let ms = deadline.since(now).max(Duration::from_nanos(1)).as_nanos().div_ceil(1_000_000);
+        let seconds = format!("{}.{:03}", ms / 1000, ms % 1000);
+        let ms = ms.to_string();
         let (at, time) = match spec.id {
-            _ if spec.family == Family::Stream => (time_of_stream(args), &ms),
+            _ if spec.family == Family::Stream => (block_timeout_position(args), &ms),
             Id::Blmpop | Id::Bzmpop => (Some(1), &seconds),
             _ => (Some(args.len() - 1), &seconds),
         };
@@ -57,15 +68,19 @@ impl Blocked {
     }
 }
 
-/// The position of the time after the last option BLOCK. A group may have the name of an option.
-fn time_of_stream(args: Args<'_>) -> Option<usize> {
-    let (mut at, mut found) = (1, None);
+/// Returns the argument position of the value of the last `BLOCK` option in `XREAD` or
+/// `XREADGROUP`. Skips the names after `GROUP`, because a consumer group could be called "BLOCK".
+fn block_timeout_position(args: Args<'_>) -> Option<usize> {
+    let mut at = 1;
+    let mut found = None;
     loop {
         let is = |name: &str| args.at(at).eq_ignore_ascii_case(name.as_bytes());
         if at >= args.len() || is("STREAMS") {
             return found;
         }
-        found = is("BLOCK").then_some(at + 1).or(found);
+        if is("BLOCK") {
+            found = Some(at + 1);
+        }
         at += if is("GROUP") { 3 } else { 1 };
     }
 }

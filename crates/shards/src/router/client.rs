@@ -1,9 +1,10 @@
-//! What the router has of one session: its submissions in their order, until the front-end takes
-//! their answers.
+//! The router's state for one client session: a queue of the client's requests, each kept until the
+//! front-end reads its response.
 //!
-//! Usually each one is sent at once, and nothing waits for another group. Commands of one slot keep
-//! their order, since they share a session of its member. Only while that may not hold is the
-//! client *careful*: then [`repeats`](super::retry) decides what is sent.
+//! Normally the router sends each request immediately, without waiting for responses from other
+//! shards. Commands for the same slot stay in order because they use the same session on the same
+//! member. While a split or a move could break that order, the client leaves [`Mode::Direct`], and
+//! the [`retry`](super::retry) module decides when each request is sent.
 
 use std::collections::VecDeque;
 use std::task::{Context, Poll, Waker};
@@ -13,7 +14,7 @@ use quorate_api::shards::ShardId;
 use quorate_api::{Error, OwnedArgs, Reply};
 use quorate_node::planted::{self, Planted};
 
-use super::exchange::{Answered, BoxedRequest, SessionId, Waiting};
+use super::exchange::{BoxedRequest, Response, SessionId, Waiting};
 use super::planted::misroute;
 use super::retry::Mode;
 use super::routes::{ROOT_UPSTREAM, Routes, UpstreamId};
@@ -22,21 +23,22 @@ use super::submission::{Kind, Part, PartScope, Parts, State, Submission};
 use super::tracker::Tracking;
 use super::upstream_sessions::{PartId, UpstreamSession, UpstreamSessions};
 
-/// A session that is idle keeps space for so many submissions.
-const QUEUE_KEPT: usize = 64;
+/// The capacity to which a client's oversized request queue shrinks when it becomes empty.
+const IDLE_QUEUE_CAPACITY: usize = 64;
 
 pub(super) struct Client {
     pub(super) sessions: UpstreamSessions,
     pub(super) queue: VecDeque<Submission>,
-    /// The number of the first submission.
-    pub(super) first: u64,
-    /// The version of the routes by which it has last judged whether it must be careful.
-    pub(super) version: u64,
+    /// The sequence number of the submission at the front of `queue`.
+    pub(super) first_sequence: u64,
+    /// The last routing table version that this client has seen. If the version changes while
+    /// requests are outstanding, new requests must be checked for ordering conflicts.
+    pub(super) routes_version: u64,
     pub(super) mode: Mode,
-    /// The weight of the submissions that it holds.
+    /// The estimated size of this client's requests that wait in the router to be sent or retried.
     pub(super) held_bytes: usize,
     pub(super) tracking: Option<Box<Tracking>>,
-    /// The keys that its next submission reads for a cache.
+    /// The keys that the client's next request reads, to be tracked for client-side caching.
     pub(super) tracked: Option<Box<OwnedArgs>>,
     waker: Option<Waker>,
 }
@@ -46,8 +48,8 @@ impl Client {
         Self {
             sessions: UpstreamSessions::new(id),
             queue: VecDeque::new(),
-            first: 0,
-            version: 0,
+            first_sequence: 0,
+            routes_version: 0,
             mode: Mode::Direct,
             held_bytes: 0,
             tracking: None,
@@ -63,46 +65,55 @@ impl Client {
         }
     }
 
-    /// Takes over a session of the root. Of its submissions only a blocking one was kept.
+    /// Takes over the session that the client used on the root group before the router started. Of
+    /// the session's outstanding requests, only a final blocking command was saved (`blocking`), so
+    /// the others cannot be retried.
     pub(super) fn adopt(
         &mut self,
         mut root: Box<dyn ScopedSession>,
         mut blocking: Option<SavedRequest>,
     ) {
-        for left in (0..root.outstanding()).rev() {
-            let mut submission = Submission::bare(State::Sent(ROOT_UPSTREAM));
-            if let Some(saved) = blocking.take_if(|_| left == 0) {
+        assert!(self.sessions.root.is_none(), "the router takes over a session only once");
+        assert!(self.queue.is_empty(), "no request is routed before the session is taken over");
+        for remaining in (0..root.outstanding()).rev() {
+            let mut submission = Submission::without_request(State::Sent(ROOT_UPSTREAM));
+            if remaining == 0
+                && let Some(saved) = blocking.take()
+            {
                 submission = Submission::new(saved, submission.parts);
             }
-            let place = (self.first + self.queue.len() as u64, 0);
-            self.sessions.enter(ROOT_UPSTREAM, ShardId::ROOT).sent.push_back(place);
+            let part_id = (self.first_sequence + self.queue.len() as u64, 0);
+            self.sessions.find_or_insert(ROOT_UPSTREAM, ShardId::ROOT).sent.push_back(part_id);
             self.queue.push_back(submission);
         }
-        // Its task must come here for the answers of shards.
+        // Wake the front-end task so that it polls again and registers its waker with the router.
+        // Otherwise responses from shards would not wake the task.
         root.wake();
         self.sessions.root = Some(root);
     }
 
-    /// Takes in a submission that no group will execute.
-    pub(super) fn refuse(&mut self, submission: Submission) {
+    /// Queues a request that the router has rejected, so that the client receives the error in
+    /// request order.
+    pub(super) fn reject(&mut self, submission: Submission) {
         self.queue.push_back(submission);
         self.wake();
     }
 
-    /// Takes in a submission, and sends it if that can't break the order.
+    /// Queues a client's request and sends it immediately. Holds the request instead if one of its
+    /// shards is not connected, or if it could overtake an earlier request.
     #[inline]
     pub(super) fn submit(&mut self, routes: &mut Routes, mut submission: Submission) {
-        if self.version != routes.version {
-            self.version = routes.version;
+        if self.routes_version != routes.version {
+            self.routes_version = routes.version;
             if !self.queue.is_empty() {
                 self.mode.enforce_order();
             }
         }
         let parts = submission.parts.all();
         let is_held = self.mode != Mode::Direct
-            || parts.iter().any(|it| routes.upstream_for(it.shard).is_none());
+            || parts.iter().any(|part| routes.upstream_for(part.shard).is_none());
         if let Err(error) = parts.iter().try_for_each(|part| routes.admit(part.shard, is_held)) {
-            return self.refuse(Submission::refused(Err(error)));
+            return self.reject(Submission::rejected(Err(error)));
         }
         if is_held {
             let weight = submission.saved.as_ref().map_or(0, SavedRequest::weight);
@@ -111,120 +122,137 @@ impl Client {
             self.mode = Mode::RecheckPending;
             return self.queue.push_back(submission);
         }
-        let (number, mut is_misrouted) = (self.first + self.queue.len() as u64, false);
+        let sequence = self.first_sequence + self.queue.len() as u64;
+        let mut is_misrouted = false;
         if let Parts::One(Part { shard, target: PartScope::One(_), .. }) = &mut submission.parts {
             let other = misroute(routes, *shard);
             is_misrouted = std::mem::replace(shard, other) != other;
         }
-        for at in 0..submission.parts.all().len() {
-            let Some(part) = submission.parts.all().get(at) else { break };
+        for index in 0..submission.parts.all().len() {
+            let Some(part) = submission.parts.all().get(index) else { break };
             let Some(upstream) = routes.upstream_for(part.shard) else { break };
             if !is_misrouted && !routes.may_follow(part, upstream) {
                 self.mode.enforce_order();
             }
-            self.sessions.send(routes, upstream, &mut submission, (number, at));
-            // The root's session has not seen the task that waits.
+            self.sessions.send(routes, upstream, &mut submission, (sequence, index));
+            // The root group's session does not have the front-end task's waker yet, so make the
+            // task poll again.
             if upstream == ROOT_UPSTREAM {
                 self.wake();
             }
         }
-        // Later commands of its slot pass it, so its refusal must reach the client.
-        submission.saved.take_if(|saved| is_misrouted && saved.blocked.is_none());
+        // Do not retry a command that a test has misrouted on purpose. Later commands for its slot
+        // overtake it, so the client must see the rejection.
+        if is_misrouted {
+            submission.saved.take_if(|saved| saved.blocked.is_none());
+        }
         self.queue.push_back(submission);
     }
 
-    /// Takes the next answer that has come on `upstream`.
+    /// Handles the response to this client's oldest outstanding request on `upstream`. If the shard
+    /// has rejected the request because its data has moved, holds the request for a retry.
     #[inline]
     pub(super) fn on_response(
         &mut self,
         routes: &mut Routes,
         upstream: UpstreamId,
-        mut answered: Answered,
+        mut response: Response,
     ) {
-        let Some((number, at)) = self.sessions.answered(upstream, &answered.answer) else { return };
-        routes.upstream(upstream).into_iter().for_each(|upstream| upstream.unanswered -= 1);
-        let place = usize::try_from(number - self.first).unwrap_or(usize::MAX);
-        let Some(submission) = self.queue.get_mut(place) else { return };
-        let is_refused = match &answered.answer {
-            Ok(Reply::NilArray) => submission.blocked().is_some_and(|it| it.is_recalled),
+        let Some((sequence, index)) = self.sessions.pop_sent_part(upstream, &response.answer)
+        else {
+            return;
+        };
+        if let Some(upstream) = routes.upstream(upstream) {
+            upstream.unanswered -= 1;
+        }
+        let position = usize::try_from(sequence - self.first_sequence).unwrap_or(usize::MAX);
+        let Some(submission) = self.queue.get_mut(position) else { return };
+        let is_rejected = match &response.answer {
+            Ok(Reply::NilArray) => submission.blocked().is_some_and(|blocked| blocked.is_recalled),
             Ok(_) => false,
             Err(error) => error.is_moved() && submission.saved.is_some(),
         };
-        let Submission { parts, kind, loaded, held_since, .. } = submission;
-        let Some(part) = parts.all_mut().get_mut(at) else { return };
-        if !loaded.is_empty() {
+        let Submission { parts, kind, attached_scripts, held_since, .. } = submission;
+        let Some(part) = parts.all_mut().get_mut(index) else { return };
+        if !attached_scripts.is_empty() {
             self.sessions.record_loaded_scripts(
                 &mut routes.scripts,
                 part,
-                std::mem::take(loaded),
-                &answered.answer,
+                std::mem::take(attached_scripts),
+                &response.answer,
             );
         }
-        if is_refused {
+        if is_rejected {
             let now = routes.env.clock.now();
-            routes.refused_by(part.shard, now);
-            if now.since(*held_since.get_or_insert(now)) < routes.patience {
-                if answered.answer.is_ok() {
-                    // It was recalled, and may go to the same member again.
+            routes.on_rejection(part.shard, now);
+            if now.since(*held_since.get_or_insert(now)) < routes.request_timeout {
+                if response.answer.is_ok() {
+                    // The router itself withdrew this blocking command, so the retry may go to the
+                    // same member.
                     part.allow_same_route();
                 }
-                // The member may only be behind the map.
+                // The member may have rejected this whole-shard read only because its replica lags
+                // behind the shard map. Retry once on the same member as a linearizable read.
                 if matches!(part.target, PartScope::Whole(_))
                     && *kind == Kind::Read
-                    && !part.is_strict
+                    && !part.forbids_stale_read
                 {
-                    part.is_strict = true;
+                    part.forbids_stale_read = true;
                     part.allow_same_route();
                 }
                 part.hold_for_retry();
                 self.mode = Mode::RecheckPending;
                 return;
             }
-            answered = Err(Error::moved()).into();
+            response = Err(Error::moved()).into();
         }
-        part.complete(answered);
+        part.complete(response);
         if self.mode != Mode::Direct {
             self.mode = Mode::RecheckPending;
         } else if submission.is_answered() {
-            routes.spare.recycle(submission.saved.take());
+            routes.buffer_pool.recycle(submission.saved.take());
         }
-        if place == 0 {
+        if position == 0 {
             self.wake();
         }
     }
 
-    /// `upstream` has ended, and `unsent` of this session's requests have never left on it.
+    /// Handles this client's outstanding requests on an upstream that has closed. Reads are
+    /// retried, and so are the last `unsent` requests, which never reached the member. All other
+    /// writes fail with an unknown outcome.
     pub(super) fn on_upstream_closed(
         &mut self,
         routes: &mut Routes,
         upstream: UpstreamId,
         unsent: usize,
     ) {
-        while let Some(upstream_session) = self.sessions.find(upstream)
-            && let Some(&(number, _)) = upstream_session.sent.front()
+        while let Some(session) = self.sessions.find(upstream)
+            && let Some(&(sequence, _)) = session.sent.front()
         {
-            let submission =
-                usize::try_from(number - self.first).ok().and_then(|it| self.queue.get(it));
-            let is_harmless = upstream_session.sent.len() <= unsent
-                || submission.is_some_and(|it| it.kind == Kind::Read);
-            let error = match is_harmless {
-                true => Error::moved(),
-                false => {
-                    Error::unknown("the way to the member of its shard broke before the answer")
-                }
+            let submission = usize::try_from(sequence - self.first_sequence)
+                .ok()
+                .and_then(|position| self.queue.get(position));
+            let can_retry = session.sent.len() <= unsent
+                || submission.is_some_and(|submission| submission.kind == Kind::Read);
+            let error = if can_retry {
+                Error::moved()
+            } else {
+                Error::unknown("the way to the member of its shard broke before the answer")
             };
             self.on_response(routes, upstream, Err(error).into());
         }
-        self.sessions.all.retain(|upstream_session| upstream_session.upstream != upstream);
+        self.sessions.all.retain(|session| session.upstream != upstream);
     }
 
-    /// The last submission, if it may block and has no answer. No other follows such a one.
+    /// Returns the client's unanswered blocking command, if any. Only the last request can be one,
+    /// because a front-end submits nothing after a blocking command until it is answered.
     pub(super) fn blocking(&mut self) -> Option<&mut Submission> {
-        let last = self.queue.back_mut().filter(|it| !it.is_answered())?;
+        let last = self.queue.back_mut().filter(|submission| !submission.is_answered())?;
         last.blocked().is_some().then_some(last)
     }
 
-    /// What `upstream` says of the blocked command.
+    /// Records the wait status and the resolved stream IDs that the member on `upstream` reports
+    /// for the client's blocked command.
     pub(super) fn on_wait_status(
         &mut self,
         routes: &mut Routes,
@@ -232,22 +260,29 @@ impl Client {
         waiting: Waiting,
         ids: Option<OwnedArgs>,
     ) {
-        let Some(submission) = self.blocking().filter(|_| waiting != Waiting::No) else { return };
-        let Some(&Part { state: State::Sent(on), .. }) = submission.parts.all().first() else {
+        let Some(submission) = self.blocking() else { return };
+        if waiting == Waiting::No {
+            return;
+        }
+        let Some(&Part { state: State::Sent(sent_on), .. }) = submission.parts.all().first() else {
             return;
         };
-        if on != upstream {
+        if sent_on != upstream {
             return;
         }
         submission.held_since = None;
         if let Some(blocked) = submission.blocked() {
-            (blocked.waiting, blocked.ids) = (waiting, ids.or(blocked.ids.take()));
+            blocked.waiting = waiting;
+            blocked.ids = ids.or(blocked.ids.take());
         }
-        // A member ignores the end of a wait that has not begun.
+        // Repeat any pending cancellation, because a member ignores a cancellation that arrives
+        // before the command has blocked.
         self.end_wait(routes);
     }
 
-    /// Ends the blocked command at its member, if its client wants that or its way is given up.
+    /// Asks the member to unblock the client's blocking command if the command was cancelled or
+    /// must be sent again, for example because its upstream was retired. Schedules a recheck
+    /// instead if the command is held in the router.
     pub(super) fn end_wait(&mut self, routes: &mut Routes) {
         let Some(submission) = self.blocking() else { return };
         let Some(&Part { state: State::Sent(upstream), shard, .. }) =
@@ -258,20 +293,22 @@ impl Client {
         };
         let Some(blocked) = submission.blocked() else { return };
         blocked.is_recalled |= routes.upstream_for(shard) != Some(upstream);
-        if blocked.is_cut || blocked.is_recalled {
+        if blocked.is_cancelled || blocked.is_recalled {
             self.sessions.cut_short(routes, upstream);
         }
     }
 
     pub(super) fn cut_short(&mut self, routes: &mut Routes) {
         if let Some(blocked) = self.blocking().and_then(Submission::blocked) {
-            blocked.is_cut = true;
+            blocked.is_cancelled = true;
             self.end_wait(routes);
         }
     }
 
     pub(super) fn is_waiting(&mut self) -> bool {
-        self.blocking().and_then(Submission::blocked).is_some_and(|it| it.waiting != Waiting::No)
+        self.blocking()
+            .and_then(Submission::blocked)
+            .is_some_and(|blocked| blocked.waiting != Waiting::No)
             || self.sessions.root.as_ref().is_some_and(|root| root.is_waiting())
     }
 
@@ -281,64 +318,75 @@ impl Client {
         match last.parts.all().first().map(|part| &part.state) {
             Some(State::Held) => false,
             Some(State::Sent(ROOT_UPSTREAM)) => {
-                self.sessions.root.as_ref().is_some_and(|it| it.may_be_served())
+                self.sessions.root.as_ref().is_some_and(|root| root.may_be_served())
             }
             Some(State::Sent(_)) => waiting != Some(Waiting::Unserved),
             Some(State::Answered(_)) | None => true,
         }
     }
 
-    /// The next answer, and whether it is to a change that the shards must copy.
+    /// Polls for the response to the client's oldest request. The flag is true if the request
+    /// modifies users, functions or settings, which the shards must then copy from the root group.
     #[inline]
     pub(super) fn poll(
         &mut self,
         routes: &mut Routes,
         cx: &mut Context<'_>,
-    ) -> Poll<(Answered, bool)> {
-        if self
-            .sessions
-            .all
-            .last()
-            .is_some_and(|it| it.upstream == ROOT_UPSTREAM && !it.sent.is_empty())
+    ) -> Poll<(Response, bool)> {
+        // The root group has the highest upstream ID, so its session is last in the sorted list.
+        if let Some(session) = self.sessions.all.last()
+            && session.upstream == ROOT_UPSTREAM
+            && !session.sent.is_empty()
         {
             self.poll_root(routes, cx);
         }
-        self.overtake();
-        // An answer that has just come may yet be taken back.
-        let is_sure = self.mode != Mode::RecheckPending;
-        let Some(Submission { saved, parts, kind, is_change, .. }) =
-            self.queue.pop_front_if(|first| is_sure && first.is_answered())
+        self.swap_responses_if_planted();
+        // Deliver nothing while a retry check is pending, because that check may discard a response
+        // and execute the request again.
+        let may_deliver = self.mode != Mode::RecheckPending;
+        let Some(Submission { saved, parts, kind, changes_shared_state, .. }) =
+            self.queue.pop_front_if(|first| may_deliver && first.is_answered())
         else {
             if self.waker.as_ref().is_none_or(|waker| !waker.will_wake(cx.waker())) {
                 self.waker = Some(cx.waker().clone());
             }
             return Poll::Pending;
         };
-        self.first += 1;
-        routes.spare.recycle(saved);
-        if self.queue.is_empty() && self.queue.capacity() > 4 * QUEUE_KEPT {
-            self.queue.shrink_to(QUEUE_KEPT);
+        self.first_sequence += 1;
+        routes.buffer_pool.recycle(saved);
+        if self.queue.is_empty() && self.queue.capacity() > 4 * IDLE_QUEUE_CAPACITY {
+            self.queue.shrink_to(IDLE_QUEUE_CAPACITY);
         }
         Poll::Ready(match parts {
-            Parts::One(Part { state: State::Answered(answered), .. }) => (answered, is_change),
+            Parts::One(Part { state: State::Answered(response), .. }) => {
+                (response, changes_shared_state)
+            }
             Parts::One(_) => unreachable!("it is answered"),
-            Parts::Many(scatter) => (scatter.answer(kind, &*routes.root), false),
+            Parts::Many(scatter) => (scatter.into_response(kind, &*routes.root), false),
         })
     }
 
-    /// Takes answers of the root. They count against its limit while they stay there, so only that
-    /// of the first submission is taken, and all that may be refusals behind another.
+    /// Collects responses from the client's session on the root group. A response counts against
+    /// the root group's memory limit only until it is collected, so normally only the response to
+    /// the client's oldest request is collected. While retries are possible, responses to requests
+    /// from before the first split are collected early too, because they may be rejections.
     #[inline(never)]
     fn poll_root(&mut self, routes: &mut Routes, cx: &mut Context<'_>) {
         while let Some(UpstreamSession { sent, .. }) = self.sessions.find(ROOT_UPSTREAM)
             && let Some(&(next, _)) = sent.front()
         {
-            let is_unscoped = |&(number, at): &PartId| {
-                let place = usize::try_from(number - self.first).unwrap_or(usize::MAX);
-                let part = self.queue.get(place).and_then(|it| it.parts.all().get(at));
+            let is_unscoped = |&(sequence, index): &PartId| {
+                let position =
+                    usize::try_from(sequence - self.first_sequence).unwrap_or(usize::MAX);
+                let part = self
+                    .queue
+                    .get(position)
+                    .and_then(|submission| submission.parts.all().get(index));
                 part.is_some_and(|part| matches!(part.target, PartScope::Unscoped { .. }))
             };
-            if next > self.first && !(self.mode != Mode::Direct && sent.iter().any(is_unscoped)) {
+            if next > self.first_sequence
+                && !(self.mode != Mode::Direct && sent.iter().any(is_unscoped))
+            {
                 return;
             }
             self.poll_root_wait_status(routes);
@@ -346,8 +394,12 @@ impl Client {
             let Poll::Ready(answer) = root.poll_answer(cx) else {
                 return self.poll_root_wait_status(routes);
             };
-            let took = root.execution_time(0);
-            self.on_response(routes, ROOT_UPSTREAM, Answered { answer, took, load: None });
+            let execution_time = root.execution_time(0);
+            self.on_response(
+                routes,
+                ROOT_UPSTREAM,
+                Response { answer, execution_time, reservation: None },
+            );
         }
     }
 
@@ -355,18 +407,22 @@ impl Client {
         let is_new = self
             .blocking()
             .and_then(Submission::blocked)
-            .is_some_and(|it| it.waiting == Waiting::No);
-        if let Some(root) = self.sessions.root.as_ref().filter(|root| is_new && root.is_waiting()) {
+            .is_some_and(|blocked| blocked.waiting == Waiting::No);
+        if is_new
+            && let Some(root) = &self.sessions.root
+            && root.is_waiting()
+        {
             let ids = root.awaited_ids();
             self.on_wait_status(routes, ROOT_UPSTREAM, Waiting::MayBeServed, ids);
         }
     }
 
-    /// A planted bug: the second answer goes first.
+    /// A deliberate bug that the simulator must detect. When enabled, swaps the client's first two
+    /// responses if they come from different shards.
     #[inline(always)]
-    fn overtake(&mut self) {
-        let shard = |at: usize| {
-            let submission = self.queue.get(at).filter(|it| it.is_answered())?;
+    fn swap_responses_if_planted(&mut self) {
+        let shard = |index: usize| {
+            let submission = self.queue.get(index).filter(|submission| submission.is_answered())?;
             Some(submission.parts.all().first()?.shard)
         };
         if planted::is(Planted::AnswersOvertake)
@@ -376,44 +432,48 @@ impl Client {
         }
     }
 
-    /// True while a write is unanswered that a shard may yet refuse. It takes effect even if its
-    /// client has gone.
+    /// Returns whether the client has an unanswered, non-blocking write that a shard could still
+    /// reject. The router must retry such a write even after the client has disconnected.
     pub(super) fn has_pending_writes(&self) -> bool {
         let is_open = |part: &Part| part.answer().is_none() && part.scope() != Some(Scope::Root);
-        self.queue.iter().any(|it| {
-            it.kind != Kind::Read
-                && it.saved.as_ref().is_some_and(|saved| saved.blocked.is_none())
-                && it.parts.all().iter().any(is_open)
+        self.queue.iter().any(|submission| {
+            submission.kind != Kind::Read
+                && submission.saved.as_ref().is_some_and(|saved| saved.blocked.is_none())
+                && submission.parts.all().iter().any(is_open)
         })
     }
 
-    /// Ends its sessions, and gives up its answers.
+    /// Closes the client's sessions on all members, and discards its unread responses.
     pub(super) fn close(self, routes: &mut Routes) {
         assert!(self.held_bytes <= routes.held_bytes, "the router's total includes every client");
         routes.held_bytes -= self.held_bytes;
-        for upstream_session in self.sessions.all {
-            routes.tell(upstream_session.upstream, self.sessions.id, BoxedRequest::Close);
-            if let Some(upstream) = routes
-                .upstream(upstream_session.upstream)
-                .filter(|_| !upstream_session.sent.is_empty())
+        for session in self.sessions.all {
+            routes.queue_boxed(session.upstream, self.sessions.id, BoxedRequest::Close);
+            if let Some(upstream) = routes.upstream(session.upstream)
+                && !session.sent.is_empty()
             {
-                upstream.unanswered -= upstream_session.sent.len();
+                assert!(
+                    session.sent.len() <= upstream.unanswered,
+                    "an upstream counts the in-flight parts of every client"
+                );
+                upstream.unanswered -= session.sent.len();
                 upstream.wake();
             }
         }
         for mut submission in self.queue {
             for part in submission.parts.all_mut() {
-                if let State::Answered(answered) = std::mem::replace(&mut part.state, State::Held) {
-                    discard(routes, answered);
+                if let State::Answered(response) = std::mem::replace(&mut part.state, State::Held) {
+                    discard(routes, response);
                 }
             }
         }
     }
 }
 
-/// Drops an answer that nobody takes. A large one is freed beside the loop.
-pub(super) fn discard(routes: &Routes, answered: Answered) {
-    if answered.load.is_some() {
-        routes.root.free(Box::new(answered.answer));
+/// Drops a response that no client will read. A large response is freed on a worker thread, so that
+/// it does not stall the event loop.
+pub(super) fn discard(routes: &Routes, response: Response) {
+    if response.reservation.is_some() {
+        routes.root.free(Box::new(response.answer));
     }
 }

@@ -1,5 +1,5 @@
-//! The root's end of the ways to the members: the table of sessions. It sorts what comes back by
-//! session, and tells the sessions when a way or the map changes.
+//! The router's table of client sessions. Dispatches events from shard members to their sessions,
+//! and notifies all sessions when an upstream or the shard layout changes.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -15,31 +15,40 @@ use super::layout::Layout;
 use super::retry::Mode;
 use super::routes::{Routes, Upstream, UpstreamId};
 
-/// A batch of this weight is sent without waiting for the end of the turn.
+/// A request batch that reaches this size is sent immediately, instead of at the end of the event
+/// loop iteration.
 pub(super) const BATCH_BYTES: usize = 256 * 1024;
-/// The ways share this many bytes of unanswered requests, and the router keeps a copy of them.
-/// Beyond it each still has an equal part of as many, so that a shard that stands still can't stop
+/// The memory budget for unanswered requests, shared by all shards. It is half of the node's limit,
+/// because the router also keeps a copy of each request. When the budget is exhausted, a shard that
+/// uses less than its equal share still accepts requests, so that one stalled shard cannot block
 /// the others.
 pub(super) const QUEUED_BYTES_SHARED: usize = PENDING_BYTES_MAX / 2;
 
 pub(super) struct ClientTable {
     pub(super) routes: Routes,
     clients: Vec<Option<Client>>,
-    /// The places that have no client.
+    /// The indexes of the unused entries in `clients`.
     free: Vec<usize>,
     last_generation: u64,
-    /// The clients that are due.
-    due: Vec<SessionId>,
-    /// Those whose session has ended, but whose writes may have to be repeated.
-    left: Vec<SessionId>,
-    /// Reused memory.
+    /// The clients whose held requests must be rechecked at the end of this event loop iteration.
+    recheck_queue: Vec<SessionId>,
+    /// Disconnected clients that stay in the table because their writes may still need a retry.
+    draining: Vec<SessionId>,
+    /// A scratch buffer for received events, kept to avoid allocations.
     events: Vec<(SessionId, Event)>,
 }
 
 impl ClientTable {
     pub(super) fn new(routes: Routes) -> Self {
-        let (clients, free, last_generation, due, left, events) = Default::default();
-        Self { routes, clients, free, last_generation, due, left, events }
+        Self {
+            routes,
+            clients: Vec::new(),
+            free: Vec::new(),
+            last_generation: 0,
+            recheck_queue: Vec::new(),
+            draining: Vec::new(),
+            events: Vec::new(),
+        }
     }
 
     pub(super) fn open(&mut self) -> SessionId {
@@ -49,23 +58,28 @@ impl ClientTable {
         });
         self.last_generation += 1;
         let id = SessionId { index, generation: self.last_generation };
-        self.clients.get_mut(index).into_iter().for_each(|place| *place = Some(Client::new(id)));
+        if let Some(entry) = self.clients.get_mut(index) {
+            assert!(entry.is_none(), "the free list contains only unused entries");
+            *entry = Some(Client::new(id));
+        }
         id
     }
 
-    /// Calls `act` with a client, unless it is closed.
+    /// Calls `act` with the client `id`, and queues the client for a recheck of its held requests
+    /// if `act` asks for one. Returns `None` if the client is closed.
     #[inline]
     pub(super) fn with<T>(
         &mut self,
         id: SessionId,
         act: impl FnOnce(&mut Client, &mut Routes) -> T,
     ) -> Option<T> {
-        let client = self.clients.get_mut(id.index)?.as_mut().filter(|it| it.sessions.id == id)?;
-        let was_due = client.mode == Mode::RecheckPending;
+        let client =
+            self.clients.get_mut(id.index)?.as_mut().filter(|client| client.sessions.id == id)?;
+        let was_queued = client.mode == Mode::RecheckPending;
         let result = act(client, &mut self.routes);
-        if client.mode == Mode::RecheckPending && !was_due {
-            self.due.push(id);
-            self.routes.wake_sender();
+        if client.mode == Mode::RecheckPending && !was_queued {
+            self.recheck_queue.push(id);
+            self.routes.schedule_flush();
         }
         Some(result)
     }
@@ -76,16 +90,18 @@ impl ClientTable {
         }
     }
 
-    /// A session has ended.
-    pub(super) fn leave(&mut self, id: SessionId) {
-        let stays = self.with(id, |client, routes| {
-            client.has_pending_writes() && {
-                client.cut_short(routes);
-                routes.wake_sender();
-                true
+    /// Handles the end of a client's session. The client stays in the table until its pending
+    /// writes have completed.
+    pub(super) fn disconnect(&mut self, id: SessionId) {
+        let must_drain = self.with(id, |client, routes| {
+            if !client.has_pending_writes() {
+                return false;
             }
+            client.cut_short(routes);
+            routes.schedule_flush();
+            true
         });
-        if stays == Some(true) { self.left.push(id) } else { self.close(id) }
+        if must_drain == Some(true) { self.draining.push(id) } else { self.close(id) }
     }
 
     fn close(&mut self, id: SessionId) {
@@ -95,52 +111,61 @@ impl ClientTable {
         }
     }
 
-    /// Ends a turn: sends what is due, and the batches. `cx` is woken when there is more.
-    pub(super) fn send(&mut self, cx: &mut Context<'_>) {
-        // What happens from here on needs no other turn, unless it makes a client due.
-        self.routes.sender = None;
-        for id in std::mem::take(&mut self.due) {
+    /// Runs at the end of an event loop iteration: rechecks held requests, closes disconnected
+    /// clients whose writes have completed, and sends all batches. Wakes `cx` when there is more
+    /// work.
+    pub(super) fn flush(&mut self, cx: &mut Context<'_>) {
+        // Clear the waker so that requests queued below do not wake this task again: this call
+        // sends them. Only a newly scheduled recheck needs another iteration.
+        self.routes.flush_waker = None;
+        for id in std::mem::take(&mut self.recheck_queue) {
             self.with(id, Client::recheck);
         }
-        for id in std::mem::take(&mut self.left) {
-            let stays = self.with(id, |client, routes| {
-                while let Poll::Ready((answered, _)) = client.poll(routes, cx) {
-                    discard(routes, answered);
+        for id in std::mem::take(&mut self.draining) {
+            let must_drain = self.with(id, |client, routes| {
+                while let Poll::Ready((response, _)) = client.poll(routes, cx) {
+                    discard(routes, response);
                 }
                 client.has_pending_writes()
             });
-            if stays == Some(true) { self.left.push(id) } else { self.close(id) }
+            if must_drain == Some(true) { self.draining.push(id) } else { self.close(id) }
         }
-        self.routes.send();
-        self.routes.sender = Some(cx.waker().clone());
-        if !self.due.is_empty() {
-            self.routes.wake_sender();
+        self.routes.flush();
+        self.routes.flush_waker = Some(cx.waker().clone());
+        if !self.recheck_queue.is_empty() {
+            self.routes.schedule_flush();
         }
     }
 
-    /// Has all clients that hold requests look at them again.
+    /// Schedules a recheck for every client with held requests, which sends those requests or times
+    /// them out.
     pub(super) fn recheck_held_requests(&mut self) {
         if self.routes.held_bytes > 0 {
             self.with_all(|client, _| client.mode.schedule_recheck());
         }
     }
 
-    /// Routes by `layout` from now on.
+    /// Switches to a new shard layout, and schedules held requests for rerouting. Invalidates all
+    /// client-side caches if the shard map has changed.
     pub(super) fn set_layout(&mut self, layout: Layout) {
-        let (now, routes) = (self.routes.env.clock.now(), &mut self.routes);
+        let now = self.routes.env.clock.now();
+        let routes = &mut self.routes;
         let before = std::mem::replace(&mut routes.layout, Rc::new(layout));
         for shard in routes.shards().skip(before.map.count().into()) {
-            routes.route(shard).into_iter().for_each(|route| route.lost_at = now);
+            if let Some(route) = routes.route(shard) {
+                route.lost_at = now;
+            }
         }
         routes.version += 1;
-        routes.need.send_replace(());
+        routes.reconnect.send_replace(());
         if before.map != routes.layout.map {
             self.with_all(|client, _| client.invalidate_all());
         }
         self.with_all(|client, _| client.mode.schedule_recheck());
     }
 
-    /// Makes `exchange` the way to `shard`. Somebody must [receive](ClientTable::receive) from it.
+    /// Makes `exchange` the upstream for new requests to `shard`. The caller must start a task that
+    /// polls [`ClientTable::receive`] with the returned ID.
     pub(super) fn add_upstream(
         &mut self,
         shard: ShardId,
@@ -148,25 +173,30 @@ impl ClientTable {
         is_local: bool,
     ) -> UpstreamId {
         self.retire_upstream(shard);
-        let (now, routes) = (self.routes.env.clock.now(), &mut self.routes);
+        let now = self.routes.env.clock.now();
+        let routes = &mut self.routes;
         let id = routes.upstreams.iter().position(Option::is_none).unwrap_or_else(|| {
             routes.upstreams.push(None);
             routes.upstreams.len() - 1
         });
         let upstream =
             Upstream { shard, exchange, batch: Batch::default(), is_local, unanswered: 0 };
-        if let Some(place) = routes.upstreams.get_mut(id) {
-            *place = Some(upstream);
+        if let Some(entry) = routes.upstreams.get_mut(id) {
+            *entry = Some(upstream);
         }
         if let Some(route) = routes.route(shard) {
-            (route.upstream, route.opened_at, route.failure) = (Some(id), Some(now), None);
+            assert!(route.upstream.is_none(), "the shard's previous upstream must be retired");
+            route.upstream = Some(id);
+            route.opened_at = Some(now);
+            route.failure = None;
         }
         routes.version += 1;
         if is_local {
-            routes.share_tracking();
+            routes.distribute_tracking_limit();
         }
         self.with_all(|client, routes| {
-            // Order matters: what it reads after the invalidation must come after the tracking.
+            // Order matters: start tracking on the new member before invalidating the client's
+            // cache, so that every read after the invalidation is tracked.
             client.track_on(routes, id);
             client.invalidate_all();
             client.mode.schedule_recheck();
@@ -174,49 +204,51 @@ impl ClientTable {
         id
     }
 
-    /// Sends no more requests on the way to `shard`, and takes the blocked commands back.
+    /// Stops sending new requests on the current upstream of `shard`, and withdraws the commands
+    /// that are blocked there so that they can be retried on another member.
     pub(super) fn retire_upstream(&mut self, shard: ShardId) {
         let now = self.routes.env.clock.now();
         let Some(route) = self.routes.route(shard) else { return };
         let Some(upstream) = route.upstream.take() else { return };
         route.lost_at = now;
         self.routes.version += 1;
-        self.routes.need.send_replace(());
-        self.routes.upstream(upstream).into_iter().for_each(|upstream| upstream.wake());
+        self.routes.reconnect.send_replace(());
+        if let Some(upstream) = self.routes.upstream(upstream) {
+            upstream.wake();
+        }
         self.with_all(|client, routes| {
-            if client
-                .sessions
-                .find(upstream)
-                .is_some_and(|upstream_session| !upstream_session.sent.is_empty())
-            {
+            if client.sessions.find(upstream).is_some_and(|session| !session.sent.is_empty()) {
                 client.end_wait(routes);
             }
         });
     }
 
-    /// Takes what has come on a way. Ready when the way is closed.
+    /// Delivers the events from upstream `id` to their clients. Removes the upstream and returns
+    /// `Ready` once the member's side has closed, or once the upstream is retired and has no
+    /// outstanding responses.
     pub(super) fn receive(&mut self, id: UpstreamId, cx: &Context<'_>) -> Poll<()> {
-        const EVENTS_KEPT: usize = 16 * 1024;
+        const EVENTS_CAPACITY: usize = 16 * 1024;
         let Some(upstream) = self.routes.upstream(id) else { return Poll::Ready(()) };
-        let (shard, mut events) = (upstream.shard, std::mem::take(&mut self.events));
-        let is_over = {
+        let shard = upstream.shard;
+        let mut events = std::mem::take(&mut self.events);
+        let is_member_closed = {
             let mut state = upstream.exchange.lock();
             std::mem::swap(&mut state.events, &mut events);
-            state.router = Some(cx.waker().clone());
-            state.is_over
+            state.router_waker = Some(cx.waker().clone());
+            state.is_member_closed
         };
         let mut has_retired = false;
         for (session, event) in events.drain(..) {
             has_retired |= matches!(event, Event::Retired);
             self.deliver(id, session, event);
         }
-        events.shrink_to(EVENTS_KEPT);
+        events.shrink_to(EVENTS_CAPACITY);
         self.events = events;
-        if (is_over || has_retired) && self.routes.upstream_for(shard) == Some(id) {
+        if (is_member_closed || has_retired) && self.routes.upstream_for(shard) == Some(id) {
             self.retire_upstream(shard);
         }
         let is_idle = self.routes.upstream(id).is_some_and(|upstream| upstream.unanswered == 0);
-        if !is_over && (!is_idle || self.routes.upstream_for(shard) == Some(id)) {
+        if !is_member_closed && (!is_idle || self.routes.upstream_for(shard) == Some(id)) {
             return Poll::Pending;
         }
         self.remove_upstream(id);
@@ -227,19 +259,19 @@ impl ClientTable {
     fn deliver(&mut self, upstream: UpstreamId, id: SessionId, event: Event) {
         let mut event = Some(event);
         self.with(id, |client, routes| match event.take() {
-            Some(Event::Answer(answered)) => client.on_response(routes, upstream, answered),
+            Some(Event::Answer(response)) => client.on_response(routes, upstream, response),
             Some(Event::Waiting(waiting)) => {
                 client.on_wait_status(routes, upstream, waiting, None);
                 client.wake();
             }
             Some(Event::Resolved(ids)) => {
-                client.on_wait_status(routes, upstream, Waiting::MayBeServed, Some(ids))
+                client.on_wait_status(routes, upstream, Waiting::MayBeServed, Some(ids));
             }
-            Some(Event::Invalidation(keys, _load)) => client.invalidate(keys),
+            Some(Event::Invalidation(keys, _reservation)) => client.invalidate(keys),
             Some(Event::Retired) | None => {}
         });
-        if let Some(Event::Answer(answered)) = event {
-            discard(&self.routes, answered);
+        if let Some(Event::Answer(response)) = event {
+            discard(&self.routes, response);
         }
     }
 
@@ -247,22 +279,27 @@ impl ClientTable {
         let Some(upstream) = self.routes.upstreams.get_mut(id).and_then(Option::take) else {
             return;
         };
+        assert_ne!(
+            self.routes.upstream_for(upstream.shard),
+            Some(id),
+            "an upstream must be retired before it is removed"
+        );
         let batches = std::mem::take(&mut upstream.exchange.lock().batches);
         upstream.exchange.close();
         let mut unsent = BTreeMap::<u64, usize>::new();
         for (session, request) in
-            batches.iter().chain([&upstream.batch]).flat_map(|it| &it.requests)
+            batches.iter().chain([&upstream.batch]).flat_map(|batch| &batch.requests)
         {
-            let is_answered = match request {
+            let expects_response = match request {
                 Request::Call { .. } => true,
-                Request::BoxedRequest(other) => {
-                    matches!(**other, BoxedRequest::Call(..) | BoxedRequest::Transact(..))
+                Request::Boxed(boxed) => {
+                    matches!(**boxed, BoxedRequest::Call(..) | BoxedRequest::Transact(..))
                 }
             };
-            *unsent.entry(session.generation).or_default() += usize::from(is_answered);
+            *unsent.entry(session.generation).or_default() += usize::from(expects_response);
         }
         if upstream.is_local {
-            self.routes.share_tracking();
+            self.routes.distribute_tracking_limit();
         }
         self.with_all(|client, routes| {
             let unsent = unsent.get(&client.sessions.id.generation);

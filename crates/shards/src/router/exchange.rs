@@ -1,4 +1,5 @@
-//! What passes between the root's thread and a member's, and how its bytes are counted.
+//! The queues that carry requests from the router's thread to a shard member's thread and responses
+//! back, and the memory accounting for both directions.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -18,16 +19,18 @@ use quorate_api::{
 
 use super::group::Report;
 
-/// Names a client's session on all threads.
+/// Identifies a client session, both in the router and on the threads of the shard members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct SessionId {
-    /// Its place in the tables of sessions, which is used again.
+    /// The session's index in the session tables. An index is reused after its session closes.
     pub(super) index: usize,
-    /// Tells it from earlier sessions in that place, whose answers may still be on their way.
+    /// Distinguishes this session from earlier sessions with the same index, whose responses may
+    /// still be in flight.
     pub(super) generation: u64,
 }
 
-/// What a client has declared for its later submissions.
+/// The session settings that apply to a client's subsequent requests: the read consistency, the ACL
+/// version under which they were authorized, and the client's identity for the audit log.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Caller {
     pub(super) consistency: Option<Consistency>,
@@ -35,10 +38,10 @@ pub(super) struct Caller {
     pub(super) sender: Option<Sender>,
 }
 
-/// A request of a session to a member.
+/// A request that the router sends to a shard member.
 #[derive(Debug)]
 pub(super) enum Request {
-    /// A command whose arguments are in its batch.
+    /// A command whose arguments are stored in the buffers of the enclosing [`Batch`].
     Call {
         scope: Scope,
         spec: &'static Spec,
@@ -46,16 +49,18 @@ pub(super) enum Request {
         consistency: Consistency,
         spans: Range<usize>,
     },
-    BoxedRequest(Box<BoxedRequest>),
+    Boxed(Box<BoxedRequest>),
 }
 
-/// The requests that are larger, or rare.
+/// Large or infrequent requests, which are boxed to keep [`Request`] small.
 #[derive(Debug)]
 pub(super) enum BoxedRequest {
-    /// The first one of a session opens it.
+    /// Updates the session's settings on the member. Opens the session if it is not open yet.
     Caller(Caller),
+    /// A command with an idempotency key.
     Call(Scope, OwnedCall),
     Transact(Scope, Transaction),
+    /// Ends the session's blocked command as if the command had timed out.
     CutShort,
     Close,
     BeginTracking,
@@ -63,21 +68,22 @@ pub(super) enum BoxedRequest {
     TrackPrefixes(Vec<Bytes>),
     HearOwnWrites(bool),
     EndTracking,
-    /// This one is for the member, and belongs to no session.
+    /// Limits the number of keys that the member tracks for client-side caching. The limit applies
+    /// to the whole member, so the request's session ID is ignored.
     LimitTracking(usize),
 }
 
-/// Requests of many sessions, in order.
+/// Requests from any number of sessions to one shard member, in submission order.
 #[derive(Debug, Default)]
 pub(super) struct Batch {
     pub(super) requests: Vec<(SessionId, Request)>,
     pub(super) bytes: Vec<u8>,
     pub(super) spans: Vec<Span>,
-    /// The memory that all of it takes.
+    /// The estimated memory usage of the whole batch, in bytes.
     pub(super) weight: usize,
 }
 
-/// The memory of arguments.
+/// Estimates the memory usage of a command's arguments, in bytes.
 #[inline]
 pub(super) fn weight_of(args: Args<'_>) -> usize {
     args.payload_bytes() + args.len() * size_of::<Span>()
@@ -85,95 +91,108 @@ pub(super) fn weight_of(args: Args<'_>) -> usize {
 
 pub(super) fn weight_of_transaction(Transaction { watches, calls, .. }: &Transaction) -> usize {
     let watched = watches.iter().map(|watch| size_of_val(watch) + watch.key.len());
-    watched.chain(calls.iter().map(|it| size_of_val(it) + weight_of(it.args.as_args()))).sum()
+    watched.chain(calls.iter().map(|call| size_of_val(call) + weight_of(call.args.as_args()))).sum()
 }
 
-/// An answer of a member.
+/// A member's response to one command or transaction.
 #[derive(Debug)]
-pub(super) struct Answered {
+pub(super) struct Response {
     pub(super) answer: Answer,
-    /// How long its command has been executed on lanes.
-    pub(super) took: Duration,
-    /// Counts a large answer until the front-end takes it.
-    pub(super) load: Option<Reservation>,
+    /// How long the command ran on worker threads. Zero if the command ran on the event loop.
+    pub(super) execution_time: Duration,
+    /// Counts a large response against the memory limits until the front-end reads the response.
+    pub(super) reservation: Option<Reservation>,
 }
 
-impl From<Answer> for Answered {
+impl From<Answer> for Response {
     fn from(answer: Answer) -> Self {
-        Self { answer, took: Duration::ZERO, load: None }
+        Self { answer, execution_time: Duration::ZERO, reservation: None }
     }
 }
 
-/// Whether a command of a session is blocked.
+/// Whether a session's blocking command, such as `BLPOP`, is waiting for data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Waiting {
     #[default]
     No,
-    /// An element may have been popped for it.
+    /// The command is blocked, but the shard may already have popped an element for it.
     MayBeServed,
-    /// Its member has no leader, and knows that nothing was popped.
+    /// The command is blocked on a member that has no leader, and that member knows that no element
+    /// was popped for the command.
     Unserved,
 }
 
-/// What a member tells a session.
+/// A response or notification that a shard member sends to the router.
 #[derive(Debug)]
 pub(super) enum Event {
-    Answer(Answered),
+    Answer(Response),
     Waiting(Waiting),
-    /// These keys have changed; `None`: any key may have.
+    /// Invalidates the listed keys in the client's cache, or all keys if the list is `None`.
     Invalidation(Option<Vec<Bytes>>, Reservation),
-    /// The IDs after which its blocked XREAD waits. Elsewhere `$` would mean later ones.
+    /// The stream IDs after which the session's blocked `XREAD` waits. A retry uses these IDs,
+    /// because another member could resolve `$` to a later ID and skip entries.
     Resolved(OwnedArgs),
-    /// The router should finish what it has here, and close. This belongs to no session.
+    /// The member is about to stop serving. The router should stop sending requests, wait for the
+    /// outstanding responses, and close the exchange. The event's session ID is ignored.
     Retired,
 }
 
-/// The meeting place of the two threads. Each side takes the lock about twice per turn.
+/// A two-way channel between the router and the relay task on a shard member's thread. Each side
+/// locks the channel about twice per event loop iteration.
 #[derive(Debug)]
 pub(super) struct Exchange {
     state: Mutex<State>,
-    /// The weight of the batches that the member has not yet worked through.
+    /// The estimated size of the request batches that the member has not processed yet.
     pub(super) queued_bytes: AtomicUsize,
-    /// The weight of the submissions that it has taken out of them, and not yet answered.
+    /// The estimated size of the requests that the member has dequeued but not yet answered.
     pub(super) unanswered_bytes: AtomicUsize,
-    /// The bytes of large answers and invalidations that are not taken yet, of all members.
-    pub(super) untaken_bytes: Arc<AtomicUsize>,
+    /// The size of the large responses and invalidations that clients have not read yet. The
+    /// exchanges of all shards share this counter.
+    pub(super) unread_bytes: Arc<AtomicUsize>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct State {
     pub(super) batches: VecDeque<Batch>,
-    /// Empty batches, whose memory is used again.
+    /// Empty batches that the relay has returned, so that the router can reuse their buffers.
     pub(super) spare: Vec<Batch>,
     pub(super) events: Vec<(SessionId, Event)>,
-    /// The places of the sessions that the relay should look at.
+    /// The indexes of the sessions that the relay must poll. For a remote member, the router's
+    /// exchange instead lists the ticket numbers of the large responses that clients have read.
     pub(super) woken: Vec<usize>,
     pub(super) report: Report,
-    /// The member's end has gone. What is left in `batches` has never reached the member.
-    pub(super) is_over: bool,
-    /// The router's end has gone.
-    pub(super) is_closed: bool,
-    /// The relay should tell the router to leave.
+    /// The member's side of the exchange has closed. Requests that remain in `batches` never
+    /// reached the member.
+    pub(super) is_member_closed: bool,
+    /// The router's side of the exchange has closed.
+    pub(super) is_router_closed: bool,
+    /// The member is about to stop serving, so the relay must send [`Event::Retired`] to the
+    /// router.
     pub(super) is_retiring: bool,
-    pub(super) relay: Option<Waker>,
-    pub(super) router: Option<Waker>,
+    pub(super) relay_waker: Option<Waker>,
+    pub(super) router_waker: Option<Waker>,
 }
 
 impl Exchange {
-    pub(super) fn new(untaken_bytes: Arc<AtomicUsize>) -> Self {
-        let (state, queued_bytes, unanswered_bytes) = Default::default();
-        Self { state, queued_bytes, unanswered_bytes, untaken_bytes }
+    pub(super) fn new(unread_bytes: Arc<AtomicUsize>) -> Self {
+        Self {
+            state: Mutex::default(),
+            queued_bytes: AtomicUsize::new(0),
+            unanswered_bytes: AtomicUsize::new(0),
+            unread_bytes,
+        }
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Checks that there is space for the answer to a read. One that is too large by itself is left
-    /// for the protocol to refuse.
+    /// Fails if a read response of size `bytes` would exceed the node's memory limit for unread
+    /// responses. If nothing is unread, any size passes, so that the protocol front-end is the one
+    /// to reject a single oversized response.
     pub(super) fn check_space(&self, bytes: usize) -> Result<(), Error> {
-        let untaken = self.untaken_bytes.load(Ordering::Relaxed);
-        if untaken == 0 || untaken + bytes <= UNREAD_BYTES_MAX {
+        let unread = self.unread_bytes.load(Ordering::Relaxed);
+        if unread == 0 || unread + bytes <= UNREAD_BYTES_MAX {
             return Ok(());
         }
         let reason = "answers that clients have not taken fill the memory which this node has for \
@@ -181,84 +200,98 @@ impl Exchange {
         Err(Error::Overloaded { reason: reason.into() })
     }
 
-    /// Changes the state, and wakes the task that `change` returns once the lock is free.
-    pub(super) fn change(&self, change: impl FnOnce(&mut State) -> Option<Waker>) {
+    /// Runs `change` on the locked state, releases the lock, and then wakes the waker that `change`
+    /// returned.
+    pub(super) fn update_and_wake(&self, change: impl FnOnce(&mut State) -> Option<Waker>) {
         let waker = change(&mut self.lock());
-        waker.into_iter().for_each(Waker::wake);
+        if let Some(waker) = waker {
+            waker.wake();
+        }
     }
 
-    /// Ends it from the member's side.
+    /// Closes the member's side of the exchange, and wakes the router.
     pub(super) fn end(&self) {
-        self.change(|state| {
-            state.is_over = true;
-            state.router.take()
+        self.update_and_wake(|state| {
+            state.is_member_closed = true;
+            state.router_waker.take()
         });
     }
 
-    /// Ends it from the router's side.
+    /// Closes the router's side of the exchange, and wakes the relay.
     pub(super) fn close(&self) {
-        self.change(|state| {
-            state.is_closed = true;
-            state.relay.take()
+        self.update_and_wake(|state| {
+            state.is_router_closed = true;
+            state.relay_waker.take()
         });
     }
 }
 
-/// The end of a link does not keep its exchange, and notices here that the router has dropped it.
+/// Wakes the task that forwards requests to a remote member. That task holds only a weak reference
+/// to the exchange, and exits when it finds that the router has dropped the exchange.
 impl Drop for Exchange {
     fn drop(&mut self) {
-        self.change(|state| state.relay.take());
+        self.update_and_wake(|state| state.relay_waker.take());
     }
 }
 
-/// Has the relay look at one session, and counts what the relay has sent to it.
+/// A waker that makes the relay poll one session. Also counts the session's unread bytes, so that
+/// the relay can apply backpressure to a slow client.
 #[derive(Debug)]
 pub(super) struct Signal {
     index: usize,
-    /// Weak, because loads wait in it. An exchange that ends with some would be kept for ever.
+    /// A weak reference, because events queued in the exchange refer to this signal. A strong
+    /// reference would form a cycle, and leak an exchange that closes with queued events.
     exchange: Weak<Exchange>,
-    /// [`Exchange::untaken_bytes`].
-    all_untaken_bytes: Arc<AtomicUsize>,
-    untaken_bytes: AtomicUsize,
-    /// The relay waits until something is taken.
+    /// The count of unread bytes across all sessions, shared with [`Exchange::unread_bytes`].
+    node_unread_bytes: Arc<AtomicUsize>,
+    unread_bytes: AtomicUsize,
+    /// The relay has stopped sending to this session, and must be woken when the client reads.
     is_paused: AtomicBool,
 }
 
 impl Signal {
     pub(super) fn new(exchange: &Arc<Exchange>, index: usize) -> Arc<Self> {
-        let (untaken_bytes, is_paused) = Default::default();
-        let all_untaken_bytes = Arc::clone(&exchange.untaken_bytes);
-        let exchange = Arc::downgrade(exchange);
-        Arc::new(Self { index, exchange, all_untaken_bytes, untaken_bytes, is_paused })
+        Arc::new(Self {
+            index,
+            exchange: Arc::downgrade(exchange),
+            node_unread_bytes: Arc::clone(&exchange.unread_bytes),
+            unread_bytes: AtomicUsize::new(0),
+            is_paused: AtomicBool::new(false),
+        })
     }
 
-    /// True while less than `bytes_max` are not taken. Otherwise the relay is woken when some are.
+    /// Returns whether the session has fewer than `bytes_max` unread bytes. If not, the relay is
+    /// woken as soon as the client reads some of them.
     #[inline]
     pub(super) fn has_space(&self, bytes_max: usize) -> bool {
-        let fits = || self.untaken_bytes.load(Ordering::SeqCst) < bytes_max;
-        fits() || {
-            // Order matters: the last load may have been dropped before the flag was set.
-            self.is_paused.store(true, Ordering::SeqCst);
-            fits()
+        let fits = || self.unread_bytes.load(Ordering::SeqCst) < bytes_max;
+        if fits() {
+            return true;
         }
+        // Order matters: check the space again after setting the flag. If the last reservation was
+        // dropped just before the flag was set, no wake-up would follow.
+        self.is_paused.store(true, Ordering::SeqCst);
+        fits()
     }
 
-    /// Counts `bytes` until the load is dropped.
-    pub(super) fn put(self: &Arc<Self>, bytes: usize) -> Reservation {
-        self.untaken_bytes.fetch_add(bytes, Ordering::SeqCst);
-        self.all_untaken_bytes.fetch_add(bytes, Ordering::Relaxed);
-        Reservation { signal: Arc::clone(self), bytes, is_of_read: false, is_on_machine: true }
+    /// Counts `bytes` as unread, for both the session and the node, until the returned reservation
+    /// is dropped.
+    pub(super) fn reserve(self: &Arc<Self>, bytes: usize) -> Reservation {
+        self.unread_bytes.fetch_add(bytes, Ordering::SeqCst);
+        self.node_unread_bytes.fetch_add(bytes, Ordering::Relaxed);
+        Reservation { signal: Arc::clone(self), bytes, is_read: false, counts_for_node: true }
     }
 
-    /// Counts `bytes`, and puts `index` among the woken ones when the load is dropped.
-    pub(super) fn until_dropped(
+    /// Counts `bytes` as unread until the returned reservation is dropped. The drop also appends
+    /// `index` to [`State::woken`] and wakes the member's side of the exchange.
+    pub(super) fn reserve_and_notify(
         exchange: &Arc<Exchange>,
         index: usize,
         bytes: usize,
     ) -> Reservation {
         let signal = Self::new(exchange, index);
         signal.is_paused.store(true, Ordering::SeqCst);
-        signal.put(bytes)
+        signal.reserve(bytes)
     }
 }
 
@@ -269,37 +302,40 @@ impl Wake for Signal {
 
     fn wake_by_ref(self: &Arc<Self>) {
         let Some(exchange) = self.exchange.upgrade() else { return };
-        exchange.change(|state| {
+        exchange.update_and_wake(|state| {
             state.woken.push(self.index);
-            state.relay.take()
+            state.relay_waker.take()
         });
     }
 }
 
-/// Bytes that are counted by a [`Signal`]. It must not be dropped under the lock of its exchange.
+/// A guard that counts the bytes of a response or invalidation as unread until it is dropped.
+/// Dropping the guard may lock the exchange, so never drop it while holding that lock.
 #[derive(Debug)]
 pub(super) struct Reservation {
     signal: Arc<Signal>,
     pub(super) bytes: usize,
-    /// Its answer may be refused if the client's machine has no space for it.
-    pub(super) is_of_read: bool,
-    is_on_machine: bool,
+    /// The response belongs to a read, so the client's node may replace the response with an error
+    /// if the node is at its memory limit.
+    pub(super) is_read: bool,
+    counts_for_node: bool,
 }
 
 impl Reservation {
-    /// From now on the bytes count only for their session.
-    pub(super) fn leave_machine(&mut self) {
-        if std::mem::take(&mut self.is_on_machine) {
-            self.signal.all_untaken_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+    /// Stops counting the bytes against this node's memory limit. The bytes still count against
+    /// their session's limit.
+    pub(super) fn release_node_budget(&mut self) {
+        if std::mem::take(&mut self.counts_for_node) {
+            self.signal.node_unread_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
         }
     }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.leave_machine();
+        self.release_node_budget();
         let Self { signal, bytes, .. } = self;
-        signal.untaken_bytes.fetch_sub(*bytes, Ordering::SeqCst);
+        signal.unread_bytes.fetch_sub(*bytes, Ordering::SeqCst);
         if signal.is_paused.swap(false, Ordering::SeqCst) {
             signal.wake_by_ref();
         }

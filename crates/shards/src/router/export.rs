@@ -1,7 +1,8 @@
-//! An export: one RDB file with the root's functions, and then the keys of each shard.
+//! Exports a sharded cluster as one RDB file, which contains the root group's functions followed by
+//! the keys of each shard.
 //!
-//! All members freeze their states at the start. So a shard that can't is named before the first
-//! byte, and the states are of nearly the same moment.
+//! Every group freezes a view of its data before the export starts. An unavailable shard is
+//! therefore reported before the first byte is sent, and all views are from nearly the same time.
 
 use bytes::Bytes;
 use quorate_api::backup::Export;
@@ -19,7 +20,7 @@ fn stopped() -> Error {
     Error::not_applied("the node has stopped")
 }
 
-/// The file of one group, after its first piece.
+/// A stream of the remaining chunks of one group's RDB file. The first chunk has already been read.
 enum File {
     Root(Receiver<Result<Bytes, Error>>),
     Shard(ShardId, Pieces),
@@ -37,9 +38,10 @@ impl File {
     }
 }
 
-/// As [`Api::export`](quorate_api::Api::export).
+/// Implements [`Api::export`](quorate_api::Api::export) for a sharded cluster.
 pub(super) async fn export(
-    (env, machine): (Env, Machine),
+    env: Env,
+    machine: Machine,
     export: Export,
     consistency: Consistency,
 ) -> Result<Backup, Error> {
@@ -51,46 +53,48 @@ pub(super) async fn export(
         Ok((root, machine.freeze_shards(&holding, (Some(export), consistency)).await?))
     });
     let (Backup { index, pieces: mut root }, shards) = freezing.await?;
-    let mut firsts = vec![root.recv().await.ok_or_else(stopped)??];
+    let mut first_pieces = vec![root.recv().await.ok_or_else(stopped)??];
     let mut files = vec![File::Root(root)];
     for ((first, pieces), shard) in shards.into_iter().zip((1..).map(ShardId)) {
-        firsts.push(first);
+        first_pieces.push(first);
         files.push(File::Shard(shard, pieces));
     }
-    let (taker, pieces) = mpsc::channel(1);
+    let (output, pieces) = mpsc::channel(1);
     env.tasks.spawn(Box::pin(async move {
-        // If the reader has gone, dropping the files ends them.
-        join(firsts, files, &taker).await;
+        // If the client disconnects, `join` returns early and drops the files, which cancels the
+        // groups' exports.
+        join(first_pieces, files, &output).await;
     }));
     Ok(Backup { index, pieces })
 }
 
-/// Sends the joined file. `None` if it is not complete.
+/// Combines the groups' RDB files into one file and streams it to `output`. Returns `None` if a
+/// group fails or the receiver is dropped before the file is complete.
 async fn join(
-    firsts: Vec<Bytes>,
+    first_pieces: Vec<Bytes>,
     files: Vec<File>,
-    taker: &Sender<Result<Bytes, Error>>,
+    output: &Sender<Result<Bytes, Error>>,
 ) -> Option<()> {
-    let mut joiner = Joiner::new(&firsts);
-    for (mut piece, mut file) in firsts.into_iter().zip(files) {
-        // An empty piece is the end of a file.
+    let mut joiner = Joiner::new(&first_pieces);
+    for (mut piece, mut file) in first_pieces.into_iter().zip(files) {
+        // An empty chunk marks the end of a group's file.
         while !piece.is_empty() {
-            send(taker, joiner.add(&piece)).await?;
+            send(output, joiner.add(&piece)).await?;
             piece = match file.next().await.unwrap_or_else(|| Err(stopped())) {
                 Ok(piece) => piece,
                 Err(error) => {
-                    send(taker, joiner.break_off()).await?;
-                    drop(taker.send(Err(error)).await);
+                    send(output, joiner.break_off()).await?;
+                    drop(output.send(Err(error)).await);
                     return None;
                 }
             };
         }
         joiner.end_file();
     }
-    send(taker, joiner.finish()).await?;
-    taker.send(Ok(Bytes::new())).await.ok()
+    send(output, joiner.finish()).await?;
+    output.send(Ok(Bytes::new())).await.ok()
 }
 
-async fn send(taker: &Sender<Result<Bytes, Error>>, bytes: Vec<u8>) -> Option<()> {
-    if bytes.is_empty() { Some(()) } else { taker.send(Ok(bytes.into())).await.ok() }
+async fn send(output: &Sender<Result<Bytes, Error>>, bytes: Vec<u8>) -> Option<()> {
+    if bytes.is_empty() { Some(()) } else { output.send(Ok(bytes.into())).await.ok() }
 }

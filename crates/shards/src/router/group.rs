@@ -1,4 +1,5 @@
-//! What the router needs of a group's local member, on that member's thread.
+//! The interface through which the router calls a local member of a Raft group, on that member's
+//! own thread.
 
 use std::time::Duration;
 
@@ -8,23 +9,24 @@ use quorate_api::tracking::TrackingFigures;
 use quorate_api::{Api, Consistency};
 use quorate_node::Node;
 
-/// Facts about a member for which the root's thread can't wait.
+/// Status that a shard member publishes periodically, so that the router can read the status
+/// without waiting for the member's thread.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Report {
     pub(super) tracking: TrackingFigures,
     pub(super) running: Option<Running>,
-    /// The root's revision up to which the shard has copied every change.
+    /// The root group revision up to which the shard has copied all users, functions and settings.
     pub(super) copied_revision: u64,
 }
 
-/// A [`Node`], or its double in tests. The methods are those of the node.
+/// A local member of a Raft group. [`Node`] implements this trait, and tests use a fake.
 pub(super) trait Group {
     fn open_scoped(&self) -> Box<dyn ScopedSession>;
     fn report(&self) -> Report;
     fn has_leader(&self) -> bool;
     fn is_loading(&self) -> bool;
     fn was_removed(&self) -> bool;
-    fn patience(&self) -> Duration;
+    fn request_timeout(&self) -> Duration;
     fn consistency(&self) -> Consistency;
     fn shared_revision(&self) -> u64;
     fn limit_tracking(&self, keys_max: usize);
@@ -37,7 +39,8 @@ impl Group for Node {
     }
 
     fn report(&self) -> Report {
-        let (tracking, running) = (self.tracking(), self.running_function());
+        let tracking = self.tracking();
+        let running = self.running_function();
         Report { tracking, running, copied_revision: self.copied_revision() }
     }
 
@@ -54,7 +57,7 @@ impl Group for Node {
         Self::was_removed(self)
     }
 
-    fn patience(&self) -> Duration {
+    fn request_timeout(&self) -> Duration {
         Self::patience(self)
     }
 

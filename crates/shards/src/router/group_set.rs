@@ -1,15 +1,15 @@
-//! A set of groups.
+//! A bit set of Raft group IDs.
 
 use quorate_api::limits::SHARDS_MAX;
 use quorate_api::shards::ShardId;
 
-/// It has space for the root and all shards.
+/// A set of Raft groups, with one bit for the root group and one for each possible shard.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct GroupSet([u64; SHARDS_MAX / 64 + 1]);
 
 impl GroupSet {
     #[inline]
-    pub(super) fn has(self, shard: ShardId) -> bool {
+    pub(super) fn contains(self, shard: ShardId) -> bool {
         self.0.get(usize::from(shard.0 / 64)).is_some_and(|word| word >> (shard.0 % 64) & 1 == 1)
     }
 

@@ -1,12 +1,12 @@
-//! The map of shards, in the forms in which requests are routed by it.
+//! The router's view of the shard map and the planned split, indexed for lookups by slot.
 
 use std::sync::Arc;
 
 use quorate_api::scope::Scope;
 use quorate_api::shards::{ShardId, ShardMap, Slots, Split};
 
-/// Neighbouring slots of one shard, which stay together in the split that is planned. So a shard
-/// refuses all requests within a stretch from some moment on, or none.
+/// Consecutive slots of one shard that lie on the same side of the planned split, if any. After the
+/// split, the shard therefore rejects either all requests within the range or none.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SlotRange {
     pub(super) first: u16,
@@ -17,19 +17,20 @@ pub(super) struct SlotRange {
 #[derive(Default)]
 pub(super) struct Layout {
     pub(super) map: Arc<ShardMap>,
-    /// The split that may take effect at any moment, or has done so.
+    /// The planned split. It may take effect at any moment, or may already have taken effect
+    /// without the router's knowledge.
     pub(super) split: Option<Split>,
-    /// All slots, in order, if there are shards.
-    stretches: Vec<SlotRange>,
+    /// Ranges that cover all slots, in ascending order. Empty if the cluster is unsharded.
+    ranges: Vec<SlotRange>,
 }
 
 impl Layout {
     pub(super) fn new(map: Arc<ShardMap>, split: Option<Split>) -> Self {
-        let mut stretches = Vec::new();
+        let mut ranges = Vec::new();
         for (shard, slots) in map.iter() {
             let mut add = |slots: &Slots| {
                 let ends = slots.ranges().iter().map(|range| (*range.start(), *range.end()));
-                stretches.extend(ends.map(|(first, last)| SlotRange { first, last, shard }));
+                ranges.extend(ends.map(|(first, last)| SlotRange { first, last, shard }));
             };
             match split.as_ref().filter(|split| split.parent == shard) {
                 None => add(slots),
@@ -39,22 +40,22 @@ impl Layout {
                 }
             }
         }
-        stretches.sort_by_key(|range| range.first);
-        Self { map, split, stretches }
+        ranges.sort_by_key(|range| range.first);
+        Self { map, split, ranges }
     }
 
-    /// False before the first split, when the root has all keys.
+    /// Returns false before the cluster's first split, while the root group still stores all keys.
     #[inline]
     pub(super) fn has_shards(&self) -> bool {
-        !self.stretches.is_empty()
+        !self.ranges.is_empty()
     }
 
-    /// The child that `shard` is about to get.
+    /// Returns the new shard that the planned split creates, if `shard` is the one being split.
     pub(super) fn child_of(&self, shard: ShardId) -> Option<ShardId> {
         self.split.as_ref().filter(|split| split.parent == shard).map(|split| split.child)
     }
 
-    /// The group that has the beginning of `scope`.
+    /// Returns the group that owns `scope`. For a slot range, the first slot decides.
     #[inline]
     pub(super) fn shard_of(&self, scope: Scope) -> ShardId {
         match scope {
@@ -64,16 +65,17 @@ impl Layout {
         }
     }
 
-    /// The stretch that has `slot`, or else the last one.
+    /// Returns the range that contains `slot`, or the last range if `slot` is out of bounds.
     ///
     /// # Panics
-    /// There are no shards.
+    /// Panics if the layout has no shards.
     pub(super) fn range_at(&self, slot: u16) -> SlotRange {
-        let at = self.stretches.partition_point(|range| range.last < slot);
-        *self.stretches.get(at).or(self.stretches.last()).expect("a map with shards")
+        let at = self.ranges.partition_point(|range| range.last < slot);
+        *self.ranges.get(at).or(self.ranges.last()).expect("a map with shards")
     }
 
-    /// The scope of all that `shard` has.
+    /// Returns the scope for a request that covers all data of `shard`. The scope contains the
+    /// shard's slot count, so the shard rejects the request if it has been split in the meantime.
     pub(super) fn scope_of(&self, shard: ShardId) -> Scope {
         let count = self.map.slots(shard).map_or(0, Slots::count);
         Scope::Shard { slots: u16::try_from(count).unwrap_or(u16::MAX) }

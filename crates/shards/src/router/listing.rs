@@ -1,13 +1,13 @@
-//! KV.LIST: one page of keys in byte order, from a page of each shard.
+//! Merges one `KV.LIST` page from each shard into a single page of keys in byte order.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_api::{Args, Reply};
 
-use super::scatter_gather::list;
+use super::scatter_gather::into_array;
 
-/// The arguments that matter for that.
+/// The `KV.LIST` arguments that are needed to merge the shards' pages.
 pub(super) struct Listing {
     prefix_bytes: usize,
     separator: Vec<u8>,
@@ -15,51 +15,62 @@ pub(super) struct Listing {
 }
 
 impl Listing {
-    pub(super) fn of(args: Args<'_>) -> Self {
-        // The shards refuse any other limit.
+    pub(super) fn parse(args: Args<'_>) -> Self {
+        // An invalid limit needs no error here, because the shards reject the command.
         let limit = str::from_utf8(args.at(5)).ok().and_then(|text| text.parse().ok());
-        let (prefix_bytes, separator) = (args.at(1).len(), args.at(2).to_vec());
+        let prefix_bytes = args.at(1).len();
+        let separator = args.at(2).to_vec();
         Self { prefix_bytes, separator, limit: limit.unwrap_or(1) }
     }
 
-    /// True if a page that ends with `name` has dealt with all keys that begin with it.
-    fn is_rolled_up(&self, name: &[u8]) -> bool {
-        let (rest, length) =
-            (name.get(self.prefix_bytes..).unwrap_or_default(), self.separator.len());
-        length > 0
-            && rest.windows(length).position(|it| it == self.separator).map(|at| at + length)
-                == Some(rest.len())
+    /// Returns whether `name` is a common prefix, such as `dir/`, that represents a group of keys.
+    /// A page that ends at a common prefix has covered all keys that start with it.
+    fn is_common_prefix(&self, name: &[u8]) -> bool {
+        let rest = name.get(self.prefix_bytes..).unwrap_or_default();
+        let length = self.separator.len();
+        if length == 0 {
+            return false;
+        }
+        let first_separator = rest.windows(length).position(|window| window == self.separator);
+        first_separator.is_some_and(|start| start + length == rest.len())
     }
 
     pub(super) fn merge(&self, pages: Vec<Vec<Reply>>) -> Option<Reply> {
-        // A prefix has no details. Several shards may list it.
-        let (mut items, mut ends) = (BTreeMap::new(), Vec::new());
+        // Maps each key to its details, and each common prefix to `None`. The map removes
+        // duplicates, because several shards can list the same prefix.
+        let mut items = BTreeMap::new();
+        let mut ends = Vec::new();
         for page in pages {
             let [keys, prefixes, end] = <[Reply; 3]>::try_from(page).ok()?;
-            for key in list(keys)?.into_iter().map(list) {
+            for key in into_array(keys)?.into_iter().map(into_array) {
                 let key = key?;
                 items.insert(name(key.first()?)?, Some(key));
             }
-            for prefix in list(prefixes)? {
+            for prefix in into_array(prefixes)? {
                 items.insert(name(&prefix)?, None);
             }
             ends.extend(name(&end));
         }
-        // Nothing is known of the keys after the earliest end.
-        let is_passed = |end: &Bytes| {
-            self.is_rolled_up(end) && ends.iter().any(|it| it != end && it.starts_with(end))
+        // The merged page must stop where the earliest shard page stops, because that shard may
+        // have more keys. A page that ends at `dir/` extends further than one that ends at `dir/x`.
+        let covers_other_end = |end: &Bytes| {
+            self.is_common_prefix(end)
+                && ends.iter().any(|other| other != end && other.starts_with(end))
         };
-        let mut end = ends.iter().filter(|end| !is_passed(end)).min().cloned();
+        let mut end = ends.iter().filter(|end| !covers_other_end(end)).min().cloned();
         items.retain(|name, _| end.as_ref().is_none_or(|end| name <= end));
-        let is_cut = items.len() > self.limit;
+        let is_truncated = items.len() > self.limit;
         let items = Vec::from_iter(items.into_iter().take(self.limit));
-        // The next page must not begin among the keys of a prefix, or it would list that again.
+        // Continue after the last item if the page was truncated, or if the cursor lies inside a
+        // common prefix on this page. Otherwise the next page would list that prefix again.
         if let Some((last, details)) = items.last()
-            && (is_cut || details.is_none() && end.as_ref().is_some_and(|it| it.starts_with(last)))
+            && (is_truncated
+                || details.is_none() && end.as_ref().is_some_and(|end| end.starts_with(last)))
         {
             end = Some(last.clone());
         }
-        let (mut keys, mut prefixes) = (Vec::new(), Vec::new());
+        let mut keys = Vec::new();
+        let mut prefixes = Vec::new();
         for (name, details) in items {
             match details {
                 Some(key) => keys.push(Reply::Array(key)),
@@ -84,7 +95,8 @@ mod tests {
 
     use super::*;
 
-    /// Pages are written as `names > end`, and a name that ends with a slash is a prefix.
+    /// Parses a test page in the format `names > cursor`. A name that ends with a slash is a common
+    /// prefix.
     fn page(text: &str) -> Vec<Reply> {
         let (names, end) = text.split_once('>').unwrap();
         let bulk = |name: &str| Reply::bulk(name.as_bytes());
@@ -97,7 +109,7 @@ mod tests {
 
     #[test]
     fn a_merged_page_skips_nothing_and_the_next_one_repeats_nothing() {
-        let listing = Listing::of(OwnedArgs::new(["KV.LIST", "", "/", "*", "*", "3"]).as_args());
+        let listing = Listing::parse(OwnedArgs::new(["KV.LIST", "", "/", "*", "*", "3"]).as_args());
         let cases = [
             (["a d/ >", "b d/ >"], "a b d/ >"),
             (["a c >", "b d >"], "a b c > c"),

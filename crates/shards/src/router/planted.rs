@@ -1,4 +1,5 @@
-//! The planted bugs of the router that take more than a line. The simulator must find them.
+//! Deliberate router bugs that tests can enable to verify that the simulator detects them. Bugs
+//! that need only one line are inline in the other modules.
 
 use quorate_api::CommandId;
 use quorate_api::shards::ShardId;
@@ -7,10 +8,11 @@ use quorate_node::planted::{Planted, is};
 use super::exchange::{Request, SessionId};
 use super::routes::Routes;
 
-/// One command in so many goes to the wrong shard.
+/// While a deliberate misrouting bug is enabled, one in this many commands goes to the wrong shard.
 const MISROUTED_ONE_IN: u64 = 12;
 
-/// The group that a command for `shard` is sent to.
+/// Returns `shard`, or occasionally a different shard if a test has enabled a deliberate misrouting
+/// bug.
 #[inline(always)]
 pub(super) fn misroute(routes: &Routes, shard: ShardId) -> ShardId {
     let bugs = [Planted::Misroutes, Planted::MisroutedWriteApplied, Planted::MisroutedReadAnswered];
@@ -26,8 +28,9 @@ pub(super) fn misroute(routes: &Routes, shard: ShardId) -> ShardId {
     shard
 }
 
-/// Lets the last two of `requests` change places. Both get the same reply, so only their order is
-/// wrong.
+/// A deliberate bug that the simulator must detect. When enabled, swaps the last two requests if
+/// both are `SET` commands from the same session. Both get the same reply, so only the execution
+/// order is wrong.
 #[inline(always)]
 pub(super) fn swap_sets(requests: &mut [(SessionId, Request)]) {
     let is_set =

@@ -1,5 +1,5 @@
-//! The member's end of a link: a task on its thread that has one session of the member for each
-//! client, submits what arrives, and sends the answers back.
+//! The relay: a task on a shard member's thread that receives a router's requests, submits them to
+//! the member, and sends the responses back. The relay opens one session on the member per client.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -25,40 +25,44 @@ use tokio::sync::watch;
 
 use super::client_table::BATCH_BYTES;
 use super::exchange::{
-    Answered, Batch, BoxedRequest, Caller, Event, Exchange, Request, SessionId, Signal, Waiting,
+    Batch, BoxedRequest, Caller, Event, Exchange, Request, Response, SessionId, Signal, Waiting,
     weight_of, weight_of_transaction,
 };
 use super::group::Group;
 use crate::Member;
 
-/// After requests of this weight, the member's loop gets a turn.
-const TURN_BYTES: usize = 4 * BATCH_BYTES;
-/// Smaller answers are limited only by their number, as in a node.
-const WEIGHED_BYTES_MIN: usize = 4 * 1024;
-/// The most empty batches that are kept.
-const SPARE_MAX: usize = 4;
-const REPORT_EVERY: Duration = Duration::from_millis(200);
-/// How long a relay that retires waits for its router, whose machine may stand still.
-const RETIRE_TIME: Duration = Duration::from_secs(30);
+/// After submitting this many bytes of requests, the relay yields to the member's event loop.
+const YIELD_BYTES: usize = 4 * BATCH_BYTES;
+/// Responses of at least this size count against the memory limit for unread responses. Smaller
+/// responses are limited only by their number, as on an unsharded node.
+const LARGE_RESPONSE_BYTES: usize = 4 * 1024;
+/// The maximum number of empty request batches that are kept for reuse.
+const SPARE_BATCHES_MAX: usize = 4;
+const REPORT_INTERVAL: Duration = Duration::from_millis(200);
+/// How long a member that is about to stop serving waits for a router to disconnect. The wait is
+/// limited because the router's node may be stalled.
+const RETIRE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Serves `exchange` on the thread of `member`.
+/// Spawns a relay task on the thread of `member` that executes the requests arriving in `exchange`.
 pub(super) fn start(member: &Member, exchange: Arc<Exchange>) {
-    let (end, retirement) = (End(exchange), member.retirement());
+    let guard = CloseGuard(exchange);
+    let retirement = member.retirement();
     member.spawn(move |env, node| {
         let share = node.share();
-        let relay = Relay::new(env, Box::new(node), Arc::clone(&end.0));
-        let running = relay.keep_to(share).retires_with(retirement).run();
+        let relay = Relay::new(env, Box::new(node), Arc::clone(&guard.0));
+        let running = relay.with_memory_share(share).with_retirement(retirement).run();
         Box::pin(async move {
             running.await;
-            drop(end);
+            drop(guard);
         })
     });
 }
 
-/// Ends an exchange from the member's side, also if the member never starts its relay.
-struct End(Arc<Exchange>);
+/// Closes the member's side of an exchange when dropped, so that the router is notified even if the
+/// relay task never starts.
+struct CloseGuard(Arc<Exchange>);
 
-impl Drop for End {
+impl Drop for CloseGuard {
     fn drop(&mut self) {
         self.0.end();
     }
@@ -69,20 +73,24 @@ pub(super) struct Relay {
     member: Box<dyn Group>,
     exchange: Arc<Exchange>,
     clients: Vec<Option<Box<Client>>>,
-    /// The places of the clients that may have something to tell.
-    due: Vec<usize>,
+    /// The indexes of the clients to poll for new responses and notifications.
+    ready_clients: Vec<usize>,
     events: Vec<(SessionId, Event)>,
-    /// The bytes of the invalidations that wait on this thread, and the other members' parts.
+    /// The size of the cache invalidations queued in this relay. The count starts at the other
+    /// local members' share of the node-wide limit, so that this relay can use only its own
+    /// member's share.
     invalidation_bytes: Rc<Cell<usize>>,
     unanswered_bytes: Rc<Cell<usize>>,
-    /// As of the last report.
+    /// Whether the member had a leader at the last periodic check. Assumed to be true while no
+    /// command is blocked.
     has_leader: bool,
     retirement: Option<watch::Receiver<bool>>,
-    /// Once it has told the router to leave: the end of its patience.
-    leaving: Option<Sleep>,
+    /// The timer that starts when the relay asks the router to disconnect. When the timer expires,
+    /// the relay stops without waiting any longer.
+    retire_timer: Option<Sleep>,
 }
 
-/// A client's session on this member.
+/// The relay's state for one client, including the client's session on the shard member.
 struct Client {
     id: SessionId,
     tracking: Option<Tracking>,
@@ -90,15 +98,15 @@ struct Client {
     signal: Arc<Signal>,
     waker: Waker,
     unanswered: VecDeque<Unanswered>,
-    /// Their weight, with that of all other clients.
+    /// The estimated size of the unanswered requests of all clients of this relay.
     unanswered_bytes: Rc<Cell<usize>>,
-    /// One of them is that of a blocking command.
+    /// The client's unanswered requests include a blocking command.
     may_wait: bool,
-    /// What the router was told last.
+    /// The last wait status of the client's blocking command that was sent to the router.
     waiting: Waiting,
 }
 
-/// A submission whose answer the member owes.
+/// A request that the relay has submitted to the member, and whose response is still outstanding.
 #[derive(Clone, Copy)]
 struct Unanswered {
     is_write: bool,
@@ -108,57 +116,63 @@ struct Unanswered {
 struct Tracking {
     tracker: Box<dyn Tracker>,
     queue: Rc<Invalidations>,
-    /// One of its own, so that answers which wait for another shard's hold no invalidation back.
+    /// Applies backpressure to invalidations separately from responses. Otherwise responses that
+    /// are queued behind a slower shard's response would delay invalidations.
     signal: Arc<Signal>,
-    /// Prefixes for which the member had no space.
-    lacking: Vec<Bytes>,
+    /// Key prefixes that the member could not track yet, because it has reached its limit on
+    /// prefixes.
+    pending_prefixes: Vec<Bytes>,
 }
 
 impl Tracking {
-    /// The client's root has accepted the prefixes, but this member may also have those of other
-    /// machines. While it lacks some, the client loses its cache again and again.
-    fn add_lacking(&mut self) {
-        if self.tracker.add_prefixes(&self.lacking).is_ok() {
-            self.lacking = Vec::new();
+    /// Tries to register the client's pending tracking prefixes with the member. This can fail
+    /// although the client's node has accepted them, because the member also tracks prefixes for
+    /// other nodes. Until it succeeds, the relay periodically invalidates the client's whole cache.
+    fn register_pending_prefixes(&mut self) {
+        if self.tracker.add_prefixes(&self.pending_prefixes).is_ok() {
+            self.pending_prefixes = Vec::new();
         }
     }
 }
 
 impl Relay {
     pub(super) fn new(env: Env, member: Box<dyn Group>, exchange: Arc<Exchange>) -> Self {
-        let (clients, due, events, invalidation_bytes, unanswered_bytes) = Default::default();
         Self {
             env,
             member,
             exchange,
-            clients,
-            due,
-            events,
-            invalidation_bytes,
-            unanswered_bytes,
+            clients: Vec::new(),
+            ready_clients: Vec::new(),
+            events: Vec::new(),
+            invalidation_bytes: Rc::default(),
+            unanswered_bytes: Rc::default(),
             has_leader: true,
             retirement: None,
-            leaving: None,
+            retire_timer: None,
         }
     }
 
-    /// Keeps the invalidations that wait on this thread to the member's part of their limit.
-    pub(super) fn keep_to(self, share: Share) -> Self {
-        let of_others = INVALIDATIONS_BYTES_MAX - share.of(INVALIDATIONS_BYTES_MAX);
-        self.invalidation_bytes.set(of_others);
+    /// Limits the cache invalidations queued in this relay to the member's `share` of the node-wide
+    /// memory limit.
+    pub(super) fn with_memory_share(self, share: Share) -> Self {
+        let other_members_bytes = INVALIDATIONS_BYTES_MAX - share.of(INVALIDATIONS_BYTES_MAX);
+        self.invalidation_bytes.set(other_members_bytes);
         self
     }
 
-    /// It retires when its member does.
-    pub(super) fn retires_with(mut self, retirement: watch::Receiver<bool>) -> Self {
+    /// Makes the relay ask its router to disconnect when `retirement` becomes true, which means
+    /// that the member is about to stop serving.
+    pub(super) fn with_retirement(mut self, retirement: watch::Receiver<bool>) -> Self {
         self.retirement = Some(retirement);
         self
     }
 
-    /// Runs until the router has closed the exchange.
+    /// Serves requests until the router closes the exchange, or fails to do so within
+    /// [`RETIRE_TIMEOUT`] after being asked to disconnect.
     pub(super) async fn run(mut self) {
-        let (retirement, exchange) = (self.retirement.clone(), Arc::clone(&self.exchange));
-        let following = async move {
+        let retirement = self.retirement.clone();
+        let exchange = Arc::clone(&self.exchange);
+        let watch_retirement = async move {
             if let Some(mut retirement) = retirement
                 && retirement.wait_for(|retires| *retires).await.is_ok()
             {
@@ -169,88 +183,104 @@ impl Relay {
         let mut tick = self.env.clock.sleep(Duration::ZERO);
         let serving = poll_fn(|cx| {
             while tick.as_mut().poll(cx).is_ready() {
-                tick = self.env.clock.sleep(REPORT_EVERY);
+                tick = self.env.clock.sleep(REPORT_INTERVAL);
                 self.report();
             }
-            self.turn(cx)
+            self.poll_once(cx)
         });
-        first(following, serving).await;
+        first(watch_retirement, serving).await;
     }
 
+    /// Publishes the member's status to the router, retries pending tracking prefixes, and
+    /// refreshes the status of blocked commands if the member is or was without a leader.
     fn report(&mut self) {
         let report = self.member.report();
         self.exchange.lock().report = report;
-        let trackings = self.clients.iter_mut().flatten().filter_map(|it| it.tracking.as_mut());
-        for tracking in trackings.filter(|it| !it.lacking.is_empty()) {
-            tracking.add_lacking();
+        let trackings =
+            self.clients.iter_mut().flatten().filter_map(|client| client.tracking.as_mut());
+        for tracking in trackings.filter(|tracking| !tracking.pending_prefixes.is_empty()) {
+            tracking.register_pending_prefixes();
             tracking.queue.push(Invalidation::All);
         }
-        let blocked = self.clients.iter().flatten().filter(|it| it.waiting != Waiting::No);
+        let blocked = self.clients.iter().flatten().filter(|client| client.waiting != Waiting::No);
         let blocked = Vec::from_iter(blocked.map(|client| client.id.index));
         let had_leader = self.has_leader;
         self.has_leader = blocked.is_empty() || self.member.has_leader();
         if !(had_leader && self.has_leader) {
-            self.due.extend(blocked);
+            self.ready_clients.extend(blocked);
         }
     }
 
-    fn turn(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let (mut weight, mut spare) = (0, None);
-        while let Some(mut batch) = self.next_batch(spare.take(), weight < TURN_BYTES, cx) {
+    /// Submits queued requests to the member, and sends new responses and notifications to the
+    /// router. Returns `Ready` when the relay must stop.
+    fn poll_once(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let mut weight = 0;
+        let mut spare = None;
+        while let Some(mut batch) = self.next_batch(spare.take(), weight < YIELD_BYTES, cx) {
             self.execute(&mut batch);
-            self.tell_of_unanswered();
+            self.publish_unanswered_bytes();
             self.exchange.queued_bytes.fetch_sub(batch.weight, Ordering::Relaxed);
             weight += batch.weight;
             batch.bytes.clear();
             batch.spans.clear();
-            spare = (std::mem::take(&mut batch.weight) <= 2 * BATCH_BYTES).then_some(batch);
+            let is_reusable = batch.weight <= 2 * BATCH_BYTES;
+            batch.weight = 0;
+            spare = is_reusable.then_some(batch);
         }
-        if weight >= TURN_BYTES {
+        if weight >= YIELD_BYTES {
             self.env.tasks.wake_later(cx.waker());
         }
-        let (is_closed, is_retiring) = {
+        let (is_router_closed, is_retiring) = {
             let state = self.exchange.lock();
-            (state.is_closed, state.is_retiring)
+            (state.is_router_closed, state.is_retiring)
         };
-        if is_retiring && self.leaving.is_none() {
-            self.leaving = Some(self.env.clock.sleep(RETIRE_TIME));
+        if is_retiring && self.retire_timer.is_none() {
+            self.retire_timer = Some(self.env.clock.sleep(RETIRE_TIMEOUT));
             self.events.push((SessionId::default(), Event::Retired));
-            self.due.extend(0..self.clients.len());
+            self.ready_clients.extend(0..self.clients.len());
         }
-        // A client that reads slowly must not keep the router from leaving.
-        let untaken_max = if is_retiring { usize::MAX } else { OUTPUT_BYTES_PAUSE };
-        for index in self.due.drain(..) {
+        // Disable backpressure while the member retires. The router disconnects only after it has
+        // all responses, and a slow client must not delay that.
+        let unread_max = if is_retiring { usize::MAX } else { OUTPUT_BYTES_PAUSE };
+        for index in self.ready_clients.drain(..) {
             if let Some(Some(client)) = self.clients.get_mut(index) {
-                client.take_answers(&*self.member, &self.exchange, untaken_max, &mut self.events);
-                client.collect(self.has_leader, &mut self.events);
+                client.collect_responses(
+                    &*self.member,
+                    &self.exchange,
+                    unread_max,
+                    &mut self.events,
+                );
+                client.collect_notifications(self.has_leader, &mut self.events);
             }
         }
         if !self.events.is_empty() {
-            self.tell_of_unanswered();
-            self.exchange.change(|state| {
+            self.publish_unanswered_bytes();
+            self.exchange.update_and_wake(|state| {
                 if state.events.is_empty() {
                     std::mem::swap(&mut state.events, &mut self.events);
                 } else {
                     state.events.append(&mut self.events);
                 }
-                state.router.take()
+                state.router_waker.take()
             });
         }
-        let is_late = self.leaving.as_mut().is_some_and(|it| it.as_mut().poll(cx).is_ready());
-        if is_late && !is_closed {
+        let has_timed_out =
+            self.retire_timer.as_mut().is_some_and(|timer| timer.as_mut().poll(cx).is_ready());
+        if has_timed_out && !is_router_closed {
             let unanswered: usize =
-                self.clients.iter().flatten().map(|it| it.unanswered.len()).sum();
+                self.clients.iter().flatten().map(|client| client.unanswered.len()).sum();
             tracing::warn!(unanswered, "a router has not left this member in time, and is cut off");
         }
-        if is_closed || is_late { Poll::Ready(()) } else { Poll::Pending }
+        if is_router_closed || has_timed_out { Poll::Ready(()) } else { Poll::Pending }
     }
 
-    fn tell_of_unanswered(&self) {
+    fn publish_unanswered_bytes(&self) {
         self.exchange.unanswered_bytes.store(self.unanswered_bytes.get(), Ordering::Relaxed);
     }
 
-    /// Gives an empty batch back, and takes the next one if `wants_more`. After the last one it
-    /// notes the clients that were woken.
+    /// Returns the empty batch `spare` to the exchange for reuse, and dequeues the next batch if
+    /// `wants_more` is set. If no batch is dequeued, collects the woken clients and registers the
+    /// relay's waker.
     fn next_batch(
         &mut self,
         spare: Option<Batch>,
@@ -258,11 +288,15 @@ impl Relay {
         cx: &Context<'_>,
     ) -> Option<Batch> {
         let state = &mut *self.exchange.lock();
-        state.spare.extend(spare.filter(|_| state.spare.len() < SPARE_MAX));
-        let next = state.batches.pop_front_if(|_| wants_more);
+        if let Some(batch) = spare
+            && state.spare.len() < SPARE_BATCHES_MAX
+        {
+            state.spare.push(batch);
+        }
+        let next = if wants_more { state.batches.pop_front() } else { None };
         if next.is_none() {
-            self.due.append(&mut state.woken);
-            state.relay = Some(cx.waker().clone());
+            self.ready_clients.append(&mut state.woken);
+            state.relay_waker = Some(cx.waker().clone());
         }
         next
     }
@@ -274,17 +308,20 @@ impl Relay {
                     let args = batch.spans.get(spans).and_then(|it| Args::new(&batch.bytes, it));
                     let Some(args) = args else { unreachable!("a span outside of its batch") };
                     let call = Call { spec, db, args, consistency, idempotency: None };
-                    self.client(id).into_iter().for_each(|client| client.submit(scope, call));
+                    if let Some(client) = self.client(id) {
+                        client.submit(scope, call);
+                    }
                 }
-                Request::BoxedRequest(other) => self.execute_other(id, *other),
+                Request::Boxed(boxed) => self.execute_boxed(id, *boxed),
             }
-            if self.due.last() != Some(&id.index) {
-                self.due.push(id.index);
+            if self.ready_clients.last() != Some(&id.index) {
+                self.ready_clients.push(id.index);
             }
         }
     }
 
-    /// `None` if it is closed: a tracker may outlive its session.
+    /// Returns the client `id`, or `None` if its session is closed. A closed session is not an
+    /// error, because a client's cache tracker may outlive the session.
     #[inline]
     fn client(&mut self, id: SessionId) -> Option<&mut Client> {
         self.clients.get_mut(id.index)?.as_deref_mut().filter(|client| client.id == id)
@@ -304,13 +341,13 @@ impl Relay {
             waiting: Waiting::No,
         };
         self.clients.resize_with(self.clients.len().max(id.index + 1), || None);
-        if let Some(place) = self.clients.get_mut(id.index) {
-            *place = Some(Box::new(client));
+        if let Some(entry) = self.clients.get_mut(id.index) {
+            *entry = Some(Box::new(client));
         }
     }
 
-    fn execute_other(&mut self, id: SessionId, other: BoxedRequest) {
-        match other {
+    fn execute_boxed(&mut self, id: SessionId, boxed: BoxedRequest) {
+        match boxed {
             BoxedRequest::LimitTracking(keys_max) => return self.member.limit_tracking(keys_max),
             BoxedRequest::Close => {
                 return drop(self.clients.get_mut(id.index).and_then(Option::take));
@@ -320,9 +357,9 @@ impl Relay {
         }
         let Some(Some(client)) = self.clients.get_mut(id.index) else { return };
         let client = &mut **client;
-        match (other, &mut client.tracking) {
+        match (boxed, &mut client.tracking) {
             _ if client.id != id => {}
-            (BoxedRequest::Caller(caller), _) => client.act_for(caller),
+            (BoxedRequest::Caller(caller), _) => client.apply_settings(caller),
             (BoxedRequest::Call(scope, call), _) => client.submit(scope, call.as_call()),
             (BoxedRequest::Transact(scope, transaction), _) => client.transact(scope, transaction),
             (BoxedRequest::CutShort, _) => client.session.cut_short(),
@@ -332,14 +369,14 @@ impl Relay {
                 let tracker = client.session.track(Rc::clone(&queue));
                 let tracker = tracker.expect("a node that is open can track");
                 let signal = Signal::new(&self.exchange, id.index);
-                *tracking = Some(Tracking { tracker, queue, signal, lacking: Vec::new() });
+                *tracking = Some(Tracking { tracker, queue, signal, pending_prefixes: Vec::new() });
             }
             (BoxedRequest::TrackKeys(keys), Some(tracking)) => {
                 tracking.tracker.read(&Vec::from_iter(keys.as_args().iter_from(0)));
             }
             (BoxedRequest::TrackPrefixes(prefixes), Some(tracking)) => {
-                tracking.lacking.extend(prefixes);
-                tracking.add_lacking();
+                tracking.pending_prefixes.extend(prefixes);
+                tracking.register_pending_prefixes();
             }
             (BoxedRequest::HearOwnWrites(hears), Some(tracking)) => {
                 tracking.tracker.hear_own_writes(hears);
@@ -370,21 +407,23 @@ impl Drop for Client {
 }
 
 impl Client {
-    fn act_for(&mut self, Caller { consistency, acl_version, sender }: Caller) {
+    fn apply_settings(&mut self, Caller { consistency, acl_version, sender }: Caller) {
         self.session.set_consistency(consistency);
         self.session.act_under(acl_version.unwrap_or(AclVersion::TRUSTED));
-        sender.into_iter().for_each(|sender| self.session.act_as(sender));
+        if let Some(sender) = sender {
+            self.session.act_as(sender);
+        }
     }
 
     #[inline]
-    fn expect(&mut self, is_write: bool, weight: usize) {
+    fn record_request(&mut self, is_write: bool, weight: usize) {
         self.unanswered.push_back(Unanswered { is_write, weight });
         self.unanswered_bytes.set(self.unanswered_bytes.get() + weight);
     }
 
     #[inline]
     fn submit(&mut self, scope: Scope, call: Call<'_>) {
-        self.expect(call.spec.asked_for(call.args).is_write(), weight_of(call.args));
+        self.record_request(call.spec.asked_for(call.args).is_write(), weight_of(call.args));
         self.may_wait |= call.spec.may_wait(call.args);
         self.session.act_in(scope);
         self.session.submit(call);
@@ -392,46 +431,60 @@ impl Client {
 
     fn transact(&mut self, scope: Scope, transaction: Transaction) {
         let mut calls = transaction.calls.iter();
-        let is_write = calls.any(|it| it.spec.asked_for(it.args.as_args()).is_write());
-        self.expect(is_write, weight_of_transaction(&transaction));
+        let is_write = calls.any(|call| call.spec.asked_for(call.args.as_args()).is_write());
+        self.record_request(is_write, weight_of_transaction(&transaction));
         self.session.act_in(scope);
         self.session.transact(transaction);
     }
 
-    /// Adds answers to `events`, while less than `untaken_max` bytes of them are not taken.
-    fn take_answers(
+    /// Moves completed responses from the member's session to `events`, as long as the client has
+    /// fewer than `unread_max` bytes of unread responses.
+    fn collect_responses(
         &mut self,
         member: &dyn Group,
         exchange: &Exchange,
-        untaken_max: usize,
+        unread_max: usize,
         events: &mut Vec<(SessionId, Event)>,
     ) {
-        // What is left in the member's session counts there, and holds its next long read back.
+        // Responses that stay in the member's session count against that session's limit, so the
+        // member delays the client's next large read.
         while let Some(&Unanswered { is_write, weight }) = self.unanswered.front()
-            && self.signal.has_space(untaken_max)
+            && self.signal.has_space(unread_max)
             && let Poll::Ready(answer) =
                 self.session.poll_answer(&mut Context::from_waker(&self.waker))
         {
             self.unanswered.pop_front();
             self.unanswered_bytes.set(self.unanswered_bytes.get() - weight);
-            events.push((self.id, Event::Answer(self.weigh(answer, is_write, member, exchange))));
+            events.push((
+                self.id,
+                Event::Answer(self.build_response(answer, is_write, member, exchange)),
+            ));
         }
     }
 
-    /// Adds whatever else there is to tell to `events`.
-    fn collect(&mut self, has_leader: bool, events: &mut Vec<(SessionId, Event)>) {
+    /// Appends the client's notifications to `events`: status changes of its blocked command, and
+    /// cache invalidations.
+    fn collect_notifications(&mut self, has_leader: bool, events: &mut Vec<(SessionId, Event)>) {
         if self.may_wait {
             self.may_wait = !self.unanswered.is_empty();
-            let waiting = match self.may_wait && self.session.is_waiting() {
-                false => Waiting::No,
-                // With a leader, it may be served before the router has heard of it.
-                true if has_leader || self.session.may_be_served() => Waiting::MayBeServed,
-                true => Waiting::Unserved,
+            let is_blocked = self.may_wait && self.session.is_waiting();
+            let waiting = if !is_blocked {
+                Waiting::No
+            } else if has_leader || self.session.may_be_served() {
+                // While the shard has a leader, an element can be popped for the command at any
+                // time, before the router learns of it.
+                Waiting::MayBeServed
+            } else {
+                Waiting::Unserved
             };
-            if self.waiting == Waiting::No && waiting != Waiting::No {
-                events.extend(self.session.awaited_ids().map(|it| (self.id, Event::Resolved(it))));
+            if self.waiting == Waiting::No
+                && waiting != Waiting::No
+                && let Some(ids) = self.session.awaited_ids()
+            {
+                events.push((self.id, Event::Resolved(ids)));
             }
-            if std::mem::replace(&mut self.waiting, waiting) != waiting {
+            if self.waiting != waiting {
+                self.waiting = waiting;
                 events.push((self.id, Event::Waiting(waiting)));
             }
         }
@@ -440,39 +493,42 @@ impl Client {
         while signal.has_space(UNREAD_BYTES_FREE)
             && let Some(invalidation) = queue.take()
         {
-            let load = signal.put(invalidation.weight());
+            let reservation = signal.reserve(invalidation.weight());
             let keys = match invalidation {
                 Invalidation::Keys(keys) => Some(keys.names().to_vec()),
                 Invalidation::All => None,
             };
-            events.push((self.id, Event::Invalidation(keys, load)));
+            events.push((self.id, Event::Invalidation(keys, reservation)));
         }
     }
 
-    /// Counts a large answer, or refuses it if there is no space. The answer to a write is never
-    /// refused, because the write has happened.
+    /// Wraps `answer` in a response, and reserves memory for it if it is large. At the memory
+    /// limit, the response to a read is replaced with an error. The response to a write is always
+    /// delivered, because the write has already taken effect.
     #[inline]
-    fn weigh(
+    fn build_response(
         &self,
         answer: Answer,
         is_write: bool,
         member: &dyn Group,
         exchange: &Exchange,
-    ) -> Answered {
-        // Its shard has moved while this machine stood still, and the machine itself goes on.
+    ) -> Response {
+        // The member stopped because its shard moved away, for example while this node was stalled.
+        // The node itself keeps running, so let the router retry on another member.
         if matches!(answer, Err(Error::Stopped { .. })) && member.was_removed() {
             return Err(Error::moved()).into();
         }
-        let (took, bytes) = (self.session.execution_time(0), answer.as_ref().map_or(0, bytes_of));
-        if bytes < WEIGHED_BYTES_MIN {
-            return Answered { answer, took, load: None };
+        let execution_time = self.session.execution_time(0);
+        let bytes = answer.as_ref().map_or(0, bytes_of);
+        if bytes < LARGE_RESPONSE_BYTES {
+            return Response { answer, execution_time, reservation: None };
         }
         if !is_write && let Err(error) = exchange.check_space(bytes) {
             member.free(Box::new(answer));
-            return Answered { answer: Err(error), took, load: None };
+            return Response { answer: Err(error), execution_time, reservation: None };
         }
-        let mut load = self.signal.put(bytes);
-        load.is_of_read = !is_write;
-        Answered { answer, took, load: Some(load) }
+        let mut reservation = self.signal.reserve(bytes);
+        reservation.is_read = !is_write;
+        Response { answer, execution_time, reservation: Some(reservation) }
     }
 }

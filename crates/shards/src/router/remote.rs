@@ -1,10 +1,11 @@
-//! The link to a shard on another machine: an [`Exchange`] at each end, and a connection between
-//! them (`docs/decisions/0076`).
+//! Connects the router to a shard member on another node (`docs/decisions/0076`). Such a link
+//! consists of a network connection with an [`Exchange`] at each end, so the router and the relay
+//! work exactly as they do between two threads of one process.
 //!
 //! ```text
-//!   the root's thread                         a member's thread on another machine
-//!   router ── exchange ── near ══ batches ══► far ── exchange ── relay
-//!                              ◄══ events ═══
+//!   the root group's thread                        a member's thread on another node
+//!   router ── Exchange ── RouterEnd ══ batches ══► MemberEnd ── Exchange ── Relay
+//!                                   ◄══ events ═══
 //! ```
 
 pub(crate) mod event_codec;
@@ -23,7 +24,7 @@ use quorate_api::shards::ShardId;
 use quorate_api::versioned::first;
 use quorate_env::Env;
 use quorate_node::Node;
-use quorate_node::shards::client_table::Connection;
+use quorate_node::shards::links::Connection;
 
 use self::member_end::MemberEnd;
 use self::pump::Pump;
@@ -33,36 +34,39 @@ use super::relay::Relay;
 use crate::Machine;
 use crate::machine::connections::Terms;
 
-/// Resolves when a member of `shard` on another machine has accepted a link. Dropping the exchange
-/// closes the link. Batches that are still in it when it is over were never sent.
+/// Connects to a member of `shard` on another node, and returns the exchange for sending requests
+/// to that member. Dropping the exchange closes the connection. Batches that remain in the exchange
+/// after the connection has ended were never sent.
 pub(super) async fn connect(
     env: &Env,
     machine: &Machine,
     shard: ShardId,
-    untaken_bytes: Arc<AtomicUsize>,
+    unread_bytes: Arc<AtomicUsize>,
 ) -> Result<Arc<Exchange>, Error> {
-    let (connection, shared) = (machine.connect(shard, None).await?, machine.connections());
-    let exchange = Arc::new(Exchange::new(untaken_bytes));
-    let pump = Pump::new(env, connection, Arc::clone(&shared.worker));
-    env.tasks.spawn(Box::pin(RouterEnd::new(pump, &exchange, shared.answered_up_to(shard)).run()));
+    let connection = machine.connect(shard, None).await?;
+    let connections = machine.connections();
+    let exchange = Arc::new(Exchange::new(unread_bytes));
+    let pump = Pump::new(env, connection, Arc::clone(&connections.worker));
+    env.tasks
+        .spawn(Box::pin(RouterEnd::new(pump, &exchange, connections.answered_up_to(shard)).run()));
     Ok(exchange)
 }
 
-/// Serves a link on the thread of `node`. Its sessions end with it, and so do their blocked
-/// commands.
+/// Serves the requests of another node's router on the thread of the shard member `node`. When the
+/// connection ends, its sessions are closed and their blocked commands are cancelled.
 pub(crate) async fn serve(env: Env, node: Node, connection: Connection, terms: Terms) {
     let Terms { worker, unsent_bytes, mut leaving, retirement } = terms;
     let exchange = Arc::new(Exchange::new(unsent_bytes));
     let relay = Relay::new(env.clone(), Box::new(node.clone()), Arc::clone(&exchange));
-    let relay = relay.keep_to(node.share()).retires_with(retirement);
-    let far = MemberEnd::new(Pump::new(&env, connection, worker), Arc::clone(&exchange));
+    let relay = relay.with_memory_share(node.share()).with_retirement(retirement);
+    let member_end = MemberEnd::new(Pump::new(&env, connection, worker), Arc::clone(&exchange));
     let retiring = async {
         drop(leaving.wait_for(|is_leaving| *is_leaving).await);
-        exchange.change(|state| {
+        exchange.update_and_wake(|state| {
             state.is_retiring = true;
-            state.relay.take()
+            state.relay_waker.take()
         });
         std::future::pending::<()>().await;
     };
-    first(retiring, first(far.run(|| node.applied_index()), relay.run())).await;
+    first(retiring, first(member_end.run(|| node.applied_index()), relay.run())).await;
 }

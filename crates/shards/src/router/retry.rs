@@ -138,7 +138,7 @@ impl Client {
             self.mark_overtaken_parts();
         }
         self.mode = self.send_held_parts(routes);
-        self.version = routes.version;
+        self.routes_version = routes.version;
         self.recount_held_bytes(routes);
         if keeps_order {
             self.assert_order();
@@ -197,8 +197,8 @@ impl Client {
             must_recall: false,
             next_mode: Mode::Direct,
         };
-        for (number, submission) in (self.first..).zip(&mut self.queue) {
-            let has_expired = submission.blocked().is_some_and(|blocked| blocked.is_over(now));
+        for (sequence, submission) in (self.first_sequence..).zip(&mut self.queue) {
+            let has_expired = submission.blocked().is_some_and(|blocked| blocked.has_expired(now));
             for index in 0..submission.parts.all().len() {
                 let part = submission.parts.at(index);
                 if !part.is_held() {
@@ -212,7 +212,7 @@ impl Client {
                         submission.held_since = None;
                     }
                     Action::Send(upstream) => {
-                        self.sessions.send(routes, upstream, submission, (number, index));
+                        self.sessions.send(routes, upstream, submission, (sequence, index));
                     }
                     Action::Hold => {
                         let since = *submission.held_since.get_or_insert(now);
@@ -240,7 +240,7 @@ impl Client {
         let mut held_bytes = 0;
         for submission in &mut self.queue {
             if submission.is_answered() {
-                routes.spare.recycle(submission.saved.take());
+                routes.buffer_pool.recycle(submission.saved.take());
             } else if submission.parts.all().iter().any(Part::is_held) {
                 assert_eq!(self.mode, Mode::Ordered, "new requests would overtake a held part");
                 let weight = submission.saved.as_ref().map(SavedRequest::weight);

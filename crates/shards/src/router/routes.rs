@@ -1,4 +1,5 @@
-//! The ways to the shards, and which of them a request takes. A way gathers requests into batches.
+//! The routing table: selects the upstream (the channel to a shard member) for each request,
+//! batches the requests of each upstream, and limits their memory usage.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -23,27 +24,29 @@ use super::saved_request::{BufferPool, append};
 use super::script_cache::ScriptCache;
 use super::submission::{Part, PartScope};
 
-/// The memory of a request besides its arguments.
+/// The memory usage of a queued request, excluding its arguments.
 const REQUEST_BYTES: usize = size_of::<(SessionId, Request)>();
 
-/// The place of a way among all. It is used again when no session refers to it.
+/// An index into [`Routes::upstreams`]. An index is reused once its upstream has closed and no
+/// session refers to it.
 pub(super) type UpstreamId = usize;
-/// Stands for a client's session on the root.
+/// A reserved ID for requests to the root group, which the router submits directly on its own
+/// thread.
 pub(super) const ROOT_UPSTREAM: UpstreamId = usize::MAX;
 
-/// An exchange with one member of a shard.
+/// The router's channel to one member of a shard, on this node or on another node.
 pub(super) struct Upstream {
     pub(super) shard: ShardId,
     pub(super) exchange: Arc<Exchange>,
-    /// The requests of this turn.
+    /// The requests queued during the current event loop iteration, which have not been sent yet.
     pub(super) batch: Batch,
     pub(super) is_local: bool,
-    /// The requests whose answers a session waits for.
+    /// The number of requests on this upstream for which an open session awaits a response.
     pub(super) unanswered: usize,
 }
 
 impl Upstream {
-    /// The weight of all requests that are not answered.
+    /// Returns the estimated size of all unanswered requests on this upstream, sent or not.
     #[inline]
     fn queued_bytes(&self) -> usize {
         let Exchange { queued_bytes, unanswered_bytes, .. } = &*self.exchange;
@@ -51,37 +54,40 @@ impl Upstream {
         self.batch.weight + sent
     }
 
-    fn send(&mut self) {
+    fn flush(&mut self) {
         if self.batch.requests.is_empty() {
             return;
         }
         self.exchange.queued_bytes.fetch_add(self.batch.weight, Ordering::Relaxed);
-        self.exchange.change(|state| {
+        self.exchange.update_and_wake(|state| {
             let spare = state.spare.pop().unwrap_or_default();
             state.batches.push_back(std::mem::replace(&mut self.batch, spare));
-            state.relay.take()
+            state.relay_waker.take()
         });
     }
 
-    /// Has the task look at it that takes its events.
+    /// Wakes the router task that receives this upstream's events, so that the task checks whether
+    /// the upstream can be closed.
     pub(super) fn wake(&self) {
-        self.exchange.change(|state| state.router.take());
+        self.exchange.update_and_wake(|state| state.router_waker.take());
     }
 }
 
-/// How one shard is reached.
+/// The router's connection state for one shard.
 #[derive(Default)]
 pub(super) struct Route {
-    /// The way for new requests. Other ways to the shard are closed when they owe no answer.
+    /// The upstream that receives new requests for the shard. Older upstreams to the shard are
+    /// closed once they have no outstanding responses.
     pub(super) upstream: Option<UpstreamId>,
-    /// When it got its last way.
+    /// When the router last opened an upstream to the shard.
     pub(super) opened_at: Option<Mono>,
-    /// Since when it needs one.
+    /// When the shard lost its last upstream, or was added to the layout.
     pub(super) lost_at: Mono,
-    /// For the child of a split: when its parent began to refuse.
-    pub(super) urged_at: Option<Mono>,
+    /// Set if a split is creating this shard: when the parent shard began to reject requests. The
+    /// backoff between connection attempts restarts from this time.
+    pub(super) parent_rejected_at: Option<Mono>,
     pub(super) is_connecting: bool,
-    /// Why the last attempt to connect has failed.
+    /// The error of the last connection attempt, if that attempt failed.
     pub(super) failure: Option<Error>,
 }
 
@@ -89,32 +95,37 @@ pub(super) struct Routes {
     pub(super) env: Env,
     pub(super) root: Rc<dyn Group>,
     pub(super) layout: Rc<Layout>,
-    /// Grows whenever the layout or the way to a shard changes.
+    /// Incremented whenever the shard layout or a shard's current upstream changes.
     pub(super) version: u64,
     pub(super) routes: Vec<Route>,
     pub(super) upstreams: Vec<Option<Upstream>>,
-    /// The ways that have got requests in this turn.
-    filled: Vec<UpstreamId>,
-    /// At least the weight of what all ways have not answered.
-    queued_bytes_max: usize,
-    /// The weight of the requests that sessions hold.
+    /// The upstreams whose batches must be sent at the end of this event loop iteration.
+    unflushed: Vec<UpstreamId>,
+    /// An upper bound on the size of the unanswered requests of all upstreams. The exact sum is
+    /// computed only when this bound reaches the memory limit.
+    queued_bytes_bound: usize,
+    /// The estimated size of all requests that wait in the router to be sent or retried.
     pub(super) held_bytes: usize,
-    /// How long they hold one.
-    pub(super) patience: Duration,
-    /// This machine's default. That of a member elsewhere may differ.
+    /// How long a request may wait in the router before it fails.
+    pub(super) request_timeout: Duration,
+    /// This node's default read consistency. The router sends it explicitly, because a member on
+    /// another node may have a different default.
     pub(super) consistency: Consistency,
     tracked_keys_max: usize,
     pub(super) scripts: ScriptCache,
-    pub(super) spare: BufferPool,
-    /// Tells the tasks that look for ways that one is needed now.
-    pub(super) need: watch::Sender<()>,
-    /// The task that sends the batches. It runs after all connections that are ready.
-    pub(super) sender: Option<Waker>,
+    pub(super) buffer_pool: BufferPool,
+    /// Wakes the tasks that connect to shards, so that they retry without waiting for their
+    /// backoff.
+    pub(super) reconnect: watch::Sender<()>,
+    /// Wakes the task that sends the request batches. That task runs after all client connections
+    /// that are ready, so one batch collects the requests of many clients.
+    pub(super) flush_waker: Option<Waker>,
 }
 
-/// The place of a shard in lists that leave the root out.
+/// Returns the index of `shard` in a per-shard list. Such lists omit the root group, so shard 1 has
+/// index 0.
 #[inline]
-pub(super) fn place(shard: ShardId) -> usize {
+pub(super) fn shard_index(shard: ShardId) -> usize {
     usize::from(shard.0).wrapping_sub(1)
 }
 
@@ -122,31 +133,31 @@ impl Routes {
     pub(super) fn new(env: &Env, root: Rc<dyn Group>) -> Self {
         Self {
             env: env.clone(),
-            patience: root.patience(),
+            request_timeout: root.request_timeout(),
             consistency: root.consistency(),
             root,
             layout: Rc::default(),
             version: 1,
             routes: Vec::new(),
             upstreams: Vec::new(),
-            filled: Vec::new(),
-            queued_bytes_max: 0,
+            unflushed: Vec::new(),
+            queued_bytes_bound: 0,
             held_bytes: 0,
             tracked_keys_max: 0,
             scripts: ScriptCache::default(),
-            spare: BufferPool::default(),
-            need: watch::Sender::new(()),
-            sender: None,
+            buffer_pool: BufferPool::default(),
+            reconnect: watch::Sender::new(()),
+            flush_waker: None,
         }
     }
 
-    /// The shards of the map.
+    /// Returns the IDs of all shards in the shard map, excluding the root group.
     pub(super) fn shards(&self) -> impl Iterator<Item = ShardId> + use<> {
         (1..=self.layout.map.count()).map(ShardId)
     }
 
     pub(super) fn route(&mut self, shard: ShardId) -> Option<&mut Route> {
-        self.routes.get_mut(place(shard))
+        self.routes.get_mut(shard_index(shard))
     }
 
     #[inline]
@@ -154,13 +165,14 @@ impl Routes {
         self.upstreams.get_mut(upstream)?.as_mut()
     }
 
-    /// The way that new requests for a group take.
+    /// Returns the upstream that receives new requests for `shard`, or `None` while the router is
+    /// not connected to the shard.
     #[inline]
     pub(super) fn upstream_for(&self, shard: ShardId) -> Option<UpstreamId> {
         if shard == ShardId::ROOT {
             Some(ROOT_UPSTREAM)
         } else {
-            self.routes.get(place(shard))?.upstream
+            self.routes.get(shard_index(shard))?.upstream
         }
     }
 
@@ -168,34 +180,37 @@ impl Routes {
         self.upstreams.get(self.upstream_for(shard)?)?.as_ref()
     }
 
-    /// The ways that new requests take.
+    /// Returns the upstream that receives new requests for each connected shard.
     pub(super) fn all_current(&self) -> Vec<UpstreamId> {
         self.routes.iter().filter_map(|route| route.upstream).collect()
     }
 
-    /// True if later requests on the data of `part`, which is on `upstream`, may follow it now: they
-    /// take the same way, and if it is refused, so are they.
+    /// Returns whether later requests for the same slots may be pipelined behind `part`, which is
+    /// in flight on `upstream`. That is safe if the later requests use the same upstream, and if
+    /// the shard would reject them too whenever it rejects `part`.
     #[inline]
     pub(super) fn may_follow(&self, part: &Part, upstream: UpstreamId) -> bool {
         self.upstream_for(part.shard) == Some(upstream)
-            && part.fits(&self.layout)
+            && part.is_valid_in(&self.layout)
             && !(matches!(part.target, PartScope::Whole(_))
                 && self.layout.child_of(part.shard).is_some())
     }
 
-    /// Checks that more may be queued for `shard`, or with `is_held` be held for it.
+    /// Fails with `Overloaded` if the memory limits do not allow another request for `shard`.
+    /// `is_held` means that the request would wait in the router instead of being sent immediately.
     #[inline]
     pub(super) fn admit(&mut self, shard: ShardId, is_held: bool) -> Result<(), Error> {
-        let has_space = |it: &Self| it.queued_bytes_max + it.held_bytes < QUEUED_BYTES_SHARED;
+        let has_space =
+            |routes: &Self| routes.queued_bytes_bound + routes.held_bytes < QUEUED_BYTES_SHARED;
         if has_space(self) {
             return Ok(());
         }
-        let own = self.current(shard).map_or(0, Upstream::queued_bytes);
+        let shard_bytes = self.current(shard).map_or(0, Upstream::queued_bytes);
         if !(is_held && self.held_bytes >= QUEUED_BYTES_SHARED) {
-            if own.saturating_mul(self.routes.len()) < QUEUED_BYTES_SHARED {
+            if shard_bytes.saturating_mul(self.routes.len()) < QUEUED_BYTES_SHARED {
                 return Ok(());
             }
-            self.queued_bytes_max =
+            self.queued_bytes_bound =
                 self.upstreams.iter().flatten().map(Upstream::queued_bytes).sum();
             if has_space(self) {
                 return Ok(());
@@ -206,32 +221,37 @@ impl Routes {
         Err(Error::Overloaded { reason: reason.into() })
     }
 
-    /// The error for a request that `shard` has not taken since `since`, once it has waited enough.
-    /// If the shard has been out of reach for that long, a pipeline must not wait once per command.
+    /// Returns an error if a request that has waited for `shard` since `since` has timed out. If
+    /// the shard became unreachable earlier, the timeout counts from that time instead, so that a
+    /// pipeline does not wait a full timeout for each command.
     pub(super) fn timeout_error(&self, shard: ShardId, since: Mono, now: Mono) -> Option<Error> {
-        let lost = self.routes.get(place(shard)).filter(|route| route.upstream.is_none());
-        if now.since(lost.map_or(since, |route| route.lost_at.min(since))) < self.patience {
+        let disconnected =
+            self.routes.get(shard_index(shard)).filter(|route| route.upstream.is_none());
+        if now.since(disconnected.map_or(since, |route| route.lost_at.min(since)))
+            < self.request_timeout
+        {
             return None;
         }
-        let Some(route) = lost else { return Some(Error::moved()) };
-        let silence = format!("no machine serves shard {shard} yet: see `quorate shard list`");
-        Some(route.failure.clone().unwrap_or_else(|| Error::not_applied(silence)))
+        let Some(route) = disconnected else { return Some(Error::moved()) };
+        let reason = format!("no machine serves shard {shard} yet: see `quorate shard list`");
+        Some(route.failure.clone().unwrap_or_else(|| Error::not_applied(reason)))
     }
 
-    /// `shard` has refused a request. If it is being split, its child is about to serve.
-    pub(super) fn refused_by(&mut self, shard: ShardId, now: Mono) {
-        let patience = self.patience;
+    /// Records that `shard` has rejected a request. If `shard` is being split, the new shard is
+    /// probably about to serve, so the router retries connecting to the new shard immediately.
+    pub(super) fn on_rejection(&mut self, shard: ShardId, now: Mono) {
+        let request_timeout = self.request_timeout;
         if let Some(route) = self.layout.child_of(shard).and_then(|child| self.route(child))
-            && route.urged_at.is_none_or(|at| now.since(at) > patience)
+            && route.parent_rejected_at.is_none_or(|at| now.since(at) > request_timeout)
         {
-            route.urged_at = Some(now);
-            self.need.send_replace(());
+            route.parent_rejected_at = Some(now);
+            self.reconnect.send_replace(());
         }
     }
 
-    /// Queues a command.
+    /// Appends a command from session `id` to the pending batch of `upstream`.
     #[inline]
-    pub(super) fn call(
+    pub(super) fn queue_call(
         &mut self,
         upstream: UpstreamId,
         id: SessionId,
@@ -242,81 +262,95 @@ impl Routes {
         if idempotency.is_some() {
             let idempotency = idempotency.cloned();
             let call = OwnedCall { spec, db, args: args.into(), consistency, idempotency };
-            return self.tell(upstream, id, BoxedRequest::Call(scope, call));
+            return self.queue_boxed(upstream, id, BoxedRequest::Call(scope, call));
         }
         self.queue(upstream, id, |Batch { bytes, spans, .. }| {
-            let (first, before) = (spans.len(), bytes.len());
+            let first = spans.len();
+            let before = bytes.len();
             append(args, bytes, spans);
             let weight = bytes.len() - before + args.len() * size_of::<Span>();
             (Request::Call { scope, spec, db, consistency, spans: first..spans.len() }, weight)
         });
     }
 
-    /// Queues any other request.
-    pub(super) fn tell(&mut self, upstream: UpstreamId, id: SessionId, other: BoxedRequest) {
-        let weight = match &other {
+    /// Appends a transaction, control message or other boxed request to the pending batch of
+    /// `upstream`.
+    pub(super) fn queue_boxed(
+        &mut self,
+        upstream: UpstreamId,
+        id: SessionId,
+        request: BoxedRequest,
+    ) {
+        let weight = match &request {
             BoxedRequest::Call(_, call) => weight_of(call.args.as_args()),
             BoxedRequest::Transact(_, transaction) => weight_of_transaction(transaction),
             BoxedRequest::TrackKeys(keys) => weight_of(keys.as_args()),
-            BoxedRequest::TrackPrefixes(all) => {
-                all.iter().map(|it| size_of_val(it) + it.len()).sum()
+            BoxedRequest::TrackPrefixes(prefixes) => {
+                prefixes.iter().map(|prefix| size_of_val(prefix) + prefix.len()).sum()
             }
             _ => 0,
         };
         self.queue(upstream, id, |_| {
-            (Request::BoxedRequest(Box::new(other)), size_of::<BoxedRequest>() + weight)
+            (Request::Boxed(Box::new(request)), size_of::<BoxedRequest>() + weight)
         });
     }
 
     #[inline]
     fn queue(
         &mut self,
-        at: UpstreamId,
+        index: UpstreamId,
         id: SessionId,
         make: impl FnOnce(&mut Batch) -> (Request, usize),
     ) {
-        let Some(Some(upstream)) = self.upstreams.get_mut(at) else { return };
+        let Some(Some(upstream)) = self.upstreams.get_mut(index) else { return };
         let is_first = upstream.batch.requests.is_empty();
         let (request, weight) = make(&mut upstream.batch);
         upstream.batch.requests.push((id, request));
         swap_sets(&mut upstream.batch.requests);
         upstream.batch.weight += REQUEST_BYTES + weight;
-        self.queued_bytes_max =
-            (self.queued_bytes_max + REQUEST_BYTES + weight).min(usize::MAX / 2);
+        self.queued_bytes_bound =
+            (self.queued_bytes_bound + REQUEST_BYTES + weight).min(usize::MAX / 2);
         if upstream.batch.weight >= BATCH_BYTES {
-            upstream.send();
+            upstream.flush();
         } else if is_first {
-            self.filled.push(at);
-            self.wake_sender();
+            self.unflushed.push(index);
+            self.schedule_flush();
         }
     }
 
     #[inline]
-    pub(super) fn wake_sender(&mut self) {
-        if let Some(sender) = self.sender.take() {
-            sender.wake();
+    pub(super) fn schedule_flush(&mut self) {
+        if let Some(flush_waker) = self.flush_waker.take() {
+            flush_waker.wake();
         }
     }
 
-    /// Sends the batches of this turn.
-    pub(super) fn send(&mut self) {
-        for at in self.filled.drain(..) {
-            self.upstreams.get_mut(at).into_iter().flatten().for_each(Upstream::send);
+    /// Sends all request batches that were filled during this event loop iteration.
+    pub(super) fn flush(&mut self) {
+        for index in self.unflushed.drain(..) {
+            if let Some(Some(upstream)) = self.upstreams.get_mut(index) {
+                upstream.flush();
+            }
         }
     }
 
     pub(super) fn limit_tracking(&mut self, keys_max: usize) {
         self.tracked_keys_max = keys_max;
-        self.share_tracking();
+        self.distribute_tracking_limit();
     }
 
-    /// Gives each member of this machine an equal part of the keys that it may track.
-    pub(super) fn share_tracking(&mut self) {
+    /// Divides the node's limit on keys tracked for client-side caching equally among the local
+    /// shard members.
+    pub(super) fn distribute_tracking_limit(&mut self) {
         let mut local = self.all_current();
         local.retain(|upstream| self.upstream(*upstream).is_some_and(|upstream| upstream.is_local));
-        let part = self.tracked_keys_max.div_ceil(local.len().max(1));
+        let keys_per_member = self.tracked_keys_max.div_ceil(local.len().max(1));
         for upstream in local {
-            self.tell(upstream, SessionId::default(), BoxedRequest::LimitTracking(part));
+            self.queue_boxed(
+                upstream,
+                SessionId::default(),
+                BoxedRequest::LimitTracking(keys_per_member),
+            );
         }
     }
 

@@ -1,4 +1,5 @@
-//! What the router keeps of a request until it is answered, so that it can send it again.
+//! The copy of a request that the router keeps until the response arrives, so that it can retry the
+//! request.
 
 use std::rc::Rc;
 
@@ -9,15 +10,16 @@ use super::blocked::Blocked;
 use super::exchange::{Caller, weight_of, weight_of_transaction};
 use super::submission::Submission;
 
-/// The most buffers that wait to be used again, and the size of each.
-const SPARE_MAX: usize = 4096;
-const SPARE_BYTES_MAX: usize = 1024;
+/// The maximum number of command buffers that the pool keeps for reuse.
+const POOLED_BUFFERS_MAX: usize = 4096;
+/// A command buffer with a larger capacity is freed instead of being returned to the pool.
+const POOLED_BUFFER_BYTES_MAX: usize = 1024;
 
 pub(super) struct SavedRequest {
     pub(super) work: Work,
-    /// What its client had declared when it sent it.
+    /// The client's session settings at the time when it submitted the request.
     pub(super) caller: Rc<Caller>,
-    /// The keys that it reads for a cache.
+    /// The keys that the request reads, if the member must track them for client-side caching.
     pub(super) tracked: Option<Box<OwnedArgs>>,
     pub(super) blocked: Option<Box<Blocked>>,
 }
@@ -27,7 +29,8 @@ pub(super) enum Work {
     Transaction(Box<Transaction>),
 }
 
-/// A command in buffers that are used again, so that keeping it takes no allocation.
+/// A copy of a command. Its buffers come from a pool, so saving a command usually does not
+/// allocate.
 pub(super) struct Command {
     spec: &'static Spec,
     db: u8,
@@ -37,10 +40,11 @@ pub(super) struct Command {
     spans: Vec<Span>,
 }
 
-/// Appends `args` to the buffers of other arguments.
+/// Appends the contents of each argument to `bytes`, and the argument's offsets to `spans`.
 #[inline]
 pub(super) fn append(args: Args<'_>, bytes: &mut Vec<u8>, spans: &mut Vec<Span>) {
-    // A batch is sent long before it has 4 GiB, and no command has as much.
+    // Offsets fit into 32 bits: a batch is sent long before it reaches 4 GiB, and no single command
+    // is that large.
     let offset = |bytes: &Vec<u8>| u32::try_from(bytes.len()).unwrap_or(u32::MAX);
     for arg in args.iter_from(0) {
         let start = offset(bytes);
@@ -60,22 +64,28 @@ impl Command {
     }
 }
 
-/// Commands that are no longer needed.
+/// The buffers of completed commands, kept for reuse.
 #[derive(Default)]
 pub(super) struct BufferPool(Vec<Work>);
 
 impl BufferPool {
     #[inline]
-    pub(super) fn keep(&mut self, call: &Call<'_>) -> Work {
+    pub(super) fn save(&mut self, call: &Call<'_>) -> Work {
         let &Call { spec, db, args, consistency, idempotency } = call;
         let mut saved = match self.0.pop() {
             Some(Work::Command(spare)) => spare,
-            _ => {
-                let (idempotency, bytes, spans) = Default::default();
-                Box::new(Command { spec, db, consistency, idempotency, bytes, spans })
-            }
+            _ => Box::new(Command {
+                spec,
+                db,
+                consistency,
+                idempotency: None,
+                bytes: Vec::new(),
+                spans: Vec::new(),
+            }),
         };
-        (saved.spec, saved.db, saved.consistency) = (spec, db, consistency);
+        saved.spec = spec;
+        saved.db = db;
+        saved.consistency = consistency;
         saved.idempotency = idempotency.cloned();
         saved.bytes.clear();
         saved.spans.clear();
@@ -88,9 +98,10 @@ impl BufferPool {
     #[inline]
     pub(super) fn recycle(&mut self, saved: Option<SavedRequest>) {
         let Some(SavedRequest { work, .. }) = saved else { return };
-        if let Work::Command(it) = &work
-            && it.bytes.capacity() + it.spans.capacity() * size_of::<Span>() <= SPARE_BYTES_MAX
-            && self.0.len() < SPARE_MAX
+        if let Work::Command(command) = &work
+            && command.bytes.capacity() + command.spans.capacity() * size_of::<Span>()
+                <= POOLED_BUFFER_BYTES_MAX
+            && self.0.len() < POOLED_BUFFERS_MAX
         {
             self.0.push(work);
         }
@@ -98,23 +109,26 @@ impl BufferPool {
 }
 
 impl Work {
-    /// True if `fits` is true for one of its commands.
+    /// Returns whether `predicate` is true for the command, or for any command of the transaction.
     #[inline]
-    pub(super) fn has(&self, fits: impl Fn(Call<'_>) -> bool) -> bool {
+    pub(super) fn any_call(&self, predicate: impl Fn(Call<'_>) -> bool) -> bool {
         match self {
-            Self::Command(command) => fits(command.as_call()),
-            Self::Transaction(transaction) => transaction.calls.iter().any(|it| fits(it.as_call())),
+            Self::Command(command) => predicate(command.as_call()),
+            Self::Transaction(transaction) => {
+                transaction.calls.iter().any(|call| predicate(call.as_call()))
+            }
         }
     }
 
-    /// True if it may have written although its reply is an error.
+    /// Returns whether the request contains a scripting command. A script can write data and then
+    /// fail with an error reply.
     pub(super) fn may_fail_halfway(&self) -> bool {
-        self.has(|call| call.spec.family == Family::Scripting)
+        self.any_call(|call| call.spec.family == Family::Scripting)
     }
 }
 
 impl SavedRequest {
-    /// Its memory while it is held.
+    /// Estimates the memory usage of the request while it waits in the router, in bytes.
     pub(super) fn weight(&self) -> usize {
         let tracked = self.tracked.as_ref().map_or(0, |keys| weight_of(keys.as_args()));
         let work = match &self.work {

@@ -1,5 +1,5 @@
-//! A client's session, as its front-end sees it. Until the router starts, it only passes each call
-//! to a session of the root.
+//! The [`Session`] that a protocol front-end uses for one client. Until the router starts, the
+//! session forwards every call directly to the root group.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -17,7 +17,7 @@ use quorate_api::{Answer, Call, CommandId as Id, Consistency, Error, Reply, Sess
 
 use super::blocked::Blocked;
 use super::client::Client;
-use super::exchange::{Answered, Caller, SessionId, Waiting};
+use super::exchange::{Caller, Response, SessionId, Waiting};
 use super::routes::Routes;
 use super::saved_request::{SavedRequest, Work};
 use super::script_cache::ScriptCache;
@@ -26,62 +26,75 @@ use super::shared_state;
 use super::submission::{Part, PartScope, Parts, Submission};
 use super::tracker::RoutedTracker;
 
-/// A session keeps the times of so many long commands, as one of a node does.
-const TIMES_MAX: usize = 64;
+/// The number of slow commands whose execution times a session remembers. Sessions on an unsharded
+/// node have the same limit.
+const EXECUTION_TIMES_MAX: usize = 64;
 
 pub(super) struct RoutedSession {
     shared: Rc<Shared>,
-    /// The root's session, until the router takes it over.
+    /// The session on the root group, used directly while the cluster is unsharded. `None` once the
+    /// router has taken that session over.
     direct: Option<Box<dyn ScopedSession>>,
-    /// Its last submission there, while that may be blocked. Others are answered long before a
-    /// split that is not yet planned.
+    /// A copy of the outstanding blocking command while the cluster is unsharded, so that the
+    /// router can retry the command after the first split. Other commands need no copy, because
+    /// they complete long before a split that is not even planned yet.
     blocking: Option<Box<SavedRequest>>,
-    /// Its place in the router's table, once it needs one.
+    /// The session's ID in the router's client table, allocated on first use.
     id: Option<SessionId>,
     caller: Option<Rc<Caller>>,
-    /// The next answer, to a change that the shards are copying.
-    copying: Option<Pin<Box<dyn Future<Output = Answered>>>>,
-    /// How many answers were taken.
-    taken: u64,
-    /// The latest long commands: the count of answers with theirs, and their time.
-    times: VecDeque<(u64, Duration)>,
+    /// The delayed response to a change of users, functions or settings. The future resolves once
+    /// all shards have copied the change, or the wait times out.
+    delayed_response: Option<Pin<Box<dyn Future<Output = Response>>>>,
+    /// The number of routed responses that the front-end has read from this session.
+    responses_read: u64,
+    /// The response number and the execution time of each recent slow command, newest first.
+    execution_times: VecDeque<(u64, Duration)>,
 }
 
 impl RoutedSession {
     pub(super) fn open(shared: &Rc<Shared>) -> Self {
-        let (blocking, id, caller, copying, taken, times) = Default::default();
-        let (direct, shared) = (Some(shared.root.open_scoped()), Rc::clone(shared));
-        Self { shared, direct, blocking, id, caller, copying, taken, times }
+        Self {
+            shared: Rc::clone(shared),
+            direct: Some(shared.root.open_scoped()),
+            blocking: None,
+            id: None,
+            caller: None,
+            delayed_response: None,
+            responses_read: 0,
+            execution_times: VecDeque::new(),
+        }
     }
 
-    /// Calls `act` with what the router has of this session.
+    /// Calls `act` with this session's entry in the router's client table, and with the routing
+    /// table.
     #[inline]
     fn with<T>(&self, act: impl FnOnce(&mut Client, &mut Routes) -> T) -> T {
         let done = self.id.and_then(|id| self.shared.table.borrow_mut().with(id, act));
         done.expect("a session that is routed has a client")
     }
 
-    fn enter(&mut self) -> SessionId {
+    fn register(&mut self) -> SessionId {
         *self.id.get_or_insert_with(|| self.shared.table.borrow_mut().open())
     }
 
     #[inline]
     fn pass_to_router(&mut self) {
         if let Some(root) = self.direct.take() {
-            self.enter();
+            self.register();
             let blocking = self.blocking.take().map(|saved| *saved);
             self.with(|client, _| client.adopt(root, blocking));
         }
     }
 
-    /// For changing what later submissions are sent with.
+    /// Returns the session settings for modification. The settings are copy-on-write, so requests
+    /// that were already submitted keep their old settings.
     fn caller(&mut self) -> &mut Caller {
         Rc::make_mut(self.caller.get_or_insert_default())
     }
 
     #[inline]
-    fn keep(&mut self, call: &Call<'_>) -> SavedRequest {
-        let work = self.shared.table.borrow_mut().routes.spare.keep(call);
+    fn save(&mut self, call: &Call<'_>) -> SavedRequest {
+        let work = self.shared.table.borrow_mut().routes.buffer_pool.save(call);
         let blocked = || Box::new(Blocked::new(call.spec, call.args, self.shared.env.clock.now()));
         let blocked = call.spec.may_wait(call.args).then(blocked);
         SavedRequest {
@@ -93,8 +106,8 @@ impl RoutedSession {
     }
 
     #[inline(never)]
-    fn submit_slowly(&mut self, call: Call<'_>) {
-        let saved = self.keep(&call);
+    fn submit_slow_path(&mut self, call: Call<'_>) {
+        let saved = self.save(&call);
         match &mut self.direct {
             Some(root) if !self.shared.is_routing() => {
                 self.blocking = saved.blocked.is_some().then(|| Box::new(saved));
@@ -104,20 +117,21 @@ impl RoutedSession {
         }
     }
 
-    /// Submits a command for all that `group` has, and for no other group.
+    /// Submits a command to `group` only, bypassing routing by key. The command's scope is all data
+    /// of that group.
     pub(super) fn submit_to(&mut self, group: ShardId, call: Call<'_>) {
-        let saved = self.keep(&call);
+        let saved = self.save(&call);
         self.route(saved, Some(group));
     }
 
     #[inline]
     fn route(&mut self, mut saved: SavedRequest, only: Option<ShardId>) {
         self.pass_to_router();
-        let readiness = self.shared.check();
+        let readiness = self.shared.check_ready();
         self.with(|client, routes| {
             saved.tracked = client.tracked.take();
             let parts = match only {
-                None => Parts::of(&saved.work, &routes.layout, &*routes.env.rng),
+                None => Parts::route(&saved.work, &routes.layout, &*routes.env.rng),
                 Some(ShardId::ROOT) => {
                     Ok(Parts::One(Part::new(ShardId::ROOT, PartScope::One(Scope::Root))))
                 }
@@ -125,16 +139,17 @@ impl RoutedSession {
                     Ok(Parts::One(Part::new(shard, PartScope::Whole(Rc::clone(&routes.layout)))))
                 }
             };
-            // The root needs no map, and serves while the members load their data.
-            let is_of_root =
-                |parts: &Parts| parts.all().iter().all(|it| it.scope() == Some(Scope::Root));
+            // Requests for the root group need no shard map, so they are accepted even while the
+            // shard members are still loading their data.
+            let is_root_only =
+                |parts: &Parts| parts.all().iter().all(|part| part.scope() == Some(Scope::Root));
             match (parts, readiness) {
-                (Err(refusal), _) => client.refuse(Submission::refused(Ok(refusal))),
-                (Ok(parts), Err(error)) if !is_of_root(&parts) => {
-                    client.refuse(Submission::refused(Err(error)));
+                (Err(rejection), _) => client.reject(Submission::rejected(Ok(rejection))),
+                (Ok(parts), Err(error)) if !is_root_only(&parts) => {
+                    client.reject(Submission::rejected(Err(error)));
                 }
                 (Ok(parts), _) => {
-                    note_scripts(&mut routes.scripts, &saved.work);
+                    update_script_cache(&mut routes.scripts, &saved.work);
                     client.submit(routes, Submission::new(saved, parts));
                 }
             }
@@ -142,62 +157,69 @@ impl RoutedSession {
     }
 
     #[inline(never)]
-    fn poll_slowly(&mut self, cx: &mut Context<'_>) -> Poll<Answer> {
-        if let Some(root) = self.direct.as_mut().filter(|_| !self.shared.is_routing()) {
+    fn poll_slow_path(&mut self, cx: &mut Context<'_>) -> Poll<Answer> {
+        if let Some(root) = &mut self.direct
+            && !self.shared.is_routing()
+        {
             let Poll::Ready(answer) = root.poll_answer(cx) else {
                 let blocked = self.blocking.as_mut().and_then(|saved| saved.blocked.as_mut());
-                if let Some(blocked) = blocked.filter(|it| it.waiting == Waiting::No)
+                if let Some(blocked) = blocked.filter(|blocked| blocked.waiting == Waiting::No)
                     && root.is_waiting()
                 {
-                    (blocked.waiting, blocked.ids) = (Waiting::MayBeServed, root.awaited_ids());
+                    blocked.waiting = Waiting::MayBeServed;
+                    blocked.ids = root.awaited_ids();
                 }
                 return Poll::Pending;
             };
-            self.blocking.take_if(|_| root.outstanding() == 0);
+            if self.blocking.is_some() && root.outstanding() == 0 {
+                self.blocking = None;
+            }
             return Poll::Ready(answer);
         }
         self.pass_to_router();
-        let Answered { answer, took, .. } = loop {
-            if let Some(copying) = &mut self.copying {
-                let answered = ready!(copying.as_mut().poll(cx));
-                self.copying = None;
-                break answered;
+        let Response { answer, execution_time, .. } = loop {
+            if let Some(delayed_response) = &mut self.delayed_response {
+                let response = ready!(delayed_response.as_mut().poll(cx));
+                self.delayed_response = None;
+                break response;
             }
-            let (answered, is_change) = ready!(self.with(|client, routes| client.poll(routes, cx)));
-            // Nil says that somebody else has changed the same first.
-            if !is_change
-                || matches!(
-                    answered.answer,
-                    Err(_) | Ok(Reply::Error(_) | Reply::Nil | Reply::NilArray)
-                )
-            {
-                break answered;
+            let (response, changes_shared_state) =
+                ready!(self.with(|client, routes| client.poll(routes, cx)));
+            if !changes_shared_state || !is_successful_change(&response.answer) {
+                break response;
             }
-            let spreading = shared_state::spread(Rc::clone(&self.shared));
-            self.copying = Some(Box::pin(async move {
-                spreading.await.map_or_else(|error| Err(error).into(), |()| answered)
+            let propagation = shared_state::propagate(Rc::clone(&self.shared));
+            self.delayed_response = Some(Box::pin(async move {
+                propagation.await.map_or_else(|error| Err(error).into(), |()| response)
             }));
         };
-        self.taken += 1;
-        if !took.is_zero() {
-            self.times.truncate(TIMES_MAX - 1);
-            self.times.push_front((self.taken, took));
+        self.responses_read += 1;
+        if !execution_time.is_zero() {
+            self.execution_times.truncate(EXECUTION_TIMES_MAX - 1);
+            self.execution_times.push_front((self.responses_read, execution_time));
         }
         Poll::Ready(answer)
     }
 }
 
+/// Returns whether a change of users, functions or settings has succeeded. A nil reply means that
+/// a concurrent change of the same record came first, so the shards have nothing new to copy.
 #[inline]
-fn note_scripts(scripts: &mut ScriptCache, work: &Work) {
-    let mut note = |call: Call<'_>| match call.spec.id {
+fn is_successful_change(answer: &Answer) -> bool {
+    !matches!(answer, Err(_) | Ok(Reply::Error(_) | Reply::Nil | Reply::NilArray))
+}
+
+#[inline]
+fn update_script_cache(scripts: &mut ScriptCache, work: &Work) {
+    let mut update = |call: Call<'_>| match call.spec.id {
         Id::Eval => scripts.remember(call.args.at(1)),
         Id::ScriptFlush => *scripts = ScriptCache::default(),
         _ => {}
     };
     match work {
-        Work::Command(command) => note(command.as_call()),
+        Work::Command(command) => update(command.as_call()),
         Work::Transaction(transaction) => {
-            transaction.calls.iter().for_each(|it| note(it.as_call()));
+            transaction.calls.iter().for_each(|call| update(call.as_call()));
         }
     }
 }
@@ -207,19 +229,19 @@ impl Session for RoutedSession {
         let is_plain = !call.spec.flags.has(Flags::BLOCKING) && self.blocking.is_none();
         match &mut self.direct {
             Some(root) if is_plain && !self.shared.is_routing() => root.submit(call),
-            _ => self.submit_slowly(call),
+            _ => self.submit_slow_path(call),
         }
     }
 
     fn transact(&mut self, transaction: Transaction) {
-        if let Some(root) = self.direct.as_mut().filter(|_| !self.shared.is_routing()) {
+        if let Some(root) = &mut self.direct
+            && !self.shared.is_routing()
+        {
             self.blocking = None;
             return root.transact(transaction);
         }
-        let (work, caller) = (
-            Work::Transaction(Box::new(transaction)),
-            Rc::clone(self.caller.get_or_insert_default()),
-        );
+        let work = Work::Transaction(Box::new(transaction));
+        let caller = Rc::clone(self.caller.get_or_insert_default());
         self.route(SavedRequest { work, caller, tracked: None, blocked: None }, None);
     }
 
@@ -228,38 +250,47 @@ impl Session for RoutedSession {
             Some(root) if self.blocking.is_none() && !self.shared.is_routing() => {
                 root.poll_answer(cx)
             }
-            _ => self.poll_slowly(cx),
+            _ => self.poll_slow_path(cx),
         }
     }
 
     fn outstanding(&self) -> usize {
         match &self.direct {
             Some(root) => root.outstanding(),
-            None => self.with(|client, _| client.queue.len()) + usize::from(self.copying.is_some()),
+            None => {
+                self.with(|client, _| client.queue.len())
+                    + usize::from(self.delayed_response.is_some())
+            }
         }
     }
 
     fn set_consistency(&mut self, consistency: Option<Consistency>) {
-        self.direct.iter_mut().for_each(|root| root.set_consistency(consistency));
+        if let Some(root) = &mut self.direct {
+            root.set_consistency(consistency);
+        }
         self.caller().consistency = consistency;
     }
 
     fn act_under(&mut self, acl_version: AclVersion) {
-        self.direct.iter_mut().for_each(|root| root.act_under(acl_version));
+        if let Some(root) = &mut self.direct {
+            root.act_under(acl_version);
+        }
         self.caller().acl_version = Some(acl_version);
     }
 
     fn act_as(&mut self, sender: Sender) {
-        self.direct.iter_mut().for_each(|root| root.act_as(sender.clone()));
+        if let Some(root) = &mut self.direct {
+            root.act_as(sender.clone());
+        }
         self.caller().sender = Some(sender);
     }
 
     fn seen_index(&self) -> u64 {
         match &self.direct {
             Some(root) => root.seen_index(),
-            None => {
-                self.with(|it, _| it.sessions.root.as_ref().map_or(0, |root| root.seen_index()))
-            }
+            None => self.with(|client, _| {
+                client.sessions.root.as_ref().map_or(0, |root| root.seen_index())
+            }),
         }
     }
 
@@ -267,9 +298,9 @@ impl Session for RoutedSession {
         if let Some(root) = &self.direct {
             return root.execution_time(answers_ago);
         }
-        let taken = self.taken.checked_sub(answers_ago);
-        let found = self.times.iter().find(|(of, _)| Some(*of) == taken);
-        found.map_or(Duration::ZERO, |(_, took)| *took)
+        let wanted = self.responses_read.checked_sub(answers_ago);
+        let found = self.execution_times.iter().find(|(number, _)| Some(*number) == wanted);
+        found.map_or(Duration::ZERO, |(_, execution_time)| *execution_time)
     }
 
     fn is_waiting(&self) -> bool {
@@ -288,19 +319,22 @@ impl Session for RoutedSession {
 
     fn cut_short(&mut self) {
         let Some(root) = &mut self.direct else { return self.with(Client::cut_short) };
-        self.blocking
-            .iter_mut()
-            .flat_map(|saved| &mut saved.blocked)
-            .for_each(|it| it.is_cut = true);
+        if let Some(saved) = &mut self.blocking
+            && let Some(blocked) = &mut saved.blocked
+        {
+            blocked.is_cancelled = true;
+        }
         root.cut_short();
     }
 
     fn track(&mut self, queue: Rc<Invalidations>) -> Result<Box<dyn Tracker>, Error> {
-        let (id, weak) = (self.enter(), Rc::downgrade(&queue));
+        let id = self.register();
+        let weak = Rc::downgrade(&queue);
         let root = match &mut self.direct {
             Some(root) => root.track(queue),
-            None => self
-                .with(|it, _| it.sessions.root.as_mut().ok_or_else(Error::loading)?.track(queue)),
+            None => self.with(|client, _| {
+                client.sessions.root.as_mut().ok_or_else(Error::loading)?.track(queue)
+            }),
         };
         Ok(Box::new(RoutedTracker::begin(&self.shared, id, weak, root?)?))
     }
@@ -308,11 +342,11 @@ impl Session for RoutedSession {
 
 impl Drop for RoutedSession {
     fn drop(&mut self) {
-        // The links are borrowed here only during a panic.
+        // The client table can already be borrowed here only while a panic is unwinding.
         if let Some(id) = self.id
             && let Ok(mut table) = self.shared.table.try_borrow_mut()
         {
-            table.leave(id);
+            table.disconnect(id);
         }
     }
 }

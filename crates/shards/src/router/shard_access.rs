@@ -1,4 +1,4 @@
-//! What the router needs of its machine.
+//! The interface through which the router reads the shard layout and connects to shard members.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -16,26 +16,27 @@ use crate::Machine;
 
 pub(super) type Connecting = Pin<Box<dyn Future<Output = Result<Arc<Exchange>, Error>>>>;
 
-/// The machine's own member of a shard.
+/// The state of this node's member of a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Local {
-    /// There is none, or it retires.
+    /// This node has no member of the shard, or its member is about to stop serving.
     None,
-    /// It may serve soon.
+    /// The local member exists, but cannot serve requests yet.
     Starting,
-    Serves,
+    Serving,
 }
 
-/// A [`Machine`], or its double in tests.
+/// Gives the router access to the shards. [`Host`] implements this trait for a real node, and tests
+/// use a fake.
 pub(super) trait ShardAccess {
     fn layout(&self) -> Option<Arc<Layout>>;
     fn is_loading(&self) -> bool;
     fn changes(&self) -> watch::Receiver<()>;
     fn local(&self, shard: ShardId) -> Local;
-    /// Has the local member of `shard` serve `exchange`.
+    /// Starts a relay task that submits the requests in `exchange` to the local member of `shard`.
     fn relay(&self, shard: ShardId, exchange: Arc<Exchange>);
-    /// Opens a link to a member of `shard` on another machine.
-    fn connect(&self, shard: ShardId, untaken_bytes: Arc<AtomicUsize>) -> Connecting;
+    /// Connects to a member of `shard` on another node.
+    fn connect(&self, shard: ShardId, unread_bytes: Arc<AtomicUsize>) -> Connecting;
 }
 
 pub(super) struct Host {
@@ -59,7 +60,7 @@ impl ShardAccess for Host {
     fn local(&self, shard: ShardId) -> Local {
         match self.machine.member(shard).filter(|member| !member.is_retiring()) {
             None => Local::None,
-            Some(member) if member.serves() && !member.status().loading => Local::Serves,
+            Some(member) if member.serves() && !member.status().loading => Local::Serving,
             Some(_) => Local::Starting,
         }
     }
@@ -71,8 +72,9 @@ impl ShardAccess for Host {
         }
     }
 
-    fn connect(&self, shard: ShardId, untaken_bytes: Arc<AtomicUsize>) -> Connecting {
-        let (env, machine) = (self.env.clone(), self.machine.clone());
-        Box::pin(async move { remote::connect(&env, &machine, shard, untaken_bytes).await })
+    fn connect(&self, shard: ShardId, unread_bytes: Arc<AtomicUsize>) -> Connecting {
+        let env = self.env.clone();
+        let machine = self.machine.clone();
+        Box::pin(async move { remote::connect(&env, &machine, shard, unread_bytes).await })
     }
 }

@@ -1,4 +1,5 @@
-//! What all sessions of a router have in common, and the tasks that keep a way to every shard.
+//! The state that all sessions of a router share, and the background tasks that keep the router
+//! connected to every shard.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::future::poll_fn;
@@ -22,80 +23,87 @@ use super::routes::{Route, Routes};
 use super::shard_access::{Local, ShardAccess};
 use super::shared_state::SharedStateSync;
 
-/// How often held requests are looked at, which may have waited too long.
+/// How often the router checks held requests for timeouts.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// The pause between attempts to connect is a quarter of the time since a way is needed, within
-/// these limits.
-const PAUSE_MIN: Duration = Duration::from_millis(4);
-const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// A shard gets no new way sooner after its last one, which may end at once each time. A local
-/// member that starts has as long before a link takes its place.
+/// The minimum delay between attempts to connect to a shard. The delay is a quarter of the time for
+/// which the router has needed the connection, up to [`BACKOFF_MAX`].
+const BACKOFF_MIN: Duration = Duration::from_millis(4);
+const BACKOFF_MAX: Duration = Duration::from_millis(500);
+/// The minimum interval between reconnections to a shard, which prevents a busy loop if every new
+/// upstream closes immediately. Also how long the router waits for a starting local member before
+/// it connects to a remote member instead.
 const SETTLE_TIME: Duration = Duration::from_millis(50);
 
 pub(super) struct Shared {
     pub(super) env: Env,
     pub(super) root: Rc<dyn Group>,
     pub(super) table: RefCell<ClientTable>,
-    pub(super) copies: SharedStateSync,
-    /// How many shards the map has by which it routes.
+    pub(super) state_sync: SharedStateSync,
+    /// Publishes the number of shards in the router's current shard map.
     pub(super) shards: watch::Sender<u16>,
     machine: OnceCell<Rc<dyn ShardAccess>>,
-    /// The version of the root's layout that it follows, and whether its split has taken effect.
-    followed: Cell<Option<(u64, bool)>>,
-    /// It has once had a way to every shard, or its members have loaded their data.
-    has_served: Cell<bool>,
-    untaken_bytes: Arc<AtomicUsize>,
+    /// The version of the last layout that the router has applied, and whether that layout's
+    /// planned split had taken effect.
+    applied_layout: Cell<Option<(u64, bool)>>,
+    /// Set permanently once startup is complete: the root group has loaded, and either the router
+    /// is connected to every shard or all local members have loaded their data.
+    is_ready: Cell<bool>,
+    unread_bytes: Arc<AtomicUsize>,
 }
 
 impl Shared {
     pub(super) fn new(env: &Env, root: Rc<dyn Group>) -> Rc<Self> {
         let table = RefCell::new(ClientTable::new(Routes::new(env, Rc::clone(&root))));
-        let (copies, shards, machine, followed, has_served, untaken_bytes) = Default::default();
-        let env = env.clone();
         Rc::new(Self {
-            env,
+            env: env.clone(),
             root,
             table,
-            copies,
-            shards,
-            machine,
-            followed,
-            has_served,
-            untaken_bytes,
+            state_sync: SharedStateSync::default(),
+            shards: watch::Sender::new(0),
+            machine: OnceCell::new(),
+            applied_layout: Cell::new(None),
+            is_ready: Cell::new(false),
+            unread_bytes: Arc::default(),
         })
     }
 
-    /// From now on, all sessions are routed.
+    /// Starts the router's background tasks. From now on, sessions send their requests through the
+    /// router instead of directly to the root group.
     pub(super) fn start(self: &Rc<Self>, machine: Rc<dyn ShardAccess>) {
-        let (mut changes, mut need) =
-            (machine.changes(), self.table.borrow().routes.need.subscribe());
+        let mut changes = machine.changes();
+        let mut reconnect = self.table.borrow().routes.reconnect.subscribe();
         assert!(self.machine.set(machine).is_ok(), "a root has one router");
         self.spawn(|table, cx| {
-            table.send(cx);
+            table.flush(cx);
             Poll::Pending
         });
-        self.follow_machine();
-        let (weak, clock) = (Rc::downgrade(self), Arc::clone(&self.env.clock));
+        self.refresh_routes();
+        let weak = Rc::downgrade(self);
+        let clock = Arc::clone(&self.env.clock);
         self.env.tasks.spawn(Box::pin(async move {
             loop {
-                // Both senders last as long as the router.
-                let news = async { drop(first(changes.changed(), need.changed()).await) };
-                first(news, clock.sleep(RECHECK_INTERVAL)).await;
+                // The errors can be ignored: both watch channels stay open as long as the router
+                // exists.
+                let notified = async { drop(first(changes.changed(), reconnect.changed()).await) };
+                first(notified, clock.sleep(RECHECK_INTERVAL)).await;
                 let Some(shared) = weak.upgrade() else { return };
-                shared.follow_machine();
+                shared.refresh_routes();
                 shared.table.borrow_mut().recheck_held_requests();
             }
         }));
     }
 
-    /// Starts a task on the links. It does not keep the root, and so its directory, open.
+    /// Spawns a task that calls `poll` on the client table. The task holds only a weak reference,
+    /// so that it does not keep the root group's member and its data directory open.
     fn spawn(
         self: &Rc<Self>,
         poll: impl Fn(&mut ClientTable, &mut Context<'_>) -> Poll<()> + 'static,
     ) {
         let shared = Rc::downgrade(self);
         self.env.tasks.spawn(Box::pin(poll_fn(move |cx| {
-            shared.upgrade().map_or(Poll::Ready(()), |it| poll(&mut it.table.borrow_mut(), cx))
+            shared
+                .upgrade()
+                .map_or(Poll::Ready(()), |shared| poll(&mut shared.table.borrow_mut(), cx))
         })));
     }
 
@@ -104,46 +112,55 @@ impl Shared {
         self.machine.get().is_some()
     }
 
-    /// True after a start, until it can route. Members that start later don't change that.
+    /// Returns whether the node is still loading data and cannot route requests yet. Shard members
+    /// that start after the router has become ready do not make the node report loading again.
     pub(super) fn is_loading(&self) -> bool {
         self.root.is_loading()
-            || (!self.has_served.get() && self.machine.get().is_some_and(|it| it.is_loading()))
+            || (!self.is_ready.get()
+                && self.machine.get().is_some_and(|machine| machine.is_loading()))
     }
 
-    /// Why it can't route keys yet.
+    /// Fails if the router cannot route commands with keys yet, because the node is still loading
+    /// or has no shard map.
     #[inline]
-    pub(super) fn check(self: &Rc<Self>) -> Result<(), Error> {
-        if self.has_served.get() {
+    pub(super) fn check_ready(self: &Rc<Self>) -> Result<(), Error> {
+        if self.is_ready.get() {
             return Ok(());
         }
-        self.follow_machine();
-        match self.followed.get() {
+        self.refresh_routes();
+        match self.applied_layout.get() {
             _ if self.is_loading() => Err(Error::loading()),
             None => Err(Error::not_applied("this machine has no map of shards yet")),
             Some(_) => Ok(()),
         }
     }
 
-    /// Brings the ways and the map in line with the machine. Every step may be repeated.
-    pub(super) fn follow_machine(self: &Rc<Self>) {
+    /// Updates the routing table and the upstreams to match the node's current shard layout and
+    /// local members. This function is idempotent.
+    pub(super) fn refresh_routes(self: &Rc<Self>) {
         let Some(machine) = self.machine.get() else { return };
         let Some(layout) = machine.layout() else { return };
-        let (table, now) = (&mut *self.table.borrow_mut(), self.env.clock.now());
+        let table = &mut *self.table.borrow_mut();
+        let now = self.env.clock.now();
         let count = layout.map.count() + u16::from(layout.split.is_some());
         let known = u16::try_from(table.routes.routes.len()).unwrap_or(u16::MAX);
-        (count + 1..=known).for_each(|shard| table.retire_upstream(ShardId(shard)));
+        for shard in count + 1..=known {
+            table.retire_upstream(ShardId(shard));
+        }
         let route = || Route { lost_at: now, ..Route::default() };
         table.routes.routes.resize_with(count.max(known).into(), route);
-        (1..=count).for_each(|shard| self.ensure_upstream(&**machine, table, ShardId(shard)));
-        // A child that serves proves that the split has taken effect. The root may learn it later.
+        for shard in 1..=count {
+            self.ensure_upstream(&**machine, table, ShardId(shard));
+        }
+        // If the new shard already serves requests, the split has taken effect, even if the root
+        // group has not recorded that yet.
         let is_split = layout.split.as_ref().is_some_and(|split| {
             table.routes.upstream_for(split.child).is_some()
-                || self.followed.get() == Some((layout.version, true))
+                || self.applied_layout.get() == Some((layout.version, true))
         });
-        if self.followed.replace(Some((layout.version, is_split)))
-            != Some((layout.version, is_split))
-        {
-            let split = layout.split.as_ref().filter(|_| is_split);
+        let latest = Some((layout.version, is_split));
+        if self.applied_layout.replace(latest) != latest {
+            let split = if is_split { layout.split.as_ref() } else { None };
             let new = match split.and_then(|split| layout.map.after(split)) {
                 Some(map) => Layout::new(Arc::new(map), None),
                 None => Layout::new(Arc::clone(&layout.map), layout.split.clone()),
@@ -154,11 +171,13 @@ impl Shared {
         let has_upstreams =
             table.routes.shards().all(|shard| table.routes.upstream_for(shard).is_some());
         if !self.root.is_loading() && (has_upstreams || !machine.is_loading()) {
-            self.has_served.set(true);
+            self.is_ready.set(true);
         }
     }
 
-    /// Prefers the local member of `shard`, and otherwise looks for one elsewhere.
+    /// Connects to the local member of `shard` if that member can serve requests. Otherwise starts
+    /// a task that connects to a member on another node, unless the router already has such a
+    /// connection.
     fn ensure_upstream(
         self: &Rc<Self>,
         machine: &dyn ShardAccess,
@@ -166,7 +185,8 @@ impl Shared {
         shard: ShardId,
     ) {
         let is_local = table.routes.current(shard).map(|upstream| upstream.is_local);
-        let (serves, now) = (machine.local(shard) == Local::Serves, self.env.clock.now());
+        let serves = machine.local(shard) == Local::Serving;
+        let now = self.env.clock.now();
         if is_local == Some(serves) {
             return;
         }
@@ -174,11 +194,12 @@ impl Shared {
         if serves
             && route.opened_at.is_none_or(|at| now.since(at) >= SETTLE_TIME || is_local.is_some())
         {
-            let exchange = Arc::new(Exchange::new(Arc::clone(&self.untaken_bytes)));
+            let exchange = Arc::new(Exchange::new(Arc::clone(&self.unread_bytes)));
             machine.relay(shard, Arc::clone(&exchange));
             return self.add_upstream(table, shard, exchange, true);
         }
-        if !std::mem::replace(&mut route.is_connecting, true) {
+        if !route.is_connecting {
+            route.is_connecting = true;
             self.env.tasks.spawn(Box::pin(connect(Rc::downgrade(self), shard)));
         }
         table.retire_upstream(shard);
@@ -195,48 +216,56 @@ impl Shared {
         self.spawn(move |table, cx| table.receive(upstream, cx));
     }
 
-    /// True if `shard` is in the layout, and has no way.
+    /// Returns whether `shard` is in the shard map or is being created by a split, but the router
+    /// is not connected to it.
     fn needs_upstream(&self, shard: ShardId) -> bool {
         let routes = &self.table.borrow().routes;
         let is_child = routes.layout.split.as_ref().is_some_and(|split| split.child == shard);
         (is_child || shard.0 <= routes.layout.map.count()) && routes.upstream_for(shard).is_none()
     }
 
-    /// How long `shard` has needed a way, and how long ago it got its last one.
-    fn times(&self, shard: ShardId) -> (Duration, Duration) {
-        let (table, now) = (&mut *self.table.borrow_mut(), self.env.clock.now());
+    /// Returns how long the router has needed an upstream to `shard`, and how long ago it last
+    /// opened one.
+    fn connection_ages(&self, shard: ShardId) -> (Duration, Duration) {
+        let table = &mut *self.table.borrow_mut();
+        let now = self.env.clock.now();
         table.routes.route(shard).map_or((Duration::MAX, Duration::MAX), |route| {
-            let needed_at = route.urged_at.map_or(route.lost_at, |at| at.max(route.lost_at));
+            let needed_at =
+                route.parent_rejected_at.map_or(route.lost_at, |at| at.max(route.lost_at));
             (now.since(needed_at), route.opened_at.map_or(Duration::MAX, |at| now.since(at)))
         })
     }
 }
 
-/// Tries to reach `shard` until it has a way, or is no longer in the layout.
+/// Retries until the router is connected to `shard` or the shard leaves the layout.
 async fn connect(weak: Weak<Shared>, shard: ShardId) {
     while let Some(shared) = weak.upgrade()
         && let Some(machine) = shared.machine.get().cloned()
     {
         let local = machine.local(shard);
-        if local == Local::Serves {
-            shared.follow_machine();
+        if local == Local::Serving {
+            shared.refresh_routes();
         }
         if !shared.needs_upstream(shard) {
             let table = &mut *shared.table.borrow_mut();
-            return table.routes.route(shard).into_iter().for_each(|it| it.is_connecting = false);
+            if let Some(route) = table.routes.route(shard) {
+                assert!(route.is_connecting, "each shard has at most one connecting task");
+                route.is_connecting = false;
+            }
+            return;
         }
-        let ((needed, opened), untaken_bytes) =
-            (shared.times(shard), Arc::clone(&shared.untaken_bytes));
-        let mut need = shared.table.borrow().routes.need.subscribe();
-        let mut pause = shared.env.clock.sleep((needed / 4).clamp(PAUSE_MIN, PAUSE_MAX));
+        let (needed_for, since_opened) = shared.connection_ages(shard);
+        let unread_bytes = Arc::clone(&shared.unread_bytes);
+        let mut reconnect = shared.table.borrow().routes.reconnect.subscribe();
+        let mut backoff = shared.env.clock.sleep((needed_for / 4).clamp(BACKOFF_MIN, BACKOFF_MAX));
         drop(shared);
-        if opened >= SETTLE_TIME && (local == Local::None || needed >= SETTLE_TIME) {
-            let outcome = machine.connect(shard, untaken_bytes).await;
+        if since_opened >= SETTLE_TIME && (local == Local::None || needed_for >= SETTLE_TIME) {
+            let outcome = machine.connect(shard, unread_bytes).await;
             let Some(shared) = weak.upgrade() else { return };
             match outcome {
                 Ok(exchange) if shared.needs_upstream(shard) => {
                     shared.add_upstream(&mut shared.table.borrow_mut(), shard, exchange, false);
-                    shared.follow_machine();
+                    shared.refresh_routes();
                     continue;
                 }
                 Ok(exchange) => exchange.close(),
@@ -247,6 +276,6 @@ async fn connect(weak: Weak<Shared>, shard: ShardId) {
                 }
             }
         }
-        first(&mut pause, async { drop(need.changed().await) }).await;
+        first(&mut backoff, async { drop(reconnect.changed().await) }).await;
     }
 }

@@ -1,7 +1,9 @@
-//! Copies users, functions and settings from the root into the shards.
+//! Copies the shared state (users, functions and settings) from the root group to every shard.
 //!
-//! The machine whose client has changed them does that at once, and delays the answer. The machine
-//! that leads a shard does it whenever the shard is behind, so no change stays half done.
+//! When a client modifies the shared state, the client's node copies the change immediately, and
+//! delays the response until all shards have it. In addition, each shard's leader copies the state
+//! whenever its shard is out of date, so a change reaches all shards even if the client's node
+//! fails.
 
 use std::future::poll_fn;
 use std::rc::{Rc, Weak};
@@ -16,83 +18,96 @@ use quorate_api::{
 use quorate_node::planted::{self, Planted};
 use tokio::sync::watch;
 
-use super::routes::place;
+use super::routes::shard_index;
 use super::session::RoutedSession;
 use super::shared::Shared;
 use crate::Machine;
 
-/// How long the answer to a change waits for the shards.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// How often a shard is compared with the root, and a copy that has failed is tried again.
+/// How long the response to a change of users, functions or settings waits for all shards to copy
+/// the change.
+const COPY_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often the node checks whether a shard's copy of the users, functions and settings is up to
+/// date, and retries a failed copy.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// The pause after a copy that has left the shard behind: it was one of several, or came too late.
-const PAUSE: Duration = Duration::from_millis(10);
+/// The delay before a shard is checked again after a successful copy. The shard may still be out of
+/// date, because a change can need several copies, and a copy can be outdated when it arrives.
+const COPY_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Revisions of the root.
+/// Tracks how far each shard has copied the users, functions and settings from the root group.
 #[derive(Default)]
 pub(super) struct SharedStateSync {
-    /// That of the last change by a client of this machine.
+    /// The root group revision that all shards must reach, because a client of this node has
+    /// changed users, functions or settings.
     wanted: watch::Sender<u64>,
-    /// For each shard: up to which it is known to have every change.
+    /// For each shard, the root group revision up to which the shard is known to have copied all
+    /// changes.
     copied: watch::Sender<Vec<u64>>,
 }
 
 impl SharedStateSync {
-    /// Notes that `shard` has every change up to `revision`. Returns the most that is known.
-    fn raise(&self, shard: ShardId, revision: u64) -> u64 {
-        let mut most = revision;
+    /// Records that `shard` has copied all changes up to `revision`. Returns the highest revision
+    /// recorded for the shard so far.
+    fn record_copied(&self, shard: ShardId, revision: u64) -> u64 {
+        let mut highest = revision;
         self.copied.send_if_modified(|all| {
             all.resize(all.len().max(shard.0.into()), 0);
-            let Some(copied) = all.get_mut(place(shard)) else { return false };
-            most = revision.max(*copied);
-            std::mem::replace(copied, most) < most
+            let Some(copied) = all.get_mut(shard_index(shard)) else { return false };
+            highest = revision.max(*copied);
+            std::mem::replace(copied, highest) < highest
         });
-        most
+        highest
     }
 }
 
-/// Resolves when all shards have what the root has now.
-pub(super) async fn spread(shared: Rc<Shared>) -> Result<(), Error> {
-    let (revision, mut copied) = (shared.root.shared_revision(), shared.copies.copied.subscribe());
-    shared.copies.wanted.send_replace(revision);
+/// Triggers copying of the root group's current users, functions and settings, and waits until
+/// every shard has them. Fails with an unknown outcome after [`COPY_TIMEOUT`].
+pub(super) async fn propagate(shared: Rc<Shared>) -> Result<(), Error> {
+    let revision = shared.root.shared_revision();
+    let mut copied = shared.state_sync.copied.subscribe();
+    shared.state_sync.wanted.send_replace(revision);
     if planted::is(Planted::AnsweredBeforeCopy) {
         return Ok(());
     }
-    let lacking = |all: &Vec<u64>, shards: u16| {
-        (1..=shards).map(ShardId).find(|it| all.get(place(*it)).is_none_or(|it| *it < revision))
+    let first_outdated = |all: &Vec<u64>, shards: u16| {
+        (1..=shards)
+            .map(ShardId)
+            .find(|shard| all.get(shard_index(*shard)).is_none_or(|copied| *copied < revision))
     };
-    let spreading = async {
+    let propagation = async {
         loop {
-            shared.follow_machine();
+            shared.refresh_routes();
             let shards = *shared.shards.borrow();
-            drop(copied.wait_for(|all| lacking(all, shards).is_none()).await);
-            if has_no_other_shard(&shared, shards).await {
+            drop(copied.wait_for(|all| first_outdated(all, shards).is_none()).await);
+            if confirm_shard_count(&shared, shards).await {
                 return true;
             }
-            shared.env.clock.sleep(PAUSE).await;
+            shared.env.clock.sleep(COPY_INTERVAL).await;
         }
     };
-    let late = async {
-        shared.env.clock.sleep(PATIENCE).await;
+    let timeout = async {
+        shared.env.clock.sleep(COPY_TIMEOUT).await;
         false
     };
-    if first(spreading, late).await {
+    if first(propagation, timeout).await {
         return Ok(());
     }
     let shards = *shared.shards.borrow();
-    let shard = lacking(&copied.borrow(), shards).unwrap_or(ShardId(shards + 1));
+    let shard = first_outdated(&copied.borrow(), shards).unwrap_or(ShardId(shards + 1));
     Err(Error::unknown(format!(
         "the change is stored, but shard {shard} does not have it yet, and gets it as soon as it \
          takes writes: see `quorate shard list`"
     )))
 }
 
-/// True if no split has added to the first `shards` shards. A later child gets what its parent has.
-async fn has_no_other_shard(shared: &Rc<Shared>, shards: u16) -> bool {
-    shared.follow_machine();
+/// Returns true if the cluster certainly still has at most `shards` shards, so no concurrent split
+/// has created a shard that missed the copy. A shard that is split off later inherits the copied
+/// state from its parent.
+async fn confirm_shard_count(shared: &Rc<Shared>, shards: u16) -> bool {
+    shared.refresh_routes();
     let parent = shared.table.borrow().routes.layout.split.as_ref().map(|split| split.parent);
     if let Some(parent) = parent {
-        // After its split, the parent answers only when this router knows the child.
+        // Probe the shard that is being split. If the split has taken effect, this read succeeds
+        // only after the router has added the new shard to its map.
         let size = call(CommandId::Dbsize, None, Consistency::Linearizable);
         let mut session = RoutedSession::open(shared);
         match parent {
@@ -106,42 +121,51 @@ async fn has_no_other_shard(shared: &Rc<Shared>, shards: u16) -> bool {
     *shared.shards.borrow() <= shards
 }
 
-/// Keeps all shards up to date, also those that come later.
-pub(super) async fn keep_all(shared: Weak<Shared>, machine: Machine) {
+/// Spawns a task for each current and future shard that keeps the shard's users, functions and
+/// settings up to date.
+pub(super) async fn sync_all_shards(shared: Weak<Shared>, machine: Machine) {
     let Some((env, mut shards)) =
-        shared.upgrade().map(|it| (it.env.clone(), it.shards.subscribe()))
+        shared.upgrade().map(|shared| (shared.env.clone(), shared.shards.subscribe()))
     else {
         return;
     };
-    let mut saved = 0;
-    while let Ok(count) = shards.wait_for(|count| *count > saved).await.map(|count| *count) {
-        for shard in (saved + 1..=count).map(ShardId) {
-            env.tasks.spawn(Box::pin(keep_current(Weak::clone(&shared), machine.clone(), shard)));
+    let mut spawned = 0;
+    while let Ok(count) = shards.wait_for(|count| *count > spawned).await.map(|count| *count) {
+        for shard in (spawned + 1..=count).map(ShardId) {
+            env.tasks.spawn(Box::pin(sync_shard(Weak::clone(&shared), machine.clone(), shard)));
         }
-        saved = count;
+        spawned = count;
     }
 }
 
-/// Keeps `shard` up to date, for as long as there is a router.
-async fn keep_current(shared: Weak<Shared>, machine: Machine, shard: ShardId) {
-    let Some(mut wanted) = shared.upgrade().map(|it| it.copies.wanted.subscribe()) else { return };
-    let (mut changes, mut has_warned) = (machine.changes(), false);
+/// Copies users, functions and settings to `shard` after a local client changes them, and whenever
+/// this node leads the shard and finds it out of date. Runs until the router is dropped.
+async fn sync_shard(shared: Weak<Shared>, machine: Machine, shard: ShardId) {
+    let Some(mut wanted) = shared.upgrade().map(|shared| shared.state_sync.wanted.subscribe())
+    else {
+        return;
+    };
+    let mut changes = machine.changes();
+    let mut has_warned = false;
     while let Some(shared) = shared.upgrade() {
         let reported = shared.table.borrow().routes.report(shard).copied_revision;
         let role = machine.member(shard).map(|member| member.status().role);
-        let leads = role == Some(Role::Leader) && !planted::is(Planted::LeaderCopiesNothing);
-        let asked = *wanted.borrow_and_update();
-        let due = if leads { shared.root.shared_revision() } else { asked };
-        // A machine has nothing to look at in the shards of others.
+        let is_leader = role == Some(Role::Leader) && !planted::is(Planted::LeaderCopiesNothing);
+        let requested = *wanted.borrow_and_update();
+        let target = if is_leader { shared.root.shared_revision() } else { requested };
+        // Poll periodically only if this node has a member of the shard. Otherwise wait for a
+        // notification.
         let mut pause = role.map(|_| RECHECK_INTERVAL);
-        if shared.copies.raise(shard, reported) < due {
+        if shared.state_sync.record_copied(shard, reported) < target {
             pause = Some(RECHECK_INTERVAL);
             match copy(&shared, shard).await {
                 Ok(Reply::Int(revision)) => {
-                    shared.copies.raise(shard, revision.cast_unsigned());
-                    (pause, has_warned) = (Some(PAUSE), false);
+                    shared.state_sync.record_copied(shard, revision.cast_unsigned());
+                    pause = Some(COPY_INTERVAL);
+                    has_warned = false;
                 }
-                Ok(reply) if !std::mem::replace(&mut has_warned, true) => {
+                Ok(reply) if !has_warned => {
+                    has_warned = true;
                     tracing::warn!(%shard, ?reply, "can't copy users, functions and settings");
                 }
                 answer => tracing::debug!(%shard, ?answer, "a copy from the root has failed"),
@@ -159,16 +183,19 @@ async fn keep_current(shared: Weak<Shared>, machine: Machine, shard: ShardId) {
     }
 }
 
-/// Sends the shard what it lacks. The reply is that of SHARED.COPY, or an error.
+/// Lists the users, functions and settings of `shard`, asks the root group for the difference, and
+/// applies the difference to the shard. Returns the reply to `SHARED.COPY`, or the first error.
 async fn copy(shared: &Rc<Shared>, shard: ShardId) -> Answer {
-    // This machine's root is recent enough: it has the change that is due.
-    let own_state = Consistency::Stale { max_staleness: None };
+    // A stale read of the root group is sufficient, because the local replica has already applied
+    // the change that must be copied.
+    let stale_read = Consistency::Stale { max_staleness: None };
     let steps = [
         (shard, CommandId::SharedList, Consistency::Linearizable),
-        (ShardId::ROOT, CommandId::SharedDiff, own_state),
+        (ShardId::ROOT, CommandId::SharedDiff, stale_read),
         (shard, CommandId::SharedCopy, Consistency::Configured),
     ];
-    let (mut session, mut reply) = (RoutedSession::open(shared), Reply::Nil);
+    let mut session = RoutedSession::open(shared);
+    let mut reply = Reply::Nil;
     for (group, id, consistency) in steps {
         let argument = match &reply {
             Reply::Nil => None,

@@ -1,4 +1,5 @@
-//! A command or a transaction of a client, and the requests to groups that it takes.
+//! A submission is one command or transaction from a client. The router divides a submission into
+//! parts, each of which is one request to one Raft group.
 
 use std::rc::Rc;
 
@@ -8,22 +9,24 @@ use quorate_api::{Answer, Call, Error, Reply, Transaction};
 use quorate_env::{Mono, Rng};
 
 use super::blocked::Blocked;
-use super::exchange::Answered;
+use super::exchange::Response;
 use super::layout::Layout;
 use super::routes::UpstreamId;
 use super::saved_request::{SavedRequest, Work};
 use super::scatter_gather::ScatterGather;
 use super::script_cache::Sha;
 
-/// The data of a part.
+/// The data that one part of a client's request accesses.
 pub(super) enum PartScope {
-    /// A slot, the databases 1 to 15, the root's data, or the slots of a SCAN or an import's block.
+    /// A single scope: one slot, databases 1 to 15, the root group's data, or the slot range of a
+    /// `SCAN` or of an import transaction.
     One(Scope),
-    /// The keys at these positions of a divided command, and the slots between them.
+    /// Some keys of a multi-key command: the smallest slot range that covers the keys, and their
+    /// argument positions.
     Keys(Scope, Vec<usize>),
-    /// All that its shard has in this layout.
+    /// All data that the part's shard owns in the given layout.
     Whole(Rc<Layout>),
-    /// Before the first split: the root takes it as it is.
+    /// The cluster has no shards yet, so the root group receives the request without a scope.
     Unscoped { has_keys: bool },
 }
 
@@ -42,19 +45,22 @@ pub(super) enum State {
     /// The part is in flight on this upstream.
     Sent(UpstreamId),
     /// The response waits for the front-end to collect it.
-    Answered(Answered),
+    Answered(Response),
 }
 
-/// One request to one group.
+/// The portion of a client's command or transaction that the router sends to one Raft group as one
+/// request.
 pub(super) struct Part {
     pub(super) shard: ShardId,
     pub(super) target: PartScope,
     pub(super) state: State,
-    /// The version of the routes when it was sent. If it is refused, it waits for another.
+    /// The routing table version when the part was last sent. A rejected part is retried only after
+    /// the version has changed.
     pub(super) routes_version: u64,
-    /// It must not read a stale state.
-    pub(super) is_strict: bool,
-    /// It is held, and a later request on its data is still unanswered.
+    /// Upgrades a stale read to a linearizable read. Set after a rejection by a member that may
+    /// merely be lagging.
+    pub(super) forbids_stale_read: bool,
+    /// The part waits for a retry while a later request for the same slots is still in flight.
     pub(super) is_overtaken: bool,
 }
 
@@ -66,7 +72,7 @@ impl Part {
             target,
             state: State::Held,
             routes_version: 0,
-            is_strict: false,
+            forbids_stale_read: false,
             is_overtaken: false,
         }
     }
@@ -87,13 +93,13 @@ impl Part {
 
     /// Changes the state to `Answered`.
     #[inline]
-    pub(super) fn complete(&mut self, response: Answered) {
+    pub(super) fn complete(&mut self, response: Response) {
         assert!(self.answer().is_none(), "a part has only one response");
         self.state = State::Answered(response);
     }
 
     /// Changes the state from `Answered` to `Held`, and returns the obsolete response.
-    pub(super) fn revoke_response(&mut self) -> Answered {
+    pub(super) fn revoke_response(&mut self) -> Response {
         let State::Answered(response) = std::mem::replace(&mut self.state, State::Held) else {
             unreachable!("the part has no response to revoke");
         };
@@ -117,10 +123,11 @@ impl Part {
 
     #[inline]
     pub(super) fn answer(&self) -> Option<&Answer> {
-        if let State::Answered(answered) = &self.state { Some(&answered.answer) } else { None }
+        if let State::Answered(response) = &self.state { Some(&response.answer) } else { None }
     }
 
-    /// What its group must own; `None` if anything will do.
+    /// Returns the data that a group must own to execute this part, or `None` if the part is sent
+    /// without a scope because the cluster has no shards yet.
     #[inline]
     pub(super) fn scope(&self) -> Option<Scope> {
         match &self.target {
@@ -130,16 +137,18 @@ impl Part {
         }
     }
 
-    /// True if `layout` would give it the same data and group.
+    /// Returns whether the part's target group and slots are still valid under `layout`.
     #[inline]
-    pub(super) fn fits(&self, layout: &Layout) -> bool {
+    pub(super) fn is_valid_in(&self, layout: &Layout) -> bool {
         match &self.target {
             PartScope::One(scope) | PartScope::Keys(scope, _) => {
                 layout.shard_of(*scope) == self.shard
                     && !matches!(*scope, Scope::Slots { first, last }
                         if first != last && layout.range_at(first).last < last)
             }
-            PartScope::Whole(of) => of.map.slots(self.shard) == layout.map.slots(self.shard),
+            PartScope::Whole(original) => {
+                original.map.slots(self.shard) == layout.map.slots(self.shard)
+            }
             PartScope::Unscoped { .. } => !layout.has_shards(),
         }
     }
@@ -172,11 +181,12 @@ impl Parts {
         self.all_mut().get_mut(index).expect("parts are never removed")
     }
 
-    /// Finds the groups of `work`, or the reply that refuses it.
+    /// Divides `work` into parts for the groups that own its data. Returns an error reply for the
+    /// client, such as `CROSSSLOT`, if `work` cannot be routed.
     #[inline]
-    pub(super) fn of(work: &Work, layout: &Rc<Layout>, rng: &dyn Rng) -> Result<Self, Reply> {
+    pub(super) fn route(work: &Work, layout: &Rc<Layout>, rng: &dyn Rng) -> Result<Self, Reply> {
         let scope = match work {
-            _ if !layout.has_shards() => return Ok(Self::One(before_shards(work))),
+            _ if !layout.has_shards() => return Ok(Self::One(unsharded_part(work))),
             Work::Transaction(transaction) => scope_of(transaction, layout)?,
             Work::Command(command) => {
                 let call = command.as_call();
@@ -198,7 +208,7 @@ impl Parts {
 
 fn scope_of(transaction: &Transaction, layout: &Layout) -> Result<Scope, Reply> {
     let scope = Scope::of_transaction(transaction)?;
-    // Only a block of an import has several slots.
+    // Only an import transaction can span several slots, and one shard must own all of them.
     if let Scope::Slots { first, last } = scope
         && first != last
     {
@@ -211,73 +221,99 @@ fn scope_of(transaction: &Transaction, layout: &Layout) -> Result<Scope, Reply> 
     Ok(scope)
 }
 
-/// The rules for slots begin when the root refuses.
+/// Routes `work` to the root group while the cluster has no shards. Cross-slot restrictions are not
+/// checked here: they apply only once the root group rejects the request after the first split.
 #[inline(never)]
-fn before_shards(work: &Work) -> Part {
+fn unsharded_part(work: &Work) -> Part {
     let need = |call: Call<'_>| Need::of(call.db, call.spec, call.args);
-    let watches = matches!(work, Work::Transaction(it) if !it.watches.is_empty());
-    let has_keys = watches
-        || work.has(|call| !matches!(need(call), Ok(Need::Nothing | Need::One(Scope::Root))));
-    let is_of_root = !has_keys && !work.has(|call| need(call) == Ok(Need::Nothing));
+    let has_watches =
+        matches!(work, Work::Transaction(transaction) if !transaction.watches.is_empty());
+    let has_keys = has_watches
+        || work.any_call(|call| !matches!(need(call), Ok(Need::Nothing | Need::One(Scope::Root))));
+    let is_root_only = !has_keys && !work.any_call(|call| need(call) == Ok(Need::Nothing));
     Part::new(
         ShardId::ROOT,
-        if is_of_root { PartScope::One(Scope::Root) } else { PartScope::Unscoped { has_keys } },
+        if is_root_only { PartScope::One(Scope::Root) } else { PartScope::Unscoped { has_keys } },
     )
 }
 
-/// What a submission may do.
+/// Whether a client's request can modify data, which determines when a retry is safe.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Read,
     Write,
-    /// A write that may take effect although its reply is an error.
+    /// A write that runs a script, and so may have modified data even if its reply is an error.
     Script,
 }
 
+/// One command or transaction from a client, tracked until the front-end reads its response.
 pub(super) struct Submission {
-    /// `None` once it will not be sent again.
+    /// A copy of the request for retries. `None` once the router will not send the request again.
     pub(super) saved: Option<SavedRequest>,
     pub(super) parts: Parts,
     pub(super) kind: Kind,
-    /// It changes what the shards copy from the root.
-    pub(super) is_change: bool,
-    /// Since when it finds no member.
+    /// The request modifies users, functions or settings, which every shard must then copy from the
+    /// root group.
+    pub(super) changes_shared_state: bool,
+    /// When the request began to wait for a member that accepts it. The timeout counts from here.
     pub(super) held_since: Option<Mono>,
-    /// The scripts that it brings to its group.
-    pub(super) loaded: Vec<Sha>,
+    /// The SHA-1 hashes of the scripts whose bodies the router has attached to this request, by
+    /// rewriting `EVALSHA` to `EVAL`.
+    pub(super) attached_scripts: Vec<Sha>,
 }
 
 impl Submission {
     #[inline]
     pub(super) fn new(saved: SavedRequest, parts: Parts) -> Self {
         let work = &saved.work;
-        let watches = matches!(work, Work::Transaction(it) if !it.watches.is_empty());
-        let kind = match watches || work.has(|call| call.spec.asked_for(call.args).is_write()) {
-            false => Kind::Read,
-            true if work.may_fail_halfway() => Kind::Script,
-            true => Kind::Write,
+        let has_watches =
+            matches!(work, Work::Transaction(transaction) if !transaction.watches.is_empty());
+        let is_write =
+            has_watches || work.any_call(|call| call.spec.asked_for(call.args).is_write());
+        let kind = if !is_write {
+            Kind::Read
+        } else if work.may_fail_halfway() {
+            Kind::Script
+        } else {
+            Kind::Write
         };
-        let is_change = matches!(&parts, Parts::One(part) if part.shard == ShardId::ROOT)
-            && work.has(|call| changes_shared(call.spec.id));
-        Self { saved: Some(saved), parts, kind, is_change, held_since: None, loaded: Vec::new() }
+        let changes_shared_state = matches!(&parts, Parts::One(part) if part.shard == ShardId::ROOT)
+            && work.any_call(|call| changes_shared(call.spec.id));
+        Self {
+            saved: Some(saved),
+            parts,
+            kind,
+            changes_shared_state,
+            held_since: None,
+            attached_scripts: Vec::new(),
+        }
     }
 
-    /// One of which nothing is kept.
-    pub(super) fn bare(state: State) -> Self {
+    /// Creates a submission without a saved copy of the request, so it cannot be retried.
+    pub(super) fn without_request(state: State) -> Self {
         let part =
             Part { state, ..Part::new(ShardId::ROOT, PartScope::Unscoped { has_keys: true }) };
-        let (parts, loaded) = (Parts::One(part), Vec::new());
-        Self { saved: None, parts, kind: Kind::Read, is_change: false, held_since: None, loaded }
+        let parts = Parts::One(part);
+        let attached_scripts = Vec::new();
+        Self {
+            saved: None,
+            parts,
+            kind: Kind::Read,
+            changes_shared_state: false,
+            held_since: None,
+            attached_scripts,
+        }
     }
 
-    /// One that no group executes.
-    pub(super) fn refused(answer: Answer) -> Self {
-        Self::bare(State::Answered(answer.into()))
+    /// Creates a submission that the router has rejected with `answer`, without contacting any
+    /// group.
+    pub(super) fn rejected(answer: Answer) -> Self {
+        Self::without_request(State::Answered(answer.into()))
     }
 
     #[inline]
     pub(super) fn is_answered(&self) -> bool {
-        // From the end, because parts are mostly answered from the start.
+        // Check the last part first: responses mostly arrive in order, so this stops earliest.
         self.parts.all().iter().rev().all(|part| part.answer().is_some())
     }
 
@@ -285,13 +321,14 @@ impl Submission {
         self.saved.as_mut()?.blocked.as_deref_mut()
     }
 
-    /// Gives the parts that are held the data and groups that they have in `layout`.
+    /// Recomputes the target group and slots of each held part that is no longer valid under
+    /// `layout`.
     pub(super) fn reroute(&mut self, layout: &Rc<Layout>, rng: &dyn Rng) {
-        let is_unfit = |part: &Part| part.is_held() && !part.fits(layout);
-        let Some(saved) = self.saved.as_ref().filter(|_| self.parts.all().iter().any(is_unfit))
-        else {
+        let needs_reroute = |part: &Part| part.is_held() && !part.is_valid_in(layout);
+        let Some(saved) = &self.saved else { return };
+        if !self.parts.all().iter().any(needs_reroute) {
             return;
-        };
+        }
         match (&mut self.parts, &saved.work) {
             (Parts::Many(scatter), Work::Command(command)) => {
                 scatter.reroute(layout, &command.as_call());
@@ -299,20 +336,20 @@ impl Submission {
             (Parts::One(Part { target: target @ PartScope::Whole(_), .. }), _) => {
                 *target = PartScope::Whole(Rc::clone(layout));
             }
-            (parts, work) => match Parts::of(work, layout, rng) {
+            (parts, work) => match Parts::route(work, layout, rng) {
                 Ok(mut new) => {
                     let routes_version = parts.all().first().map_or(0, |part| part.routes_version);
                     new.all_mut().iter_mut().for_each(|part| part.routes_version = routes_version);
                     *parts = new;
                 }
-                Err(refusal) => *self = Self::refused(Ok(refusal)),
+                Err(rejection) => *self = Self::rejected(Ok(rejection)),
             },
         }
     }
 }
 
 impl Kind {
-    /// True if a part with this answer has changed data, or may have.
+    /// Returns whether a request of this kind that received `answer` may have modified data.
     pub(super) fn has_effect(self, answer: &Answer) -> bool {
         match answer {
             _ if self == Self::Read => false,

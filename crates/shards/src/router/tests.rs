@@ -1,4 +1,5 @@
-//! The router between made-up members, in every order in which its tasks may run.
+//! Tests the router against fake shard members, with a seeded scheduler that varies the order of
+//! tasks.
 
 mod changes;
 mod members;
@@ -16,7 +17,7 @@ use super::client_table::QUEUED_BYTES_SHARED;
 
 const MIB: usize = 1024 * 1024;
 
-/// With three shards, these keys are in the first and in the last.
+/// With three shards, the key `b` belongs to the first shard and the key `a` to the last shard.
 const OF_FIRST: &str = "b";
 const OF_LAST: &str = "a";
 
@@ -27,12 +28,14 @@ fn call(line: &str) -> OwnedCall {
 #[test]
 fn commands_for_a_member_that_stands_still_are_limited_and_other_shards_go_on() {
     let mut world = World::new(1, 3);
-    let (mut flooding, mut other) = (world.open(), world.open());
+    let mut flooding = world.open();
+    let mut other = world.open();
     let set = call(&format!("SET {OF_LAST} {}", "v".repeat(MIB)));
     let admitted = QUEUED_BYTES_SHARED / MIB;
     for number in 0..=admitted {
         flooding.session.submit(set.as_call());
-        // Half of them are with the member already.
+        // Deliver the first half of the commands to the member without executing them. They must
+        // still count against the limit.
         while number == admitted / 2 && world.run_task() {}
     }
     other.session.submit(call(&format!("SET {OF_FIRST} 1")).as_call());
@@ -56,7 +59,7 @@ fn answers_that_a_client_does_not_take_stay_with_the_member() {
     (0..100).for_each(|_| slow.session.submit(call("GET k").as_call()));
     world.settle();
     assert_eq!(
-        world.machine.ends.borrow()[0].exchange.untaken_bytes.load(Ordering::Relaxed),
+        world.machine.relay_handles.borrow()[0].exchange.unread_bytes.load(Ordering::Relaxed),
         OUTPUT_BYTES_PAUSE
     );
     assert!(world.answers(&mut slow).iter().filter(|answer| answer.is_ok()).count() == 101);
@@ -85,11 +88,11 @@ fn a_divided_write_that_fails_in_part_is_unknown() {
         client.session.submit(call(&format!("{name} {OF_FIRST} {OF_LAST}")).as_call());
         world.answers(&mut client).remove(0)
     };
-    let refusal = Error::not_applied("no leader");
-    world.cluster.failures.borrow_mut().insert(ShardId(3), refusal.clone());
-    assert_eq!(ask(&mut world, "MGET"), Err(refusal.clone()));
+    let rejection = Error::not_applied("no leader");
+    world.cluster.failures.borrow_mut().insert(ShardId(3), rejection.clone());
+    assert_eq!(ask(&mut world, "MGET"), Err(rejection.clone()));
     let Err(Error::Unknown { reason }) = ask(&mut world, "DEL") else { panic!() };
     assert!(reason.contains("in shard 3: not applied: no leader"), "{reason}");
-    world.cluster.failures.borrow_mut().insert(ShardId(1), refusal.clone());
-    assert_eq!(ask(&mut world, "DEL"), Err(refusal));
+    world.cluster.failures.borrow_mut().insert(ShardId(1), rejection.clone());
+    assert_eq!(ask(&mut world, "DEL"), Err(rejection));
 }

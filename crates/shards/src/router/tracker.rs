@@ -1,5 +1,7 @@
-//! Client tracking: every member tracks its own keys, and the router passes its invalidations on.
-//! Whenever a way or the map changes, a change may have been missed, and all keys are invalidated.
+//! Client-side caching (`CLIENT TRACKING`) across shards. Each shard member tracks its own keys,
+//! and the router forwards the members' invalidations to the client. An invalidation can be lost
+//! when an upstream or the shard map changes, so the router then invalidates the client's whole
+//! cache.
 
 use std::rc::{Rc, Weak};
 
@@ -12,7 +14,8 @@ use super::exchange::{BoxedRequest, SessionId};
 use super::routes::{Routes, UpstreamId};
 use super::shared::Shared;
 
-/// What a new way must be told of a client's tracker.
+/// A client's `CLIENT TRACKING` settings, which the router replays to each member that it connects
+/// to.
 pub(super) struct Tracking {
     queue: Weak<Invalidations>,
     prefixes: Vec<Bytes>,
@@ -23,28 +26,30 @@ pub(super) struct RoutedTracker {
     shared: Rc<Shared>,
     id: SessionId,
     queue: Weak<Invalidations>,
-    /// With shards it has no keys, but refuses prefixes at once where a member would do so later.
+    /// The client's tracker on the root group. In a sharded cluster it tracks no keys, but it
+    /// rejects prefixes synchronously that a shard member could only reject later.
     root: Box<dyn Tracker>,
 }
 
 impl Client {
-    /// Begins its tracking, if it has any, at the member on `upstream`.
+    /// Sends the client's tracking settings to the member on `upstream`, if the client has enabled
+    /// tracking.
     pub(super) fn track_on(&mut self, routes: &mut Routes, upstream: UpstreamId) {
         let Some(tracking) = &self.tracking else { return };
-        self.sessions.tell(routes, upstream, BoxedRequest::BeginTracking);
+        self.sessions.send_control(routes, upstream, BoxedRequest::BeginTracking);
         if !tracking.prefixes.is_empty() {
-            self.sessions.tell(
+            self.sessions.send_control(
                 routes,
                 upstream,
                 BoxedRequest::TrackPrefixes(tracking.prefixes.clone()),
             );
         }
         if !tracking.hears_own_writes {
-            self.sessions.tell(routes, upstream, BoxedRequest::HearOwnWrites(false));
+            self.sessions.send_control(routes, upstream, BoxedRequest::HearOwnWrites(false));
         }
     }
 
-    /// These keys have changed; `None`: any key may have.
+    /// Invalidates `keys` in the client's cache, or the whole cache if `keys` is `None`.
     pub(super) fn invalidate(&self, keys: Option<Vec<Bytes>>) {
         if let Some(queue) = self.tracking.as_ref().and_then(|it| it.queue.upgrade()) {
             queue.push(keys.map_or(Invalidation::All, Invalidation::from_iter));
@@ -62,7 +67,8 @@ fn admit_all(shared: &Shared) -> Result<(), Error> {
 }
 
 impl RoutedTracker {
-    /// `root` tracks for the session `id` into `queue`.
+    /// Enables tracking for session `id` on every connected shard. Invalidations are delivered to
+    /// `queue`. `root` is the session's tracker on the root group, which uses the same queue.
     pub(super) fn begin(
         shared: &Rc<Shared>,
         id: SessionId,
@@ -74,27 +80,29 @@ impl RoutedTracker {
             Tracking { queue: Weak::clone(&queue), prefixes: Vec::new(), hears_own_writes: true };
         shared.table.borrow_mut().with(id, |client, routes| {
             client.tracking = Some(Box::new(tracking));
-            routes.all_current().into_iter().for_each(|upstream| client.track_on(routes, upstream));
+            for upstream in routes.all_current() {
+                client.track_on(routes, upstream);
+            }
         });
         Ok(Self { shared: Rc::clone(shared), id, queue, root })
     }
 
-    /// Makes a change, and tells all members of it, unless the session has ended or has another
-    /// tracker by now.
+    /// Applies `change` to the client's tracking settings, and sends the result of `make_request`
+    /// to every connected shard. Does nothing if the session has ended or has replaced this
+    /// tracker.
     fn change(
         &self,
         change: impl FnOnce(&mut Option<Box<Tracking>>),
-        other: impl Fn() -> BoxedRequest,
+        make_request: impl Fn() -> BoxedRequest,
     ) {
-        // The links are borrowed here only during a panic.
+        // The client table can already be borrowed here only while a panic is unwinding.
         let Ok(mut table) = self.shared.table.try_borrow_mut() else { return };
         table.with(self.id, |client, routes| {
             if client.tracking.as_ref().is_some_and(|it| it.queue.ptr_eq(&self.queue)) {
                 change(&mut client.tracking);
-                routes
-                    .all_current()
-                    .into_iter()
-                    .for_each(|upstream| client.sessions.tell(routes, upstream, other()));
+                for upstream in routes.all_current() {
+                    client.sessions.send_control(routes, upstream, make_request());
+                }
             }
         });
     }
@@ -105,7 +113,8 @@ impl Tracker for RoutedTracker {
         if !self.shared.is_routing() {
             return self.root.read(keys);
         }
-        // Only the submission tells their database, and so their members.
+        // Save the keys until the client submits the read. Only the command specifies the database,
+        // which the router needs in order to find the keys' shards.
         let has_shards = self.shared.table.borrow_mut().with(self.id, |client, routes| {
             client.tracked = Some(Box::new(OwnedArgs::new(keys)));
             routes.layout.has_shards()
@@ -119,7 +128,11 @@ impl Tracker for RoutedTracker {
         admit_all(&self.shared)?;
         self.root.add_prefixes(prefixes)?;
         self.change(
-            |tracking| tracking.iter_mut().for_each(|it| it.prefixes.extend_from_slice(prefixes)),
+            |tracking| {
+                if let Some(tracking) = tracking {
+                    tracking.prefixes.extend_from_slice(prefixes);
+                }
+            },
             || BoxedRequest::TrackPrefixes(prefixes.to_vec()),
         );
         Ok(())
@@ -128,7 +141,11 @@ impl Tracker for RoutedTracker {
     fn hear_own_writes(&mut self, hears: bool) {
         self.root.hear_own_writes(hears);
         self.change(
-            |tracking| tracking.iter_mut().for_each(|it| it.hears_own_writes = hears),
+            |tracking| {
+                if let Some(tracking) = tracking {
+                    tracking.hears_own_writes = hears;
+                }
+            },
             || BoxedRequest::HearOwnWrites(hears),
         );
     }

@@ -1,4 +1,5 @@
-//! One client's sessions on the root and on the members that it uses. Each has its own order.
+//! The sessions that the router opens on behalf of one client: one on the root group, and one on
+//! each shard member that the client uses. Requests are ordered only within each of these sessions.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
@@ -20,122 +21,145 @@ use super::script_cache::{ScriptCache, Sha};
 use super::slot_set::slots_of;
 use super::submission::{Part, PartScope, Submission};
 
-/// A visit keeps space for so many requests while it has none.
-const SENT_KEPT: usize = 64;
+/// The capacity to which a session's oversized queue of in-flight requests shrinks when it becomes
+/// empty.
+const IDLE_SENT_CAPACITY: usize = 64;
 
-/// The number of a submission, and the place of one of its parts.
+/// Identifies one part of a client's request: the submission's sequence number, and the part's
+/// index within the submission.
 pub(super) type PartId = (u64, usize);
 
-/// A session on one member.
+/// The router's record of one client's session on one member.
 pub(super) struct UpstreamSession {
     pub(super) upstream: UpstreamId,
-    /// The parts that it has not answered.
+    /// The request parts that the member has not answered yet, oldest first.
     pub(super) sent: VecDeque<PartId>,
-    /// What the member was told last.
-    told: Option<(Rc<Caller>, Consistency)>,
-    /// The client has used another member of the shard, and this one may be behind that. So its
-    /// reads are not stale until it has shown that it is current.
-    may_be_behind: bool,
+    /// The session settings that were last sent to the member. They are resent only when they
+    /// change.
+    sent_settings: Option<(Rc<Caller>, Consistency)>,
+    /// The client previously used another member of the same shard, and this member may lag behind
+    /// that one. Stale reads are upgraded to linearizable reads until a request succeeds on this
+    /// member, so that the client never sees older data.
+    may_lag: bool,
 }
 
 pub(super) struct UpstreamSessions {
     pub(super) id: SessionId,
-    /// `None` while the client uses it without the router.
+    /// The client's session on the root group. `None` until the router takes that session over.
     pub(super) root: Option<Box<dyn ScopedSession>>,
-    /// In the order of their ways.
+    /// The client's session on each upstream, sorted by upstream ID for binary search.
     pub(super) all: Vec<UpstreamSession>,
-    /// The shards to which it has sent requests.
-    used: GroupSet,
-    /// The scripts that its requests under way bring to a slot. Later ones need not bring them.
-    loading: BTreeSet<(u16, Sha)>,
+    /// The groups to which the client has ever sent a request.
+    used_groups: GroupSet,
+    /// The slot and hash of each script whose body is attached to one of the client's in-flight
+    /// requests. Later requests for the same slot need not include the body again.
+    scripts_in_flight: BTreeSet<(u16, Sha)>,
 }
 
-/// What takes the place of the client's request.
-enum Replaced {
-    Nothing,
+/// The request that the router sends to a member in place of the client's original request.
+enum Rewrite {
+    Unchanged,
     Command(&'static Spec, OwnedArgs),
     Transaction(Transaction),
 }
 
 impl UpstreamSessions {
     pub(super) fn new(id: SessionId) -> Self {
-        let (root, all, used, loading) = Default::default();
-        Self { id, root, all, used, loading }
+        Self {
+            id,
+            root: None,
+            all: Vec::new(),
+            used_groups: GroupSet::default(),
+            scripts_in_flight: BTreeSet::new(),
+        }
     }
 
     #[inline]
     pub(super) fn find(&mut self, upstream: UpstreamId) -> Option<&mut UpstreamSession> {
-        let at = self
-            .all
-            .binary_search_by_key(&upstream, |upstream_session| upstream_session.upstream)
-            .ok()?;
-        self.all.get_mut(at)
+        let index = self.all.binary_search_by_key(&upstream, |session| session.upstream).ok()?;
+        self.all.get_mut(index)
     }
 
     #[inline]
-    pub(super) fn enter(&mut self, upstream: UpstreamId, shard: ShardId) -> &mut UpstreamSession {
-        let at = self
+    pub(super) fn find_or_insert(
+        &mut self,
+        upstream: UpstreamId,
+        shard: ShardId,
+    ) -> &mut UpstreamSession {
+        let index = self
             .all
-            .binary_search_by_key(&upstream, |upstream_session| upstream_session.upstream)
-            .unwrap_or_else(|at| {
-                let may_be_behind = upstream != ROOT_UPSTREAM && self.used.has(shard);
+            .binary_search_by_key(&upstream, |session| session.upstream)
+            .unwrap_or_else(|index| {
+                let may_lag = upstream != ROOT_UPSTREAM && self.used_groups.contains(shard);
                 self.all.reserve_exact(1);
                 self.all.insert(
-                    at,
-                    UpstreamSession { upstream, sent: VecDeque::new(), told: None, may_be_behind },
+                    index,
+                    UpstreamSession {
+                        upstream,
+                        sent: VecDeque::new(),
+                        sent_settings: None,
+                        may_lag,
+                    },
                 );
-                at
+                index
             });
-        self.all.get_mut(at).expect("it is there")
+        self.all.get_mut(index).expect("it is there")
     }
 
-    /// Sends what needs a session on the member, but no certain caller.
-    pub(super) fn tell(&mut self, routes: &mut Routes, upstream: UpstreamId, other: BoxedRequest) {
-        let (id, Some(shard)) = (self.id, routes.upstream(upstream).map(|upstream| upstream.shard))
-        else {
-            return;
-        };
-        let upstream_session = self.enter(upstream, shard);
-        if upstream_session.told.is_none() {
-            upstream_session.told = Some(Default::default());
-            routes.tell(upstream, id, BoxedRequest::Caller(Caller::default()));
+    /// Sends a control message, such as a tracking update, that does not depend on the client's
+    /// session settings. Opens a session on the member with default settings first, if necessary.
+    pub(super) fn send_control(
+        &mut self,
+        routes: &mut Routes,
+        upstream: UpstreamId,
+        request: BoxedRequest,
+    ) {
+        let id = self.id;
+        let Some(shard) = routes.upstream(upstream).map(|upstream| upstream.shard) else { return };
+        let session = self.find_or_insert(upstream, shard);
+        if session.sent_settings.is_none() {
+            session.sent_settings = Some(Default::default());
+            routes.queue_boxed(upstream, id, BoxedRequest::Caller(Caller::default()));
         }
-        routes.tell(upstream, id, other);
+        routes.queue_boxed(upstream, id, request);
     }
 
-    /// Ends the command that is blocked on `upstream`.
+    /// Ends the client's command that is blocked on `upstream`, as if the command had timed out.
     pub(super) fn cut_short(&mut self, routes: &mut Routes, upstream: UpstreamId) {
         match &mut self.root {
             Some(root) if upstream == ROOT_UPSTREAM => root.cut_short(),
-            _ => self.tell(routes, upstream, BoxedRequest::CutShort),
+            _ => self.send_control(routes, upstream, BoxedRequest::CutShort),
         }
     }
 
-    /// Sends the part at `place`, which `submission` has.
+    /// Sends the part of `submission` that `part_id` identifies to the member on `upstream`.
     #[inline]
     pub(super) fn send(
         &mut self,
         routes: &mut Routes,
         upstream: UpstreamId,
         submission: &mut Submission,
-        place: PartId,
+        part_id: PartId,
     ) {
-        let Submission { saved: Some(saved), parts, loaded, .. } = submission else { return };
-        let Some(part) = parts.all_mut().get_mut(place.1) else { return };
+        let Submission { saved: Some(saved), parts, attached_scripts, .. } = submission else {
+            return;
+        };
+        let Some(part) = parts.all_mut().get_mut(part_id.1) else { return };
         part.mark_sent(upstream, routes.version);
-        let replaced = self.replace(routes, saved, part, loaded);
-        let consistency = self.prepare(routes, upstream, saved, part, place);
-        let (id, scope) = (self.id, part.scope());
-        let root = self.root.as_mut().filter(|_| upstream == ROOT_UPSTREAM);
-        let (call, replaced) = match (&saved.work, replaced) {
-            (Work::Command(command), Replaced::Nothing) => (command.as_call(), None),
-            (Work::Command(command), Replaced::Command(spec, args)) => {
+        let rewrite = self.rewrite(routes, saved, part, attached_scripts);
+        let consistency = self.prepare(routes, upstream, saved, part, part_id);
+        let id = self.id;
+        let scope = part.scope();
+        let root = if upstream == ROOT_UPSTREAM { self.root.as_mut() } else { None };
+        let (call, new_args) = match (&saved.work, rewrite) {
+            (Work::Command(command), Rewrite::Unchanged) => (command.as_call(), None),
+            (Work::Command(command), Rewrite::Command(spec, args)) => {
                 (Call { spec, ..command.as_call() }, Some(args))
             }
-            (_, Replaced::Transaction(transaction)) => {
+            (_, Rewrite::Transaction(transaction)) => {
                 return match root {
                     Some(root) => root.transact(transaction),
-                    None => routes.tell(
+                    None => routes.queue_boxed(
                         upstream,
                         id,
                         BoxedRequest::Transact(scope.unwrap_or(Scope::Root), transaction),
@@ -144,15 +168,17 @@ impl UpstreamSessions {
             }
             (Work::Transaction(_), _) => unreachable!("a transaction is sent as a copy"),
         };
-        let args = replaced.as_ref().map_or(call.args, OwnedArgs::as_args);
+        let args = new_args.as_ref().map_or(call.args, OwnedArgs::as_args);
         let call = Call { args, consistency, ..call };
         match root {
             Some(root) => root.submit(call),
-            None => routes.call(upstream, id, scope.unwrap_or(Scope::Root), &call),
+            None => routes.queue_call(upstream, id, scope.unwrap_or(Scope::Root), &call),
         }
     }
 
-    /// Tells the member all that comes before a part. Returns the consistency of its reads.
+    /// Records `part` as in flight, and sends the messages that must precede it: changed session
+    /// settings, and the keys to track for client-side caching. Returns the read consistency to use
+    /// for the part.
     #[inline]
     fn prepare(
         &mut self,
@@ -160,46 +186,58 @@ impl UpstreamSessions {
         upstream: UpstreamId,
         saved: &SavedRequest,
         part: &Part,
-        place: PartId,
+        part_id: PartId,
     ) -> Consistency {
-        let (id, caller) = (self.id, &saved.caller);
-        let asked = match &saved.work {
+        let id = self.id;
+        let caller = &saved.caller;
+        let requested = match &saved.work {
             Work::Command(command) => command.as_call().consistency,
             Work::Transaction(_) => Consistency::Configured,
         };
-        let upstream_session = self.enter(upstream, part.shard);
-        let consistency = match asked {
+        let session = self.find_or_insert(upstream, part.shard);
+        let consistency = match requested {
             Consistency::Configured => caller.consistency.unwrap_or(routes.consistency),
-            asked => asked,
+            requested => requested,
         };
         let consistency = match consistency {
-            Consistency::Stale { .. } if part.is_strict || upstream_session.may_be_behind => {
+            Consistency::Stale { .. } if part.forbids_stale_read || session.may_lag => {
                 Consistency::Linearizable
             }
             consistency => consistency,
         };
-        upstream_session.sent.push_back(place);
-        let is_told = matches!(&upstream_session.told, Some((it, of)) if Rc::ptr_eq(it, caller) && *of == consistency);
-        if !is_told {
-            upstream_session.told = Some((Rc::clone(caller), consistency));
+        session.sent.push_back(part_id);
+        let is_unchanged =
+            session.sent_settings.as_ref().is_some_and(|(sent_caller, sent_consistency)| {
+                Rc::ptr_eq(sent_caller, caller) && *sent_consistency == consistency
+            });
+        if !is_unchanged {
+            session.sent_settings = Some((Rc::clone(caller), consistency));
         }
-        let news =
-            (!is_told).then(|| Caller { consistency: Some(consistency), ..Caller::clone(caller) });
-        self.used.add(part.shard);
-        if let Some(root) = self.root.as_mut().filter(|_| upstream == ROOT_UPSTREAM) {
+        let new_settings = (!is_unchanged)
+            .then(|| Caller { consistency: Some(consistency), ..Caller::clone(caller) });
+        self.used_groups.add(part.shard);
+        if upstream == ROOT_UPSTREAM
+            && let Some(root) = &mut self.root
+        {
             match part.scope() {
                 Some(scope) => root.act_in(scope),
                 None => root.forget_scope(),
             }
-            if let Some(Caller { consistency, acl_version, sender }) = news {
+            if let Some(Caller { consistency, acl_version, sender }) = new_settings {
                 root.set_consistency(consistency);
                 root.act_under(acl_version.unwrap_or(AclVersion::TRUSTED));
-                sender.into_iter().for_each(|sender| root.act_as(sender));
+                if let Some(sender) = sender {
+                    root.act_as(sender);
+                }
             }
             return consistency;
         }
-        routes.upstream(upstream).into_iter().for_each(|upstream| upstream.unanswered += 1);
-        news.into_iter().for_each(|caller| routes.tell(upstream, id, BoxedRequest::Caller(caller)));
+        if let Some(upstream) = routes.upstream(upstream) {
+            upstream.unanswered += 1;
+        }
+        if let Some(caller) = new_settings {
+            routes.queue_boxed(upstream, id, BoxedRequest::Caller(caller));
+        }
         let tracked = saved.tracked.as_deref().map(|all| match (&part.target, &saved.work) {
             (PartScope::Keys(_, positions), Work::Command(command)) => {
                 let args = command.as_call().args;
@@ -207,34 +245,40 @@ impl UpstreamSessions {
             }
             _ => all.clone(),
         });
-        tracked
-            .into_iter()
-            .for_each(|keys| routes.tell(upstream, id, BoxedRequest::TrackKeys(keys)));
+        if let Some(keys) = tracked {
+            routes.queue_boxed(upstream, id, BoxedRequest::TrackKeys(keys));
+        }
         consistency
     }
 
-    /// What is sent for `part`, if it is not the client's own command.
+    /// Builds the request to send for `part` if it differs from the client's command. For example,
+    /// a multi-key command is reduced to the part's keys, and a blocking command gets its remaining
+    /// timeout.
     #[inline]
-    fn replace(
+    fn rewrite(
         &mut self,
         routes: &mut Routes,
         saved: &mut SavedRequest,
         part: &Part,
-        loaded: &mut Vec<Sha>,
-    ) -> Replaced {
+        attached_scripts: &mut Vec<Sha>,
+    ) -> Rewrite {
         let command = match &saved.work {
             Work::Command(command) => command,
             Work::Transaction(transaction) => {
                 let mut transaction = Transaction::clone(transaction);
                 for call in &mut transaction.calls {
                     let args = call.args.as_args();
-                    if let Some(eval) =
-                        self.with_body(&mut routes.scripts, part, call.spec, args, loaded)
-                    {
+                    if let Some(eval) = self.attach_script_body(
+                        &mut routes.scripts,
+                        part,
+                        call.spec,
+                        args,
+                        attached_scripts,
+                    ) {
                         (call.spec, call.args) = eval;
                     }
                 }
-                return Replaced::Transaction(transaction);
+                return Rewrite::Transaction(transaction);
             }
         };
         let Call { spec, db, args, consistency, .. } = command.as_call();
@@ -244,36 +288,43 @@ impl UpstreamSessions {
                 if blocked.waiting != Waiting::No {
                     blocked.waiting = Waiting::MayBeServed;
                 }
-                Replaced::Command(spec, blocked.args(spec, args, routes.env.clock.now()))
+                Rewrite::Command(spec, blocked.args(spec, args, routes.env.clock.now()))
             }
             (PartScope::Keys(_, positions), _) => {
                 let words = [&0].into_iter().chain(positions).map(|at| args.at(*at));
-                Replaced::Command(spec, OwnedArgs::new(words))
+                Rewrite::Command(spec, OwnedArgs::new(words))
             }
             (PartScope::Whole(_), _) if spec.id == Id::Randomkey => {
                 let calls = [command::spec(Id::Dbsize), spec].map(|spec| {
                     let args = OwnedArgs::new([spec.name]);
                     OwnedCall { spec, db, args, consistency, idempotency: None }
                 });
-                Replaced::Transaction(Transaction { calls: calls.into(), ..Transaction::default() })
+                Rewrite::Transaction(Transaction { calls: calls.into(), ..Transaction::default() })
             }
-            _ => match self.with_body(&mut routes.scripts, part, spec, args, loaded) {
-                Some((spec, args)) => Replaced::Command(spec, args),
-                None => Replaced::Nothing,
+            _ => match self.attach_script_body(
+                &mut routes.scripts,
+                part,
+                spec,
+                args,
+                attached_scripts,
+            ) {
+                Some((spec, args)) => Rewrite::Command(spec, args),
+                None => Rewrite::Unchanged,
             },
         }
     }
 
-    /// The EVAL that takes the place of an EVALSHA, if the group of `part` may lack its script. A
-    /// script that the group will keep is added to `loaded`.
+    /// Rewrites `EVALSHA` to `EVAL` with the script's body if the target group may not have cached
+    /// the script. Appends the script's hash to `attached_scripts` if the group will cache it,
+    /// which is not the case for `EVAL_RO`.
     #[inline]
-    fn with_body(
+    fn attach_script_body(
         &mut self,
         scripts: &mut ScriptCache,
         part: &Part,
         spec: &Spec,
         args: Args<'_>,
-        loaded: &mut Vec<Sha>,
+        attached_scripts: &mut Vec<Sha>,
     ) -> Option<(&'static Spec, OwnedArgs)> {
         let eval = command::spec(match spec.id {
             _ if spec.family != Family::Scripting => return None,
@@ -281,45 +332,52 @@ impl UpstreamSessions {
             Id::EvalshaRo => Id::EvalRo,
             _ => return None,
         });
-        // By slot, because a shard may refuse the request with the body and take one of another.
+        // In-flight script bodies are recorded per slot: during a split, a shard may reject the
+        // request that carries the body and still accept a request for another slot.
         let slot = *slots_of(part.scope()?).start();
-        let (sha, body) = scripts.lacking(part.shard, args.at(1))?;
-        if self.loading.contains(&(slot, sha)) {
+        let (sha, body) = scripts.missing_from(part.shard, args.at(1))?;
+        if self.scripts_in_flight.contains(&(slot, sha)) {
             return None;
         }
         if eval.is_write() {
-            self.loading.insert((slot, sha));
-            loaded.push(sha);
+            self.scripts_in_flight.insert((slot, sha));
+            attached_scripts.push(sha);
         }
         let words = [eval.name.as_bytes(), &body].into_iter().chain(args.iter_from(2));
         Some((eval, OwnedArgs::new(words)))
     }
 
-    /// The part that `answer`, the next one on `upstream`, is for.
+    /// Removes and returns the oldest in-flight part on `upstream`, which is the part that `answer`
+    /// responds to. A successful `answer` also proves that the member is not lagging.
     #[inline]
-    pub(super) fn answered(&mut self, upstream: UpstreamId, answer: &Answer) -> Option<PartId> {
-        let upstream_session = self.find(upstream)?;
-        if upstream_session.may_be_behind {
-            upstream_session.may_be_behind = answer.as_ref().map_or(true, Reply::is_error);
+    pub(super) fn pop_sent_part(
+        &mut self,
+        upstream: UpstreamId,
+        answer: &Answer,
+    ) -> Option<PartId> {
+        let session = self.find(upstream)?;
+        if session.may_lag {
+            session.may_lag = answer.as_ref().map_or(true, Reply::is_error);
         }
-        let place = upstream_session.sent.pop_front();
-        if upstream_session.sent.is_empty() && upstream_session.sent.capacity() > 4 * SENT_KEPT {
-            upstream_session.sent.shrink_to(SENT_KEPT);
+        let part_id = session.sent.pop_front();
+        if session.sent.is_empty() && session.sent.capacity() > 4 * IDLE_SENT_CAPACITY {
+            session.sent.shrink_to(IDLE_SENT_CAPACITY);
         }
-        place
+        part_id
     }
 
-    /// Takes the answer to a part that has brought the scripts `loaded`.
+    /// Handles the response to a request that carried script bodies. If the request was certainly
+    /// executed, records that the target group has now cached those scripts.
     pub(super) fn record_loaded_scripts(
         &mut self,
         scripts: &mut ScriptCache,
         part: &Part,
-        loaded: Vec<Sha>,
+        attached_scripts: Vec<Sha>,
         answer: &Answer,
     ) {
         let slot = part.scope().map_or(0, |scope| *slots_of(scope).start());
-        for sha in loaded {
-            self.loading.remove(&(slot, sha));
+        for sha in attached_scripts {
+            self.scripts_in_flight.remove(&(slot, sha));
             if answer.as_ref().is_ok_and(has_certainly_run) {
                 scripts.mark_cached(part.shard, &sha);
             }
@@ -327,7 +385,8 @@ impl UpstreamSessions {
     }
 }
 
-/// False for a reply that may mean that a script, or its transaction, was not executed.
+/// Returns whether `reply` proves that a script was executed. An error or an aborted transaction
+/// does not prove that.
 fn has_certainly_run(reply: &Reply) -> bool {
     match reply {
         Reply::Array(replies) => !replies.iter().any(Reply::is_error),

@@ -1,5 +1,5 @@
-//! The messages from a member to a router on another machine. `docs/internals/format.md` draws
-//! their bytes.
+//! Encodes and decodes the messages from a shard member to a router on another node.
+//! `docs/internals/format.md` specifies the wire format.
 
 use std::time::Duration;
 
@@ -10,14 +10,15 @@ use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::{Answer, OwnedArgs, Reply};
 use quorate_keyspace::reply_codec;
 use quorate_keyspace::reply_size::bytes_of;
-use quorate_node::shards::client_table::{DecodeError, Reader, failure, put_bytes, put_varint};
+use quorate_node::shards::links::{DecodeError, Reader, failure, put_bytes, put_varint};
 
 use super::request_codec::{put_actor, put_session, read_actor, read_copy, read_session};
 use crate::fields::{put_list, put_option, put_time, read_list, read_option, read_size, read_time};
 use crate::machine::connections::LARGEST_MESSAGE_BYTES;
 use crate::router::exchange::{SessionId, Waiting};
 
-/// No client would get a reply of more bytes.
+/// The maximum size of an encoded reply. A larger reply would exceed every client's output limit
+/// anyway, so it is replaced with an error.
 const REPLY_BYTES_MAX: usize = 2 * OUTPUT_BYTES_MAX;
 const _: () = assert!(REPLY_BYTES_MAX < LARGEST_MESSAGE_BYTES);
 
@@ -26,56 +27,61 @@ const WAITING: u8 = 2;
 const INVALIDATION: u8 = 3;
 const RESOLVED: u8 = 4;
 const RETIRED: u8 = 5;
-/// The tags of failures begin at 10.
+/// The tag of a response that contains a reply. The tags of failed requests start at 10.
 const REPLY: u8 = 0;
 
-const WAITINGS: [Waiting; 3] = [Waiting::No, Waiting::MayBeServed, Waiting::Unserved];
+const WAIT_STATES: [Waiting; 3] = [Waiting::No, Waiting::MayBeServed, Waiting::Unserved];
 
-/// The function that runs, and the root's revision up to which the shard has every change.
-pub(super) type Reported = (Option<Running>, u64);
+/// The status that a member reports to a remote router: the currently running function, if any, and
+/// the root group revision up to which the shard has copied all users, functions and settings.
+pub(super) type RemoteReport = (Option<Running>, u64);
 
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct MemberMessage {
-    /// It answers a probe.
-    pub(super) is_woken: bool,
-    /// The member leaves: the link should end when all are answered.
+    /// This message answers the router's liveness probe after an idle period.
+    pub(super) answers_probe: bool,
+    /// The member is about to stop serving, so the router should disconnect once it has received
+    /// all outstanding responses.
     pub(super) is_leaving: bool,
-    /// How many batches have arrived since the last message.
+    /// The number of request batches that the member has received since its previous message.
     pub(super) batches: usize,
-    /// The weight of the requests that have arrived, and are not answered.
+    /// The estimated size of the requests that the member has received but not yet answered.
     pub(super) held_bytes: usize,
-    /// The member's last entry.
+    /// The member's last applied log index.
     pub(super) applied: u64,
-    /// `None` if it is as before.
-    pub(super) report: Option<Reported>,
-    /// Lines for the audit log.
+    /// The member's status, or `None` if the status has not changed since it was last sent.
+    pub(super) report: Option<RemoteReport>,
+    /// Records of `FLUSHDB` and `FLUSHALL` commands, for the audit log of the router's node.
     pub(super) flushes: Vec<Record>,
     pub(super) events: Vec<(SessionId, RemoteEvent)>,
 }
 
-/// An event without its load.
+/// The wire form of a member's response or notification, without the local memory reservation.
 #[derive(Debug, PartialEq)]
 pub(super) enum RemoteEvent {
-    Answer { answer: Answer, took: Duration, large: Option<Large> },
+    Answer { answer: Answer, execution_time: Duration, large: Option<LargeResponse> },
     Waiting(Waiting),
     Invalidation(Option<Vec<Bytes>>),
     Resolved(OwnedArgs),
     Retired,
 }
 
-/// An answer that is counted until its client takes it.
+/// Flow control data for a large response, which counts against the memory limits until the client
+/// reads it.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Large {
-    /// Names it when that has happened.
+pub(super) struct LargeResponse {
+    /// Identifies the response. The router returns this number to the member once the client has
+    /// read the response.
     pub(super) ticket: usize,
-    /// Each end counts them itself.
+    /// The size of the response. It is not transmitted, because each end computes it from the
+    /// reply.
     pub(super) bytes: usize,
-    pub(super) is_of_read: bool,
+    pub(super) is_read: bool,
 }
 
 impl MemberMessage {
     pub(super) fn encode(&self) -> Vec<u8> {
-        let mut out = vec![self.is_woken.into(), self.is_leaving.into()];
+        let mut out = vec![self.answers_probe.into(), self.is_leaving.into()];
         for number in [self.batches as u64, self.held_bytes as u64, self.applied] {
             put_varint(&mut out, number);
         }
@@ -93,40 +99,46 @@ impl MemberMessage {
             put_option(out, record.detail.as_deref().map(str::as_bytes), put_bytes);
             put_bytes(out, record.action.as_bytes());
         });
-        put_list(&mut out, &self.events, |out, (id, told)| {
+        put_list(&mut out, &self.events, |out, (id, event)| {
             put_session(out, *id);
-            told.put(out);
+            event.put(out);
         });
         out
     }
 
     pub(super) fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
         let running = |reader: &mut Reader| {
-            let (name, command) = (read_copy(reader)?, read_list(reader, read_copy)?);
+            let name = read_copy(reader)?;
+            let command = read_list(reader, read_copy)?;
             Ok(Running { name, command, duration: read_time(reader)? })
         };
         let flush = |reader: &mut Reader| {
-            let (actor, db) = (read_option(reader, read_actor)?, read_option(reader, Reader::u8)?);
+            let actor = read_option(reader, read_actor)?;
+            let db = read_option(reader, Reader::u8)?;
             let detail = read_option(reader, Reader::text)?;
             Ok(Record { actor, db, detail, ..Record::new(Subject::Flush, reader.text()?) })
         };
         let reader = &mut Reader::new(bytes);
-        let down = Self {
-            is_woken: reader.bool()?,
+        let message = Self {
+            answers_probe: reader.bool()?,
             is_leaving: reader.bool()?,
             batches: read_size(reader)?,
-            // It is added to other weights.
+            // Cap this untrusted value, so that adding it to other sizes cannot overflow.
             held_bytes: read_size::<usize>(reader)?.min(LARGEST_MESSAGE_BYTES),
             applied: reader.varint()?,
-            report: read_option(reader, |it| Ok((read_option(it, running)?, it.varint()?)))?,
+            report: read_option(reader, |reader| {
+                Ok((read_option(reader, running)?, reader.varint()?))
+            })?,
             flushes: read_list(reader, flush)?,
-            events: read_list(reader, |it| Ok((read_session(it)?, RemoteEvent::read(it)?)))?,
+            events: read_list(reader, |reader| {
+                Ok((read_session(reader)?, RemoteEvent::read(reader)?))
+            })?,
         };
-        reader.end().map(|()| down)
+        reader.end().map(|()| message)
     }
 }
 
-/// Gives `bytes` to the decoder of this file.
+/// Fuzzing entry point: decodes `bytes` as a member message, and discards the result.
 pub(crate) fn decode_everything(bytes: &Bytes) {
     drop(MemberMessage::decode(bytes.clone()));
 }
@@ -134,21 +146,21 @@ pub(crate) fn decode_everything(bytes: &Bytes) {
 impl RemoteEvent {
     fn put(&self, out: &mut Vec<u8>) {
         match self {
-            Self::Answer { answer, took, large } => {
+            Self::Answer { answer, execution_time, large } => {
                 out.push(ANSWER);
                 match answer {
                     Ok(reply) => put_reply(out, reply),
                     Err(error) => failure::encode(error, out),
                 }
-                put_time(out, *took);
+                put_time(out, *execution_time);
                 put_option(out, large.as_ref(), |out, large| {
                     put_varint(out, large.ticket as u64);
-                    out.push(large.is_of_read.into());
+                    out.push(large.is_read.into());
                 });
             }
             Self::Waiting(waiting) => {
                 out.push(WAITING);
-                put_varint(out, WAITINGS.iter().take_while(|it| *it != waiting).count() as u64);
+                put_varint(out, WAIT_STATES.iter().take_while(|it| *it != waiting).count() as u64);
             }
             Self::Resolved(ids) => {
                 out.push(RESOLVED);
@@ -173,17 +185,20 @@ impl RemoteEvent {
                     REPLY => Ok(read_reply(reader)?),
                     tag => Err(failure::decode(tag, reader)?),
                 };
-                let took = read_time(reader)?;
+                let execution_time = read_time(reader)?;
                 let large = read_option(reader, |reader| {
-                    let (ticket, bytes) = (read_size(reader)?, answer.as_ref().map_or(0, bytes_of));
-                    Ok(Large { ticket, bytes, is_of_read: reader.bool()? })
+                    let ticket = read_size(reader)?;
+                    let bytes = answer.as_ref().map_or(0, bytes_of);
+                    Ok(LargeResponse { ticket, bytes, is_read: reader.bool()? })
                 })?;
-                Self::Answer { answer, took, large }
+                Self::Answer { answer, execution_time, large }
             }
-            WAITING => {
-                Self::Waiting(*WAITINGS.get(usize::from(reader.u8()?)).ok_or(DecodeError::Range)?)
+            WAITING => Self::Waiting(
+                *WAIT_STATES.get(usize::from(reader.u8()?)).ok_or(DecodeError::Range)?,
+            ),
+            INVALIDATION => {
+                Self::Invalidation(read_option(reader, |reader| read_list(reader, read_copy))?)
             }
-            INVALIDATION => Self::Invalidation(read_option(reader, |it| read_list(it, read_copy))?),
             RESOLVED => Self::Resolved(OwnedArgs::new(read_list(reader, read_copy)?)),
             RETIRED => Self::Retired,
             tag => return Err(DecodeError::Tag(tag.into())),
@@ -191,7 +206,8 @@ impl RemoteEvent {
     }
 }
 
-/// The length is known only afterwards, so it has a fixed width.
+/// Encodes a reply with a length prefix. The prefix has a fixed width of four bytes, because it is
+/// filled in after the reply is encoded.
 fn put_reply(out: &mut Vec<u8>, reply: &Reply) {
     out.extend([REPLY, 0, 0, 0, 0]);
     let start = out.len();
@@ -203,7 +219,9 @@ fn put_reply(out: &mut Vec<u8>, reply: &Reply) {
         );
     }
     let length = u32::try_from(out.len() - start).unwrap_or(u32::MAX).to_le_bytes();
-    out.get_mut(start - 4..start).into_iter().for_each(|place| place.copy_from_slice(&length));
+    if let Some(prefix) = out.get_mut(start - 4..start) {
+        prefix.copy_from_slice(&length);
+    }
 }
 
 fn read_reply(reader: &mut Reader) -> Result<Reply, DecodeError> {

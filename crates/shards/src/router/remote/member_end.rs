@@ -1,7 +1,9 @@
-//! The member's end of a link. It takes the place of a router, and sends the events back.
+//! The shard member's end of a connection from a remote router. Passes incoming requests to the
+//! local relay, and sends the relay's events back.
 //!
-//! It keeps the load of a large answer until the other machine's client has taken that. So the
-//! relay holds back a slow client's answers, and no others, as it does for a local one.
+//! A large response keeps its memory reservation until the router reports that the client has read
+//! it. The relay therefore applies backpressure to a slow remote client just as to a local client,
+//! without delaying other clients on the connection.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
@@ -14,57 +16,65 @@ use quorate_api::Error;
 use quorate_api::audit::{Audit, AuditStats, Outcome, Record, Sink};
 use quorate_api::limits::ENTRY_COMMANDS_MAX;
 
-use super::event_codec::{Large, MemberMessage, RemoteEvent, Reported};
+use super::event_codec::{LargeResponse, MemberMessage, RemoteEvent, RemoteReport};
 use super::pump::{LARGE_BYTES, Pump};
 use super::request_codec::RouterMessage;
 use crate::router::exchange::{
-    Answered, BoxedRequest, Event, Exchange, Request, Reservation, SessionId,
+    BoxedRequest, Event, Exchange, Request, Reservation, Response, SessionId,
 };
 
-/// With so much that the relay has not worked through, nothing more is read.
+/// The member stops reading from the connection while this many bytes of requests are waiting to be
+/// processed.
 const QUEUED_BYTES_MAX: usize = 1024 * 1024;
-/// The most events in a message. Those without a load have up to 4 KiB each.
+/// The maximum number of events in one message. This bounds the total size of small responses,
+/// which have up to 4 KiB each and are not counted in bytes.
 const EVENTS_MAX: usize = 1024;
-/// The most lines for the other machine's audit log that wait.
+/// The maximum number of audit records for `FLUSHDB` and `FLUSHALL` that can wait to be sent to the
+/// client's node.
 const FLUSHES_MAX: usize = ENTRY_COMMANDS_MAX / 16;
 
 pub(super) struct MemberEnd {
     pump: Pump<RouterMessage>,
     exchange: Arc<Exchange>,
     events: VecDeque<(SessionId, Event)>,
-    /// The loads of large answers, by ticket.
-    loads: BTreeMap<usize, Reservation>,
-    /// The tickets of the message that is being sent.
+    /// The memory reservations of large responses that clients have not read yet, by ticket number.
+    /// The router returns a response's ticket when the client has read the response.
+    reservations: BTreeMap<usize, Reservation>,
+    /// The ticket numbers of the large responses in the message that is currently being sent.
     sending: std::ops::Range<usize>,
-    /// The loads of its invalidations.
+    /// The memory reservations of the cache invalidations in the message that is currently being
+    /// sent.
     invalidations: Vec<Reservation>,
-    flushes: Arc<Flushes>,
-    /// What the next message has to say, besides events.
-    news: MemberMessage,
-    reported: Option<Reported>,
-    has_said_leaving: bool,
+    flushes: Arc<AuditBuffer>,
+    /// The next message to the router. Its events are added just before it is sent.
+    next_message: MemberMessage,
+    last_report: Option<RemoteReport>,
+    has_announced_leaving: bool,
 }
 
-/// Takes the place of the audit log of the clients' machine. A member records only flushes.
+/// An audit sink that buffers records for the audit log of the client's node. A shard member
+/// records only `FLUSHDB` and `FLUSHALL`.
 #[derive(Debug)]
-struct Flushes {
+struct AuditBuffer {
     records: Mutex<Vec<Record>>,
     exchange: Weak<Exchange>,
 }
 
-impl Flushes {
+impl AuditBuffer {
     fn lock(&self) -> MutexGuard<'_, Vec<Record>> {
         self.records.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Sink for Flushes {
+impl Sink for AuditBuffer {
     fn put(&self, record: &Record, _: Outcome) {
         if !self.has_space() {
             return tracing::warn!(?record, "this line does not reach its machine's audit log");
         }
         self.lock().push(record.clone());
-        self.exchange.upgrade().iter().for_each(|it| it.change(|state| state.router.take()));
+        if let Some(exchange) = self.exchange.upgrade() {
+            exchange.update_and_wake(|state| state.router_waker.take());
+        }
     }
 
     fn wants_writes(&self) -> bool {
@@ -82,146 +92,161 @@ impl Sink for Flushes {
 
 impl MemberEnd {
     pub(super) fn new(pump: Pump<RouterMessage>, exchange: Arc<Exchange>) -> Self {
-        let flushes =
-            Arc::new(Flushes { records: Mutex::default(), exchange: Arc::downgrade(&exchange) });
-        let (events, loads, sending, invalidations, news, reported, has_said_leaving) =
-            Default::default();
+        let flushes = Arc::new(AuditBuffer {
+            records: Mutex::default(),
+            exchange: Arc::downgrade(&exchange),
+        });
         Self {
             pump,
             exchange,
-            events,
-            loads,
-            sending,
-            invalidations,
+            events: VecDeque::new(),
+            reservations: BTreeMap::new(),
+            sending: 0..0,
+            invalidations: Vec::new(),
             flushes,
-            news,
-            reported,
-            has_said_leaving,
+            next_message: MemberMessage::default(),
+            last_report: None,
+            has_announced_leaving: false,
         }
     }
 
-    /// Runs until the connection ends. `applied` gives the member's last entry.
+    /// Serves the router until the connection ends. `applied` returns the member's last applied log
+    /// index.
     pub(super) async fn run(mut self, applied: impl Fn() -> u64) {
         let ended =
-            poll_fn(|cx| self.turn(cx, &applied).err().map_or(Poll::Pending, Poll::Ready)).await;
+            poll_fn(|cx| self.poll_once(cx, &applied).err().map_or(Poll::Pending, Poll::Ready))
+                .await;
         tracing::debug!(%ended, connection = ?self.pump.connection, "a link has ended");
     }
 
-    fn turn(&mut self, cx: &mut Context<'_>, applied: &impl Fn() -> u64) -> io::Result<()> {
+    fn poll_once(&mut self, cx: &mut Context<'_>, applied: &impl Fn() -> u64) -> io::Result<()> {
         loop {
             if self.exchange.queued_bytes.load(Ordering::Relaxed) >= QUEUED_BYTES_MAX {
                 self.pump.env.tasks.wake_later(cx.waker());
                 break;
             }
-            let Some(up) = self.pump.receive(cx, RouterMessage::decode)? else { break };
-            self.take(up);
+            let Some(message) = self.pump.receive(cx, RouterMessage::decode)? else { break };
+            self.on_message(message);
         }
         loop {
             let is_beat_due = self.pump.is_beat_due(cx)?;
             if !self.pump.flush(cx)? {
                 return Ok(());
             }
-            let sent =
-                std::mem::replace(&mut self.sending.start, self.sending.end)..self.sending.end;
-            self.loads.range_mut(sent).for_each(|(_, load)| load.leave_machine());
+            let sent = self.sending.clone();
+            self.sending.start = self.sending.end;
+            self.reservations
+                .range_mut(sent)
+                .for_each(|(_, reservation)| reservation.release_node_budget());
             self.invalidations.clear();
-            if !(self.gather(cx) || is_beat_due) {
+            if !(self.collect_events(cx) || is_beat_due) {
                 return Ok(());
             }
             self.send(applied());
         }
     }
 
-    fn take(&mut self, up: RouterMessage) {
-        match up {
-            RouterMessage::Work { taken, mut batch } => {
-                taken.iter().for_each(|ticket| drop(self.loads.remove(ticket)));
+    fn on_message(&mut self, message: RouterMessage) {
+        match message {
+            RouterMessage::Work { released_tickets, mut batch } => {
+                released_tickets.iter().for_each(|ticket| drop(self.reservations.remove(ticket)));
                 for (_, request) in &mut batch.requests {
-                    if let Request::BoxedRequest(other) = request
-                        && let BoxedRequest::Caller(caller) = &mut **other
+                    if let Request::Boxed(boxed) = request
+                        && let BoxedRequest::Caller(caller) = &mut **boxed
                         && let Some(sender) = &mut caller.sender
                     {
-                        sender.audit = Audit::new(Arc::<Flushes>::clone(&self.flushes));
+                        sender.audit = Audit::new(Arc::<AuditBuffer>::clone(&self.flushes));
                     }
                 }
-                self.news.batches += 1;
+                self.next_message.batches += 1;
                 self.exchange.queued_bytes.fetch_add(batch.weight, Ordering::Relaxed);
-                self.exchange.change(|state| {
+                self.exchange.update_and_wake(|state| {
                     state.batches.push_back(batch);
-                    state.relay.take()
+                    state.relay_waker.take()
                 });
             }
-            RouterMessage::Rest if self.has_said_leaving => {}
+            RouterMessage::Rest if self.has_announced_leaving => {}
             RouterMessage::Rest => self.pump.connection.rest(),
             RouterMessage::Wake => {
                 self.pump.connection.wake();
-                (self.news.is_woken, self.reported) = (true, None);
+                self.next_message.answers_probe = true;
+                self.last_report = None;
             }
         }
     }
 
-    /// Takes what the relay has to tell. True if the other end must hear something now.
-    fn gather(&mut self, cx: &Context<'_>) -> bool {
+    /// Collects the relay's events and status for the next message. Returns whether that message
+    /// must be sent to the router now, instead of with the next heartbeat.
+    fn collect_events(&mut self, cx: &Context<'_>) -> bool {
         let state = &mut *self.exchange.lock();
-        state.router = Some(cx.waker().clone());
-        // Its batches are never used again.
+        state.router_waker = Some(cx.waker().clone());
+        // Free the processed batches. They cannot be reused, because decoding allocates a new batch
+        // for each message.
         state.spare.clear();
         self.events.extend(state.events.drain(..));
         let report = (state.report.running.clone(), state.report.copied_revision);
-        if self.reported.as_ref() != Some(&report) {
-            (self.news.report, self.reported) = (Some(report.clone()), Some(report));
+        if self.last_report.as_ref() != Some(&report) {
+            self.next_message.report = Some(report.clone());
+            self.last_report = Some(report);
         }
-        self.news.is_leaving = state.is_retiring || state.is_over;
-        self.news.flushes.append(&mut self.flushes.lock());
-        let is_urgent = self.news.is_woken || self.news.is_leaving != self.has_said_leaving;
-        is_urgent || !self.events.is_empty() || !self.news.flushes.is_empty()
+        self.next_message.is_leaving = state.is_retiring || state.is_member_closed;
+        self.next_message.flushes.append(&mut self.flushes.lock());
+        let is_urgent = self.next_message.answers_probe
+            || self.next_message.is_leaving != self.has_announced_leaving;
+        is_urgent || !self.events.is_empty() || !self.next_message.flushes.is_empty()
     }
 
     fn send(&mut self, applied: u64) {
         let Exchange { queued_bytes, unanswered_bytes, .. } = &*self.exchange;
         let held_bytes =
             queued_bytes.load(Ordering::Relaxed) + unanswered_bytes.load(Ordering::Relaxed);
-        let (mut down, mut weight) =
-            (MemberMessage { held_bytes, applied, ..std::mem::take(&mut self.news) }, 0);
-        // A member that leaves waits for this link, so it must notice a machine that is gone.
-        if !std::mem::replace(&mut self.has_said_leaving, down.is_leaving) && down.is_leaving {
+        let mut message =
+            MemberMessage { held_bytes, applied, ..std::mem::take(&mut self.next_message) };
+        let mut weight = 0;
+        // A retiring member waits for this connection to close. Resume heartbeats, so that the
+        // member notices if the router's node has failed.
+        if message.is_leaving && !self.has_announced_leaving {
             self.pump.connection.wake();
         }
+        self.has_announced_leaving = message.is_leaving;
         while weight < LARGE_BYTES
-            && down.events.len() < EVENTS_MAX
+            && message.events.len() < EVENTS_MAX
             && let Some((id, event)) = self.events.pop_front()
         {
-            down.events.push((id, self.told(event, &mut weight)));
+            message.events.push((id, self.detach_reservation(event, &mut weight)));
         }
         if self.events.is_empty() {
             self.events.shrink_to(EVENTS_MAX);
         }
-        self.pump.send(weight, move || down.encode());
+        self.pump.send(weight, move || message.encode());
     }
 
-    /// Keeps the load of `event`, and adds it to `weight`.
-    fn told(&mut self, event: Event, weight: &mut usize) -> RemoteEvent {
+    /// Converts `event` to its wire form. Stores the event's memory reservation, if any, and adds
+    /// the reserved bytes to `weight`.
+    fn detach_reservation(&mut self, event: Event, weight: &mut usize) -> RemoteEvent {
         match event {
-            Event::Answer(Answered { answer, took, load, .. }) => {
-                let large = load.map(|load| {
-                    let (ticket, bytes) = (self.sending.end, load.bytes);
-                    let large = Large { ticket, bytes, is_of_read: load.is_of_read };
-                    self.loads.insert(ticket, load);
+            Event::Answer(Response { answer, execution_time, reservation, .. }) => {
+                let large = reservation.map(|reservation| {
+                    let ticket = self.sending.end;
+                    let bytes = reservation.bytes;
+                    let large = LargeResponse { ticket, bytes, is_read: reservation.is_read };
+                    self.reservations.insert(ticket, reservation);
                     self.sending.end += 1;
                     *weight += bytes;
                     large
                 });
-                // The client's own machine goes on, and repeats the command at another member.
+                // Only this member has stopped, not the client's node. Report the shard as moved,
+                // so that the router retries the command on another member.
                 let is_stopped = matches!(answer, Err(Error::Stopped { .. }));
                 let answer = if is_stopped { Err(Error::moved()) } else { answer };
-                RemoteEvent::Answer { answer, took, large }
+                RemoteEvent::Answer { answer, execution_time, large }
             }
             Event::Resolved(ids) => RemoteEvent::Resolved(ids),
             Event::Retired => RemoteEvent::Retired,
             Event::Waiting(waiting) => RemoteEvent::Waiting(waiting),
-            Event::Invalidation(keys, load) => {
-                *weight += load.bytes;
-                self.invalidations.push(load);
+            Event::Invalidation(keys, reservation) => {
+                *weight += reservation.bytes;
+                self.invalidations.push(reservation);
                 RemoteEvent::Invalidation(keys)
             }
         }

@@ -1,5 +1,5 @@
-//! What both ends of a link do alike: messages go in and out in order, and large ones are encoded
-//! and decoded beside the loop.
+//! Message I/O for both ends of a connection between a router and a remote member. Messages are
+//! sent and received in order, and large messages are encoded and decoded on a worker thread.
 
 use std::io;
 use std::pin::Pin;
@@ -9,16 +9,17 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use quorate_env::Env;
 use quorate_env::worker::Worker;
-use quorate_node::shards::client_table::{Connection, DecodeError};
+use quorate_node::shards::links::{Connection, DecodeError};
 
 use crate::machine::connections::joined;
 
-/// A message of this weight is too much work for the loop.
+/// Messages of at least this size are encoded and decoded on a worker thread, so that they do not
+/// stall the event loop.
 pub(super) const LARGE_BYTES: usize = 1024 * 1024;
 
 type Job<T> = Pin<Box<dyn Future<Output = T>>>;
 
-/// One end of a connection on which messages of the type `T` arrive.
+/// One end of a connection, which sends encoded messages and receives messages of type `T`.
 pub(super) struct Pump<T> {
     pub(super) env: Env,
     pub(super) connection: Connection,
@@ -33,16 +34,18 @@ impl<T: Send + 'static> Pump<T> {
     }
 
     fn job<R: Send + 'static>(&self, work: impl FnOnce() -> R + Send + 'static) -> Job<R> {
-        let (worker, tasks) = (Arc::clone(&self.worker), Arc::clone(&self.env.tasks));
+        let worker = Arc::clone(&self.worker);
+        let tasks = Arc::clone(&self.env.tasks);
         Box::pin(async move { worker.work(&*tasks, work).await })
     }
 
-    /// Frees a large value beside the loop, if the worker has time.
+    /// Drops a large value on the worker thread, or on the current thread if the worker is busy.
     pub(super) fn free(&self, garbage: impl Send + 'static) {
         drop(self.worker.run(&*self.env.tasks, self.worker.permit(), move || drop(garbage)));
     }
 
-    /// The next message, if it is there.
+    /// Returns the next incoming message, or `None` if no message has been fully received and
+    /// decoded yet.
     pub(super) fn receive(
         &mut self,
         cx: &mut Context<'_>,
@@ -56,10 +59,11 @@ impl<T: Send + 'static> Pump<T> {
             }
             self.decoding = Some(self.job(move || decode(joined(parts))));
         }
-        finished(&mut self.decoding, cx).transpose().map_err(invalid)
+        poll_job(&mut self.decoding, cx).transpose().map_err(invalid)
     }
 
-    /// Queues a message. [`Pump::flush`] must have said that nothing is left.
+    /// Encodes and queues an outgoing message of about `weight` bytes. Call this only after
+    /// [`Pump::flush`] has returned true, so that messages stay in order.
     pub(super) fn send(
         &mut self,
         weight: usize,
@@ -68,11 +72,13 @@ impl<T: Send + 'static> Pump<T> {
         if weight < LARGE_BYTES {
             self.connection.send(encode());
         } else {
+            assert!(self.encoding.is_none(), "the previous message must be flushed first");
             self.encoding = Some(self.job(encode));
         }
     }
 
-    /// As [`Connection::is_beat_due`], but it beats by itself while a message is being encoded.
+    /// Returns whether the caller must send a heartbeat. While a large message is being encoded,
+    /// this function sends the heartbeat itself and returns false.
     pub(super) fn is_beat_due(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
         let is_due = self.connection.is_beat_due(cx)?;
         if is_due && self.encoding.is_some() {
@@ -81,16 +87,17 @@ impl<T: Send + 'static> Pump<T> {
         Ok(is_due && self.encoding.is_none())
     }
 
-    /// Writes what is queued. True when nothing is left.
+    /// Writes queued messages to the connection. Returns true when no message remains to be encoded
+    /// or written.
     pub(super) fn flush(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
-        if let Some(message) = finished(&mut self.encoding, cx) {
+        if let Some(message) = poll_job(&mut self.encoding, cx) {
             self.connection.send(message);
         }
         Ok(self.connection.flush(cx)? && self.encoding.is_none())
     }
 }
 
-fn finished<T>(job: &mut Option<Job<T>>, cx: &mut Context<'_>) -> Option<T> {
+fn poll_job<T>(job: &mut Option<Job<T>>, cx: &mut Context<'_>) -> Option<T> {
     let Poll::Ready(result) = job.as_mut()?.as_mut().poll(cx) else { return None };
     *job = None;
     Some(result)

@@ -1,5 +1,5 @@
-//! The messages from a router to a member on another machine. `docs/internals/format.md` draws
-//! their bytes.
+//! Encodes and decodes the messages from a router to a shard member on another node.
+//! `docs/internals/format.md` specifies the wire format.
 
 use bytes::Bytes;
 use quorate_api::acl::AclVersion;
@@ -11,7 +11,7 @@ use quorate_api::slot::SLOTS;
 use quorate_api::{
     Args, Consistency, Idempotency, OwnedArgs, OwnedCall, Span, Spec, Transaction, Watch,
 };
-use quorate_node::shards::client_table::{DecodeError, Reader, put_bytes, put_varint};
+use quorate_node::shards::links::{DecodeError, Reader, put_bytes, put_varint};
 
 use crate::fields::{
     put_consistency, put_list, put_option, read_consistency, read_list, read_option, read_size,
@@ -19,7 +19,8 @@ use crate::fields::{
 };
 use crate::router::exchange::{Batch, BoxedRequest, Caller, Request, SessionId};
 
-/// A relay's table of sessions is as long as the highest place. No machine has so many clients.
+/// The limit on session indexes received from a peer, because the member's session table grows to
+/// the highest index. No real node has this many clients.
 const SESSIONS_MAX: usize = 1 << 20;
 
 const WORK: u8 = 1;
@@ -40,29 +41,34 @@ const END_TRACKING: u8 = 11;
 
 #[derive(Debug)]
 pub(super) enum RouterMessage {
-    /// Requests, and the tickets of the large answers that clients have taken.
-    Work { taken: Vec<usize>, batch: Batch },
-    /// Nobody waits: both ends may be silent.
+    /// A batch of requests, and the ticket numbers of the large responses that clients have read
+    /// since the last message.
+    Work { released_tickets: Vec<usize>, batch: Batch },
+    /// The connection is idle, so both ends stop sending and expecting heartbeats.
     Rest,
-    /// Ends the rest, and asks for an answer.
+    /// Resumes heartbeats on an idle connection, and asks the member to confirm that it is alive.
     Wake,
 }
 
-/// False for a request about the member as a whole, which only its own machine may make.
-pub(super) fn is_sent(request: &Request) -> bool {
-    !matches!(request, Request::BoxedRequest(other) if matches!(**other, BoxedRequest::LimitTracking(_)))
+/// Returns whether `request` may be sent to a remote member. Only the member's own node may set the
+/// member-wide limit on tracked keys.
+pub(super) fn is_forwarded(request: &Request) -> bool {
+    match request {
+        Request::Call { .. } => true,
+        Request::Boxed(boxed) => !matches!(**boxed, BoxedRequest::LimitTracking(_)),
+    }
 }
 
 impl RouterMessage {
     pub(super) fn encode(&self) -> Vec<u8> {
-        let (taken, batch) = match self {
-            Self::Work { taken, batch } => (taken, batch),
+        let (released_tickets, batch) = match self {
+            Self::Work { released_tickets, batch } => (released_tickets, batch),
             Self::Rest => return vec![REST],
             Self::Wake => return vec![WAKE],
         };
         let mut out = Vec::with_capacity(batch.weight);
         out.push(WORK);
-        put_list(&mut out, taken, |out, ticket| put_varint(out, *ticket as u64));
+        put_list(&mut out, released_tickets, |out, ticket| put_varint(out, *ticket as u64));
         put_list(&mut out, &batch.requests, |out, (id, request)| {
             put_session(out, *id);
             match request {
@@ -73,7 +79,7 @@ impl RouterMessage {
                     put_scope(out, CALL, *scope);
                     put_call(out, (spec, *db, *consistency), args);
                 }
-                Request::BoxedRequest(other) => put_other(out, other),
+                Request::Boxed(boxed) => put_boxed(out, boxed),
             }
         });
         out
@@ -82,20 +88,20 @@ impl RouterMessage {
     pub(super) fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
         let reader = &mut Reader::new(bytes);
         let bytes = reader.clone().rest();
-        let up = match reader.u8()? {
+        let message = match reader.u8()? {
             WORK => Self::Work {
-                taken: read_list(reader, read_size)?,
+                released_tickets: read_list(reader, read_size)?,
                 batch: read_batch(reader, &bytes)?,
             },
             REST => Self::Rest,
             WAKE => Self::Wake,
             tag => return Err(DecodeError::Tag(tag.into())),
         };
-        reader.end().map(|()| up)
+        reader.end().map(|()| message)
     }
 }
 
-/// Gives `bytes` to the decoder of this file.
+/// Fuzzing entry point: decodes `bytes` as a router message, and discards the result.
 pub(crate) fn decode_everything(bytes: &Bytes) {
     drop(RouterMessage::decode(bytes.clone()));
 }
@@ -110,18 +116,22 @@ pub(super) fn read_session(reader: &mut Reader) -> Result<SessionId, DecodeError
     if id.index < SESSIONS_MAX { Ok(id) } else { Err(DecodeError::Range) }
 }
 
-/// The arguments of the batch's commands stay where they are in `message`.
+/// Decodes a batch of requests. The batch stores one copy of the whole `message`, and command
+/// arguments are offsets into that copy.
 fn read_batch(reader: &mut Reader, message: &[u8]) -> Result<Batch, DecodeError> {
     let mut spans = Vec::new();
     let requests = read_list(reader, |reader| {
-        let (id, tag) = (read_session(reader)?, reader.u8()?);
+        let id = read_session(reader)?;
+        let tag = reader.u8()?;
         if tag != CALL {
-            return Ok((id, Request::BoxedRequest(Box::new(read_other(reader, tag)?))));
+            return Ok((id, Request::Boxed(Box::new(read_boxed(reader, tag)?))));
         }
-        let (scope, ((spec, db, consistency), count)) = (read_scope(reader)?, read_head(reader)?);
+        let scope = read_scope(reader)?;
+        let ((spec, db, consistency), count) = read_header(reader)?;
         let first = spans.len();
         for _ in 0..count {
-            let (len, end) = (reader.bytes()?.len(), reader.position());
+            let len = reader.bytes()?.len();
+            let end = reader.position();
             let offset = |at: usize| u32::try_from(at).map_err(|_| DecodeError::Range);
             spans.push(Span { start: offset(end - len)?, end: offset(end)? });
         }
@@ -131,8 +141,8 @@ fn read_batch(reader: &mut Reader, message: &[u8]) -> Result<Batch, DecodeError>
     Ok(Batch { requests, bytes: message.to_vec(), spans, weight })
 }
 
-fn put_other(out: &mut Vec<u8>, other: &BoxedRequest) {
-    match other {
+fn put_boxed(out: &mut Vec<u8>, boxed: &BoxedRequest) {
+    match boxed {
         BoxedRequest::Caller(Caller { consistency, acl_version, sender }) => {
             out.push(CALLER);
             put_option(out, *consistency, put_consistency);
@@ -171,9 +181,10 @@ fn put_other(out: &mut Vec<u8>, other: &BoxedRequest) {
     }
 }
 
-fn read_other(reader: &mut Reader, tag: u8) -> Result<BoxedRequest, DecodeError> {
+fn read_boxed(reader: &mut Reader, tag: u8) -> Result<BoxedRequest, DecodeError> {
     let watch = |reader: &mut Reader| {
-        let (db, key) = (read_db(reader)?, read_copy(reader)?);
+        let db = read_db(reader)?;
+        let key = read_copy(reader)?;
         Ok(Watch { db, key, revision: reader.varint()?, seen: reader.varint()? })
     };
     Ok(match tag {
@@ -185,7 +196,8 @@ fn read_other(reader: &mut Reader, tag: u8) -> Result<BoxedRequest, DecodeError>
         }),
         NAMED_CALL => BoxedRequest::Call(read_scope(reader)?, read_owned_call(reader)?),
         TRANSACT => {
-            let (scope, watches) = (read_scope(reader)?, read_list(reader, watch)?);
+            let scope = read_scope(reader)?;
+            let watches = read_list(reader, watch)?;
             let calls = read_list(reader, read_owned_call)?;
             let idempotency = read_option(reader, read_idempotency)?;
             BoxedRequest::Transact(scope, Transaction { watches, calls, idempotency })
@@ -201,32 +213,37 @@ fn read_other(reader: &mut Reader, tag: u8) -> Result<BoxedRequest, DecodeError>
     })
 }
 
-/// Bytes that may be kept for long, and must not keep the whole message in memory.
+/// Decodes a byte string into its own allocation, so that a long-lived value does not keep the
+/// whole message in memory.
 pub(super) fn read_copy(reader: &mut Reader) -> Result<Bytes, DecodeError> {
     reader.bytes().map(|bytes| Bytes::copy_from_slice(&bytes))
 }
 
 fn read_db(reader: &mut Reader) -> Result<u8, DecodeError> {
-    Some(reader.u8()?).filter(|db| *db < DATABASES).ok_or(DecodeError::Range)
+    let db = reader.u8()?;
+    if db < DATABASES { Ok(db) } else { Err(DecodeError::Range) }
 }
 
-/// A command, its database and its consistency.
-type Head = (&'static Spec, u8, Consistency);
+/// The header of an encoded command: the command's specification, database number and read
+/// consistency.
+type Header = (&'static Spec, u8, Consistency);
 
-fn put_call(out: &mut Vec<u8>, (spec, db, consistency): Head, args: Args<'_>) {
+fn put_call(out: &mut Vec<u8>, (spec, db, consistency): Header, args: Args<'_>) {
     put_varint(out, (spec.id as u16).into());
     out.push(db);
     put_consistency(out, consistency);
     put_list(out, args.iter_from(0), put_bytes);
 }
 
-/// Also returns the number of arguments, which follow. A session takes all of that for checked.
-fn read_head(reader: &mut Reader) -> Result<(Head, usize), DecodeError> {
+/// Decodes a command's header and its argument count. Validates both, because the session that
+/// executes the command assumes that they are valid.
+fn read_header(reader: &mut Reader) -> Result<(Header, usize), DecodeError> {
     let id: u16 = read_size(reader)?;
     let spec = by_id(id).ok_or(DecodeError::Tag(id.into()))?;
-    let (head, count) = ((spec, read_db(reader)?, read_consistency(reader)?), reader.count(1)?);
+    let header = (spec, read_db(reader)?, read_consistency(reader)?);
+    let count = reader.count(1)?;
     let fits = count <= ARGS_MAX && spec.arity_fits(count) && (spec.is_read() || spec.is_write());
-    if fits { Ok((head, count)) } else { Err(DecodeError::Range) }
+    if fits { Ok((header, count)) } else { Err(DecodeError::Range) }
 }
 
 fn put_owned_call(out: &mut Vec<u8>, call: &OwnedCall) {
@@ -235,7 +252,7 @@ fn put_owned_call(out: &mut Vec<u8>, call: &OwnedCall) {
 }
 
 fn read_owned_call(reader: &mut Reader) -> Result<OwnedCall, DecodeError> {
-    let ((spec, db, consistency), count) = read_head(reader)?;
+    let ((spec, db, consistency), count) = read_header(reader)?;
     let args = OwnedArgs::new((0..count).map(|_| reader.bytes()).collect::<Result<Vec<_>, _>>()?);
     Ok(OwnedCall {
         spec,
@@ -255,7 +272,8 @@ fn read_idempotency(reader: &mut Reader) -> Result<Idempotency, DecodeError> {
     Ok(Idempotency { client: read_copy(reader)?, sequence: reader.varint()? })
 }
 
-/// Appends the tag of a request, and its scope.
+/// Encodes a request's type tag, followed by its scope as two numbers. Numbers beyond the last slot
+/// represent the scopes that are not slot ranges.
 fn put_scope(out: &mut Vec<u8>, tag: u8, scope: Scope) {
     out.push(tag);
     let numbers = match scope {
@@ -267,7 +285,8 @@ fn put_scope(out: &mut Vec<u8>, tag: u8, scope: Scope) {
     numbers.into_iter().for_each(|number| put_varint(out, number.into()));
 }
 
-/// No shard has the root's scope.
+/// Decodes a request's scope. Rejects `Scope::Root`, because requests for the root group are never
+/// sent to a shard.
 fn read_scope(reader: &mut Reader) -> Result<Scope, DecodeError> {
     match (read_size(reader)?, read_size(reader)?) {
         (SLOTS, SLOTS) => Ok(Scope::Databases),

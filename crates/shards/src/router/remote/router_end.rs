@@ -1,7 +1,9 @@
-//! The router's end of a link. It takes the place of a relay, and sends the batches on.
+//! The router's end of a connection to a shard member on another node. Sends the router's request
+//! batches over the network, and passes the member's events back.
 //!
-//! A link on which nobody waits or tracks goes to rest, and sends nothing. The other machine may
-//! die unnoticed meanwhile, so no batch follows a rest until that has answered a probe.
+//! A connection without outstanding requests or tracking clients becomes idle and sends no
+//! heartbeats. The remote node could fail unnoticed during that time, so it must answer a probe
+//! before the next batch is sent.
 
 use std::cell::Cell;
 use std::collections::btree_map::Entry;
@@ -20,36 +22,48 @@ use super::event_codec::{MemberMessage, RemoteEvent};
 use super::pump::Pump;
 use super::request_codec::{self, RouterMessage};
 use crate::router::exchange::{
-    Answered, Batch, BoxedRequest, Event, Exchange, Request, SessionId, Signal,
+    Batch, BoxedRequest, Event, Exchange, Request, Response, SessionId, Signal,
 };
 
+/// Whether the connection to a remote member is in use. Batches are sent only while it is `Active`.
+///
+/// | from | event | to |
+/// | --- | --- | --- |
+/// | `Active` | a heartbeat is due, no request is outstanding, and no client tracks keys | `Idle` |
+/// | `Idle` | the router has something to send, and sends a probe first | `Probing` |
+/// | `Probing` | the member answers the probe | `Active` |
+/// | `Probing` | the next heartbeat is due before the member answers | closed |
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Mode {
-    Awake,
-    Resting,
+    Active,
+    Idle,
     Probing,
 }
 
 pub(super) struct RouterEnd {
     pump: Pump<MemberMessage>,
-    /// The router ends the link by dropping it.
+    /// A weak reference, so that the router can close the connection by dropping the exchange.
     exchange: Weak<Exchange>,
     mode: Mode,
-    /// The sessions that wait for answers, and for how many.
-    owed: BTreeMap<(usize, u64), usize>,
+    /// The number of outstanding responses for each session that has any, by session index and
+    /// generation.
+    outstanding: BTreeMap<(usize, u64), usize>,
     tracking: BTreeSet<(usize, u64)>,
-    /// The weights of the batches that the other end has not confirmed.
-    unconfirmed: VecDeque<usize>,
-    /// The tickets of large answers that are gone from this machine.
-    taken: Vec<usize>,
-    /// This machine's audit log, as its clients have named it.
+    /// The size of each sent batch that the remote member has not acknowledged yet, oldest first.
+    unacknowledged: VecDeque<usize>,
+    /// The ticket numbers of the large responses that this node has delivered or discarded. The
+    /// next message returns them, so that the member releases its memory reservations.
+    released_tickets: Vec<usize>,
+    /// This node's audit log, taken from the clients' session settings. Receives the audit records
+    /// that the remote member sends back.
     audit: Audit,
-    /// An entry at or after all that was answered.
-    answered: Rc<Cell<u64>>,
+    /// The highest applied log index that the shard has reported with its events. `WAIT` uses this
+    /// index, because it covers every write that was acknowledged over this connection.
+    applied_index: Rc<Cell<u64>>,
     is_leaving: bool,
 }
 
-fn key(id: SessionId) -> (usize, u64) {
+fn session_key(id: SessionId) -> (usize, u64) {
     (id.index, id.generation)
 }
 
@@ -57,20 +71,18 @@ impl RouterEnd {
     pub(super) fn new(
         pump: Pump<MemberMessage>,
         exchange: &Arc<Exchange>,
-        answered: Rc<Cell<u64>>,
+        applied_index: Rc<Cell<u64>>,
     ) -> Self {
-        let (owed, tracking, unconfirmed, taken, audit) = Default::default();
-        let (exchange, mode) = (Arc::downgrade(exchange), Mode::Awake);
         Self {
             pump,
-            exchange,
-            mode,
-            owed,
-            tracking,
-            unconfirmed,
-            taken,
-            audit,
-            answered,
+            exchange: Arc::downgrade(exchange),
+            mode: Mode::Active,
+            outstanding: BTreeMap::new(),
+            tracking: BTreeSet::new(),
+            unacknowledged: VecDeque::new(),
+            released_tickets: Vec::new(),
+            audit: Audit::default(),
+            applied_index,
             is_leaving: false,
         }
     }
@@ -78,17 +90,21 @@ impl RouterEnd {
     pub(super) async fn run(mut self) {
         let ended = poll_fn(|cx| {
             let Some(exchange) = self.exchange.upgrade() else { return Poll::Ready(Ok(())) };
-            self.turn(&exchange, cx)
+            self.poll_once(&exchange, cx)
         });
         let ended = ended.await;
         tracing::debug!(?ended, connection = ?self.pump.connection, "a link to a shard has ended");
     }
 
-    fn turn(&mut self, exchange: &Arc<Exchange>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while let Some(down) = self.pump.receive(cx, MemberMessage::decode)? {
-            self.take(exchange, down);
+    fn poll_once(
+        &mut self,
+        exchange: &Arc<Exchange>,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<()>> {
+        while let Some(message) = self.pump.receive(cx, MemberMessage::decode)? {
+            self.on_message(exchange, message);
         }
-        if (self.is_leaving && self.owed.is_empty()) || exchange.lock().is_closed {
+        if (self.is_leaving && self.outstanding.is_empty()) || exchange.lock().is_router_closed {
             return Poll::Ready(Ok(()));
         }
         loop {
@@ -99,128 +115,153 @@ impl RouterEnd {
             let is_flushed = self.pump.flush(cx)?;
             let (batch, has_work) = {
                 let state = &mut *exchange.lock();
-                state.relay = Some(cx.waker().clone());
-                self.taken.append(&mut state.woken);
-                let has_work = !state.batches.is_empty() || !self.taken.is_empty();
-                (state.batches.pop_front_if(|_| is_flushed && self.mode == Mode::Awake), has_work)
+                state.relay_waker = Some(cx.waker().clone());
+                self.released_tickets.append(&mut state.woken);
+                let has_work = !state.batches.is_empty() || !self.released_tickets.is_empty();
+                let can_send = is_flushed && self.mode == Mode::Active;
+                let batch = if can_send { state.batches.pop_front() } else { None };
+                (batch, has_work)
             };
             match self.mode {
                 _ if !is_flushed => return Poll::Pending,
-                Mode::Awake if has_work => self.send(batch.unwrap_or_default()),
-                Mode::Awake if is_beat_due => self.beat(exchange),
-                Mode::Resting if has_work => {
+                Mode::Active if has_work => self.send(batch.unwrap_or_default()),
+                Mode::Active if is_beat_due => self.heartbeat_or_go_idle(exchange),
+                Mode::Idle if has_work => {
                     self.mode = Mode::Probing;
                     self.pump.connection.wake();
                     self.pump.connection.send(RouterMessage::Wake.encode());
                 }
-                Mode::Awake | Mode::Resting | Mode::Probing => return Poll::Pending,
+                Mode::Active | Mode::Idle | Mode::Probing => return Poll::Pending,
             }
         }
     }
 
-    fn beat(&mut self, exchange: &Exchange) {
-        let holds =
-            !self.unconfirmed.is_empty() || exchange.unanswered_bytes.load(Ordering::Relaxed) > 0;
-        if holds || !self.owed.is_empty() || !self.tracking.is_empty() {
+    fn heartbeat_or_go_idle(&mut self, exchange: &Exchange) {
+        let has_requests = !self.unacknowledged.is_empty()
+            || exchange.unanswered_bytes.load(Ordering::Relaxed) > 0;
+        if has_requests || !self.outstanding.is_empty() || !self.tracking.is_empty() {
             return self.pump.connection.send(Bytes::new());
         }
-        self.mode = Mode::Resting;
+        self.mode = Mode::Idle;
         self.pump.connection.rest();
         self.pump.connection.send(RouterMessage::Rest.encode());
         exchange.lock().report.running = None;
     }
 
     fn send(&mut self, mut batch: Batch) {
-        batch.requests.retain(|(_, request)| request_codec::is_sent(request));
+        batch.requests.retain(|(_, request)| request_codec::is_forwarded(request));
         for (id, request) in &batch.requests {
-            self.note(key(*id), request);
+            self.record_request(session_key(*id), request);
         }
-        self.unconfirmed.push_back(batch.weight);
-        let taken = std::mem::take(&mut self.taken);
-        self.pump.send(batch.weight, move || RouterMessage::Work { taken, batch }.encode());
+        self.unacknowledged.push_back(batch.weight);
+        let released_tickets = std::mem::take(&mut self.released_tickets);
+        self.pump
+            .send(batch.weight, move || RouterMessage::Work { released_tickets, batch }.encode());
     }
 
-    /// Keeps track of who waits for the member.
-    fn note(&mut self, session: (usize, u64), request: &Request) {
-        let other = match request {
+    /// Records which sessions await responses or use client tracking, because the connection must
+    /// not become idle while any session does.
+    fn record_request(&mut self, session: (usize, u64), request: &Request) {
+        let boxed = match request {
             Request::Call { .. } => None,
-            Request::BoxedRequest(other) => Some(&**other),
+            Request::Boxed(boxed) => Some(&**boxed),
         };
-        match other {
+        match boxed {
             None | Some(BoxedRequest::Call(..) | BoxedRequest::Transact(..)) => {
-                *self.owed.entry(session).or_default() += 1;
+                *self.outstanding.entry(session).or_default() += 1;
             }
             Some(BoxedRequest::Caller(caller)) => {
-                caller.sender.iter().for_each(|sender| self.audit = sender.audit.clone());
+                if let Some(sender) = &caller.sender {
+                    self.audit = sender.audit.clone();
+                }
             }
             Some(BoxedRequest::BeginTracking) => _ = self.tracking.insert(session),
             Some(BoxedRequest::EndTracking) => _ = self.tracking.remove(&session),
             Some(BoxedRequest::Close) => {
-                _ = (self.owed.remove(&session), self.tracking.remove(&session))
+                self.outstanding.remove(&session);
+                self.tracking.remove(&session);
             }
             Some(_) => {}
         }
     }
 
-    fn take(&mut self, exchange: &Arc<Exchange>, down: MemberMessage) {
-        if down.is_woken && self.mode == Mode::Probing {
-            self.mode = Mode::Awake;
+    fn on_message(&mut self, exchange: &Arc<Exchange>, message: MemberMessage) {
+        if message.answers_probe && self.mode == Mode::Probing {
+            self.mode = Mode::Active;
         }
-        self.is_leaving |= down.is_leaving;
-        if !down.events.is_empty() {
-            self.answered.update(|index| index.max(down.applied));
+        self.is_leaving |= message.is_leaving;
+        if !message.events.is_empty() {
+            self.applied_index.update(|index| index.max(message.applied));
         }
-        let confirmed = self.unconfirmed.drain(..down.batches.min(self.unconfirmed.len())).sum();
-        exchange.unanswered_bytes.store(down.held_bytes, Ordering::Relaxed);
-        exchange.queued_bytes.fetch_sub(confirmed, Ordering::Relaxed);
-        down.flushes.into_iter().for_each(|record| self.audit.note(Outcome::Ok, || record));
-        let events = down.events.into_iter().map(|(id, told)| (id, self.event(exchange, id, told)));
+        let acknowledged =
+            self.unacknowledged.drain(..message.batches.min(self.unacknowledged.len())).sum();
+        exchange.unanswered_bytes.store(message.held_bytes, Ordering::Relaxed);
+        exchange.queued_bytes.fetch_sub(acknowledged, Ordering::Relaxed);
+        for record in message.flushes {
+            self.audit.note(Outcome::Ok, || record);
+        }
+        let events = message
+            .events
+            .into_iter()
+            .map(|(id, event)| (id, self.attach_reservation(exchange, id, event)));
         let mut events = Vec::from_iter(events);
-        exchange.change(|state| {
-            if let Some(report) = down.report {
-                (state.report.running, state.report.copied_revision) = report;
+        exchange.update_and_wake(|state| {
+            if let Some((running, copied_revision)) = message.report {
+                state.report.running = running;
+                state.report.copied_revision = copied_revision;
             }
             state.events.append(&mut events);
-            state.router.take_if(|_| !state.events.is_empty())
+            if state.events.is_empty() { None } else { state.router_waker.take() }
         });
     }
 
-    fn event(&mut self, exchange: &Arc<Exchange>, id: SessionId, told: RemoteEvent) -> Event {
-        let (answer, took, large) = match told {
-            RemoteEvent::Answer { answer, took, large } => (answer, took, large),
+    fn attach_reservation(
+        &mut self,
+        exchange: &Arc<Exchange>,
+        id: SessionId,
+        event: RemoteEvent,
+    ) -> Event {
+        let (answer, execution_time, large) = match event {
+            RemoteEvent::Answer { answer, execution_time, large } => {
+                (answer, execution_time, large)
+            }
             RemoteEvent::Resolved(ids) => return Event::Resolved(ids),
             RemoteEvent::Retired => return Event::Retired,
             RemoteEvent::Waiting(waiting) => return Event::Waiting(waiting),
-            // The router takes it at once.
+            // The router delivers an invalidation immediately, so an empty memory reservation is
+            // enough.
             RemoteEvent::Invalidation(keys) => {
-                return Event::Invalidation(keys, Signal::new(exchange, 0).put(0));
+                return Event::Invalidation(keys, Signal::new(exchange, 0).reserve(0));
             }
         };
-        if let Entry::Occupied(mut owed) = self.owed.entry(key(id)) {
-            *owed.get_mut() -= 1;
-            if *owed.get() == 0 {
-                owed.remove();
+        if let Entry::Occupied(mut outstanding) = self.outstanding.entry(session_key(id)) {
+            *outstanding.get_mut() -= 1;
+            if *outstanding.get() == 0 {
+                outstanding.remove();
             }
         }
-        let Some(large) = large else { return Event::Answer(Answered { took, ..answer.into() }) };
-        if large.is_of_read
+        let Some(large) = large else {
+            return Event::Answer(Response { execution_time, ..answer.into() });
+        };
+        if large.is_read
             && let Err(error) = exchange.check_space(large.bytes)
         {
             self.pump.free(answer);
-            self.taken.push(large.ticket);
-            return Event::Answer(Answered { took, ..Err(error).into() });
+            self.released_tickets.push(large.ticket);
+            return Event::Answer(Response { execution_time, ..Err(error).into() });
         }
-        let load = Signal::until_dropped(exchange, large.ticket, large.bytes);
-        Event::Answer(Answered { took, load: Some(load), ..answer.into() })
+        let reservation = Signal::reserve_and_notify(exchange, large.ticket, large.bytes);
+        Event::Answer(Response { execution_time, reservation: Some(reservation), ..answer.into() })
     }
 }
 
 impl Drop for RouterEnd {
     fn drop(&mut self) {
         let Some(exchange) = self.exchange.upgrade() else { return };
-        exchange.change(|state| {
-            (state.is_over, state.report.running) = (true, None);
-            state.router.take()
+        exchange.update_and_wake(|state| {
+            state.is_member_closed = true;
+            state.report.running = None;
+            state.router_waker.take()
         });
     }
 }

@@ -1,5 +1,6 @@
-//! Both ends of a link, on a network within the process. The tests play the router and the relay.
-//! A task runs only when it was woken, and time passes only when a test says so.
+//! Tests both ends of a connection between a router and a remote member, over an in-memory network.
+//! The tests act as the router and the relay. A task runs only when it is woken, and time advances
+//! only when a test advances it.
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -24,24 +25,25 @@ use quorate_env::tasks::{Job, Task};
 use quorate_env::{Clock, Lane, Mono, Net as _, Tasks};
 use quorate_keyspace::reply_size::bytes_of;
 
-use super::event_codec::{Large, MemberMessage, RemoteEvent};
+use super::event_codec::{LargeResponse, MemberMessage, RemoteEvent};
 use super::request_codec::RouterMessage;
 use super::*;
 use crate::machine::connections::LARGEST_MESSAGE_BYTES;
 use crate::router::exchange::{
-    Answered, Batch, BoxedRequest, Caller, Event, Request, SessionId, Signal, Waiting,
+    Batch, BoxedRequest, Caller, Event, Request, Response, SessionId, Signal, Waiting,
 };
 
 const BEAT: Duration = Duration::from_secs(1);
 const ID: SessionId = SessionId { index: 3, generation: 9 };
 
-/// The time, and the timers. Jobs run at once.
+/// A fake clock that the test advances manually. Also runs worker thread jobs immediately on the
+/// calling thread.
 #[derive(Clone, Default)]
-struct Still(Arc<Mutex<Timers>>);
+struct ManualRuntime(Arc<Mutex<Timers>>);
 
 type Timers = (Mono, Vec<(Mono, Waker)>);
 
-impl Clock for Still {
+impl Clock for ManualRuntime {
     fn now(&self) -> Mono {
         self.0.lock().unwrap().0
     }
@@ -61,7 +63,7 @@ impl Clock for Still {
     }
 }
 
-impl Tasks for Still {
+impl Tasks for ManualRuntime {
     fn spawn(&self, _: Task) {
         unreachable!("an end of a link is one task")
     }
@@ -70,7 +72,7 @@ impl Tasks for Still {
     }
 }
 
-impl Lane for Still {
+impl Lane for ManualRuntime {
     fn submit(&self, job: Job) {
         job();
     }
@@ -87,18 +89,19 @@ impl Wake for Flag {
 struct Link {
     router: Arc<Exchange>,
     relay: Arc<Exchange>,
-    answered: Rc<Cell<u64>>,
+    applied_index: Rc<Cell<u64>>,
     tasks: Vec<(Task, Arc<Flag>)>,
     network: Network,
-    still: Still,
+    runtime: ManualRuntime,
 }
 
 impl Link {
     fn new() -> Self {
-        let (still, network) = (Still::default(), Network::new());
+        let runtime = ManualRuntime::default();
+        let network = Network::new();
         let env = Env {
-            clock: Arc::new(still.clone()),
-            tasks: Arc::new(still.clone()),
+            clock: Arc::new(runtime.clone()),
+            tasks: Arc::new(runtime.clone()),
             ..quorate_env::real::env()
         };
         let cx = &mut Context::from_waker(Waker::noop());
@@ -110,16 +113,19 @@ impl Link {
         let [near, far] =
             [near, far].map(|it| Connection::new(&env, it.unwrap(), BEAT, LARGEST_MESSAGE_BYTES));
         let [router, relay] = [(); 2].map(|()| Arc::new(Exchange::new(Arc::default())));
-        let answered = Rc::default();
-        let near =
-            RouterEnd::new(Pump::new(&env, near, Arc::default()), &router, Rc::clone(&answered));
+        let applied_index = Rc::default();
+        let near = RouterEnd::new(
+            Pump::new(&env, near, Arc::default()),
+            &router,
+            Rc::clone(&applied_index),
+        );
         let far = MemberEnd::new(Pump::new(&env, far, Arc::default()), Arc::clone(&relay));
         let tasks: [Task; 2] = [Box::pin(near.run()), Box::pin(far.run(|| 77))];
         let tasks = tasks.into_iter().map(|task| (task, Arc::new(Flag(true.into())))).collect();
-        Self { router, relay, answered, tasks, network, still }
+        Self { router, relay, applied_index, tasks, network, runtime }
     }
 
-    /// Runs the tasks until none is woken. False if none was.
+    /// Polls woken tasks until none remains. Returns whether any task ran.
     fn settle(&mut self) -> bool {
         let mut any = false;
         while let Some(at) = self.tasks.iter().position(|it| it.1.0.swap(false, Ordering::Relaxed))
@@ -134,12 +140,12 @@ impl Link {
         any
     }
 
-    /// Lets so many beats pass. False if no task was woken.
-    fn pass(&mut self, beats: usize) -> bool {
+    /// Advances the clock by `beats` heartbeat intervals. Returns whether any task ran.
+    fn advance(&mut self, beats: usize) -> bool {
         let mut any = false;
         for _ in 0..beats {
             let due = {
-                let (now, timers) = &mut *self.still.0.lock().unwrap();
+                let (now, timers) = &mut *self.runtime.0.lock().unwrap();
                 *now = *now + BEAT;
                 Vec::from_iter(timers.extract_if(.., |(at, _)| at <= now))
             };
@@ -151,14 +157,14 @@ impl Link {
 
     fn send(&mut self, batch: Batch) {
         self.router.queued_bytes.fetch_add(batch.weight, Ordering::Relaxed);
-        self.router.change(|state| {
+        self.router.update_and_wake(|state| {
             state.batches.push_back(batch);
-            state.relay.take()
+            state.relay_waker.take()
         });
         self.settle();
     }
 
-    /// The batches that have arrived, as a relay takes them.
+    /// Dequeues all request batches that have reached the member's end, as a relay would.
     fn arrived(&mut self) -> Vec<Batch> {
         let mut all = Vec::new();
         while let Some(batch) = { self.relay.lock().batches.pop_front() } {
@@ -168,49 +174,51 @@ impl Link {
         all
     }
 
-    /// Sends an event back, and returns what the router gets.
-    fn tell(&mut self, event: Event) -> Vec<Event> {
-        self.relay.change(|state| {
+    /// Sends `event` from the member's end, and returns the events that arrive at the router's end.
+    fn send_event(&mut self, event: Event) -> Vec<Event> {
+        self.relay.update_and_wake(|state| {
             state.events.push((ID, event));
-            state.router.take()
+            state.router_waker.take()
         });
         self.settle();
         let events = std::mem::take(&mut self.router.lock().events);
         events.into_iter().map(|(_, event)| event).collect()
     }
 
-    fn answer(&mut self, answered: Answered) -> Answered {
-        let Some(Event::Answer(answered)) = self.tell(Event::Answer(answered)).pop() else {
+    fn answer(&mut self, response: Response) -> Response {
+        let Some(Event::Answer(response)) = self.send_event(Event::Answer(response)).pop() else {
             panic!("no answer")
         };
-        answered
+        response
     }
 
-    fn is_over(&self) -> bool {
-        self.router.lock().is_over
+    fn is_member_closed(&self) -> bool {
+        self.router.lock().is_member_closed
     }
 
-    fn router_holds(&self) -> usize {
+    fn router_queued_bytes(&self) -> usize {
         self.router.queued_bytes.load(Ordering::Relaxed)
             + self.router.unanswered_bytes.load(Ordering::Relaxed)
     }
 }
 
 fn call(words: &[&[u8]]) -> Batch {
-    let (mut bytes, mut spans) = (Vec::new(), Vec::new());
+    let mut bytes = Vec::new();
+    let mut spans = Vec::new();
     for word in words {
         let start = bytes.len().try_into().unwrap();
         bytes.extend_from_slice(word);
         spans.push(Span { start, end: bytes.len().try_into().unwrap() });
     }
-    let (spec, consistency) = (quorate_api::command::lookup(words[0]).unwrap(), Consistency::Lease);
+    let spec = quorate_api::command::lookup(words[0]).unwrap();
+    let consistency = Consistency::Lease;
     let request =
         Request::Call { scope: Scope::slot(5), spec, db: 0, consistency, spans: 0..spans.len() };
     Batch { requests: vec![(ID, request)], weight: bytes.len(), bytes, spans }
 }
 
-fn others(all: impl IntoIterator<Item = BoxedRequest>) -> Batch {
-    let requests = all.into_iter().map(|it| (ID, Request::BoxedRequest(Box::new(it)))).collect();
+fn boxed_batch(all: impl IntoIterator<Item = BoxedRequest>) -> Batch {
+    let requests = all.into_iter().map(|it| (ID, Request::Boxed(Box::new(it)))).collect();
     Batch { requests, weight: 1, ..Batch::default() }
 }
 
@@ -222,7 +230,7 @@ fn actor() -> Actor {
     Actor { protocol: "http", addr: "client:1".to_owned(), user: Some("alice".into()) }
 }
 
-fn every_other() -> Batch {
+fn every_boxed_request() -> Batch {
     let idempotency = Some(Idempotency { client: "c".into(), sequence: 300 });
     let consistency = Consistency::Stale { max_staleness: Some(Duration::from_millis(1500)) };
     let set = OwnedCall {
@@ -233,7 +241,7 @@ fn every_other() -> Batch {
     };
     let sender = Some(Sender { actor: actor(), audit: Audit::default() });
     let watches = vec![Watch { db: 1, key: "w".into(), revision: 5, seen: Watch::OF_IMPORT }];
-    others([
+    boxed_batch([
         BoxedRequest::Caller(Caller {
             consistency: Some(consistency),
             acl_version: Some(AclVersion(u64::MAX)),
@@ -257,10 +265,14 @@ fn every_other() -> Batch {
 
 fn every_event() -> MemberMessage {
     let reply = Reply::Array(vec![Reply::bulk(b"x"), Reply::wrong_type()]);
-    let large = Some(Large { ticket: 400, bytes: bytes_of(&reply), is_of_read: true });
+    let large = Some(LargeResponse { ticket: 400, bytes: bytes_of(&reply), is_read: true });
     let events = [
-        RemoteEvent::Answer { answer: Ok(reply), took: Duration::from_millis(3), large },
-        RemoteEvent::Answer { answer: Err(Error::moved()), took: Duration::ZERO, large: None },
+        RemoteEvent::Answer { answer: Ok(reply), execution_time: Duration::from_millis(3), large },
+        RemoteEvent::Answer {
+            answer: Err(Error::moved()),
+            execution_time: Duration::ZERO,
+            large: None,
+        },
         RemoteEvent::Waiting(Waiting::Unserved),
         RemoteEvent::Invalidation(None),
         RemoteEvent::Invalidation(Some(vec!["k".into()])),
@@ -268,25 +280,28 @@ fn every_event() -> MemberMessage {
     let running = Running { name: "f".into(), command: vec!["FCALL".into()], duration: BEAT };
     let flush = Record { db: Some(2), ..Record::new(Subject::Flush, "flushdb").with("7 keys") };
     MemberMessage {
-        is_woken: true,
+        answers_probe: true,
         batches: 2,
         held_bytes: 1000,
         applied: 1 << 40,
         report: Some((Some(running), 12)),
         flushes: vec![flush.by(actor())],
-        events: events.into_iter().map(|told| (ID, told)).collect(),
+        events: events.into_iter().map(|event| (ID, event)).collect(),
         ..MemberMessage::default()
     }
 }
 
 #[test]
 fn every_request_and_event_comes_back_as_it_was_sent() {
-    let bytes = RouterMessage::Work { taken: vec![0, 500], batch: every_other() }.encode();
-    let Ok(RouterMessage::Work { taken, batch }) = RouterMessage::decode(bytes.into()) else {
+    let bytes =
+        RouterMessage::Work { released_tickets: vec![0, 500], batch: every_boxed_request() }
+            .encode();
+    let Ok(RouterMessage::Work { released_tickets, batch }) = RouterMessage::decode(bytes.into())
+    else {
         panic!("no work")
     };
-    assert_eq!(format!("{:?}", batch.requests), format!("{:?}", every_other().requests));
-    assert_eq!(taken, [0, 500]);
+    assert_eq!(format!("{:?}", batch.requests), format!("{:?}", every_boxed_request().requests));
+    assert_eq!(released_tickets, [0, 500]);
     assert_eq!(MemberMessage::decode(every_event().encode().into()), Ok(every_event()));
 }
 
@@ -295,29 +310,35 @@ fn the_bytes_of_a_command_and_of_its_answer_are_fixed() {
     let id = u8::try_from(quorate_api::CommandId::Get as u16).unwrap();
     let bytes =
         [&b"\x01\x00\x01\x03\x09\x01\x05\x05"[..], &[id], b"\x00\x02\x02\x03GET\x01k"].concat();
-    assert_eq!(RouterMessage::Work { taken: vec![], batch: call(&[b"GET", b"k"]) }.encode(), bytes);
-    let told = RemoteEvent::Answer { answer: Ok(Reply::Nil), took: Duration::ZERO, large: None };
-    let down = MemberMessage {
+    assert_eq!(
+        RouterMessage::Work { released_tickets: vec![], batch: call(&[b"GET", b"k"]) }.encode(),
+        bytes
+    );
+    let event =
+        RemoteEvent::Answer { answer: Ok(Reply::Nil), execution_time: Duration::ZERO, large: None };
+    let message = MemberMessage {
         batches: 1,
         applied: 7,
-        events: vec![(ID, told)],
+        events: vec![(ID, event)],
         ..MemberMessage::default()
     };
     assert!(
-        down.encode().ends_with(b"\x01\x00\x07\x00\x00\x01\x03\x09\x01\x00\x01\0\0\0\x06\x00\x00")
+        message
+            .encode()
+            .ends_with(b"\x01\x00\x07\x00\x00\x01\x03\x09\x01\x00\x01\0\0\0\x06\x00\x00")
     );
 }
 
 #[test]
 fn messages_that_are_cut_or_changed_are_refused_or_understood() {
-    let [ups, downs] = [
-        RouterMessage::Work { taken: vec![], batch: every_other() }.encode(),
+    let [requests, events] = [
+        RouterMessage::Work { released_tickets: vec![], batch: every_boxed_request() }.encode(),
         every_event().encode(),
     ]
     .map(Bytes::from);
-    assert!((0..ups.len()).all(|len| RouterMessage::decode(ups.slice(..len)).is_err()));
-    assert!((0..downs.len()).all(|len| MemberMessage::decode(downs.slice(..len)).is_err()));
-    for bytes in [ups, downs] {
+    assert!((0..requests.len()).all(|len| RouterMessage::decode(requests.slice(..len)).is_err()));
+    assert!((0..events.len()).all(|len| MemberMessage::decode(events.slice(..len)).is_err()));
+    for bytes in [requests, events] {
         for (at, byte) in (0..bytes.len()).flat_map(|at| [0, 1, 0x7f, 0xff].map(|it| (at, it))) {
             let mut changed = bytes.to_vec();
             changed[at] = byte;
@@ -328,8 +349,10 @@ fn messages_that_are_cut_or_changed_are_refused_or_understood() {
     beyond.requests[0].0.index = usize::MAX;
     for batch in [beyond, call(&[b"GET"]), call(&[b"PING"])] {
         assert!(
-            RouterMessage::decode(RouterMessage::Work { taken: vec![], batch }.encode().into())
-                .is_err()
+            RouterMessage::decode(
+                RouterMessage::Work { released_tickets: vec![], batch }.encode().into()
+            )
+            .is_err()
         );
     }
 }
@@ -339,24 +362,26 @@ fn the_router_counts_a_request_until_the_other_end_has_answered_it() {
     let mut link = Link::new();
     link.send(call(&[b"SET", b"k", b"v"]));
     assert_eq!(words(&link.arrived()[0], 0..3), [&b"SET"[..], b"k", b"v"]);
-    assert_eq!((link.router_holds(), link.answered.get()), (5, 0));
+    assert_eq!((link.router_queued_bytes(), link.applied_index.get()), (5, 0));
     link.relay.unanswered_bytes.store(900, Ordering::Relaxed);
-    link.pass(2);
-    assert_eq!(link.router_holds(), 900);
+    link.advance(2);
+    assert_eq!(link.router_queued_bytes(), 900);
     link.relay.unanswered_bytes.store(0, Ordering::Relaxed);
     assert_eq!(link.answer(Ok(Reply::Ok).into()).answer, Ok(Reply::Ok));
-    assert_eq!((link.router_holds(), link.answered.get()), (0, 77));
+    assert_eq!((link.router_queued_bytes(), link.applied_index.get()), (0, 77));
 }
 
 #[test]
 fn the_largest_value_passes_in_both_directions_and_nothing_overtakes_it() {
-    let (mut link, value) = (Link::new(), Bytes::from(b"0123456".repeat(VALUE_BYTES_MAX / 7)));
+    let mut link = Link::new();
+    let value = Bytes::from(b"0123456".repeat(VALUE_BYTES_MAX / 7));
     link.network.cut(&["near"], &["far"]);
     link.send(call(&[b"GET", b"first"]));
     link.send(call(&[b"SET", b"k", &value]));
     link.send(call(&[b"GET", b"last"]));
     link.network.heal();
-    // The other end keeps asking for turns until its relay has taken the large batch.
+    // Poll manually instead of calling `settle`, which would never return: the member's end keeps
+    // waking itself until the large batch is dequeued.
     let mut arrived = Vec::new();
     while arrived.len() < 3 {
         for (task, flag) in &mut link.tasks {
@@ -371,33 +396,32 @@ fn the_largest_value_passes_in_both_directions_and_nothing_overtakes_it() {
         [&b"first"[..], b"k", b"last"]
     );
     assert!(words(&arrived[1], 2..3)[0] == value);
-    let load = Some(Signal::new(&link.relay, ID.index).put(value.len()));
-    let answered = link.answer(Answered { load, ..Ok(Reply::Bulk(value.clone())).into() });
-    assert!(answered.answer == Ok(Reply::Bulk(value)));
+    let reservation = Some(Signal::new(&link.relay, ID.index).reserve(value.len()));
+    let response = link.answer(Response { reservation, ..Ok(Reply::Bulk(value.clone())).into() });
+    assert!(response.answer == Ok(Reply::Bulk(value)));
 }
 
 #[test]
 fn a_large_answer_holds_its_own_session_back_until_its_client_takes_it() {
     let (mut link, value) = (Link::new(), Reply::bulk(&[0; 5000]));
     let signal = Signal::new(&link.relay, ID.index);
-    let large = |is_of_read| {
-        let mut load = signal.put(5000);
-        load.is_of_read = is_of_read;
-        Answered { load: Some(load), ..Ok(value.clone()).into() }
+    let large = |is_read| {
+        let mut reservation = signal.reserve(5000);
+        reservation.is_read = is_read;
+        Response { reservation: Some(reservation), ..Ok(value.clone()).into() }
     };
-    let untaken = |link: &Link| {
-        [&link.router, &link.relay].map(|it| it.untaken_bytes.load(Ordering::Relaxed))
-    };
-    let answered = link.answer(large(true));
-    link.pass(9);
-    assert_eq!((untaken(&link), signal.has_space(5000)), ([5000, 0], false));
+    let unread =
+        |link: &Link| [&link.router, &link.relay].map(|it| it.unread_bytes.load(Ordering::Relaxed));
+    let response = link.answer(large(true));
+    link.advance(9);
+    assert_eq!((unread(&link), signal.has_space(5000)), ([5000, 0], false));
     assert_eq!(link.answer(Ok(Reply::Nil).into()).answer, Ok(Reply::Nil));
-    drop(answered);
+    drop(response);
     link.settle();
-    assert_eq!((untaken(&link), signal.has_space(1)), ([0, 0], true));
+    assert_eq!((unread(&link), signal.has_space(1)), ([0, 0], true));
     assert_eq!(link.relay.lock().woken, [ID.index]);
 
-    link.router.untaken_bytes.store(UNREAD_BYTES_MAX, Ordering::Relaxed);
+    link.router.unread_bytes.store(UNREAD_BYTES_MAX, Ordering::Relaxed);
     assert!(matches!(link.answer(large(true)).answer, Err(Error::Overloaded { .. })));
     assert!(signal.has_space(1));
     assert_eq!(link.answer(large(false)).answer, Ok(value.clone()), "a write has happened");
@@ -408,19 +432,19 @@ fn an_idle_link_sends_nothing_and_no_write_goes_to_a_machine_that_has_died_meanw
     let mut link = Link::new();
     for _ in 0..2 {
         link.send(call(&[b"GET", b"k"]));
-        link.send(others([
+        link.send(boxed_batch([
             BoxedRequest::BeginTracking,
             BoxedRequest::LimitTracking(1),
             BoxedRequest::Close,
         ]));
         assert_eq!(Vec::from_iter(link.arrived().iter().map(|it| it.requests.len())), [1, 2]);
-        link.pass(6);
-        assert!(!link.pass(100) && link.router_holds() == 0);
+        link.advance(6);
+        assert!(!link.advance(100) && link.router_queued_bytes() == 0);
     }
     link.network.cut(&["near"], &["far"]);
     link.send(call(&[b"SET", b"k", b"v"]));
-    link.pass(2);
-    assert!(link.is_over());
+    link.advance(2);
+    assert!(link.is_member_closed());
     assert_eq!(link.router.lock().batches.len(), 1);
     link.network.heal();
     link.settle();
@@ -430,39 +454,39 @@ fn an_idle_link_sends_nothing_and_no_write_goes_to_a_machine_that_has_died_meanw
 #[test]
 fn a_member_that_retires_does_not_wait_for_a_resting_link_whose_machine_is_gone() {
     let mut link = Link::new();
-    link.pass(6);
+    link.advance(6);
     link.network.cut(&["near"], &["far"]);
-    link.pass(100);
+    link.advance(100);
     assert_eq!(link.tasks.len(), 2);
-    link.relay.change(|state| {
+    link.relay.update_and_wake(|state| {
         state.is_retiring = true;
-        state.router.take()
+        state.router_waker.take()
     });
     link.settle();
-    link.pass(6);
+    link.advance(6);
     assert_eq!(link.tasks.len(), 1, "the member's end goes on");
 }
 
 #[test]
 fn both_ends_notice_silence_while_a_client_waits_or_tracks() {
-    for batch in [call(&[b"BLPOP", b"k", b"0"]), others([BoxedRequest::BeginTracking])] {
+    for batch in [call(&[b"BLPOP", b"k", b"0"]), boxed_batch([BoxedRequest::BeginTracking])] {
         let mut link = Link::new();
         link.send(batch);
         link.arrived();
-        link.pass(100);
-        assert_eq!((link.is_over(), link.tasks.len()), (false, 2));
+        link.advance(100);
+        assert_eq!((link.is_member_closed(), link.tasks.len()), (false, 2));
         link.network.cut(&["near"], &["far"]);
-        link.pass(5);
-        assert_eq!((link.is_over(), link.tasks.len()), (true, 0));
+        link.advance(5);
+        assert_eq!((link.is_member_closed(), link.tasks.len()), (true, 0));
     }
 }
 
 #[test]
 fn a_link_that_breaks_frees_the_answers_that_wait_at_either_end() {
     let mut link = Link::new();
-    let counts = [&link.router, &link.relay].map(|it| Arc::clone(&it.untaken_bytes));
+    let counts = [&link.router, &link.relay].map(|it| Arc::clone(&it.unread_bytes));
     let (signal, value) = (Signal::new(&link.relay, ID.index), Reply::bulk(&[0; 5000]));
-    let large = || Answered { load: Some(signal.put(5000)), ..Ok(value.clone()).into() };
+    let large = || Response { reservation: Some(signal.reserve(5000)), ..Ok(value.clone()).into() };
     let arrived = link.answer(large());
     link.router.lock().events.push((ID, Event::Answer(arrived)));
     link.relay.lock().events.push((ID, Event::Answer(large())));
@@ -481,7 +505,7 @@ fn what_a_member_sends_away_at_its_shutdown_is_repeated_elsewhere() {
 #[test]
 fn a_link_ends_when_the_router_drops_it() {
     let mut link = Link::new();
-    link.pass(9);
+    link.advance(9);
     link.router = Arc::new(Exchange::new(Arc::default()));
     link.settle();
     assert!(link.tasks.is_empty());
@@ -507,13 +531,14 @@ impl Sink for Lines {
 
 #[test]
 fn a_flush_gets_its_line_in_the_audit_log_of_its_clients_machine() {
-    let (mut link, lines) = (Link::new(), Arc::<Lines>::default());
+    let mut link = Link::new();
+    let lines = Arc::<Lines>::default();
     let sender = Some(Sender { actor: actor(), audit: Audit::new(Arc::<Lines>::clone(&lines)) });
-    link.send(others([BoxedRequest::Caller(Caller { sender, ..Caller::default() })]));
-    let Some((_, Request::BoxedRequest(other))) = link.arrived()[0].requests.pop() else {
+    link.send(boxed_batch([BoxedRequest::Caller(Caller { sender, ..Caller::default() })]));
+    let Some((_, Request::Boxed(boxed))) = link.arrived()[0].requests.pop() else {
         panic!("no request")
     };
-    let BoxedRequest::Caller(Caller { sender: Some(sender), .. }) = *other else {
+    let BoxedRequest::Caller(Caller { sender: Some(sender), .. }) = *boxed else {
         panic!("no sender")
     };
     let record = Record::new(Subject::Flush, "flushall").with("3 keys").by(sender.actor);

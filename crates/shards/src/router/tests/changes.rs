@@ -1,4 +1,4 @@
-//! Chosen moments of splits and moves.
+//! Tests how the router behaves at specific stages of shard splits and moves.
 
 use std::rc::Rc;
 use std::task::Poll;
@@ -8,34 +8,37 @@ use quorate_api::slot::slot;
 use quorate_api::tracking::{Invalidation, Invalidations};
 use quorate_api::{Consistency, Error, OwnedCall, Reply, Session};
 
-use super::members::PATIENCE;
-use super::world::{At, Client, World};
+use super::members::REQUEST_TIMEOUT;
+use super::world::{Client, Location, World};
 use super::{MIB, QUEUED_BYTES_SHARED, call};
 
 const ONE: ShardId = ShardId::FIRST;
 
-/// The split that gives the key `a` to a new shard, or else all keys to the first.
+/// Builds a split that moves the slot of the key `a` to a new shard. In an unsharded cluster, the
+/// split moves all slots to the first shard.
 fn split(world: &World) -> Split {
-    let (map, slot) = (world.cluster.map.borrow(), slot(b"a"));
+    let map = world.cluster.map.borrow();
+    let slot = slot(b"a");
     let slots =
         map.slots(map.shard_of(slot)).map_or_else(Slots::all, |all| all.filter(|it| it == slot));
     world.split_of(map.shard_of(slot), slots)
 }
 
-/// Takes all steps of that split, except that the root never hears of its end.
-fn split_now(world: &mut World, at: At) {
+/// Plans and applies a split that moves the key `a`, and puts the new shard at `location`. The
+/// published layout still shows the split as planned.
+fn split_now(world: &mut World, location: Location) {
     let split = split(world);
     world.plan(&split);
     world.settle();
     world.cluster.split(&split);
-    world.machine.put(split.child, at);
+    world.machine.put(split.child, location);
 }
 
 fn send(client: &mut Client, lines: &[&str]) {
     lines.iter().for_each(|line| client.session.submit(call(line).as_call()));
 }
 
-/// The commands that the groups have accepted since the last look, each after its shard.
+/// Returns the commands executed since the previous call, each formatted as `shard: command`.
 fn executed(world: &World) -> Vec<String> {
     let line = |(shard, call): (ShardId, OwnedCall)| {
         let words = Vec::from_iter(call.args.as_args().iter_from(0)).join(&b' ');
@@ -44,7 +47,8 @@ fn executed(world: &World) -> Vec<String> {
     world.cluster.log.take().into_iter().map(line).collect()
 }
 
-/// Lets time pass, while `client` takes no answer.
+/// Advances the clock by `ms` milliseconds, and asserts that `client` receives no response in the
+/// meantime.
 fn wait(world: &mut World, client: &mut Client, ms: u64) {
     for _ in 0..3 {
         assert!(client.poll().is_pending());
@@ -56,7 +60,7 @@ fn wait(world: &mut World, client: &mut Client, ms: u64) {
 fn other_slots_of_a_connection_go_on_while_one_waits_for_the_child_and_then_fails() {
     let mut world = World::new(1, 1);
     let mut client = world.open();
-    split_now(&mut world, At::Nowhere);
+    split_now(&mut world, Location::Unavailable);
     send(&mut client, &["SET a 1"]);
     world.settle();
     send(&mut client, &["GET a", "SET b 1"]);
@@ -64,9 +68,9 @@ fn other_slots_of_a_connection_go_on_while_one_waits_for_the_child_and_then_fail
     assert_eq!(executed(&world), ["1: SET b 1"]);
     world.run_for(5000);
     assert!(world.machine.attempts.get() < 60, "{}", world.machine.attempts.get());
-    world.pass(PATIENCE);
+    world.advance(REQUEST_TIMEOUT);
     world.settle();
-    world.pass(PATIENCE);
+    world.advance(REQUEST_TIMEOUT);
     assert_eq!(
         world.answers(&mut client),
         [Err(Error::moved()), Err(Error::moved()), Ok(Reply::Ok)]
@@ -81,7 +85,7 @@ fn a_flush_that_a_write_has_passed_in_an_unknown_split_is_not_repeated() {
     world.cluster.split(&split(&world));
     send(&mut client, &["FLUSHALL", "SET b 1"]);
     world.settle();
-    world.machine.put(ShardId(2), At::Here);
+    world.machine.put(ShardId(2), Location::Local);
     world.end_plan();
     assert!(matches!(
         world.answers(&mut client)[..],
@@ -99,7 +103,7 @@ fn a_read_that_has_passed_a_refused_write_is_repeated_after_it() {
     world.cluster.split(&split(&world));
     send(&mut client, &["DEL a b", "EXISTS b"]);
     world.settle();
-    world.machine.put(ShardId(2), At::Here);
+    world.machine.put(ShardId(2), Location::Local);
     world.end_plan();
     assert_eq!(world.answers(&mut client), [Ok(Reply::Int(1)), Ok(Reply::Int(0))]);
 }
@@ -115,16 +119,16 @@ fn a_blocked_read_follows_the_first_split_a_move_and_a_broken_link() {
     world.plan(&first);
     wait(&mut world, &mut client, 0);
     world.cluster.split(&first);
-    world.machine.put(ONE, At::Here);
+    world.machine.put(ONE, Location::Local);
     wait(&mut world, &mut client, 900);
-    world.machine.put(ONE, At::Elsewhere);
+    world.machine.put(ONE, Location::Remote);
     wait(&mut world, &mut client, 900);
     world.machine.break_upstreams(ONE);
     wait(&mut world, &mut client, 900);
     let repeated = [8100, 7200, 6300].map(|ms| format!("1: XREAD BLOCK {ms} STREAMS a 7-0"));
     assert_eq!(executed(&world), repeated);
     assert_eq!(world.machine.relays(), 1);
-    world.machine.put(ONE, At::Nowhere);
+    world.machine.put(ONE, Location::Unavailable);
     wait(&mut world, &mut client, 900);
     assert!(client.session.is_waiting() && !client.session.may_be_served());
     client.session.cut_short();
@@ -134,20 +138,21 @@ fn a_blocked_read_follows_the_first_split_a_move_and_a_broken_link() {
 #[test]
 fn a_cache_is_invalidated_at_each_change_and_then_hears_of_writes_again() {
     let mut world = World::new(1, 0);
-    let (mut client, mut writer) = (world.open(), world.open());
+    let mut client = world.open();
+    let mut writer = world.open();
     let queue = Rc::new(Invalidations::new(Rc::default()));
     let mut tracker = client.session.track(Rc::clone(&queue)).unwrap();
     tracker.add_prefixes(&["a".into()]).unwrap();
     tracker.hear_own_writes(false);
     let changes: [fn(&mut World); 5] = [
         |world| {
-            split_now(world, At::Here);
+            split_now(world, Location::Local);
             world.end_plan();
         },
-        |world| split_now(world, At::Elsewhere),
+        |world| split_now(world, Location::Remote),
         |world| world.machine.break_upstreams(ShardId(2)),
-        |world| world.machine.put(ShardId(2), At::Here),
-        |world| world.machine.put(ShardId(2), At::Elsewhere),
+        |world| world.machine.put(ShardId(2), Location::Local),
+        |world| world.machine.put(ShardId(2), Location::Remote),
     ];
     for change in changes {
         change(&mut world);
@@ -163,11 +168,12 @@ fn a_cache_is_invalidated_at_each_change_and_then_hears_of_writes_again() {
 
 #[test]
 fn the_first_stale_read_at_another_member_is_linearizable() {
-    let (mut world, stale) = (World::new(1, 1), Consistency::Stale { max_staleness: None });
+    let mut world = World::new(1, 1);
+    let stale = Consistency::Stale { max_staleness: None };
     let mut client = world.open();
     for moves in [false, true, false] {
         if moves {
-            world.machine.put(ONE, At::Elsewhere);
+            world.machine.put(ONE, Location::Remote);
             world.run_for(200);
         }
         client.session.submit(OwnedCall { consistency: stale, ..call("GET a") }.as_call());
@@ -181,7 +187,7 @@ fn the_first_stale_read_at_another_member_is_linearizable() {
 fn when_a_link_breaks_only_the_writes_that_it_has_sent_are_unknown() {
     let mut world = World::new(1, 1);
     let mut client = world.open();
-    world.machine.put(ONE, At::Elsewhere);
+    world.machine.put(ONE, Location::Remote);
     world.run_for(200);
     send(&mut client, &["EXISTS b", "SET a 1"]);
     while world.run_task() {}
@@ -195,14 +201,16 @@ fn when_a_link_breaks_only_the_writes_that_it_has_sent_are_unknown() {
 #[test]
 fn what_is_held_is_limited_and_other_shards_go_on() {
     let mut world = World::new(1, 3);
-    let (mut flooding, mut other) = (world.open(), world.open());
-    world.machine.put(ShardId(3), At::Nowhere);
+    let mut flooding = world.open();
+    let mut other = world.open();
+    world.machine.put(ShardId(3), Location::Unavailable);
     world.settle();
-    let (set, admitted) = (call(&format!("SET a {}", "v".repeat(MIB))), QUEUED_BYTES_SHARED / MIB);
+    let set = call(&format!("SET a {}", "v".repeat(MIB)));
+    let admitted = QUEUED_BYTES_SHARED / MIB;
     (0..=admitted).for_each(|_| flooding.session.submit(set.as_call()));
     send(&mut other, &["SET b 1"]);
     assert_eq!(world.answers(&mut other), [Ok(Reply::Ok)]);
-    world.machine.put(ShardId(3), At::Here);
+    world.machine.put(ShardId(3), Location::Local);
     world.run_for(100);
     let answers = world.answers(&mut flooding);
     assert!(answers[..admitted].iter().all(|answer| *answer == Ok(Reply::Ok)));
@@ -219,10 +227,10 @@ fn a_machine_serves_as_soon_as_it_can_route_and_never_loads_again() {
     let mut client = world.open();
     send(&mut client, &["EXISTS a"]);
     assert_eq!(client.poll(), Poll::Ready(Err(Error::loading())));
-    world.machine.put(ONE, At::Elsewhere);
+    world.machine.put(ONE, Location::Remote);
     world.run_for(100);
     assert!(!world.shared.is_loading());
-    split_now(&mut world, At::Nowhere);
+    split_now(&mut world, Location::Unavailable);
     world.end_plan();
     world.run_for(100);
     assert!(!world.shared.is_loading());

@@ -1,4 +1,5 @@
-//! Made-up groups. Each executes the requests of a session in order, when the seed says so.
+//! Fake Raft groups for the router's tests. Each group executes a session's requests in order,
+//! whenever the test's scheduler selects that session.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -19,15 +20,16 @@ use quorate_api::{
 
 use crate::router::group::{Group, Report};
 
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Strings by database and key.
+/// A minimal keyspace that maps a database number and a key to a string value.
 #[derive(Clone, Default)]
 pub(super) struct Data(pub(super) BTreeMap<(u8, Vec<u8>), Bytes>);
 
 impl Data {
-    /// A key that is missing is read as the rights of the reader, so that replies show those, too.
-    /// Commands without keys see those that `owns` is true for. BLPOP takes a string.
+    /// Executes a simplified command. Reading a missing key returns the caller's ACL version, so
+    /// that tests can verify that the router forwards it. Commands without key arguments see only
+    /// the keys for which `owns` returns true. `BLPOP` removes and returns a string value.
     pub(super) fn execute(
         &mut self,
         call: Call<'_>,
@@ -36,11 +38,11 @@ impl Data {
     ) -> Reply {
         let Call { spec, db, args, .. } = call;
         let keys = spec.key_positions(args).map(|at| (db, args.at(at).to_vec()));
-        let rights = Reply::Int(acl_version.0.cast_signed());
-        let shown = |value: Option<Bytes>| value.map_or(rights.clone(), Reply::Bulk);
+        let acl_reply = Reply::Int(acl_version.0.cast_signed());
+        let shown = |value: Option<Bytes>| value.map_or(acl_reply.clone(), Reply::Bulk);
         let count = |count: usize| Reply::Int(count.try_into().unwrap());
-        let (key, is_seen) =
-            ((db, args.at(1).to_vec()), |it: &&(u8, Vec<u8>)| it.0 == db && owns(db, &it.1));
+        let key = (db, args.at(1).to_vec());
+        let is_seen = |it: &&(u8, Vec<u8>)| it.0 == db && owns(db, &it.1);
         match spec.id {
             Id::Get => shown(self.0.get(&key).cloned()),
             Id::Mget => Reply::Array(keys.map(|key| shown(self.0.get(&key).cloned())).collect()),
@@ -61,23 +63,24 @@ impl Data {
             }
             Id::Blpop => self.0.remove(&key).map_or(Reply::NilArray, Reply::Bulk),
             Id::Xread => Reply::NilArray,
-            _ => rights,
+            _ => acl_reply,
         }
     }
 }
 
-/// All groups. `map` is what their own records say.
+/// The state of all fake groups. `map` is the actual slot ownership, which can be ahead of the
+/// router's shard map.
 #[derive(Default)]
 pub(super) struct Cluster {
     pub(super) map: RefCell<ShardMap>,
     pub(super) data: RefCell<Data>,
     pub(super) failures: RefCell<BTreeMap<ShardId, Error>>,
     pub(super) sessions: RefCell<Vec<Weak<RefCell<State>>>>,
-    /// The values of all GETSETs that have taken effect.
+    /// The values written by all executed `GETSET` commands, used to detect duplicate execution.
     pub(super) written: RefCell<BTreeSet<Vec<u8>>>,
-    /// Each command that a group has accepted.
+    /// Every executed command, with the group that executed it.
     pub(super) log: RefCell<Vec<(ShardId, OwnedCall)>>,
-    pub(super) refusals: Cell<usize>,
+    pub(super) rejections: Cell<usize>,
 }
 
 struct Request {
@@ -92,7 +95,7 @@ pub(super) struct State {
     shard: ShardId,
     requests: VecDeque<Request>,
     answers: VecDeque<Answer>,
-    /// The first request has found nothing.
+    /// The session's oldest request is a blocking command that is waiting for data.
     is_waiting: bool,
     waker: Option<Waker>,
     cache: Weak<Cache>,
@@ -109,7 +112,13 @@ impl State {
         self.requests.pop_front();
         self.answers.push_back(answer);
         self.is_waiting = false;
-        self.waker.take().into_iter().for_each(Waker::wake);
+        self.wake();
+    }
+
+    fn wake(&mut self) {
+        if let Some(waker) = self.waker.take() {
+            waker.wake();
+        }
     }
 }
 
@@ -125,7 +134,7 @@ impl Cluster {
         all
     }
 
-    /// How many sessions have a request that can be executed.
+    /// Returns the number of sessions that have a request ready to execute.
     pub(super) fn due(&self) -> usize {
         self.due_sessions().len()
     }
@@ -144,7 +153,8 @@ impl Cluster {
         self.open_sessions().is_empty()
     }
 
-    /// The parent applies `split`.
+    /// Makes `split` take effect in the groups without notifying the router. Blocked commands whose
+    /// slots have moved are rejected.
     pub(super) fn split(&self, split: &Split) {
         self.map.replace_with(|map| map.after(split).unwrap());
         for session in self.open_sessions() {
@@ -168,23 +178,24 @@ impl Cluster {
     }
 
     fn allows(&self, shard: ShardId, request: &Request) -> bool {
-        let is_of_root = |it: &OwnedCall| {
+        let is_root_only = |it: &OwnedCall| {
             Need::of(it.db, it.spec, it.args.as_args()) == Ok(Need::One(Scope::Root))
         };
         request.scope.map_or_else(
-            || self.map.borrow().count() == 0 || request.calls.iter().all(is_of_root),
+            || self.map.borrow().count() == 0 || request.calls.iter().all(is_root_only),
             |scope| self.owns(shard, scope),
         )
     }
 
     fn execute(&self, session: &Rc<RefCell<State>>) {
         let state = session.borrow();
-        let (shard, request) = (state.shard, &state.requests[0]);
+        let shard = state.shard;
+        let request = &state.requests[0];
         let run = |call: &OwnedCall| self.run(session, call, request.acl_version);
         let answer = match self.failures.borrow().get(&shard) {
             Some(failure) => Err(failure.clone()),
             None if !self.allows(shard, request) => {
-                self.refusals.set(self.refusals.get() + 1);
+                self.rejections.set(self.rejections.get() + 1);
                 Err(Error::moved())
             }
             None if request.is_transaction => {
@@ -196,7 +207,7 @@ impl Cluster {
         let state = &mut *session.borrow_mut();
         if answer == Ok(Reply::NilArray) {
             state.is_waiting = true;
-            state.waker.take().into_iter().for_each(Waker::wake);
+            state.wake();
         } else {
             state.answer(answer);
         }
@@ -208,16 +219,20 @@ impl Cluster {
         owned: &OwnedCall,
         acl_version: AclVersion,
     ) -> Reply {
-        let (shard, call) = (session.borrow().shard, owned.as_call());
+        let shard = session.borrow().shard;
+        let call = owned.as_call();
         let owns = |db, key: &[u8]| self.owns(shard, Scope::of_key(db, key));
         assert!(call.spec.key_positions(call.args).all(|at| owns(call.db, call.args.at(at))));
         self.log.borrow_mut().push((shard, owned.clone()));
         if call.spec.id == Id::Getset {
             assert!(self.written.borrow_mut().insert(call.args.at(2).to_vec()), "executed twice");
         }
-        for other in self.open_sessions().iter().filter(|_| call.spec.id == Id::Set) {
-            let (state, key) = (other.borrow(), call.args.at(1));
-            if let Some(cache) = state.cache.upgrade().filter(|_| state.shard == shard)
+        for other in &self.open_sessions() {
+            let state = other.borrow();
+            let key = call.args.at(1);
+            if call.spec.id == Id::Set
+                && state.shard == shard
+                && let Some(cache) = state.cache.upgrade()
                 && cache.prefixes.borrow().iter().any(|prefix| key.starts_with(prefix))
                 && (cache.hears_own_writes.get() || !Rc::ptr_eq(other, session))
             {
@@ -245,7 +260,8 @@ impl Group for Member {
     fn open_scoped(&self) -> Box<dyn ScopedSession> {
         let state = Rc::new(RefCell::new(State { shard: self.1, ..State::default() }));
         self.0.sessions.borrow_mut().push(Rc::downgrade(&state));
-        let (cluster, acl_version) = (Rc::clone(&self.0), AclVersion::TRUSTED);
+        let cluster = Rc::clone(&self.0);
+        let acl_version = AclVersion::TRUSTED;
         Box::new(MemberSession { cluster, state, scope: None, acl_version })
     }
     fn report(&self) -> Report {
@@ -257,8 +273,8 @@ impl Group for Member {
     fn is_loading(&self) -> bool {
         false
     }
-    fn patience(&self) -> Duration {
-        PATIENCE
+    fn request_timeout(&self) -> Duration {
+        REQUEST_TIMEOUT
     }
     fn consistency(&self) -> Consistency {
         Consistency::Linearizable
@@ -275,7 +291,8 @@ impl MemberSession {
         let requests = &mut self.state.borrow_mut().requests;
         let last = requests.back().map(|it| it.calls[0].as_call());
         assert!(!last.is_some_and(|it| it.spec.may_wait(it.args)), "behind a blocking command");
-        let (scope, acl_version) = (self.scope, self.acl_version);
+        let scope = self.scope;
+        let acl_version = self.acl_version;
         requests.push_back(Request { calls, is_transaction, scope, acl_version });
     }
 }
@@ -293,13 +310,14 @@ impl ScopedSession for MemberSession {
         is_xread.then(|| OwnedArgs::new(["7-0"]))
     }
     fn wake(&mut self) {
-        self.state.borrow_mut().waker.take().into_iter().for_each(Waker::wake);
+        self.state.borrow_mut().wake();
     }
 }
 
 impl Session for MemberSession {
     fn submit(&mut self, Call { spec, db, args, consistency, idempotency }: Call<'_>) {
-        let (args, idempotency) = (args.into(), idempotency.cloned());
+        let args = args.into();
+        let idempotency = idempotency.cloned();
         self.take(vec![OwnedCall { spec, db, args, consistency, idempotency }], false);
     }
     fn transact(&mut self, transaction: Transaction) {
@@ -349,7 +367,8 @@ impl Session for MemberSession {
 }
 
 impl Drop for MemberSession {
-    /// What a member has taken is executed without its session, too.
+    /// Executes the remaining requests, because a real member also executes accepted requests after
+    /// their session has closed.
     fn drop(&mut self) {
         let is_due = || !self.state.borrow().requests.is_empty() && !self.state.borrow().is_waiting;
         while is_due() && !std::thread::panicking() {
@@ -361,7 +380,7 @@ impl Drop for MemberSession {
 struct Tracking(Rc<Cache>);
 
 impl Tracker for Tracking {
-    /// A key counts as a prefix.
+    /// Tracks each key as if it were a prefix, which is precise enough for these tests.
     fn read(&mut self, keys: &[&[u8]]) {
         self.0.prefixes.borrow_mut().extend(keys.iter().copied().map(Bytes::copy_from_slice));
     }

@@ -1,4 +1,5 @@
-//! Random clients against a model, while shards split and move, and in some seeds links break.
+//! Compares the replies to random commands with a sequential model while shards split and move.
+//! Some seeds also break connections to remote members.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::Ordering;
@@ -13,43 +14,54 @@ use quorate_api::{CommandId as Id, Error, OwnedCall, Reply, Session, Transaction
 
 use super::call;
 use super::members::Data;
-use super::world::{At, Client, World};
+use super::world::{Client, Location, World};
 
 #[derive(Clone, Copy)]
 struct Rules {
-    /// There is one client, so it may use commands on all keys.
+    /// The test has only one client, which may therefore use commands on the whole keyspace, such
+    /// as `FLUSHALL`.
     is_alone: bool,
     breaks: bool,
 }
 
-/// A client whose keys are its own, so that one map that executes its commands in order is a model
-/// of all that it may be told.
-struct Modelled {
+/// A test client with a model of its expected replies. No other client uses its keys, so executing
+/// its commands in order on a private map predicts every reply.
+struct ModelClient {
     client: Client,
     name: u64,
     model: Data,
     acl_version: AclVersion,
-    /// The replies, each with its first command.
+    /// The expected reply to each outstanding request, with the request's first command.
     expected: VecDeque<(Reply, OwnedCall)>,
-    /// A command has failed, so the model is wrong from there on.
+    /// A command has failed, so the model may differ from the cluster until it is resynchronized.
     has_failed: bool,
 }
 
-impl Modelled {
+impl ModelClient {
     fn new(world: &mut World) -> Self {
-        let (client, name, acl_version) =
-            (world.open(), world.below(u64::MAX), AclVersion::TRUSTED);
-        let (model, expected, has_failed) = Default::default();
-        Self { client, name, model, acl_version, expected, has_failed }
+        let client = world.open();
+        let name = world.below(u64::MAX);
+        let acl_version = AclVersion::TRUSTED;
+        Self {
+            client,
+            name,
+            model: Data::default(),
+            acl_version,
+            expected: VecDeque::new(),
+            has_failed: false,
+        }
     }
 
-    /// With `place`, all its keys have that tag and database.
-    fn call(&self, world: &mut World, kinds: u64, place: Option<(u64, u8)>) -> OwnedCall {
+    /// Generates a random command from the first `kinds` command types. If `tag_and_db` is set, all
+    /// keys use that hash tag and database.
+    fn call(&self, world: &mut World, kinds: u64, tag_and_db: Option<(u64, u8)>) -> OwnedCall {
         let mut key = || {
-            let tag = place.map_or_else(|| world.below(6), |it| it.0);
+            let tag = tag_and_db.map_or_else(|| world.below(6), |it| it.0);
             format!("{{{tag}}}{}:{}", self.name, world.below(2))
         };
-        let (one, two, three) = (key(), key(), key());
+        let one = key();
+        let two = key();
+        let three = key();
         let line = match world.below(kinds) {
             0 => format!("SET {one} {}", "v".repeat(1 << world.below(14))),
             1 | 2 => format!("GETSET {one} {}", world.below(u64::MAX)),
@@ -64,7 +76,7 @@ impl Modelled {
             11 => "KEYS *".to_owned(),
             _ => "FLUSHALL".to_owned(),
         };
-        let db = place.map_or_else(|| u8::from(world.below(4) == 0), |it| it.1);
+        let db = tag_and_db.map_or_else(|| u8::from(world.below(4) == 0), |it| it.1);
         OwnedCall { db, ..call(&line) }
     }
 
@@ -79,33 +91,41 @@ impl Modelled {
         let is_transaction = world.below(6) == 0;
         let kinds =
             if is_transaction { 8 } else { 9 + 3 * u64::from(rules.is_alone) + world.below(2) };
-        // Around the first split, the model can't know whether slots may be mixed.
-        let has_rules = *world.shared.shards.borrow() > 0;
-        let place = Some((world.below(6), u8::from(world.below(4) == 0)));
-        let place = place.filter(|_| is_transaction && (!has_rules || world.below(2) == 0));
-        let calls =
-            Vec::from_iter((0..=u8::from(is_transaction)).map(|_| self.call(world, kinds, place)));
-        let places = BTreeSet::from_iter(calls.iter().flat_map(|call| {
+        // Until the router has applied the first split, the model cannot predict whether a
+        // cross-slot request is rejected.
+        let is_sharded = *world.shared.shards.borrow() > 0;
+        let tag_and_db = (world.below(6), u8::from(world.below(4) == 0));
+        let is_single_slot = is_transaction && (!is_sharded || world.below(2) == 0);
+        let tag_and_db = is_single_slot.then_some(tag_and_db);
+        let calls = Vec::from_iter(
+            (0..=u8::from(is_transaction)).map(|_| self.call(world, kinds, tag_and_db)),
+        );
+        let slots = BTreeSet::from_iter(calls.iter().flat_map(|call| {
             let args = call.args.as_args();
             call.spec.key_positions(args).map(move |at| (call.db == 0).then(|| slot(args.at(at))))
         }));
-        let is_refused = places.len() > 1 && (is_transaction || calls[0].spec.id == Id::Mset);
+        let is_rejected = slots.len() > 1 && (is_transaction || calls[0].spec.id == Id::Mset);
         let mut execute =
             |call: &OwnedCall| self.model.execute(call.as_call(), self.acl_version, &|_, _| true);
-        let reply = match is_transaction {
-            _ if is_refused && !has_rules => return,
-            _ if is_refused => several_slots(),
-            true => Reply::Array(calls.iter().map(execute).collect()),
-            false => execute(&calls[0]),
+        if is_rejected && !is_sharded {
+            return;
+        }
+        let reply = if is_rejected {
+            several_slots()
+        } else if is_transaction {
+            Reply::Array(calls.iter().map(execute).collect())
+        } else {
+            execute(&calls[0])
         };
         self.expected.push_back((reply, calls[0].clone()));
-        match is_transaction {
-            true => self.client.session.transact(Transaction { calls, ..Transaction::default() }),
-            false => self.client.session.submit(calls[0].as_call()),
+        if is_transaction {
+            self.client.session.transact(Transaction { calls, ..Transaction::default() });
+        } else {
+            self.client.session.submit(calls[0].as_call());
         }
     }
 
-    /// Takes up to `most` answers.
+    /// Reads up to `most` responses, and compares them with the model's predictions.
     fn read(&mut self, world: &World, rules: Rules, most: u64) {
         for _ in 0..most {
             let Poll::Ready(answer) = self.client.poll() else { break };
@@ -120,7 +140,8 @@ impl Modelled {
                             || call.spec.id != Id::Getset
                             || matches!(error, Error::Unknown { .. })
                     );
-                    // A transaction may have written in its second command.
+                    // Distrust the model even if `call` is a read, because `call` may be the first
+                    // command of a transaction whose second command writes.
                     self.has_failed |= !matches!(call.spec.id, Id::Dbsize | Id::Keys);
                 }
                 _ if self.has_failed => {}
@@ -141,7 +162,8 @@ impl Modelled {
         }
         assert_eq!(self.client.session.outstanding(), self.expected.len());
         if self.has_failed && self.expected.is_empty() {
-            (self.model, self.has_failed) = (world.cluster.data.borrow().clone(), false);
+            self.model = world.cluster.data.borrow().clone();
+            self.has_failed = false;
         }
     }
 
@@ -152,7 +174,7 @@ impl Modelled {
     }
 }
 
-/// The split under way, and the steps that it has taken after its plan.
+/// The split in progress, if any, and the number of steps completed since it was planned.
 #[derive(Default)]
 struct Splitting(Option<(Split, u8)>);
 
@@ -163,8 +185,8 @@ impl Splitting {
             0 if world.below(5) == 0 => return world.end_plan(),
             0 => world.cluster.split(&split),
             1 => {
-                let at = [At::Here, At::Elsewhere][world.pick(2)];
-                world.machine.put(split.child, at);
+                let location = [Location::Local, Location::Remote][world.pick(2)];
+                world.machine.put(split.child, location);
             }
             _ => return world.end_plan(),
         }
@@ -172,7 +194,8 @@ impl Splitting {
     }
 
     fn plan(&mut self, world: &mut World) {
-        let (tag, kind) = (slot(world.below(6).to_string().as_bytes()), world.below(3));
+        let tag = slot(world.below(6).to_string().as_bytes());
+        let kind = world.below(3);
         let map = world.cluster.map.borrow().clone();
         let parent = map.shard_of(tag);
         let slots = map.slots(parent).map_or_else(Slots::all, |all| {
@@ -183,7 +206,8 @@ impl Splitting {
         let split = world.split_of(parent, slots);
         if map.after(&split).is_some() {
             world.plan(&split);
-            // A child takes longer to catch up than requests of the time before the plan.
+            // Complete the requests from before the split was planned. In a real cluster, they
+            // finish before the new shard has caught up.
             world.settle();
             self.0 = Some((split, 0));
         }
@@ -194,34 +218,39 @@ fn disturb(world: &mut World, rules: Rules) {
     let count = world.cluster.map.borrow().count();
     let tag = slot(world.below(6).to_string().as_bytes());
     let shard = world.cluster.map.borrow().shard_of(tag);
-    match (world.machine.place(shard), world.below(3)) {
-        (At::Nowhere, _) => {}
+    match (world.machine.location(shard), world.below(3)) {
+        (Location::Unavailable, _) => {}
         _ if count == 0 => {}
-        (At::Elsewhere, 0) => world.machine.put(shard, At::Here),
-        (At::Elsewhere, 1) if rules.breaks => world.machine.break_upstreams(shard),
-        _ => world.machine.put(shard, At::Elsewhere),
+        (Location::Remote, 0) => world.machine.put(shard, Location::Local),
+        (Location::Remote, 1) if rules.breaks => world.machine.break_upstreams(shard),
+        _ => world.machine.put(shard, Location::Remote),
     }
 }
 
-/// Returns how many requests were refused.
+/// Runs one randomized test, and returns how many requests the groups rejected because their slots
+/// had moved.
 fn run(seed: u64) -> usize {
     let rules = Rules { is_alone: seed.is_multiple_of(3), breaks: seed.is_multiple_of(4) };
     let mut world = World::new(seed, [0, 0, 1, 3, 48][usize::try_from(seed % 5).unwrap()]);
     let count = if rules.is_alone { 1 } else { 4 };
-    let mut clients = Vec::from_iter((0..count).map(|_| Modelled::new(&mut world)));
-    let (mut splitting, mut left) = (Splitting::default(), Vec::new());
+    let mut clients = Vec::from_iter((0..count).map(|_| ModelClient::new(&mut world)));
+    let mut splitting = Splitting::default();
+    let mut left = Vec::new();
     for _ in 0..2000 {
         let client = &mut clients[world.pick(count)];
         match world.below(200) {
-            // Answers to the old session are on their way while the new one takes its place.
+            // Replace the client, so that a new session reuses the table index while responses to
+            // the old session are still in flight.
             0 if !rules.is_alone => {
-                let old = std::mem::replace(client, Modelled::new(&mut world));
+                let old = std::mem::replace(client, ModelClient::new(&mut world));
                 let pops = old.expected.back().is_some_and(|(_, it)| it.spec.id == Id::Blpop);
-                left.extend((!pops).then_some((old.name, old.model)));
+                if !pops {
+                    left.push((old.name, old.model));
+                }
             }
             1..4 => splitting.step(&mut world),
             4 | 5 => disturb(&mut world, rules),
-            6..12 => world.pass(Duration::from_millis(20)),
+            6..12 => world.advance(Duration::from_millis(20)),
             12..16 => client.unblock(),
             16..56 => client.submit(&mut world, rules),
             56..86 => {
@@ -234,24 +263,25 @@ fn run(seed: u64) -> usize {
     while splitting.0.is_some() {
         splitting.step(&mut world);
     }
-    // From here on, only who is woken goes on.
+    // From now on, only woken clients and tasks make progress, so a lost wake-up fails the test.
     for _ in 0..3 {
         world.run_for(200);
         while world.settle() || clients.iter().any(|it| it.client.is_woken()) {
             clients.iter_mut().for_each(|client| client.read(&world, rules, u64::MAX));
-            clients.iter_mut().for_each(Modelled::unblock);
+            clients.iter_mut().for_each(ModelClient::unblock);
         }
-        clients.iter_mut().for_each(Modelled::unblock);
+        clients.iter_mut().for_each(ModelClient::unblock);
     }
     assert!(clients.iter().all(|client| client.expected.is_empty()), "a wake-up was lost");
     left.extend(clients.into_iter().map(|client| (client.name, client.model)));
     world.settle();
-    check_the_end(&world, if rules.breaks { &[] } else { &left });
-    world.cluster.refusals.get()
+    check_final_state(&world, if rules.breaks { &[] } else { &left });
+    world.cluster.rejections.get()
 }
 
-/// The writes of clients that have left have taken effect, too, and nothing is left over.
-fn check_the_end(world: &World, models: &[(u64, Data)]) {
+/// Asserts that all writes have taken effect, including the writes of disconnected clients, and
+/// that no session, relay or memory reservation has leaked.
+fn check_final_state(world: &World, models: &[(u64, Data)]) {
     for (name, model) in models {
         let mut own = world.cluster.data.borrow().0.clone();
         own.retain(|(_, key), _| key[3..].starts_with(format!("{name}:").as_bytes()));
@@ -264,9 +294,9 @@ fn check_the_end(world: &World, models: &[(u64, Data)]) {
     for shard in (1..=shards).map(ShardId) {
         let table = world.shared.table.borrow();
         let upstream = table.routes.current(shard).unwrap();
-        assert_eq!(upstream.is_local, world.machine.place(shard) == At::Here);
+        assert_eq!(upstream.is_local, world.machine.location(shard) == Location::Local);
         assert_eq!(upstream.exchange.queued_bytes.load(Ordering::Relaxed), 0);
-        assert_eq!(upstream.exchange.untaken_bytes.load(Ordering::Relaxed), 0);
+        assert_eq!(upstream.exchange.unread_bytes.load(Ordering::Relaxed), 0);
         assert_eq!(upstream.unanswered, 0);
     }
 }
@@ -275,9 +305,9 @@ fn check_the_end(world: &World, models: &[(u64, Data)]) {
 fn each_client_is_told_what_one_server_would_tell_it_in_order() {
     let first: u64 = std::env::var("QUORATE_TEST_SEED").map_or(1, |seed| seed.parse().unwrap());
     let count = if std::env::var("QUORATE_TEST_ALL").is_ok() { 2000 } else { 60 };
-    let refusals = (first..first + count).map(|seed| {
+    let rejections = (first..first + count).map(|seed| {
         println!("QUORATE_TEST_SEED={seed} cargo test -p quorate-shards each_client");
         run(seed)
     });
-    assert!(refusals.sum::<usize>() > 100, "hardly anything was repeated");
+    assert!(rejections.sum::<usize>() > 100, "hardly anything was repeated");
 }

@@ -1,4 +1,5 @@
-//! A router with made-up members on one thread. A seed chooses what happens next.
+//! A test harness that runs a router and fake members on one thread. A seeded random number
+//! generator chooses which task or request runs next.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -24,7 +25,7 @@ use crate::router::session::RoutedSession;
 use crate::router::shard_access::{Connecting, Local, ShardAccess};
 use crate::router::shared::Shared;
 
-/// Notes that it was woken.
+/// A waker that sets a flag when it is woken.
 struct Flag(AtomicBool);
 
 impl Flag {
@@ -36,7 +37,7 @@ impl Flag {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// Calls `poll` with this as its waker.
+    /// Clears the flag, and calls `poll` with a context whose waker sets the flag again.
     fn poll<T>(self: &Arc<Self>, poll: impl FnOnce(&mut Context<'_>) -> T) -> T {
         self.0.store(false, Ordering::Relaxed);
         poll(&mut Context::from_waker(&Arc::clone(self).into()))
@@ -59,7 +60,8 @@ impl Client {
         self.flag.is_raised()
     }
 
-    /// The next answer. After it was pending once, it asks again only when it has been woken.
+    /// Polls for the next response. After a `Pending` result, the session is polled again only once
+    /// it has woken the client, so that tests detect lost wake-ups.
     pub(super) fn poll(&mut self) -> Poll<Answer> {
         if !self.is_woken() {
             return Poll::Pending;
@@ -76,10 +78,10 @@ thread_local! {
     static TIMERS: RefCell<Vec<(Mono, Waker)>> = RefCell::default();
 }
 
-/// Time passes and tasks run only when the world says so.
-struct Still;
+/// A fake clock and task spawner. Time advances and tasks run only when the test asks for it.
+struct ManualRuntime;
 
-impl Clock for Still {
+impl Clock for ManualRuntime {
     fn now(&self) -> Mono {
         NOW.get()
     }
@@ -100,7 +102,7 @@ impl Clock for Still {
     }
 }
 
-impl Tasks for Still {
+impl Tasks for ManualRuntime {
     fn spawn(&self, task: Task) {
         SPAWNED.with_borrow_mut(|all| all.push(task));
     }
@@ -109,31 +111,31 @@ impl Tasks for Still {
     }
 }
 
-/// Where a shard is served.
+/// Whether a shard is unavailable, served on the router's node, or served on another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum At {
-    Nowhere,
-    Here,
-    Elsewhere,
+pub(super) enum Location {
+    Unavailable,
+    Local,
+    Remote,
 }
 
-/// A relay that was started.
-pub(super) struct End {
+/// A handle with which a test inspects, retires or disconnects a relay task.
+pub(super) struct RelayHandle {
     shard: ShardId,
     pub(super) exchange: Arc<Exchange>,
     retirement: watch::Sender<bool>,
     is_broken: watch::Sender<bool>,
 }
 
-/// The made-up machine.
+/// A fake node, whose shard layout and shard locations the test controls.
 pub(super) struct Machine {
     env: Env,
     cluster: Rc<Cluster>,
     layout: RefCell<Option<Arc<Layout>>>,
-    /// That of the root comes first.
-    places: RefCell<Vec<At>>,
+    /// The location of each group, indexed by shard ID. Index 0 is the root group.
+    locations: RefCell<Vec<Location>>,
     pub(super) is_loading: Cell<bool>,
-    pub(super) ends: RefCell<Vec<End>>,
+    pub(super) relay_handles: RefCell<Vec<RelayHandle>>,
     pub(super) attempts: Cell<usize>,
     changes: watch::Sender<()>,
 }
@@ -149,25 +151,32 @@ impl ShardAccess for Machine {
         self.changes.subscribe()
     }
     fn local(&self, shard: ShardId) -> Local {
-        if self.place(shard) == At::Here { Local::Serves } else { Local::None }
+        if self.location(shard) == Location::Local { Local::Serving } else { Local::None }
     }
     fn relay(&self, shard: ShardId, exchange: Arc<Exchange>) {
-        let ((retirement, retires), (is_broken, mut breaks)) =
-            (watch::channel(false), watch::channel(false));
+        let (retirement, retires) = watch::channel(false);
+        let (is_broken, mut breaks) = watch::channel(false);
         let member = Box::new(Member(Rc::clone(&self.cluster), shard));
         let relay =
-            Relay::new(self.env.clone(), member, Arc::clone(&exchange)).retires_with(retires);
+            Relay::new(self.env.clone(), member, Arc::clone(&exchange)).with_retirement(retires);
         self.env.tasks.spawn(Box::pin(first(
             async move { drop(breaks.wait_for(|it| *it).await) },
             relay.run(),
         )));
-        self.ends.borrow_mut().push(End { shard, exchange, retirement, is_broken });
+        self.relay_handles.borrow_mut().push(RelayHandle {
+            shard,
+            exchange,
+            retirement,
+            is_broken,
+        });
     }
-    fn connect(&self, shard: ShardId, untaken_bytes: Arc<AtomicUsize>) -> Connecting {
+    fn connect(&self, shard: ShardId, unread_bytes: Arc<AtomicUsize>) -> Connecting {
         self.attempts.set(self.attempts.get() + 1);
-        let exchange =
-            (self.place(shard) == At::Elsewhere).then(|| Arc::new(Exchange::new(untaken_bytes)));
-        exchange.iter().for_each(|exchange| self.relay(shard, Arc::clone(exchange)));
+        let exchange = (self.location(shard) == Location::Remote)
+            .then(|| Arc::new(Exchange::new(unread_bytes)));
+        if let Some(exchange) = &exchange {
+            self.relay(shard, Arc::clone(exchange));
+        }
         Box::pin(async {
             quorate_env::tasks::yield_now().await;
             exchange.ok_or_else(|| Error::not_applied("nobody answers"))
@@ -176,33 +185,39 @@ impl ShardAccess for Machine {
 }
 
 impl Machine {
-    pub(super) fn place(&self, shard: ShardId) -> At {
-        self.places.borrow().get(usize::from(shard.0)).copied().unwrap_or(At::Nowhere)
+    pub(super) fn location(&self, shard: ShardId) -> Location {
+        self.locations.borrow().get(usize::from(shard.0)).copied().unwrap_or(Location::Unavailable)
     }
 
-    /// From now on `shard` is served `at` that place. Its members retire, unless it comes here.
-    pub(super) fn put(&self, shard: ShardId, at: At) {
-        let mut places = self.places.borrow_mut();
-        let count = places.len().max(usize::from(shard.0) + 1);
-        places.resize(count, At::Nowhere);
-        places[usize::from(shard.0)] = at;
-        for end in self.ends.borrow().iter().filter(|end| end.shard == shard && at != At::Here) {
-            end.retirement.send_replace(true);
+    /// Moves `shard` to `location`. The shard's existing relays are retired, unless the shard moves
+    /// to the router's node.
+    pub(super) fn put(&self, shard: ShardId, location: Location) {
+        let mut locations = self.locations.borrow_mut();
+        let count = locations.len().max(usize::from(shard.0) + 1);
+        locations.resize(count, Location::Unavailable);
+        locations[usize::from(shard.0)] = location;
+        for relay in self
+            .relay_handles
+            .borrow()
+            .iter()
+            .filter(|relay| relay.shard == shard && location != Location::Local)
+        {
+            relay.retirement.send_replace(true);
         }
         self.changes.send_replace(());
     }
 
     pub(super) fn break_upstreams(&self, shard: ShardId) {
-        for end in self.ends.borrow().iter().filter(|end| end.shard == shard) {
-            end.is_broken.send_replace(true);
+        for relay in self.relay_handles.borrow().iter().filter(|relay| relay.shard == shard) {
+            relay.is_broken.send_replace(true);
         }
     }
 
     pub(super) fn relays(&self) -> usize {
-        self.ends.borrow().iter().filter(|end| !end.retirement.is_closed()).count()
+        self.relay_handles.borrow().iter().filter(|relay| !relay.retirement.is_closed()).count()
     }
 
-    /// The root has this map and plan.
+    /// Publishes a new layout with the given shard map and planned split, as the root group would.
     pub(super) fn set_layout(&self, map: ShardMap, split: Option<Split>) {
         let version = self.layout().map_or(1, |layout| layout.version + 1);
         let layout = Layout { version, map: map.into(), split, ..Layout::default() };
@@ -216,31 +231,33 @@ pub(super) struct World {
     pub(super) cluster: Rc<Cluster>,
     pub(super) machine: Rc<Machine>,
     tasks: Vec<(Task, Arc<Flag>)>,
-    chance: u64,
+    random: u64,
 }
 
 impl World {
-    /// Without shards, the router starts with the first plan.
+    /// Creates a cluster with `shards` shards. If `shards` is 0, the router starts only when the
+    /// first split is planned.
     pub(super) fn new(seed: u64, shards: u16) -> Self {
-        let env =
-            Env { clock: Arc::new(Still), tasks: Arc::new(Still), ..quorate_env::real::env() };
+        let env = Env {
+            clock: Arc::new(ManualRuntime),
+            tasks: Arc::new(ManualRuntime),
+            ..quorate_env::real::env()
+        };
         drop((SPAWNED.take(), TIMERS.take()));
         let map = if shards == 0 { ShardMap::default() } else { ShardMap::even(shards) };
         let cluster = Rc::new(Cluster { map: map.clone().into(), ..Cluster::default() });
         let shared = Shared::new(&env, Rc::new(Member(Rc::clone(&cluster), ShardId::ROOT)));
-        let (layout, is_loading, ends, attempts, changes) = Default::default();
-        let (own, places) = (Rc::clone(&cluster), vec![At::Here; usize::from(shards) + 1].into());
         let machine = Rc::new(Machine {
             env,
-            cluster: own,
-            layout,
-            places,
-            is_loading,
-            ends,
-            attempts,
-            changes,
+            cluster: Rc::clone(&cluster),
+            layout: RefCell::default(),
+            locations: RefCell::new(vec![Location::Local; usize::from(shards) + 1]),
+            is_loading: Cell::new(false),
+            relay_handles: RefCell::default(),
+            attempts: Cell::new(0),
+            changes: watch::Sender::new(()),
         });
-        let world = Self { shared, cluster, machine, tasks: Vec::new(), chance: seed };
+        let world = Self { shared, cluster, machine, tasks: Vec::new(), random: seed };
         if shards > 0 {
             world.machine.set_layout(map, None);
             world.start();
@@ -253,8 +270,8 @@ impl World {
     }
 
     pub(super) fn below(&mut self, bound: u64) -> u64 {
-        self.chance = self.chance.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        (self.chance >> 24) % bound
+        self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (self.random >> 24) % bound
     }
 
     pub(super) fn pick(&mut self, count: usize) -> usize {
@@ -265,49 +282,54 @@ impl World {
         Client { session: RoutedSession::open(&self.shared), flag: Flag::raised() }
     }
 
-    /// The split that gives `slots` of `parent` to the next shard.
+    /// Builds a split that moves `slots` from `parent` to a new shard with the next unused ID.
     pub(super) fn split_of(&self, parent: ShardId, slots: Slots) -> Split {
         let child = ShardId(self.cluster.map.borrow().count() + 1);
         Split { number: 1, parent, child, slots, machines: Vec::new() }
     }
 
-    /// The root has the plan of `split`, and the router knows it.
+    /// Publishes `split` as planned, and makes the router apply that layout. Starts the router if
+    /// necessary.
     pub(super) fn plan(&self, split: &Split) {
         self.machine.set_layout(self.cluster.map.borrow().clone(), Some(split.clone()));
         if !self.shared.is_routing() {
             self.cluster.finish_all();
             self.start();
         }
-        self.shared.follow_machine();
+        self.shared.refresh_routes();
     }
 
-    /// The root has no plan, and the true map.
+    /// Publishes a layout with the actual slot ownership and no planned split, as the root group
+    /// does when a split completes or is aborted.
     pub(super) fn end_plan(&self) {
         self.machine.set_layout(self.cluster.map.borrow().clone(), None);
     }
 
-    pub(super) fn pass(&self, time: Duration) {
+    pub(super) fn advance(&self, time: Duration) {
         NOW.set(self.shared.env.clock.now() + time);
         let due = TIMERS
             .with_borrow_mut(|all| Vec::from_iter(all.extract_if(.., |it| it.0 <= NOW.get())));
         due.into_iter().for_each(|(_, waker)| waker.wake());
     }
 
-    /// Does all that happens within so many milliseconds.
+    /// Advances the clock by `ms` milliseconds in steps of 10 ms, and runs all ready work after
+    /// each step.
     pub(super) fn run_for(&mut self, ms: u64) {
         for _ in 0..ms / 10 {
             self.settle();
-            self.pass(Duration::from_millis(10));
+            self.advance(Duration::from_millis(10));
         }
         self.settle();
     }
 
-    /// Runs one task that was woken, or executes one request. False if there is nothing to do.
+    /// Polls one woken task or executes one request, chosen at random. Returns false if nothing is
+    /// ready.
     pub(super) fn step(&mut self) -> bool {
         self.step_among(self.cluster.due())
     }
 
-    /// As [`World::step`], but no request is executed.
+    /// Polls one woken task, but executes no request on the fake members. Returns false if no task
+    /// is woken.
     pub(super) fn run_task(&mut self) -> bool {
         self.step_among(0)
     }
@@ -331,12 +353,13 @@ impl World {
         true
     }
 
-    /// Goes on until there is nothing to do. False if there was nothing.
+    /// Runs tasks and requests until none is ready. Returns whether anything ran.
     pub(super) fn settle(&mut self) -> bool {
         std::iter::from_fn(|| self.step().then_some(())).count() > 0
     }
 
-    /// All outstanding answers of `client`.
+    /// Runs the cluster until all outstanding requests of `client` are answered, and returns the
+    /// responses.
     pub(super) fn answers(&mut self, client: &mut Client) -> Vec<Answer> {
         let mut answers = Vec::new();
         while client.session.outstanding() > 0 {
