@@ -20,7 +20,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_api::backup::archive::{ArchiveCounts, ArchiveStatus, Gap, InternalSession, Point};
+use quorate_api::backup::archive::{ArchiveCounts, ArchiveStatus, Gap, Errand, Point};
 use quorate_api::backup::{History, Restorable, Schedule, Success};
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{Index, NodeId};
@@ -87,7 +87,7 @@ pub(crate) struct Archive {
     /// Tells the task in [`upload`] to make an attempt.
     turn: Rc<Notify>,
     /// To whoever touches the destination, once that task runs.
-    pub(crate) errands: Option<mpsc::Sender<InternalSession>>,
+    pub(crate) errands: Option<mpsc::Sender<Errand>>,
     /// The last report that was sent.
     told: Option<(Mono, Activity)>,
     told_bytes: Bytes,

@@ -14,7 +14,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_api::backup::archive::InternalSession;
+use quorate_api::backup::archive::Errand;
 use quorate_api::backup::{History, Schedule};
 use quorate_api::shards::{ShardId, ShardMap};
 use quorate_api::{AdminReply, AdminRequest, Api as _, Consistency, Error, Status};
@@ -93,7 +93,7 @@ pub struct RootReport {
     busy_reply_threshold: Duration,
     /// Its schedule of backups, and their record.
     backups: Option<(Schedule, History)>,
-    errands: Option<mpsc::Sender<InternalSession>>,
+    errands: Option<mpsc::Sender<Errand>>,
     /// It has just started, and waits for a standby that may have taken over.
     awaits_standby: bool,
     is_taken_over: bool,
@@ -259,7 +259,7 @@ impl Node {
     }
 
     /// The schedule of a root that has an archive, and where its errands go.
-    pub fn archive(&self) -> Option<(Schedule, mpsc::Sender<InternalSession>)> {
+    pub fn archive(&self) -> Option<(Schedule, mpsc::Sender<Errand>)> {
         let Driver { local, health, .. } = &*self.driver.borrow();
         let schedule = local.config.backups.as_ref().filter(|it| it.archive_every.is_some());
         schedule.cloned().zip(health.archive.errands.clone())

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use quorate_api::Error;
-use quorate_api::backup::archive::{Gap, InternalSession, Point, Reach, Run};
+use quorate_api::backup::archive::{Gap, Errand, Point, Reach, Run};
 use quorate_consensus::log::LogReader;
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{Index, NodeId};
@@ -34,7 +34,7 @@ impl Node {
     /// Starts this node's work on the archive, which rests unless [`crate::Config::backups`] has
     /// one. The caller carries out the errands, those of the shards too. Call it once, on the
     /// node's thread.
-    pub fn archive_errands(&self) -> mpsc::Receiver<InternalSession> {
+    pub fn archive_errands(&self) -> mpsc::Receiver<Errand> {
         // An attempt packs nothing until its errand is taken. So this also limits the memory of all
         // shards together.
         let (errands, receiver) = mpsc::channel(1);
@@ -42,7 +42,7 @@ impl Node {
         receiver
     }
 
-    pub(crate) fn send_errands_to(&self, errands: mpsc::Sender<InternalSession>) {
+    pub(crate) fn send_errands_to(&self, errands: mpsc::Sender<Errand>) {
         self.with(|it| it.health.archive.errands = Some(errands.clone()));
         let (tasks, turn) =
             self.with(|it| (it.local.env.tasks.clone(), Rc::clone(&it.health.archive.turn)));
@@ -60,7 +60,7 @@ impl Node {
 
 struct Attempt {
     node: Node,
-    errands: mpsc::Sender<InternalSession>,
+    errands: mpsc::Sender<Errand>,
     /// The place when it began.
     place: Option<u64>,
 }
@@ -135,7 +135,7 @@ impl Attempt {
             if archived == 0 { checked } else { checked.min(archived) }
         });
         let (done, answer) = oneshot::channel();
-        let errand = InternalSession::Find { cluster: self.cluster(), since, done };
+        let errand = Errand::Find { cluster: self.cluster(), since, done };
         self.errands.send(errand).await.map_err(|_| STOPPED)?;
         let reach = answer.await.map_err(|_| STOPPED)??;
         self.step(|archive, _| {
@@ -190,7 +190,7 @@ impl Attempt {
         let token = self.node.with(|it| it.local.env.rng.next_u64());
         let ((sender, pieces), (done, answer)) = (mpsc::channel(1), oneshot::channel());
         self.errands
-            .send(InternalSession::Store { run, token, pieces, done })
+            .send(Errand::Store { run, token, pieces, done })
             .await
             .map_err(|_| STOPPED)?;
         let packed = self.pack(after, mark, &sender).await;
