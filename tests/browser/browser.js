@@ -68,7 +68,7 @@ export async function until(what, condition) {
   for (;;) {
     const result = await condition();
     if (result) return result;
-    assert.ok(Date.now() < deadline, `waited in vain until ${what}`);
+    assert.ok(Date.now() < deadline, `timed out waiting until ${what}`);
     await pause(50);
   }
 }

@@ -28,7 +28,7 @@ test("the page shows the next leader when the leader is killed", async (t) => {
   await sees(card(page, "Leader"), new RegExp(`^(${follower.id}|${other.id})$`));
   const next = (await follower.ask("v1/cluster")).id;
   await sees(row(page, next), /^leader$/);
-  await sees(row(page, leader.id), "silent");
+  await sees(row(page, leader.id), "unreachable");
   await sees(card(page, "State"), "2 of 3 voters");
   await sees(card(page, "Events"), `${next} leads`);
   await sees(card(page, "Doctor"), `quorate member replace ${leader.id}`);
@@ -38,7 +38,7 @@ test("the page shows the next leader when the leader is killed", async (t) => {
   await click(page, `Remove: ${other.id}`);
   await submit(page, "Remove");
   await sees(page.getByRole("dialog"), /Nothing was changed: .*majority/);
-  await page.getByRole("button", { name: "Force it" }).waitFor();
+  await page.getByRole("button", { name: "Force" }).waitFor();
   await checkLooks(page, "refusal");
   await page.keyboard.press("Escape");
 
@@ -73,7 +73,7 @@ test("a page whose node dies says so, links to the others, and recovers", async 
   await card(page, "Memory").waitFor();
   await sees(page.getByRole("complementary"), follower.id);
   await follower.kill();
-  const banner = page.getByRole("alert").filter({ hasText: `${follower.id} does not answer` });
+  const banner = page.getByRole("alert").filter({ hasText: `${follower.id} is not responding` });
   const link = banner.getByRole("link", { name: leader.id });
   assert.equal(await link.getAttribute("href"), `${leader.url}#/plots`);
   // Nothing more has to be loaded to go on looking.
@@ -135,7 +135,7 @@ test("zones, the policy and a spare that takes a vote are shown", async (t) => {
   await sees(row(page, "n4"), /^spare$/);
   await sees(row(page, "n4"), "eu-1b");
   await page.getByRole("img", { name: "n4: spare" }).waitFor();
-  await sees(card(page, "Members"), "A spare takes the vote of one that is silent for 5m.");
+  await sees(card(page, "Members"), "A spare replaces a voter that is unreachable for 5m.");
   await sees(card(page, "Doctor"), "3 of 3 voters are in eu-1a");
   await checkLooks(page, "cluster-with-spare");
 
@@ -212,7 +212,7 @@ test("a full store and backups beside the data show on every view", async (t) =>
   t.after(() => rmSync(backups, { recursive: true }));
   const page = await open(t, follower.url, { failures: /status of 503/ });
   await sees(card(page, "State"), "Available");
-  await sees(card(page, "Backup"), "Not safe");
+  await sees(card(page, "Backup"), "At risk");
 
   await leader.run(["SETRANGE", "large", 5_000_000, "v"]);
   await other.run(["CONFIG", "SET", "maxmemory", "4mb"]);

@@ -23,7 +23,7 @@ test("the console completes, explains and recalls commands", async (t) => {
 
   assert.match(await enter(page, "help set"), /^SET key value .*KEEPTTL.*\n {2}Sets/);
   assert.match(await enter(page, "HELP slowlog"), /^SLOWLOG GET.*SLOWLOG RESET/s);
-  assert.equal(await enter(page, "help sett"), "There is no command sett.");
+  assert.equal(await enter(page, "help sett"), "Unknown command: sett");
 
   await input.fill("client li");
   await page.getByRole("option", { name: "LIST" }).waitFor();
@@ -84,7 +84,7 @@ test("a slow command is in the slow log, and a write in the Raft log", async (t)
   await checkLooks(page, "slowlog");
   await click(page, "Clear");
   await confirm(page, "Clear");
-  await sees(page, "No command was slow");
+  await sees(page, "No slow commands recorded");
 
   await page.getByRole("link", { name: "Raft log" }).click();
   await sees(page, /SET greeting "hello world"/i);

@@ -56,7 +56,7 @@ test("one page shows all members, and marks the one that does not answer", async
   await page.getByRole("link", { name: "Clients" }).click();
   await choose("Totals", "Totals by client");
   await row(/^mail-worker 2 2 /).waitFor();
-  await choose("Totals", "Each client");
+  await choose("Totals", "Individual clients");
   const closed = once(sockets[0], "close");
   await click(page, `Disconnect 127.0.0.1:${sockets[0].localPort}`);
   await confirm(page, "Disconnect");
@@ -65,13 +65,13 @@ test("one page shows all members, and marks the one that does not answer", async
   await page.getByRole("link", { name: "Plots" }).click();
   await sees(card(page, "Free disk"), new RegExp(`${far.id} [\\d.]+ .iB`));
   await choose("Members", far.id);
-  await card(page, "Round trips to members").waitFor();
+  await card(page, "Round-trip time to members").waitFor();
   await choose("Members", "All members");
 
   far.process?.kill("SIGSTOP");
-  await sees(page.getByRole("status"), `Without ${far.id}.`);
+  await sees(page.getByRole("status"), `No data from ${far.id}.`);
   await page.getByRole("link", { name: "Slow log" }).click();
   await row(new RegExp(`${leader.id} .* EVAL`)).waitFor();
-  await sees(page.getByRole("status"), `Without ${far.id}.`);
+  await sees(page.getByRole("status"), `No data from ${far.id}.`);
   await checkLooks(page, "slowlog-silent");
 });

@@ -97,12 +97,12 @@ test("30 machines and 100 shards fit on a page, and trouble can be picked out", 
   });
   await page.getByRole("link", { name: "Cluster" }).click();
   const [changes, shards] = [card(page, "Splits and moves"), card(page, "Shards")];
-  await sees(changes, "100 of 110 shards so far. 1 move waits.");
+  await sees(changes, "100 of 110 shards created. 1 move pending.");
   await sees(changes, "n22 → n30");
-  await sees(changes, "n2 lacks 8.");
+  await sees(changes, "n2 is behind by 8.");
   assert.equal(await shards.getByRole("row").count(), 102);
-  assert.equal(await shards.getByRole("img", { name: /: leads$/ }).count(), 100);
-  assert.equal(await shards.getByRole("img", { name: /: (arrives|leaves)$/ }).count(), 3 + 2 * 2);
+  assert.equal(await shards.getByRole("img", { name: /: leader$/ }).count(), 100);
+  assert.equal(await shards.getByRole("img", { name: /: (joining|leaving)$/ }).count(), 3 + 2 * 2);
   await page.getByRole("img", { name: /n29: shard-voter.*n30: spare/ }).waitFor();
   await checkLooks(page, "large");
   const grid = shards.locator(".shards");

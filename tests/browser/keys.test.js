@@ -21,7 +21,7 @@ beforeEach(() => leader.run(["FLUSHALL"]));
 const openKey = (t, key) =>
   open(t, `${follower.url}#/keys/0/${key}`, { failures: /status of (404|412)/ });
 /** @param {Page} page */
-const chosen = (page) => card(page, "Chosen key");
+const chosen = (page) => card(page, "Selected key");
 /**
  * @param {Page} page
  * @param {string | RegExp} name
@@ -127,19 +127,19 @@ test("a string is edited, renamed, given a TTL and deleted", async (t) => {
 
   await click(page, "Set TTL");
   await submit(page, "Save", { ttl: "soon" });
-  await sees(page.getByRole("dialog"), "must be a time");
+  await sees(page.getByRole("dialog"), "must be a positive duration");
   await confirm(page, "Save", { ttl: "" });
   assert.equal(await leader.run(["TTL", "k"]), -1);
 
   await click(page, "Rename");
   await submit(page, "Rename", { key: "taken" });
-  await sees(page.getByRole("dialog"), "has this name already");
+  await sees(page.getByRole("dialog"), "A key with this name already exists");
   await confirm(page, "Rename", { key: "free" });
   await item(page, "free").waitFor();
 
   await click(page, "New key");
   await submit(page, "Create", { key: "taken", value: "mine" });
-  await sees(page.getByRole("dialog"), "exists already");
+  await sees(page.getByRole("dialog"), "This key already exists");
   await page.keyboard.press("Escape");
 
   await click(page, "Delete");
@@ -184,7 +184,7 @@ test("an edit never overwrites another's change", async (t) => {
     // The second try must not succeed just because the page behind has been reloaded.
     for (const value of ["8", "9"]) {
       await submit(page, "Save", { [field]: value });
-      await sees(page.getByRole("dialog"), "somebody else has changed this");
+      await sees(page.getByRole("dialog"), "another client has modified this key");
     }
     assert.deepEqual(await leader.run([...read]), expected);
     await page.close();
@@ -204,7 +204,7 @@ test("an element is not added to a key that is gone, which would lose its TTL", 
     await click(page, `New ${noun}`);
     await leader.run(["DEL", "k"]);
     await submit(page, "Add", second);
-    await sees(page.getByRole("dialog"), /has expired|does not exist any more/);
+    await sees(page.getByRole("dialog"), /has expired|no longer exists/);
     assert.equal(await leader.run(["EXISTS", "k"]), 0);
     await page.keyboard.press("Escape");
     await sees(chosen(page), "This key does not exist");
@@ -335,10 +335,10 @@ test("the tree is paged, searched and walked by keyboard, and its folders are me
 
   await page.getByRole("link", { name: "Memory" }).click();
   const folders = card(page, "Folders");
-  await sees(folders, "Estimated from 5,000 keys");
+  await sees(folders, "Estimated from a random sample of 5,000 keys");
   await folders.getByRole("row", { name: "user: ≈ 20,000" }).waitFor();
   await click(folders, "Measure every key");
-  await sees(folders, "20,002 keys with");
+  await sees(folders, "20,002 keys using");
   await page.goto(`${follower.url}#/memory/0/zone:`);
   await folders.getByRole("row", { name: "zone:eu: 1 " }).waitFor();
   await checkLooks(page, "memory");
@@ -354,7 +354,7 @@ test("large values and collections are read in parts", async (t) => {
   const numbers = Array.from({ length: 120 }, (_, at) => `element ${at}`);
   await leader.run(["SETRANGE", "large", 5_000_000, "end"], ["RPUSH", "list", ...numbers]);
   const page = await openKey(t, "large");
-  await sees(chosen(page), "The first 16 KiB");
+  await sees(chosen(page), "Showing the first 16 KiB");
   assert.ok(await page.getByRole("button", { name: "Edit" }).isDisabled());
   const [download] = await Promise.all([page.waitForEvent("download"), click(page, "Download")]);
   const file = await readFile(await download.path());

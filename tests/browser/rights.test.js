@@ -49,8 +49,8 @@ test("a user without rights is told so in every view, and sees no data", async (
   ]) {
     await page.getByRole("link", { name: view, exact: true }).click();
     await page.getByRole("heading", { name: view, exact: true }).waitFor();
-    await sees(page.getByRole("main"), "Not allowed.");
-    assert.doesNotMatch(await page.locator("body").innerText(), /app:|private|does not answer/);
+    await sees(page.getByRole("main"), "Permission denied.");
+    assert.doesNotMatch(await page.locator("body").innerText(), /app:|private|not responding/);
   }
   await checkLooks(page, "no-rights");
   await page.getByRole("link", { name: "Console" }).click();
@@ -61,16 +61,16 @@ test("a reader sees its keys and the cluster, and changes nothing", async (t) =>
   const page = await openAs(t, "reader");
   await click(page, "Demote: n1");
   await submit(page, "Demote");
-  await sees(page.getByRole("dialog"), "Not allowed.");
+  await sees(page.getByRole("dialog"), "Permission denied.");
   await page.keyboard.press("Escape");
 
   await page.goto(`${node.url}#/keys/0/private`);
-  await sees(card(page, "Chosen key"), "Not allowed.");
+  await sees(card(page, "Selected key"), "Permission denied.");
   await page.goto(`${node.url}#/keys/0/app:colour`);
   await sees(card(page, "Value"), "green");
   await click(page, "Edit");
   await submit(page, "Save", { value: "red" });
-  await sees(page.getByRole("dialog"), "Not allowed.");
+  await sees(page.getByRole("dialog"), "Permission denied.");
   assert.equal(await node.run(["GET", "app:colour"]), "green");
 });
 
@@ -84,11 +84,11 @@ test("a reader finds its queues and its memory among many that it may not read",
   await card(page, "RQ").getByRole("row", { name: "low 0 not allowed" }).waitFor();
   await page.getByRole("row", { name: "app:jobs list 1" }).waitFor();
   await page.getByRole("link", { name: "Memory" }).click();
-  await sees(card(page, "Folders"), /The memory of 1,20\d is missing/);
+  await sees(card(page, "Folders"), /Memory usage excludes 1,20\d keys/);
   await card(page, "Folders")
     .getByRole("row", { name: /^alien: 1,200 –/ })
     .waitFor();
-  await sees(card(page, "Hottest keys"), "Not allowed.");
+  await sees(card(page, "Hottest keys"), "Permission denied.");
   assert.doesNotMatch(JSON.stringify(await node.run(["ACL", "LOG"])), /alien/);
 });
 

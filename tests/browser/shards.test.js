@@ -32,7 +32,7 @@ test("shards show by machines, their keys can be browsed, and a lost one stands 
   await sees(page, "{c}2");
   await click(page, "Rename");
   await submit(page, "Rename", { key: "a2" });
-  await sees(page.getByRole("dialog"), "the new name must have the same slot");
+  await sees(page.getByRole("dialog"), "the old and new names must hash to the same slot");
   await page.keyboard.press("Escape");
 
   await page.getByRole("link", { name: "Cluster" }).click();
@@ -44,7 +44,7 @@ test("shards show by machines, their keys can be browsed, and a lost one stands 
   }
   await sees(card(page, "State"), "in 1 of 4 shards");
   await sees(page.getByRole("alert"), "In shard 2, writes are refused");
-  await sees(second, "waits");
+  await sees(second, "waiting");
   await checkLooks(page, "shard-lost");
   await shards.getByRole("checkbox").check();
   await until("one shard is left", async () => (await shards.getByRole("row").count()) === 2);

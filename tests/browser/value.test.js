@@ -32,7 +32,7 @@ test("each type of MessagePack is read exactly, and refused if a byte is missing
   for (const [digits, text] of PACKED) {
     assert.equal(unpacked(hex(digits)).replace(/\s+/g, " "), text);
     assert.throws(() => unpacked(hex(digits).slice(0, -1)), /ends too early/);
-    assert.throws(() => unpacked(hex(`${digits}00`)), /more bytes/);
+    assert.throws(() => unpacked(hex(`${digits}00`)), /trailing bytes/);
   }
 });
 

@@ -61,7 +61,7 @@ test("a key is restored from its history, keeps its lease, and goes with it", as
   const page = await open(t, `${node.url}#/versioned`, { failures: /status of 404/ });
   await click(page, "New key");
   await submit(page, "Create", { key: "report/ff", value: "v1" });
-  await sees(page.getByRole("dialog"), "exists already");
+  await sees(page.getByRole("dialog"), "already exists");
   await confirm(page, "Create", { key: "job/k" });
   await click(page, "Edit");
   const revisions = [];
@@ -72,11 +72,11 @@ test("a key is restored from its history, keeps its lease, and goes with it", as
   }
   await node.run(["VKV.COMPACT", revisions[2]]);
   await submit(page, "Save", { value: "mine" });
-  await sees(page.getByRole("dialog"), "somebody else has changed this");
+  await sees(page.getByRole("dialog"), "another client has modified this key");
   await page.keyboard.press("Escape");
 
   await click(page, "Older");
-  await sees(card(page, "History"), "Older versions are compacted.");
+  await sees(card(page, "History"), "Older versions have been compacted.");
   await click(page, `Restore revision ${revisions[2]}`);
   await confirm(page, "Save");
   const [key] = (await node.ask("v1/versioned/keys?prefix=job/")).keys;

@@ -123,7 +123,7 @@ import { percentEncoded } from "./bytes.js";
 
 /** How long a read may take. The node's own limits are shorter, so it is paused or cut off then. */
 const PATIENCE_MS = 15_000;
-const SILENCE = "The node does not answer.";
+const SILENCE = "The node is not responding.";
 
 /** An error of the API, or the lack of an answer. */
 export class Problem extends Error {
@@ -167,11 +167,11 @@ async function request(path, options, silence) {
     throw new Problem(problem.type.split("#")[1], problem.detail);
   }
   if (response.status === 414 || response.status === 431) {
-    throw new Problem("key-too-long", "This key is too long for a URL. Use the console for it.");
+    throw new Problem("key-too-long", "This key is too long for a URL. Use the console instead.");
   }
   // Such a status comes from a proxy that does not reach the node.
   if (response.status > 500) throw new Problem("unreachable", silence);
-  throw new Problem("unexpected", `The request was answered with the status ${response.status}.`);
+  throw new Problem("unexpected", `The request failed with HTTP status ${response.status}.`);
 }
 
 /**
@@ -206,7 +206,8 @@ export function get(path, parameters = {}, patienceMs = PATIENCE_MS) {
  * @param {AbortSignal} [signal]
  */
 export function send(method, path, body, signal = AbortSignal.timeout(4 * PATIENCE_MS)) {
-  const silence = "No answer came. If this was a change, it may or may not have taken effect.";
+  const silence =
+    "The node did not respond. If the request was a write, it may or may not have taken effect.";
   return request(path, { method, body: body && JSON.stringify(body), signal }, silence);
 }
 

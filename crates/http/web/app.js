@@ -86,15 +86,15 @@ function Banner({ status: { value: node, error, at } }) {
     return html`
       <div class="banner notice bad" role="alert">
         <p>
-          <b>${node?.id ?? "This node"} does not answer.</b>
-          ${at > 0 && ` What you see is from ${time(at)}.`} This page keeps trying.
+          <b>${node?.id ?? "This node"} is not responding.</b>
+          ${at > 0 && ` The data shown is from ${time(at)}.`} The dashboard will reconnect automatically.
         </p>
         ${
           node &&
           others.length > 0 &&
           html`
           <p class="others">
-            Continue on${others.map((it) => html`<a href=${onMember(it, node)}>${it.id}</a>`)}
+            Open the dashboard on${others.map((it) => html`<a href=${onMember(it, node)}>${it.id}</a>`)}
           </p>`
         }
       </div>`;
@@ -108,7 +108,7 @@ function Banner({ status: { value: node, error, at } }) {
       ${trouble && html`<p>${trouble}</p>`}
       ${alarms.map(
         ({ kind, text, advice }) => html`
-        <p key=${kind}><b>${text[0].toUpperCase()}${text.slice(1)}.</b> To end it, ${advice}.</p>`,
+        <p key=${kind}><b>${text[0].toUpperCase()}${text.slice(1)}.</b> To clear this alarm, ${advice}.</p>`,
       )}
     </div>`;
 }
@@ -116,13 +116,13 @@ function Banner({ status: { value: node, error, at } }) {
 /** @param {NodeStatus} node */
 function troubleOf({ id, stopped, trouble, read_only, alarms, waits_for, shards }) {
   if (stopped) return `${id} has stopped: ${stopped}`;
-  if (trouble) return `${id} does not serve: ${trouble}`;
+  if (trouble) return `${id} is not serving requests: ${trouble}`;
   const isTold = alarms.some((it) => it.kind.startsWith("disk-"));
-  if (read_only && !isTold) return `${id} takes no writes: ${read_only}`;
+  if (read_only && !isTold) return `${id} is rejecting writes: ${read_only}`;
   if (waits_for) return `${id} is waiting: ${waits_for}`;
   const closed = shards?.find((it) => !it.moving && (it.trouble ?? it.waits_for));
   return (
-    closed && `${id} does not serve shard ${closed.shard}: ${closed.trouble ?? closed.waits_for}`
+    closed && `${id} is not serving shard ${closed.shard}: ${closed.trouble ?? closed.waits_for}`
   );
 }
 
@@ -138,7 +138,7 @@ function Frame({ status }) {
     value &&
     html`<p class="muted">${value.user && `User ${value.user}`}<br /><span title=${value.version}>Version ${value.version.split("+")[0]}</span></p>`;
   return html`
-    <button type="button" class="skip" onClick=${skip}>Skip to the content</button>
+    <button type="button" class="skip" onClick=${skip}>Skip to content</button>
     <aside class="sidebar">
       <a class="brand" href="#/"><img src="dashboard/icon.svg" alt="" />Quorate</a>
       <nav aria-label="Views">
@@ -154,19 +154,19 @@ function Frame({ status }) {
           <p class="this-node">
             <span class="dot ${isGone ? "bad" : "good"}" />
             <b>${node?.id ?? location.host}</b>
-            <span class="muted">${isGone ? "no answer" : node?.role}</span>
+            <span class="muted">${isGone ? "unreachable" : node?.role}</span>
           </p>
           <${Poll} load=${loadAbout}>${about}<//>
           <p><a href="docs/HTTP.md" target="_blank">HTTP reference</a></p>
           ${
             !isSecureContext &&
             html`
-            <span class="badge warn" title="Passwords and data can be read on their way. Use TLS.">
+            <span class="badge warn" title="Passwords and data are sent in plain text. Enable TLS to encrypt them.">
               Not encrypted
             </span>`
           }
         </div>
-        <${IconButton} name="theme" label="Switch between light and dark" onClick=${toggleTheme} />
+        <${IconButton} name="theme" label="Switch between the light and dark themes" onClick=${toggleTheme} />
       </footer>
     </aside>
     <main tabindex="-1">

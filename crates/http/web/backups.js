@@ -18,33 +18,33 @@ const facts = (all) => html`
 const archived = ({ every_ms, by, lag_ms, overdue, failure, gap, restorable: span }) => html`
   <${Card} title="Archive" tools=${overdue && html`<span class="badge bad">Overdue</span>`}>
     ${failure && html`<p class="notice bad">${failure}</p>`}
-    ${gap && html`<p class="notice bad">The entries ${count(gap.first)} to ${count(gap.last)}${gap.shard ? ` of shard ${gap.shard}` : ""} are missing. Later ones can be restored after the next backup.</p>`}
+    ${gap && html`<p class="notice bad">Log entries ${count(gap.first)} to ${count(gap.last)}${gap.shard ? ` of shard ${gap.shard}` : ""} are missing from the archive. Point-in-time recovery resumes from the next backup.</p>`}
     ${
       span
         ? facts({
             "Restorable from": `${time(span.from_ms)}, entry ${count(span.from_index)}`,
             "Restorable to": `${time(span.to_ms)}, entry ${count(span.to_index)}`,
-            "Oldest entry that waits": lag_ms ? `for ${duration(lag_ms)}` : "none",
-            Every: duration(every_ms),
-            "Stored by": by ?? NONE,
+            "Oldest unarchived entry": lag_ms ? `${duration(lag_ms)} old` : "none",
+            Interval: duration(every_ms),
+            "Archived by": by ?? NONE,
           })
-        : html`<${Empty}>Nothing can be restored before the next backup.<//>`
+        : html`<${Empty}>Point-in-time recovery will be available after the next backup.<//>`
     }
-    <footer><p class="muted">Find a mistake with <code>quorate backup log</code>, and restore the state before it.</p></footer>
+    <footer><p class="muted">To undo an accidental write, find it with <code>quorate backup log</code> and restore to the point just before it.</p></footer>
   <//>`;
 
 const noArchive = () => html`
   <${Card} title="Archive">
-    <${Empty}>Only the moments of the backups can be restored. For those between them, set <code>archive-every</code>.<//>
+    <${Empty}>Log archiving is disabled. To enable point-in-time recovery between backups, set <code>archive-every</code>.<//>
   <//>`;
 
 /** @param {Schedule} schedule */
 const scheduled = ({ destination, every_ms, last, failure, overdue, archive }) => html`
   <${Card} title="Schedule" tools=${overdue && html`<span class="badge bad">Overdue</span>`}>
-    ${failure && html`<p class="notice bad">The backup of ${time(failure.at_ms)} on ${failure.by} has failed: ${failure.reason}</p>`}
-    ${facts({ Destination: destination, Every: duration(every_ms) })}
+    ${failure && html`<p class="notice bad">A backup failed on ${failure.by} at ${time(failure.at_ms)}: ${failure.reason}</p>`}
+    ${facts({ Destination: destination, Interval: duration(every_ms) })}
   <//>
-  <${Card} title="Last good backup">
+  <${Card} title="Last successful backup">
     ${
       last
         ? facts({
@@ -52,11 +52,11 @@ const scheduled = ({ destination, every_ms, last, failure, overdue, archive }) =
             Name: last.name,
             Size: size(last.bytes),
             "Log index": count(last.index),
-            "Made by": last.by,
+            "Created by": last.by,
           })
-        : html`<${Empty}>There is none yet.<//>`
+        : html`<${Empty}>No scheduled backup has completed yet.<//>`
     }
-    <footer><p class="muted">The older ones are in <code>quorate backup list</code>.</p></footer>
+    <footer><p class="muted">To see older backups, run <code>quorate backup list</code>.</p></footer>
   <//>
   ${archive ? archived(archive) : noArchive()}`;
 
@@ -66,7 +66,7 @@ const status = ({ id, backup }) =>
     ? scheduled(backup)
     : html`
       <${Card} title="Schedule">
-        <${Empty}>${id} has no schedule. Start the nodes with <code>--backup-to</code> and <code>--backup-every</code>.<//>
+        <${Empty}>${id} has no backup schedule. To configure one, start the nodes with <code>--backup-to</code> and <code>--backup-every</code>.<//>
       <//>`;
 
 export function Backups() {
@@ -75,10 +75,10 @@ export function Backups() {
   return html`
     <${Heading} title="Backups" />
     <${Poll} load=${() => get("v1/node")} every=${2000}>${show}<//>
-    <${Card} title="A backup now">
+    <${Card} title="On-demand backup">
       <p class="body">
-        <a href="v1/backup">Download a backup</a> of all keys and users. Your user needs <code>+sync %R~*</code>.
-        Check that the file is whole with <code>quorate backup verify</code>.
+        <a href="v1/backup">Download a backup</a> of all keys and users. This requires the ACL permissions <code>+sync %R~*</code>.${" "}
+        Check the integrity of the downloaded file with <code>quorate backup verify</code>.
       </p>
     <//>`;
 }

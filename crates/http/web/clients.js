@@ -46,7 +46,7 @@ function State({ flags, sub, psub, ssub }) {
 const askKill = ({ id, addr, node }, done) =>
   ask({
     title: "Disconnect the client",
-    body: html`<p>Its connection from ${addr} is closed. Most clients connect again.</p>`,
+    body: html`<p>The node will close the connection from ${addr}. Most clients reconnect automatically.</p>`,
     action: "Disconnect",
     isDangerous: true,
     submit: () => call([["CLIENT", "KILL", "ID", id]], { on: node }).then(done),
@@ -76,9 +76,9 @@ const figure = (title, field, show) => ({
 /** @type {import("./totals.js").List<Client>} */
 const LIST = {
   title: "Clients",
-  about: "Connections in Redis' protocol.",
+  about: "Client connections that use the Redis protocol.",
   noun: "client",
-  none: "No client is connected.",
+  none: "No clients are connected.",
   every: 3000,
   load,
   identity: (it) => `${it.node}/${it.id}`,

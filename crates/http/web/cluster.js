@@ -55,7 +55,7 @@ function Cards({ onChange, ...membership }) {
       <${Summary} ...${overview} />
       ${node.layout && html`<${Growth} node=${node} layout=${node.layout} />`}
       <div class="overview">
-        <${Card} title="Members and links"><${Picture} ...${overview} /><//>
+        <${Card} title="Topology"><${Picture} ...${overview} /><//>
         <${Advice} />
       </div>
       <${Members} ...${overview} onChange=${onChange} />

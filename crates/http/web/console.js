@@ -128,8 +128,8 @@ export class Console extends Component {
     const command = commandOf(table, this.state.line);
     if (command)
       return html`<code><b>${command.name}</b> ${command.syntax}</code><span class="muted">${command.summary}</span>`;
-    const keys = "Tab completes. The arrow keys recall earlier commands.";
-    return html`<span class="muted">${this.refusal ? `No hints: ${this.refusal}` : keys}</span>`;
+    const keys = "Press Tab to autocomplete, and Up or Down to browse the command history.";
+    return html`<span class="muted">${this.refusal ? `Command hints are unavailable: ${this.refusal}` : keys}</span>`;
   }
 
   render() {
@@ -140,10 +140,10 @@ export class Console extends Component {
     const exchange = (/** @type {Exchange} */ it) => html`
       <div key=${it.id}>
         <pre class="typed"><span>${it.prompt}</span> ${it.line}</pre>
-        <pre class=${it.isError ? "error" : ""}>${it.answer ?? "Waiting… Escape cancels."}</pre>
+        <pre class=${it.isError ? "error" : ""}>${it.answer ?? "Waiting… Press Escape to stop waiting."}</pre>
       </div>`;
     return html`
-      <${Heading} title="Console" about="Redis commands, with the rights of your user. Blocking commands do not wait here." />
+      <${Heading} title="Console" about="Run Redis commands with your user's permissions. Blocking commands return immediately." />
       <section class="card console" aria-label="Console">
         <div class="transcript" role="log" tabindex="0" ref=${this.transcript}>
           ${exchanges.length > 0 ? exchanges.map(exchange) : html`<p class="muted">Try <code>SET greeting hello</code>, <code>INFO server</code> or <code>help set</code>.</p>`}

@@ -180,7 +180,7 @@ export class BytesField extends Component {
           <textarea class="mono" name=${name} aria-label=${label} rows=${rows} spellcheck=${false}
             value=${text} onInput=${type} onKeyDown=${submitOnEnter} />
         </label>
-        <label class="escapes" title="Write any byte as \\x00 to \\xff">
+        <label class="escapes" title="Interpret escape sequences, so that you can enter any byte as \\x00 to \\xff">
           <input type="checkbox" name="${name}-escaped" checked=${isEscaped} onChange=${toggle} />
           Escapes
         </label>

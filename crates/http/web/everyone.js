@@ -94,7 +94,10 @@ export class Everyone extends Component {
       const ms = silent(id)?.silent_ms;
       if (ms === undefined) return this.answers.get(id) ?? { id, value: null, error: null };
       this.answers.delete(id);
-      const error = new Problem("not-applied", `It has been silent for ${duration(ms)}.`);
+      const error = new Problem(
+        "not-applied",
+        `The node has been unreachable for ${duration(ms)}.`,
+      );
       return { id, value: null, error };
     });
     const poll = (/** @type {string} */ id) =>
@@ -119,8 +122,8 @@ export function Silent({ answers, node }) {
       error &&
       html`
       <p key=${id} class="notice warn" role="status">
-        <b>Without ${id}.</b> ${error.message.replace(/^Nothing was changed: /, "")}
-        ${link && html` <a href=${link}>Open its own page</a>`}
+        <b>No data from ${id}.</b> ${error.message.replace(/^Nothing was changed: /, "")}
+        ${link && html` <a href=${link}>Open that node's dashboard</a>`}
       </p>`
     );
   });

@@ -98,19 +98,19 @@ const LONGEST_MS = 100n * 365n * 86_400_000n;
  */
 export function parseDuration(text) {
   if (/\d\s*M(?![a-zA-Z])/.test(text)) {
-    throw new Error("M could be minutes or months: write m for minutes, d for days.");
+    throw new Error("The unit M could mean minutes or months. Use m for minutes or d for days.");
   }
   const found = DURATION.exec(text.trim().replace(/^[\d.]+$/, "$&s"));
   let ms = 0n;
   for (const [at, [unit]] of UNITS.entries()) {
     const [whole = "0", decimals = ""] = found?.slice(2 * at + 1) ?? [];
     const [scaled, scale] = [BigInt(whole + decimals) * unit, 10n ** BigInt(decimals.length)];
-    if (scaled % scale !== 0n) throw new Error("The TTL must be whole milliseconds.");
+    if (scaled % scale !== 0n) throw new Error("The TTL must be a whole number of milliseconds.");
     ms += scaled / scale;
   }
   if (ms > 0n && ms <= LONGEST_MS) return Number(ms);
   throw new Error(
-    "The TTL must be a time above zero and up to 100 years, as in 30m, 1.5h or 1h30m.",
+    "The TTL must be a positive duration of at most 100 years, such as 30m, 1.5h or 1h30m.",
   );
 }
 

@@ -39,7 +39,7 @@ export class Keys extends Component {
     };
     const chosen = () =>
       key === null
-        ? html`<section class="card chosen"><${Empty}>Choose a key to see and edit its value.<//></section>`
+        ? html`<section class="card chosen"><${Empty}>Select a key to view and edit its value.<//></section>`
         : html`<${Key} key="${this.state.creations}/${db}/${percentEncoded(key)}" db=${db} name=${key} onChange=${this.reload} />`;
     return html`
       <${Heading} title="Keys">

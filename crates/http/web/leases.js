@@ -100,7 +100,7 @@ export class Leases extends Component {
     const revoke = (/** @type {Lease} */ { id }) =>
       ask({
         title: `Revoke lease ${id}`,
-        body: html`<p>Its keys are deleted, and its locks are released. Their holder may still be at work.</p>`,
+        body: html`<p>Revoking the lease deletes its keys and releases its locks. A client that holds one of these locks may still be using the protected resource.</p>`,
         action: "Revoke",
         isDangerous: true,
         submit: () => send("DELETE", `v1/versioned/leases/${id}`).finally(refresh),
@@ -131,12 +131,12 @@ export class Leases extends Component {
       refresh();
     };
     const tools = html`
-      <span class="muted">From number ${count(this.start + 1)}</span>
+      <span class="muted">Starting at row ${count(this.start + 1)}</span>
       <button type="button" disabled=${this.start === 0} onClick=${turn(-PAGE)}>Previous</button>
       <button type="button" disabled=${this.start + PAGE >= total} onClick=${turn(PAGE)}>Next</button>`;
     return html`
       <${Card} title=${counted(total, "lease")} tools=${total > PAGE && tools}>
-        ${leases.length > 0 ? table(leases, columns, (it) => it.id) : html`<${Empty}>There is no lease.<//>`}
+        ${leases.length > 0 ? table(leases, columns, (it) => it.id) : html`<${Empty}>There are no active leases.<//>`}
       <//>`;
   }
 
@@ -155,13 +155,13 @@ export class Leases extends Component {
       { title: "Waiting", kind: "number", cell: (it) => count(it.count - 1) },
     ];
     const notes = [
-      total > PAGE && "Only those of the leases below.",
-      locks.length === LOCKS_MAX && `Only ${LOCKS_MAX}.`,
-      this.refused.size > 0 && "Those that your user may not read are missing.",
+      total > PAGE && "Showing only the locks of the leases listed below.",
+      locks.length === LOCKS_MAX && `At most ${LOCKS_MAX} locks are shown.`,
+      this.refused.size > 0 && "Locks that you do not have permission to read are hidden.",
     ];
     return html`
       <${Card} title="Locks" tools=${html`<span class="muted">${notes.filter(Boolean).join(" ")}</span>`}>
-        ${locks.length > 0 ? table(locks, columns, (it) => percentEncoded(it.prefix)) : html`<${Empty}>No lock was found.<//>`}
+        ${locks.length > 0 ? table(locks, columns, (it) => percentEncoded(it.prefix)) : html`<${Empty}>No locks found.<//>`}
       <//>`;
   }
 
@@ -169,7 +169,7 @@ export class Leases extends Component {
     const show = (/** @type {import("./poll.js").Polled<Loaded>} */ polled) =>
       loaded(polled, (it) => html`${this.locks(it)}${this.leases(it, polled.refresh)}`);
     return html`
-      <${Heading} title="Leases" about="A lease's keys are deleted when it ends. Locks and elections are such keys." />
+      <${Heading} title="Leases" about="When a lease expires or is revoked, its keys are deleted. Locks and elections are built on leased keys." />
       <${Poll} load=${this.load} every=${3000} isHeavy>${show}<//>`;
   }
 }

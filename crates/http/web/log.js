@@ -27,7 +27,7 @@ import { Component, html } from "./view.js";
  * @param {Entry} entry
  */
 function content({ kind, commands, more, text }) {
-  const sentence = text ?? (kind === "empty" && "Empty: a new leader begins its term");
+  const sentence = text ?? (kind === "empty" && "No-op entry that starts a new leader's term");
   if (commands.length === 0) return html`<div class="sentence">${sentence}</div>`;
   const [first, ...rest] = commands.map(
     ({ db, args }) => (db > 0 ? `[${db}] ` : "") + commandLine(args),
@@ -75,7 +75,7 @@ export class Log extends Component {
         ${
           entries.length > 0
             ? table(entries, columns, (it) => it.index)
-            : html`<${Empty}>These entries are in a snapshot by now.<//>`
+            : html`<${Empty}>These entries have been compacted into a snapshot.<//>`
         }
       <//>`;
   }
@@ -83,7 +83,7 @@ export class Log extends Component {
   render() {
     const { shard, isFollowing } = this.state;
     const shards = this.props.node?.shards?.filter((it) => it.role !== "none");
-    const about = `What ${this.props.node?.id ?? "this node"} has in its log. Writes that arrive together share an entry.`;
+    const about = `The Raft log of ${this.props.node?.id ?? "this node"}. Writes that arrive together are batched into one entry.`;
     const load = () =>
       get("v1/log", { shard: shard || null, before: this.state.before, limit: 50 });
     const show = (/** @type {import("./poll.js").Polled<Excerpt>} */ it) =>
@@ -97,7 +97,7 @@ export class Log extends Component {
           shards &&
           html`
           <select aria-label="Shard" value=${shard} onChange=${choose}>
-            <option value="0">Root</option>
+            <option value="0">Root group</option>
             ${shards.map((it) => html`<option value=${it.shard}>Shard ${it.shard}</option>`)}
           </select>`
         }

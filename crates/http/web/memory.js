@@ -53,12 +53,12 @@ function trail({ db, prefix, separator }) {
 /** @param {Finding} finding */
 function basis({ tally, weight, isDone }) {
   const keys = counted(tally.keys, "key");
-  if (weight !== null) return `Estimated from ${keys}, drawn at random.`;
+  if (weight !== null) return `Estimated from a random sample of ${keys}.`;
   const refused =
     tally.refused > 0
-      ? ` The memory of ${count(tally.refused)} is missing: your user may not read them.`
+      ? ` Memory usage excludes ${counted(tally.refused, "key")} that you do not have permission to read.`
       : "";
-  return `${isDone ? `${keys} with ${size(tally.bytes)}` : `Only the first ${keys}`}.${refused}`;
+  return `${isDone ? `${keys} using ${size(tally.bytes)}` : `Measured only the first ${keys}`}.${refused}`;
 }
 
 /**
@@ -106,7 +106,7 @@ class Survey extends Component {
   folders({ tally, weight }) {
     const { folders, rest } = tally.rows();
     const rows = rest.keys > 0 ? [...folders, rest] : folders;
-    if (rows.length === 0) return html`<${Empty}>No key was found.<//>`;
+    if (rows.length === 0) return html`<${Empty}>No keys found.<//>`;
     /**
      * @param {number} number
      * @param {(number: number) => string} format
@@ -145,11 +145,11 @@ class Survey extends Component {
     return html`
       <${Card} title="Folders" tools=${html`<span class="muted">${finding && basis(finding)}</span>${button}`}>
         <${Failure} error=${error} />
-        ${finding && isProblem(error, "forbidden") && html`<p class="notice">A sample needs the right to read all keys. "Measure every key" does not.</p>`}
+        ${finding && isProblem(error, "forbidden") && html`<p class="notice">Sampling requires permission to read all keys. Use "Measure every key" to measure the keys that you can read.</p>`}
         ${finding && this.folders(finding)}
       <//>
       <div class="halves">
-        <${Card} title="Largest keys" tools=${isPartial && html`<span class="muted">Only of those that were measured</span>`}>
+        <${Card} title="Largest keys" tools=${isPartial && html`<span class="muted">Among the measured keys only</span>`}>
           ${
             largest.length > 0
               ? table(
@@ -160,7 +160,7 @@ class Survey extends Component {
                   ],
                   (it) => percentEncoded(it.key),
                 )
-              : html`<${Empty}>No key was measured.<//>`
+              : html`<${Empty}>No keys have been measured.<//>`
           }
         <//>
         ${this.props.children}
@@ -174,7 +174,7 @@ const loadHottest = async () => (await query([["HOTKEYS", "TOP", HOTTEST]]))[0].
 /** @param {Hot[]} keys */
 const hottest = (keys) =>
   keys.length === 0
-    ? html`<${Empty}>No key was used often.<//>`
+    ? html`<${Empty}>No hot keys detected.<//>`
     : table(
         keys,
         [
@@ -196,17 +196,17 @@ export class Memory extends Component {
     const separate = (/** @type {Event} */ it) =>
       this.setState({ separator: unescaped(typed(it)) });
     const show = (/** @type {import("./poll.js").Polled<Hot[]>} */ it) => loaded(it, hottest);
-    const about = "Keys and their memory by folder, as MEMORY USAGE counts it.";
+    const about = "Key counts and memory usage by folder (key prefix), measured with MEMORY USAGE.";
     const span = html`<span class="muted">On ${node?.id ?? "this node"}, in the last 30 to 60 seconds</span>`;
     return html`
       <${Heading} title="Memory" about=${scope.prefix === "" ? about : trail(scope)}>
-        <input class="separator mono" aria-label="Separator" title="Separator"
+        <input class="separator mono" aria-label="Separator" title="Separator that groups keys into folders"
           defaultValue=${escaped(scope.separator)} onChange=${separate} />
         <${DatabaseChoice} place=${place} node=${node} />
       <//>
       <${Survey} key=${JSON.stringify(scope)} ...${scope}>
         <${Card} title="Hottest keys" tools=${span}>
-          <p class="notice">From a sample of commands, this page's among them. A count below 300 may be a single command.</p>
+          <p class="notice">Counts are estimated from a sample of commands, including the dashboard's own. An estimate below 300 may come from a single command.</p>
           <${Poll} load=${loadHottest} every=${2000}>${show}<//>
         <//>
       <//>`;

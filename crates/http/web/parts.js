@@ -31,7 +31,7 @@ export function Failure({ error }) {
     return html`<p class="notice bad" role="alert">${error.message}</p>`;
   }
   const reason = error.message.replace(/^Nothing was changed: |^NOPERM /, "");
-  return html`<p class="notice warn" role="alert"><b>Not allowed.</b> ${reason}</p>`;
+  return html`<p class="notice warn" role="alert"><b>Permission denied.</b> ${reason}</p>`;
 }
 
 /**
@@ -123,7 +123,7 @@ export class SortedTable extends Component {
     };
     return html`
       ${table(sorted.slice(0, max), columns, identity, head)}
-      ${rows.length > max && html`<footer class="muted">The first ${count(max)} of ${count(rows.length)}</footer>`}`;
+      ${rows.length > max && html`<footer class="muted">Showing the first ${count(max)} of ${count(rows.length)} rows</footer>`}`;
   }
 }
 

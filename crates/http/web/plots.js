@@ -67,7 +67,7 @@ function chartsOfAll(ids) {
     { title: "Reads per second", format: short, lines: each("reads") },
     { title: "Fsync", note: "p99", format: micros, lines: each("fsync_p99_us") },
     { title: "Lag in entries", format: short, lines: ids.map(lag) },
-    { title: "Memory", note: "of the data", format: size, lines: each("memory_bytes") },
+    { title: "Memory", note: "data only", format: size, lines: each("memory_bytes") },
     { title: "Free disk", format: size, lines: each("disk_free_bytes") },
     { title: "Connections", format: short, lines: each("connections") },
   ];
@@ -118,7 +118,7 @@ function chartsOfOne(samples, own) {
     },
     {
       title: "Lag in entries",
-      note: followers.length > 0 ? "" : "The leader also shows the others",
+      note: followers.length > 0 ? "" : "Select the leader to see follower lag",
       format: short,
       lines: [line(own || "this node", "lag"), ...followers],
     },
@@ -133,7 +133,11 @@ function chartsOfOne(samples, own) {
       format: size,
       lines: [line("used", "disk_bytes")],
     },
-    { title: "Round trips to members", format: micros, lines: byMember(samples, "round_trip_us") },
+    {
+      title: "Round-trip time to members",
+      format: micros,
+      lines: byMember(samples, "round_trip_us"),
+    },
     { title: "Connections", format: short, lines: [line("clients", "connections")] },
   ];
 }
@@ -187,9 +191,7 @@ export class Plots extends Component {
     const ids = answers.map((it) => it.id);
     const histories = ids.map(samplesOf).filter((it) => it.length > 0);
     if (histories.length === 0) {
-      return (
-        answers.some((it) => !it.error) && html`<${Empty}>The first sample comes in a second.<//>`
-      );
+      return answers.some((it) => !it.error) && html`<${Empty}>Waiting for the first sample…<//>`;
     }
     const ends = histories.map((it) => it[it.length - 1].at_ms);
     // Whole seconds, so that the charts are drawn once a second, and not for each answer.
@@ -213,10 +215,10 @@ export class Plots extends Component {
     const show = (/** @type {import("./everyone.js").Answer<unknown>[]} */ answers) =>
       html`<${Silent} answers=${answers} node=${node} />${this.grid(answers)}`;
     return html`
-      <${Heading} title="Plots" about="Second by second. A dashed line marks an election.">
+      <${Heading} title="Plots" about="Metrics are sampled once per second. A dashed line marks an election.">
         <${NodeChoice} node=${node} only=${only}
           onChoose=${(/** @type {string} */ only) => this.setState({ only })} />
-        <div class="choices" role="group" aria-label="Time span">
+        <div class="choices" role="group" aria-label="Time range">
           ${SPANS_MS.map(
             (spanMs) => html`
             <button type="button" aria-pressed=${spanMs === this.state.spanMs}

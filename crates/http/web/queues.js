@@ -111,21 +111,21 @@ class Tables extends Component {
     ];
     const note = this.isSearching()
       ? "Still searching…"
-      : isCut && `Only ${SHOWN_MAX} of each type`;
+      : isCut && `Showing at most ${SHOWN_MAX} keys of each type`;
     return html`
       ${this.jobs.map((it) => it.card())}
       <${Card} title="Consumer groups">
         ${
           groups.length > 0
             ? groupTable(groups, [{ title: "Stream", kind: "data", cell: named }])
-            : html`<${Empty}>${maySeeGroups ? "No consumer group was found." : "Your user may not run XINFO."}<//>`
+            : html`<${Empty}>${maySeeGroups ? "No consumer groups found." : "Listing consumer groups requires permission to run XINFO."}<//>`
         }
       <//>
       <${Card} title="Lists and streams" tools=${html`<span class="muted">${note}</span>`}>
         ${
           queues.length > 0
             ? table(queues, columns, (it) => percentEncoded(it.key))
-            : html`<${Empty}>No list or stream was found.<//>`
+            : html`<${Empty}>No lists or streams found.<//>`
         }
       <//>`;
   };
@@ -144,7 +144,7 @@ export class Queues extends Component {
     const { place, node } = this.props;
     const { searches } = this.state;
     const about =
-      "Those that your user may read. Lag is not yet delivered, and pending is not yet acknowledged.";
+      "Queues that you have permission to read. Lag counts undelivered stream entries; Pending counts delivered but unacknowledged entries.";
     return html`
       <${Heading} title="Queues" about=${about}>
         <${DatabaseChoice} place=${place} node=${node} />

@@ -21,7 +21,7 @@ import { Component, html } from "./view.js";
  * @typedef {{name: string, groups: Group[], differs: boolean}} Row
  */
 
-const NEEDS = { node: "", cluster: "", sighup: "SIGHUP", restart: "restart" };
+const NEEDS = { node: "", cluster: "", sighup: "requires SIGHUP", restart: "requires restart" };
 
 /**
  * @param {string} id
@@ -79,7 +79,8 @@ async function change(ids, name, value, force) {
     const why = error?.message ?? value?.warning;
     return why ? [`${id}: ${why}`] : [];
   });
-  if (troubles.length > 0) throw new Error(`Not all members have it yet. ${troubles.join(" ")}`);
+  if (troubles.length > 0)
+    throw new Error(`The change is not yet complete on all members. ${troubles.join(" ")}`);
 }
 
 /**
@@ -96,8 +97,8 @@ function askValue({ name, groups: [first] }, ids, done) {
       : change(ids, name, value, force)
     ).finally(done);
   const hint = isShared
-    ? "All members share it. It outlasts restarts, and new members get it."
-    : "It outlasts restarts, and new members get it. Empty: each member's own flag, variable or file counts again.";
+    ? "This setting is cluster-wide. The value persists across restarts and also applies to new members."
+    : "The value persists across restarts and also applies to new members. Leave empty to revert each member to its own flag, environment variable or configuration file.";
   ask({
     title: `Change ${name} on all members`,
     body: html`<${Field} label="Value" name="value" defaultValue=${first.value} hint=${hint} />`,
@@ -108,7 +109,7 @@ function askValue({ name, groups: [first] }, ids, done) {
     },
     override: {
       after: (error) => error.message.includes("--force"),
-      action: "Force it",
+      action: "Force",
       submit: () => apply(true),
     },
   });
@@ -167,7 +168,7 @@ export class Settings extends Component {
     const show = (/** @type {Answer[]} */ answers, /** @type {() => void} */ refresh) => {
       const rows = rowsOf(answers).filter((it) => it.name.includes(this.state.search));
       const ids = answers.map((it) => it.id);
-      const none = answers.some((it) => it.value) && html`<${Empty}>No setting matches.<//>`;
+      const none = answers.some((it) => it.value) && html`<${Empty}>No matching settings.<//>`;
       return html`
         <${Silent} answers=${answers} node=${node} />
         <${Card} title="Settings of all members" tools=${tools}>
@@ -175,7 +176,7 @@ export class Settings extends Component {
         <//>`;
     };
     return html`
-      <${Heading} title="Settings" about=${html`The same as <code>quorate config</code> shows and changes.`} />
+      <${Heading} title="Settings" about=${html`You can also view and change these settings with <code>quorate config</code>.`} />
       <${Everyone} node=${node} only="" every=${5000} load=${load}>${show}<//>`;
   }
 }

@@ -92,7 +92,7 @@ function tools(ids, refresh) {
     const failed = answers.find((it) => it.error);
     if (failed) throw failed.error;
   };
-  const body = html`<p>The entries of ${ids.join(", ") || "this node"} are forgotten.</p>`;
+  const body = html`<p>All slow log entries on ${ids.join(", ") || "this node"} will be deleted.</p>`;
   const clear = () => ask({ title: "Clear the slow log", body, action: "Clear", submit });
   return html`<button type="button" disabled=${ids.length === 0} onClick=${clear}>Clear</button>`;
 }
@@ -100,9 +100,10 @@ function tools(ids, refresh) {
 /** @type {import("./totals.js").List<Entry>} */
 const LIST = {
   title: "Slow log",
-  about: "Executing is a command's own work. Waiting is for the disk, the majority or others.",
+  about:
+    "Executing is the time spent running a command. Waiting is the time spent waiting for the disk, replication or other commands.",
   noun: "command",
-  none: "No command was slow.",
+  none: "No slow commands recorded.",
   every: 2000,
   load,
   identity: (it) => `${it.node}/${it.id}`,

@@ -92,7 +92,7 @@ export class ListView extends Component {
             identity=${identity} first=${first[0]} max=${SHOWN_MAX} />`;
     return html`
       <${Card} title=${counted(rows.length, noun)} tools=${tools?.(ids, refresh)}>
-        ${rows.length > 0 ? table() : html`<${Empty}>${all.length > 0 ? `No ${noun} matches.` : none}<//>`}
+        ${rows.length > 0 ? table() : html`<${Empty}>${all.length > 0 ? `No matching ${noun}s.` : none}<//>`}
       <//>`;
   }
 
@@ -108,7 +108,7 @@ export class ListView extends Component {
           onInput=${(/** @type {Event} */ it) => this.setState({ filter: typed(it) })} />
         <select aria-label="Totals" value=${by}
           onChange=${(/** @type {Event} */ it) => this.setState({ by: typed(it) })}>
-          <option value="">Each ${list.noun}</option>
+          <option value="">Individual ${list.noun}s</option>
           ${Object.keys(list.groups).map((it) => html`<option value=${it}>Totals by ${it.toLowerCase()}</option>`)}
         </select>
         <${NodeChoice} node=${node} only=${only}

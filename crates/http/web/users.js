@@ -56,7 +56,7 @@ function rules(user) {
 /** @param {{users: Row[], total: number}} found */
 const userTable = ({ users, total }) =>
   total === 0
-    ? html`<${Empty}>No user matches.<//>`
+    ? html`<${Empty}>No matching users.<//>`
     : html`
       ${table(
         users,
@@ -67,7 +67,7 @@ const userTable = ({ users, total }) =>
         ],
         (it) => JSON.stringify(it.name),
       )}
-      ${total > SHOWN_MAX && html`<footer class="muted">The first ${SHOWN_MAX} of ${count(total)}. Search for the others.</footer>`}`;
+      ${total > SHOWN_MAX && html`<footer class="muted">Showing the first ${SHOWN_MAX} of ${count(total)} users. Search by name to find other users.</footer>`}`;
 
 /** @returns {Promise<Row[]>} */
 const loadDenied = async () => (await query([["ACL", "LOG", SHOWN_MAX]]))[0].map(fields);
@@ -75,7 +75,7 @@ const loadDenied = async () => (await query([["ACL", "LOG", SHOWN_MAX]]))[0].map
 /** @param {Row[]} entries */
 const deniedTable = (entries) =>
   entries.length === 0
-    ? html`<${Empty}>Nothing was denied.<//>`
+    ? html`<${Empty}>No denied commands recorded.<//>`
     : table(
         entries,
         [
@@ -100,8 +100,8 @@ export class Users extends Component {
     const tools = html`<input type="search" aria-label="Search" placeholder="Name"
       onChange=${(/** @type {Event} */ it) => this.setState({ search: typed(it) })} />`;
     return html`
-      <${Heading} title="Users" about=${html`The same on all members. Change them with <code>ACL SETUSER</code> in the console.`} />
-      <${Card} title="Users and their rules" tools=${tools}>
+      <${Heading} title="Users" about=${html`Users are replicated to all members. To create or change a user, run <code>ACL SETUSER</code> in the console.`} />
+      <${Card} title="Users and ACL rules" tools=${tools}>
         <${Poll} key=${search} load=${() => loadUsers(search)} every=${5000}>${users}<//>
       <//>
       <${Card} title="Commands denied on ${this.props.node?.id ?? "this node"}">

@@ -70,7 +70,7 @@ export class Value extends Component {
     const all = toArray(this.props.bytes);
     const hasGzip = isGzip(all);
     const isDecompressed = hasGzip && wantsDecompressed;
-    const cut = all.length > SHOWN_BYTES_MAX ? `The first ${size(SHOWN_BYTES_MAX)}.` : "";
+    const cut = all.length > SHOWN_BYTES_MAX ? `Showing the first ${size(SHOWN_BYTES_MAX)}.` : "";
     const source = isDecompressed
       ? await gunzipped(all)
       : { array: all.subarray(0, SHOWN_BYTES_MAX), note: cut };
@@ -100,7 +100,7 @@ export class Value extends Component {
     const { form, hasGzip, isDecompressed, text, note, error } = this.state;
     return html`
       <div class="tools forms">
-        <div class="choices" role="group" aria-label="Form">
+        <div class="choices" role="group" aria-label="Format">
           ${
             /** @type {Form[]} */ (Object.keys(FORMS)).map(
               (it) => html`

@@ -61,7 +61,7 @@ export class Versioned extends Component {
         <${Changes} key="changes ${search}" prefix=${unescaped(search)} onKeysChange=${this.reloadAfterRest} />
       </div>`;
     return html`
-      <${Heading} title="Versioned keys" about="The keys of etcd's clients. If your user may read only some, search for their prefix.">
+      <${Heading} title="Versioned keys" about="The keyspace that etcd clients use. If your permissions cover only a prefix, search for that prefix.">
         <button type="button" class="primary" onClick=${() => askNewKey(created)}>
           <${Icon} name="add" />New key
         </button>

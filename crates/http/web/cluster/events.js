@@ -100,7 +100,7 @@ export class Events extends Component {
       <${Card} title="Events">
         ${
           events.length === 0
-            ? html`<${Empty}>Nothing has happened since this node started.<//>`
+            ? html`<${Empty}>No cluster events have occurred since this node started.<//>`
             : html`<ol class="events" tabindex="0">${events.map(item)}</ol>`
         }
       <//>`;

@@ -20,10 +20,10 @@ const STEPS = ["planned", "copying", "forking", "cleaning"];
  * @param {Layout} layout
  */
 function learnerBadge({ id, lacks_bytes }, { machines }) {
-  if (lacks_bytes === 0) return html`<span class="badge good">${id} has its copy</span>`;
+  if (lacks_bytes === 0) return html`<span class="badge good">${id} has caught up</span>`;
   const arrived = machines.find((it) => it.id === id)?.arriving_bytes;
-  const copying = arrived ? `has ${size(arrived)}` : "has no copy yet";
-  return html`<span class="badge">${id} ${lacks_bytes ? `lacks ${size(lacks_bytes)}` : copying}</span>`;
+  const copying = arrived ? `has received ${size(arrived)}` : "has no replica yet";
+  return html`<span class="badge">${id} ${lacks_bytes ? `is behind by ${size(lacks_bytes)}` : copying}</span>`;
 }
 
 /** @param {{layout: Layout}} props */
@@ -36,7 +36,7 @@ function SplitItem({ layout }) {
       : html`<span class="step muted">${it}</span>`;
   const what = split
     ? `${sentence(groupName(split.parent))} → shard ${split.child}`
-    : "The last split";
+    : "Latest split";
   return html`
     <li>
       <b>${what}</b>
@@ -52,7 +52,12 @@ function SplitItem({ layout }) {
  */
 function moveItem({ shard, from, to, text }, views) {
   const bytes = views.get(to ?? "")?.find((it) => it.shard === shard)?.arriving_bytes;
-  const way = from && to ? `${from} → ${to}` : to ? `to ${to}` : `leaves ${from}`;
+  const way =
+    from && to
+      ? `${from} → ${to}`
+      : to
+        ? `adding a replica on ${to}`
+        : `removing the replica on ${from}`;
   return html`
     <li key="${shard}/${from}/${to}">
       <b>Shard ${shard}</b>
@@ -68,9 +73,9 @@ function Changes({ layout, count, views }) {
   const begun = moves.filter((it) => it.begun);
   const waiting = moves.length - begun.length;
   const notes = [
-    wanted_shards > count && `${count} of ${counted(wanted_shards, "shard")} so far.`,
-    waiting > 0 && `${counted(waiting, "move waits", "moves wait")}.`,
-    leaving.length > 0 && `To be emptied and removed: ${leaving.join(", ")}.`,
+    wanted_shards > count && `${count} of ${counted(wanted_shards, "shard")} created.`,
+    waiting > 0 && `${counted(waiting, "move")} pending.`,
+    leaving.length > 0 && `Nodes being drained and removed: ${leaving.join(", ")}.`,
   ].filter(Boolean);
   if (!split && begun.length + notes.length + obstacles.length === 0) return null;
   return html`

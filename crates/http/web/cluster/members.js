@@ -22,8 +22,8 @@ const pathOf = (member) => `v1/cluster/members/${encodeURIComponent(member.id)}`
 
 const newNode = () => html`
   <${Field} label="Address" name="addr" required placeholder="10.0.0.4:7400"
-    hint="Where the new node waits: its address for other members." />
-  <${Field} label="Name" name="id" hint="Optional. With it, a wrong node is refused." />`;
+    hint="The address at which other members can reach the new node. Start the node first." />
+  <${Field} label="Name" name="id" hint="Optional. The request fails if the node at this address has a different name." />`;
 
 /** @param {FormData} form */
 const newNodeIn = (form) => ({ addr: textIn(form, "addr"), id: textIn(form, "id") || undefined });
@@ -38,7 +38,7 @@ const forcible = (method, path) => ({
   submit: () => send(method, path),
   override: {
     after: (error) => isProblem(error, "refused") && error.message.includes("force"),
-    action: "Force it",
+    action: "Force",
     submit: () => send(method, `${path}?force=true`),
   },
 });
@@ -48,7 +48,7 @@ const add = () => ({
   title: "Add a member",
   body: html`
     ${newNode()}
-    <label><input type="checkbox" name="learner" /> Keep it a learner, without a vote</label>`,
+    <label><input type="checkbox" name="learner" /> Keep the node as a non-voting learner</label>`,
   action: "Add",
   submit: (form) =>
     send("POST", "v1/cluster/members", { ...newNodeIn(form), learner: form.has("learner") }),
@@ -58,31 +58,31 @@ const add = () => ({
 const ACTIONS = {
   "Make leader": ({ id }) => ({
     title: `Make ${id} the leader`,
-    body: html`<p>Writes wait for a moment while leadership is transferred.</p>`,
+    body: html`<p>Writes pause briefly while leadership is transferred.</p>`,
     action: "Transfer",
     submit: () => send("POST", "v1/cluster/transfer", { to: id }),
   }),
   Promote: (member) => ({
     title: `Promote ${member.id}`,
-    body: html`<p>It gets a vote as soon as it has caught up.</p>`,
+    body: html`<p>This member will become a voter as soon as it has caught up with the leader.</p>`,
     action: "Promote",
     submit: () => send("POST", `${pathOf(member)}/promote`),
   }),
   Demote: (member) => ({
     title: `Demote ${member.id}`,
-    body: html`<p>It becomes a learner, which receives all data but never votes, not even in a shard.</p>`,
+    body: html`<p>This member will become a learner. A learner replicates data but does not vote in any Raft group, including shards.</p>`,
     action: "Demote",
     ...forcible("POST", `${pathOf(member)}/demote`),
   }),
   Replace: (member) => ({
     title: `Replace ${member.id}`,
-    body: html`<p>The new node catches up, and then takes its place in one step.</p>${newNode()}`,
+    body: html`<p>The new node will catch up with the leader and then replace this member in a single membership change.</p>${newNode()}`,
     action: "Replace",
     submit: (form) => send("POST", `${pathOf(member)}/replace`, newNodeIn(form)),
   }),
   Remove: (member) => ({
     title: `Remove ${member.id}`,
-    body: html`<p>It leaves the cluster for good, and its name is never used again. If it has shards, they move to others first.</p>`,
+    body: html`<p>This member will be removed permanently, and its name cannot be reused. Any shard replicas that it stores are moved to other nodes first.</p>`,
     action: "Remove",
     ...forcible("DELETE", pathOf(member)),
   }),
@@ -115,9 +115,9 @@ const shardsColumn = ({ machines }) => ({
 function describe({ voters, replace_after, forget_after, lead_in, vote_in }) {
   const sentences = [
     `Policy: ${voters} voters${vote_in.length > 0 ? ` in ${vote_in.join(", ")}` : ""}.`,
-    `A spare takes the vote of one that is silent for ${replace_after}.`,
-    forget_after && `A spare that is silent for ${forget_after} is removed.`,
-    lead_in && `The leader is to be in ${lead_in}.`,
+    `A spare replaces a voter that is unreachable for ${replace_after}.`,
+    forget_after && `A spare that is unreachable for ${forget_after} is removed.`,
+    lead_in && `The preferred zone for the leader is ${lead_in}.`,
   ];
   return sentences.filter(Boolean).join(" ");
 }
@@ -169,7 +169,7 @@ function Table({ onChange, infos, ...overview }) {
       title: "State",
       cell: (it) => html`
         <span class="dot ${it.alive ? "good" : "bad"}" />
-        ${it.alive ? "answers" : `silent for ${duration(it.silent_ms)}`}`,
+        ${it.alive ? "reachable" : `unreachable for ${duration(it.silent_ms)}`}`,
     },
     ...(cluster.members.some((it) => it.zone) ? [ZONE] : []),
     { title: "Address", kind: "mono optional", cell: (it) => it.addr },
@@ -198,7 +198,7 @@ function Table({ onChange, infos, ...overview }) {
       kind: "number",
       cell: (it) =>
         isKnown(it)
-          ? html`<span title="At index ${count(it.matched)}">${count(it.lag)}</span>`
+          ? html`<span title="Replicated up to log index ${count(it.matched)}">${count(it.lag)}</span>`
           : NONE,
     },
     {

@@ -80,7 +80,7 @@ function drawn(member, overview) {
   const radius = isSmall ? 12 : members.length > 7 ? 18 : members.length > 4 ? 26 : 32;
   const behind =
     overview.hasLeader && lag > 0 ? `, ${counted(lag, "entry", "entries")} behind` : "";
-  const caption = alive ? role + behind : `silent for ${duration(member.silent_ms)}`;
+  const caption = alive ? role + behind : `unreachable for ${duration(member.silent_ms)}`;
   // The ends of names differ, as in kv-0 and kv-1.
   const long = id.length > NAME_MAX ? `…${id.slice(1 - NAME_MAX)}` : id;
   const name = isSmall ? id.slice(-3) : long;
@@ -98,7 +98,7 @@ function drawn(member, overview) {
 export function Picture(overview) {
   const members = placed(overview.cluster.members);
   const lines = links(members, overview);
-  const label = members.map((it) => `${it.id}: ${it.alive ? roleOf(it, overview) : "silent"}`);
+  const label = members.map((it) => `${it.id}: ${it.alive ? roleOf(it, overview) : "unreachable"}`);
   return html`
     <svg class="picture" viewBox="0 0 ${WIDTH} ${HEIGHT}" role="img" aria-label=${label.join(", ")}>
       ${lines.map(({ a, b, kind }) => html`<line class=${kind} x1=${a.x} y1=${a.y} x2=${b.x} y2=${b.y} />`)}
@@ -107,7 +107,7 @@ export function Picture(overview) {
           label &&
           html`
         <g class="round-trip" transform="translate(${(a.x + b.x) / 2} ${(a.y + b.y) / 2})">
-          <title>Round trip from ${overview.node.id}</title>
+          <title>Round-trip time from ${overview.node.id}</title>
           <rect x="-28" y="-10" width="56" height="20" rx="10" /><text>${label}</text>
         </g>`,
       )}

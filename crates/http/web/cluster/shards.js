@@ -16,12 +16,12 @@ const LAG_NOTABLE = 1000;
 const WORDS_MAX = 6;
 
 const CELLS = {
-  leads: { text: "leads", mark: "L", tone: "accent" },
-  votes: { text: "votes", mark: "●", tone: "" },
-  learns: { text: "learns", mark: "○", tone: "teal" },
-  arrives: { text: "arrives", mark: "+", tone: "violet" },
-  leaves: { text: "leaves", mark: "−", tone: "violet" },
-  waits: { text: "waits", mark: "!", tone: "warn" },
+  leads: { text: "leader", mark: "L", tone: "accent" },
+  votes: { text: "voter", mark: "●", tone: "" },
+  learns: { text: "learner", mark: "○", tone: "teal" },
+  arrives: { text: "joining", mark: "+", tone: "violet" },
+  leaves: { text: "leaving", mark: "−", tone: "violet" },
+  waits: { text: "waiting", mark: "!", tone: "warn" },
   down: { text: "down", mark: "×", tone: "bad" },
 };
 
@@ -36,7 +36,7 @@ export const isLed = ({ leader, members }) => members.some((it) => it.id === lea
 const ranges = (slots) => slots.map((it) => it.join("-")).join(", ");
 
 /** @param {number} shard */
-export const groupName = (shard) => (shard === 0 ? "the root" : `shard ${shard}`);
+export const groupName = (shard) => (shard === 0 ? "the root group" : `shard ${shard}`);
 
 /** @param {Member[]} members */
 const byName = (members) =>
@@ -53,7 +53,7 @@ function cellOf(machine, view, own, moves) {
   const member = view.members.find((it) => it.id === machine.id);
   if (!member && !own && view.placement?.includes(machine.id) === false) return null;
   if (!machine.alive && !member?.alive) return CELLS.down;
-  if (own?.read_only) return { ...CELLS.down, text: "no writes", about: own.read_only };
+  if (own?.read_only) return { ...CELLS.down, text: "read-only", about: own.read_only };
   if (view.leader === machine.id && member?.alive) return CELLS.leads;
   if (moves.some((it) => it.to === machine.id)) return { ...CELLS.arrives, about: own?.waits_for };
   if (own?.moving || moves.some((it) => it.from === machine.id)) return CELLS.leaves;
@@ -157,7 +157,7 @@ function whoLeads(rows, machines) {
   const leads = machines.map((_, at) => rows.filter((it) => it.cells[at] === CELLS.leads).length);
   if (machines.length <= WORDS_MAX)
     return machines.map(({ id }, at) => `${id} leads ${leads[at]}`).join(", ");
-  return `a machine leads ${[...new Set([Math.min(...leads), Math.max(...leads)])].join(" to ")}`;
+  return `each node leads ${[...new Set([Math.min(...leads), Math.max(...leads)])].join(" to ")}`;
 }
 
 /** @extends {Component<{node: NodeStatus, views: Views}, {isFiltered: boolean}>} */
@@ -186,7 +186,7 @@ export class Shards extends Component {
     const tools = html`
       <label>
         <input type="checkbox" checked=${isFiltered} onChange=${toggle} />
-        Only those with trouble or changes (${notable.length})
+        Only unhealthy or changing shards (${notable.length})
       </label>`;
     const hasWords = machines.length <= WORDS_MAX;
     const legend = Object.values(CELLS).map(
@@ -201,11 +201,11 @@ export class Shards extends Component {
       <${Card} title="Shards" tools=${tools}>
         ${
           shown.length === 0
-            ? html`<${Empty}>All shards are well.<//>`
+            ? html`<${Empty}>All shards are healthy.<//>`
             : html`<div class="shards ${hasWords ? "" : "dense"}" tabindex="0">${grid}</div>`
         }
         <footer class="muted marks">
-          <p>${all > 0 ? `${counted(all, "shard")}: ${whoLeads(rows, machines)}.` : "The root still has all keys."}</p>
+          <p>${all > 0 ? `${counted(all, "shard")}: ${whoLeads(rows, machines)}.` : "All keys are still stored in the root group."}</p>
           <p class=${hasWords ? "listed" : undefined}>${legend}</p>
         </footer>
       <//>`;

@@ -32,7 +32,7 @@ function State({ node, cluster, hasLeader }) {
         in ${unled.length} of ${counted(node.shards?.length ?? 0, "shard")}
       <//>`;
   }
-  return html`<${Tile} title="State" value=${value} tone=${tone}>${alive} of ${voters.length} voters answer<//>`;
+  return html`<${Tile} title="State" value=${value} tone=${tone}>${alive} of ${voters.length} voters reachable<//>`;
 }
 
 /** @type {Record<string, string>} */
@@ -45,8 +45,8 @@ function Backup({ node: { backup, alarms }, now }) {
   const alarm = alarms.find((it) => it.affects === "backups");
   if (alarm) {
     return html`
-      <${Tile} title="Backup" value=${BACKUP_ALARMS[alarm.kind] ?? "Not safe"} tone="bad">
-        ${age ? `last good one ${age}` : backup ? "no good one yet" : "no schedule on this node"}
+      <${Tile} title="Backup" value=${BACKUP_ALARMS[alarm.kind] ?? "At risk"} tone="bad">
+        ${age ? `last success ${age}` : backup ? "no successful backup yet" : "no schedule on this node"}
       <//>`;
   }
   if (!backup) return html`<${Tile} title="Backup" value=${NONE}>no schedule<//>`;
@@ -68,7 +68,7 @@ export function Summary(overview) {
     <div class="tiles">
       <${State} ...${overview} />
       <${Tile} title="Leader" value=${hasLeader ? cluster.id : NONE}>
-        ${node.shards && "of the root, "}term ${count(cluster.term)}
+        ${node.shards && "root group, "}term ${count(cluster.term)}
       <//>
       <${Tile} title="Requests / s" value=${count(latest.size > 0 ? reads + writes : null)}>
         ${p99 ? `p99 ${micros(p99)}` : `on ${counted(latest.size, "node")}`}

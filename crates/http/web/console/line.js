@@ -12,7 +12,7 @@ export function parseLine(line) {
     const match = word.exec(line);
     if (!match)
       throw new Error(
-        "A quote is not closed, or stands inside an argument. Put the whole argument in quotes.",
+        "A quote is not closed, or appears in the middle of an argument. Quote the whole argument.",
       );
     const [, double, single, bare] = match;
     args.push(

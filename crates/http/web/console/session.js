@@ -46,7 +46,9 @@ export class Session {
       return { error: "ERR DB index is out of range" };
     }
     if (this.watch.length > 0)
-      return { error: "ERR the console watches keys of one database: send UNWATCH first" };
+      return {
+        error: "ERR the console cannot switch databases while watching keys: send UNWATCH first",
+      };
     this.db = Number(number);
     return OK;
   }

@@ -85,9 +85,9 @@ export function commandOf(table, line) {
  */
 export function help(table, topic) {
   if (!topic)
-    return "Type a command of Redis. Tab completes its name, and `help COMMAND` explains it.";
+    return "Type a Redis command. Press Tab to autocomplete, or type `help COMMAND` for its syntax.";
   const command = commandOf(table, topic);
-  if (!command) throw new Error(`There is no command ${topic}.`);
+  if (!command) throw new Error(`Unknown command: ${topic}`);
   const subcommands = table.filter((it) => it.name.startsWith(`${command.name} `));
   return (subcommands.length > 0 ? subcommands : [command])
     .map(({ name, syntax, summary }) => `${`${name} ${syntax}`.trim()}\n  ${summary}`)

@@ -40,9 +40,9 @@ export class Browser extends Component {
       <div class="keys ${place.key === null ? "" : "has-key"}">
         <section class="card browser" aria-label="All keys">
           <header>
-            <input type="search" aria-label="Search" placeholder=${source.hasPatterns ? "Prefix, or pattern*" : "Prefix"}
+            <input type="search" aria-label="Search" placeholder=${source.hasPatterns ? "Prefix or pattern*" : "Prefix"}
               spellcheck=${false} onInput=${this.search} />
-            <input class="separator mono" aria-label="Separator" title="Separator" value=${separator}
+            <input class="separator mono" aria-label="Separator" title="Separator that groups keys into folders" value=${separator}
               onInput=${(/** @type {Event} */ it) => this.setState({ separator: typed(it) })} />
             <${IconButton} name="refresh" label="Reload the keys" onClick=${reload} />
           </header>

@@ -13,7 +13,7 @@ import { COLLECTIONS, valueField } from "./types.js";
 /** @import {Bytes} from "../bytes.js" */
 
 const ttlField = () =>
-  html`<${Field} label="TTL" name="ttl" placeholder="30s, 5m, 2h, 1d" hint="Empty: the key does not expire." />`;
+  html`<${Field} label="TTL" name="ttl" placeholder="30s, 5m, 2h, 1d" hint="Leave empty for a key that never expires." />`;
 
 /** @extends {Component<{}, {type: string}>} */
 class NewKey extends Component {
@@ -47,7 +47,7 @@ export function askNewKey(db, done) {
     ];
     if (ttl) commands.push(["PEXPIRE", key, parseDuration(ttl)]);
     await apply(db, { key, revision: null }, { commands, seen: "key" }).catch((error) => {
-      throw isConflict(error) ? new Error("Nothing was changed. This key exists already.") : error;
+      throw isConflict(error) ? new Error("Nothing was changed. This key already exists.") : error;
     });
     done(key);
   };
@@ -64,9 +64,10 @@ export function askRename(db, facts, done) {
     const key = bytesIn(form, "key");
     await apply(db, facts, {
       commands: [["RENAMENX", facts.key, key]],
-      ifZero: "A key has this name already.",
+      ifZero: "A key with this name already exists.",
     }).catch((error) => {
-      const why = "With shards, the new name must have the same slot: give both the same {tag}.";
+      const why =
+        "In a sharded cluster, the old and new names must hash to the same slot. Use the same {tag} in both.";
       throw error.message.includes("CROSSSLOT") ? new Error(`Nothing was changed. ${why}`) : error;
     });
     done(key);
@@ -109,7 +110,7 @@ export function askDelete(db, facts, done) {
     override: {
       after: isConflict,
       action: "Delete anyway",
-      warning: "That also deletes what you have not seen.",
+      warning: "Deleting the key also discards the changes made since you loaded it.",
       submit: () => apply(db, facts, { commands }).then(done),
     },
   });
@@ -176,7 +177,7 @@ export function askDeletePrefix(db, prefix, done) {
       }
     } catch (error) {
       const { message } = /** @type {Error} */ (error);
-      throw new Error(`Stopped after ${counted(deleted, "key")}. ${message}`);
+      throw new Error(`Stopped after deleting ${counted(deleted, "key")}. ${message}`);
     } finally {
       done();
     }
@@ -184,7 +185,7 @@ export function askDeletePrefix(db, prefix, done) {
   const body = html`
     <p class="mono data">${shown(prefix)}</p>
     <${KeyCount} db=${db} prefix=${prefix} />
-    <p class="muted">They are deleted a thousand at a time. Closing this dialog stops that.</p>`;
+    <p class="muted">Keys are deleted in batches of 1,000. Closing this dialog stops the deletion, but does not restore deleted keys.</p>`;
   ask({
     title: "Delete all keys with this prefix",
     body,

@@ -21,7 +21,7 @@ export const isConflict = (error) => isProblem(error, "precondition-failed");
 export const conflict = () =>
   new Problem(
     "precondition-failed",
-    "Not saved: somebody else has changed this since it was loaded, or it has expired.",
+    "Not saved: another client has modified this key since you loaded it, or the key has expired.",
   );
 
 /**

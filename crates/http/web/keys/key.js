@@ -76,7 +76,7 @@ export class Key extends Component {
           <div><dt>Size</dt><dd>${collection ? counted(facts.size ?? 0, ...collection.noun) : size(facts.size)}</dd></div>
           <div>
             <dt>TTL</dt>
-            <dd title=${expiry && `Until ${time(expiry)}`}>${expiry ? duration(expiry - Date.now()) : "none"}</dd>
+            <dd title=${expiry && `Expires at ${time(expiry)}`}>${expiry ? duration(expiry - Date.now()) : "none"}</dd>
           </div>
           <div><dt>Revision</dt><dd>${facts.revision}</dd></div>
         </dl>
@@ -162,7 +162,7 @@ export class Key extends Component {
           ${groups && groups.length > 0 && html`<div class="groups">${groupTable(groups)}</div>`}
           ${page && this.elements(facts, page, refresh)}`;
     return html`
-      <section class="card chosen" aria-label="Chosen key">
+      <section class="card chosen" aria-label="Selected key">
         <header>
           <a class="back" href=${link({ view: "keys", db })}>‹ All keys</a>
           <${TypeBadge} type=${polled.value?.facts?.type} />

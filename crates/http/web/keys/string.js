@@ -56,8 +56,8 @@ export function StringValue({ db, facts, value: { bytes, isWhole, estimate }, re
     ask({ title: "Edit the value", body: valueField(bytes), action: "Save", submit });
   const whole = async () => existing((await query([["GET", facts.key]], { db }))[0]);
   const note = isWhole
-    ? estimate !== null && `A HyperLogLog of about ${count(estimate)} members`
-    : `The first ${size(SHOWN_OF_LARGE)}. Values above ${size(EDITABLE_MAX)} can't be edited here.`;
+    ? estimate !== null && `HyperLogLog with an estimated cardinality of ${count(estimate)}`
+    : `Showing the first ${size(SHOWN_OF_LARGE)}. Values larger than ${size(EDITABLE_MAX)} cannot be edited here.`;
   return html`
     <${Value} bytes=${bytes} name=${facts.key} whole=${isWhole ? undefined : whole}>
       <button type="button" disabled=${!isWhole} onClick=${edit}><${Icon} name="edit" />Edit</button>

@@ -202,7 +202,7 @@ export class Tree extends Component {
       };
       const content = html`
         <${Icon} name=${isOpen ? "open" : "closed"} />${label}
-        <span class="remove" aria-hidden="true" title="Delete these keys (Del)" onClick=${removeByPointer}>
+        <span class="remove" aria-hidden="true" title="Delete all keys in this folder (Del)" onClick=${removeByPointer}>
           <${Icon} name="remove" />
         </span>`;
       return [{ id: `folder ${own}`, level, props, content }, ...this.rows(own, level + 1)];
@@ -211,7 +211,7 @@ export class Tree extends Component {
     if (next === null && !error && (!isLoading || entries.length > 0)) return rows;
     const more = () => this.read(id, folder, next === null ? [] : entries, entries.length + PAGE);
     const waiting =
-      this.wildcard && next !== null ? `Searching, at ${shown(next, 40)}` : "Loading…";
+      this.wildcard && next !== null ? `Searching… reached ${shown(next, 40)}` : "Loading…";
     const text = isLoading ? waiting : error ? "Try again" : "Show more";
     const content = html`<span class="name more">${text}</span>`;
     return [...rows, { id: `more ${id}`, level, props: { onClick: more }, content }];
@@ -221,7 +221,7 @@ export class Tree extends Component {
     const rows = this.rows("", 1);
     const error = [...this.folders.values()].find((it) => it.error)?.error ?? null;
     if (rows.length === 0 && this.folders.size > 0) {
-      return html`<${Empty}>${this.props.search ? "No key matches." : this.props.source.empty}<//>`;
+      return html`<${Empty}>${this.props.search ? "No matching keys." : this.props.source.empty}<//>`;
     }
     const focused = rows.find((it) => it.id === this.state.focused) ?? rows[0];
     return html`

@@ -41,7 +41,7 @@ import { positionInScore, timeInId } from "./numbers.js";
 const PAGE = 50;
 /** Of one entry of a stream. */
 const FIELDS_MAX = 20;
-const GONE = "The key does not exist any more.";
+const GONE = "The key no longer exists.";
 
 /** @type {Record<string, string>} */
 const TONES = { hash: "accent", list: "good", set: "warn", zset: "violet", stream: "teal" };
@@ -143,7 +143,7 @@ const hash = {
   add: (key, form) => ({
     commands: [["HSETNX", key, bytesIn(form, "field"), bytesIn(form, "value")]],
     seen: [],
-    ifZero: "The hash has this field already.",
+    ifZero: "The hash already contains this field.",
   }),
   remove: (key, it) => ({ commands: [["HDEL", key, it.name]], seen: sameField(key, it) }),
   editor: (it) => valueField(it.value),
@@ -171,7 +171,7 @@ const list = {
   columns: [column("Index", "name", "number"), column("Element", "value", "data wide")],
   viewer: viewer("value"),
   fields: () =>
-    html`${valueField()}<label><input type="checkbox" name="left" /> At the head, instead of the tail</label>`,
+    html`${valueField()}<label><input type="checkbox" name="left" /> Insert at the head instead of the tail</label>`,
   add: (key, form, isNew) => ({
     commands: [
       [`${form.has("left") ? "L" : "R"}PUSH${isNew ? "" : "X"}`, key, bytesIn(form, "value")],
@@ -216,7 +216,7 @@ const set = {
   add: (key, form) => ({
     commands: [["SADD", key, bytesIn(form, "member")]],
     seen: [],
-    ifZero: "The set has this member already.",
+    ifZero: "The set already contains this member.",
   }),
   remove: (key, it) => ({ commands: [["SREM", key, it.name]] }),
   editor: (it) => html`<${BytesField} label="Member" name="member" rows=${4} initial=${it.name} />`,
@@ -264,7 +264,7 @@ const zset = {
   add: (key, form) => ({
     commands: [["ZADD", key, "NX", textIn(form, "score"), bytesIn(form, "member")]],
     seen: [],
-    ifZero: "The sorted set has this member already.",
+    ifZero: "The sorted set already contains this member.",
   }),
   remove: (key, it) => ({ commands: [["ZREM", key, it.name]], seen: sameScore(key, it) }),
   editor: (it) => scoreField(it.value),
@@ -315,10 +315,10 @@ const stream = {
         ([name, value]) =>
           html`<h3 class="mono data">${shown(name)}</h3><${Value} bytes=${value} name=${name} />`,
       )}
-    ${(it.pairs?.length ?? 0) > 2 * FIELDS_MAX && html`<p class="muted">Only the first ${FIELDS_MAX} fields.</p>`}`,
+    ${(it.pairs?.length ?? 0) > 2 * FIELDS_MAX && html`<p class="muted">Showing the first ${FIELDS_MAX} fields.</p>`}`,
   fields: () => html`
     <${Field} label="Fields and values" name="pairs" required placeholder='event login user "Ada L."'
-      hint="Separated by blanks, with quotes as in the console." />`,
+      hint="Separate fields and values with spaces, and quote them as in redis-cli." />`,
   add: (key, form, isNew) => ({
     commands: [
       ["XADD", key, ...(isNew ? [] : ["NOMKSTREAM"]), "*", ...parseLine(textIn(form, "pairs"))],

@@ -198,7 +198,7 @@ export class Plot extends Component {
             </li>`,
           )}
         </ul>
-        <div class="canvas" ref=${this.box} role="img" aria-label=${description || "No election"} />
+        <div class="canvas" ref=${this.box} role="img" aria-label=${description || "No elections in this time range"} />
       </section>`;
   }
 }

@@ -105,10 +105,10 @@ export class Jobs {
       cell: (/** @type {Row} */ it) => this.cell(it.states[state]),
     }));
     const columns = [{ title: "Queue", kind: "data", cell: named }, ...states];
-    const note = this.isCut && html`<span class="muted">Only ${QUEUES_MAX} queues</span>`;
+    const note = this.isCut && html`<span class="muted">Showing only ${QUEUES_MAX} queues</span>`;
     return html`
       <${Card} key=${this.library.name} title=${this.library.name} tools=${note}>
-        ${this.refusal && html`<p class="notice warn">Queues may be missing: ${this.refusal}</p>`}
+        ${this.refusal && html`<p class="notice warn">This list may be incomplete: ${this.refusal}</p>`}
         ${rows.length > 0 && table(rows, columns, (it) => JSON.stringify(it.name))}
       <//>`;
   }

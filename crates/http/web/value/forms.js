@@ -65,20 +65,23 @@ function hexLines(array) {
 export const FORMS = {
   Text(array) {
     const bytes = fromArray(array);
-    if (!isText(bytes)) return { text: escaped(bytes), note: "With escapes." };
+    if (!isText(bytes)) return { text: escaped(bytes), note: "Non-printable bytes are escaped." };
     const json = indented(bytes);
-    return json ? { text: json, note: "JSON, indented for reading." } : { text: bytes, note: "" };
+    return json ? { text: json, note: "JSON, formatted for display." } : { text: bytes, note: "" };
   },
   Hex: (array) => ({
     text: hexLines(array.subarray(0, HEX_BYTES_MAX)),
-    note: array.length > HEX_BYTES_MAX ? `Hex shows only ${size(HEX_BYTES_MAX)}.` : "",
+    note:
+      array.length > HEX_BYTES_MAX
+        ? `The hex view shows only the first ${size(HEX_BYTES_MAX)}.`
+        : "",
   }),
   MessagePack(array) {
     try {
       return { text: unpacked(array), note: "" };
     } catch (error) {
       const { message } = /** @type {Error} */ (error);
-      return { text: "", note: `This can't be shown as MessagePack: ${message}.` };
+      return { text: "", note: `This value cannot be decoded as MessagePack: ${message}.` };
     }
   },
 };

@@ -46,7 +46,7 @@ class Reader {
    * @param {number} depth
    */
   collection(brackets, length, depth) {
-    if (depth >= DEPTH_MAX) throw new Error(`it has more than ${DEPTH_MAX} levels`);
+    if (depth >= DEPTH_MAX) throw new Error(`it is nested more than ${DEPTH_MAX} levels deep`);
     const indent = `\n${"  ".repeat(depth)}`;
     const lines = [];
     // The length is not trusted, so nothing is reserved for it.
@@ -70,7 +70,7 @@ class Reader {
     if (tag < 0x90) return this.collection("{}", tag - 0x80, depth);
     if (tag < 0xa0) return this.collection("[]", tag - 0x90, depth);
     if (tag < 0xc0) return this.string(tag - 0xa0);
-    if (tag === 0xc1) throw new Error("it has the unused tag c1");
+    if (tag === 0xc1) throw new Error("it contains the unused tag 0xc1");
     if (tag < 0xc4) return tag === 0xc0 ? "null" : String(tag === 0xc3);
     if (tag < 0xc7) return `binary(${hex(this.take(this.length(sized(0xc4))))})`;
     if (tag < 0xca) return this.extension(this.length(sized(0xc7)));
@@ -116,6 +116,6 @@ function timestamp(data) {
 export function unpacked(array) {
   const reader = new Reader(array);
   const text = reader.value(0);
-  if (reader.at < array.length) throw new Error("more bytes follow its end");
+  if (reader.at < array.length) throw new Error("it has trailing bytes");
   return text;
 }

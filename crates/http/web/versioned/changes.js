@@ -134,7 +134,12 @@ export class Changes extends Component {
       // The node has refused it, perhaps as compacted. The next one begins at the present.
       const isRefused = source.readyState === EventSource.CLOSED;
       if (isRefused) [this.seen, this.hasOtherKeys] = [null, true];
-      this.retry(new Problem(isRefused ? "refused" : "unreachable", "Changes can't be watched."));
+      this.retry(
+        new Problem(
+          isRefused ? "refused" : "unreachable",
+          "Watching for changes failed. Retrying…",
+        ),
+      );
     };
   }
 

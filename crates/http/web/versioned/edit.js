@@ -39,7 +39,7 @@ export function askNewKey(done) {
   const submit = async (/** @type {FormData} */ form) => {
     const [key, value] = [bytesIn(form, "key"), bytesIn(form, "value")];
     if (!(await transact([{ key, version: 0 }], { put: { key, value } }))) {
-      throw new Error("Nothing was changed. This key exists already.");
+      throw new Error("Nothing was changed. This key already exists.");
     }
     done(key);
   };
@@ -88,7 +88,7 @@ export function askDeletePrefix(prefix, done) {
     body: html`
       <p class="mono data">${shown(prefix)}</p>
       <${Poll} load=${() => range(prefix, "PREFIX", "COUNTONLY")}>${show}<//>
-      <p class="muted">They are deleted in one revision.</p>`,
+      <p class="muted">The keys are deleted atomically, in a single revision.</p>`,
     action: "Delete",
     isDangerous: true,
     submit: () => transact([], { delete: { prefix } }).finally(done),

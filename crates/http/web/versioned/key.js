@@ -18,8 +18,8 @@ import { earlier, range } from "./read.js";
 
 const PAGE = 10;
 const ENDS = {
-  created: "The key was created with version 1.",
-  compacted: "Older versions are compacted.",
+  created: "There are no older versions.",
+  compacted: "Older versions have been compacted.",
 };
 
 /** @extends {Component<{name: import("../bytes.js").Bytes, onChange: () => void}>} */
@@ -106,7 +106,7 @@ export class Key extends Component {
           <//>`;
     const { value } = polled;
     return html`
-      <section class="card chosen" aria-label="Chosen key">
+      <section class="card chosen" aria-label="Selected key">
         <header>
           <a class="back" href=${link({ view: "versioned" })}>‹ All keys</a>
           <h2 class="mono data">${shown(name, 1000)}</h2>
