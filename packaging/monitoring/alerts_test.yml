@@ -1,4 +1,4 @@
-# promtool test rules alerts_test.yml
+# Unit tests for alerts.yml. Run them with `promtool test rules alerts_test.yml`.
 #
 # Each test has a series that must raise the alert, and one that must not.
 rule_files: [alerts.yml]
@@ -31,7 +31,7 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="QuorateReadOnly", alertstate="firing"})
         eval_time: 5m
         exp_samples: [{labels: '{instance="bad"}', value: 1}]
-  # One alert for a cause that all members report, and none for backups or beside QuorateNoLeader.
+  # QuorateReadOnly fires once for a cause that all members report. It ignores backup alarms and nodes that QuorateNoLeader covers.
   - interval: 1m
     input_series:
       - {series: 'quorate_alarm{job="q", instance="a", kind="memory-full", affects="writes", members="n2"}', values: "1x5 0x5"}
@@ -45,7 +45,7 @@ tests:
         eval_time: 2m
         exp_alerts:
           - exp_labels: {severity: critical, job: q, kind: memory-full, members: n2}
-            exp_annotations: {summary: "Writes are refused. The lowest limit is on n2. Delete keys, or run `quorate config set max-memory SIZE`."}
+            exp_annotations: {summary: "Writes are refused. The data has reached the memory limit of n2. Delete keys, or run `quorate config set max-memory SIZE`."}
       - {alertname: QuorateReadOnly, eval_time: 8m, exp_alerts: []}
   - interval: 1m
     input_series:
@@ -227,7 +227,7 @@ tests:
       - expr: count by (job) (ALERTS{alertname="QuorateArchiveGap", alertstate="firing"})
         eval_time: 10m
         exp_samples: [{labels: '{job="open"}', value: 1}, {labels: '{job="brief"}', value: 1}]
-  # With shards, the trouble of one raises the alert, and that of many raises it once.
+  # A problem in one shard fires the alert, and the same problem in several shards fires it only once.
   - interval: 1m
     input_series:
       - {series: 'quorate_has_leader{job="q", instance="a"}', values: "1x30"}

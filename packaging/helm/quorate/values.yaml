@@ -1,15 +1,16 @@
-# docs/reference/helm.md explains these values. values.schema.json refuses all others.
+# docs/reference/helm.md explains these values. values.schema.json rejects unknown values.
 
 # The image, with a tag or a digest. A released chart defaults to the image of that release.
 # With the chart from the source tree, run `make image` and push the result to your registry.
 image: ""
 imagePullSecrets: []
 
-# The name of the StatefulSet, its pods, Services and volumes. It can't change after the installation. Default: RELEASE-quorate.
+# The name of the StatefulSet, its pods, Services and volumes. It cannot be changed after installation. Default: RELEASE-quorate.
 fullnameOverride: ""
 
-# 3 or 5; with shards up to 32. More than 5 need `bootstrap: false`, so install fewer first.
-# Before you lower it, run `quorate member remove` for the last pods.
+# The number of pods: 3 or 5, or up to 32 in a sharded cluster.
+# More than 5 pods require `bootstrap: false`, so install with 3 or 5 and then scale up.
+# Before you scale down, run `quorate member remove` for each pod that will be deleted (the highest-numbered pods).
 replicas: 3
 
 # RollingUpdate: an upgrade replaces the pods one by one. OnDelete: a pod gets the new values when you delete it.
@@ -18,61 +19,65 @@ updateStrategy: RollingUpdate
 # Whether the first three pods bootstrap a cluster when all three have empty volumes.
 bootstrap: true
 
-# Names of members, by the pod's name. Default: the pod's name. A pod needs another one after `quorate member remove`.
+# Maps pod names to member names. By default, a member is named after its pod.
+# Member names cannot be reused, so a pod needs a new member name to rejoin after `quorate member remove`.
 memberNames: {}
 
-# The label of a pod that has its zone, such as topology.kubernetes.io/zone. A pod without that label has no zone.
+# The pod label that contains the pod's zone, such as topology.kubernetes.io/zone. A pod without that label has no zone.
 zoneLabel: ""
 
 # A Secret with the keys `password` and `cluster-secret`. Default: the chart generates one.
 existingSecret: ""
 
 tls:
-  # A Secret with the keys `tls.crt`, `tls.key` and `ca.crt`. With it, clients must use TLS.
+  # A Secret with the keys `tls.crt`, `tls.key` and `ca.crt`. If set, clients must use TLS.
   existingSecret: ""
 
-# Backups on a schedule.
+# Scheduled backups.
 backup:
-  # s3://BUCKET/PREFIX. Default: no backups.
+  # The backup location, as s3://BUCKET/PREFIX. Default: scheduled backups are disabled.
   to: ""
-  # A Secret whose key `credentials` is a file like ~/.aws/credentials.
+  # A Secret whose key `credentials` contains S3 credentials in the format of ~/.aws/credentials.
   existingSecret: ""
-  # The profile in that file. Default: default.
+  # The profile to use from the credentials file. Default: the profile named `default`.
   profile: ""
-  # A Secret whose key `key` is a file from `quorate backup keygen`. Default: backups are not encrypted.
+  # A Secret whose key `key` contains an encryption key from `quorate backup keygen`. Default: backups are not encrypted.
   keySecret: ""
+  # The interval between backups.
   every: 1h
+  # The number of recent backups to retain.
   keep: 24
-  # Besides those, one backup for each of so many days and weeks.
+  # In addition to the recent backups, retain one backup per day for `keepDaily` days, and one per week for `keepWeekly` weeks.
   keepDaily: 0
   keepWeekly: 0
-  # How long the last backup from before a large loss of keys is kept. Empty means 7d.
+  # If the cluster loses more than half of its keys, retain the last backup from before the loss for this long. Default: 7d.
   keepBeforeLoss: ""
+  # Delete backups older than this, except the newest backup and those that the three values above retain. Default: no age limit.
   maxAge: ""
-  # How often the log is copied there, such as 10s, so that any moment can be restored. Default: it is not.
+  # How often to archive the Raft log to the backup location for point-in-time recovery, such as 10s. Default: archiving is disabled.
   archiveEvery: ""
-  # Default: Amazon's server of the region.
+  # The URL of the S3 server. Default: the Amazon S3 endpoint for `region`.
   endpoint: ""
   region: ""
-  # path or virtual-host.
+  # The S3 addressing style: path or virtual-host.
   urlStyle: ""
-  # Whether that Secret also has the key `ca.crt`, with the CA of the endpoint's certificate.
+  # If true, verify the endpoint's certificate with the CA in the key `ca.crt` of `backup.existingSecret`.
   privateCa: false
-  # AES256, aws:kms or aws:kms:dsse, and the KMS key. Default: as the bucket is set up.
+  # The server-side encryption algorithm (AES256, aws:kms or aws:kms:dsse) and the KMS key. Default: the bucket's configuration.
   sse: ""
   sseKmsKeyId: ""
 
-# Flags of `quorate serve`, such as `engine: disk` or `max-memory-policy: allkeys-lru`. `shards` only counts when the cluster is created.
+# Flags of `quorate serve`, such as `engine: disk` or `max-memory-policy: allkeys-lru`. `shards` takes effect only when the cluster is created.
 settings: {}
 
-# Kubernetes does not let these change after the installation.
+# Each pod's persistent volume. Kubernetes does not allow changing these values after installation.
 storage:
   size: 8Gi
-  # Default: the cluster's default class.
+  # Default: the default StorageClass of the Kubernetes cluster.
   className: ""
 
-# The data may take three quarters of the memory limit. There is no CPU limit, because a throttled leader misses its heartbeats.
-# With shards, the memory limit and the volume are for all those of a pod together, and each can use a core.
+# By default, data can use up to three quarters of the memory limit. There is no CPU limit, because a throttled leader misses its heartbeats.
+# All shards on a pod share the pod's memory limit and volume. Each shard can use one CPU core.
 resources:
   requests:
     cpu: 250m
@@ -80,7 +85,8 @@ resources:
   limits:
     memory: 1Gi
 
-# required: each pod has a machine of its own. preferred: pods may share one, whose loss can then be that of a majority.
+# required: each pod must run on a different Kubernetes node.
+# preferred: pods may share a Kubernetes node, so a single host failure can cause a loss of quorum.
 antiAffinity: required
 priorityClassName: ""
 nodeSelector: {}
