@@ -1,4 +1,5 @@
-// Headless Chromium, and pages that fail their test if they log an error or call another host.
+// Launches headless Chromium and opens pages. A test fails if its page logs an unexpected error or
+// sends a request to another origin.
 
 import assert from "node:assert/strict";
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-// Whatever bytes a key has, they survive being shown, typed and put into a URL.
+// Tests that arbitrary bytes survive a round trip through escaping, quoting and URL encoding.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

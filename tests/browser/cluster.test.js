@@ -1,4 +1,4 @@
-// The dashboard's view of a cluster while nodes die, join and leave.
+// Tests the dashboard during node failures, membership changes, backup failures and alarms.
 
 import assert from "node:assert/strict";
 import { mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs";

@@ -1,4 +1,4 @@
-// The console, the clients, the slow log and the Raft log.
+// Tests the Console, Clients, Slow log and Raft log views.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";

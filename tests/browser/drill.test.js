@@ -1,4 +1,4 @@
-// The drill's page, against a real `quorate demo`.
+// Tests the interactive failure drill page against a running `quorate demo`.
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";

@@ -1,4 +1,4 @@
-// Members, slow log, clients and plots of the whole cluster, on the page of one node.
+// Tests that one node's dashboard shows the status, slow logs, clients and plots of all members.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";

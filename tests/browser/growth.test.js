@@ -1,4 +1,4 @@
-// The dashboard of a cluster that grows.
+// Tests how the dashboard displays shard splits, shard moves and large clusters.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

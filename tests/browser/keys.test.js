@@ -1,4 +1,4 @@
-// Finding, reading and editing keys, through a follower.
+// Tests searching, viewing and editing keys in a follower's dashboard.
 
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";

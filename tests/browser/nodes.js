@@ -1,4 +1,4 @@
-// Real nodes for a test.
+// Starts and controls real Quorate processes for the browser tests.
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";

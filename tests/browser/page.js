@@ -1,4 +1,4 @@
-// The parts of the dashboard, found as a user finds them: by their roles and names.
+// Locates and operates dashboard elements by their ARIA roles and accessible names.
 
 import { until } from "./browser.js";
 

@@ -1,7 +1,7 @@
-// Makes the README's picture: `tests/browser/run picture.js`.
+// Generates the README's animation. Run it with `tests/browser/run picture.js`.
 //
-// It kills the leader of a real demo, and traces what the drill's page shows into an animated SVG.
-// A film of pixels would take many times the bytes.
+// The script kills the leader of a running demo and records the drill page as an animated SVG,
+// which is much smaller than a video.
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";

@@ -1,4 +1,4 @@
-// Which state the drill's picture shows, without a browser.
+// Tests pausing, stepping and replaying the drill's recorded cluster states, without a browser.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

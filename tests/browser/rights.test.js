@@ -1,4 +1,4 @@
-// A user may do in the dashboard what that user may do otherwise, and another site's page nothing.
+// Tests that ACL permissions apply in the dashboard, and that cross-site requests are rejected.
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";

@@ -1,4 +1,4 @@
-// The dashboard's view of the settings.
+// Tests that the Settings view highlights differences and changes a setting on all members.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -1,4 +1,4 @@
-// The dashboard of a cluster with shards.
+// Tests the dashboard against a sharded cluster, including a shard that has lost its quorum.
 
 import assert from "node:assert/strict";
 import { rmSync } from "node:fs";

@@ -1,4 +1,4 @@
-// Keys and bytes by folder, without a browser.
+// Tests the aggregation of key counts and sizes by folder, without a browser.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -1,4 +1,4 @@
-// The decoders of values, without a browser.
+// Tests the value viewer's decoders and format detection, without a browser.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -1,4 +1,4 @@
-// Versioned keys: their tree, changes, history, leases and locks.
+// Tests the Versioned keys and Leases views, including live changes, key history and locks.
 
 import assert from "node:assert/strict";
 import { after, test } from "node:test";

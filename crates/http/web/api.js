@@ -1,5 +1,5 @@
-// The documented HTTP API, which is the page's only source. Paths are relative, so that a proxy may
-// put the node below a path of its own.
+// Sends requests to the documented HTTP API, which is the dashboard's only data source. Paths are
+// relative, so that a reverse proxy can serve the node under a path prefix.
 
 import { percentEncoded } from "./bytes.js";
 

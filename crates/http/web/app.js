@@ -1,4 +1,5 @@
-// The frame around all views: the navigation, and whether this node still answers.
+// Starts the dashboard, polls the node's status, and renders the navigation and the alarm banner
+// around the current view.
 
 import { get, isProblem, run } from "./api.js";
 import { Backups } from "./backups.js";

@@ -1,4 +1,5 @@
-// The schedule of backups, how the last one went, what the archive can restore, and a backup to download.
+// The Backups view shows the schedule, the last backup and the point-in-time recovery range, and
+// offers a backup for download.
 
 import { get } from "./api.js";
 import { count, duration, NONE, size, time } from "./format.js";

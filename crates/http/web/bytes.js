@@ -1,5 +1,5 @@
-// Keys and values are bytes. This turns them into text that can be read and typed, and back,
-// without losing any.
+// Converts binary keys and values to text for display, editing and URLs, and parses that text back
+// into the original bytes.
 
 /** @typedef {string | {base64: string}} Bytes A string if they are UTF-8, as in the API. */
 

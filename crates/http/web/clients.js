@@ -1,4 +1,4 @@
-// The Redis clients of all members.
+// The Clients view lists the Redis connections of all members and lets the user close them.
 
 import { call, query } from "./api.js";
 import { ask } from "./dialog.js";

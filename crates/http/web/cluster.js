@@ -1,4 +1,4 @@
-// The cluster: its state at a glance, its members, advice and events.
+// The Cluster view combines the health summary, shards, members, doctor's findings and events.
 
 import { get, isProblem } from "./api.js";
 import { Advice } from "./cluster/advice.js";

@@ -1,4 +1,4 @@
-// Redis commands, typed as in redis-cli.
+// The Console view runs Redis commands that the user types in redis-cli syntax.
 
 import { parseLine } from "./console/line.js";
 import { shownReply } from "./console/reply.js";

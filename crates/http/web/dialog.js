@@ -1,5 +1,5 @@
-// A modal form. It stays open until its action has succeeded, so that a refusal is read in place
-// and nothing typed is lost.
+// Implements modal forms. A dialog stays open if its action fails, so that the user can read the
+// error and retry without losing any input.
 
 import { escaped, fromArray, isText, toArray, unescaped } from "./bytes.js";
 import { Failure, typed } from "./parts.js";

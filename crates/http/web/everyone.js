@@ -1,4 +1,5 @@
-// Asks every member the same. Each is asked by itself, so that a silent one delays nothing.
+// Sends the same request to every member. Each member is polled independently, so that an
+// unreachable member does not delay the responses of the other members.
 
 import { isProblem, Problem } from "./api.js";
 import { duration } from "./format.js";

@@ -1,4 +1,4 @@
-// Numbers, sizes and times for people.
+// Formats numbers, sizes, durations and times for display, and parses durations.
 
 /** What stands for a figure that is not known. */
 export const NONE = "–";

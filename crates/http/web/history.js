@@ -1,4 +1,4 @@
-// The members' samples of the last 15 minutes. Each is fetched once.
+// Fetches each member's metric samples incrementally and caches the last 15 minutes.
 
 import { get, pathOn } from "./api.js";
 

@@ -1,4 +1,4 @@
-// Line icons on a grid of 16.
+// Defines the dashboard's SVG line icons, drawn on a 16 by 16 grid.
 
 import { html } from "./view.js";
 

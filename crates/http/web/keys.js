@@ -1,4 +1,4 @@
-// The keys of a database: a tree, and beside it the chosen key.
+// The Keys view shows a database's keys as a tree, next to the details of the selected key.
 
 import { get } from "./api.js";
 import { percentEncoded } from "./bytes.js";

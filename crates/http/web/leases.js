@@ -1,4 +1,4 @@
-// The leases of versioned keys, and the locks that they hold or wait for.
+// The Leases view lists the leases of versioned (etcd) keys, and the locks that use those leases.
 
 import { get, isProblem, query, send } from "./api.js";
 import { fromArray, percentEncoded, shown, toArray } from "./bytes.js";

@@ -1,4 +1,4 @@
-// The newest entries of this node's Raft log.
+// The Raft log view pages through this node's log entries, newest first.
 
 import { get } from "./api.js";
 import { commandLine } from "./bytes.js";

@@ -1,4 +1,4 @@
-// Where the memory goes, and which keys are used most.
+// The Memory view shows memory usage by key prefix, the largest keys and the hottest keys.
 
 import { fields, isProblem, query } from "./api.js";
 import { escaped, percentEncoded, shown, unescaped } from "./bytes.js";

@@ -1,4 +1,4 @@
-// What all views are made of.
+// Provides the components that all views share, such as headings, cards, tables and error notices.
 
 import { isProblem } from "./api.js";
 import { count } from "./format.js";

@@ -1,4 +1,5 @@
-// Where the user is. It is kept in the URL's fragment, so that links and the back button work.
+// Stores the current view, database and key in the URL fragment, so that links and the browser's
+// back button work.
 
 import { percentDecoded, percentEncoded } from "./bytes.js";
 

@@ -1,4 +1,5 @@
-// The last 15 minutes of all members, or of one in more detail.
+// The Plots view charts the last 15 minutes of metrics for all members, or for one member in more
+// detail.
 
 import { chosen, Everyone, NodeChoice, Silent } from "./everyone.js";
 import { micros, short, size } from "./format.js";

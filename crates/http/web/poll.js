@@ -1,4 +1,4 @@
-// Loads something again and again, for as long as it is on the page.
+// Provides a component that reloads data periodically while it is mounted.
 
 import { isProblem } from "./api.js";
 import { Component } from "./view.js";

@@ -1,5 +1,4 @@
-// The queues of job libraries, lists and streams with their lengths, and consumer groups with their
-// lag.
+// The Queues view shows job queues, the lengths of lists and streams, and consumer group lag.
 
 import { get, query } from "./api.js";
 import { percentEncoded, shown } from "./bytes.js";

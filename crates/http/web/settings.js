@@ -1,4 +1,5 @@
-// The settings of all members: where each comes from, what differs, and changes while they run.
+// The Settings view shows each setting's value and source, highlights differences between members,
+// and lets the user change settings at runtime.
 
 import { call, get, isProblem, pathOn, send } from "./api.js";
 import { ask, Field, textIn } from "./dialog.js";

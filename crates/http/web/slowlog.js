@@ -1,4 +1,4 @@
-// The commands for which clients have waited longest, on all members.
+// The Slow log view merges the `SLOWLOG` entries of all members into one table.
 
 import { call, query } from "./api.js";
 import { commandLine, shown } from "./bytes.js";

@@ -1,4 +1,5 @@
-// A list of which each member has its own part: filtered, sorted, and added up on request.
+// Merges rows from all members into one table that the user can filter, sort and aggregate. The
+// Clients and Slow log views are built on this table.
 
 import { chosen, Everyone, hasAny, NodeChoice, Silent } from "./everyone.js";
 import { count, counted } from "./format.js";

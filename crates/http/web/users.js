@@ -1,4 +1,4 @@
-// The cluster's users with their rules, and the commands that this node has denied.
+// The Users view lists the cluster's users, their ACL rules and the commands that this node denied.
 
 import { fields, query } from "./api.js";
 import { shown } from "./bytes.js";

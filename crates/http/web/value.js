@@ -1,4 +1,4 @@
-// A value in the form that the user chooses, and its download.
+// Displays a value in the selected format and lets the user download the raw bytes.
 
 import { shown, toArray } from "./bytes.js";
 import { size } from "./format.js";

@@ -1,4 +1,5 @@
-// The versioned keys: a tree, and beside it the chosen key and the changes as they happen.
+// The Versioned keys view shows the etcd keyspace as a tree, next to the selected key and a live
+// list of changes.
 
 import { percentEncoded, unescaped } from "./bytes.js";
 import { Icon } from "./icons.js";

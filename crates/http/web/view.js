@@ -1,4 +1,4 @@
-// Preact with tagged templates, so that pages need no build step.
+// Combines Preact with htm's tagged templates, so that the pages need no build step.
 //
 // Components are classes or plain functions. Hooks would need an import map, which the content
 // security policy forbids.

@@ -1,4 +1,4 @@
-// The findings of `quorate doctor`, the serious ones first.
+// Lists the findings of `quorate doctor`, sorted by descending severity.
 
 import { get } from "../api.js";
 import { Card, loaded } from "../parts.js";

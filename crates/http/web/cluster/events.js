@@ -1,4 +1,4 @@
-// What has happened to the cluster, as this node has seen it.
+// Streams and lists the cluster events that this node has observed, such as leader changes.
 
 import { time } from "../format.js";
 import { Card, Empty } from "../parts.js";

@@ -1,4 +1,4 @@
-// The split and the moves that are under way, above the table of shards.
+// Shows the progress of shard splits and moves, followed by the shard table.
 
 import { get, pathOn } from "../api.js";
 import { Everyone, paced } from "../everyone.js";

@@ -1,5 +1,5 @@
-// The table of members, with what `quorate member` does. The cluster decides what is allowed, and
-// its reasons are shown as they come.
+// Renders the member table, with buttons for the `quorate member` operations. The server validates
+// each operation, and the dialog displays the server's error message.
 
 import { isProblem, query, send } from "../api.js";
 import { ask, Field, textIn } from "../dialog.js";

@@ -1,4 +1,5 @@
-// The members on a ring. Only the links of this node and of the leader are known, and drawn.
+// Draws the members on a ring. The diagram shows only the connections of this node and of the
+// leader, because the dashboard does not know the state of the other connections.
 
 import { counted, duration, micros } from "../format.js";
 import { html } from "../view.js";

@@ -1,4 +1,5 @@
-// The table of shards by machines. Each row is the view of the shard's leader, if that answers.
+// Renders a table with one row per shard and one column per node. Each row uses the status reported
+// by the shard's leader, if the leader is reachable.
 
 import { count, counted, NONE, size } from "../format.js";
 import { Card, Empty, table } from "../parts.js";

@@ -1,4 +1,4 @@
-// The figures that answer "is all well?".
+// Renders the tiles that summarize the cluster's health at the top of the Cluster view.
 
 import { count, counted, duration, micros, NONE, size } from "../format.js";
 import { ratesOf } from "../history.js";

@@ -1,4 +1,4 @@
-// Splits a typed line into arguments, by the rules of redis-cli.
+// Splits a command line into arguments, using the quoting rules of redis-cli.
 
 import { fromArray, toArray, unescaped } from "../bytes.js";
 

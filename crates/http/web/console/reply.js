@@ -1,4 +1,4 @@
-// A reply, as redis-cli prints it.
+// Formats a Redis reply in the style of redis-cli.
 
 import { quoted } from "../bytes.js";
 import { counted } from "../format.js";

@@ -1,5 +1,5 @@
-// What a Redis connection would remember between commands. Each request is a connection of its
-// own, so the console keeps the database, the transaction and the watched keys itself.
+// Emulates the state of a Redis connection. The node treats each HTTP request as a new connection,
+// so the console tracks the selected database, the open transaction and the watched keys.
 
 import { isProblem, run } from "../api.js";
 import { factsOf } from "../keys/edit.js";

@@ -1,4 +1,4 @@
-// Completion and hints, from the node's own command table.
+// Provides the console's autocompletion, hints and help, based on the reply to `COMMAND DOCS`.
 
 import { fields, query } from "../api.js";
 

@@ -1,4 +1,4 @@
-// The tree of keys with its search, and beside it what the view shows of them.
+// Lays out the search field, the key tree and a detail pane that the calling view supplies.
 
 import { IconButton } from "../icons.js";
 import { typed } from "../parts.js";

@@ -1,4 +1,4 @@
-// The dialogs for whole keys: create, rename, expire, delete.
+// Implements the dialogs that create, rename and delete keys, and that set a key's TTL.
 
 import { call, get } from "../api.js";
 import { shown } from "../bytes.js";

@@ -1,4 +1,5 @@
-// Writes that never overwrite what the user has not seen.
+// Applies edits with optimistic locking, so that an edit never overwrites a concurrent change that
+// the user has not seen.
 
 import { call, get, isProblem, Problem, query } from "../api.js";
 

@@ -1,4 +1,4 @@
-// The folder that a key is in.
+// Determines the folder that contains a key. A folder is a key prefix that ends in the separator.
 
 import { fromArray, toArray } from "../bytes.js";
 

@@ -1,4 +1,4 @@
-// The consumer groups of streams.
+// Parses the reply to `XINFO GROUPS` and renders a table of stream consumer groups.
 
 import { fields } from "../api.js";
 import { shown } from "../bytes.js";

@@ -1,4 +1,4 @@
-// One key: its facts, its value, and what can be done with it.
+// Shows the selected key's metadata and value, with controls to edit, rename and delete the key.
 
 import { query } from "../api.js";
 import { shown } from "../bytes.js";

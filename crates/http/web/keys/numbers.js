@@ -1,4 +1,4 @@
-// What the id of a stream's entry and the score of a geo member stand for.
+// Decodes the timestamp in a stream entry ID and the coordinates in a `GEOADD` score.
 
 /**
  * The time in an id; `null` if its writer has chosen a number that is unlikely to be one.

@@ -1,4 +1,4 @@
-// The value of a string.
+// Loads, displays and edits the value of a string key.
 
 import { query } from "../api.js";
 import { toArray } from "../bytes.js";

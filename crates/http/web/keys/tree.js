@@ -1,5 +1,5 @@
-// Keys in their order, folded at a separator. Only the open folders are read, a page at a time, so
-// the number of keys does not matter.
+// Renders keys as a sorted tree, grouped into folders by a separator. The tree loads only expanded
+// folders, one page at a time, so that it works with any number of keys.
 
 import { fromArray, percentEncoded, shown, toArray, unescaped } from "../bytes.js";
 import { Icon } from "../icons.js";

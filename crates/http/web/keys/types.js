@@ -1,4 +1,4 @@
-// How each type of collection is read, shown and changed.
+// Defines how the dashboard reads, displays and edits hashes, lists, sets, sorted sets and streams.
 
 import { query } from "../api.js";
 import { shown } from "../bytes.js";

@@ -1,4 +1,4 @@
-// Measures the keys with a prefix: all of them, or a random sample.
+// Measures the memory usage of the keys under a prefix, by a full scan or by random sampling.
 
 import { get, query } from "../api.js";
 import { percentEncoded } from "../bytes.js";

@@ -1,4 +1,5 @@
-// Keys and bytes by folder, and the largest keys, in bounded memory however many keys are added.
+// Aggregates key counts and sizes by folder, and tracks the largest keys. The tally uses a bounded
+// amount of memory regardless of the number of keys.
 
 import { folderOf } from "../keys/folder.js";
 

@@ -1,4 +1,4 @@
-// One chart, drawn by uPlot. Its legend has the newest values, or those under the pointer.
+// Draws one chart with uPlot. The legend shows the latest values, or the values under the pointer.
 
 import { size, time } from "../format.js";
 import { Component, createRef, html } from "../view.js";

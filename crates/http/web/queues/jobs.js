@@ -1,4 +1,4 @@
-// The queues of one job library, each in a row with the number of jobs in each state.
+// Discovers the queues of one job library and shows each queue's job counts by state.
 
 import { get, query } from "../api.js";
 import { shown } from "../bytes.js";

@@ -1,4 +1,4 @@
-// The keys in which job libraries keep their queues, and the names that they give to states.
+// Describes the key layouts and job states of BullMQ, Sidekiq, Celery and RQ.
 
 /** @import {Command} from "../api.js" */
 

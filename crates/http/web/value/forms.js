@@ -1,4 +1,4 @@
-// The forms in which a value can be read: text, JSON, hex and MessagePack, each also inside gzip.
+// Detects a value's format, decompresses gzip, and formats bytes as text, JSON, hex or MessagePack.
 
 import { escaped, fromArray, isText } from "../bytes.js";
 import { size } from "../format.js";

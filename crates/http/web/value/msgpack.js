@@ -1,4 +1,4 @@
-// MessagePack as indented text, in the notation of JSON where that has one.
+// Decodes MessagePack into indented text, using JSON notation for the types that JSON supports.
 
 import { fromArray, quoted } from "../bytes.js";
 

@@ -1,4 +1,4 @@
-// The changes of the versioned keys with a prefix, as they happen.
+// Watches the versioned keys under a prefix and lists their changes as they happen.
 
 import { get, isProblem, Problem } from "../api.js";
 import { percentEncoded, shown } from "../bytes.js";

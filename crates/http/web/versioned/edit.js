@@ -1,4 +1,5 @@
-// The dialogs that write versioned keys. Like those for other keys, they overwrite nothing unseen.
+// Implements the dialogs that create, edit and delete versioned keys. A write to a single key fails
+// if another client has modified the key since the dashboard loaded it.
 
 import { send } from "../api.js";
 import { shown } from "../bytes.js";

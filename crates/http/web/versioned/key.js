@@ -1,4 +1,4 @@
-// One versioned key: its value, its history, and what can be done with it.
+// Shows a versioned key's value and history, with controls to edit, restore and delete the key.
 
 import { shown, toArray } from "../bytes.js";
 import { tell } from "../dialog.js";

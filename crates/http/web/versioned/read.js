@@ -1,4 +1,4 @@
-// Reads of versioned keys: by folder, and back through their history.
+// Lists versioned keys by folder and reads the earlier versions of a key.
 
 import { fields, get, query } from "../api.js";
 import { fromArray, toArray } from "../bytes.js";
