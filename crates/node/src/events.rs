@@ -1,8 +1,9 @@
-//! Cluster events: logged, and kept for readers.
+//! Logs cluster events, such as membership and leader changes, and retains them for clients that
+//! long-poll for events.
 //!
-//! Every node reports a change of members or a flush when it applies the entry, with the entry's
-//! index. Events about the leader and unreachable members are this node's own view. Events are not
-//! durable: after a restart a reader gets all events of the new process.
+//! Every node reports a membership change or a flush when it applies the log entry, and includes
+//! the entry's index. Events about the leader and about unreachable members reflect this node's own
+//! view. Events are not durable: after a restart, a reader receives all events of the new process.
 
 mod flushes;
 mod layout;
@@ -24,31 +25,33 @@ use self::shard_events::ShardEventQueue;
 use crate::local::LocalNode;
 use crate::outcome::Outcome;
 
-/// Events that are kept for readers who are behind, and as many of the shards besides.
-const KEPT: usize = 1024;
-/// Flushes are kept besides those, so that they never push other events out.
-const FLUSHES_KEPT: usize = 32;
-/// A reader gets an answer after this time at the latest, so it can see that the node is alive.
-const READER_PATIENCE: Duration = Duration::from_secs(5);
-/// Readers that wait at a time.
+/// The number of cluster events retained for readers that are behind. The same number of shard
+/// events is retained in addition.
+const EVENTS_MAX: usize = 1024;
+/// The number of retained FLUSHALL, FLUSHDB and SWAPDB events. They have their own limit, so that
+/// they never evict other events.
+const FLUSH_EVENTS_MAX: usize = 32;
+/// A waiting reader gets an empty response after this time, which shows that the node is alive.
+const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The maximum number of readers that can wait for events at the same time.
 const READERS_MAX: usize = 1024;
 
-/// A reader that has seen everything.
+/// A client that has seen all cluster events and is waiting for the next one.
 #[derive(Debug)]
 struct Reader {
     place: EventPlace,
-    asker: oneshot::Sender<Outcome>,
+    reply_to: oneshot::Sender<Outcome>,
     since: Mono,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Events {
-    /// Identifies this run of the process.
+    /// Identifies this run of the process, because event numbers start over after a restart.
     run: u64,
-    kept: VecDeque<Event>,
+    retained: VecDeque<Event>,
     last: u64,
     readers: Vec<Reader>,
-    /// The leader in the last event.
+    /// The leader that the last leader change event reported.
     leader: Option<NodeId>,
     flushes: Flushes,
     for_root: ShardEventQueue,
@@ -63,63 +66,66 @@ impl Events {
         EventPlace { run: self.run, number: self.last }
     }
 
-    /// The kept events that a reader at `place` has not seen.
+    /// Returns the retained events that a reader at position `place` has not seen.
     fn since(&self, place: EventPlace) -> Vec<Event> {
-        // A reader from an earlier run has seen none of these events.
+        // A position from before this node's restart means that the reader has seen none of the
+        // events.
         let seen = if place.run == self.run { place.number } else { 0 };
-        self.kept.iter().filter(|event| event.number > seen).cloned().collect()
+        self.retained.iter().filter(|event| event.number > seen).cloned().collect()
     }
 
     fn push(&mut self, event: Event) {
+        assert!(event.number > self.last, "readers rely on increasing event numbers");
         self.last = event.number;
-        let class = |it: &Event| (!it.kind.is_flush()).then_some(it.shards.is_empty());
-        let is_alike = |other: &Event| class(other) == class(&event);
-        let most = if event.kind.is_flush() { FLUSHES_KEPT } else { KEPT };
-        if self.kept.iter().filter(|other| is_alike(other)).count() == most
-            && let Some(oldest) = self.kept.iter().position(is_alike)
+        // Flushes, shard events and all other events each have their own retention limit.
+        let class = |event: &Event| (!event.kind.is_flush()).then_some(event.shards.is_empty());
+        let is_same_class = |other: &Event| class(other) == class(&event);
+        let limit = if event.kind.is_flush() { FLUSH_EVENTS_MAX } else { EVENTS_MAX };
+        if self.retained.iter().filter(|other| is_same_class(other)).count() == limit
+            && let Some(oldest) = self.retained.iter().position(is_same_class)
         {
-            self.kept.remove(oldest);
+            self.retained.remove(oldest);
         }
-        self.kept.push_back(event);
+        self.retained.push_back(event);
     }
 
-    /// Adds a reader. Without `after` it gets the present position at once, so that it can't miss a
-    /// later event.
-    fn read(&mut self, after: Option<EventPlace>, asker: oneshot::Sender<Outcome>, now: Mono) {
+    /// Responds with the events after position `after`, as soon as there are any. Without `after`,
+    /// the reader immediately gets the current position, so that it cannot miss a later event.
+    fn read(&mut self, after: Option<EventPlace>, reply_to: oneshot::Sender<Outcome>, now: Mono) {
         let Some(place) = after else {
             let reply = AdminReply::Events { place: self.place(), events: Vec::new() };
-            // The reader may have gone.
-            return drop(asker.send(Ok(reply)));
+            // The send fails if the reader has disconnected, which is harmless.
+            return drop(reply_to.send(Ok(reply)));
         };
         if self.readers.len() >= READERS_MAX {
             let reason = "too many readers of events wait at this node".into();
-            return drop(asker.send(Err(quorate_api::Error::Overloaded { reason })));
+            return drop(reply_to.send(Err(quorate_api::Error::Overloaded { reason })));
         }
-        self.readers.push(Reader { place, asker, since: now });
-        self.answer(|_| false);
+        self.readers.push(Reader { place, reply_to, since: now });
+        self.respond(|_| false);
     }
 
-    /// Answers the readers that have new events or have waited long enough.
-    fn answer(&mut self, is_late: impl Fn(Mono) -> bool) {
+    /// Responds to each waiting reader that has new events or has timed out.
+    fn respond(&mut self, has_timed_out: impl Fn(Mono) -> bool) {
         for reader in std::mem::take(&mut self.readers) {
             let events = self.since(reader.place);
-            if events.is_empty() && !is_late(reader.since) {
+            if events.is_empty() && !has_timed_out(reader.since) {
                 self.readers.push(reader);
             } else {
                 let reply = AdminReply::Events { place: self.place(), events };
-                // The reader may have gone.
-                drop(reader.asker.send(Ok(reply)));
+                // The send fails if the reader has disconnected, which is harmless.
+                drop(reader.reply_to.send(Ok(reply)));
             }
         }
     }
 
     pub(crate) fn fail_all(&mut self, error: &quorate_api::Error) {
         for reader in self.readers.drain(..) {
-            drop(reader.asker.send(Err(error.clone())));
+            drop(reader.reply_to.send(Err(error.clone())));
         }
     }
 
-    /// Logs an event and gives it to the readers.
+    /// Logs a cluster event, retains it, and sends it to the waiting readers.
     pub(crate) fn tell(
         &mut self,
         local: &LocalNode,
@@ -129,15 +135,18 @@ impl Events {
         text: String,
     ) {
         tracing::info!(member, index = index.0, text, "{}", kind.as_str());
-        let (number, wall_ms) = (self.last + 1, local.env.clock.wall_ms());
-        let (member, shards) = (member.to_owned(), Vec::new());
+        let number = self.last + 1;
+        let wall_ms = local.env.clock.wall_ms();
+        let member = member.to_owned();
+        let shards = Vec::new();
         let event = Event { number, wall_ms, index: index.0, kind, member, text, shards };
         self.for_root.add(local, &event);
         self.push(event);
-        self.answer(|_| false);
+        self.respond(|_| false);
     }
 
-    /// Reports how members, voters, format and layout have changed.
+    /// Emits events for the changes since `before` to the members, voters, shard layout, member
+    /// policy and cluster format.
     pub(crate) fn tell_of_change(
         &mut self,
         local: &LocalNode,
@@ -147,8 +156,8 @@ impl Events {
         let after = (replica.members(), replica.configuration());
         let index = replica.applied();
         let mut found = differences((&before.members, &before.configuration), after);
-        if let Some(now) = replica.layout() {
-            found.extend(layout::differences(&before.layout.clone().unwrap_or_default(), now));
+        if let Some(current) = replica.layout() {
+            found.extend(layout::differences(&before.layout.clone().unwrap_or_default(), current));
         }
         for Difference { kind, member, text } in found {
             self.tell(local, kind, index, &member, text);
@@ -171,7 +180,8 @@ impl Events {
         }
     }
 
-    /// Reports the reason for a change of members, if the policy has made it.
+    /// If the member policy has caused the membership change in `entry`, emits an event with the
+    /// policy's reason.
     pub(crate) fn tell_of_step(&mut self, local: &LocalNode, before: &Members, entry: &Committed) {
         if let Body::Change { change, .. } = &entry.body
             && let Ok(Note::Reason(node, reason) | Note::Forgotten(node, reason)) =
@@ -182,22 +192,27 @@ impl Events {
         }
     }
 
-    /// Reports SPLIT, which this member of the parent has just applied.
+    /// Emits the event for a split, after this member of the parent group has applied the SPLIT
+    /// entry.
     pub(crate) fn tell_of_split(&mut self, local: &LocalNode, replica: &Replica) {
-        if let Some(record) = replica.catalog().split().filter(|_| !replica.is_forking()) {
-            let (slots, child) = (&record.plan.slots, record.plan.child);
+        if let Some(record) = replica.catalog().split()
+            && !replica.is_forking()
+        {
+            let slots = &record.plan.slots;
+            let child = record.plan.child;
             let text = format!("the slots {slots} were handed over to shard {child}");
             self.tell(local, EventKind::SplitMade, replica.applied(), "", text);
         }
     }
 
-    /// Reports a flush: now, or later if many come in a row.
+    /// Emits an event for a FLUSHALL, FLUSHDB or SWAPDB. Above the rate limit, the event is
+    /// delayed, and only the largest of the delayed flushes is reported.
     pub(crate) fn tell_of_flush(&mut self, local: &LocalNode, flushed: Flushed) {
         self.flushes.add(flushed, local.identity.shard);
-        self.tell_of_due_flush(local, local.now());
+        self.emit_due_flush(local, local.now());
     }
 
-    fn tell_of_due_flush(&mut self, local: &LocalNode, now: Mono) {
+    fn emit_due_flush(&mut self, local: &LocalNode, now: Mono) {
         if let Some((flushed, text)) = self.flushes.take_due(now) {
             self.for_root.add_flush(local, &flushed, &text);
             self.tell(local, flushes::kind(&flushed.flush), flushed.index, "", text);
@@ -205,15 +220,16 @@ impl Events {
         }
     }
 
-    /// Reports a new leader, or that there is none.
+    /// Emits an event if the leader has changed, or if there is no longer a leader.
     pub(crate) fn tell_of_leader(&mut self, local: &LocalNode, replica: &Replica) {
         let leader = replica.leader();
         if leader == self.leader {
             return;
         }
         self.leader = leader;
-        let name =
-            leader.and_then(|leader| replica.members().get(leader)).map(|it| it.name.clone());
+        let name = leader
+            .and_then(|leader| replica.members().get(leader))
+            .map(|member| member.name.clone());
         let what = if local.identity.shards == 0 { "" } else { " the root" };
         let text = match (&name, leader) {
             (Some(name), _) => format!("{name} leads{what}, in term {}", replica.term()),
@@ -223,31 +239,33 @@ impl Events {
         self.tell(local, EventKind::LeaderChanged, Index(0), &name.unwrap_or_default(), text);
     }
 
-    /// Registers a reader of events, unless the node is shutting down.
+    /// Registers a client that is waiting for cluster events, or rejects it if the node is shutting
+    /// down.
     pub(crate) fn read_events(
         &mut self,
         local: &LocalNode,
         replica: &Replica,
         after: Option<EventPlace>,
-        asker: oneshot::Sender<Outcome>,
+        reply_to: oneshot::Sender<Outcome>,
     ) {
         if replica.is_ending() {
             let reason = "this node is shutting down".into();
-            return drop(asker.send(Err(quorate_api::Error::Stopped { reason })));
+            return drop(reply_to.send(Err(quorate_api::Error::Stopped { reason })));
         }
         let now = local.now();
-        self.read(after, asker, now);
+        self.read(after, reply_to, now);
     }
 
-    /// On each tick: readers that have waited long enough get an empty answer.
+    /// Emits a flush event that the rate limit has delayed, and sends an empty response to readers
+    /// that have timed out.
     pub(crate) fn on_tick(&mut self, local: &LocalNode) {
         let now = local.now();
-        self.tell_of_due_flush(local, now);
-        self.answer(|since| now.since(since) > READER_PATIENCE);
+        self.emit_due_flush(local, now);
+        self.respond(|since| now.since(since) > LONG_POLL_TIMEOUT);
     }
 }
 
-/// One effect of a change of members.
+/// One change to the membership or the shard layout, to be reported as an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Difference {
     kind: EventKind,
@@ -255,44 +273,50 @@ struct Difference {
     text: String,
 }
 
-/// The differences between two tables and their configurations, by node number.
+/// Compares two member tables and their Raft configurations, matching members by node ID.
 fn differences(
     (before, voters_before): (&Members, &Configuration),
     (after, voters_after): (&Members, &Configuration),
 ) -> Vec<Difference> {
     let mut found = Vec::new();
-    let mut tell = |kind, member: &Member, text: String| {
+    let mut record = |kind, member: &Member, text: String| {
         found.push(Difference { kind, member: member.name.clone(), text });
     };
     for (node, member) in after.iter() {
-        let (name, addr) = (&member.name, &member.peer_addr);
-        let had = before.get(node);
-        match had {
+        let name = &member.name;
+        let addr = &member.peer_addr;
+        let previous = before.get(node);
+        match previous {
             None => {
-                tell(EventKind::MemberAdded, member, added(name, addr, member.desired_role, after));
+                record(
+                    EventKind::MemberAdded,
+                    member,
+                    describe_addition(name, addr, member.desired_role, after),
+                );
             }
-            // An initial member has no address in the first table. Getting one is not a move.
+            // An initial member has no address in the first member table. Its first address is not
+            // reported as an address change.
             Some(old) if !old.peer_addr.is_empty() => {
-                if let Some(text) = moved(old, member) {
-                    tell(EventKind::MemberMoved, member, text);
+                if let Some(text) = describe_address_change(old, member) {
+                    record(EventKind::MemberMoved, member, text);
                 }
             }
             Some(_) => {}
         }
-        if had.is_some() && before.zone(node) != after.zone(node) {
+        if previous.is_some() && before.zone(node) != after.zone(node) {
             let zone = Some(after.zone(node)).filter(|zone| !zone.is_empty());
             let text = format!("{name} is in {} now", zone.unwrap_or("no zone"));
-            tell(EventKind::MemberMoved, member, text);
+            record(EventKind::MemberMoved, member, text);
         }
         match (voters_before.voters.contains(&node), voters_after.voters.contains(&node)) {
             (false, true) => {
-                tell(EventKind::MemberPromoted, member, format!("{name} has a vote now"));
+                record(EventKind::MemberPromoted, member, format!("{name} has a vote now"));
             }
             (true, false) => {
                 let is_spare = after.policy().is_some() && member.desired_role == DesiredRole::Vote;
                 let role = if is_spare { "spare" } else { "learner" };
                 let text = format!("{name} has lost its vote and stays as a {role}");
-                tell(EventKind::MemberDemoted, member, text);
+                record(EventKind::MemberDemoted, member, text);
             }
             _ => {}
         }
@@ -304,13 +328,13 @@ fn differences(
         } else {
             format!("{name} has left for good")
         };
-        tell(EventKind::MemberRemoved, member, text);
+        record(EventKind::MemberRemoved, member, text);
     }
     found
 }
 
-/// Describes how the addresses of a member have changed.
-fn moved(old: &Member, new: &Member) -> Option<String> {
+/// Describes the change to a member's peer address or client address, if either has changed.
+fn describe_address_change(old: &Member, new: &Member) -> Option<String> {
     let Member { name, peer_addr, client_addr, .. } = new;
     if old.peer_addr != *peer_addr {
         Some(format!("{name} is reached at {peer_addr} now, no longer at {}", old.peer_addr))
@@ -321,7 +345,12 @@ fn moved(old: &Member, new: &Member) -> Option<String> {
     }
 }
 
-fn added(name: &str, addr: &str, desired_role: DesiredRole, members: &Members) -> String {
+fn describe_addition(
+    name: &str,
+    addr: &str,
+    desired_role: DesiredRole,
+    members: &Members,
+) -> String {
     let until = match desired_role {
         DesiredRole::Vote if members.policy().is_some() => {
             "is a spare until the policy gives it a vote".to_owned()
@@ -354,7 +383,10 @@ mod tests {
         (members, Configuration { voters, ..Configuration::default() })
     }
 
-    fn told(before: &(Members, Configuration), after: &(Members, Configuration)) -> Vec<String> {
+    fn reported(
+        before: &(Members, Configuration),
+        after: &(Members, Configuration),
+    ) -> Vec<String> {
         let found = differences((&before.0, &before.1), (&after.0, &after.1));
         found.into_iter().map(|one| format!("{} {}", one.kind.as_str(), one.member)).collect()
     }
@@ -364,17 +396,17 @@ mod tests {
         let two = state(&[(1, member("a")), (2, member("b"))], &[1, 2]);
         let learner = state(&[(1, member("a")), (2, member("b")), (3, member("c"))], &[1, 2]);
         let three = state(&[(1, member("a")), (2, member("b")), (3, member("c"))], &[1, 2, 3]);
-        assert_eq!(told(&two, &learner), ["member-added c"]);
-        assert_eq!(told(&learner, &three), ["member-promoted c"]);
-        assert_eq!(told(&three, &learner), ["member-demoted c"]);
-        assert_eq!(told(&three, &two), ["member-removed c"]);
+        assert_eq!(reported(&two, &learner), ["member-added c"]);
+        assert_eq!(reported(&learner, &three), ["member-promoted c"]);
+        assert_eq!(reported(&three, &learner), ["member-demoted c"]);
+        assert_eq!(reported(&three, &two), ["member-removed c"]);
         let elsewhere = Member { peer_addr: "x:9".to_owned(), ..member("b") };
         let moved = state(&[(1, member("a")), (2, elsewhere)], &[1, 2]);
-        assert_eq!(told(&two, &moved), ["member-moved b"]);
+        assert_eq!(reported(&two, &moved), ["member-moved b"]);
         let elsewhere = Member { client_addr: "x:8".to_owned(), ..member("b") };
         let moved = state(&[(1, member("a")), (2, elsewhere)], &[1, 2]);
-        assert_eq!(told(&two, &moved), ["member-moved b"]);
-        assert_eq!(told(&two, &two), Vec::<String>::new());
+        assert_eq!(reported(&two, &moved), ["member-moved b"]);
+        assert_eq!(reported(&two, &two), Vec::<String>::new());
     }
 
     #[test]
@@ -382,36 +414,38 @@ mod tests {
         let initial_member = |name: &str| Member { peer_addr: String::new(), ..member(name) };
         let bootstrapped = state(&[(1, initial_member("a")), (2, initial_member("b"))], &[1, 2]);
         let known = state(&[(1, initial_member("a")), (2, member("b"))], &[1, 2]);
-        assert_eq!(told(&bootstrapped, &known), Vec::<String>::new());
+        assert_eq!(reported(&bootstrapped, &known), Vec::<String>::new());
     }
 
     #[test]
     fn a_reader_from_now_on_is_answered_at_once_and_misses_nothing_that_follows() {
         let mut events = Events { run: 7, ..Events::default() };
         (1..=3).for_each(|number| events.push(event(number)));
-        let (asker, mut answer) = oneshot::channel();
-        events.read(None, asker, Mono::default());
+        let (reply_to, mut answer) = oneshot::channel();
+        events.read(None, reply_to, Mono::default());
         let place = EventPlace { run: 7, number: 3 };
         let here = AdminReply::Events { place, events: Vec::new() };
         assert_eq!(answer.try_recv().unwrap(), Ok(here));
-        // The event happens before the reader asks again.
+        // This event occurs between two requests of the reader.
         events.push(event(4));
-        let (asker, mut answer) = oneshot::channel();
-        events.read(Some(place), asker, Mono::default());
+        let (reply_to, mut answer) = oneshot::channel();
+        events.read(Some(place), reply_to, Mono::default());
         let place = EventPlace { run: 7, number: 4 };
-        let told = AdminReply::Events { place, events: vec![event(4)] };
-        assert_eq!(answer.try_recv().unwrap(), Ok(told));
+        let expected = AdminReply::Events { place, events: vec![event(4)] };
+        assert_eq!(answer.try_recv().unwrap(), Ok(expected));
         // A reader that has seen all events waits for the next one.
-        let (asker, mut answer) = oneshot::channel();
-        events.read(Some(place), asker, Mono::default());
+        let (reply_to, mut answer) = oneshot::channel();
+        events.read(Some(place), reply_to, Mono::default());
         assert!(answer.try_recv().is_err());
         events.push(event(5));
-        events.answer(|_| false);
+        events.respond(|_| false);
         assert!(answer.try_recv().is_ok());
     }
 
     fn event(number: u64) -> Event {
-        let (kind, member, text) = (EventKind::LeaderChanged, String::new(), String::new());
+        let kind = EventKind::LeaderChanged;
+        let member = String::new();
+        let text = String::new();
         Event { number, wall_ms: 0, index: 0, kind, member, text, shards: Vec::new() }
     }
 
@@ -431,10 +465,10 @@ mod tests {
     #[test]
     fn old_events_are_forgotten() {
         let mut events = Events::default();
-        let last = KEPT as u64 + 5;
+        let last = EVENTS_MAX as u64 + 5;
         (1..=last).for_each(|number| events.push(event(number)));
         let found = events.since(EventPlace::default());
-        assert_eq!((found.len(), found[0].number), (KEPT, 6));
+        assert_eq!((found.len(), found[0].number), (EVENTS_MAX, 6));
     }
 
     #[test]
@@ -443,7 +477,7 @@ mod tests {
         events.push(event(1));
         (2..3000).for_each(|it| events.push(Event { kind: EventKind::Flushed, ..event(it) }));
         let found = events.since(EventPlace::default());
-        assert_eq!((found.len(), found[0].number), (1 + FLUSHES_KEPT, 1));
-        assert_eq!(found[FLUSHES_KEPT].number, 2999);
+        assert_eq!((found.len(), found[0].number), (1 + FLUSH_EVENTS_MAX, 1));
+        assert_eq!(found[FLUSH_EVENTS_MAX].number, 2999);
     }
 }

@@ -1,5 +1,9 @@
-//! Pub/sub between the clients of all members. Nothing of it is in the log: each message is one
-//! frame to each other member, delivered at most once.
+//! Cluster-wide pub/sub. Messages bypass the Raft log: the publishing node sends each message as
+//! one frame to every other member, so delivery is at most once.
+//!
+//! A *topic* is a channel, a shard channel or a pattern. Members also send each other their
+//! subscriber counts per topic, so that `PUBLISH` and `PUBSUB` can report cluster-wide numbers. A
+//! member first receives the complete list (a *full sync*), and then only the changes.
 
 pub(crate) mod channels;
 mod delivery;
@@ -26,68 +30,71 @@ use quorate_consensus::peers::LinkKind;
 use quorate_replica::Replica;
 use quorate_replica::frames::{Frame, put_topic};
 
-use self::hub::News;
+use self::hub::SubscriptionUpdates;
 use self::losses::Losses;
 use crate::local::LocalNode;
 use crate::membership::formats::MemberFormats;
 
 pub(crate) use self::hub::Hub;
 
-/// Members that support this cluster format understand pub/sub frames. The format in force does not
-/// matter, because nothing is stored.
-const KNOWN_FROM_FORMAT: u64 = 2;
-/// A link with this many bytes queued takes no messages, because log entries need it too.
+/// A member understands pub/sub frames if its binary supports at least this cluster format version.
+/// The cluster's active format does not matter, because pub/sub stores nothing.
+const PUBSUB_FORMAT_MIN: u64 = 2;
+/// Published messages for a member are dropped while more than this many bytes are queued on the
+/// link to that member, because log replication uses the same link.
 const QUEUED_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Topics are sent in frames of about this size.
-const NEWS_BYTES: usize = 256 * 1024;
-/// Smaller payloads are copied on arrival. Otherwise they would keep the whole receive buffer in
-/// memory.
-const KEPT_WHOLE_BYTES_MIN: usize = 64 * 1024;
+/// The approximate maximum size of a frame of subscriber counts.
+const COUNTS_FRAME_BYTES: usize = 256 * 1024;
+/// A received payload below this size is copied, because a slice of the receive buffer would keep
+/// the whole buffer in memory.
+const ZERO_COPY_BYTES_MIN: usize = 64 * 1024;
 
 impl Hub {
-    /// Sends `news` to `members` and to newcomers, which need not be members yet. `send` returns
-    /// false if the link is full; then all topics are sent again later.
-    fn tell(
+    /// Sends the changed subscriber counts to `members`, and the next batch of each full sync to
+    /// its recipient, which may not be a member yet. `send` returns false if a node's link is full.
+    /// That node then gets a new full sync later.
+    fn send_updates(
         &self,
-        news: &News,
+        updates: &SubscriptionUpdates,
         members: impl Iterator<Item = NodeId>,
         mut send: impl FnMut(NodeId, &Frame) -> bool,
     ) {
-        let new = &news.newcomers;
-        let known = members.filter(|node| !new.contains_key(node));
-        // Newcomers that already have a part of the list also need the changes, which later parts
-        // don't repeat. The others don't, because the first part replaces everything.
-        let begun = new.iter().filter(|(_, (is_first, _))| !is_first).map(|(node, _)| *node);
-        let changes = known.chain(begun).map(|node| (node, false, &news.changes));
-        let lists = new.iter().map(|(node, (is_first, counts))| (*node, *is_first, counts));
-        for (node, is_first, counts) in changes.chain(lists) {
-            if !tell_of_topics(is_first, counts, |frame| send(node, frame)) {
-                self.owe_news(node);
+        let syncs = &updates.full_syncs;
+        let in_sync = members.filter(|node| !syncs.contains_key(node));
+        // A node in the middle of a full sync also needs the changes, because later batches do not
+        // repeat earlier topics. A node whose sync is only starting does not need them, because the
+        // first batch replaces all previous counts.
+        let syncing = syncs.iter().filter(|(_, (is_first, _))| !is_first).map(|(node, _)| *node);
+        let changes = in_sync.chain(syncing).map(|node| (node, false, &updates.changes));
+        let batches = syncs.iter().map(|(node, (is_first, counts))| (*node, *is_first, counts));
+        for (node, is_first, counts) in changes.chain(batches) {
+            if !send_counts(is_first, counts, |frame| send(node, frame)) {
+                self.mark_out_of_sync(node);
             }
         }
     }
 
-    /// Hands a message of a script of this node to all subscribers.
+    /// Publishes a message from a Lua script that ran on this node to the subscribers of all nodes.
     pub(crate) fn broadcast(&self, replica: &Replica, formats: &MemberFormats, message: Message) {
         if let Some(root) = &self.0.borrow().root {
-            return root.pass_on(message);
+            return root.enqueue(message);
         }
-        let told = self.send(message, &spread(replica, formats));
-        if matches!(told, Told::Now(Err(_))) {
-            self.lose(None);
+        let response = self.send(message, &forwarder(replica, formats));
+        if matches!(response, Told::Now(Err(_))) {
+            self.count_dropped(None);
         }
     }
 
-    /// A member has published a message.
+    /// Queues a message that another member has published for delivery to this node's subscribers.
     pub(crate) fn published(&self, mut message: Message) {
-        if message.payload.len() < KEPT_WHOLE_BYTES_MIN {
+        if message.payload.len() < ZERO_COPY_BYTES_MIN {
             message.payload = Bytes::copy_from_slice(&message.payload);
         }
-        self.arrive(message);
+        self.enqueue_for_subscribers(message);
     }
 
-    /// At the end of a turn: delivers waiting messages, and exchanges subscriptions with the other
-    /// members.
+    /// Delivers queued messages, and exchanges subscriber counts with the other members. Runs at
+    /// the end of each event loop iteration.
     pub(crate) fn end_turn(
         &self,
         local: &LocalNode,
@@ -95,42 +102,45 @@ impl Hub {
         formats: &MemberFormats,
         cx: &Context<'_>,
     ) {
-        self.mute();
-        // Take reports first, so that a member's subscription counts before its next message is
-        // seen.
-        let has_more = self.take_reports()
-            | self.serve_shards(&spread(replica, formats), cx.waker())
-            | self.hand_out(&spread(replica, formats), &mut Context::from_waker(cx.waker()))
-            | self.remove_leaving();
+        self.clear_waker();
+        // Apply the other members' subscriber counts first, so that a subscription on a member is
+        // counted before a later message from that member is delivered.
+        let has_more = self.apply_reports()
+            | self.serve_shards(&forwarder(replica, formats), cx.waker())
+            | self
+                .deliver_queued(&forwarder(replica, formats), &mut Context::from_waker(cx.waker()))
+            | self.collect_garbage();
         self.submit_jobs(&*local.env.tasks);
-        let mut news = self.news(cx.waker());
-        if has_more || self.has_newcomers() {
+        let mut updates = self.take_updates(cx.waker());
+        if has_more || self.has_full_syncs() {
             local.env.tasks.wake_later(cx.waker());
         }
-        if news.changes.is_empty() && news.newcomers.is_empty() {
+        if updates.changes.is_empty() && updates.full_syncs.is_empty() {
             return;
         }
-        news.newcomers.retain(|node, _| hears_messages(formats, *node));
-        self.tell(&news, listening_members(replica, formats), |node, frame| {
-            // An unreachable member gets all topics when its link is back.
+        updates.full_syncs.retain(|node, _| supports_pubsub(formats, *node));
+        self.send_updates(&updates, pubsub_peers(replica, formats), |node, frame| {
+            // A link that is down does not count as full: the member gets a full sync of the
+            // subscriber counts when it reconnects.
             replica.send_frame(node, LinkKind::Bulk, frame) || !replica.has_bulk_link(node)
         });
     }
 
-    /// On each tick: repeats subscriptions that a member has missed, and logs dropped messages.
+    /// Restarts the full sync of subscriber counts for members that have missed updates, and logs
+    /// the number of dropped messages.
     pub(crate) fn on_tick(&self, replica: &Replica) {
-        self.repeat_news(|node| replica.queued_bytes(node) <= QUEUED_BYTES_MAX);
-        self.tell_of_losses(replica.now());
+        self.restart_full_syncs(|node| replica.queued_bytes(node) <= QUEUED_BYTES_MAX);
+        self.log_dropped(replica.now());
     }
 }
 
-/// Returns a function that sends a message to the other members.
-fn spread(replica: &Replica, formats: &MemberFormats) -> impl Fn(&Message, &mut Losses) {
+/// Returns a function that forwards a published message to the other members.
+fn forwarder(replica: &Replica, formats: &MemberFormats) -> impl Fn(&Message, &mut Losses) {
     move |message, losses| {
         let frame = Frame::Publish { message: message.clone() };
-        for node in listening_members(replica, formats) {
+        for node in pubsub_peers(replica, formats) {
             if replica.queued_bytes(node) <= QUEUED_BYTES_MAX {
-                // At most once: an unreachable member misses the message.
+                // Delivery is at most once, so the message is not resent to an unreachable member.
                 replica.send_frame(node, LinkKind::Bulk, &frame);
             } else {
                 losses.add(Some(node));
@@ -139,17 +149,18 @@ fn spread(replica: &Replica, formats: &MemberFormats) -> impl Fn(&Message, &mut 
     }
 }
 
-/// Sends topics in frames of limited size; false as soon as one is refused.
-fn tell_of_topics(
-    is_all: bool,
+/// Sends per-topic subscriber counts in frames of limited size. Stops and returns false as soon as
+/// `send` rejects a frame.
+fn send_counts(
+    starts_full_sync: bool,
     changes: &[(Topic, usize)],
     mut send: impl FnMut(&Frame) -> bool,
 ) -> bool {
     let mut changes = changes.iter().peekable();
-    let mut is_first = is_all;
+    let mut is_first = starts_full_sync;
     while changes.peek().is_some() || is_first {
         let mut counts = Vec::new();
-        while counts.len() < NEWS_BYTES
+        while counts.len() < COUNTS_FRAME_BYTES
             && let Some((topic, count)) = changes.next()
         {
             put_topic(&mut counts, topic);
@@ -163,14 +174,14 @@ fn tell_of_topics(
     true
 }
 
-/// The other members that understand pub/sub frames.
-fn listening_members(replica: &Replica, formats: &MemberFormats) -> impl Iterator<Item = NodeId> {
+/// Returns the other members that understand pub/sub frames.
+fn pubsub_peers(replica: &Replica, formats: &MemberFormats) -> impl Iterator<Item = NodeId> {
     let own = replica.node();
     let others = replica.members().iter().map(|(node, _)| node);
-    others.filter(move |node| *node != own && hears_messages(formats, *node))
+    others.filter(move |node| *node != own && supports_pubsub(formats, *node))
 }
 
-fn hears_messages(formats: &MemberFormats, node: NodeId) -> bool {
+fn supports_pubsub(formats: &MemberFormats, node: NodeId) -> bool {
     let formats = formats.get(node);
-    formats.is_some_and(|formats| formats.highest >= KNOWN_FROM_FORMAT)
+    formats.is_some_and(|formats| formats.highest >= PUBSUB_FORMAT_MIN)
 }

@@ -1,4 +1,4 @@
-//! Lets a front-end follow the topology.
+//! Notifies the protocol handlers of changes to the cluster topology.
 
 pub(crate) mod catching_up;
 
@@ -7,8 +7,8 @@ use tokio::sync::watch;
 use crate::node::Node;
 
 impl Node {
-    /// Signals when the [`quorate_api::Topology`] may have changed, and every few seconds
-    /// while this node is cut off.
+    /// Returns a receiver that is notified when the [`quorate_api::Topology`] may have changed, and
+    /// every few seconds while this node is isolated from the cluster.
     pub fn topology_changes(&self) -> watch::Receiver<()> {
         self.driver.borrow().health.isolation.subscribe()
     }

@@ -1,6 +1,8 @@
-//! Records the Raft messages that a node sends, and reads its Raft state, for the demo's drill.
+//! Records the Raft messages that a node sends and samples its Raft state, for display in the
+//! demo's failure drill.
 //!
-//! It uses the hooks of the simulator, so a node without a [`Trace`] does no additional work.
+//! Tracing uses the simulator's observer hooks, so a node without a [`Trace`] does no additional
+//! work.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -17,47 +19,49 @@ use quorate_replica::observer::{Applied, Observer};
 
 use crate::Node;
 
-/// The most heartbeats and appends that are kept until the next sample.
+/// Heartbeats and appends are only recorded while the next sample has fewer messages than this.
 const ROUTINE_MAX: usize = 32;
-/// The most messages of all kinds. The space above [`ROUTINE_MAX`] is for elections, so that a busy
-/// cluster does not hide them.
+/// The maximum number of Raft messages in a sample. The capacity above [`ROUTINE_MAX`] is reserved
+/// for rarer messages such as votes, so that replication traffic cannot hide an election.
 const MESSAGES_MAX: usize = 96;
-/// How many of the newest entries a sample describes.
+/// A sample includes the terms of at most this many of the newest log entries.
 const ENTRIES_MAX: u64 = 48;
 
-/// A message, and what became of it.
+/// A Raft message that the traced node has sent.
 #[derive(Clone, Copy, Debug)]
 pub struct Message {
-    /// When it was sent, in Unix microseconds.
+    /// When the message was sent, in Unix microseconds.
     pub at_us: u64,
-    /// The message.
+    /// A description of the message, including its kind and its receiver.
     pub sent: Sent,
     /// True if the link to the receiver was down when the sample was taken.
     pub is_lost: bool,
 }
 
-/// A node's state at one moment, and what it has done since the sample before.
+/// A node's current Raft state, and its activity since the previous sample.
 #[derive(Debug, Default)]
 pub struct Sample {
-    /// Role, term, members and more.
+    /// The node's status, including its role, its term and the cluster's members.
     pub status: Status,
-    /// True for a candidate that only asks whether it could win.
+    /// True if the node is in Raft's pre-vote phase.
     pub is_pre_candidate: bool,
-    /// The number of the member that got its vote in this term.
+    /// The ID of the member that this node has voted for in the current term.
     pub vote: Option<u64>,
-    /// The ticks that its election timer has counted, and the ticks at which it runs out.
+    /// The elapsed ticks of the node's election timer, and the tick count at which the timer
+    /// expires.
     pub timer: (usize, usize),
-    /// The index of its last entry.
+    /// The index of the node's last log entry.
     pub last: u64,
-    /// The terms of its newest entries, up to `last`.
+    /// The terms of the node's newest log entries, in log order and ending at index `last`.
     pub terms: Vec<u64>,
-    /// The messages that it has sent, up to a limit.
+    /// The Raft messages that the node has sent since the previous sample, up to a limit.
     pub messages: Vec<Message>,
-    /// When it has last won an election, in Unix microseconds, and for which term.
+    /// If the node has won an election since the previous sample: the time in Unix microseconds,
+    /// and the term.
     pub elected: Option<(u64, u64)>,
 }
 
-/// Watches one node.
+/// Records the Raft activity of one node.
 pub struct Trace {
     node: Node,
     recorder: Rc<Recorder>,
@@ -70,18 +74,18 @@ impl std::fmt::Debug for Trace {
 }
 
 impl Trace {
-    /// Watches `node` from now on, in place of any other observer.
+    /// Starts tracing `node`. The trace replaces any other observer of the node.
     pub fn of(node: &Node) -> Self {
         let driver = &mut *node.driver.borrow_mut();
         let clock = Arc::clone(&driver.local.env.clock);
-        let recorder = Rc::new(Recorder { clock, next: RefCell::default() });
+        let recorder = Rc::new(Recorder { clock, next_sample: RefCell::default() });
         driver.replica.observe(Rc::<Recorder>::clone(&recorder));
         Self { node: node.clone(), recorder }
     }
 
-    /// Takes a sample.
+    /// Returns the node's current Raft state, and the messages recorded since the previous call.
     pub fn sample(&self) -> Sample {
-        let mut sample = Sample { status: self.node.status(), ..self.recorder.next.take() };
+        let mut sample = Sample { status: self.node.status(), ..self.recorder.next_sample.take() };
         for Message { sent, is_lost, .. } in &mut sample.messages {
             let is_bulk = sent.kind == "append" && !sent.is_response;
             let link = if is_bulk { LinkKind::Bulk } else { LinkKind::Control };
@@ -102,20 +106,21 @@ impl Trace {
 
 struct Recorder {
     clock: Arc<dyn Clock>,
-    next: RefCell<Sample>,
+    next_sample: RefCell<Sample>,
 }
 
 impl GroupObserver for Recorder {
     fn sent(&self, sent: Sent) {
-        let messages = &mut self.next.borrow_mut().messages;
+        let messages = &mut self.next_sample.borrow_mut().messages;
         let is_routine = matches!(sent.kind, "heartbeat" | "append");
-        if messages.len() < if is_routine { ROUTINE_MAX } else { MESSAGES_MAX } {
+        let limit = if is_routine { ROUTINE_MAX } else { MESSAGES_MAX };
+        if messages.len() < limit {
             messages.push(Message { at_us: self.clock.wall_us(), sent, is_lost: false });
         }
     }
 
     fn elected(&self, _: NodeId, term: Term, _: &dyn Fn(Index) -> Option<Term>) {
-        self.next.borrow_mut().elected = Some((self.clock.wall_us(), term.0));
+        self.next_sample.borrow_mut().elected = Some((self.clock.wall_us(), term.0));
     }
 
     fn voted(&self, _: NodeId, _: Term, _: NodeId) {}

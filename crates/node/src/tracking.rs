@@ -1,8 +1,9 @@
-//! Client tracking: turns the stream of changes into invalidations for this node's connections.
+//! Implements `CLIENT TRACKING`: turns applied changes into cache invalidations for this node's
+//! connections.
 //!
-//! Every member applies all entries, so each serves its own connections, and nothing is replicated.
-//! Whenever a change may have been missed, or would take too long to tell, all connections lose
-//! everything that they have cached (`docs/decisions/0036`).
+//! Every member applies all log entries, so each member serves its own connections and no tracking
+//! state is replicated. If the node may have missed a change, or if per-key invalidation would take
+//! too long, it invalidates the entire cache of every tracking client (`docs/decisions/0036`).
 
 mod freshness;
 mod prefixes;
@@ -27,26 +28,30 @@ use self::freshness::Freshness;
 use self::prefixes::Prefixes;
 use self::table::Table;
 
-/// The number of a connection that tracks. It is never given twice.
+/// Identifies a connection that has enabled tracking. IDs are never reused.
 pub(crate) type ClientId = u64;
 
-/// The most lookups and deliveries for the changes of one turn of the loop.
+/// The maximum number of key lookups and invalidation deliveries in one event loop iteration.
+/// Beyond this limit, all client caches are invalidated entirely.
 const STEPS_MAX: usize = 256 * 1024;
-/// The most keys of one read that are tracked. A larger read invalidates the client's whole cache.
+/// The maximum number of keys tracked for one read. A larger read invalidates the client's whole
+/// cache.
 const READ_KEYS_MAX: usize = 8 * 1024;
-/// The most keys that one tick evicts after the limit was lowered.
+/// The maximum number of keys that one tick evicts from the tracking table after its limit was
+/// lowered.
 const EVICTED_MAX: usize = 4 * 1024;
 
 struct Client {
     queue: Rc<Invalidations>,
-    /// Empty unless it is in broadcast mode.
+    /// The key prefixes that the client tracks. Empty unless the client is in broadcast mode
+    /// (`BCAST`).
     prefixes: Vec<Bytes>,
 }
 
-/// The changes of a turn need more steps than [`STEPS_MAX`].
+/// Invalidating individual keys would exceed [`STEPS_MAX`], the budget of one event loop iteration.
 struct LimitExceeded;
 
-/// The lookups and deliveries so far.
+/// Counts the key lookups and invalidation deliveries of the current event loop iteration.
 #[derive(Clone, Copy, Default)]
 struct Steps(usize);
 
@@ -57,12 +62,12 @@ impl Steps {
     }
 }
 
-/// What this turn of the loop has done.
+/// The invalidation work done in the current event loop iteration.
 #[derive(Clone, Copy, Default)]
-struct Turn {
+struct Iteration {
     steps: Steps,
-    /// All caches were invalidated in this turn. Connections run only between turns, so later
-    /// changes in this turn have nothing to invalidate.
+    /// All client caches were invalidated in this event loop iteration. Connections run only
+    /// between iterations, so later changes in the same iteration have nothing to invalidate.
     has_invalidated_all: bool,
 }
 
@@ -72,47 +77,52 @@ pub(crate) struct Tracking {
     last_id: ClientId,
     table: Table,
     prefixes: Prefixes,
-    /// Set while there are clients.
+    /// Verifies periodically that this node is up to date. `None` while no client uses tracking.
     freshness: Option<Freshness>,
-    /// This node can't tell whether it has applied the latest writes.
+    /// This node cannot confirm that it has applied the latest writes.
     is_behind: bool,
-    /// Tables that were given up. Freeing one takes too long for the loop.
+    /// Discarded tracking tables. The next tick hands them off to be freed, because freeing a table
+    /// would block the event loop for too long.
     garbage: Vec<Table>,
-    turn: Turn,
+    iteration: Iteration,
 }
 
 impl Tracking {
     pub(crate) fn figures(&self) -> TrackingFigures {
-        let (keys, items) = (self.table.keys(), self.table.items());
+        let keys = self.table.keys();
+        let items = self.table.items();
         TrackingFigures { keys, items, prefixes: self.prefixes.len() }
     }
 
-    /// Limits the keys in the table; 0 leaves only the limit on its memory.
+    /// Sets the maximum number of tracked keys. With 0, only the memory limit applies.
     pub(crate) fn limit_keys(&mut self, keys_max: usize) {
         self.table.keys_max = keys_max;
     }
 
-    /// Keeps to this part of the memory. Only the root can refuse a client, so a shard takes all
-    /// prefixes that a root has taken, perhaps when its part was larger.
+    /// Limits this member's tracking memory to `share` of the node's limits. A shard's prefix limit
+    /// is not reduced: only the root group can reject a client's prefixes, so a shard must accept
+    /// every prefix that a root group member has accepted, possibly under a larger share.
     pub(crate) fn keep_to(&mut self, share: Share, is_shard: bool) {
         self.table.bytes_max = share.of(TRACKED_BYTES_MAX);
         self.prefixes.share = if is_shard { Share::WHOLE } else { share };
     }
 
-    fn enter(&mut self, queue: Rc<Invalidations>) -> ClientId {
+    fn register(&mut self, queue: Rc<Invalidations>) -> ClientId {
         self.last_id += 1;
         self.clients.insert(self.last_id, Client { queue, prefixes: Vec::new() });
         self.last_id
     }
 
-    /// Removes a client. Its keys stay in the table until they change or are evicted.
-    fn leave(&mut self, id: ClientId) {
+    /// Removes a client. The keys that it has read stay in the tracking table until they change or
+    /// are evicted.
+    fn unregister(&mut self, id: ClientId) {
         if let Some(client) = self.clients.remove(&id) {
             self.prefixes.remove(id, &client.prefixes);
         }
         if self.clients.is_empty() {
             self.clear_table();
-            (self.freshness, self.is_behind) = (None, false);
+            self.freshness = None;
+            self.is_behind = false;
         }
     }
 
@@ -124,7 +134,7 @@ impl Tracking {
         Ok(())
     }
 
-    /// The client is about to read `keys`.
+    /// Records that client `id` is about to read `keys`, so that it is notified when they change.
     fn read(&mut self, id: ClientId, keys: &[&[u8]]) {
         let Some(client) = self.clients.get(&id) else { return };
         let is_broadcast = !client.prefixes.is_empty();
@@ -137,10 +147,12 @@ impl Tracking {
         if self.is_behind {
             return client.queue.push(keys.iter().copied().map(Bytes::copy_from_slice).collect());
         }
-        // A read evicts only as much as it adds. If the limit was lowered, the ticks evict the
-        // rest.
+        // A read evicts only as much from the table as it adds. If the limit was lowered, `on_tick`
+        // evicts the remaining excess.
         let before = self.table.size();
-        keys.iter().for_each(|key| self.table.add(key, id, |id| self.clients.contains_key(&id)));
+        for key in keys {
+            self.table.add(key, id, |reader| self.clients.contains_key(&reader));
+        }
         while self.table.is_over_limit(before) {
             self.evict();
         }
@@ -158,28 +170,30 @@ impl Tracking {
         }
     }
 
-    /// Takes the changes of an entry, or of a snapshot.
+    /// Sends the invalidations for the changes made by an applied log entry or a snapshot.
     pub(crate) fn changed(&mut self, changed: &Changed) {
-        if self.clients.is_empty() || self.turn.has_invalidated_all {
+        if self.clients.is_empty() || self.iteration.has_invalidated_all {
             return;
         }
-        let is_unseen = |change: &Change| {
+        let is_ignored = |change: &Change| {
             planted::is(Planted::SnapshotKeepsCaches) && *change == Change::Snapshot
         };
-        let concerns_all = changed.changes.iter().any(|it| it.concerns_any_key() && !is_unseen(it));
-        if concerns_all || self.invalidate_keys(changed).is_err() {
+        let affects_all_keys =
+            changed.changes.iter().any(|change| change.concerns_any_key() && !is_ignored(change));
+        if affects_all_keys || self.invalidate_keys(changed).is_err() {
             self.invalidate_all();
         }
     }
 
     fn invalidate_keys(&mut self, changed: &Changed) -> Result<(), LimitExceeded> {
-        let (mut steps, mut matches) = (self.turn.steps, prefixes::Matches::default());
+        let mut steps = self.iteration.steps;
+        let mut matches = prefixes::Matches::default();
         for change in &changed.changes {
             let Change::Key { revision, key: (_, key), kind } = change else { continue };
             let author = match kind {
                 KeyChange::Event(_) => continue,
-                // An expiry has no author: the command only noticed it, so its client must be told
-                // too.
+                // An expiry has no author. The command only noticed that the key had expired, so
+                // its client must be notified too, even with `NOLOOP`.
                 KeyChange::Expired => None,
                 KeyChange::Written | KeyChange::Removed | KeyChange::Groups => {
                     changed.author_of(*revision)
@@ -193,18 +207,19 @@ impl Tracking {
             self.prefixes.find(key, author, &mut matches, &mut steps)?;
         }
         self.prefixes.deliver(matches, &mut steps, |to, keys| self.send(to, keys))?;
-        self.turn.steps = steps;
+        self.iteration.steps = steps;
         Ok(())
     }
 
-    /// Resets what this turn has counted, because connections run next.
+    /// Resets the work budget and the invalidation state at the end of an event loop iteration,
+    /// because connections run next and may cache keys again.
     pub(crate) fn end_turn(&mut self) {
-        self.turn = Turn::default();
+        self.iteration = Iteration::default();
     }
 
     pub(crate) fn invalidate_all(&mut self) {
         self.clients.values().for_each(|client| client.queue.push(Invalidation::All));
-        self.turn.has_invalidated_all = true;
+        self.iteration.has_invalidated_all = true;
         self.clear_table();
     }
 
@@ -215,7 +230,8 @@ impl Tracking {
         }
     }
 
-    /// On each tick.
+    /// Frees discarded tables, invalidates all client caches if this node may have missed writes,
+    /// and evicts tracked keys above the limit.
     pub(crate) fn on_tick(&mut self, replica: &mut Replica) {
         if !self.garbage.is_empty() {
             replica.free(Box::new(std::mem::take(&mut self.garbage)));
@@ -224,7 +240,7 @@ impl Tracking {
             return replica.record_all_changes(false);
         }
         let freshness = self.freshness.get_or_insert_with(|| Freshness::new(replica));
-        let is_behind = !freshness.holds(replica) && !planted::is(Planted::CutOffKeepsCaches);
+        let is_behind = !freshness.check(replica) && !planted::is(Planted::CutOffKeepsCaches);
         if is_behind && !self.is_behind {
             tracing::info!("this node may have missed writes: its clients drop their caches");
             self.invalidate_all();

@@ -1,9 +1,10 @@
-//! Watchers of versioned keys (`docs/decisions/0046`).
+//! Serves etcd-style watches on versioned keys (`docs/decisions/0046`).
 //!
-//! Every member has the whole history, so each serves its own watchers, and nothing is replicated.
-//! Applying knows nothing of them: this part sees that the revision has grown, and reads the
-//! changes like a client. A snapshot is therefore no special case. `table` has the watchers and
-//! says what to read; this file does the reading.
+//! Every member stores the whole history, so each member serves its own watchers and no watch state
+//! is replicated. The code that applies log entries is unaware of watchers. Instead, this module
+//! notices that the revision has increased and reads the changes as a client would, so snapshots
+//! need no special handling. `table` holds the watchers and decides which history to read, and this
+//! file performs the reads.
 
 mod index;
 mod interval;
@@ -26,13 +27,14 @@ use quorate_replica::Replica;
 
 use self::interval::Interval;
 use self::outage::Outage;
-use self::reader::{Reader, Refused};
+use self::reader::{Reader, RejectedRead};
 use self::table::{Barrier, Revisions, STEPS_MAX, Table};
 use crate::internal_session::{InternalSession, call};
 use crate::local::LocalNode;
 
-/// What a barrier's read is for: catching up with the cluster format, or learning the revision.
-enum Asked {
+/// The purpose of a linearizable read on behalf of new watchers: to catch up with the cluster
+/// format, or to get the current revision.
+enum BarrierRead {
     Format,
     Revision,
 }
@@ -40,18 +42,21 @@ enum Asked {
 #[derive(Default)]
 pub(crate) struct Watchers {
     table: Table,
-    /// Reads the latest changes of all keys.
+    /// Reads the latest changes of all keys from the history.
     recent: Reader,
-    /// Reads for watchers that are behind.
-    passes: Reader,
-    /// A pass has ended in this turn, so no other may begin. Streams take pages only between turns,
-    /// and more passes could push this page out of the cache unread.
-    has_passed: bool,
-    barrier: InternalSession<(Barrier, Asked)>,
-    /// A barrier whose read has failed. The next tick repeats it.
-    failed: Option<Barrier>,
+    /// Reads older history for watchers that are behind.
+    catch_up: Reader,
+    /// A catch-up read has finished in this event loop iteration, so no other may start. Watch
+    /// streams consume pages only between iterations, and further reads could evict the new page
+    /// from the cache before it is consumed.
+    has_finished_catch_up: bool,
+    barrier: InternalSession<(Barrier, BarrierRead)>,
+    /// A read barrier for new watchers whose linearizable read has failed. The next tick retries
+    /// the read.
+    failed_barrier: Option<Barrier>,
     outage: Outage,
-    /// The users as of the last tick.
+    /// The ACL users as of the last tick. When they change, all watch streams recheck their
+    /// permissions.
     users: Weak<Users>,
 }
 
@@ -65,7 +70,9 @@ impl Watchers {
         self.table.observe(Revisions { current: state.revision, compacted: state.compacted });
     }
 
-    /// Goes on as far as this turn allows; true if the loop should look again.
+    /// Dispatches changes to watchers and starts history reads, within the budget of this event
+    /// loop iteration. Returns true if a read was started, so that the event loop should call
+    /// again.
     #[inline]
     pub(crate) fn advance(
         &mut self,
@@ -83,105 +90,116 @@ impl Watchers {
         cx: &mut Context<'_>,
     ) -> bool {
         self.observe(replica);
-        self.take_answers(local, replica, cx);
-        let mut has_asked = false;
+        self.handle_replies(local, replica, cx);
+        let mut has_started_read = false;
         if self.barrier.is_idle()
-            && self.failed.is_none()
+            && self.failed_barrier.is_none()
             && let Some(barrier) = self.table.take_barrier()
         {
-            self.ask_for_barrier(replica, barrier);
-            has_asked = true;
+            self.start_barrier(replica, barrier);
+            has_started_read = true;
         }
         if self.table.work() {
-            return has_asked;
+            return has_started_read;
         }
         if self.recent.is_idle()
             && let Some(from) = self.table.next_to_read()
         {
             self.recent.begin(replica, Interval::ALL, from);
-            has_asked = true;
+            has_started_read = true;
         }
-        if self.passes.is_idle()
-            && !self.has_passed
-            && let Some((interval, from)) = self.table.next_pass()
+        if self.catch_up.is_idle()
+            && !self.has_finished_catch_up
+            && let Some((interval, from)) = self.table.next_catch_up()
         {
-            self.passes.begin(replica, interval, from);
-            has_asked = true;
+            self.catch_up.begin(replica, interval, from);
+            has_started_read = true;
         }
-        has_asked
+        has_started_read
     }
 
-    fn take_answers(&mut self, local: &LocalNode, replica: &mut Replica, cx: &mut Context<'_>) {
+    fn handle_replies(&mut self, local: &LocalNode, replica: &mut Replica, cx: &mut Context<'_>) {
         let tasks = &*local.env.tasks;
         match self.recent.take(replica, tasks, cx) {
-            None | Some(Err(Refused { why: Refusal::Compacted { .. }, .. })) => {}
-            Some(Err(Refused { why: Refusal::Importing, .. })) => self.recent.is_resting = true,
+            None | Some(Err(RejectedRead { why: Refusal::Compacted { .. }, .. })) => {}
+            Some(Err(RejectedRead { why: Refusal::Importing, .. })) => {
+                self.recent.is_backing_off = true;
+            }
             Some(Ok(page)) => self.table.add_recent(page, local.now()),
-            Some(Err(Refused { from, why, .. })) => {
+            Some(Err(RejectedRead { from, why, .. })) => {
                 tracing::warn!(revision = from, %why, "a revision can't be read for all watchers");
                 self.table.skip_recent(from);
             }
         }
-        if let Some(pass) = self.passes.take(replica, tasks, cx) {
-            self.has_passed = true;
-            match pass {
-                Ok(page) => self.table.add_pass(page, local.now()),
-                Err(it) => self.table.fail_pass(&it.interval, it.from, it.why.to_string()),
+        if let Some(result) = self.catch_up.take(replica, tasks, cx) {
+            self.has_finished_catch_up = true;
+            match result {
+                Ok(page) => self.table.add_catch_up(page, local.now()),
+                Err(read) => {
+                    self.table.fail_catch_up(&read.interval, read.from, read.why.to_string());
+                }
             }
         }
         match self.barrier.take(replica) {
             None => {}
-            // The next tick retries. If there is no leader, the streams learn that from `outage`.
-            Some((Err(_), (barrier, _))) => self.failed = Some(barrier),
-            // This node's disk is full, so the leader answered, and the format is still unknown
-            // here.
-            Some((Ok(_), (barrier, Asked::Format))) if !replica.has_state() => {
-                self.failed = Some(barrier);
+            // The next tick retries the read. If there is no leader, `outage` reports that to the
+            // watch streams.
+            Some((Err(_), (barrier, _))) => self.failed_barrier = Some(barrier),
+            // The leader served the read because this node's disk is full, so this node has still
+            // not applied the cluster format.
+            Some((Ok(_), (barrier, BarrierRead::Format))) if !replica.has_state() => {
+                self.failed_barrier = Some(barrier);
             }
-            Some((Ok(_), (barrier, Asked::Format))) => self.ask_for_revision(replica, barrier),
-            Some((Ok(reply), (barrier, Asked::Revision))) => {
+            Some((Ok(_), (barrier, BarrierRead::Format))) => self.read_revision(replica, barrier),
+            Some((Ok(reply), (barrier, BarrierRead::Revision))) => {
                 let revision = RangeRequest::parse(reply).map(|range| range.revision);
-                self.table.pass_barrier(&barrier, revision.map_err(|why| why.to_string()));
+                self.table.complete_barrier(&barrier, revision.map_err(|why| why.to_string()));
             }
         }
     }
 
-    fn ask_for_barrier(&mut self, replica: &mut Replica, barrier: Barrier) {
+    fn start_barrier(&mut self, replica: &mut Replica, barrier: Barrier) {
         if command::spec(CommandId::VkvRange).format <= replica.format() {
-            return self.ask_for_revision(replica, barrier);
+            return self.read_revision(replica, barrier);
         }
-        // VKV.RANGE would be refused in this format. But a new member may just not have applied the
-        // cluster's format yet, so catch up with DBSIZE first.
-        self.barrier.begin(replica, &call(CommandId::Dbsize, &[]), (barrier, Asked::Format));
+        // This node's current format would reject VKV.RANGE. However, a new member may simply not
+        // have applied the cluster's format yet, so catch up with a linearizable DBSIZE first.
+        self.barrier.begin(replica, &call(CommandId::Dbsize, &[]), (barrier, BarrierRead::Format));
     }
 
-    /// Any linearizable read of versioned keys tells the revision.
-    fn ask_for_revision(&mut self, replica: &mut Replica, barrier: Barrier) {
-        let (range, count_only) = (KeyRange::key(&b"\0"[..]), true);
-        let read = RangeRequest { range, count_only, ..RangeRequest::default() };
-        self.barrier.begin(replica, &read.call(), (barrier, Asked::Revision));
+    /// Starts a minimal linearizable range read, whose reply contains the current revision for
+    /// `barrier`.
+    fn read_revision(&mut self, replica: &mut Replica, barrier: Barrier) {
+        let range = KeyRange::key(&b"\0"[..]);
+        let read = RangeRequest { range, count_only: true, ..RangeRequest::default() };
+        self.barrier.begin(replica, &read.call(), (barrier, BarrierRead::Revision));
     }
 
-    /// The work of this turn.
+    /// Returns the work done for watchers in this event loop iteration.
     pub(crate) fn spent(&self) -> Spent {
         let steps = self.table.steps as u64;
         Spent { records: steps, excess: steps }
     }
 
-    /// Streams run next. True if work is left for the next turn.
+    /// Resets the work budget at the end of an event loop iteration, before the watch streams run.
+    /// Returns true if work may remain for the next iteration.
     pub(crate) fn end_turn(&mut self) -> bool {
-        (std::mem::take(&mut self.table.steps) >= STEPS_MAX) | std::mem::take(&mut self.has_passed)
+        let is_budget_exhausted = std::mem::take(&mut self.table.steps) >= STEPS_MAX;
+        let has_finished_catch_up = std::mem::take(&mut self.has_finished_catch_up);
+        is_budget_exhausted | has_finished_catch_up
     }
 
     pub(crate) fn on_tick(&mut self, local: &LocalNode, replica: &mut Replica) {
-        (self.recent.is_resting, self.passes.is_resting) = (false, false);
-        if let Some(barrier) = self.failed.take() {
-            self.ask_for_barrier(replica, barrier);
+        self.recent.is_backing_off = false;
+        self.catch_up.is_backing_off = false;
+        if let Some(barrier) = self.failed_barrier.take() {
+            self.start_barrier(replica, barrier);
         }
         self.observe(replica);
         if self.table.streams() == 0 {
-            // What was read for the last stream must not stay in memory.
-            self.take_answers(local, replica, &mut Context::from_waker(Waker::noop()));
+            // Collect the reads that were started before the last stream closed, so that their
+            // results do not stay in memory.
+            self.handle_replies(local, replica, &mut Context::from_waker(Waker::noop()));
         } else {
             replica.ask_for_commits();
         }
@@ -190,13 +208,13 @@ impl Watchers {
             replica.free(Box::new(std::mem::take(&mut self.table.pages.garbage)));
         }
         let users = Arc::downgrade(replica.keyspace().users());
-        let are_others = !std::mem::replace(&mut self.users, users).ptr_eq(&self.users);
-        if self.outage.on_tick(replica, local.config.pace) || are_others {
+        let have_users_changed = !std::mem::replace(&mut self.users, users).ptr_eq(&self.users);
+        if self.outage.on_tick(replica, local.config.pace) || have_users_changed {
             self.wake_all();
         }
     }
 
-    /// Lets each stream check whether it has ended.
+    /// Wakes every watch stream, so that each checks whether it must end or report an outage.
     pub(crate) fn wake_all(&mut self) {
         self.table.wake_all();
     }

@@ -1,7 +1,8 @@
-//! Describes FLUSHALL, FLUSHDB and SWAPDB, and limits how many of them become events.
+//! Describes FLUSHALL, FLUSHDB and SWAPDB commands, and limits the rate of their events.
 //!
-//! The tests of an application flush thousands of times. Of those that come too fast, the one with
-//! the most keys is reported, so that they can't hide a real mistake.
+//! An application's test suite can flush thousands of times. Among the flushes that exceed the rate
+//! limit, the one that affected the most keys is reported, so that routine flushes cannot hide a
+//! real mistake.
 
 use std::time::Duration;
 
@@ -12,41 +13,58 @@ use quorate_env::Mono;
 use quorate_keyspace::Flush;
 use quorate_replica::effects::Flushed;
 
-/// On average, one flush is reported in this time.
+/// The sustained rate limit for flush events is one per this interval.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// This many may come at once.
+/// The number of flush events that can be reported in a burst before the rate limit applies.
 const BURST: u32 = 20;
 
-/// The flushes that are not reported yet.
+/// Limits the rate of flush events, and holds the largest flush that has not been reported yet.
 #[derive(Debug, Default)]
 pub(super) struct Flushes {
-    /// A token bucket, kept as the time at which it is full again.
+    /// The rate limiter's token bucket, represented as the time at which the bucket is full again.
     full_at: Mono,
     largest: Option<Flushed>,
-    others: u64,
+    suppressed: u64,
 }
 
 impl Flushes {
-    /// Gives `flushed` its line in the audit log of its client, and keeps it if it is the largest.
-    /// `shard` is 0 unless this node is the member of one.
+    /// Records `flushed` in the audit log if its client is known to this node, and retains it if it
+    /// is the largest unreported flush. `shard` is this member's shard number, or 0 outside a
+    /// shard.
     pub(super) fn add(&mut self, flushed: Flushed, shard: u16) {
         if let Some(sender) = &flushed.sender {
-            sender.audit.note(Outcome::Ok, || record(&flushed, shard).by(sender.actor.clone()));
+            sender
+                .audit
+                .note(Outcome::Ok, || audit_record(&flushed, shard).by(sender.actor.clone()));
         }
-        self.others += u64::from(self.largest.is_some());
-        if self.largest.as_ref().is_none_or(|held| keys(&held.flush) <= keys(&flushed.flush)) {
+        if self.largest.is_some() {
+            self.suppressed += 1;
+        } else {
+            assert_eq!(
+                self.suppressed, 0,
+                "suppressed flushes are reported with the largest flush"
+            );
+        }
+        let largest = self.largest.as_ref();
+        if largest.is_none_or(|largest| key_count(&largest.flush) <= key_count(&flushed.flush)) {
             self.largest = Some(flushed);
         }
     }
 
-    /// The flush to report now, if any, and its sentence.
+    /// Removes and returns the largest unreported flush with its event text, if the rate limit
+    /// allows an event now.
     pub(super) fn take_due(&mut self, now: Mono) -> Option<(Flushed, String)> {
         let has_token = self.full_at.since(now) < INTERVAL * BURST;
-        let flushed = self.largest.take_if(|_| has_token)?;
+        if !has_token {
+            return None;
+        }
+        let flushed = self.largest.take()?;
         self.full_at = self.full_at.max(now) + INTERVAL;
-        let text = match (sentence(&flushed.flush), std::mem::take(&mut self.others)) {
+        let text = match (describe(&flushed.flush), std::mem::take(&mut self.suppressed)) {
             (text, 0) => text,
-            (text, others) => format!("{text}; it was the largest of {} in a row", others + 1),
+            (text, suppressed) => {
+                format!("{text}; it was the largest of {} in a row", suppressed + 1)
+            }
         };
         Some((flushed, text))
     }
@@ -56,28 +74,31 @@ pub(super) fn kind(flush: &Flush) -> EventKind {
     if flush.command == CommandId::Swapdb { EventKind::Swapped } else { EventKind::Flushed }
 }
 
-/// Names the client in this node's own log. Events must not: their readers may not see clients.
+/// Logs the address and user of the client that sent a flush. The event omits them, because readers
+/// of events may not have permission to see clients.
 pub(super) fn log_sender(flushed: &Flushed) {
     let Some(sender) = &flushed.sender else { return };
-    let (index, protocol, client) = (flushed.index.0, sender.actor.protocol, &sender.actor.addr);
+    let index = flushed.index.0;
+    let protocol = sender.actor.protocol;
+    let client = &sender.actor.addr;
     let user = printable(sender.actor.user.as_deref().unwrap_or_default(), USER_NAME_BYTES_MAX);
     let name = command::spec(flushed.flush.command).name;
     tracing::info!(index, protocol, client, user, "a client of this node has sent {name}");
 }
 
-fn keys(flush: &Flush) -> u64 {
+fn key_count(flush: &Flush) -> u64 {
     flush.databases.iter().map(|(_, keys)| keys).sum()
 }
 
-fn record(Flushed { index, flush, .. }: &Flushed, shard: u16) -> Record {
+fn audit_record(Flushed { index, flush, .. }: &Flushed, shard: u16) -> Record {
     let action = command::spec(flush.command).name.to_ascii_lowercase();
-    let only = flush.databases.first().filter(|_| flush.command == CommandId::Flushdb);
-    let record = Record { db: only.map(|(db, _)| *db), ..Record::new(Subject::Flush, action) };
+    let database = if flush.command == CommandId::Flushdb { flush.databases.first() } else { None };
+    let record = Record { db: database.map(|(db, _)| *db), ..Record::new(Subject::Flush, action) };
     let log = if shard == 0 { String::new() } else { format!(" of shard {shard}") };
-    record.with(format!("entry {}{log}: {}", index.0, sentence(flush)))
+    record.with(format!("entry {}{log}: {}", index.0, describe(flush)))
 }
 
-pub(super) fn sentence(flush: &Flush) -> String {
+pub(super) fn describe(flush: &Flush) -> String {
     let counted = |keys: u64| format!("{keys} key{}", if keys == 1 { "" } else { "s" });
     let databases = flush.databases.iter();
     if flush.command == CommandId::Swapdb {
@@ -98,16 +119,17 @@ mod tests {
 
     #[test]
     fn a_flood_is_thinned_out_and_does_not_hide_its_largest_flush() {
-        let (mut flushes, mut told) = (Flushes::default(), Vec::new());
+        let mut flushes = Flushes::default();
+        let mut reported = Vec::new();
         let start = Mono(Duration::from_secs(5));
         for index in 1..=5000 {
             let databases = vec![(3, if index == 777 { 900 } else { 1 })];
             let flush = Flush { command: CommandId::Flushdb, databases };
             flushes.add(Flushed { index: Index(index), flush, sender: None }, 0);
-            told.extend(flushes.take_due(start));
+            reported.extend(flushes.take_due(start));
         }
-        assert_eq!(told.len(), BURST as usize);
-        assert_eq!(told[0].1, "FLUSHDB has removed 1 key from database 3");
+        assert_eq!(reported.len(), BURST as usize);
+        assert_eq!(reported[0].1, "FLUSHDB has removed 1 key from database 3");
         let (largest, text) = flushes.take_due(start + INTERVAL).unwrap();
         assert_eq!(largest.index, Index(777));
         assert!(text.ends_with("900 keys from database 3; it was the largest of 4980 in a row"));

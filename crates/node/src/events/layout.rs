@@ -1,4 +1,5 @@
-//! The events of splits and moves, which are the differences between two layouts of the root.
+//! Derives the events for shard splits and moves by comparing two versions of the root group's
+//! shard layout.
 
 use quorate_api::EventKind;
 use quorate_api::placement::Move;
@@ -9,39 +10,49 @@ use super::Difference;
 
 pub(super) fn differences(before: &Layout, after: &Layout) -> Vec<Difference> {
     let mut found = Vec::new();
-    let mut tell = |kind, member: Option<&String>, text| {
+    let mut record = |kind, member: Option<&String>, text| {
         found.push(Difference { kind, member: member.cloned().unwrap_or_default(), text });
     };
     if before.split != after.split {
         if let Some(plan) = &before.split {
-            let (kind, text) = end_of(plan, before.wish, after);
-            tell(kind, None, text);
+            let (kind, text) = describe_split_end(plan, before.wish, after);
+            record(kind, None, text);
         }
         if let Some(plan) = &after.split {
-            tell(EventKind::SplitPlanned, None, planned(plan, after));
+            record(EventKind::SplitPlanned, None, describe_split_plan(plan, after));
         }
     }
-    for it in before.moves.iter().filter(|it| it.has_begun() && !after.moves.contains(it)) {
-        tell(EventKind::ShardMoved, it.to.as_ref().or(it.from.as_ref()), moved(it, after));
+    for shard_move in &before.moves {
+        if shard_move.has_begun() && !after.moves.contains(shard_move) {
+            let member = shard_move.to.as_ref().or(shard_move.from.as_ref());
+            record(EventKind::ShardMoved, member, describe_move_end(shard_move, after));
+        }
     }
-    for it in after.moves.iter().filter(|it| it.has_begun() && !before.moves.contains(it)) {
-        tell(EventKind::ShardMoving, it.from.as_ref().or(it.to.as_ref()), it.to_string());
+    for shard_move in &after.moves {
+        if shard_move.has_begun() && !before.moves.contains(shard_move) {
+            let member = shard_move.from.as_ref().or(shard_move.to.as_ref());
+            record(EventKind::ShardMoving, member, shard_move.to_string());
+        }
     }
-    if let Some(text) = dropped(before, after) {
-        tell(EventKind::ShardMoved, None, text);
+    if let Some(text) = describe_dropped_moves(before, after) {
+        record(EventKind::ShardMoved, None, text);
     }
     found
 }
 
-/// The moves that have waited and will never begin. A cancellation drops hundreds at once.
-fn dropped(before: &Layout, after: &Layout) -> Option<String> {
-    let is_kept = |it: &Move| {
-        let is_same =
-            |other: &Move| (other.shard, &other.from, &other.to) == (it.shard, &it.from, &it.to);
-        it.has_begun() || is_placed(it, after) || after.moves.iter().any(is_same)
+/// Describes the queued shard moves that were dropped before they started. They share one event,
+/// because a cancellation can drop hundreds of moves at once.
+fn describe_dropped_moves(before: &Layout, after: &Layout) -> Option<String> {
+    let is_kept = |shard_move: &Move| {
+        let is_same = |other: &Move| {
+            (other.shard, &other.from, &other.to)
+                == (shard_move.shard, &shard_move.from, &shard_move.to)
+        };
+        shard_move.has_begun() || is_placed(shard_move, after) || after.moves.iter().any(is_same)
     };
-    let mut dropped = before.moves.iter().filter(|it| !is_kept(it));
-    let (first, count) = (dropped.next()?, 1 + dropped.count());
+    let mut dropped = before.moves.iter().filter(|shard_move| !is_kept(shard_move));
+    let first = dropped.next()?;
+    let count = 1 + dropped.count();
     let moves = if count == 1 { "1 move is" } else { &format!("{count} moves are") };
     Some(format!(
         "{moves} dropped, by an operator or because a machine has no room or has gone. The first \
@@ -49,23 +60,29 @@ fn dropped(before: &Layout, after: &Layout) -> Option<String> {
     ))
 }
 
-/// True if the placement has the result of a move.
+/// Returns true if the voter placement in `layout` already reflects the move.
 fn is_placed(Move { shard, from, to, .. }: &Move, layout: &Layout) -> bool {
-    let votes = |name: &String| shard.pick(&layout.placement).is_some_and(|it| it.contains(name));
-    !from.iter().any(votes) && to.iter().all(votes)
+    let is_voter =
+        |name: &String| shard.pick(&layout.placement).is_some_and(|voters| voters.contains(name));
+    !from.iter().any(is_voter) && to.iter().all(is_voter)
 }
 
-fn planned(Split { parent, child, slots, machines, .. }: &Split, layout: &Layout) -> String {
+fn describe_split_plan(
+    Split { parent, child, slots, machines, .. }: &Split,
+    layout: &Layout,
+) -> String {
     let reason = match layout.wanted_shards {
         wanted if wanted >= child.0 => format!("the number of shards grows to {wanted}"),
         _ => "an operator has asked for it".to_owned(),
     };
-    let (parent, machines) = (parent.name(), machines.join(", "));
+    let parent = parent.name();
+    let machines = machines.join(", ");
     format!("shard {child} gets the slots {slots} of {parent}, on {machines}, because {reason}")
 }
 
-fn end_of(plan: &Split, wish: SplitWish, after: &Layout) -> (EventKind, String) {
-    let (Split { child, slots, .. }, parent) = (plan, plan.parent.name());
+fn describe_split_end(plan: &Split, wish: SplitWish, after: &Layout) -> (EventKind, String) {
+    let Split { child, slots, .. } = plan;
+    let parent = plan.parent.name();
     if after.made_by.contains(&plan.number) {
         (EventKind::SplitEnded, format!("shard {child} serves the slots {slots}"))
     } else if wish == SplitWish::Adopt {
@@ -76,9 +93,10 @@ fn end_of(plan: &Split, wish: SplitWish, after: &Layout) -> (EventKind, String) 
     }
 }
 
-fn moved(it @ Move { shard, from, to, .. }: &Move, after: &Layout) -> String {
+fn describe_move_end(shard_move: &Move, after: &Layout) -> String {
+    let Move { shard, from, to, .. } = shard_move;
     match (from, to) {
-        _ if !is_placed(it, after) => {
+        _ if !is_placed(shard_move, after) => {
             format!("a move of shard {shard} is given up, by an operator or for a later one")
         }
         (Some(from), Some(to)) => format!("shard {shard} has moved from {from} to {to}"),
@@ -93,16 +111,19 @@ mod tests {
 
     use super::*;
 
-    fn told(before: &Layout, after: &Layout) -> Vec<String> {
+    fn reported(before: &Layout, after: &Layout) -> Vec<String> {
         let found = differences(before, after).into_iter();
-        found.map(|it| format!("{}: {}", it.kind.as_str(), it.text)).collect()
+        found.map(|event| format!("{}: {}", event.kind.as_str(), event.text)).collect()
     }
 
     #[test]
     fn each_beginning_and_each_end_is_told_once() {
-        let (parent, child, machines) = (ShardId::ROOT, ShardId(1), vec!["a".to_owned()]);
+        let parent = ShardId::ROOT;
+        let child = ShardId(1);
+        let machines = vec!["a".to_owned()];
         let split = Some(Split { number: 1, parent, child, slots: Slots::all(), machines });
-        let (none, plan) = (Layout::default(), Layout { split, ..Layout::default() });
+        let none = Layout::default();
+        let plan = Layout { split, ..Layout::default() };
         let adopted = Layout { wish: SplitWish::Adopt, ..plan.clone() };
         let [from, to] = ["a", "b"].map(|name| Some(name.to_owned()));
         let moves = vec![Move { shard: child, from, to, reason: "so".to_owned(), begun_in: 2 }];
@@ -121,10 +142,10 @@ mod tests {
             (&moving, &placed, "shard-moved: shard 1 has moved from a to b"),
             (&moving, &none, "shard-moved: a move of shard 1 is given up"),
         ] {
-            let found = told(before, after);
+            let found = reported(before, after);
             assert!(found.len() == 1 && found[0].starts_with(text), "{found:?}");
-            assert_eq!(told(after, after), [""; 0]);
+            assert_eq!(reported(after, after), [""; 0]);
         }
-        assert_eq!(told(&plan, &adopted), [""; 0]);
+        assert_eq!(reported(&plan, &adopted), [""; 0]);
     }
 }

@@ -1,7 +1,7 @@
-//! The events of the shards, in the list of their machine's root.
+//! Merges the events of a node's shard members into the event list of its root group member.
 //!
-//! One cause, such as a machine that dies or a FLUSHALL, has the same effect in many shards. So the
-//! machine collects their events for a moment, and the root makes one event of each cause.
+//! One cause, such as a node failure or a FLUSHALL, has the same effect in many shards. The node
+//! therefore collects shard events for a short time, and reports one combined event per cause.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,21 +15,24 @@ use crate::driver::Driver;
 use crate::local::LocalNode;
 use crate::node::Node;
 
-/// The events that a member holds for its root. That takes them every second.
-const WAITING_MAX: usize = 128;
+/// The maximum number of events that a shard member queues for the root group, which collects them
+/// every second. When the queue is full, the oldest event is dropped.
+const QUEUED_MAX: usize = 128;
 
-/// What has happened in one shard.
+/// An event in one shard, before it is merged with the matching events of other shards.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ShardEvent(EventKind);
+pub struct ShardEvent(Payload);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum EventKind {
-    /// The name of the new leader; empty if none is known.
+enum Payload {
+    /// The shard's leader has changed. Holds the new leader's name, which is empty if no leader is
+    /// known.
     Leader(String),
-    /// `is_thinned`: smaller flushes that came too fast are left out.
+    /// A FLUSHALL, FLUSHDB or SWAPDB. `is_rate_limited` is true if the rate limit has suppressed
+    /// smaller flushes in favour of this one.
     Flush {
         flush: Flush,
-        is_thinned: bool,
+        is_rate_limited: bool,
     },
     Other {
         kind: EventKind,
@@ -38,120 +41,139 @@ enum EventKind {
     },
 }
 
-/// In a shard: what the root has not taken yet.
+/// The events of a shard member that the root group has not collected yet.
 #[derive(Debug, Default)]
 pub(super) struct ShardEventQueue {
-    /// Each with its entry.
-    waiting: VecDeque<(u64, EventKind)>,
-    /// Only the last leader counts: each handover has a moment without one.
+    /// The queued events, each with the index of its log entry, or 0 if it has none.
+    queue: VecDeque<(u64, Payload)>,
+    /// The leader has changed since the last collection. Only the latest leader is reported,
+    /// because every leadership transfer includes a moment without a leader.
     has_leader_changed: bool,
-    /// The child of a split begins without a leader, which is no news.
+    /// Whether the shard has had a leader yet. A shard created by a split starts without one, which
+    /// is not worth an event.
     had_leader: bool,
 }
 
 impl ShardEventQueue {
     pub(super) fn add(&mut self, local: &LocalNode, event: &Event) {
-        let (kind, member) = (event.kind, || event.member.clone());
-        let what = match kind {
-            _ if !local.is_shard() => return,
+        if !local.is_shard() {
+            return;
+        }
+        let kind = event.kind;
+        let payload = match kind {
             EventKind::LeaderChanged => {
                 self.has_leader_changed = true;
                 return;
             }
-            // Each shard measures another delay.
+            // Omit the measured latency, which differs between shards and would prevent merging
+            // their events.
             EventKind::DiskSlow => {
                 let text = format!("the disk of {} is slow or full", event.member);
-                EventKind::Other { kind, member: member(), text }
+                Payload::Other { kind, member: event.member.clone(), text }
             }
             EventKind::MemberPromoted | EventKind::MemberDemoted | EventKind::MemberRemoved => {
-                // A machine may come back to a shard.
+                // Removal from a shard is not permanent: the node may join the shard again.
                 let text = event.text.trim_end_matches(" for good").to_owned();
-                EventKind::Other { kind, member: member(), text }
+                Payload::Other { kind, member: event.member.clone(), text }
             }
             EventKind::SplitMade => {
-                EventKind::Other { kind, member: member(), text: event.text.clone() }
+                Payload::Other { kind, member: event.member.clone(), text: event.text.clone() }
             }
-            // Flushes come with their numbers. The rest is about machines, and the root tells it.
+            // `add_flush` queues flushes with their key counts. The remaining events concern whole
+            // nodes, and the root group reports them itself.
             _ => return,
         };
-        self.push(event.index, what);
+        self.push(event.index, payload);
     }
 
     pub(super) fn add_flush(&mut self, local: &LocalNode, flushed: &Flushed, text: &str) {
         if local.is_shard() {
-            let is_thinned = text != flushes::sentence(&flushed.flush);
+            let is_rate_limited = text != flushes::describe(&flushed.flush);
             self.push(
                 flushed.index.0,
-                EventKind::Flush { flush: flushed.flush.clone(), is_thinned },
+                Payload::Flush { flush: flushed.flush.clone(), is_rate_limited },
             );
         }
     }
 
-    fn push(&mut self, index: u64, what: EventKind) {
-        if self.waiting.len() == WAITING_MAX {
-            self.waiting.pop_front();
+    fn push(&mut self, index: u64, payload: Payload) {
+        if self.queue.len() == QUEUED_MAX {
+            self.queue.pop_front();
         }
-        self.waiting.push_back((index, what));
+        self.queue.push_back((index, payload));
     }
 }
 
 impl Node {
-    /// Takes what has happened in this member's shard since the last call. Entries that were only
-    /// applied again after a start are left out, or the audit log would get their flushes twice.
+    /// Removes and returns the events of this member's shard since the last call. Events from log
+    /// entries that were replayed at startup are omitted, because the audit log would otherwise
+    /// record their flushes twice.
     pub fn take_shard_events(&self) -> Vec<ShardEvent> {
         let Driver { replica, events, .. } = &mut *self.driver.borrow_mut();
         if replica.is_forking() {
             events.for_root = ShardEventQueue::default();
         }
         let replayed = replica.group().map_or(0, |group| group.committed_at_start().0);
-        let ShardEventQueue { waiting, has_leader_changed, had_leader } = &mut events.for_root;
-        // A new member learns the names with its first snapshot.
-        let leader =
-            replica.leader().map_or(Some(""), |it| Some(replica.members().get(it)?.name.as_str()));
+        let ShardEventQueue { queue, has_leader_changed, had_leader } = &mut events.for_root;
+        // A new member cannot report the leader until its first snapshot has supplied the member
+        // names.
+        let leader = match replica.leader() {
+            Some(node) => replica.members().get(node).map(|member| member.name.as_str()),
+            None => Some(""),
+        };
         *had_leader |= replica.leader().is_some();
-        let leader = leader.filter(|_| *had_leader && std::mem::take(has_leader_changed));
-        let new = waiting.drain(..).filter(|(index, _)| !(1..=replayed).contains(index));
-        let all =
-            new.map(|(_, what)| what).chain(leader.map(|name| EventKind::Leader(name.to_owned())));
+        let reports_leader = leader.is_some() && *had_leader && std::mem::take(has_leader_changed);
+        let leader = if reports_leader { leader } else { None };
+        let new = queue.drain(..).filter(|(index, _)| !(1..=replayed).contains(index));
+        let all = new
+            .map(|(_, payload)| payload)
+            .chain(leader.map(|name| Payload::Leader(name.to_owned())));
         all.map(ShardEvent).collect()
     }
 
-    /// Gives the readers of this root's events those of its shards, which have logged them.
-    pub fn tell_of_shards(&self, happened: Vec<(ShardId, ShardEvent)>) {
+    /// Merges the shards' events and publishes them to the event readers of this root group member.
+    /// The events are not logged here, because the shards have already logged them.
+    pub fn tell_of_shards(&self, shard_events: Vec<(ShardId, ShardEvent)>) {
         let Driver { local, replica, events, .. } = &mut *self.driver.borrow_mut();
-        let count = replica.layout().map_or(0, |layout| layout.map.count());
-        for event in summary(happened, count.into()) {
+        let shard_count = replica.layout().map_or(0, |layout| layout.map.count());
+        for event in merge_by_cause(shard_events, shard_count.into()) {
             events.push(Event {
                 number: events.last + 1,
                 wall_ms: local.env.clock.wall_ms(),
                 ..event
             });
         }
-        events.answer(|_| false);
+        events.respond(|_| false);
     }
 }
 
-/// One event for each cause, without its number and time. The cluster has `count` shards.
-fn summary(happened: Vec<(ShardId, ShardEvent)>, count: usize) -> Vec<Event> {
-    let (mut leaders, mut all_flushes, mut others) = (Vec::new(), Vec::new(), Vec::new());
-    for (shard, ShardEvent(what)) in happened {
-        match what {
-            EventKind::Leader(name) => leaders.push((shard, name)),
-            EventKind::Flush { flush, is_thinned } => all_flushes.push((shard, flush, is_thinned)),
-            EventKind::Other { kind, member, text } => others.push((shard, (kind, member, text))),
+/// Merges shard events into one event per cause. The caller sets the event numbers and timestamps.
+/// `shard_count` is the number of shards in the cluster.
+fn merge_by_cause(shard_events: Vec<(ShardId, ShardEvent)>, shard_count: usize) -> Vec<Event> {
+    let mut leaders = Vec::new();
+    let mut all_flushes = Vec::new();
+    let mut others = Vec::new();
+    for (shard, ShardEvent(payload)) in shard_events {
+        match payload {
+            Payload::Leader(name) => leaders.push((shard, name)),
+            Payload::Flush { flush, is_rate_limited } => {
+                all_flushes.push((shard, flush, is_rate_limited));
+            }
+            Payload::Other { kind, member, text } => others.push((shard, (kind, member, text))),
         }
     }
     let mut events = Vec::new();
-    let mut tell = |kind, member: &str, shards: Vec<_>, text: &dyn Fn(String) -> String| {
-        let (member, text) = (member.to_owned(), text(name_groups(&shards, count)));
+    let mut emit = |kind, member: &str, shards: Vec<_>, text: &dyn Fn(String) -> String| {
+        let member = member.to_owned();
+        let text = text(name_groups(&shards, shard_count));
         events.push(Event { number: 0, wall_ms: 0, index: 0, kind, member, text, shards });
     };
     for ((kind, member, text), shards) in by_cause(others) {
-        tell(kind, &member, shards, &|place| format!("in {place}, {text}"));
+        emit(kind, &member, shards, &|place| format!("in {place}, {text}"));
     }
     for (name, shards) in by_cause(leaders) {
         let leader = Some(name.as_str()).filter(|name| !name.is_empty());
-        tell(EventKind::LeaderChanged, &name, shards, &|place| who_leads(leader, &place));
+        emit(EventKind::LeaderChanged, &name, shards, &|place| who_leads(leader, &place));
     }
     let targets = all_flushes.iter().map(|(shard, flush, _)| (*shard, target(flush)));
     for (wanted, shards) in by_cause(targets) {
@@ -161,17 +183,21 @@ fn summary(happened: Vec<(ShardId, ShardEvent)>, count: usize) -> Vec<Event> {
             *keys.entry(*db).or_default() += removed;
         }
         let sum = Flush { command: wanted.0, databases: keys.into_iter().collect() };
-        let more = if parts().any(|it| it.2) { "; smaller ones in a row are left out" } else { "" };
-        let text = |place| format!("in {place}, {}{more}", flushes::sentence(&sum));
-        tell(flushes::kind(&sum), "", shards, &text);
+        let is_rate_limited = parts().any(|(_, _, is_rate_limited)| *is_rate_limited);
+        let more = if is_rate_limited { "; smaller ones in a row are left out" } else { "" };
+        let text = |place| format!("in {place}, {}{more}", flushes::describe(&sum));
+        emit(flushes::kind(&sum), "", shards, &text);
     }
     events
 }
 
-/// The command, and the databases that it names.
+/// Returns the flush command and the databases that it specifies (none for FLUSHALL). Flushes in
+/// different shards are merged if these are equal.
 fn target(flush: &Flush) -> (CommandId, Vec<u8>) {
-    let named = flush.databases.iter().filter(|_| flush.command != CommandId::Flushall);
-    (flush.command, named.map(|(db, _)| *db).collect())
+    if flush.command == CommandId::Flushall {
+        return (flush.command, Vec::new());
+    }
+    (flush.command, flush.databases.iter().map(|(db, _)| *db).collect())
 }
 
 #[cfg(test)]
@@ -180,19 +206,20 @@ mod tests {
 
     #[test]
     fn one_cause_is_one_event_however_many_shards_it_strikes() {
-        let flush = |command, databases| EventKind::Flush {
+        let flush = |command, databases| Payload::Flush {
             flush: Flush { command, databases },
-            is_thinned: false,
+            is_rate_limited: false,
         };
-        let mut happened = Vec::new();
+        let mut shard_events = Vec::new();
         for shard in 1..=64 {
             let leader = if shard < 64 { "n2" } else { "" };
             let flushed = flush(CommandId::Flushall, vec![(0, 10)]);
-            let all = [EventKind::Leader(leader.to_owned()), flushed];
-            happened.extend(all.map(|what| (ShardId(shard), ShardEvent(what))));
+            let all = [Payload::Leader(leader.to_owned()), flushed];
+            shard_events.extend(all.map(|payload| (ShardId(shard), ShardEvent(payload))));
         }
-        happened.push((ShardId(1), ShardEvent(flush(CommandId::Flushdb, vec![(3, 1)]))));
-        let texts = Vec::from_iter(summary(happened, 64).into_iter().map(|event| event.text));
+        shard_events.push((ShardId(1), ShardEvent(flush(CommandId::Flushdb, vec![(3, 1)]))));
+        let texts =
+            Vec::from_iter(merge_by_cause(shard_events, 64).into_iter().map(|event| event.text));
         let expected = [
             "n2 leads shards 1-63",
             "in shard 64, nobody leads",

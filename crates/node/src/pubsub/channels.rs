@@ -1,4 +1,4 @@
-//! Pub/sub as the protocols see it.
+//! Implements [`Channels`], the pub/sub interface that the protocol handlers use.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -8,7 +8,7 @@ use quorate_api::channels::{Inquiry, SentinelEvent, Told};
 use quorate_api::{Channels, KeyEvents, Message, Subscriber, Topic, TopicCounts, TopicKind};
 
 use crate::driver::Driver;
-use crate::pubsub::{Hub, spread};
+use crate::pubsub::{Hub, forwarder};
 
 pub(crate) struct NodeChannels {
     pub(crate) driver: Rc<RefCell<Driver>>,
@@ -27,12 +27,12 @@ impl Channels for NodeChannels {
 
     fn send(&self, message: Message) -> Told {
         let Driver { replica, membership, .. } = &*self.driver.borrow();
-        self.hub.send(message, &spread(replica, &membership.formats))
+        self.hub.send(message, &forwarder(replica, &membership.formats))
     }
 
     fn announce(&self, event: SentinelEvent, text: Bytes) {
         if self.hub.has_subscribers() {
-            self.hub.arrive(Message { topic: event.topic(), payload: text });
+            self.hub.enqueue_for_subscribers(Message { topic: event.topic(), payload: text });
             self.hub.0.borrow_mut().wake();
         }
     }
@@ -46,7 +46,7 @@ impl Channels for NodeChannels {
     }
 
     fn enter(&self) -> Box<dyn Subscriber> {
-        self.hub.enter()
+        self.hub.new_subscriber()
     }
 
     fn subscribers(&self, topic: &Topic) -> usize {

@@ -1,9 +1,9 @@
-//! Takes messages to the mailboxes of this node, and answers inquiries, with a bounded amount of
-//! work between two turns of the loop.
+//! Delivers messages to the queues of this node's subscribers and answers `PUBSUB` queries, with a
+//! bounded amount of work per event loop iteration.
 //!
-//! Once the turn's steps are used up, a message waits in a queue. A message whose search is too
-//! long for the loop waits there while a lane searches. Later messages wait behind it, so that the
-//! order holds.
+//! Once the iteration's budget is exhausted, messages wait in a queue. A message also waits there
+//! while a worker thread searches for its subscribers, if that search is too long for the event
+//! loop. Later messages wait behind it, which preserves their order.
 
 use std::collections::VecDeque;
 use std::ops::Bound;
@@ -19,71 +19,74 @@ use quorate_env::tasks::Job;
 use quorate_keyspace::Spent;
 use tokio::sync::oneshot;
 
-use super::directory::{Directory, Found, Spend, lookup_steps, number};
+use super::directory::{Directory, Receivers, Spend, count_reply, lookup_steps};
 use super::hub::{Hub, State};
 use super::losses::Losses;
 
-/// The steps allowed between two turns. This node's messages, other members' messages and inquiries
-/// each get this many, so that none starves another. When they are used up, other tasks run, and
-/// subscribers read.
-pub(super) const TURN_STEPS: usize = 1024 * 1024;
-/// The most steps of a search on the loop. A longer search starts anew on the lane.
-pub(super) const SEARCH_STEPS_MAX: usize = TURN_STEPS / 4;
-/// The steps for putting a message into a mailbox, or onto the links.
+/// The work budget of one event loop iteration, in steps of about a nanosecond. Local messages,
+/// other members' messages and `PUBSUB` queries each have their own budget, so that none starves
+/// the others. When a budget is exhausted, other tasks run and subscribers can read.
+pub(super) const ITERATION_STEPS: usize = 1024 * 1024;
+/// The maximum cost of a subscription search on the event loop. A longer search is aborted and
+/// restarted on the worker thread.
+pub(super) const SEARCH_STEPS_MAX: usize = ITERATION_STEPS / 4;
+/// The cost of adding a message to one subscriber's queue, or of forwarding it to the other
+/// members.
 const COPY_STEPS: usize = 256;
-/// The steps for looking at a mailbox, in the search for the slowest subscriber.
+/// The cost of examining one subscriber's queue when searching for the slowest subscriber.
 const MAILBOX_STEPS: usize = 16;
 
-fn allowed(steps: usize) -> usize {
+fn budget(steps: usize) -> usize {
     if planted::is(Planted::NoBudget) { usize::MAX / 2 } else { steps }
 }
 
-/// Sends a message of this node to the other members.
-pub(super) type Spread<'a> = &'a dyn Fn(&Message, &mut Losses);
+/// A callback that forwards a message published on this node to the other members.
+pub(super) type Forward<'a> = &'a dyn Fn(&Message, &mut Losses);
 
-/// Where a message was published.
+/// Where a message was published. Only local messages are forwarded to the other members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
-    Here,
-    /// On another member. Keyspace notifications count as such too, because each member makes its
-    /// own and must not send them on.
-    Elsewhere,
+    Local,
+    /// The message was published on another member. Keyspace notifications also use this variant,
+    /// because every member generates its own and must not forward them.
+    Remote,
 }
 
 #[derive(Debug)]
 enum Stage {
     New,
-    Searching(oneshot::Receiver<Found>),
+    Searching(oneshot::Receiver<Receivers>),
     Copying(Copying),
 }
 
 #[derive(Debug)]
 struct Copying {
-    found: Found,
-    /// The message that all subscribers share. It is made when the first one gets it.
+    found: Receivers,
+    /// The copy of the message that all subscribers share. It is created for the first subscriber.
     shared: Option<Rc<Message>>,
-    /// How many topics are done. The channel comes first, then the patterns.
-    topics: usize,
-    /// The last subscriber of the current topic that has got the message.
-    subscriber: u64,
+    /// The number of matching topics whose subscribers have all received the message. The channel
+    /// is processed first, then each matching pattern.
+    topics_done: usize,
+    /// The ID of the last subscriber of the current topic that has received the message.
+    last_subscriber: u64,
 }
 
-/// A message on its way.
+/// A published message that has not yet been delivered to all local subscribers.
 #[derive(Debug)]
-struct Post {
+struct Publication {
     message: Message,
     origin: Origin,
     stage: Stage,
-    /// Tells the publisher the number of subscribers.
+    /// Sends the number of receivers to the client that is waiting for the reply to `PUBLISH`.
     publisher: Option<oneshot::Sender<usize>>,
 }
 
-/// Messages of one origin that are not delivered yet.
+/// A queue of undelivered messages. Local and remote messages have separate queues.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    posts: VecDeque<Post>,
+    publications: VecDeque<Publication>,
     bytes: usize,
-    /// The work since the last turn.
+    /// The work spent on this queue's messages since the last event loop iteration.
     pub(super) steps: usize,
 }
 
@@ -92,28 +95,36 @@ impl Queue {
         self.bytes == 0 || self.bytes + message.weight() <= MESSAGE_BYTES_MAX
     }
 
-    fn push(&mut self, post: Post) {
-        self.bytes += post.message.weight();
-        self.posts.push_back(post);
+    fn push(&mut self, publication: Publication) {
+        self.bytes += publication.message.weight();
+        self.publications.push_back(publication);
     }
 }
 
-/// Searches on the loop, unless that is too much work.
-fn search_here<T>(steps: &mut usize, search: impl FnOnce(Spend<'_>) -> Option<T>) -> Option<T> {
-    let end = *steps + allowed(SEARCH_STEPS_MAX);
-    search(&mut |more| (more <= end - *steps).then(|| *steps += more))
+/// Runs `search` on the current thread and adds its cost to `steps`. Returns `None` if the search
+/// would exceed [`SEARCH_STEPS_MAX`].
+fn search_inline<T>(steps: &mut usize, search: impl FnOnce(Spend<'_>) -> Option<T>) -> Option<T> {
+    let end = *steps + budget(SEARCH_STEPS_MAX);
+    search(&mut |cost| {
+        if cost > end - *steps {
+            return None;
+        }
+        *steps += cost;
+        Some(())
+    })
 }
 
 impl State {
     fn queue(&mut self, origin: Origin) -> &mut Queue {
         match origin {
-            Origin::Here => &mut self.published,
-            Origin::Elsewhere => &mut self.arrived,
+            Origin::Local => &mut self.published,
+            Origin::Remote => &mut self.arrived,
         }
     }
 
-    /// Queues `search` for the lane. The search gives up once nobody waits for its result.
-    fn search_elsewhere<T: Send + 'static>(
+    /// Queues `search` for the worker thread. The search is aborted if the returned receiver is
+    /// dropped.
+    fn search_on_worker<T: Send + 'static>(
         &mut self,
         search: impl FnOnce(Spend<'_>) -> Option<T> + Send + 'static,
     ) -> oneshot::Receiver<T> {
@@ -127,100 +138,113 @@ impl State {
         receiver
     }
 
-    /// Works on a message until it is delivered, and returns its subscribers. `Pending` means that
-    /// the steps are used up, or that `cx` will be woken.
+    /// Continues the delivery of a message, and returns the number of receivers once it is
+    /// complete. `Pending` means that the work budget is exhausted, or that the worker thread is
+    /// still searching for subscribers and will wake `cx`.
     fn advance(
         &mut self,
-        post: &mut Post,
+        publication: &mut Publication,
         steps: &mut usize,
-        spread: Spread<'_>,
+        forward: Forward<'_>,
         cx: &mut Context<'_>,
     ) -> Poll<usize> {
-        while *steps < allowed(TURN_STEPS) {
-            let found = match &mut post.stage {
+        while *steps < budget(ITERATION_STEPS) {
+            let found = match &mut publication.stage {
                 Stage::New => {
                     *steps += COPY_STEPS;
-                    if post.origin == Origin::Here {
-                        spread(&post.message, &mut self.losses);
+                    if publication.origin == Origin::Local {
+                        forward(&publication.message, &mut self.losses);
                     }
-                    let own = (post.origin == Origin::Elsewhere).then(|| self.directory.only_own());
-                    let (directory, topic) =
-                        (own.as_ref().unwrap_or(&self.directory), &post.message.topic);
-                    let Some(found) = search_here(steps, |spend| directory.find(topic, spend))
+                    let own =
+                        (publication.origin == Origin::Remote).then(|| self.directory.only_own());
+                    let directory = own.as_ref().unwrap_or(&self.directory);
+                    let topic = &publication.message.topic;
+                    let Some(found) = search_inline(steps, |spend| directory.find(topic, spend))
                     else {
-                        let (directory, topic) = (directory.clone(), topic.clone());
+                        let directory = directory.clone();
+                        let topic = topic.clone();
                         let search = move |spend: Spend<'_>| directory.find(&topic, spend);
-                        post.stage = Stage::Searching(self.search_elsewhere(search));
+                        publication.stage = Stage::Searching(self.search_on_worker(search));
                         continue;
                     };
                     found
                 }
-                // The lane drops its jobs only when the node ends.
+                // The result is only missing if the worker thread has dropped the job at shutdown.
                 Stage::Searching(found) => ready!(Pin::new(found).poll(cx)).unwrap_or_default(),
-                Stage::Copying(copying) => return self.copy(&post.message, copying, steps),
+                Stage::Copying(copying) => return self.copy(&publication.message, copying, steps),
             };
-            post.stage = Stage::Copying(Copying { found, shared: None, topics: 0, subscriber: 0 });
+            publication.stage =
+                Stage::Copying(Copying { found, shared: None, topics_done: 0, last_subscriber: 0 });
         }
         Poll::Pending
     }
 
-    /// Puts a message into the next mailboxes.
+    /// Adds a message to the queues of its remaining subscribers, until the work budget is
+    /// exhausted. Returns the number of receivers once all local subscribers have the message.
     fn copy(&self, message: &Message, copying: &mut Copying, steps: &mut usize) -> Poll<usize> {
-        let Copying { found, shared, topics, subscriber } = copying;
-        while *topics <= found.patterns.len() && *steps < allowed(TURN_STEPS) {
-            let pattern = topics.checked_sub(1).and_then(|at| found.patterns.get(at));
+        let Copying { found, shared, topics_done, last_subscriber } = copying;
+        while *topics_done <= found.patterns.len() && *steps < budget(ITERATION_STEPS) {
+            let pattern = topics_done.checked_sub(1).and_then(|at| found.patterns.get(at));
             let topic = pattern.map(|name| Topic { kind: TopicKind::Pattern, name: name.clone() });
             *steps += pattern.map_or(0, |name| lookup_steps(name));
-            let audience = self.audiences.get(topic.as_ref().unwrap_or(&message.topic));
-            let later = (Bound::Excluded(*subscriber), Bound::Unbounded);
-            for (number, mailbox) in audience.into_iter().flat_map(|all| all.range(later)) {
+            let subscribers = self.topic_subscribers.get(topic.as_ref().unwrap_or(&message.topic));
+            let later = (Bound::Excluded(*last_subscriber), Bound::Unbounded);
+            for (id, mailbox) in subscribers.into_iter().flat_map(|all| all.range(later)) {
                 let message =
-                    shared.get_or_insert_with(|| Rc::new(self.waiting.weigh(message.clone())));
-                mailbox.put(Delivery { message: Rc::clone(message), pattern: pattern.cloned() });
-                (*subscriber, *steps) = (*number, *steps + COPY_STEPS);
-                if *steps >= allowed(TURN_STEPS) {
+                    shared.get_or_insert_with(|| Rc::new(self.unread.track(message.clone())));
+                mailbox.push(Delivery { message: Rc::clone(message), pattern: pattern.cloned() });
+                *last_subscriber = *id;
+                *steps += COPY_STEPS;
+                if *steps >= budget(ITERATION_STEPS) {
                     return Poll::Pending;
                 }
             }
-            (*topics, *subscriber) = (*topics + 1, 0);
+            *topics_done += 1;
+            *last_subscriber = 0;
         }
-        if *topics <= found.patterns.len() {
+        if *topics_done <= found.patterns.len() {
             return Poll::Pending;
         }
-        if shared.take().is_some() && self.waiting.is_too_much(0) {
+        if shared.take().is_some() && self.unread.is_over_limit(0) {
             *steps += self.mailboxes.len() * MAILBOX_STEPS;
-            self.cut_slowest();
+            self.disconnect_slowest();
         }
         Poll::Ready(found.count)
     }
 
-    /// Disconnects the subscriber with the most unread bytes, unless those that were disconnected
-    /// before will free enough.
-    fn cut_slowest(&self) {
-        let (gone, others): (Vec<_>, Vec<_>) =
-            self.mailboxes.values().partition(|mailbox| mailbox.is_cut());
-        if self.waiting.is_too_much(gone.iter().map(|mailbox| mailbox.bytes()).sum())
-            && let Some(slowest) = others.into_iter().max_by_key(|mailbox| mailbox.bytes())
+    /// Disconnects the subscriber with the most unread bytes, unless already disconnected
+    /// subscribers are about to free enough memory.
+    fn disconnect_slowest(&self) {
+        let (disconnected, connected): (Vec<_>, Vec<_>) =
+            self.mailboxes.values().partition(|mailbox| mailbox.is_disconnected());
+        if self.unread.is_over_limit(disconnected.iter().map(|mailbox| mailbox.bytes()).sum())
+            && let Some(slowest) = connected.into_iter().max_by_key(|mailbox| mailbox.bytes())
         {
-            slowest.cut();
+            slowest.disconnect();
         }
     }
 
-    /// Delivers from a queue; true if its steps are used up before it is empty.
-    fn hand_out(&mut self, origin: Origin, spread: Spread<'_>, cx: &mut Context<'_>) -> bool {
+    /// Delivers the queued messages of `origin`. Returns true if the work budget is exhausted
+    /// before the queue is empty.
+    fn deliver_queued(
+        &mut self,
+        origin: Origin,
+        forward: Forward<'_>,
+        cx: &mut Context<'_>,
+    ) -> bool {
         let mut queue = std::mem::take(self.queue(origin));
         queue.steps = 0;
-        while let Some(post) = queue.posts.front_mut()
-            && let Poll::Ready(count) = self.advance(post, &mut queue.steps, spread, cx)
+        while let Some(publication) = queue.publications.front_mut()
+            && let Poll::Ready(count) = self.advance(publication, &mut queue.steps, forward, cx)
         {
-            queue.bytes -= post.message.weight();
-            // A publisher that has gone needs no count.
-            let _told = post.publisher.take().map(|publisher| publisher.send(count));
-            queue.posts.pop_front();
+            queue.bytes -= publication.message.weight();
+            // The send fails if the publisher has disconnected, which is harmless.
+            let _sent = publication.publisher.take().map(|publisher| publisher.send(count));
+            queue.publications.pop_front();
         }
-        let has_more = !queue.posts.is_empty() && queue.steps >= allowed(TURN_STEPS);
-        if queue.posts.is_empty() {
-            queue.posts.shrink_to(1024);
+        let has_more = !queue.publications.is_empty() && queue.steps >= budget(ITERATION_STEPS);
+        if queue.publications.is_empty() {
+            queue.publications.shrink_to(1024);
         }
         *self.queue(origin) = queue;
         has_more
@@ -228,42 +252,46 @@ impl State {
 }
 
 impl Hub {
-    /// Publishes a message of this node. The answer is the number of subscribers in the cluster.
-    pub(super) fn send(&self, message: Message, spread: Spread<'_>) -> Told {
+    /// Publishes a message from this node. The reply is the number of receivers in the whole
+    /// cluster.
+    pub(super) fn send(&self, message: Message, forward: Forward<'_>) -> Told {
         let mut state = self.0.borrow_mut();
-        let mut post = Post { message, origin: Origin::Here, stage: Stage::New, publisher: None };
-        if state.published.posts.is_empty() {
-            // A no-op waker is enough: if the message has to wait, the loop polls it again.
-            let (mut steps, mut cx) = (state.published.steps, Context::from_waker(Waker::noop()));
-            let delivered = state.advance(&mut post, &mut steps, spread, &mut cx);
+        let mut publication =
+            Publication { message, origin: Origin::Local, stage: Stage::New, publisher: None };
+        if state.published.publications.is_empty() {
+            // A no-op waker is enough: if the message has to wait, the event loop polls it again.
+            let mut steps = state.published.steps;
+            let mut cx = Context::from_waker(Waker::noop());
+            let delivered = state.advance(&mut publication, &mut steps, forward, &mut cx);
             state.published.steps = steps;
             if let Poll::Ready(count) = delivered {
-                return Told::Now(Ok(number(count)));
+                return Told::Now(Ok(count_reply(count)));
             }
-        } else if !state.published.has_space(&post.message) {
+        } else if !state.published.has_space(&publication.message) {
             let reason = "messages are published faster than this node can deliver them".into();
             return Told::Now(Err(Error::Overloaded { reason }));
         }
         let (publisher, count) = oneshot::channel();
-        post.publisher = Some(publisher);
-        state.published.push(post);
+        publication.publisher = Some(publisher);
+        state.published.push(publication);
         state.wake();
         let stopped = |_| Error::unknown("the node has stopped while it delivered the message");
-        Told::Later(Box::pin(async move { count.await.map(number).map_err(stopped) }))
+        Told::Later(Box::pin(async move { count.await.map(count_reply).map_err(stopped) }))
     }
 
     /// Queues a message for this node's subscribers only, or drops it if the queue is full.
-    pub(super) fn arrive(&self, message: Message) {
+    pub(super) fn enqueue_for_subscribers(&self, message: Message) {
         let mut state = self.0.borrow_mut();
         if !state.arrived.has_space(&message) {
             return state.losses.add(None);
         }
-        let origin = Origin::Elsewhere;
-        state.arrived.push(Post { message, origin, stage: Stage::New, publisher: None });
+        let origin = Origin::Remote;
+        state.arrived.push(Publication { message, origin, stage: Stage::New, publisher: None });
     }
 
-    /// The work since the last turn began to deliver, in the unit of the loop's other work. A copy
-    /// of a message and the change of a topic each count as a record.
+    /// Returns the pub/sub work done since the budgets were last reset, in records, the unit in
+    /// which the event loop counts work. Each delivery and each subscription change counts as one
+    /// record.
     pub(crate) fn spent(&self) -> Spent {
         let state = self.0.borrow();
         let steps = state.published.steps + state.arrived.steps + state.inquiry_steps;
@@ -271,27 +299,30 @@ impl Hub {
         Spent { records, excess: records }
     }
 
-    /// Starts a turn: delivers as many waiting messages as it allows. True if it could do more.
-    pub(super) fn hand_out(&self, spread: Spread<'_>, cx: &mut Context<'_>) -> bool {
+    /// Resets the work budgets for a new event loop iteration, and delivers queued messages.
+    /// Returns true if messages remain because a budget is exhausted.
+    pub(super) fn deliver_queued(&self, forward: Forward<'_>, cx: &mut Context<'_>) -> bool {
         let mut state = self.0.borrow_mut();
         state.inquiry_steps = 0;
-        state.hand_out(Origin::Here, spread, cx) | state.hand_out(Origin::Elsewhere, spread, cx)
+        state.deliver_queued(Origin::Local, forward, cx)
+            | state.deliver_queued(Origin::Remote, forward, cx)
     }
 
     pub(super) fn inquire(&self, inquiry: Inquiry) -> Told {
         let State { directory, inquiry_steps, .. } = &mut *self.0.borrow_mut();
-        if *inquiry_steps < allowed(TURN_STEPS)
+        if *inquiry_steps < budget(ITERATION_STEPS)
             && let Some(reply) =
-                search_here(inquiry_steps, |spend| directory.answer(&inquiry, spend))
+                search_inline(inquiry_steps, |spend| directory.answer(&inquiry, spend))
         {
             return Told::Now(Ok(reply));
         }
-        // The search begins when it is awaited, so that each client has one at a time on the lane.
+        // The search starts only when the future is awaited, so each client has at most one search
+        // on the worker thread.
         let hub = self.clone();
         Told::Later(Box::pin(async move {
             let directory = hub.directory();
             let search = move |spend: Spend<'_>| directory.answer(&inquiry, spend);
-            let reply = hub.0.borrow_mut().search_elsewhere(search);
+            let reply = hub.0.borrow_mut().search_on_worker(search);
             reply.await.map_err(|_| Error::not_applied("the node has stopped"))
         }))
     }
@@ -301,7 +332,7 @@ impl Hub {
         root.as_ref().map_or_else(|| directory.clone(), |root| root.lock().directory.clone())
     }
 
-    /// The searches for the lane.
+    /// Removes and returns the searches that are waiting to be submitted to the worker thread.
     pub(super) fn take_jobs(&self) -> Vec<Job> {
         std::mem::take(&mut self.0.borrow_mut().jobs)
     }

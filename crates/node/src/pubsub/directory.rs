@@ -1,5 +1,6 @@
-//! Who listens to what in the whole cluster, and the searches in it. Every search counts its work
-//! and can be given up, so that the loop can pass a long one on to a lane.
+//! The subscriber counts of the whole cluster, and the searches that `PUBLISH` and `PUBSUB` run on
+//! them. Every search counts its work and can be aborted, so that the event loop can move a long
+//! search to a worker thread.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,31 +11,34 @@ use quorate_consensus::NodeId;
 
 use super::table::{Row, Table};
 
-/// Finding a topic in a table, besides comparing its name. A step is about a nanosecond.
+/// The cost of looking up a topic in a table, excluding the name comparison. Costs are measured in
+/// steps of about a nanosecond.
 pub(super) const LOOKUP_STEPS: usize = 256;
-/// The steps for looking at a row.
+/// The cost of examining one row of a subscription table, in steps of about a nanosecond.
 const ROW_STEPS: usize = 64;
-/// The steps for one unit of [`glob::Pattern::cost`].
+/// Converts [`glob::Pattern::cost`] to steps of about a nanosecond.
 const GLOB_STEPS: usize = 4;
 
-/// Is called with the number of steps before they are done. Returning `None` aborts the search.
+/// A callback that a search calls with the cost of its next operation, before performing it.
+/// Returning `None` aborts the search.
 pub(super) type Spend<'a> = &'a mut dyn FnMut(usize) -> Option<()>;
 
-/// The subscriptions of all members. Cloning takes time only in proportion to their number.
+/// The per-topic subscriber counts of all members. The cost of a clone depends only on the number
+/// of members, not on the number of topics.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Directory {
     pub(super) own: Table,
     pub(super) others: BTreeMap<NodeId, Table>,
-    /// Members that can't be reached: their subscribers don't count.
-    pub(super) absent: BTreeSet<NodeId>,
+    /// Unreachable members. Their subscribers are excluded from all counts.
+    pub(super) unreachable: BTreeSet<NodeId>,
 }
 
-/// Who hears a message.
+/// The result of searching for the subscribers of a published message.
 #[derive(Debug, Default)]
-pub(super) struct Found {
-    /// This node's patterns that match, sorted.
+pub(super) struct Receivers {
+    /// The patterns that have subscribers on this node and match the message's channel, sorted.
     pub(super) patterns: Vec<Bytes>,
-    /// Subscribers of all nodes.
+    /// The number of matching subscriptions on all nodes that were searched.
     pub(super) count: usize,
 }
 
@@ -47,13 +51,14 @@ fn matches(pattern: &glob::Pattern<'_>, name: &[u8], spend: Spend<'_>) -> Option
     Some(pattern.matches(name))
 }
 
-/// Counts the subscribers in `table` that hear a message to `topic`, and calls `show` with each
-/// matching pattern. Only patterns whose prefixes begin the channel's name are tried.
-fn hearing(
+/// Counts the subscriptions in `table` that match a message published to `topic`, and calls
+/// `on_match` for each matching pattern. A pattern is only tested if the channel name starts with
+/// the pattern's literal prefix.
+fn count_receivers(
     table: &Table,
     topic: &Topic,
     spend: Spend<'_>,
-    mut show: impl FnMut(&Row),
+    mut on_match: impl FnMut(&Row),
 ) -> Option<usize> {
     if table.is_empty() {
         return Some(0);
@@ -61,20 +66,22 @@ fn hearing(
     spend(lookup_steps(&topic.name))?;
     let mut count = table.count(topic.kind, &topic.name);
     let mut rest = (topic.kind == TopicKind::Channel).then_some(&*topic.name);
-    while let Some((name, prefix)) = rest.and_then(|name| Some((name, table.prefix_up_to(name)?))) {
+    while let Some(name) = rest
+        && let Some(prefix) = table.prefix_up_to(name)
+    {
         spend(2 * lookup_steps(name))?;
         let common = name.iter().zip(prefix).take_while(|(one, other)| one == other).count();
         if common < prefix.len() {
-            // No pattern has a prefix of the name that is longer than the common part, so skip to
-            // it.
+            // No remaining pattern can match with a literal prefix longer than the `common` bytes,
+            // so continue the search with only those bytes of the channel name.
             rest = name.get(..common);
             continue;
         }
-        let rows = table.starting(TopicKind::Pattern, prefix);
+        let rows = table.with_prefix(TopicKind::Pattern, prefix);
         for row in rows.take_while(|row| row.prefix().len() == common) {
             if matches(&glob::Pattern::new(row.name()), &topic.name, spend)? {
                 count += row.count;
-                show(row);
+                on_match(row);
             }
         }
         rest = common.checked_sub(1).and_then(|shorter| name.get(..shorter));
@@ -83,34 +90,38 @@ fn hearing(
 }
 
 impl Directory {
-    /// A copy with only this node's subscriptions.
+    /// Returns a copy that contains only this node's subscriptions.
     pub(super) fn only_own(&self) -> Self {
         Self { own: self.own.clone(), ..Self::default() }
     }
 
-    fn present(&self) -> impl Iterator<Item = &Table> {
-        self.others.iter().filter(|(node, _)| !self.absent.contains(node)).map(|(_, table)| table)
+    fn reachable_tables(&self) -> impl Iterator<Item = &Table> {
+        self.others
+            .iter()
+            .filter(|(node, _)| !self.unreachable.contains(node))
+            .map(|(_, table)| table)
     }
 
     fn tables(&self) -> impl Iterator<Item = &Table> {
-        std::iter::once(&self.own).chain(self.present())
+        std::iter::once(&self.own).chain(self.reachable_tables())
     }
 
-    pub(super) fn find(&self, topic: &Topic, spend: Spend<'_>) -> Option<Found> {
+    pub(super) fn find(&self, topic: &Topic, spend: Spend<'_>) -> Option<Receivers> {
         let mut patterns = Vec::new();
-        let mut count = hearing(&self.own, topic, spend, |row| patterns.push(row.name().clone()))?;
+        let mut count =
+            count_receivers(&self.own, topic, spend, |row| patterns.push(row.name().clone()))?;
         patterns.sort_unstable();
-        for table in self.present() {
-            count += hearing(table, topic, spend, |_| {})?;
+        for table in self.reachable_tables() {
+            count += count_receivers(table, topic, spend, |_| {})?;
         }
-        Some(Found { patterns, count })
+        Some(Receivers { patterns, count })
     }
 
     pub(super) fn subscribers(&self, kind: TopicKind, name: &[u8]) -> usize {
         self.tables().map(|table| table.count(kind, name)).sum()
     }
 
-    /// The names of all topics of a kind, or of those that match `pattern`.
+    /// Returns the names of the subscribed topics of `kind`, filtered by `pattern` if one is given.
     pub(super) fn topics(
         &self,
         kind: TopicKind,
@@ -118,10 +129,18 @@ impl Directory {
         spend: Spend<'_>,
     ) -> Option<BTreeSet<Bytes>> {
         spend(pattern.map_or(0, <[u8]>::len))?;
-        let start = pattern.filter(|_| kind != TopicKind::Pattern).map(glob::literal_prefix);
-        let (pattern, mut names) = (pattern.map(glob::Pattern::new), BTreeSet::new());
-        for row in self.tables().flat_map(|table| table.starting(kind, start.unwrap_or_default())) {
-            if pattern.as_ref().map_or(Some(true), |pattern| matches(pattern, row.name(), spend))? {
+        let start =
+            if kind == TopicKind::Pattern { None } else { pattern.map(glob::literal_prefix) };
+        let pattern = pattern.map(glob::Pattern::new);
+        let mut names = BTreeSet::new();
+        for row in
+            self.tables().flat_map(|table| table.with_prefix(kind, start.unwrap_or_default()))
+        {
+            let is_match = match &pattern {
+                Some(pattern) => matches(pattern, row.name(), spend)?,
+                None => true,
+            };
+            if is_match {
                 spend(lookup_steps(row.name()))?;
                 names.insert(row.name().clone());
             }
@@ -131,17 +150,17 @@ impl Directory {
 
     pub(super) fn answer(&self, inquiry: &Inquiry, spend: Spend<'_>) -> Option<Reply> {
         Some(match inquiry {
-            Inquiry::Receivers(topic) => number(self.find(topic, spend)?.count),
+            Inquiry::Receivers(topic) => count_reply(self.find(topic, spend)?.count),
             Inquiry::Topics { kind, pattern } => {
                 let names = self.topics(*kind, pattern.as_deref(), spend)?;
                 Reply::Array(names.into_iter().map(Reply::Bulk).collect())
             }
-            Inquiry::Patterns => number(self.topics(TopicKind::Pattern, None, spend)?.len()),
+            Inquiry::Patterns => count_reply(self.topics(TopicKind::Pattern, None, spend)?.len()),
             Inquiry::Subscribers { kind, command } => {
                 let mut rows = Vec::new();
                 for name in command.as_args().iter_from(2) {
                     spend((1 + self.others.len()) * lookup_steps(name))?;
-                    rows.extend([Reply::bulk(name), number(self.subscribers(*kind, name))]);
+                    rows.extend([Reply::bulk(name), count_reply(self.subscribers(*kind, name))]);
                 }
                 Reply::Array(rows)
             }
@@ -149,6 +168,6 @@ impl Directory {
     }
 }
 
-pub(super) fn number(count: usize) -> Reply {
+pub(super) fn count_reply(count: usize) -> Reply {
     Reply::Int(i64::try_from(count).unwrap_or(i64::MAX))
 }

@@ -1,6 +1,8 @@
-//! With shards, each member keeps its latest keyspace events, and a machine with subscribers reads
-//! them from one member of each shard (`docs/decisions/0076`). All members give an event the same
-//! position, so a machine goes on at another one without a repetition or a gap.
+//! Buffers the recent keyspace events of a shard's member (`docs/decisions/0076`).
+//!
+//! A node with subscribers reads the events from one member of each shard. All members of a shard
+//! assign the same position to an event, so the node can resume at another member without
+//! duplicates or gaps.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,19 +22,23 @@ use super::key_events::KeyEvent;
 use crate::driver::Driver;
 use crate::node::Node;
 
-/// Enough for a machine to notice that its member is gone, and to find another one.
-const KEPT_FOR: Duration = Duration::from_secs(10);
-/// The members of a process keep so many bytes together. Beyond it each keeps an equal part.
-const KEPT_BYTES_SHARED: usize = MESSAGE_BYTES_MAX / 2;
-/// A chunk and a piece are closed at this size. Positions depend on it.
+/// How long keyspace events stay buffered. This is long enough for a reading node to detect that
+/// its source member has failed, and to resume at another member.
+const RETENTION: Duration = Duration::from_secs(10);
+/// The limit on buffered keyspace events for all shard members of a node together. Above the limit,
+/// a member that exceeds its equal share drops its oldest events.
+const NODE_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 2;
+/// A buffered chunk of events, or a batch for a reader, ends once it reaches this size. Positions
+/// count chunks, so all members must use the same value.
 const CHUNK_BYTES: usize = 16 * 1024;
 
-/// Up to where a machine has heard the events of a shard.
+/// A position in a shard's stream of keyspace events, up to which a node has received all events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
-    /// The entry.
+    /// The index of the log entry that caused the events.
     pub index: u64,
-    /// The last chunk of that entry's events, from 1.
+    /// The number of the last received chunk of the log entry's events, starting at 1. `u64::MAX`
+    /// means all chunks.
     pub chunk: u64,
 }
 
@@ -42,14 +48,14 @@ impl Position {
     }
 }
 
-/// Where a reader begins.
+/// Specifies where a reader starts in a shard's stream of keyspace events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Start {
-    /// It has heard all events up to here, or does not want them.
+    /// The reader skips all events up to and including this position.
     pub after: Position,
-    /// Nor does it want those from before this time.
+    /// If set, the reader also skips the events that occurred before this time.
     pub since: Option<Mono>,
-    /// A member that can't give exactly the others must refuse.
+    /// If true, a member must reject the reader unless it can supply exactly the requested events.
     pub is_exact: bool,
 }
 
@@ -70,35 +76,37 @@ impl Chunk {
 pub(super) struct EventBuffer {
     chunks: VecDeque<Chunk>,
     bytes: usize,
-    /// Those of all members of the process.
-    all_bytes: Arc<AtomicUsize>,
+    /// The total size of the event buffers of all shard members on this node.
+    node_bytes: Arc<AtomicUsize>,
     share: Share,
-    /// It has all events after this position.
-    lacks_up_to: Position,
-    /// The time of the last chunk that was dropped.
+    /// The buffer contains every event after this position. Earlier events may be missing.
+    complete_after: Position,
+    /// The timestamp of the most recently dropped chunk of events.
     dropped_at: Option<Mono>,
-    /// Since when the member applies entries in time. Before, a chunk's time says nothing.
+    /// The time since which this member has been up to date with the log. Chunks from before then
+    /// may have been applied late, so their timestamps do not show when the events occurred.
     current_since: Option<Mono>,
     readers: watch::Sender<()>,
 }
 
 impl EventBuffer {
-    pub(super) fn new(all_bytes: Arc<AtomicUsize>, share: Share) -> Self {
-        let mut kept = Self::default();
-        (kept.all_bytes, kept.share) = (all_bytes, share);
-        kept
+    pub(super) fn new(node_bytes: Arc<AtomicUsize>, share: Share) -> Self {
+        let mut buffer = Self::default();
+        buffer.node_bytes = node_bytes;
+        buffer.share = share;
+        buffer
     }
 
     pub(super) fn has_readers(&self) -> bool {
         self.readers.receiver_count() > 0
     }
 
-    /// The entries up to `index` give no more events.
+    /// Records that events of the log entries up to `index` are missing and will never be added.
     pub(super) fn skip_to(&mut self, index: Index) {
-        self.lacks_up_to = self.lacks_up_to.max(Position::end_of(index));
+        self.complete_after = self.complete_after.max(Position::end_of(index));
     }
 
-    /// Adds the events of the entry at `index`.
+    /// Buffers the keyspace events of the log entry at `index`.
     #[expect(single_use_lifetimes, reason = "it can't be left out in `impl Trait`")]
     pub(super) fn add<'a>(
         &mut self,
@@ -106,62 +114,68 @@ impl EventBuffer {
         at: Mono,
         events: impl Iterator<Item = KeyEvent<'a>>,
     ) {
-        let (mut events, mut position) = (events.peekable(), Position { index: index.0, chunk: 0 });
+        let mut events = events.peekable();
+        let mut position = Position { index: index.0, chunk: 0 };
         while events.peek().is_some() {
             let mut bytes = Vec::new();
             while bytes.len() < CHUNK_BYTES
                 && let Some(event) = events.next()
             {
-                event.put(&mut bytes);
+                event.encode(&mut bytes);
             }
             position.chunk += 1;
             let chunk = Chunk { position, at, events: bytes.into() };
             self.bytes += chunk.weight();
-            self.all_bytes.fetch_add(chunk.weight(), Ordering::Relaxed);
+            self.node_bytes.fetch_add(chunk.weight(), Ordering::Relaxed);
             self.chunks.push_back(chunk);
             self.readers.send_replace(());
         }
-        // An entry of any size passes.
-        self.drop_while(|kept, oldest| {
+        // Enforce the memory limit, but keep the events of the newest log entry, whatever their
+        // size.
+        self.drop_while(|buffer, oldest| {
             oldest.position.index < index.0
-                && kept.bytes > kept.share.of(KEPT_BYTES_SHARED)
-                && kept.all_bytes.load(Ordering::Relaxed) > KEPT_BYTES_SHARED
+                && buffer.bytes > buffer.share.of(NODE_BYTES_MAX)
+                && buffer.node_bytes.load(Ordering::Relaxed) > NODE_BYTES_MAX
         });
     }
 
     pub(super) fn on_tick(&mut self, now: Mono, is_current: bool) {
         self.current_since = is_current.then(|| self.current_since.unwrap_or(now));
-        self.drop_while(|_, oldest| now.since(oldest.at) >= KEPT_FOR);
+        self.drop_while(|_, oldest| now.since(oldest.at) >= RETENTION);
         if self.chunks.is_empty() {
+            assert_eq!(self.bytes, 0, "an empty buffer must not count towards the limit");
             self.chunks.shrink_to_fit();
         }
     }
 
-    fn drop_while(&mut self, is_dropped: impl Fn(&Self, &Chunk) -> bool) {
-        while self.chunks.front().is_some_and(|oldest| is_dropped(self, oldest))
+    fn drop_while(&mut self, should_drop: impl Fn(&Self, &Chunk) -> bool) {
+        while self.chunks.front().is_some_and(|oldest| should_drop(self, oldest))
             && let Some(chunk) = self.chunks.pop_front()
         {
             self.bytes -= chunk.weight();
-            self.all_bytes.fetch_sub(chunk.weight(), Ordering::Relaxed);
-            self.lacks_up_to = self.lacks_up_to.max(chunk.position);
+            self.node_bytes.fetch_sub(chunk.weight(), Ordering::Relaxed);
+            self.complete_after = self.complete_after.max(chunk.position);
             self.dropped_at = Some(chunk.at);
         }
     }
 
-    /// The position after which a reader begins; `None` if it has to be exact, and can't be.
-    fn find(&self, start: Start, applied: Index, leads: bool) -> Option<Position> {
+    /// Returns the position after which a reader starts. Returns `None` if `start` requires an
+    /// exact result and this buffer cannot guarantee one.
+    fn start_position(&self, start: Start, applied: Index, is_leader: bool) -> Option<Position> {
         let Some(since) = start.since else {
-            return (!start.is_exact || start.after >= self.lacks_up_to).then_some(start.after);
+            return (!start.is_exact || start.after >= self.complete_after).then_some(start.after);
         };
-        let was_current = leads || self.current_since.is_some_and(|it| it <= since);
+        let was_current =
+            is_leader || self.current_since.is_some_and(|caught_up_at| caught_up_at <= since);
         let is_exact = was_current && self.dropped_at.is_none_or(|at| at < since);
         let next = self.chunks.get(self.chunks.partition_point(|chunk| chunk.at < since));
         let before = next.map_or(applied, |chunk| Index(chunk.position.index).prev());
-        let after = Position::end_of(before).max(self.lacks_up_to).max(start.after);
+        let after = Position::end_of(before).max(self.complete_after).max(start.after);
         (!start.is_exact || is_exact).then_some(after)
     }
 
-    /// The next events after `after`, and the position that follows them.
+    /// Returns the next batch of encoded events after position `after`, and the position at which
+    /// the batch ends.
     fn read(&self, after: Position, applied: Index) -> (Vec<u8>, Position) {
         let first = self.chunks.partition_point(|chunk| chunk.position <= after);
         let mut events = Vec::new();
@@ -171,26 +185,26 @@ impl EventBuffer {
                 return (events, chunk.position);
             }
         }
-        (events, after.max(self.lacks_up_to).max(Position::end_of(applied)))
+        (events, after.max(self.complete_after).max(Position::end_of(applied)))
     }
 }
 
 impl Drop for EventBuffer {
     fn drop(&mut self) {
-        self.all_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.node_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
-/// Reads the keyspace events of a shard's member, on its thread.
+/// Reads the buffered keyspace events of a shard's member. Runs on that member's thread.
 #[derive(Debug)]
 pub struct EventReader {
     node: Node,
-    news: watch::Receiver<()>,
+    new_events: watch::Receiver<()>,
     after: Position,
-    has_begun: bool,
+    has_started: bool,
 }
 
-/// A member that is behind would bring events late, or never.
+/// Fails if this member is lagging or has stopped, because it would deliver events late or never.
 fn check_current(Driver { replica, health, .. }: &Driver) -> Result<(), Error> {
     if replica.stopped().is_some() || health.isolation.catching_up.has(replica, replica.node()) {
         return Err(Error::not_applied("its member is behind the others"));
@@ -199,70 +213,78 @@ fn check_current(Driver { replica, health, .. }: &Driver) -> Result<(), Error> {
 }
 
 impl EventReader {
-    /// The next piece for [`Node::hear_key_events`]. One without events tells how far the shard is.
+    /// Waits for the next encoded batch of events, to be passed to [`Node::hear_key_events`]. A
+    /// batch without events only reports the shard's current position.
     ///
     /// # Errors
-    /// The member has fallen behind, or has stopped.
+    /// The member has fallen behind or has stopped.
     pub async fn next(&mut self) -> Result<Bytes, Error> {
         loop {
-            self.news.mark_unchanged();
+            self.new_events.mark_unchanged();
             let (events, position, sleep) = self.node.with(|driver| {
                 check_current(driver)?;
                 let state = &mut *driver.channels.0.borrow_mut();
-                if self.after < state.kept.lacks_up_to {
+                if self.after < state.event_buffer.complete_after {
                     state.losses.add(None);
                 }
-                let (events, position) = state.kept.read(self.after, driver.replica.applied());
+                let (events, position) =
+                    state.event_buffer.read(self.after, driver.replica.applied());
                 let sleep = driver.local.env.clock.sleep(driver.replica.election_timeout());
                 Ok::<_, Error>((events, position, sleep))
             })?;
-            if position > self.after || !self.has_begun {
-                (self.after, self.has_begun) = (position, true);
-                let mut piece = Vec::new();
-                [position.index, position.chunk]
-                    .into_iter()
-                    .for_each(|it| put_varint(&mut piece, it));
-                piece.extend(events);
-                return Ok(piece.into());
+            if position > self.after || !self.has_started {
+                self.after = position;
+                self.has_started = true;
+                let mut batch = Vec::new();
+                put_varint(&mut batch, position.index);
+                put_varint(&mut batch, position.chunk);
+                batch.extend(events);
+                return Ok(batch.into());
             }
-            // The node, which has the sender, outlives this reader.
-            first(async { drop(self.news.changed().await) }, sleep).await;
+            // `changed` cannot fail, because the node owns the sender and outlives this reader.
+            first(async { drop(self.new_events.changed().await) }, sleep).await;
         }
     }
 }
 
 impl Node {
-    /// In a shard: begins to read its keyspace events.
+    /// Opens a reader for the keyspace events of this shard member.
     ///
     /// # Errors
-    /// Another member should be asked.
+    /// This member is lagging, has stopped, or cannot guarantee an exact `start`. The caller should
+    /// try another member of the shard.
     pub fn read_key_events(&self, start: Start) -> Result<EventReader, Error> {
         let driver = self.driver.borrow();
         check_current(&driver)?;
-        let (kept, replica) = (&driver.channels.0.borrow().kept, &driver.replica);
-        let after = kept.find(start, replica.applied(), replica.is_leading());
+        let buffer = &driver.channels.0.borrow().event_buffer;
+        let replica = &driver.replica;
+        let after = buffer.start_position(start, replica.applied(), replica.is_leading());
         let after = after.ok_or_else(|| Error::not_applied("its member lacks some events"))?;
         Ok(EventReader {
             node: self.clone(),
-            news: kept.readers.subscribe(),
+            new_events: buffer.readers.subscribe(),
             after,
-            has_begun: false,
+            has_started: false,
         })
     }
 
-    /// In a root: gives its subscribers a piece of an [`EventReader`], and returns its position.
+    /// Delivers a batch of keyspace events from an [`EventReader`] to this node's subscribers, and
+    /// returns the position at which the batch ends. Call this on the root group's member.
     ///
     /// # Errors
-    /// The bytes are no such piece. Nothing of them is delivered.
-    pub fn hear_key_events(&self, piece: Bytes) -> Result<Position, DecodeError> {
-        let (mut reader, mut messages) = (Reader::new(piece), Vec::new());
+    /// The batch is malformed. None of its events are delivered.
+    pub fn hear_key_events(&self, batch: Bytes) -> Result<Position, DecodeError> {
+        let mut reader = Reader::new(batch);
+        let mut messages = Vec::new();
         let position = Position { index: reader.varint()?, chunk: reader.varint()? };
         while reader.left() > 0 {
             KeyEvent::read_messages(&mut reader, &mut messages)?;
         }
         let hub = &self.driver.borrow().channels;
         if !messages.is_empty() {
-            messages.into_iter().for_each(|message| hub.arrive(message));
+            for message in messages {
+                hub.enqueue_for_subscribers(message);
+            }
             hub.0.borrow_mut().wake();
         }
         Ok(position)
@@ -277,10 +299,10 @@ mod tests {
         Mono(Duration::from_secs(seconds))
     }
 
-    /// Adds `count` events to the entry `index`, which is applied at so many seconds.
-    fn add(kept: &mut EventBuffer, index: u64, count: usize, key: &[u8]) {
+    /// Adds `count` events for the log entry `index`, with a timestamp of `index` seconds.
+    fn add(buffer: &mut EventBuffer, index: u64, count: usize, key: &[u8]) {
         let event = KeyEvent { db: 0, channels: 1, name: b"set", key };
-        kept.add(Index(index), at(index), std::iter::repeat_n(event, count));
+        buffer.add(Index(index), at(index), std::iter::repeat_n(event, count));
     }
 
     #[test]
@@ -288,13 +310,14 @@ mod tests {
         let mut members = [EventBuffer::default(), EventBuffer::default()];
         members[1].skip_to(Index(1));
         add(&mut members[0], 1, 1, b"old");
-        members.iter_mut().for_each(|kept| add(kept, 2, 5000, b"new"));
+        members.iter_mut().for_each(|buffer| add(buffer, 2, 5000, b"new"));
         let exact = |after| Start { after, since: None, is_exact: true };
-        assert_eq!(members[1].find(exact(Position::default()), Index(3), false), None);
-        let (mut after, mut messages) = (Position::default(), Vec::new());
-        for kept in members.iter().cycle().take(8) {
-            assert_eq!(kept.find(exact(after), Index(3), false), Some(after));
-            let (events, position) = kept.read(after, Index(3));
+        assert_eq!(members[1].start_position(exact(Position::default()), Index(3), false), None);
+        let mut after = Position::default();
+        let mut messages = Vec::new();
+        for buffer in members.iter().cycle().take(8) {
+            assert_eq!(buffer.start_position(exact(after), Index(3), false), Some(after));
+            let (events, position) = buffer.read(after, Index(3));
             let mut reader = Reader::new(events.into());
             while reader.left() > 0 {
                 KeyEvent::read_messages(&mut reader, &mut messages).unwrap();
@@ -306,27 +329,37 @@ mod tests {
 
     #[test]
     fn a_member_that_has_caught_up_after_the_subscription_is_no_exact_source() {
-        let mut kept = EventBuffer::default();
-        (1..=3).for_each(|index| add(&mut kept, index, 1, b"k"));
-        kept.on_tick(at(3), true);
+        let mut buffer = EventBuffer::default();
+        (1..=3).for_each(|index| add(&mut buffer, index, 1, b"k"));
+        buffer.on_tick(at(3), true);
         let since =
             |seconds| Start { since: Some(at(seconds)), is_exact: true, ..Start::default() };
-        assert_eq!(kept.find(since(2), Index(3), false), None);
-        assert_eq!(kept.find(since(2), Index(3), true), Some(Position::end_of(Index(1))));
-        assert_eq!(kept.find(since(4), Index(3), false), Some(Position::end_of(Index(3))));
-        kept.on_tick(at(2) + KEPT_FOR, true);
-        assert_eq!((kept.chunks.len(), kept.find(since(2), Index(3), true)), (1, None));
+        assert_eq!(buffer.start_position(since(2), Index(3), false), None);
+        assert_eq!(
+            buffer.start_position(since(2), Index(3), true),
+            Some(Position::end_of(Index(1)))
+        );
+        assert_eq!(
+            buffer.start_position(since(4), Index(3), false),
+            Some(Position::end_of(Index(3)))
+        );
+        buffer.on_tick(at(2) + RETENTION, true);
+        assert_eq!(
+            (buffer.chunks.len(), buffer.start_position(since(2), Index(3), true)),
+            (1, None)
+        );
     }
 
     #[test]
     fn the_members_of_a_process_share_one_limit() {
-        let (all, key) = (Arc::<AtomicUsize>::default(), vec![0; KEPT_BYTES_SHARED / 100]);
+        let all = Arc::<AtomicUsize>::default();
+        let key = vec![0; NODE_BYTES_MAX / 100];
         let mut members =
             [(); 2].map(|()| EventBuffer::new(Arc::clone(&all), Share::with_shards(3)));
-        for kept in &mut members {
-            (1..=200).for_each(|index| add(kept, index, 1, &key));
+        for buffer in &mut members {
+            (1..=200).for_each(|index| add(buffer, index, 1, &key));
         }
-        assert_eq!(members.each_ref().map(|kept| kept.chunks.len()), [99, 24]);
+        assert_eq!(members.each_ref().map(|buffer| buffer.chunks.len()), [99, 24]);
         drop(members);
         assert_eq!(all.load(Ordering::Relaxed), 0);
     }

@@ -1,5 +1,5 @@
-//! The subscriptions: this node's subscribers with their mailboxes, and the counts of the other
-//! members.
+//! A node's pub/sub state: its own subscribers with their message queues, and the subscriber counts
+//! of the other members.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, btree_set};
@@ -23,74 +23,84 @@ use super::reports::Reports;
 use super::root_hub::RootHub;
 use super::table::Table;
 
-/// Memory that a subscription takes beside its name.
+/// The estimated memory overhead of a subscription, excluding its channel name or pattern.
 const SUBSCRIPTION_BYTES: usize = 256;
-/// Subscriptions of closed connections that are removed at once.
-const STRUCK_MAX: usize = 512;
-/// The most topics that one turn handles. It limits the changes here before subscribers are asked
-/// to wait, the list sent to a member, and what is taken from the reports of members.
-pub(super) const TURN_TOPICS: usize = 1024;
-/// Looking at so many letters in a mailbox takes as long as changing a topic.
-const LETTERS_PER_TOPIC: usize = 16;
+/// The subscriptions of closed connections are removed in batches of this size.
+const REMOVAL_BATCH: usize = 512;
+/// The work budget for subscriptions in one event loop iteration, in topics (channels or patterns).
+/// Clients must wait after this many subscription changes. The value also sets the batch sizes for
+/// sending subscriber counts to other members and for applying their counts.
+pub(super) const ITERATION_TOPICS: usize = 1024;
+/// Scanning this many messages in a subscriber's queue costs as much as one subscription change.
+const MESSAGES_PER_CHANGE: usize = 16;
 
 #[derive(Default)]
 pub(super) struct State {
     pub(super) directory: Directory,
-    /// This node's subscribers of each topic.
-    pub(super) audiences: BTreeMap<Topic, BTreeMap<u64, Rc<SubscriberQueue>>>,
+    /// The queues of this node's subscribers, by topic and then by subscriber ID.
+    pub(super) topic_subscribers: BTreeMap<Topic, BTreeMap<u64, Rc<SubscriberQueue>>>,
+    /// The queues of all of this node's subscribers, by subscriber ID.
     pub(super) mailboxes: BTreeMap<u64, Rc<SubscriberQueue>>,
-    /// Subscribers that have gone, with their topics that are not removed yet. These still count
-    /// in `subscription_bytes`.
-    leaving: Vec<(u64, btree_set::IntoIter<Topic>)>,
-    /// Tables of members that are outdated, and not freed yet.
-    outdated: Vec<Table>,
+    /// The IDs of disconnected subscribers, each with the subscriptions that are still to be
+    /// removed. These subscriptions count towards `subscription_bytes` until then.
+    disconnected: Vec<(u64, btree_set::IntoIter<Topic>)>,
+    /// Obsolete tables of other members' subscriber counts, which are freed incrementally.
+    obsolete_tables: Vec<Table>,
     pub(super) reports: Reports,
-    last_number: u64,
+    last_id: u64,
     counts: TopicCounts,
     subscription_bytes: usize,
-    pub(super) waiting: UnreadBytes,
-    /// Messages of this node, and of other members, that are not delivered yet.
+    pub(super) unread: UnreadBytes,
+    /// Undelivered messages that were published on this node.
     pub(super) published: Queue,
+    /// Undelivered messages for this node's subscribers only, such as messages from other members.
     pub(super) arrived: Queue,
-    /// The work for inquiries since the last turn.
+    /// The work spent on `PUBSUB` queries since the last event loop iteration, in steps of about a
+    /// nanosecond.
     pub(super) inquiry_steps: usize,
-    /// Searches that the loop will pass to the lane, which is opened for the first one.
+    /// Long subscription searches that the event loop has yet to submit to the worker thread. The
+    /// thread is started for the first such search.
     pub(super) jobs: Vec<Job>,
     lane: Option<Box<dyn Lane>>,
-    /// Topics whose number of subscribers here has changed since the other members were told.
+    /// Topics whose local subscriber count has changed since the last update to the other members.
     changed: BTreeSet<Topic>,
-    /// The work for these changes, in topics.
+    /// The work spent on subscribing and unsubscribing since the last event loop iteration. Each
+    /// subscription change counts as 1.
     pub(super) changes: usize,
-    /// Members that need the list of all topics, and the last topic that they were told.
-    newcomers: BTreeMap<NodeId, Option<Topic>>,
-    /// Members that have missed news because the link was full.
-    uninformed: BTreeSet<NodeId>,
-    /// Messages that were dropped.
+    /// Members that need this node's complete list of subscriber counts, each with the last topic
+    /// that it has been sent so far.
+    full_syncs: BTreeMap<NodeId, Option<Topic>>,
+    /// Members that have missed a subscriber count update because their link was full.
+    out_of_sync: BTreeSet<NodeId>,
+    /// Counts dropped messages until they are logged.
     pub(super) losses: Losses,
-    /// In a root: how the shards reach this hub.
-    pub(super) offered: Option<RootHub>,
-    /// In a shard: the hub that has its subscribers.
+    /// Set only in the root group: the handle through which this node's shard members reach this
+    /// hub.
+    pub(super) shard_handle: Option<RootHub>,
+    /// Set only in a shard: the handle to the root group's hub, which holds all of the node's
+    /// subscribers.
     pub(super) root: Option<RootHub>,
-    /// In a shard: its latest keyspace events.
-    pub(super) kept: EventBuffer,
+    /// The shard's recent keyspace events. Empty unless this member belongs to a shard.
+    pub(super) event_buffer: EventBuffer,
     pub(super) demand: Demand,
-    /// Wakes the node's loop.
+    /// Wakes the node's event loop.
     waker: Option<Waker>,
 }
 
-/// A node has one hub, which its loop and its connections share.
+/// A handle to the pub/sub state, shared by the node's event loop and its client connections.
 #[derive(Clone, Default)]
 pub(crate) struct Hub(pub(super) Rc<RefCell<State>>);
 
-/// Topics, and how many subscribers they have on one node.
+/// Topics, each with its number of subscribers on one node.
 pub(super) type Counts = Vec<(Topic, usize)>;
 
-/// Changes of subscriptions for the other members.
+/// The subscriber counts to send to the other members in one event loop iteration.
 #[derive(Debug, Default)]
-pub(super) struct News {
+pub(super) struct SubscriptionUpdates {
     pub(super) changes: Counts,
-    /// Members that get the next part of the list of all topics, and whether it is the first.
-    pub(super) newcomers: BTreeMap<NodeId, (bool, Counts)>,
+    /// For each member that needs the complete list of counts: whether this is the first batch of
+    /// the list, and the batch.
+    pub(super) full_syncs: BTreeMap<NodeId, (bool, Counts)>,
 }
 
 impl State {
@@ -100,52 +110,56 @@ impl State {
         }
     }
 
-    fn enrol(&mut self, topic: &Topic, number: u64, mailbox: &Rc<SubscriberQueue>) {
-        let audience = self.audiences.entry(topic.clone()).or_default();
-        audience.insert(number, Rc::clone(mailbox));
-        let count = audience.len();
+    fn add_subscription(&mut self, topic: &Topic, id: u64, mailbox: &Rc<SubscriberQueue>) {
+        let subscribers = self.topic_subscribers.entry(topic.clone()).or_default();
+        let previous = subscribers.insert(id, Rc::clone(mailbox));
+        assert!(previous.is_none(), "a duplicate subscription would be counted twice");
+        let count = subscribers.len();
         if count == 1 {
             *self.counts.of(topic.kind) += 1;
             self.demand.count(topic, true);
         }
         self.subscription_bytes += cost(topic);
-        self.change(topic, count);
+        self.record_change(topic, count);
     }
 
-    fn change(&mut self, topic: &Topic, count: usize) {
+    fn record_change(&mut self, topic: &Topic, count: usize) {
         self.directory.own.set(topic, count);
         self.changed.insert(topic.clone());
         self.changes += 1;
         self.wake();
     }
 
-    /// Forgets the subscribers of a member.
-    pub(super) fn forget(&mut self, node: NodeId) {
-        self.outdated.extend(self.directory.others.remove(&node));
+    /// Discards the subscriber counts that member `node` has reported.
+    pub(super) fn discard_counts(&mut self, node: NodeId) {
+        self.obsolete_tables.extend(self.directory.others.remove(&node));
     }
 
-    /// Removes some subscriptions of the subscriber that has gone last.
-    fn strike_leaving(&mut self) {
-        let Some((number, mut topics)) = self.leaving.pop() else { return };
-        topics.by_ref().take(STRUCK_MAX).for_each(|topic| self.strike(&topic, number));
+    /// Removes one batch of subscriptions of the most recently disconnected subscriber.
+    fn remove_disconnected(&mut self) {
+        let Some((id, mut topics)) = self.disconnected.pop() else { return };
+        for topic in topics.by_ref().take(REMOVAL_BATCH) {
+            self.remove_subscription(&topic, id);
+        }
         if topics.len() > 0 {
-            self.leaving.push((number, topics));
+            self.disconnected.push((id, topics));
         }
     }
 
-    fn strike(&mut self, topic: &Topic, number: u64) {
-        let Some(audience) = self.audiences.get_mut(topic) else { return };
-        if audience.remove(&number).is_none() {
+    fn remove_subscription(&mut self, topic: &Topic, id: u64) {
+        let Some(subscribers) = self.topic_subscribers.get_mut(topic) else { return };
+        if subscribers.remove(&id).is_none() {
             return;
         }
-        let count = audience.len();
+        let count = subscribers.len();
         if count == 0 {
-            self.audiences.remove(topic);
+            self.topic_subscribers.remove(topic);
             *self.counts.of(topic.kind) -= 1;
             self.demand.count(topic, false);
         }
+        assert!(self.subscription_bytes >= cost(topic), "the total includes every subscription");
         self.subscription_bytes -= cost(topic);
-        self.change(topic, count);
+        self.record_change(topic, count);
     }
 }
 
@@ -161,185 +175,195 @@ impl Listeners for Hub {
 }
 
 impl Hub {
-    /// Removes as many subscriptions of closed connections and of other members as one turn allows.
-    /// Returns true if more are left.
-    pub(super) fn remove_leaving(&self) -> bool {
+    /// Removes subscriptions of closed connections and frees obsolete tables of subscriber counts,
+    /// within the budget of one event loop iteration. Returns true if work remains.
+    pub(super) fn collect_garbage(&self) -> bool {
         const FREED_CHUNKS: usize = 64;
         let mut state = self.0.borrow_mut();
-        let end = state.changes + STRUCK_MAX;
-        for _ in 0..STRUCK_MAX {
-            if state.changes >= end || state.leaving.is_empty() {
+        let end = state.changes + REMOVAL_BATCH;
+        for _ in 0..REMOVAL_BATCH {
+            if state.changes >= end || state.disconnected.is_empty() {
                 break;
             }
-            state.strike_leaving();
+            state.remove_disconnected();
         }
-        if let Some(table) = state.outdated.last_mut()
-            && !(0..FREED_CHUNKS).all(|_| table.free_some())
+        if let Some(table) = state.obsolete_tables.last_mut()
+            && !(0..FREED_CHUNKS).all(|_| table.free_chunk())
         {
-            state.outdated.pop();
+            state.obsolete_tables.pop();
         }
-        !state.leaving.is_empty() || !state.outdated.is_empty()
+        !state.disconnected.is_empty() || !state.obsolete_tables.is_empty()
     }
 
-    /// Keeps the loop's own work from waking it, or it would run again before any socket is read.
-    /// Only the loop calls this. [`Hub::news`] sets the waker again.
-    pub(super) fn mute(&self) {
+    /// Prevents the event loop from waking itself through its own pub/sub work, which would make it
+    /// run again before any socket is read. Only the event loop calls this method.
+    /// [`Hub::take_updates`] registers the waker again.
+    pub(super) fn clear_waker(&self) {
         self.0.borrow_mut().waker = None;
     }
 
-    /// Passes the long searches to the lane.
+    /// Submits the pending long subscription searches to the worker thread.
     pub(super) fn submit_jobs(&self, tasks: &dyn Tasks) {
         for job in self.take_jobs() {
             self.0.borrow_mut().lane.get_or_insert_with(|| tasks.lane("pubsub")).submit(job);
         }
     }
 
-    /// True when so many subscriptions have changed that the loop should have its turn.
+    /// Returns true if so many subscriptions have changed that clients should yield to the event
+    /// loop.
     pub(super) fn is_busy(&self) -> bool {
-        self.0.borrow().changes >= TURN_TOPICS
+        self.0.borrow().changes >= ITERATION_TOPICS
     }
 
-    pub(super) fn enter(&self) -> Box<dyn Subscriber> {
+    pub(super) fn new_subscriber(&self) -> Box<dyn Subscriber> {
         let mut state = self.0.borrow_mut();
-        state.last_number += 1;
-        let (number, mailbox) =
-            (state.last_number, Rc::new(SubscriberQueue::new(state.waiting.clone())));
-        state.mailboxes.insert(number, Rc::clone(&mailbox));
-        Box::new(Listener { hub: self.clone(), number, mailbox, topics: BTreeSet::new() })
+        state.last_id += 1;
+        let id = state.last_id;
+        let mailbox = Rc::new(SubscriberQueue::new(state.unread.clone()));
+        state.mailboxes.insert(id, Rc::clone(&mailbox));
+        Box::new(LocalSubscriber { hub: self.clone(), id, mailbox, topics: BTreeSet::new() })
     }
 
-    /// True when this node has a subscriber, or a machine reads its keyspace events.
+    /// Returns true if this hub has a subscriber, or if any node is reading this member's buffered
+    /// keyspace events.
     pub(crate) fn has_subscribers(&self) -> bool {
-        let State { kept, mailboxes, .. } = &*self.0.borrow();
-        !mailboxes.is_empty() || kept.has_readers()
+        let State { event_buffer, mailboxes, .. } = &*self.0.borrow();
+        !mailboxes.is_empty() || event_buffer.has_readers()
     }
 
     pub(super) fn counts(&self) -> TopicCounts {
         self.0.borrow().counts
     }
 
-    /// A member has connected, and needs all topics.
+    /// Handles a new connection to member `node`: counts its subscribers again, and starts sending
+    /// it the complete list of this node's subscriber counts.
     pub(crate) fn meet(&self, node: NodeId) {
         let mut state = self.0.borrow_mut();
-        state.directory.absent.remove(&node);
-        state.newcomers.insert(node, None);
+        state.directory.unreachable.remove(&node);
+        state.full_syncs.insert(node, None);
         state.wake();
     }
 
-    /// A member has missed changes. It gets all topics when its link has space.
-    pub(super) fn owe_news(&self, node: NodeId) {
+    /// Records that member `node` has missed a subscriber count update. The member is sent the
+    /// complete list again when its link has capacity.
+    pub(super) fn mark_out_of_sync(&self, node: NodeId) {
         let mut state = self.0.borrow_mut();
-        state.newcomers.remove(&node);
-        state.uninformed.insert(node);
+        state.full_syncs.remove(&node);
+        state.out_of_sync.insert(node);
     }
 
-    /// Queues all topics for the members that have missed changes, if their links have space now.
-    pub(super) fn repeat_news(&self, has_space: impl Fn(NodeId) -> bool) {
+    /// Starts resending all subscriber counts to each member that has missed an update, if its link
+    /// has capacity again.
+    pub(super) fn restart_full_syncs(&self, has_space: impl Fn(NodeId) -> bool) {
         let mut state = self.0.borrow_mut();
-        let ready: Vec<_> = state.uninformed.extract_if(.., |node| has_space(*node)).collect();
+        let ready: Vec<_> = state.out_of_sync.extract_if(.., |node| has_space(*node)).collect();
         if !ready.is_empty() {
-            state.newcomers.extend(ready.into_iter().map(|node| (node, None)));
+            state.full_syncs.extend(ready.into_iter().map(|node| (node, None)));
             state.wake();
         }
     }
 
-    /// A message was dropped on its way to `node`, or here.
-    pub(super) fn lose(&self, node: Option<NodeId>) {
+    /// Counts a dropped message. `node` is the destination member, or `None` for this node.
+    pub(super) fn count_dropped(&self, node: Option<NodeId>) {
         self.0.borrow_mut().losses.add(node);
     }
 
-    /// Logs dropped messages from time to time.
-    pub(super) fn tell_of_losses(&self, now: Mono) {
-        self.0.borrow_mut().losses.tell(now);
+    /// Logs the number of dropped messages, with a rate limit.
+    pub(super) fn log_dropped(&self, now: Mono) {
+        self.0.borrow_mut().losses.log(now);
     }
 
-    /// Stops counting the subscribers of a member that can't be reached.
+    /// Stops counting the subscribers of member `node`, which has become unreachable.
     pub(crate) fn miss(&self, node: NodeId) {
-        self.0.borrow_mut().directory.absent.insert(node);
+        self.0.borrow_mut().directory.unreachable.insert(node);
     }
 
-    /// Keeps these members, and forgets the others, which have left.
+    /// Discards all pub/sub state about nodes that are no longer members.
     pub(crate) fn keep(&self, is_member: impl Fn(NodeId) -> bool) {
         let mut state = self.0.borrow_mut();
-        state.directory.absent.retain(|node| is_member(*node));
-        state.newcomers.retain(|node, _| is_member(*node));
-        state.uninformed.retain(|node| is_member(*node));
-        state.reports.keep(&is_member);
+        state.directory.unreachable.retain(|node| is_member(*node));
+        state.full_syncs.retain(|node, _| is_member(*node));
+        state.out_of_sync.retain(|node| is_member(*node));
+        state.reports.retain(&is_member);
         let known = state.directory.others.keys().copied();
-        let gone: Vec<_> = known.filter(|node| !is_member(*node)).collect();
-        gone.into_iter().for_each(|node| state.forget(node));
+        let removed: Vec<_> = known.filter(|node| !is_member(*node)).collect();
+        for node in removed {
+            state.discard_counts(node);
+        }
     }
 
-    /// Takes the changes and topic lists that are not sent yet. `waker` is woken on the next
-    /// change.
-    pub(super) fn news(&self, waker: &Waker) -> News {
-        let State { waker: kept, directory, changed, changes, newcomers, .. } =
+    /// Removes and returns the subscriber counts that are due to be sent to other members.
+    /// Registers `waker` to be woken by the next subscription change.
+    pub(super) fn take_updates(&self, waker: &Waker) -> SubscriptionUpdates {
+        let State { waker: registered, directory, changed, changes, full_syncs, .. } =
             &mut *self.0.borrow_mut();
-        kept.get_or_insert_with(|| waker.clone());
+        registered.get_or_insert_with(|| waker.clone());
         *changes = 0;
-        let here = |topic: Topic| {
+        let with_local_count = |topic: Topic| {
             let count = directory.own.count(topic.kind, &topic.name);
             (topic, count)
         };
-        let changes = std::mem::take(changed).into_iter().map(here).collect();
-        let mut news = News { changes, newcomers: BTreeMap::new() };
-        newcomers.retain(|node, last| {
-            let rows = directory.own.after(last.as_ref()).take(TURN_TOPICS);
+        let changes = std::mem::take(changed).into_iter().map(with_local_count).collect();
+        let mut updates = SubscriptionUpdates { changes, full_syncs: BTreeMap::new() };
+        full_syncs.retain(|node, last| {
+            let rows = directory.own.after(last.as_ref()).take(ITERATION_TOPICS);
             let counts: Counts = rows.map(|row| (row.topic.clone(), row.count)).collect();
             let is_first = last.is_none();
-            *last = counts.get(TURN_TOPICS - 1).map(|(topic, _)| topic.clone());
-            news.newcomers.insert(*node, (is_first, counts));
+            *last = counts.get(ITERATION_TOPICS - 1).map(|(topic, _)| topic.clone());
+            updates.full_syncs.insert(*node, (is_first, counts));
             last.is_some()
         });
-        news
+        updates
     }
 
-    /// True while a member has only a part of the list of all topics.
-    pub(super) fn has_newcomers(&self) -> bool {
-        !self.0.borrow().newcomers.is_empty()
+    /// Returns true while some member is still waiting for part of this node's complete list of
+    /// subscriber counts.
+    pub(super) fn has_full_syncs(&self) -> bool {
+        !self.0.borrow().full_syncs.is_empty()
     }
 }
 
-/// A subscriber of this node.
-struct Listener {
+/// A subscriber that is connected to this node. Dropping it ends its subscriptions.
+struct LocalSubscriber {
     hub: Hub,
-    number: u64,
+    id: u64,
     mailbox: Rc<SubscriberQueue>,
     topics: BTreeSet<Topic>,
 }
 
-impl Subscriber for Listener {
+impl Subscriber for LocalSubscriber {
     fn subscribe(&mut self, topics: &[Topic]) -> Result<(), Error> {
         let new: BTreeSet<_> = topics.iter().filter(|topic| !self.topics.contains(topic)).collect();
         let mut state = self.hub.0.borrow_mut();
-        let more: usize = new.iter().map(|topic| cost(topic)).sum();
-        if state.subscription_bytes + more > SUBSCRIPTION_BYTES_MAX {
+        let added_bytes: usize = new.iter().map(|topic| cost(topic)).sum();
+        if state.subscription_bytes + added_bytes > SUBSCRIPTION_BYTES_MAX {
             let reason =
                 "this node has no memory for more subscriptions; use patterns, or another node";
             return Err(Error::Overloaded { reason: reason.into() });
         }
         for topic in new {
-            state.enrol(topic, self.number, &self.mailbox);
+            state.add_subscription(topic, self.id, &self.mailbox);
             self.topics.insert(topic.clone());
         }
         Ok(())
     }
 
     fn unsubscribe(&mut self, topics: &[Topic]) {
-        let gone: BTreeSet<_> = topics.iter().filter_map(|topic| self.topics.take(topic)).collect();
+        let removed: BTreeSet<_> =
+            topics.iter().filter_map(|topic| self.topics.take(topic)).collect();
         let mut state = self.hub.0.borrow_mut();
-        for topic in &gone {
-            state.strike(topic, self.number);
+        for topic in &removed {
+            state.remove_subscription(topic, self.id);
         }
-        if gone.is_empty() {
+        if removed.is_empty() {
             return;
         }
-        state.changes += self.mailbox.len() / LETTERS_PER_TOPIC;
-        self.mailbox.retain(|letter| match &letter.pattern {
+        state.changes += self.mailbox.len() / MESSAGES_PER_CHANGE;
+        self.mailbox.retain(|delivery| match &delivery.pattern {
             Some(pattern) => {
-                !gone.contains(&Topic { kind: TopicKind::Pattern, name: pattern.clone() })
+                !removed.contains(&Topic { kind: TopicKind::Pattern, name: pattern.clone() })
             }
-            None => !gone.contains(&letter.message.topic),
+            None => !removed.contains(&delivery.message.topic),
         });
     }
 
@@ -348,22 +372,22 @@ impl Subscriber for Listener {
     }
 
     fn is_cut_off(&self) -> bool {
-        self.mailbox.is_cut()
+        self.mailbox.is_disconnected()
     }
 
     fn wake(&self, waker: &Waker) {
-        self.mailbox.keep_waker(waker);
+        self.mailbox.register_waker(waker);
     }
 }
 
-impl Drop for Listener {
+impl Drop for LocalSubscriber {
     fn drop(&mut self) {
         let mut state = self.hub.0.borrow_mut();
-        state.mailboxes.remove(&self.number);
-        self.mailbox.cut();
-        state.leaving.push((self.number, std::mem::take(&mut self.topics).into_iter()));
-        if state.changes < TURN_TOPICS {
-            state.strike_leaving();
+        state.mailboxes.remove(&self.id);
+        self.mailbox.disconnect();
+        state.disconnected.push((self.id, std::mem::take(&mut self.topics).into_iter()));
+        if state.changes < ITERATION_TOPICS {
+            state.remove_disconnected();
         }
         state.wake();
     }

@@ -1,5 +1,6 @@
-//! Publishes keyspace notifications. Every member applies the same entries, so each member notifies
-//! only its own subscribers. The member of a shard has none, and [keeps](super::event_buffer) them.
+//! Publishes keyspace notifications. Every member applies the same log entries, so each member
+//! notifies only its own subscribers. A shard's member has no subscribers, and instead
+//! [buffers](super::event_buffer) the events for the nodes that do.
 
 use std::sync::Arc;
 
@@ -15,9 +16,10 @@ use tokio::sync::watch;
 use super::Hub;
 use crate::node::Node;
 
-/// The bits for the two kinds of channels.
-const OF_KEY: u8 = 1;
-const OF_NAME: u8 = 2;
+/// The bit in [`KeyEvent::channels`] that selects the `__keyspace@<db>__:<key>` channel.
+const KEYSPACE_CHANNEL: u8 = 1;
+/// The bit in [`KeyEvent::channels`] that selects the `__keyevent@<db>__:<event>` channel.
+const KEYEVENT_CHANNEL: u8 = 2;
 
 #[derive(Clone, Copy)]
 pub(super) struct KeyEvent<'a> {
@@ -28,65 +30,76 @@ pub(super) struct KeyEvent<'a> {
 }
 
 impl KeyEvent<'_> {
-    /// Its messages, one for each of its channels.
+    /// Returns the event's pub/sub messages: one for each enabled channel (keyspace and keyevent).
     fn messages(self) -> impl Iterator<Item = Message> + use<> {
         let Self { db, channels, name, key } = self;
-        let of = |kind: &str, about: &[u8], payload: &[u8]| {
-            let name = [format!("__{kind}@{db}__:").as_bytes(), about].concat();
+        let message_on = |kind: &str, suffix: &[u8], payload: &[u8]| {
+            let name = [format!("__{kind}@{db}__:").as_bytes(), suffix].concat();
             let topic = Topic { kind: TopicKind::Channel, name: name.into() };
             Message { topic, payload: Bytes::copy_from_slice(payload) }
         };
-        let of_key = (channels & OF_KEY != 0).then(|| of("keyspace", key, name));
-        let of_name = (channels & OF_NAME != 0).then(|| of("keyevent", name, key));
-        of_key.into_iter().chain(of_name)
+        let keyspace =
+            (channels & KEYSPACE_CHANNEL != 0).then(|| message_on("keyspace", key, name));
+        let keyevent =
+            (channels & KEYEVENT_CHANNEL != 0).then(|| message_on("keyevent", name, key));
+        keyspace.into_iter().chain(keyevent)
     }
 
-    pub(super) fn put(self, out: &mut Vec<u8>) {
+    pub(super) fn encode(self, out: &mut Vec<u8>) {
         out.extend([self.db, self.channels]);
         put_bytes(out, self.name);
         put_bytes(out, self.key);
     }
 
-    /// Reads what [`KeyEvent::put`] wrote, and appends its messages.
+    /// Decodes one event written by [`KeyEvent::encode`], and appends its pub/sub messages to
+    /// `out`.
     pub(super) fn read_messages(
         reader: &mut Reader,
         out: &mut Vec<Message>,
     ) -> Result<(), DecodeError> {
-        let (db, channels) = (reader.u8()?, reader.u8()?);
-        let (name, key) = (reader.bytes()?, reader.bytes()?);
+        let db = reader.u8()?;
+        let channels = reader.u8()?;
+        let name = reader.bytes()?;
+        let key = reader.bytes()?;
         out.extend(KeyEvent { db, channels, name: &name, key: &key }.messages());
         Ok(())
     }
 }
 
-/// Whether subscribers of this node may hear keyspace events.
+/// Tracks whether any subscription on this node could match a keyspace notification.
 #[derive(Default)]
 pub(super) struct Demand {
     topics: usize,
-    /// With shards: tells the machine since when they may.
-    since: Option<KeyEventPublisher>,
+    /// In a sharded cluster, announces the time since which this node has had a subscription that
+    /// could match keyspace notifications, or `None` while it has none.
+    since: Option<DemandSender>,
 }
 
-type KeyEventPublisher = (Arc<dyn Clock>, watch::Sender<Option<Mono>>);
+type DemandSender = (Arc<dyn Clock>, watch::Sender<Option<Mono>>);
 
 impl Demand {
-    /// `topic` has got its first subscriber, or has lost its last one.
-    pub(super) fn count(&mut self, topic: &Topic, is_heard: bool) {
-        const START: &[u8] = b"__key";
+    /// Records that `topic` has gained its first subscriber (`is_subscribed`) or lost its last one.
+    pub(super) fn count(&mut self, topic: &Topic, is_subscribed: bool) {
+        const PREFIX: &[u8] = b"__key";
         let may_match = match topic.kind {
-            TopicKind::Channel => topic.name.starts_with(START),
+            TopicKind::Channel => topic.name.starts_with(PREFIX),
             TopicKind::Pattern => {
-                glob::literal_prefix(&topic.name).iter().zip(START).all(|(a, b)| a == b)
+                glob::literal_prefix(&topic.name).iter().zip(PREFIX).all(|(a, b)| a == b)
             }
             TopicKind::ShardChannel => false,
         };
         if may_match {
-            self.topics = if is_heard { self.topics + 1 } else { self.topics - 1 };
-            self.tell();
+            if is_subscribed {
+                self.topics += 1;
+            } else {
+                assert!(self.topics > 0, "the topic was counted at its first subscription");
+                self.topics -= 1;
+            }
+            self.announce();
         }
     }
 
-    fn tell(&self) {
+    fn announce(&self) {
         if let Some((clock, since)) = &self.since
             && since.borrow().is_some() != (self.topics > 0)
         {
@@ -96,9 +109,11 @@ impl Demand {
 }
 
 impl Hub {
-    /// Delivers or keeps the events among `changed`, and counts those in gaps as dropped.
-    pub(crate) fn tell_key_events(&self, changed: &Changed, told: KeyEvents, now: Mono) {
-        let channels = u8::from(told.has(b'K')) * OF_KEY + u8::from(told.has(b'E')) * OF_NAME;
+    /// Delivers the keyspace events in `changed` to local subscribers, or buffers them if this
+    /// member belongs to a shard. Events that `changed` reports as missing are counted as dropped.
+    pub(crate) fn tell_key_events(&self, changed: &Changed, enabled: KeyEvents, now: Mono) {
+        let channels = u8::from(enabled.has(b'K')) * KEYSPACE_CHANNEL
+            + u8::from(enabled.has(b'E')) * KEYEVENT_CHANNEL;
         let events = changed.changes.iter().filter_map(|change| match change {
             Change::Key { key: (db, key), kind: KeyChange::Event(name), .. } => {
                 Some(KeyEvent { db: *db, channels, name: name.as_bytes(), key })
@@ -106,36 +121,44 @@ impl Hub {
             _ => None,
         });
         if self.0.borrow().root.is_some() {
-            self.0.borrow_mut().kept.add(changed.index, now, events);
+            self.0.borrow_mut().event_buffer.add(changed.index, now, events);
         } else if self.has_subscribers() {
-            events.flat_map(KeyEvent::messages).for_each(|message| self.arrive(message));
+            events
+                .flat_map(KeyEvent::messages)
+                .for_each(|message| self.enqueue_for_subscribers(message));
         }
         for change in &changed.changes {
             if let Change::Gap { events } = change {
-                (0..*events).for_each(|_| self.lose(None));
+                for _ in 0..*events {
+                    self.count_dropped(None);
+                }
             }
         }
     }
 
-    /// A snapshot has taken the place of the entries up to `index`, and of their events.
+    /// Records that a snapshot has replaced the log entries up to `index`, so this member cannot
+    /// supply their keyspace events.
     pub(crate) fn skip_key_events(&self, index: Index) {
-        self.0.borrow_mut().kept.skip_to(index);
+        self.0.borrow_mut().event_buffer.skip_to(index);
     }
 
-    /// On each tick of a shard's member.
+    /// Drops expired keyspace events from a shard member's buffer, and records whether the member
+    /// is up to date. Called on each tick.
     pub(crate) fn age_key_events(&self, now: Mono, is_current: bool) {
-        self.0.borrow_mut().kept.on_tick(now, is_current);
+        self.0.borrow_mut().event_buffer.on_tick(now, is_current);
     }
 }
 
 impl Node {
-    /// In a root: since when it has subscribers that may hear keyspace events.
+    /// Returns a receiver for the time since which this node has had a subscription that could
+    /// match keyspace notifications, or `None` while it has none. Call this on the root group's
+    /// member.
     pub fn key_event_demand(&self) -> watch::Receiver<Option<Mono>> {
         let driver = self.driver.borrow();
         let demand = &mut driver.channels.0.borrow_mut().demand;
-        let new = || (Arc::clone(&driver.local.env.clock), watch::Sender::new(None));
-        let since = demand.since.get_or_insert_with(new).1.subscribe();
-        demand.tell();
+        let new_sender = || (Arc::clone(&driver.local.env.clock), watch::Sender::new(None));
+        let since = demand.since.get_or_insert_with(new_sender).1.subscribe();
+        demand.announce();
         since
     }
 }

@@ -1,4 +1,5 @@
-//! Counts dropped messages, and logs them in batches: there may be thousands in a second.
+//! Counts dropped pub/sub messages and logs only the totals, because thousands may be dropped per
+//! second.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,14 +7,14 @@ use std::time::Duration;
 use quorate_consensus::NodeId;
 use quorate_env::Mono;
 
-/// The pause between two log lines.
-const TOLD_EVERY: Duration = Duration::from_secs(10);
+/// The minimum interval between two log reports about dropped messages.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(super) struct Losses {
-    /// By destination; `None` is this node.
+    /// The number of dropped messages per destination member. `None` stands for this node.
     dropped: BTreeMap<Option<NodeId>, u64>,
-    told_at: Option<Mono>,
+    logged_at: Option<Mono>,
 }
 
 impl Losses {
@@ -21,17 +22,18 @@ impl Losses {
         *self.dropped.entry(node).or_default() += 1;
     }
 
-    /// The counts since the last log line, if the next one is due.
+    /// Returns and resets the counts of dropped messages if they are due to be logged. Otherwise
+    /// returns an empty map.
     fn take(&mut self, now: Mono) -> BTreeMap<Option<NodeId>, u64> {
-        let recently = self.told_at.is_some_and(|at| now.since(at) < TOLD_EVERY);
-        if self.dropped.is_empty() || recently {
+        let has_logged_recently = self.logged_at.is_some_and(|at| now.since(at) < LOG_INTERVAL);
+        if self.dropped.is_empty() || has_logged_recently {
             return BTreeMap::new();
         }
-        self.told_at = Some(now);
+        self.logged_at = Some(now);
         std::mem::take(&mut self.dropped)
     }
 
-    pub(super) fn tell(&mut self, now: Mono) {
+    pub(super) fn log(&mut self, now: Mono) {
         for (node, messages) in self.take(now) {
             match node {
                 Some(node) => tracing::warn!(
@@ -54,15 +56,16 @@ mod tests {
 
     #[test]
     fn dropped_messages_are_counted_and_told_of_now_and_then() {
-        let (mut losses, start) = (Losses::default(), Mono::default());
+        let mut losses = Losses::default();
+        let start = Mono::default();
         assert!(losses.take(start).is_empty());
         losses.add(None);
         assert_eq!(losses.take(start), [(None, 1)].into(), "the first at once");
         for _ in 0..1000 {
             losses.add(Some(NodeId(2)));
         }
-        assert!(losses.take(start + TOLD_EVERY / 2).is_empty());
-        assert_eq!(losses.take(start + TOLD_EVERY), [(Some(NodeId(2)), 1000)].into());
-        assert!(losses.take(start + 3 * TOLD_EVERY).is_empty());
+        assert!(losses.take(start + LOG_INTERVAL / 2).is_empty());
+        assert_eq!(losses.take(start + LOG_INTERVAL), [(Some(NodeId(2)), 1000)].into());
+        assert!(losses.take(start + 3 * LOG_INTERVAL).is_empty());
     }
 }

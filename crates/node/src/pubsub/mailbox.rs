@@ -1,4 +1,4 @@
-//! The messages that wait for one subscriber, and the memory that they take.
+//! Each subscriber's queue of unread messages, and the accounting of the memory that they use.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -11,39 +11,40 @@ use bytes::Bytes;
 use quorate_api::limits::{MESSAGE_BYTES_MAX, SUBSCRIBER_BYTES_MAX};
 use quorate_api::{Delivery, Message};
 
-/// The overhead of a message in each mailbox.
-const LETTER_BYTES: usize = 64;
-/// Smaller payloads are not worth counting once they are taken: front-ends copy them, or take few
-/// at a time.
+/// The memory overhead of a message in each subscriber queue that contains it.
+const DELIVERY_BYTES: usize = 64;
+/// A payload below this size is no longer charged to a subscriber once it is dequeued, because the
+/// protocol handlers either copy small payloads or dequeue only a few at a time.
 const HELD_BYTES_MIN: usize = 1024;
 
-/// Bytes of messages that somebody still has to read. Payloads may be dropped on other threads.
+/// The total size of the messages that this node's subscribers have yet to read. The counter is
+/// atomic because payloads may be dropped on other threads.
 #[derive(Clone, Debug, Default)]
 pub(super) struct UnreadBytes(Arc<AtomicUsize>);
 
-/// A payload whose message counts as waiting for as long as anybody holds it.
-struct Weighed {
+/// A payload that keeps its message counted in [`UnreadBytes`] until the last reference is dropped.
+struct CountedPayload {
     payload: Bytes,
     weight: usize,
-    waiting: UnreadBytes,
+    unread: UnreadBytes,
 }
 
-impl AsRef<[u8]> for Weighed {
+impl AsRef<[u8]> for CountedPayload {
     fn as_ref(&self) -> &[u8] {
         &self.payload
     }
 }
 
-impl Drop for Weighed {
+impl Drop for CountedPayload {
     fn drop(&mut self) {
-        self.waiting.remove(self.weight);
+        self.unread.remove(self.weight);
     }
 }
 
-/// A payload that a subscriber has taken and not passed on yet.
+/// A payload that a subscriber has dequeued but not yet written to its client.
 struct HeldPayload {
     payload: Bytes,
-    by: Arc<AtomicUsize>,
+    held_bytes: Arc<AtomicUsize>,
 }
 
 impl AsRef<[u8]> for HeldPayload {
@@ -54,7 +55,7 @@ impl AsRef<[u8]> for HeldPayload {
 
 impl Drop for HeldPayload {
     fn drop(&mut self) {
-        self.by.fetch_sub(self.payload.len(), Ordering::Relaxed);
+        self.held_bytes.fetch_sub(self.payload.len(), Ordering::Relaxed);
     }
 }
 
@@ -63,16 +64,19 @@ impl UnreadBytes {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// True when the limit is exceeded, even without `gone` bytes that will soon be freed.
-    pub(super) fn is_too_much(&self, gone: usize) -> bool {
-        self.bytes().saturating_sub(gone) > MESSAGE_BYTES_MAX
+    /// Returns true if unread messages exceed the node's memory limit for messages, not counting
+    /// `being_freed` bytes that will be freed soon.
+    pub(super) fn is_over_limit(&self, being_freed: usize) -> bool {
+        self.bytes().saturating_sub(being_freed) > MESSAGE_BYTES_MAX
     }
 
-    /// The same message, counted once however many subscribers hold it.
-    pub(super) fn weigh(&self, message: Message) -> Message {
-        let (weight, Message { topic, payload }) = (message.weight(), message);
+    /// Adds the size of `message` to the total until the returned message and all of its clones are
+    /// dropped. A message therefore counts once, however many subscribers share it.
+    pub(super) fn track(&self, message: Message) -> Message {
+        let weight = message.weight();
+        let Message { topic, payload } = message;
         self.add(weight);
-        let payload = Bytes::from_owner(Weighed { payload, weight, waiting: self.clone() });
+        let payload = Bytes::from_owner(CountedPayload { payload, weight, unread: self.clone() });
         Message { topic, payload }
     }
 
@@ -85,105 +89,111 @@ impl UnreadBytes {
     }
 }
 
-/// One subscriber's mailbox.
+/// The queue of messages that one subscriber has not read yet.
 #[derive(Debug)]
 pub(super) struct SubscriberQueue {
-    letters: RefCell<VecDeque<Delivery>>,
-    /// The size of all letters, as if none were shared.
+    deliveries: RefCell<VecDeque<Delivery>>,
+    /// The total size of the queued messages. A message shared with other subscribers counts in
+    /// full.
     bytes: Cell<usize>,
-    /// The size of the payloads that wait in the subscriber's output.
+    /// The total size of the dequeued payloads that are still in the connection's output buffer.
     held: Arc<AtomicUsize>,
-    waiting: UnreadBytes,
-    is_cut: Cell<bool>,
+    unread: UnreadBytes,
+    is_disconnected: Cell<bool>,
     waker: RefCell<Option<Waker>>,
 }
 
-fn weight(letter: &Delivery) -> usize {
-    letter.message.weight() + LETTER_BYTES
+fn weight(delivery: &Delivery) -> usize {
+    delivery.message.weight() + DELIVERY_BYTES
 }
 
 impl SubscriberQueue {
-    pub(super) fn new(waiting: UnreadBytes) -> Self {
+    pub(super) fn new(unread: UnreadBytes) -> Self {
         Self {
-            letters: RefCell::default(),
+            deliveries: RefCell::default(),
             bytes: Cell::new(0),
             held: Arc::default(),
-            waiting,
-            is_cut: Cell::new(false),
+            unread,
+            is_disconnected: Cell::new(false),
             waker: RefCell::default(),
         }
     }
 
-    /// The bytes in the mailbox and in the subscriber's output, as if none were shared.
+    /// Returns the bytes in the subscriber's queue and output buffer. A message shared with other
+    /// subscribers counts in full.
     pub(super) fn bytes(&self) -> usize {
         self.bytes.get() + self.held.load(Ordering::Relaxed)
     }
 
-    /// Adds a letter, or disconnects a subscriber that has too much unread.
-    pub(super) fn put(&self, letter: Delivery) {
-        if self.is_cut.get() {
+    /// Queues a message, or disconnects the subscriber if its unread messages would exceed the
+    /// per-subscriber limit. An empty queue accepts a message of any size.
+    pub(super) fn push(&self, delivery: Delivery) {
+        if self.is_disconnected.get() {
             return;
         }
-        let (before, more) = (self.bytes.get(), weight(&letter));
-        if before > 0 && before + more > SUBSCRIBER_BYTES_MAX {
-            return self.cut();
+        let before = self.bytes.get();
+        let added = weight(&delivery);
+        if before > 0 && before + added > SUBSCRIBER_BYTES_MAX {
+            return self.disconnect();
         }
-        self.letters.borrow_mut().push_back(letter);
-        self.bytes.set(before + more);
-        self.waiting.add(LETTER_BYTES);
-        // A subscriber that has letters already needs no wake-up: it polls again when it can.
+        self.deliveries.borrow_mut().push_back(delivery);
+        self.bytes.set(before + added);
+        self.unread.add(DELIVERY_BYTES);
+        // If the queue was not empty, the subscriber needs no wake-up: it polls again as soon as it
+        // can accept more messages.
         if before == 0 {
             self.wake();
         }
     }
 
     pub(super) fn take(&self) -> Option<Delivery> {
-        let letter = self.letters.borrow_mut().pop_front()?;
-        self.bytes.set(self.bytes.get() - weight(&letter));
-        self.waiting.remove(LETTER_BYTES);
-        Some(self.hold(letter))
+        let delivery = self.deliveries.borrow_mut().pop_front()?;
+        self.bytes.set(self.bytes.get() - weight(&delivery));
+        self.unread.remove(DELIVERY_BYTES);
+        Some(self.hold(delivery))
     }
 
-    /// Counts the payload for as long as the subscriber has it.
-    fn hold(&self, letter: Delivery) -> Delivery {
-        let Message { topic, payload } = &*letter.message;
+    /// Keeps a large dequeued payload charged to this subscriber until the payload is dropped.
+    fn hold(&self, delivery: Delivery) -> Delivery {
+        let Message { topic, payload } = &*delivery.message;
         if payload.len() < HELD_BYTES_MIN {
-            return letter;
+            return delivery;
         }
         self.held.fetch_add(payload.len(), Ordering::Relaxed);
-        let held = HeldPayload { payload: payload.clone(), by: Arc::clone(&self.held) };
+        let held = HeldPayload { payload: payload.clone(), held_bytes: Arc::clone(&self.held) };
         let message = Message { topic: topic.clone(), payload: Bytes::from_owner(held) };
-        Delivery { message: Rc::new(message), pattern: letter.pattern }
+        Delivery { message: Rc::new(message), pattern: delivery.pattern }
     }
 
     pub(super) fn len(&self) -> usize {
-        self.letters.borrow().len()
+        self.deliveries.borrow().len()
     }
 
-    pub(super) fn is_cut(&self) -> bool {
-        self.is_cut.get()
+    pub(super) fn is_disconnected(&self) -> bool {
+        self.is_disconnected.get()
     }
 
-    /// Throws away what `keeps` does not want.
-    pub(super) fn retain(&self, keeps: impl Fn(&Delivery) -> bool) {
-        let mut letters = self.letters.borrow_mut();
-        let before = letters.len();
-        letters.retain(keeps);
-        self.waiting.remove((before - letters.len()) * LETTER_BYTES);
-        self.bytes.set(letters.iter().map(weight).sum());
+    /// Discards the queued messages for which `should_keep` returns false.
+    pub(super) fn retain(&self, should_keep: impl Fn(&Delivery) -> bool) {
+        let mut deliveries = self.deliveries.borrow_mut();
+        let before = deliveries.len();
+        deliveries.retain(should_keep);
+        self.unread.remove((before - deliveries.len()) * DELIVERY_BYTES);
+        self.bytes.set(deliveries.iter().map(weight).sum());
     }
 
-    /// Ends the delivery. The subscriber learns of it at its next poll.
-    pub(super) fn cut(&self) {
+    /// Discards all queued messages and accepts no more. The subscriber finds out that it is
+    /// disconnected at its next poll.
+    pub(super) fn disconnect(&self) {
         self.retain(|_| false);
-        self.is_cut.set(true);
+        self.is_disconnected.set(true);
         self.wake();
     }
 
-    pub(super) fn keep_waker(&self, waker: &Waker) {
-        let mut kept = self.waker.borrow_mut();
-        if !kept.as_ref().is_some_and(|kept| kept.will_wake(waker)) {
-            *kept = Some(waker.clone());
+    pub(super) fn register_waker(&self, waker: &Waker) {
+        let mut registered = self.waker.borrow_mut();
+        if !registered.as_ref().is_some_and(|registered| registered.will_wake(waker)) {
+            *registered = Some(waker.clone());
         }
     }
 

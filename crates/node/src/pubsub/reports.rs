@@ -1,4 +1,5 @@
-//! What other members report about their subscribers. Each turn processes a bounded amount of it.
+//! Queues the subscriber counts that other members report, and applies a bounded number of them in
+//! each event loop iteration.
 
 use std::collections::VecDeque;
 
@@ -9,32 +10,33 @@ use quorate_consensus::NodeId;
 use quorate_consensus::codec::{DecodeError, Reader};
 use quorate_replica::frames::read_topic;
 
-use super::hub::{Hub, State, TURN_TOPICS};
+use super::hub::{Hub, ITERATION_TOPICS, State};
 
-/// Memory that a waiting report takes beside its topics.
+/// The memory overhead of a queued report of subscriber counts, excluding the encoded counts.
 const REPORT_BYTES: usize = 128;
 
-/// Topics with how many subscribers each has on a member: `(topic | count)*`.
+/// One frame of per-topic subscriber counts from another member, encoded as `(topic | count)*`.
 struct Report {
     from: NodeId,
-    /// It replaces all earlier ones.
+    /// This report starts a complete list, and replaces all earlier subscriber counts from its
+    /// sender.
     is_first: bool,
     counts: Reader,
     bytes: usize,
 }
 
-/// The reports that are not taken yet, in the order of their arrival.
+/// The reports of subscriber counts that have not been applied yet, in order of arrival.
 #[derive(Default)]
 pub(super) struct Reports {
-    waiting: VecDeque<Report>,
+    queue: VecDeque<Report>,
     bytes: usize,
 }
 
 impl Reports {
-    /// Drops the reports of members for which `is_kept` is false.
-    pub(super) fn keep(&mut self, is_kept: impl Fn(NodeId) -> bool) {
-        self.waiting.retain(|report| is_kept(report.from));
-        self.bytes = self.waiting.iter().map(|report| report.bytes).sum();
+    /// Drops the queued reports from members for which `should_keep` returns false.
+    pub(super) fn retain(&mut self, should_keep: impl Fn(NodeId) -> bool) {
+        self.queue.retain(|report| should_keep(report.from));
+        self.bytes = self.queue.iter().map(|report| report.bytes).sum();
     }
 }
 
@@ -43,17 +45,20 @@ fn read_count(counts: &mut Reader) -> Result<(Topic, usize), DecodeError> {
 }
 
 impl State {
-    /// Takes one topic of the oldest report; false if there is none.
-    fn take_count(&mut self) -> bool {
-        let Some(report) = self.reports.waiting.front_mut() else { return false };
-        let (from, is_first) = (report.from, std::mem::take(&mut report.is_first));
+    /// Applies the next subscriber count of the oldest queued report. Returns false if no report is
+    /// queued.
+    fn apply_next_count(&mut self) -> bool {
+        let Some(report) = self.reports.queue.front_mut() else { return false };
+        let from = report.from;
+        let is_first = std::mem::take(&mut report.is_first);
         let count = (report.counts.left() > 0).then(|| read_count(&mut report.counts));
         if report.counts.left() == 0 || matches!(count, Some(Err(_))) {
+            assert!(self.reports.bytes >= report.bytes, "the total includes every queued report");
             self.reports.bytes -= report.bytes;
-            self.reports.waiting.pop_front();
+            self.reports.queue.pop_front();
         }
         if is_first {
-            self.forget(from);
+            self.discard_counts(from);
         }
         match count {
             Some(Ok((topic, count))) => {
@@ -67,21 +72,23 @@ impl State {
 }
 
 impl Hub {
-    /// Queues a member's report of how many subscribers its topics have.
+    /// Queues a report from member `from` with its subscriber counts per topic.
     pub(crate) fn subscriptions_told(&self, from: NodeId, is_first: bool, counts: Bytes) {
         let mut state = self.0.borrow_mut();
         let bytes = counts.len() + REPORT_BYTES;
-        // No report may be dropped. So if the queue is full, process old reports now until the new
-        // one fits.
-        while state.reports.bytes + bytes > SUBSCRIPTION_BYTES_MAX && state.take_count() {}
+        // Dropping a report would leave wrong subscriber counts. If the queue is full, apply the
+        // oldest reports now until the new report fits.
+        while state.reports.bytes + bytes > SUBSCRIPTION_BYTES_MAX && state.apply_next_count() {}
         state.reports.bytes += bytes;
         let report = Report { from, is_first, counts: Reader::new(counts), bytes };
-        state.reports.waiting.push_back(report);
+        state.reports.queue.push_back(report);
     }
 
-    /// Takes as many topics as one turn may; true when more are left.
-    pub(super) fn take_reports(&self) -> bool {
+    /// Applies other members' queued subscriber counts, within the budget of one event loop
+    /// iteration. Returns true if counts remain in the queue.
+    pub(super) fn apply_reports(&self) -> bool {
         let mut state = self.0.borrow_mut();
-        (0..2 * TURN_TOPICS).all(|_| state.take_count()) && !state.reports.waiting.is_empty()
+        (0..2 * ITERATION_TOPICS).all(|_| state.apply_next_count())
+            && !state.reports.queue.is_empty()
     }
 }

@@ -1,6 +1,8 @@
-//! With shards, all subscribers of a machine are in the root's hub. The members of the shards pass
-//! the messages of their scripts on to it. Only the member that has run a script has those, so the
-//! root sends them to all machines.
+//! Connects a node's shard members to the root group's pub/sub hub, which holds all subscribers of
+//! the node.
+//!
+//! When a Lua script publishes a message, only the shard member that ran the script has that
+//! message. The member passes it to the root group's hub, which sends it to all nodes.
 
 use std::collections::VecDeque;
 use std::sync::atomic::AtomicUsize;
@@ -11,29 +13,30 @@ use quorate_api::Message;
 use quorate_api::channels::Told;
 use quorate_api::limits::MESSAGE_BYTES_MAX;
 
-use super::delivery::Spread;
+use super::delivery::Forward;
 use super::directory::Directory;
 use super::event_buffer::EventBuffer;
 use super::hub::Hub;
 use crate::driver::Driver;
 use crate::node::Node;
 
-/// The most messages that the root takes over in one turn.
-const TURN_MESSAGES: usize = 4096;
+/// The maximum number of messages that the root group's hub accepts from the shards in one event
+/// loop iteration.
+const ITERATION_MESSAGES_MAX: usize = 4096;
 
-/// The root's hub, as other threads see it.
+/// A thread-safe handle through which shard members use the root group's pub/sub hub.
 #[derive(Clone, Debug, Default)]
 pub struct RootHub(Arc<Mutex<Shared>>);
 
 #[derive(Debug, Default)]
 pub(super) struct Shared {
-    /// The subscriptions as of the root's last turn.
+    /// A copy of the cluster's subscriber counts, as of the root group's last event loop iteration.
     pub(super) directory: Directory,
-    /// The bytes of the keyspace events that all members keep.
-    kept_bytes: Arc<AtomicUsize>,
+    /// The total size of the keyspace events that this node's shard members have buffered.
+    buffered_bytes: Arc<AtomicUsize>,
     messages: VecDeque<Message>,
     bytes: usize,
-    /// Messages that found no space.
+    /// The number of messages that were dropped because the queue was full.
     lost: usize,
     waker: Option<Waker>,
 }
@@ -43,8 +46,8 @@ impl RootHub {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Queues a message for the root, or drops it if the queue is full.
-    pub(super) fn pass_on(&self, message: Message) {
+    /// Queues a message for the root group's hub to publish, or drops it if the queue is full.
+    pub(super) fn enqueue(&self, message: Message) {
         let mut shared = self.lock();
         if shared.bytes > 0 && shared.bytes + message.weight() > MESSAGE_BYTES_MAX {
             shared.lost += 1;
@@ -54,36 +57,42 @@ impl RootHub {
         shared.messages.push_back(message);
         let waker = shared.waker.take();
         drop(shared);
-        waker.into_iter().for_each(Waker::wake);
+        if let Some(waker) = waker {
+            waker.wake();
+        }
     }
 }
 
 impl Hub {
-    /// In a root: takes messages of the shards, and shows them the subscriptions. True if more
-    /// messages wait.
+    /// Publishes the messages that this node's shard members have queued, and refreshes their copy
+    /// of the subscriber counts. Returns true if messages remain. Does nothing outside the root
+    /// group.
     #[inline]
-    pub(super) fn serve_shards(&self, spread: Spread<'_>, waker: &Waker) -> bool {
-        let offered = self.0.borrow().offered.clone();
-        offered.is_some_and(|offered| self.exchange(&offered, spread, waker))
+    pub(super) fn serve_shards(&self, forward: Forward<'_>, waker: &Waker) -> bool {
+        let shard_handle = self.0.borrow().shard_handle.clone();
+        shard_handle.is_some_and(|shard_handle| self.exchange(&shard_handle, forward, waker))
     }
 
     #[inline(never)]
-    fn exchange(&self, offered: &RootHub, spread: Spread<'_>, waker: &Waker) -> bool {
-        let mut shared = offered.lock();
+    fn exchange(&self, shard_handle: &RootHub, forward: Forward<'_>, waker: &Waker) -> bool {
+        let mut shared = shard_handle.lock();
         shared.directory = self.directory();
-        let count = shared.messages.len().min(TURN_MESSAGES);
+        let count = shared.messages.len().min(ITERATION_MESSAGES_MAX);
         let taken = Vec::from_iter(shared.messages.drain(..count));
         shared.bytes -= taken.iter().map(Message::weight).sum::<usize>();
-        let (lost, has_more) = (std::mem::take(&mut shared.lost), !shared.messages.is_empty());
+        let lost = std::mem::take(&mut shared.lost);
+        let has_more = !shared.messages.is_empty();
         if !has_more {
-            shared.messages.shrink_to(TURN_MESSAGES);
+            shared.messages.shrink_to(ITERATION_MESSAGES_MAX);
             shared.waker = Some(waker.clone());
         }
         drop(shared);
-        (0..lost).for_each(|_| self.lose(None));
+        for _ in 0..lost {
+            self.count_dropped(None);
+        }
         for message in taken {
-            if let Told::Now(Err(_)) = self.send(message, spread) {
-                self.lose(None);
+            if let Told::Now(Err(_)) = self.send(message, forward) {
+                self.count_dropped(None);
             }
         }
         has_more
@@ -91,22 +100,26 @@ impl Hub {
 }
 
 impl Node {
-    /// In a root: lets the members of this machine's shards reach its subscribers.
+    /// Returns the handle through which this node's shard members reach its subscribers. Call this
+    /// on the root group's member.
     pub fn offer_hub(&self) -> RootHub {
         self.with(|driver| {
             driver.replica.wake();
-            driver.channels.0.borrow_mut().offered.get_or_insert_default().clone()
+            driver.channels.0.borrow_mut().shard_handle.get_or_insert_default().clone()
         })
     }
 
-    /// In a shard: from now on its subscribers are those of `root`.
+    /// Makes this shard member publish messages and look up subscribers through `root`, the root
+    /// group's pub/sub hub.
     pub fn use_hub(&self, root: RootHub) {
         let Driver { local, replica, channels, .. } = &*self.driver.borrow();
-        let mut kept = EventBuffer::new(Arc::clone(&root.lock().kept_bytes), local.config.share);
-        // The entries that were in the log at the start give no events.
-        kept.skip_to(replica.group().map(|group| group.last().0).unwrap_or_default());
+        let mut buffer =
+            EventBuffer::new(Arc::clone(&root.lock().buffered_bytes), local.config.share);
+        // Entries that were already in the log at startup produce no keyspace events.
+        buffer.skip_to(replica.group().map(|group| group.last().0).unwrap_or_default());
         let state = &mut *channels.0.borrow_mut();
-        (state.root, state.kept) = (Some(root), kept);
+        state.root = Some(root);
+        state.event_buffer = buffer;
     }
 }
 
@@ -117,9 +130,9 @@ mod tests {
 
     #[test]
     fn messages_for_which_the_way_to_the_root_has_no_space_are_counted_as_lost() {
-        let (hub, payload) =
-            (RootHub::default(), bytes::Bytes::from(vec![0; MESSAGE_BYTES_MAX / 4 - 1024]));
-        (0..5).for_each(|_| hub.pass_on(message("c", payload.clone())));
+        let hub = RootHub::default();
+        let payload = bytes::Bytes::from(vec![0; MESSAGE_BYTES_MAX / 4 - 1024]);
+        (0..5).for_each(|_| hub.enqueue(message("c", payload.clone())));
         let shared = hub.lock();
         assert_eq!((shared.messages.len(), shared.lost), (4, 1));
     }

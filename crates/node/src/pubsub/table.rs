@@ -1,16 +1,16 @@
-//! The topics of one node with their numbers of subscribers. A copy for another thread costs
-//! nothing, and patterns are found by their literal beginning.
+//! A sorted table of one node's topics and their subscriber counts. The table is copy-on-write, so
+//! a clone for another thread is cheap. Patterns are indexed by their literal prefix.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_api::{Topic, TopicKind, glob};
 
-/// The most rows in a chunk. A whole chunk is copied when one of its rows changes while another
-/// thread has the table.
+/// The maximum number of rows in a chunk. Changing a row copies its whole chunk if a clone of the
+/// table shares that chunk.
 const CHUNK_ROWS_MAX: usize = 128;
 
-/// A topic that has subscribers.
+/// A topic (a channel or a pattern) and its number of subscribers, which is never 0.
 #[derive(Clone, Debug)]
 pub(super) struct Row {
     pub(super) topic: Topic,
@@ -19,7 +19,7 @@ pub(super) struct Row {
     pub(super) count: usize,
 }
 
-/// The order of rows: by kind, prefix and name.
+/// The sort key of a row: the topic's kind, literal prefix and name.
 type Key<'a> = (TopicKind, &'a [u8], &'a [u8]);
 
 fn key(kind: TopicKind, name: &[u8]) -> Key<'_> {
@@ -27,7 +27,7 @@ fn key(kind: TopicKind, name: &[u8]) -> Key<'_> {
 }
 
 impl Row {
-    /// The literal prefix of every channel that the topic matches.
+    /// Returns the literal prefix that all channels matching this topic start with.
     pub(super) fn prefix(&self) -> &[u8] {
         self.topic.name.get(..self.prefix_bytes).unwrap_or_default()
     }
@@ -41,7 +41,7 @@ impl Row {
     }
 }
 
-/// Sorted rows, in chunks that are never empty.
+/// Per-topic subscriber counts, sorted and stored in copy-on-write chunks. No chunk is empty.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Table(Arc<Vec<Arc<Vec<Row>>>>);
 
@@ -50,9 +50,9 @@ impl Table {
         self.0.is_empty()
     }
 
-    /// The position (chunk, row) just after the rows for which `is_before` holds. At a boundary it
-    /// is the end of a chunk rather than the start of the next.
-    fn place(&self, is_before: impl Fn(&Row) -> bool) -> (usize, usize) {
+    /// Returns the position (chunk, row) just after the rows for which `is_before` is true. At a
+    /// chunk boundary, the result is the end of one chunk rather than the start of the next.
+    fn position(&self, is_before: impl Fn(&Row) -> bool) -> (usize, usize) {
         let chunk = self.0.partition_point(|rows| rows.first().is_some_and(&is_before));
         let chunk = chunk.saturating_sub(1);
         (chunk, self.0.get(chunk).map_or(0, |rows| rows.partition_point(&is_before)))
@@ -68,36 +68,40 @@ impl Table {
         self.0.get(chunk)?.get(at.checked_sub(1)?)
     }
 
-    /// The subscribers of exactly this topic.
+    /// Returns the subscriber count of exactly this topic, without pattern matching.
     pub(super) fn count(&self, kind: TopicKind, name: &[u8]) -> usize {
         let key = key(kind, name);
-        let row = self.row_before(self.place(|row| row.key() <= key));
+        let row = self.row_before(self.position(|row| row.key() <= key));
         row.filter(|row| row.key() == key).map_or(0, |row| row.count)
     }
 
-    /// All rows, or those after `topic`.
+    /// Returns the rows that sort after `topic`, or all rows if `topic` is `None`.
     pub(super) fn after(&self, topic: Option<&Topic>) -> impl Iterator<Item = &Row> {
         let key = topic.map(|topic| key(topic.kind, &topic.name));
-        self.rows_from(self.place(|row| Some(row.key()) <= key))
+        self.rows_from(self.position(|row| Some(row.key()) <= key))
     }
 
-    /// The rows of a kind whose prefixes begin with `start`. Those whose prefix equals it come
-    /// first.
-    pub(super) fn starting(&self, kind: TopicKind, start: &[u8]) -> impl Iterator<Item = &Row> {
-        let rows = self.rows_from(self.place(|row| (row.topic.kind, row.prefix()) < (kind, start)));
+    /// Returns the rows of `kind` whose literal prefix begins with `start`. Rows whose prefix
+    /// equals `start` come first.
+    pub(super) fn with_prefix(&self, kind: TopicKind, start: &[u8]) -> impl Iterator<Item = &Row> {
+        let rows =
+            self.rows_from(self.position(|row| (row.topic.kind, row.prefix()) < (kind, start)));
         rows.take_while(move |row| row.topic.kind == kind && row.prefix().starts_with(start))
     }
 
-    /// The greatest prefix of a pattern that is not greater than `name`.
+    /// Returns the greatest literal prefix of any pattern that sorts at or before `name`.
     pub(super) fn prefix_up_to(&self, name: &[u8]) -> Option<&[u8]> {
-        let place = self.place(|row| (row.topic.kind, row.prefix()) <= (TopicKind::Pattern, name));
-        self.row_before(place).filter(|row| row.topic.kind == TopicKind::Pattern).map(Row::prefix)
+        let position =
+            self.position(|row| (row.topic.kind, row.prefix()) <= (TopicKind::Pattern, name));
+        self.row_before(position)
+            .filter(|row| row.topic.kind == TopicKind::Pattern)
+            .map(Row::prefix)
     }
 
-    /// Sets the subscribers of a topic; 0 removes it.
+    /// Sets the subscriber count of `topic`. A count of 0 removes the topic.
     pub(super) fn set(&mut self, topic: &Topic, count: usize) {
         let key = key(topic.kind, &topic.name);
-        let (chunk, at) = self.place(|row| row.key() <= key);
+        let (chunk, at) = self.position(|row| row.key() <= key);
         let is_known = self.row_before((chunk, at)).is_some_and(|row| row.key() == key);
         if count == 0 && !is_known {
             return;
@@ -109,7 +113,9 @@ impl Table {
         let Some(rows) = chunks.get_mut(chunk).map(Arc::make_mut) else { return };
         if !is_known {
             rows.insert(at, Row { topic: topic.clone(), prefix_bytes: key.1.len(), count });
-        } else if let Some(row) = rows.get_mut(at - 1).filter(|_| count > 0) {
+        } else if count > 0
+            && let Some(row) = rows.get_mut(at - 1)
+        {
             row.count = count;
         } else {
             rows.remove(at - 1);
@@ -126,14 +132,14 @@ impl Table {
         }
     }
 
-    /// Frees the last rows, and returns false if there are no more. Freeing a large table at once
-    /// takes too long.
-    pub(super) fn free_some(&mut self) -> bool {
+    /// Frees the last chunk of rows, or returns false if the table is already empty. Freeing a
+    /// large table in one call would block the event loop for too long.
+    pub(super) fn free_chunk(&mut self) -> bool {
         Arc::make_mut(&mut self.0).pop().is_some()
     }
 }
 
-/// Joins a chunk and the next if they are small, so that there are never many small ones.
+/// Merges a chunk with the next one if both are small, so that small chunks do not accumulate.
 fn merge(chunks: &mut Vec<Arc<Vec<Row>>>, chunk: usize) {
     if let Some([first, second]) = chunks.get_mut(chunk..chunk + 2)
         && first.len() + second.len() <= CHUNK_ROWS_MAX / 2
@@ -156,12 +162,14 @@ mod tests {
     #[test]
     fn a_table_has_what_a_map_has_and_its_copies_stay_as_they_were() {
         let kinds = [TopicKind::Channel, TopicKind::Pattern, TopicKind::ShardChannel];
-        let (mut table, mut map, mut copies) = (Table::default(), BTreeMap::new(), Vec::new());
+        let mut table = Table::default();
+        let mut map = BTreeMap::new();
+        let mut copies = Vec::new();
         for step in 0..12_000_usize {
             let number = step * 7919 % 2003;
             let name = format!("{}*{}", number % 50, number / 50).into();
             let topic = Topic { kind: kinds[number % 3], name };
-            // It grows, and then most of it goes.
+            // The table grows for 8,000 steps, and then most of its rows are removed.
             let count = if step < 8000 { step % 5 } else { usize::from(step % 40 == 0) };
             table.set(&topic, count);
             assert_eq!(table.count(topic.kind, &topic.name), count);

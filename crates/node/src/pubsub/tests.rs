@@ -1,4 +1,4 @@
-//! Delivery, slow subscribers, and the exchange of subscriptions between members.
+//! Tests message delivery, slow subscribers, and the exchange of subscriber counts between members.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -8,14 +8,14 @@ use quorate_api::channels::Inquiry;
 use quorate_api::limits::{MESSAGE_BYTES_MAX, SUBSCRIBER_BYTES_MAX, SUBSCRIPTION_BYTES_MAX};
 use quorate_api::{Error, OwnedArgs, Reply, Subscriber, TopicCounts, TopicKind, glob};
 
-use super::delivery::{SEARCH_STEPS_MAX, TURN_STEPS};
-use super::hub::{Counts, TURN_TOPICS};
+use super::delivery::{ITERATION_STEPS, SEARCH_STEPS_MAX};
+use super::hub::{Counts, ITERATION_TOPICS};
 use super::*;
 
 #[derive(Default)]
-struct Bell(AtomicUsize);
+struct WakeCounter(AtomicUsize);
 
-impl Wake for Bell {
+impl Wake for WakeCounter {
     fn wake(self: Arc<Self>) {
         self.0.fetch_add(1, Ordering::SeqCst);
     }
@@ -37,40 +37,47 @@ fn patterns(names: impl IntoIterator<Item = String>) -> Vec<Topic> {
     names.into_iter().map(|name| topic(TopicKind::Pattern, &name)).collect()
 }
 
-/// The parts of the loop, the lane and the other members.
+/// Test helpers that stand in for the event loop, the worker thread and the other members.
 impl Hub {
-    /// Delivers for one turn; true if there is more to do.
-    fn turn(&self) -> bool {
-        let has_more = self.hand_out(&|_, _| {}, &mut Context::from_waker(Waker::noop()));
+    /// Delivers messages for one event loop iteration. Returns true if work remains.
+    fn run_iteration(&self) -> bool {
+        let has_more = self.deliver_queued(&|_, _| {}, &mut Context::from_waker(Waker::noop()));
         let state = self.0.borrow();
         let steps = [state.published.steps, state.arrived.steps];
-        assert!(steps.iter().all(|steps| *steps <= TURN_STEPS + 2 * SEARCH_STEPS_MAX), "{steps:?}");
+        assert!(
+            steps.iter().all(|steps| *steps <= ITERATION_STEPS + 2 * SEARCH_STEPS_MAX),
+            "{steps:?}"
+        );
         has_more
     }
 
-    /// The reply, and how many jobs the lane did for it.
-    fn settle(&self, told: Told) -> (Reply, usize) {
-        let (mut jobs, mut cx) = (0, Context::from_waker(Waker::noop()));
-        let mut telling = match told {
+    /// Runs the hub until `response` is ready. Returns the reply and the number of worker jobs that
+    /// ran.
+    fn await_reply(&self, response: Told) -> (Reply, usize) {
+        let mut jobs = 0;
+        let mut cx = Context::from_waker(Waker::noop());
+        let mut future = match response {
             Told::Now(answer) => return (answer.unwrap(), 0),
-            Told::Later(telling) => telling,
+            Told::Later(future) => future,
         };
         for _ in 0..10_000 {
-            if let Poll::Ready(answer) = telling.as_mut().poll(&mut cx) {
+            if let Poll::Ready(answer) = future.as_mut().poll(&mut cx) {
                 return (answer.unwrap(), jobs);
             }
             jobs += self.take_jobs().into_iter().map(|job| job()).count();
-            self.turn();
+            self.run_iteration();
         }
         panic!("no answer")
     }
 
-    fn post(&self, message: Message) -> Told {
+    fn start_publish(&self, message: Message) -> Told {
         self.send(message, &|_, _| {})
     }
 
     fn publish(&self, message: Message) -> i64 {
-        let (Reply::Int(count), _) = self.settle(self.post(message)) else { panic!("no count") };
+        let (Reply::Int(count), _) = self.await_reply(self.start_publish(message)) else {
+            panic!("no count")
+        };
         count
     }
 
@@ -78,25 +85,25 @@ impl Hub {
         self.directory().subscribers(topic.kind, &topic.name)
     }
 
-    fn hear(&self, node: NodeId, is_first: bool, counts: &[(Topic, usize)]) {
-        tell_of_topics(is_first, counts, |frame| self.take_frame(node, frame));
-        while self.take_reports() {}
+    fn receive_counts(&self, node: NodeId, is_first: bool, counts: &[(Topic, usize)]) {
+        send_counts(is_first, counts, |frame| self.receive_frame(node, frame));
+        while self.apply_reports() {}
     }
 
-    fn take_frame(&self, node: NodeId, frame: &Frame) -> bool {
+    fn receive_frame(&self, node: NodeId, frame: &Frame) -> bool {
         let Frame::Subscriptions { is_first, counts } = frame else { panic!("{frame:?}") };
         self.subscriptions_told(node, *is_first, counts.clone());
         true
     }
 }
 
-/// Everything that waits, as `[pattern>]channel=payload`.
-fn heard(subscriber: &mut Box<dyn Subscriber>) -> Vec<String> {
+/// Drains the subscriber's queue, and formats each message as `[pattern>]channel=payload`.
+fn received(subscriber: &mut Box<dyn Subscriber>) -> Vec<String> {
     let shown = |bytes: &Bytes| String::from_utf8(bytes.to_vec()).unwrap();
     std::iter::from_fn(|| subscriber.take())
-        .map(|letter| {
-            let pattern = letter.pattern.map(|pattern| shown(&pattern) + ">").unwrap_or_default();
-            let Message { topic, payload } = &*letter.message;
+        .map(|delivery| {
+            let pattern = delivery.pattern.map(|pattern| shown(&pattern) + ">").unwrap_or_default();
+            let Message { topic, payload } = &*delivery.message;
             format!("{pattern}{}={}", shown(&topic.name), shown(payload))
         })
         .collect()
@@ -105,7 +112,8 @@ fn heard(subscriber: &mut Box<dyn Subscriber>) -> Vec<String> {
 #[test]
 fn a_message_reaches_those_who_named_its_channel_and_each_pattern_that_fits() {
     let hub = Hub::default();
-    let (mut one, mut two) = (hub.enter(), hub.enter());
+    let mut one = hub.new_subscriber();
+    let mut two = hub.new_subscriber();
     one.subscribe(&[channel("news"), topic(TopicKind::Pattern, "n*")]).unwrap();
     two.subscribe(&[topic(TopicKind::Pattern, "N*"), topic(TopicKind::ShardChannel, "news")])
         .unwrap();
@@ -113,8 +121,8 @@ fn a_message_reaches_those_who_named_its_channel_and_each_pattern_that_fits() {
     assert_eq!(hub.publish(message("nothing", "b")), 1);
     let sharded = Message { topic: topic(TopicKind::ShardChannel, "news"), payload: "c".into() };
     assert_eq!(hub.publish(sharded), 1);
-    assert_eq!(heard(&mut one), ["news=a", "n*>news=a", "n*>nothing=b"]);
-    assert_eq!(heard(&mut two), ["news=c"]);
+    assert_eq!(received(&mut one), ["news=a", "n*>news=a", "n*>nothing=b"]);
+    assert_eq!(received(&mut two), ["news=c"]);
     one.unsubscribe(&[channel("news")]);
     assert_eq!(hub.publish(message("news", "d")), 1);
     assert_eq!(hub.counts(), TopicCounts { channels: 0, patterns: 2, shard_channels: 1 });
@@ -126,52 +134,54 @@ fn a_message_reaches_those_who_named_its_channel_and_each_pattern_that_fits() {
 #[test]
 fn who_unsubscribes_hears_nothing_more_of_that_topic() {
     let hub = Hub::default();
-    let mut one = hub.enter();
+    let mut one = hub.new_subscriber();
     one.subscribe(&[channel("a"), channel("b"), topic(TopicKind::Pattern, "*")]).unwrap();
     hub.publish(message("a", "1"));
     hub.publish(message("b", "2"));
     one.unsubscribe(&[channel("a")]);
-    assert_eq!(heard(&mut one), ["*>a=1", "b=2", "*>b=2"]);
+    assert_eq!(received(&mut one), ["*>a=1", "b=2", "*>b=2"]);
 }
 
 #[test]
 fn a_slow_subscriber_is_cut_off_and_the_others_miss_nothing() {
     let hub = Hub::default();
-    let (mut slow, mut quick) = (hub.enter(), hub.enter());
+    let mut slow = hub.new_subscriber();
+    let mut quick = hub.new_subscriber();
     slow.subscribe(&[channel("a")]).unwrap();
     quick.subscribe(&[channel("a")]).unwrap();
-    let bell = Arc::new(Bell::default());
-    slow.wake(&Waker::from(Arc::clone(&bell)));
+    let wakes = Arc::new(WakeCounter::default());
+    slow.wake(&Waker::from(Arc::clone(&wakes)));
     let payload = Bytes::from(vec![b'x'; 1 << 20]);
     let most = SUBSCRIBER_BYTES_MAX / payload.len();
     for _ in 0..=most {
         hub.publish(message("a", payload.clone()));
-        assert_eq!(heard(&mut quick).len(), 1);
+        assert_eq!(received(&mut quick).len(), 1);
     }
     assert!(slow.is_cut_off());
-    assert_eq!(bell.0.load(Ordering::SeqCst), 2, "at the first message, and when it was cut");
+    assert_eq!(wakes.0.load(Ordering::SeqCst), 2, "at the first message, and when it was cut");
     drop(slow);
     assert_eq!(hub.publish(message("a", "b")), 1);
-    assert_eq!(heard(&mut quick), ["a=b"]);
+    assert_eq!(received(&mut quick), ["a=b"]);
 }
 
 #[test]
 fn a_single_message_of_any_size_is_taken() {
     let hub = Hub::default();
-    let mut one = hub.enter();
+    let mut one = hub.new_subscriber();
     one.subscribe(&[channel("a")]).unwrap();
     hub.publish(message("a", vec![b'x'; SUBSCRIBER_BYTES_MAX]));
-    assert_eq!(heard(&mut one).len(), 1);
+    assert_eq!(received(&mut one).len(), 1);
 }
 
 #[test]
 fn when_all_leave_too_much_the_slowest_is_cut_off() {
     let hub = Hub::default();
-    let mut all: Vec<_> = (0..4).map(|_| hub.enter()).collect();
+    let mut all: Vec<_> = (0..4).map(|_| hub.new_subscriber()).collect();
     for (at, one) in all.iter_mut().enumerate() {
         one.subscribe(&[channel(&at.to_string())]).unwrap();
     }
-    // Each stays below the limit for one subscriber.
+    // Each subscriber stays below the per-subscriber limit, but together they exceed the node's
+    // limit.
     let payload = Bytes::from(vec![b'x'; MESSAGE_BYTES_MAX / 8]);
     for (at, count) in [(0, 3), (1, 2), (2, 2), (3, 2)] {
         for _ in 0..count {
@@ -182,78 +192,87 @@ fn when_all_leave_too_much_the_slowest_is_cut_off() {
     assert_eq!(lost, [true, false, false, false]);
 }
 
-/// Messages that a client has taken but not read still use memory, in its connection's output.
+/// Messages that are dequeued but not yet read by the client still use memory in the connection's
+/// output buffer.
 #[test]
 fn who_has_taken_the_most_without_reading_it_is_the_slowest() {
     let hub = Hub::default();
-    let (mut deaf, mut quick) = (hub.enter(), hub.enter());
-    deaf.subscribe(&[channel("large")]).unwrap();
+    let mut stalled = hub.new_subscriber();
+    let mut quick = hub.new_subscriber();
+    stalled.subscribe(&[channel("large")]).unwrap();
     quick.subscribe(&[channel("small")]).unwrap();
     hub.publish(message("large", vec![b'x'; MESSAGE_BYTES_MAX / 4 * 3]));
-    let output = deaf.take().unwrap();
+    let output = stalled.take().unwrap();
     for _ in 0..4 {
         hub.publish(message("small", vec![b'x'; MESSAGE_BYTES_MAX / 12]));
     }
-    assert!(deaf.is_cut_off() && !quick.is_cut_off());
-    // No other subscriber is disconnected for the memory that this one is about to free.
+    assert!(stalled.is_cut_off() && !quick.is_cut_off());
+    // No other subscriber is disconnected for memory that the stalled subscriber is about to free.
     hub.publish(message("small", "more"));
     assert!(!quick.is_cut_off());
-    drop((output, deaf));
-    assert_eq!(heard(&mut quick).len(), 5);
+    drop((output, stalled));
+    assert_eq!(received(&mut quick).len(), 5);
 }
 
 #[test]
 fn news_for_which_a_link_had_no_space_are_told_again() {
-    let (hub, bell) = (Hub::default(), Arc::new(Bell::default()));
-    let waker = Waker::from(Arc::clone(&bell));
-    let mut one = hub.enter();
+    let hub = Hub::default();
+    let wakes = Arc::new(WakeCounter::default());
+    let waker = Waker::from(Arc::clone(&wakes));
+    let mut one = hub.new_subscriber();
     one.subscribe(&[channel("a")]).unwrap();
-    let (other, mut told) = (Hub::default(), Vec::new());
-    let mut tell = |has_space: bool| {
-        hub.tell(&hub.news(&waker), [NodeId(2), NodeId(3)].into_iter(), |node, frame| {
-            let Frame::Subscriptions { is_first, counts } = frame else { panic!("{frame:?}") };
-            let is_taken = node == NodeId(3) || has_space;
-            if is_taken {
-                told.push((node.0, *is_first));
-            }
-            if is_taken && node == NodeId(2) {
-                other.subscriptions_told(NodeId(1), *is_first, counts.clone());
-                assert!(!other.take_reports());
-            }
-            is_taken
-        });
-        std::mem::take(&mut told)
+    let other = Hub::default();
+    let mut sent = Vec::new();
+    let mut send = |has_space: bool| {
+        hub.send_updates(
+            &hub.take_updates(&waker),
+            [NodeId(2), NodeId(3)].into_iter(),
+            |node, frame| {
+                let Frame::Subscriptions { is_first, counts } = frame else { panic!("{frame:?}") };
+                let is_taken = node == NodeId(3) || has_space;
+                if is_taken {
+                    sent.push((node.0, *is_first));
+                }
+                if is_taken && node == NodeId(2) {
+                    other.subscriptions_told(NodeId(1), *is_first, counts.clone());
+                    assert!(!other.apply_reports());
+                }
+                is_taken
+            },
+        );
+        std::mem::take(&mut sent)
     };
-    assert_eq!(tell(false), [(3, false)]);
-    hub.repeat_news(|_| false);
-    assert_eq!(tell(true), [], "there is still no space");
-    hub.repeat_news(|_| true);
-    assert!(bell.0.load(Ordering::SeqCst) > 0);
-    assert_eq!(tell(true), [(2, true)]);
+    assert_eq!(send(false), [(3, false)]);
+    hub.restart_full_syncs(|_| false);
+    assert_eq!(send(true), [], "there is still no space");
+    hub.restart_full_syncs(|_| true);
+    assert!(wakes.0.load(Ordering::SeqCst) > 0);
+    assert_eq!(send(true), [(2, true)]);
     assert_eq!(other.subscribers(&channel("a")), 1);
-    hub.repeat_news(|_| true);
-    assert_eq!(tell(true), [], "once is enough");
+    hub.restart_full_syncs(|_| true);
+    assert_eq!(send(true), [], "once is enough");
     hub.meet(NodeId(4));
-    assert_eq!(tell(true), [(4, true)], "one that is about to join");
+    assert_eq!(send(true), [(4, true)], "one that is about to join");
 }
 
 #[test]
 fn subscribers_of_other_members_count_while_those_can_be_reached() {
-    let (hub, other) = (Hub::default(), NodeId(2));
+    let hub = Hub::default();
+    let other = NodeId(2);
     let counts = |hub: &Hub| {
         let names = hub.directory().topics(TopicKind::Channel, None, &mut |_| Some(()));
         (hub.subscribers(&channel("a")), names.unwrap().len())
     };
-    hub.hear(other, true, &[(channel("a"), 3), (topic(TopicKind::Pattern, "a*"), 1)]);
+    hub.receive_counts(other, true, &[(channel("a"), 3), (topic(TopicKind::Pattern, "a*"), 1)]);
     assert_eq!((counts(&hub), hub.publish(message("a", "x"))), ((3, 1), 4));
     hub.miss(other);
     assert_eq!((counts(&hub), hub.publish(message("a", "x"))), ((0, 0), 0));
     hub.meet(other);
-    hub.hear(other, false, &[(channel("a"), 2)]);
+    hub.receive_counts(other, false, &[(channel("a"), 2)]);
     assert_eq!(counts(&hub), (2, 1));
-    hub.hear(other, true, &[]);
+    hub.receive_counts(other, true, &[]);
     assert_eq!(counts(&hub), (0, 0));
-    hub.hear(other, true, &[(channel("a"), 3)]);
+    hub.receive_counts(other, true, &[(channel("a"), 3)]);
     hub.keep(|_| false);
     assert_eq!(counts(&hub), (0, 0));
 }
@@ -261,26 +280,27 @@ fn subscribers_of_other_members_count_while_those_can_be_reached() {
 #[test]
 fn changes_are_told_once_and_newcomers_hear_of_everything() {
     let hub = Hub::default();
-    let bell = Arc::new(Bell::default());
-    let waker = Waker::from(Arc::clone(&bell));
-    assert!(hub.news(&waker).changes.is_empty());
-    let (mut one, mut two) = (hub.enter(), hub.enter());
+    let wakes = Arc::new(WakeCounter::default());
+    let waker = Waker::from(Arc::clone(&wakes));
+    assert!(hub.take_updates(&waker).changes.is_empty());
+    let mut one = hub.new_subscriber();
+    let mut two = hub.new_subscriber();
     one.subscribe(&[channel("a"), channel("b")]).unwrap();
     two.subscribe(&[channel("a")]).unwrap();
-    assert_eq!(bell.0.load(Ordering::SeqCst), 1);
-    assert_eq!(hub.news(&waker).changes, [(channel("a"), 2), (channel("b"), 1)]);
+    assert_eq!(wakes.0.load(Ordering::SeqCst), 1);
+    assert_eq!(hub.take_updates(&waker).changes, [(channel("a"), 2), (channel("b"), 1)]);
     drop(two);
     one.unsubscribe(&[channel("b")]);
     hub.meet(NodeId(2));
-    let news = hub.news(&waker);
-    assert_eq!(news.changes, [(channel("a"), 1), (channel("b"), 0)]);
-    assert_eq!(news.newcomers, [(NodeId(2), (true, vec![(channel("a"), 1)]))].into());
+    let updates = hub.take_updates(&waker);
+    assert_eq!(updates.changes, [(channel("a"), 1), (channel("b"), 0)]);
+    assert_eq!(updates.full_syncs, [(NodeId(2), (true, vec![(channel("a"), 1)]))].into());
 }
 
 #[test]
 fn subscriptions_have_a_limit_and_come_all_or_none() {
     let hub = Hub::default();
-    let mut one = hub.enter();
+    let mut one = hub.new_subscriber();
     let names = |from: usize| -> Vec<_> {
         (0..1000).map(|at| channel(&format!("{}", from + at))).collect()
     };
@@ -289,51 +309,56 @@ fn subscriptions_have_a_limit_and_come_all_or_none() {
         .find(|from| one.subscribe(&names(*from)).is_err());
     assert_eq!(hub.counts().channels, full.unwrap());
     drop(one);
-    while hub.remove_leaving() {}
-    hub.enter().subscribe(&names(0)).unwrap();
+    while hub.collect_garbage() {}
+    hub.new_subscriber().subscribe(&names(0)).unwrap();
 }
 
 #[test]
 fn what_arrives_is_handed_out_turn_by_turn() {
     let hub = Hub::default();
-    let mut all: Vec<_> = (0..1000).map(|_| hub.enter()).collect();
+    let mut all: Vec<_> = (0..1000).map(|_| hub.new_subscriber()).collect();
     all.iter_mut().for_each(|one| one.subscribe(&[channel("a")]).unwrap());
     for at in 0..40 {
-        hub.arrive(message("a", at.to_string()));
+        hub.enqueue_for_subscribers(message("a", at.to_string()));
     }
-    assert!(hub.turn());
-    let first = heard(&mut all[0]);
+    assert!(hub.run_iteration());
+    let first = received(&mut all[0]);
     assert!((3..10).contains(&first.len()), "{}", first.len());
-    while hub.turn() {}
-    let all: Vec<_> = first.into_iter().chain(heard(&mut all[0])).collect();
+    while hub.run_iteration() {}
+    let all: Vec<_> = first.into_iter().chain(received(&mut all[0])).collect();
     assert_eq!(all, (0..40).map(|at| format!("a={at}")).collect::<Vec<_>>());
 }
 
 #[test]
 fn many_subscriptions_of_a_closed_connection_are_removed_in_several_turns() {
     let hub = Hub::default();
-    let (mut many, mut one) = (hub.enter(), hub.enter());
+    let mut many = hub.new_subscriber();
+    let mut one = hub.new_subscriber();
     many.subscribe(&(0..2000).map(|n| channel(&n.to_string())).collect::<Vec<_>>()).unwrap();
     one.subscribe(&[channel("other")]).unwrap();
-    hub.news(Waker::noop());
+    hub.take_updates(Waker::noop());
     drop((many, one));
     assert_eq!(hub.subscribers(&channel("other")), 0);
-    assert_eq!([(); 3].map(|()| hub.remove_leaving()), [true, true, false]);
+    assert_eq!([(); 3].map(|()| hub.collect_garbage()), [true, true, false]);
     assert!(hub.counts().is_zero());
 }
 
 #[test]
 fn a_message_is_compared_only_with_the_patterns_that_begin_as_its_channel() {
     let hub = Hub::default();
-    let mut one = hub.enter();
+    let mut one = hub.new_subscriber();
     let all = patterns((0..20_000).map(|team| format!("chat#/team{team}#*")));
     one.subscribe(&all).unwrap();
-    hub.hear(NodeId(2), true, &all.into_iter().map(|topic| (topic, 2)).collect::<Counts>());
+    hub.receive_counts(
+        NodeId(2),
+        true,
+        &all.into_iter().map(|topic| (topic, 2)).collect::<Counts>(),
+    );
     for team in 0..100 {
-        let told = hub.post(message(&format!("chat#/team{team}#talk"), "hello"));
+        let told = hub.start_publish(message(&format!("chat#/team{team}#talk"), "hello"));
         assert!(matches!(told, Told::Now(Ok(Reply::Int(3)))), "{team}: {told:?}");
     }
-    assert_eq!(heard(&mut one).len(), 100);
+    assert_eq!(received(&mut one).len(), 100);
 }
 
 #[test]
@@ -345,10 +370,10 @@ fn the_index_finds_what_trying_every_pattern_finds() {
         let of_length = |length| (0..letters.len().pow(length)).map(move |it| word(it, length));
         (0..=length).flat_map(of_length).collect::<Vec<_>>()
     };
-    // Every third, so that some prefixes are missing.
+    // Use only every third pattern, so that some prefixes are missing from the index.
     let all = patterns(words(&["a", "b", "*", "?", "[ab]", "\\a"], 4).into_iter().step_by(3));
     let hub = Hub::default();
-    let mut one = hub.enter();
+    let mut one = hub.new_subscriber();
     one.subscribe(&all).unwrap();
     for name in words(&["a", "b", "c"], 4) {
         let names = all.iter().map(|pattern| pattern.name.clone());
@@ -365,16 +390,21 @@ fn a_long_search_leaves_the_loop_and_later_messages_wait_behind_it() {
     let backtracking = patterns([format!("*{}:7", "a?".repeat(500))]);
     for (all, name) in [(suffixes, "a:7".to_owned()), (backtracking, "a".repeat(9000) + ":7")] {
         let hub = Hub::default();
-        let mut one = hub.enter();
+        let mut one = hub.new_subscriber();
         one.subscribe(&all).unwrap();
         one.subscribe(&[topic(TopicKind::ShardChannel, "quick")]).unwrap();
         let quick = Message { topic: topic(TopicKind::ShardChannel, "quick"), payload: "2".into() };
-        let (first, second) = (hub.post(message(&name, "1")), hub.post(quick));
-        hub.arrive(message(&name, "3"));
-        assert!(!hub.turn() && heard(&mut one).is_empty(), "nothing is done without the lane");
-        assert_eq!(hub.settle(second), (Reply::Int(1), 2));
-        assert_eq!(hub.settle(first), (Reply::Int(1), 0));
-        let payloads: String = heard(&mut one).iter().filter_map(|it| it.chars().last()).collect();
+        let first = hub.start_publish(message(&name, "1"));
+        let second = hub.start_publish(quick);
+        hub.enqueue_for_subscribers(message(&name, "3"));
+        assert!(
+            !hub.run_iteration() && received(&mut one).is_empty(),
+            "nothing is done without the lane"
+        );
+        assert_eq!(hub.await_reply(second), (Reply::Int(1), 2));
+        assert_eq!(hub.await_reply(first), (Reply::Int(1), 0));
+        let payloads: String =
+            received(&mut one).iter().filter_map(|it| it.chars().last()).collect();
         assert_eq!(payloads, "123");
     }
 }
@@ -382,51 +412,52 @@ fn a_long_search_leaves_the_loop_and_later_messages_wait_behind_it() {
 #[test]
 fn many_publishers_share_the_work_of_a_turn_and_keep_their_order() {
     let hub = Hub::default();
-    let mut one = hub.enter();
+    let mut one = hub.new_subscriber();
     one.subscribe(&patterns((0..500).map(|team| format!("*:{team}")))).unwrap();
-    let told: Vec<_> = (0..300).map(|at| hub.post(message("a:7", at.to_string()))).collect();
-    let at_once = told.iter().take_while(|told| matches!(told, Told::Now(_))).count();
+    let responses: Vec<_> =
+        (0..300).map(|at| hub.start_publish(message("a:7", at.to_string()))).collect();
+    let at_once = responses.iter().take_while(|response| matches!(response, Told::Now(_))).count();
     assert!((5..50).contains(&at_once), "{at_once}");
-    // Their publishers have gone.
-    drop(told);
-    while hub.turn() {}
-    assert_eq!(heard(&mut one), (0..300).map(|at| format!("*:7>a:7={at}")).collect::<Vec<_>>());
+    // The messages must be delivered even if their publishers disconnect.
+    drop(responses);
+    while hub.run_iteration() {}
+    assert_eq!(received(&mut one), (0..300).map(|at| format!("*:7>a:7={at}")).collect::<Vec<_>>());
 }
 
 #[test]
 fn one_message_for_very_many_takes_several_turns_and_reaches_each_once() {
     let hub = Hub::default();
-    let mut all: Vec<_> = (0..5000).map(|_| hub.enter()).collect();
+    let mut all: Vec<_> = (0..5000).map(|_| hub.new_subscriber()).collect();
     let topics = [channel("a"), topic(TopicKind::Pattern, "a*")];
     all.iter_mut().for_each(|one| one.subscribe(&topics).unwrap());
-    let told = hub.post(message("a", "1"));
-    assert!(heard(&mut all[4999]).is_empty());
-    assert_eq!(hub.settle(told).0, Reply::Int(10_000));
-    assert!(all.iter_mut().all(|one| heard(one) == ["a=1", "a*>a=1"]));
+    let response = hub.start_publish(message("a", "1"));
+    assert!(received(&mut all[4999]).is_empty());
+    assert_eq!(hub.await_reply(response).0, Reply::Int(10_000));
+    assert!(all.iter_mut().all(|one| received(one) == ["a=1", "a*>a=1"]));
 }
 
 #[test]
 fn a_message_for_which_the_queue_has_no_space_is_refused() {
     let hub = Hub::default();
-    let mut one = hub.enter();
+    let mut one = hub.new_subscriber();
     one.subscribe(&patterns((0..5000).map(|team| format!("*:{team}")))).unwrap();
     let payload = Bytes::from(vec![0; MESSAGE_BYTES_MAX / 4]);
-    let told = [(); 4].map(|()| hub.post(message("a", payload.clone())));
-    assert!(matches!(told, [.., Told::Later(_), Told::Now(Err(Error::Overloaded { .. }))]));
+    let responses = [(); 4].map(|()| hub.start_publish(message("a", payload.clone())));
+    assert!(matches!(responses, [.., Told::Later(_), Told::Now(Err(Error::Overloaded { .. }))]));
 }
 
 #[test]
 fn long_inquiries_are_answered_on_the_lane_and_short_ones_at_once() {
     let hub = Hub::default();
-    let mut one = hub.enter();
+    let mut one = hub.new_subscriber();
     let names: Vec<_> = (0..5000).map(|team| format!("team:{team}")).collect();
     one.subscribe(&names.iter().map(|name| channel(name)).collect::<Vec<_>>()).unwrap();
     one.subscribe(&patterns(names.clone())).unwrap();
-    hub.hear(NodeId(2), true, &[(channel("team:499"), 1), (channel("team:499x"), 1)]);
+    hub.receive_counts(NodeId(2), true, &[(channel("team:499"), 1), (channel("team:499x"), 1)]);
     let ask = |words: &[&str]| {
-        hub.turn();
+        hub.run_iteration();
         let inquiry = Inquiry::of(OwnedArgs::new(words).as_args()).unwrap();
-        match hub.settle(hub.inquire(inquiry)) {
+        match hub.await_reply(hub.inquire(inquiry)) {
             (Reply::Array(items), jobs) => (items.len(), jobs),
             (Reply::Int(count), jobs) => (usize::try_from(count).unwrap(), jobs),
             other => panic!("{other:?}"),
@@ -445,26 +476,33 @@ fn long_inquiries_are_answered_on_the_lane_and_short_ones_at_once() {
 
 #[test]
 fn members_exchange_many_topics_in_pieces_while_these_change() {
-    let (hub, other) = (Hub::default(), Hub::default());
-    let mut one = hub.enter();
+    let hub = Hub::default();
+    let other = Hub::default();
+    let mut one = hub.new_subscriber();
     let all: Vec<_> = (0..5000).map(|team| channel(&format!("{team:04}"))).collect();
     one.subscribe(&all).unwrap();
     assert!(hub.is_busy());
-    hub.news(Waker::noop());
+    hub.take_updates(Waker::noop());
     assert!(!hub.is_busy());
     hub.meet(NodeId(2));
-    let mut turns = 0;
-    while hub.has_newcomers() {
-        // One that is told already, and one that is not.
-        one.unsubscribe(&[all[turns].clone(), all[4999 - turns].clone()]);
-        let news = hub.news(Waker::noop());
-        assert!(news.newcomers[&NodeId(2)].1.len() <= TURN_TOPICS);
-        hub.tell(&news, std::iter::empty(), |_, frame| other.take_frame(NodeId(1), frame));
-        turns += 1;
+    let mut iterations = 0;
+    while hub.has_full_syncs() {
+        // Unsubscribe from one topic that the other member has already received, and from one that
+        // it has not.
+        one.unsubscribe(&[all[iterations].clone(), all[4999 - iterations].clone()]);
+        let updates = hub.take_updates(Waker::noop());
+        assert!(updates.full_syncs[&NodeId(2)].1.len() <= ITERATION_TOPICS);
+        hub.send_updates(&updates, std::iter::empty(), |_, frame| {
+            other.receive_frame(NodeId(1), frame)
+        });
+        iterations += 1;
     }
-    assert_eq!([(); 3].map(|()| other.take_reports()), [true, true, false]);
+    assert_eq!([(); 3].map(|()| other.apply_reports()), [true, true, false]);
     assert!(all.iter().all(|topic| hub.subscribers(topic) == other.subscribers(topic)));
-    assert_eq!(all.iter().map(|topic| other.subscribers(topic)).sum::<usize>(), 5000 - 2 * turns);
+    assert_eq!(
+        all.iter().map(|topic| other.subscribers(topic)).sum::<usize>(),
+        5000 - 2 * iterations
+    );
     other.keep(|_| false);
-    assert_eq!([(); 2].map(|()| other.remove_leaving()), [true, false]);
+    assert_eq!([(); 2].map(|()| other.collect_garbage()), [true, false]);
 }

@@ -1,8 +1,10 @@
-//! Which members are too far behind to be offered to clients as replicas (`docs/decisions/0055`).
+//! Determines which members lag too far behind to be advertised to clients as read replicas
+//! (`docs/decisions/0055`).
 //!
-//! A node names a committed entry to each member, which answers when it has applied it. The time
-//! until then is how far the member is behind. Counting entries would not do, because one may be a
-//! gigabyte. A node judges itself by the entries that the leader names.
+//! A node sends each member a probe with the index of a committed entry, and the member responds
+//! once it has applied that entry. The response time is the member's lag. Counting entries would
+//! not work, because a single entry can be a gigabyte. A node measures its own lag with the indexes
+//! in the leader's probes.
 
 use std::collections::BTreeMap;
 
@@ -13,38 +15,46 @@ use quorate_replica::frames::Frame;
 
 use crate::health::gossip_interval::GossipInterval;
 
-/// A member has caught up when it applies an entry within so many election timeouts.
-const NEAR_TIMEOUTS: u32 = 3;
-/// A member has fallen behind when it takes this many election timeouts. The gap to `NEAR_TIMEOUTS`
-/// keeps a busy member from flapping.
-const FAR_TIMEOUTS: u32 = 14;
-/// The cluster format from which all members answer [`Frame::UsersAsk`].
-const ASK_FORMAT: u64 = 2;
+/// A member has caught up if it applies a probed log entry within this many election timeouts.
+const CAUGHT_UP_TIMEOUTS: u32 = 3;
+/// A member is lagging if it has not applied a probed log entry after this many election timeouts.
+/// The gap to `CAUGHT_UP_TIMEOUTS` keeps a busy member from flapping.
+const LAGGING_TIMEOUTS: u32 = 14;
+/// The first cluster format in which all members respond to [`Frame::UsersAsk`], the lag probe.
+const PROBE_FORMAT_MIN: u64 = 2;
 
-/// How long a member takes for the entries that are named to it, one after the other.
+/// Measures how long a member takes to apply a committed log entry, for one entry at a time.
 #[derive(Clone, Copy, Debug, Default)]
 struct Probe {
     index: Index,
-    is_awaited: bool,
-    /// Ticks since `index` was named.
+    is_pending: bool,
+    /// The ticks since the probe for `index` started. For this node's own probe, the count restarts
+    /// when the entry is applied.
     ticks: u32,
     is_current: bool,
 }
 
 impl Probe {
     fn begin(&mut self, index: Index) {
-        (self.index, self.is_awaited, self.ticks) = (index, true, 0);
+        assert!(!self.is_pending, "restarting a pending probe would hide the member's lag");
+        self.index = index;
+        self.is_pending = true;
+        self.ticks = 0;
     }
 
     fn on_tick(&mut self, timeout_ticks: u32) {
         self.ticks = self.ticks.saturating_add(1);
-        self.is_current &= !self.is_awaited || self.ticks / FAR_TIMEOUTS < timeout_ticks;
+        if self.is_pending && self.ticks / LAGGING_TIMEOUTS >= timeout_ticks {
+            self.is_current = false;
+        }
     }
 
     fn applied(&mut self, index: Index, timeout_ticks: u32) {
-        if self.is_awaited && index >= self.index {
-            self.is_awaited = false;
-            self.is_current |= self.ticks / NEAR_TIMEOUTS < timeout_ticks;
+        if self.is_pending && index >= self.index {
+            self.is_pending = false;
+            if self.ticks / CAUGHT_UP_TIMEOUTS < timeout_ticks {
+                self.is_current = true;
+            }
         }
     }
 }
@@ -53,113 +63,132 @@ impl Probe {
 pub(crate) struct CatchingUp {
     own: Probe,
     others: BTreeMap<NodeId, Probe>,
-    /// The last entry that each member has named to this node.
-    named: BTreeMap<NodeId, Index>,
-    /// Ticks with a leader, since this node has started or was cut off.
-    led_ticks: u32,
+    /// The log index in the latest probe that this node has received from each member.
+    received_probes: BTreeMap<NodeId, Index>,
+    /// The number of ticks with a known leader since this node started or was last isolated.
+    ticks_with_leader: u32,
     timeout_ticks: u32,
-    /// The members that were current at the last tick.
+    /// The members that were up to date at the last tick.
     current: Vec<NodeId>,
 }
 
 impl CatchingUp {
-    /// True if `node` is not known to have what was committed a few seconds ago.
+    /// Returns true if `node` is catching up, which means that it is not known to have applied the
+    /// entries committed a few seconds ago.
     pub(crate) fn has(&self, replica: &Replica, node: NodeId) -> bool {
         if node == replica.node() && !replica.has_state() {
             return true;
         }
         let probe = if node == replica.node() { Some(&self.own) } else { self.others.get(&node) };
-        replica.format() >= ASK_FORMAT
+        replica.format() >= PROBE_FORMAT_MIN
             && replica.leader() != Some(node)
             && !probe.is_some_and(|probe| probe.is_current)
     }
 
-    /// Notes that member `from` wants to hear when this node has applied the entry at `index`.
+    /// Records that member `from` has requested a response once this node has applied the entry at
+    /// `index`.
     pub(crate) fn asked(&mut self, from: NodeId, index: Index) {
-        self.named.insert(from, index);
+        self.received_probes.insert(from, index);
     }
 
-    /// Notes that member `from` has applied the entry at `index`.
+    /// Records that member `from` has applied the entry at `index`.
     pub(crate) fn answered(&mut self, from: NodeId, index: Index) {
         if let Some(probe) = self.others.get_mut(&from) {
             probe.applied(index, self.timeout_ticks);
         }
     }
 
-    /// A member can't be reached. It may come back with less than it had applied.
+    /// Discards the lag measurement of an unreachable member, because the member may return with
+    /// fewer applied entries than before.
     pub(crate) fn forget(&mut self, node: NodeId) {
         self.others.remove(&node);
-        self.named.remove(&node);
+        self.received_probes.remove(&node);
     }
 
-    /// This node is cut off, so it can't know what it is missing.
+    /// Resets this node's own lag measurement, because an isolated node cannot know which entries
+    /// it is missing.
     pub(crate) fn doubt_itself(&mut self) {
-        (self.own, self.led_ticks) = (Probe::default(), 0);
-        self.named.clear();
+        self.own = Probe::default();
+        self.ticks_with_leader = 0;
+        self.received_probes.clear();
     }
 
-    /// On each tick. Returns true if the set of members that have caught up has changed.
+    /// Updates the lag measurements and sends the probes that are due. Returns true if the set of
+    /// up-to-date members has changed.
     pub(crate) fn on_tick(
         &mut self,
         replica: &Replica,
         timeout_ticks: u32,
-        stretch: &GossipInterval,
+        gossip_interval: &GossipInterval,
     ) -> bool {
         self.timeout_ticks = timeout_ticks;
         let members = || replica.members().iter().map(|(node, _)| node);
         self.others.retain(|node, _| replica.members().get(*node).is_some());
         self.others.values_mut().for_each(|probe| probe.on_tick(timeout_ticks));
         let committed = self.committed(replica);
-        self.judge_itself(replica, committed);
-        if let Some(index) = committed.filter(|_| replica.format() >= ASK_FORMAT) {
-            for node in members().filter(|it| *it != replica.node() && replica.is_reachable(*it)) {
-                self.ask(replica, node, index, stretch.of(node));
+        self.measure_own_lag(replica, committed);
+        if let Some(index) = committed
+            && replica.format() >= PROBE_FORMAT_MIN
+        {
+            for node in
+                members().filter(|node| *node != replica.node() && replica.is_reachable(*node))
+            {
+                self.send_probe(replica, node, index, gossip_interval.of(node));
             }
         }
         let current = Vec::from_iter(members().filter(|node| !self.has(replica, *node)));
-        std::mem::replace(&mut self.current, current) != self.current
+        let has_changed = current != self.current;
+        self.current = current;
+        has_changed
     }
 
-    /// An entry that was committed lately. This node's own commit index won't do while it is
-    /// behind.
+    /// Returns the index of a recently committed entry. A follower also uses the leader's latest
+    /// probe, because its own commit index is stale while it lags.
     fn committed(&mut self, replica: &Replica) -> Option<Index> {
-        let (own, leader) = (replica.group()?.commit(), replica.leader()?);
-        self.led_ticks = self.led_ticks.saturating_add(1);
+        let own = replica.group()?.commit();
+        let leader = replica.leader()?;
+        self.ticks_with_leader = self.ticks_with_leader.saturating_add(1);
         if leader == replica.node() {
             return replica.is_leading().then_some(own);
         }
-        // A leader of an earlier release names no entries.
-        let is_silent = self.led_ticks / NEAR_TIMEOUTS >= self.timeout_ticks;
-        let named = self.named.get(&leader).map(|named| own.max(*named));
-        named.or(is_silent.then_some(own))
+        // A leader running an earlier release sends no probes, so fall back to the local commit
+        // index after a timeout.
+        let has_timed_out = self.ticks_with_leader / CAUGHT_UP_TIMEOUTS >= self.timeout_ticks;
+        match self.received_probes.get(&leader) {
+            Some(probed) => Some(own.max(*probed)),
+            None => has_timed_out.then_some(own),
+        }
     }
 
-    fn judge_itself(&mut self, replica: &Replica, committed: Option<Index>) {
+    fn measure_own_lag(&mut self, replica: &Replica, committed: Option<Index>) {
         let own = &mut self.own;
         own.on_tick(self.timeout_ticks);
-        // If an entry was applied late, wait for the leader to name a later one. If none comes for
-        // a while, there is none, so probe with the same index again.
-        let is_last = !own.is_current && own.ticks / NEAR_TIMEOUTS >= self.timeout_ticks;
-        if let Some(index) = committed.filter(|it| !own.is_awaited && (*it > own.index || is_last))
+        // If this node applied the probed entry late, wait for the leader to probe a later entry.
+        // If no probe arrives for a while, no later entry exists, so measure the same index again.
+        let should_repeat = !own.is_current && own.ticks / CAUGHT_UP_TIMEOUTS >= self.timeout_ticks;
+        if let Some(index) = committed
+            && !own.is_pending
+            && (index > own.index || should_repeat)
         {
             own.begin(index);
         }
-        if own.is_awaited && replica.applied() >= own.index {
+        if own.is_pending && replica.applied() >= own.index {
             own.applied(replica.applied(), self.timeout_ticks);
             own.ticks = 0;
         }
     }
 
-    /// Names an entry once in `timeouts` election timeouts at most, and none while nothing is
-    /// committed.
-    fn ask(&mut self, replica: &Replica, node: NodeId, index: Index, timeouts: u32) {
+    /// Probes `node` with the committed `index`. An up-to-date member gets a new probe at most once
+    /// per `timeouts` election timeouts, and only if new entries have been committed.
+    fn send_probe(&mut self, replica: &Replica, node: NodeId, index: Index, timeouts: u32) {
         let probe = self.others.entry(node).or_default();
         let is_due = probe.ticks / timeouts >= self.timeout_ticks && index > probe.index;
-        if !probe.is_awaited && (is_due || !probe.is_current) {
+        if !probe.is_pending && (is_due || !probe.is_current) {
             probe.begin(index);
         }
-        // Repeat the question: the answer is lost if the member's link to this node is not up yet.
-        if probe.is_awaited && probe.ticks.is_multiple_of(self.timeout_ticks) {
+        // Resend the probe once per election timeout, because the response is lost if the member's
+        // link to this node is not up yet.
+        if probe.is_pending && probe.ticks.is_multiple_of(self.timeout_ticks) {
             replica.send_frame(node, LinkKind::Control, &Frame::UsersAsk { index: probe.index });
         }
     }

@@ -1,5 +1,5 @@
-//! Broadcast mode: connections hear of all keys with certain prefixes, whether they read them or
-//! not.
+//! Implements the broadcast mode of client tracking (`BCAST`): a connection receives invalidations
+//! for all keys with its prefixes, whether or not it has read them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,20 +10,21 @@ use quorate_consensus::Share;
 
 use super::{ClientId, LimitExceeded, Steps};
 
-/// The memory that a connection's prefix takes besides its bytes.
+/// The memory overhead of each prefix that a connection tracks, excluding the prefix itself.
 const PREFIX_BYTES: usize = 256;
-/// Comparing so many bytes of a prefix counts as one more step.
+/// Comparing this many bytes of a prefix counts as one more step of the work budget.
 const STEP_BYTES: usize = 256;
 
-/// The keys of one entry, by prefix. Each has its author, if only that connection has written it.
+/// The keys that one log entry has changed, grouped by tracked prefix. A key maps to a `NOLOOP`
+/// client if that client was its only writer.
 #[derive(Default)]
 pub(super) struct Matches(BTreeMap<Bytes, BTreeMap<Bytes, Option<ClientId>>>);
 
-/// The prefixes of all connections.
+/// The key prefixes that this node's connections track in broadcast mode.
 #[derive(Default)]
 pub(super) struct Prefixes {
     listeners: BTreeMap<Bytes, BTreeSet<ClientId>>,
-    /// How many prefixes have each length. A key is looked up once for each length.
+    /// The number of tracked prefixes of each length. A changed key is looked up once per length.
     lengths: BTreeMap<usize, usize>,
     bytes: usize,
     pub(super) share: Share,
@@ -38,7 +39,7 @@ impl Prefixes {
         self.listeners.len()
     }
 
-    /// Adds all of `prefixes`, or none.
+    /// Registers all of `prefixes` for client `id`, or none if they would exceed the memory limit.
     pub(super) fn add(&mut self, id: ClientId, prefixes: &[Bytes]) -> Result<(), Error> {
         if self.bytes + weight(prefixes) > self.share.of(TRACKED_PREFIX_BYTES_MAX) {
             let reason =
@@ -57,7 +58,9 @@ impl Prefixes {
     }
 
     pub(super) fn remove(&mut self, id: ClientId, prefixes: &[Bytes]) {
-        self.bytes -= weight(prefixes);
+        let removed_bytes = weight(prefixes);
+        assert!(self.bytes >= removed_bytes, "the total includes every client's prefixes");
+        self.bytes -= removed_bytes;
         for prefix in prefixes {
             let Some(listeners) = self.listeners.get_mut(prefix) else { continue };
             listeners.remove(&id);
@@ -70,7 +73,7 @@ impl Prefixes {
         }
     }
 
-    /// Adds `key` to `matches`, under each of its prefixes.
+    /// Adds the changed `key` to `matches` under each tracked prefix that the key starts with.
     pub(super) fn find(
         &self,
         key: &[u8],
@@ -84,13 +87,18 @@ impl Prefixes {
             let Some((prefix, _)) = self.listeners.get_key_value(start) else { continue };
             steps.spend(1)?;
             let name = name.get_or_insert_with(|| Bytes::copy_from_slice(key)).clone();
-            let known = matches.0.entry(prefix.clone()).or_default().entry(name).or_insert(author);
-            *known = known.filter(|_| *known == author);
+            let sole_author =
+                matches.0.entry(prefix.clone()).or_default().entry(name).or_insert(author);
+            if *sole_author != author {
+                *sole_author = None;
+            }
         }
         Ok(())
     }
 
-    /// Sends one message for each prefix. Its listeners share it, except those who wrote a part.
+    /// Sends one invalidation per matched prefix to the clients that track the prefix. The clients
+    /// share one message, except that a `NOLOOP` client gets its own, without the keys that only it
+    /// has written.
     pub(super) fn deliver(
         &self,
         matches: Matches,

@@ -1,4 +1,5 @@
-//! Which connections have read which keys. As in Redis, a key is its name in any database.
+//! The tracking table, which records the connections that have read each key. As in Redis, keys are
+//! tracked by name, regardless of their database.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -8,10 +9,10 @@ use quorate_api::tracking::{TRACKED_BYTES_MAX, TRACKED_KEYS_DEFAULT};
 
 use super::ClientId;
 
-/// The memory that a key takes besides its name and its readers.
+/// The memory overhead of a tracked key, excluding its name and its list of readers.
 const KEY_BYTES: usize = 128;
 
-/// How full a table is.
+/// The number of keys in a tracking table, and its estimated memory use.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Size {
     keys: usize,
@@ -19,13 +20,15 @@ pub(super) struct Size {
 }
 
 pub(super) struct Table {
-    /// The readers of each key, in ascending order.
+    /// The IDs of the clients that have read each key, in ascending order.
     readers: BTreeMap<Bytes, Vec<ClientId>>,
+    /// The total number of readers, summed over all keys.
     items: usize,
     name_bytes: usize,
-    /// The key that was evicted last. Eviction goes round, so that no key is always the first.
-    hand: Bytes,
-    /// The most keys in the table. With 0, only memory limits them.
+    /// The most recently evicted key. Eviction continues after this key and wraps around, so that
+    /// the same key is not always evicted first.
+    last_evicted: Bytes,
+    /// The maximum number of tracked keys. With 0, only the memory limit applies.
     pub(super) keys_max: usize,
     pub(super) bytes_max: usize,
 }
@@ -42,7 +45,7 @@ impl Table {
             readers: BTreeMap::new(),
             items: 0,
             name_bytes: 0,
-            hand: Bytes::new(),
+            last_evicted: Bytes::new(),
             keys_max,
             bytes_max,
         }
@@ -57,20 +60,27 @@ impl Table {
     }
 
     pub(super) fn size(&self) -> Size {
-        // A list of readers may be half empty.
+        // Count each reader twice, because half of a list's capacity may be unused.
         let readers = 2 * size_of::<ClientId>() * self.items;
         Size { keys: self.keys(), bytes: self.name_bytes + KEY_BYTES * self.keys() + readers }
     }
 
-    /// True when it exceeds a limit, and is also larger than `allowed` in that respect.
+    /// Returns true if the key count or the memory use exceeds both its limit and the corresponding
+    /// value in `allowed`.
     pub(super) fn is_over_limit(&self, allowed: Size) -> bool {
         let Size { keys, bytes } = self.size();
         (self.keys_max > 0 && keys > self.keys_max.max(allowed.keys))
             || bytes > self.bytes_max.max(allowed.bytes)
     }
 
-    /// Adds a reader of `key`. Before a full list grows, readers that fail `is_there` are removed.
-    pub(super) fn add(&mut self, key: &[u8], id: ClientId, is_there: impl Fn(ClientId) -> bool) {
+    /// Records that client `id` has read `key`. If the key's list of readers is at capacity,
+    /// disconnected clients are removed before the list grows.
+    pub(super) fn add(
+        &mut self,
+        key: &[u8],
+        id: ClientId,
+        is_connected: impl Fn(ClientId) -> bool,
+    ) {
         let Some(readers) = self.readers.get_mut(key) else {
             return self.insert(Bytes::copy_from_slice(key), id);
         };
@@ -79,8 +89,9 @@ impl Table {
         }
         self.items -= readers.len();
         if readers.len() == readers.capacity() {
-            readers.retain(|id| is_there(*id));
-            // Leave spare capacity, or each new reader would scan the whole list again.
+            readers.retain(|id| is_connected(*id));
+            // Leave spare capacity. Otherwise each new reader would cause another scan of the whole
+            // list.
             readers.reserve(readers.len());
         }
         readers.insert(readers.partition_point(|other| *other < id), id);
@@ -93,8 +104,8 @@ impl Table {
         self.readers.insert(key, vec![id]);
     }
 
-    /// Removes the readers of `key`, except `author`: it is not told, so it may still have the key
-    /// in its cache.
+    /// Removes and returns the readers of `key`, except `author`. The author of a write (with
+    /// `NOLOOP`) receives no invalidation, so it may still cache the key and must stay tracked.
     pub(super) fn take(
         &mut self,
         key: &[u8],
@@ -109,11 +120,11 @@ impl Table {
         Some((key, readers))
     }
 
-    /// Removes one key. Its readers must be told.
+    /// Evicts one key, and returns it with its readers. The caller must send them an invalidation.
     pub(super) fn evict(&mut self) -> Option<(Bytes, Vec<ClientId>)> {
-        let after = (Bound::Excluded(&self.hand[..]), Bound::Unbounded);
+        let after = (Bound::Excluded(&self.last_evicted[..]), Bound::Unbounded);
         let next = self.readers.range::<[u8], _>(after).next();
-        self.hand = next.or_else(|| self.readers.first_key_value())?.0.clone();
-        self.take(&self.hand.clone(), None)
+        self.last_evicted = next.or_else(|| self.readers.first_key_value())?.0.clone();
+        self.take(&self.last_evicted.clone(), None)
     }
 }

@@ -1,16 +1,17 @@
-//! The table and the prefixes at their limits. Whole nodes are tested in the simulator.
+//! Tests the tracking table and the broadcast prefixes at their limits. The simulator tests client
+//! tracking on whole nodes.
 
 use quorate_api::limits::KEY_BYTES_MAX;
 
 use super::*;
 
-fn enter(tracking: &mut Tracking) -> (ClientId, Rc<Invalidations>) {
+fn register(tracking: &mut Tracking) -> (ClientId, Rc<Invalidations>) {
     let queue = Rc::new(Invalidations::new(Rc::default()));
-    (tracking.enter(Rc::clone(&queue)), queue)
+    (tracking.register(Rc::clone(&queue)), queue)
 }
 
-/// Its messages, as `a b | all`.
-fn heard(queue: &Invalidations) -> String {
+/// Drains the queue of invalidations and formats them as, for example, `a b | all`.
+fn received(queue: &Invalidations) -> String {
     let show = |message| match message {
         Invalidation::All => "all".to_owned(),
         Invalidation::Keys(keys) => String::from_utf8(keys.names().join(&b' ')).unwrap(),
@@ -18,7 +19,7 @@ fn heard(queue: &Invalidations) -> String {
     std::iter::from_fn(|| queue.take()).map(show).collect::<Vec<_>>().join(" | ")
 }
 
-/// An entry in which each command writes one key.
+/// Builds the changes of a log entry in which each command writes one key, with an optional author.
 fn written(keys: &[(&str, Option<ClientId>)]) -> Changed {
     let mut changed = Changed::default();
     for (revision, (key, author)) in (0..).zip(keys) {
@@ -32,28 +33,28 @@ fn written(keys: &[(&str, Option<ClientId>)]) -> Changed {
 #[test]
 fn a_reader_is_told_once_and_an_author_stays_a_reader() {
     let mut tracking = Tracking::default();
-    let [(one, of_one), (other, of_other)] = [(); 2].map(|()| enter(&mut tracking));
+    let [(one, one_queue), (other, other_queue)] = [(); 2].map(|()| register(&mut tracking));
     tracking.read(one, &[b"a", b"b"]);
     tracking.read(other, &[b"a"]);
     tracking.changed(&written(&[("a", Some(one)), ("a", Some(one)), ("c", None)]));
-    assert_eq!([heard(&of_one), heard(&of_other)], ["", "a"]);
+    assert_eq!([received(&one_queue), received(&other_queue)], ["", "a"]);
     tracking.changed(&written(&[("a", None), ("b", Some(other))]));
-    assert_eq!([heard(&of_one), heard(&of_other)], ["a | b", ""]);
+    assert_eq!([received(&one_queue), received(&other_queue)], ["a | b", ""]);
     assert_eq!(tracking.figures(), TrackingFigures::default());
 }
 
 #[test]
 fn a_broadcast_leaves_out_only_what_nobody_else_has_written() {
     let mut tracking = Tracking::default();
-    let [(one, of_one), (other, of_other)] = [(); 2].map(|()| enter(&mut tracking));
+    let [(one, one_queue), (other, other_queue)] = [(); 2].map(|()| register(&mut tracking));
     tracking.add_prefixes(one, &["a".into(), "bb".into()]).unwrap();
     tracking.add_prefixes(other, &["".into()]).unwrap();
     let own = Some(one);
     tracking.changed(&written(&[("a1", own), ("a2", own), ("a2", None), ("b", None), ("bb", own)]));
-    assert_eq!([heard(&of_one), heard(&of_other)], ["a2", "a1 a2 b bb"]);
-    tracking.leave(other);
+    assert_eq!([received(&one_queue), received(&other_queue)], ["a2", "a1 a2 b bb"]);
+    tracking.unregister(other);
     tracking.changed(&written(&[("bbc", None)]));
-    assert_eq!((heard(&of_one), tracking.figures().prefixes), ("bbc".to_owned(), 2));
+    assert_eq!((received(&one_queue), tracking.figures().prefixes), ("bbc".to_owned(), 2));
 }
 
 #[test]
@@ -61,52 +62,54 @@ fn a_gap_a_snapshot_and_too_much_work_invalidate_everything() {
     let many = written(&vec![("k", None); STEPS_MAX + 1]).changes;
     for changes in [vec![Change::Gap { events: 0 }], vec![Change::Snapshot], many] {
         let mut tracking = Tracking::default();
-        let (id, queue) = enter(&mut tracking);
+        let (id, queue) = register(&mut tracking);
         tracking.read(id, &[b"a"]);
         tracking.changed(&Changed { changes, ..Changed::default() });
-        assert_eq!((heard(&queue), tracking.figures().keys), ("all".to_owned(), 0));
+        assert_eq!((received(&queue), tracking.figures().keys), ("all".to_owned(), 0));
     }
 }
 
 #[test]
 fn the_entries_of_a_turn_share_its_steps() {
     let mut tracking = Tracking::default();
-    let (id, queue) = enter(&mut tracking);
-    let (half, read) = (written(&vec![("k", None); STEPS_MAX / 2]), written(&[("a", None)]));
+    let (id, queue) = register(&mut tracking);
+    let half = written(&vec![("k", None); STEPS_MAX / 2]);
+    let read = written(&[("a", None)]);
     for (halves, expected) in [(1, "a"), (3, "all"), (1, "a")] {
         tracking.read(id, &[b"a"]);
         (0..halves).for_each(|_| tracking.changed(&half));
         tracking.changed(&read);
         tracking.end_turn();
-        assert_eq!(heard(&queue), expected);
+        assert_eq!(received(&queue), expected);
     }
 }
 
 #[test]
 fn a_full_table_tells_the_readers_of_what_it_evicts() {
     let mut tracking = Tracking::default();
-    let (id, queue) = enter(&mut tracking);
+    let (id, queue) = register(&mut tracking);
     tracking.limit_keys(2);
     tracking.read(id, &[b"b", b"c", b"d"]);
     tracking.read(id, &[b"a"]);
-    assert_eq!((heard(&queue), tracking.figures().keys), ("b | c".to_owned(), 2));
+    assert_eq!((received(&queue), tracking.figures().keys), ("b | c".to_owned(), 2));
     tracking.limit_keys(0);
     let fitting = TRACKED_BYTES_MAX / KEY_BYTES_MAX;
     for number in 0..fitting + 10 {
         tracking.read(id, &[&number.to_be_bytes().repeat(KEY_BYTES_MAX / 8)]);
     }
-    let (kept, told) = (tracking.figures().keys, std::iter::from_fn(|| queue.take()).count());
+    let kept = tracking.figures().keys;
+    let told = std::iter::from_fn(|| queue.take()).count();
     assert!(kept < fitting + 2 && kept + told == fitting + 12, "{kept} kept, {told} told");
 }
 
 #[test]
 fn connections_that_have_gone_do_not_pile_up_at_a_key_that_never_changes() {
     let mut tracking = Tracking::default();
-    enter(&mut tracking);
+    register(&mut tracking);
     for _ in 0..1000 {
-        let (id, _) = enter(&mut tracking);
+        let (id, _) = register(&mut tracking);
         tracking.read(id, &[b"k"]);
-        tracking.leave(id);
+        tracking.unregister(id);
     }
     assert!(tracking.figures().items < 10);
 }
@@ -114,9 +117,9 @@ fn connections_that_have_gone_do_not_pile_up_at_a_key_that_never_changes() {
 #[test]
 fn a_read_that_is_not_tracked_is_invalidated_at_once() {
     let mut tracking = Tracking::default();
-    let (id, queue) = enter(&mut tracking);
+    let (id, queue) = register(&mut tracking);
     tracking.read(id, &vec![&b"k"[..]; READ_KEYS_MAX + 1]);
     tracking.is_behind = true;
     tracking.read(id, &[b"a", b"b"]);
-    assert_eq!((heard(&queue), tracking.figures().keys), ("all | a b".to_owned(), 0));
+    assert_eq!((received(&queue), tracking.figures().keys), ("all | a b".to_owned(), 0));
 }

@@ -1,4 +1,4 @@
-//! Client tracking as the protocols see it.
+//! Implements [`Tracker`], the client tracking interface that the protocol handlers use.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -11,7 +11,7 @@ use quorate_replica::Pipeline;
 use super::ClientId;
 use crate::driver::Driver;
 
-/// One connection that tracks.
+/// The handle of one connection that has enabled tracking. Dropping the handle disables tracking.
 pub(crate) struct NodeTracker {
     driver: Rc<RefCell<Driver>>,
     session: Pipeline,
@@ -26,7 +26,7 @@ impl NodeTracker {
     ) -> Self {
         let Driver { tracking, replica, .. } = &mut *driver.borrow_mut();
         replica.record_all_changes(true);
-        Self { driver: Rc::clone(driver), session: session.clone(), id: tracking.enter(queue) }
+        Self { driver: Rc::clone(driver), session: session.clone(), id: tracking.register(queue) }
     }
 }
 
@@ -39,17 +39,17 @@ impl Tracker for NodeTracker {
         self.driver.borrow_mut().tracking.add_prefixes(self.id, prefixes)
     }
 
-    fn hear_own_writes(&mut self, hears: bool) {
-        self.session.sign_writes((!hears).then_some(self.id));
+    fn hear_own_writes(&mut self, is_enabled: bool) {
+        self.session.sign_writes((!is_enabled).then_some(self.id));
     }
 }
 
 impl Drop for NodeTracker {
     fn drop(&mut self) {
         self.session.sign_writes(None);
-        // The driver is borrowed here only during a panic.
+        // The driver can only be borrowed already if this drop runs during a panic.
         if let Ok(mut driver) = self.driver.try_borrow_mut() {
-            driver.tracking.leave(self.id);
+            driver.tracking.unregister(self.id);
         }
     }
 }

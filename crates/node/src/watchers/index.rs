@@ -1,8 +1,8 @@
-//! An index of intervals: finds one that contains a key in logarithmic time.
+//! An interval tree that finds an interval containing a given key in logarithmic time.
 //!
-//! It is a treap, ordered by the starts, in which each node knows the highest end below it (Cormen
-//! et al., "Interval trees"). Priorities come from the serial numbers, so clients' keys don't
-//! decide the depth.
+//! The tree is a treap ordered by interval start, in which each node stores the highest end in its
+//! subtree (Cormen et al., "Interval trees"). Priorities are hashes of serial numbers, so the keys
+//! that clients choose cannot unbalance the tree.
 
 use std::cmp::Ordering;
 use std::rc::Rc;
@@ -18,7 +18,7 @@ struct Node<T> {
     serial: u64,
     priority: u64,
     value: T,
-    /// The interval of this subtree that ends last.
+    /// The interval with the highest end in this subtree.
     furthest: Rc<Interval>,
     left: Tree<T>,
     right: Tree<T>,
@@ -29,7 +29,8 @@ impl<T> Node<T> {
         (&self.interval.start, self.serial).cmp(&(&interval.start, serial))
     }
 
-    /// Must follow each change of its children.
+    /// Recomputes the highest interval end in this subtree. Must be called whenever a child
+    /// changes.
     fn update(&mut self) {
         let children = self.left.iter().chain(&self.right).map(|child| &child.furthest);
         let furthest = children.fold(&self.interval, |a, b| if b.end > a.end { b } else { a });
@@ -37,7 +38,7 @@ impl<T> Node<T> {
     }
 }
 
-/// Intervals, each with a value and a serial number of its own.
+/// A searchable set of key intervals, each with a value and a unique serial number.
 pub(super) struct Index<T>(Tree<T>);
 
 impl<T> Default for Index<T> {
@@ -64,17 +65,18 @@ impl<T: Copy> Index<T> {
         remove(&mut self.0, interval, serial);
     }
 
-    /// The value of any interval.
+    /// Returns the value of an arbitrary interval, or `None` if the index is empty.
     pub(super) fn any(&self) -> Option<T> {
         self.0.as_ref().map(|node| node.value)
     }
 
-    /// The value of any interval that contains `key`.
+    /// Returns the value of one of the intervals that contain `key`.
     pub(super) fn find(&self, key: &[u8]) -> Option<T> {
         let mut node = self.0.as_ref()?;
         while !node.interval.contains(key) {
-            // Go left if an interval there ends above the key. If that interval does not contain
-            // the key, it starts above it, and so does everything on the right.
+            // Go left if an interval in the left subtree ends above the key. If that interval does
+            // not contain the key, it starts above the key, and so does every interval in the right
+            // subtree.
             let left = node.left.as_ref().filter(|left| left.furthest.end.is_above(key));
             node = left.or(node.right.as_ref())?;
         }
@@ -102,12 +104,16 @@ fn remove<T>(tree: &mut Tree<T>, interval: &Interval, serial: u64) {
     match node.compare(interval, serial) {
         Ordering::Less => remove(&mut node.right, interval, serial),
         Ordering::Greater => remove(&mut node.left, interval, serial),
-        Ordering::Equal => return *tree = merge(node.left.take(), node.right.take()),
+        Ordering::Equal => {
+            *tree = merge(node.left.take(), node.right.take());
+            return;
+        }
     }
     node.update();
 }
 
-/// The nodes before this place, and the others.
+/// Splits `tree` into the nodes that sort before `(interval.start, serial)` and the remaining
+/// nodes.
 fn split<T>(tree: Tree<T>, interval: &Interval, serial: u64) -> (Tree<T>, Tree<T>) {
     let Some(mut node) = tree else { return (None, None) };
     if node.compare(interval, serial).is_lt() {

@@ -1,25 +1,26 @@
-//! The keys of a range, in the form in which ranges are compared.
+//! Represents an etcd-style key range as a half-open interval, so that ranges are easy to compare.
 
 use bytes::Bytes;
 use quorate_api::versioned::KeyRange;
 
-/// Where an interval ends. The order of the variants is that of the ends.
+/// The exclusive upper bound of a key interval. The derived ordering relies on the order of the
+/// variants: an unbounded end sorts last.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum End {
-    Before(Bytes),
-    Never,
+    Excluded(Bytes),
+    Unbounded,
 }
 
 impl End {
     pub(super) fn is_above(&self, key: &[u8]) -> bool {
         match self {
-            Self::Before(end) => key < &**end,
-            Self::Never => true,
+            Self::Excluded(end) => key < &**end,
+            Self::Unbounded => true,
         }
     }
 }
 
-/// The keys from `start` up to `end`.
+/// The keys from `start` (inclusive) to `end` (exclusive).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Interval {
     pub(super) start: Bytes,
@@ -27,21 +28,23 @@ pub(super) struct Interval {
 }
 
 impl Interval {
-    pub(super) const ALL: Self = Self { start: Bytes::new(), end: End::Never };
+    pub(super) const ALL: Self = Self { start: Bytes::new(), end: End::Unbounded };
 
-    /// It copies the keys, which would otherwise keep a connection's buffer alive.
+    /// Converts `range` to an interval. The keys are copied, because they would otherwise keep the
+    /// connection's receive buffer in memory.
     pub(super) fn of(range: &KeyRange) -> Self {
-        let end = range.end().map_or(End::Never, |end| End::Before(Bytes::copy_from_slice(&end)));
+        let end =
+            range.end().map_or(End::Unbounded, |end| End::Excluded(Bytes::copy_from_slice(&end)));
         Self { start: Bytes::copy_from_slice(&range.key), end }
     }
 
     pub(super) fn to_range(&self) -> KeyRange {
-        // No key is empty, so the smallest one is a zero byte.
+        // Keys cannot be empty, so the smallest possible key is a single zero byte.
         let zero = Bytes::from_static(&[0]);
         let key = if self.start.is_empty() { zero.clone() } else { self.start.clone() };
         match &self.end {
-            End::Before(end) => KeyRange { key, range_end: end.clone() },
-            End::Never => KeyRange { key, range_end: zero },
+            End::Excluded(end) => KeyRange { key, range_end: end.clone() },
+            End::Unbounded => KeyRange { key, range_end: zero },
         }
     }
 
@@ -57,7 +60,7 @@ impl Interval {
         self.start <= other.start && other.end <= self.end
     }
 
-    /// Grows until it covers `other`.
+    /// Extends this interval so that it also covers `other`.
     pub(super) fn extend(&mut self, other: &Self) {
         if other.start < self.start {
             self.start = other.start.clone();
@@ -68,6 +71,7 @@ impl Interval {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.start.len() + if let End::Before(end) = &self.end { end.len() } else { 0 }
+        let end_bytes = if let End::Excluded(end) = &self.end { end.len() } else { 0 };
+        self.start.len() + end_bytes
     }
 }

@@ -1,4 +1,5 @@
-//! The pages that watchers read from. They are only a cache: what is not here is in the history.
+//! Caches the pages of history that watchers read from. An evicted page can be read from the
+//! history again.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -8,16 +9,19 @@ use quorate_env::Mono;
 use super::interval::Interval;
 use super::page::Page;
 
-/// The memory for each of the two kinds of pages. The newest one stays whatever its size.
+/// The memory limit that applies to recent pages and to catch-up pages separately. The newest page
+/// of each kind stays cached, whatever its size.
 const BYTES_MAX: usize = 8 * 1024 * 1024;
-/// The most pages of passes. Each lookup goes through all of them.
-const PASSES_MAX: usize = 8;
-/// A watcher that has not taken a page in this time is slow, and may as well read it again.
+/// The maximum number of cached catch-up pages. It is small because a lookup scans them linearly.
+const CATCH_UP_PAGES_MAX: usize = 8;
+/// How long a page stays cached. A watcher that has not consumed the page by then is slow anyway,
+/// and can wait for the history to be read again.
 const AGE_MAX: Duration = Duration::from_secs(2);
-/// Freeing a page with more events takes too long for the loop.
+/// A page with more events than this is freed off the event loop, which it would block for too
+/// long.
 const FREED_EVENTS_MAX: usize = 1024;
 
-/// Pages in the order of their arrival.
+/// Cached pages with their insertion times, oldest first.
 #[derive(Default)]
 struct Queue {
     pages: VecDeque<(Mono, Page)>,
@@ -35,6 +39,7 @@ impl Queue {
 
     fn pop(&mut self, garbage: &mut Vec<Page>) {
         let Some((_, page)) = self.pages.pop_front() else { return };
+        assert!(self.bytes >= page.bytes, "the total includes every cached page");
         self.bytes -= page.bytes;
         if page.events.len() > FREED_EVENTS_MAX {
             garbage.push(page);
@@ -44,11 +49,11 @@ impl Queue {
 
 #[derive(Default)]
 pub(super) struct Pages {
-    /// The latest changes of all keys, by revision.
+    /// Pages with the latest changes of all keys, in revision order.
     recent: Queue,
-    /// What was read for watchers that are behind.
-    passes: Queue,
-    /// Pages to free elsewhere.
+    /// Pages that were read for watchers that are behind.
+    catch_up: Queue,
+    /// Large evicted pages that are waiting to be freed off the event loop.
     pub(super) garbage: Vec<Page>,
 }
 
@@ -57,26 +62,27 @@ impl Pages {
         self.recent.push(page, now, usize::MAX, &mut self.garbage);
     }
 
-    pub(super) fn add_pass(&mut self, page: Page, now: Mono) {
-        self.passes.push(page, now, PASSES_MAX, &mut self.garbage);
+    pub(super) fn add_catch_up(&mut self, page: Page, now: Mono) {
+        self.catch_up.push(page, now, CATCH_UP_PAGES_MAX, &mut self.garbage);
     }
 
-    /// The page that was last added with [`Pages::add_recent`].
+    /// Returns the page that was last added with [`Pages::add_recent`].
     pub(super) fn newest(&self) -> Option<&Page> {
         self.recent.pages.back().map(|(_, page)| page)
     }
 
-    /// A page with what a watcher of `interval` needs next.
+    /// Returns a cached page that covers `revision` for all keys in `interval`.
     pub(super) fn find(&self, interval: &Interval, revision: i64) -> Option<&Page> {
         let at = self.recent.pages.partition_point(|(_, page)| page.through < revision);
-        let pages = self.recent.pages.get(at).into_iter().chain(&self.passes.pages);
-        pages.map(|(_, page)| page).find(|page| page.has(interval, revision))
+        let pages = self.recent.pages.get(at).into_iter().chain(&self.catch_up.pages);
+        pages.map(|(_, page)| page).find(|page| page.covers(interval, revision))
     }
 
-    /// Drops old pages, unless they reach beyond `head`: those are not dispatched yet.
+    /// Evicts old pages. A page with revisions after `head` stays, because those revisions have not
+    /// been dispatched to the watchers yet.
     pub(super) fn expire(&mut self, now: Mono, head: i64) {
         let is_old = |(at, page): &(Mono, Page)| now.since(*at) > AGE_MAX && page.through <= head;
-        for queue in [&mut self.recent, &mut self.passes] {
+        for queue in [&mut self.recent, &mut self.catch_up] {
             while queue.pages.front().is_some_and(is_old) {
                 queue.pop(&mut self.garbage);
             }

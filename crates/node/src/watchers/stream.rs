@@ -1,4 +1,5 @@
-//! A stream of watchers, as a front-end holds it.
+//! Implements [`WatchStream`], through which a protocol handler creates a client's watchers and
+//! receives their notifications.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -15,8 +16,8 @@ use crate::driver::Driver;
 pub(crate) struct NodeStream {
     driver: Rc<RefCell<Driver>>,
     id: StreamId,
-    rights: WatchRights,
-    /// The last outage that this stream has reported to its client.
+    permissions: WatchRights,
+    /// The sequence number of the last leader outage that this stream has reported to its client.
     outage: Option<u64>,
     end: Option<Error>,
 }
@@ -37,12 +38,14 @@ impl NodeStream {
             return Err(Error::Overloaded { reason: WatchRefusal::TooMany.to_string().into() });
         }
         let id = watchers.table.open();
-        let rights = WatchRights::of(replica.keyspace().users(), acl_version);
-        Ok(Self { driver: Rc::clone(driver), id, rights, outage: None, end: None })
+        let permissions = WatchRights::of(replica.keyspace().users(), acl_version);
+        Ok(Self { driver: Rc::clone(driver), id, permissions, outage: None, end: None })
     }
 
-    /// Why the stream must end now, if it must. This is checked before each notice, and events and
-    /// users come from the same state, so nobody gets a change made after they lost the right.
+    /// Returns an error if the stream must end, because the node is stopping or the user's
+    /// permissions have changed. The check precedes every notification, and events and ACL users
+    /// come from the same applied state. A user therefore never receives a change made after losing
+    /// permission.
     fn reason_to_end(&mut self) -> Option<Error> {
         let replica = &self.driver.borrow().replica;
         if replica.is_ending() {
@@ -50,7 +53,7 @@ impl NodeStream {
             return Some(Error::Stopped { reason: reason.into() });
         }
         let text = "the user's rights have changed; log in and watch again";
-        (!self.rights.holds(replica.keyspace().users())).then(|| Error::not_applied(text))
+        (!self.permissions.holds(replica.keyspace().users())).then(|| Error::not_applied(text))
     }
 }
 
@@ -61,9 +64,9 @@ impl WatchStream for NodeStream {
         request: WatchRequest,
     ) -> Result<WatchId, WatchRefusal> {
         let Driver { replica, watchers, .. } = &mut *self.driver.borrow_mut();
-        self.rights.widen(replica.keyspace().users());
+        self.permissions.widen(replica.keyspace().users());
         watchers.observe(replica);
-        // Wake the loop, which starts the read barrier for the new watcher.
+        // Wake the event loop, which starts the read barrier for the new watcher.
         replica.wake();
         watchers.table.create((self.id, id), &request, replica.now())
     }
@@ -79,7 +82,9 @@ impl WatchStream for NodeStream {
     }
 
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Notice> {
-        self.end = self.end.take().or_else(|| self.reason_to_end());
+        if self.end.is_none() {
+            self.end = self.reason_to_end();
+        }
         if let Some(end) = &self.end {
             return Poll::Ready(Notice::Ended(end.clone()));
         }
@@ -91,12 +96,12 @@ impl WatchStream for NodeStream {
         }
         match (polled, watchers.outage.current()) {
             (Polled::Notice(notice), _) => return Poll::Ready(notice),
-            (Polled::Later, _) => local.env.tasks.wake_later(cx.waker()),
-            (Polled::Nothing, outage) if outage > self.outage => {
+            (Polled::Yield, _) => local.env.tasks.wake_later(cx.waker()),
+            (Polled::Pending, outage) if outage > self.outage => {
                 self.outage = outage;
                 return Poll::Ready(Notice::NoLeader);
             }
-            (Polled::Nothing, _) => {}
+            (Polled::Pending, _) => {}
         }
         Poll::Pending
     }
@@ -104,7 +109,7 @@ impl WatchStream for NodeStream {
 
 impl Drop for NodeStream {
     fn drop(&mut self) {
-        // The driver is borrowed here only during a panic.
+        // The driver can only be borrowed already if this drop runs during a panic.
         if let Ok(mut driver) = self.driver.try_borrow_mut() {
             driver.watchers.table.close(self.id);
             driver.replica.wake();

@@ -1,18 +1,20 @@
-//! All watchers of a node, and the state that each is in. The table never reads the replica: it
-//! gets events only as pages.
+//! Holds all watchers of a node and tracks the state of each. The table never reads the replica: it
+//! receives events only as pages of history.
 //!
-//! ```text
-//!              its stream is polled: it has all up to the head
-//!            +--------------------------------------------------+
-//!            |                                                  v
-//! Starting --+-> Due <---- a change of its range, or its timer -- Idle
-//!                 | ^
-//!  no page has    v |  a pass has read that revision
-//!  its revision  Behind
-//! ```
+//! The *head* is the last revision that has been dispatched, which means matched against the key
+//! ranges of the idle watchers.
 //!
-//! Only idle watchers are in the index, and only polling leads out of `Due`. So a watcher whose
-//! stream is not polled is touched once, however many changes follow.
+//! | from | event | to |
+//! | --- | --- | --- |
+//! | `Starting` | the stream is polled and returns the `Created` notification | `Due` |
+//! | `Due` | a poll finds that the watcher has all events up to the head | `Idle` |
+//! | `Due` | a poll finds that no cached page has the watcher's next revision | `Behind` |
+//! | `Idle` | a watched key may have changed, or a progress notification is due | `Due` |
+//! | `Behind` | the next revision has been read, is compacted, or cannot be read | `Due` |
+//!
+//! Only idle watchers are in the interval index, and a watcher leaves `Due` only when its stream is
+//! polled. A watcher whose stream is not polled is therefore processed once, however many changes
+//! follow.
 
 mod catching_up;
 mod delivery;
@@ -36,29 +38,35 @@ use super::index::Index;
 use super::interval::Interval;
 use super::pages::Pages;
 
-/// Every quiet watcher gets a progress notice this many times within the time for which history is
-/// kept. A client resumes at the last revision it has heard of, which must not be compacted yet.
-const UNASKED_PROGRESS_TIMES: u32 = 4;
-/// The most work in one turn of the loop, or in one poll, counted in events examined.
+/// A watcher without events gets this many progress notifications per history retention period,
+/// even if it has not requested them. A client resumes from the last revision that it has received,
+/// so that revision must not be compacted yet.
+const PROGRESS_PER_RETENTION: u32 = 4;
+/// The work budget of one event loop iteration, or of one poll of a stream. Examining one event
+/// costs one step.
 pub(super) const STEPS_MAX: usize = 8 * 1024;
-/// The steps charged for moving a watcher from one state to another.
+/// The cost of a watcher's state transition, where examining one event costs 1.
 const WATCHER_STEPS: usize = 4;
 
-/// The number of a stream. It is never given twice.
+/// Identifies a watch stream. IDs are never reused.
 pub(super) type StreamId = u64;
-/// Which watcher.
-type Key = (StreamId, WatchId);
-/// The revision that a linearizable read has found, or why it was refused, once it is answered.
+/// Identifies a watcher on this node by its stream and its ID within that stream.
+type WatcherKey = (StreamId, WatchId);
+/// The result of the linearizable read that new watchers wait for: the current revision, or the
+/// reason why the read was rejected. Empty until the read completes.
 pub(super) type Barrier = Rc<OnceCell<Result<i64, String>>>;
 
 enum State {
-    /// Its `Created` notice is not sent yet. Without a start revision it waits for a read barrier.
+    /// The watcher's `Created` notification has not been sent yet. A watcher without a start
+    /// revision first waits for the read barrier.
     Starting(Option<Barrier>),
-    /// Its stream may have a notice for it, and checks when it is polled.
+    /// The watcher may have a pending notification. Its stream checks for one when it is polled.
     Due,
-    /// It has everything up to the head, whatever `next` says.
+    /// The watcher has received all of its events up to the last dispatched revision. Its `next`
+    /// revision is not updated while it is in this state.
     Idle,
-    /// It waits for a pass over the history, at this place in the `behind` queue.
+    /// The watcher is waiting for older history to be read. The value is its key in
+    /// [`Table::behind`].
     Behind(u64),
 }
 
@@ -67,40 +75,45 @@ struct Watcher {
     interval: Rc<Interval>,
     serial: u64,
     state: State,
-    /// The first revision that it has not been sent.
+    /// The first revision that has not been sent to the watcher yet.
     next: i64,
-    /// The lowest revision that a progress notice may name. A lower one would make the client
-    /// resume too early.
+    /// The lowest revision that a progress notification may report. A lower revision would make the
+    /// client resume before the start of its watch.
     floor: i64,
-    /// The revision of its last event or progress.
-    told: i64,
+    /// The revision of the last event or progress notification that was sent to the watcher.
+    last_sent: i64,
     progress_notify: bool,
     prev_kv: bool,
     no_put: bool,
     no_delete: bool,
-    /// When its timer for progress rings next.
+    /// When the watcher's timer for progress notifications expires next.
     progress_at: Mono,
     has_had_events: bool,
     wants_progress: bool,
-    /// A pass shared with other watchers has failed, so its next pass reads only its own range.
-    needs_own_pass: bool,
-    /// Its last notice, if it can't go on.
+    /// A catch-up read shared with other watchers has failed, so the next read for this watcher
+    /// covers only its own key range.
+    needs_own_read: bool,
+    /// The final notification to send, if the watcher cannot continue.
     end: Option<Box<Notice>>,
 }
 
 #[derive(Default)]
 struct Stream {
     watchers: BTreeMap<WatchId, Watcher>,
-    /// The watchers that are starting, by their serial numbers.
+    /// The watchers whose `Created` notification is pending, keyed by serial number (creation
+    /// order).
     starting: BTreeMap<u64, WatchId>,
     due: BTreeSet<WatchId>,
-    /// The due watchers take turns, and the search for the next one starts at this id.
+    /// Watchers with pending notifications are served round-robin. The search for the next one
+    /// starts at this ID.
     cursor: WatchId,
     idle: usize,
     next_id: WatchId,
-    /// The revisions at which the first and the last unanswered progress request arrived.
+    /// The revisions that were current when the first and the last unanswered progress request
+    /// arrived.
     progress_wanted: Option<(i64, i64)>,
-    /// The highest floor of its watchers, if it is known.
+    /// Caches the highest [`Watcher::floor`] in this stream, which is the lowest revision that a
+    /// stream-wide progress notification may report. `None` if it must be recomputed.
     floor: Option<i64>,
     waker: Option<Waker>,
 }
@@ -113,41 +126,44 @@ impl Stream {
     }
 }
 
-/// The revisions of the applied state.
+/// The current and the compacted revision of this node's applied state.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Revisions {
     pub(super) current: i64,
-    /// A watcher can start here at the earliest.
+    /// The oldest revision at which a watcher can start.
     pub(super) compacted: i64,
 }
 
 #[derive(Default)]
 pub(super) struct Table {
     streams: BTreeMap<StreamId, Stream>,
-    /// Streams whose watchers are still being removed.
+    /// Closed streams whose watchers are still being removed.
     closed: Vec<StreamId>,
-    /// Streams to wake when the head moves or a barrier is passed.
-    held: BTreeSet<StreamId>,
-    idle: Index<Key>,
-    /// The watchers that are behind, in the order in which they began to wait.
-    behind: BTreeMap<u64, Key>,
-    /// The place in `behind` from which watchers have not been told of the latest pass.
-    unswept: Option<u64>,
-    timers: BTreeSet<(Mono, Key)>,
+    /// Streams to wake when another revision has been dispatched or a read barrier completes.
+    waiting_streams: BTreeSet<StreamId>,
+    idle: Index<WatcherKey>,
+    /// The watchers that are waiting for older history to be read, longest-waiting first.
+    behind: BTreeMap<u64, WatcherKey>,
+    /// After a catch-up read, the watchers in `behind` are checked for whether they can continue.
+    /// This is the position of the next watcher to check, or `None` if all have been checked.
+    sweep_cursor: Option<u64>,
+    timers: BTreeSet<(Mono, WatcherKey)>,
     history_time: Duration,
-    /// How often a quiet watcher hears of progress, if it has asked for that.
+    /// The interval between progress notifications for a watcher that has requested them and has no
+    /// events.
     progress_interval: Duration,
-    /// The barrier shared by the watchers created since the last call of `take_barrier`.
-    gathering: Option<Barrier>,
+    /// The read barrier shared by the watchers created since the last call of `take_barrier`.
+    next_barrier: Option<Barrier>,
     pub(super) pages: Pages,
     revisions: Revisions,
-    /// Every idle watcher has all its changes up to this revision, and no watcher gets later ones.
+    /// The last dispatched revision. Every idle watcher has received all of its events up to this
+    /// revision, and no watcher receives later events yet.
     head: i64,
     backlog: Backlog,
     watchers: usize,
     bytes: usize,
     last_serial: u64,
-    /// The work of this turn.
+    /// The work done in this event loop iteration, counted against [`STEPS_MAX`].
     pub(super) steps: usize,
 }
 
@@ -157,10 +173,14 @@ impl Table {
     }
 
     fn progress_every(&self, progress_notify: bool) -> Duration {
-        let unasked = self.history_time / UNASKED_PROGRESS_TIMES;
-        // A watcher that asked for progress must be able to resume too, so it never waits longer
-        // than one that did not ask.
-        if progress_notify { self.progress_interval.min(unasked) } else { unasked }
+        let default_interval = self.history_time / PROGRESS_PER_RETENTION;
+        // A watcher that requested progress notifications must also be able to resume before
+        // compaction, so its interval is never longer than the interval of other watchers.
+        if progress_notify {
+            self.progress_interval.min(default_interval)
+        } else {
+            default_interval
+        }
     }
 
     pub(super) fn streams(&self) -> usize {
@@ -175,7 +195,8 @@ impl Table {
         self.behind.len()
     }
 
-    /// Records the applied revisions. Call this before anything that depends on the applied state.
+    /// Records the applied revisions. Call this before any method that depends on the applied
+    /// state.
     pub(super) fn observe(&mut self, revisions: Revisions) {
         self.revisions = revisions;
         if self.watchers == 0 {
@@ -184,31 +205,37 @@ impl Table {
         }
     }
 
-    fn serial(&mut self) -> u64 {
+    fn next_serial(&mut self) -> u64 {
         self.last_serial += 1;
         self.last_serial
     }
 
     pub(super) fn open(&mut self) -> StreamId {
-        let id = self.serial();
+        let id = self.next_serial();
         self.streams.insert(id, Stream::default());
         id
     }
 
-    /// Closes a stream. Later turns remove its watchers, because there may be very many.
+    /// Closes a stream. Its watchers are removed over the following event loop iterations, because
+    /// there may be very many.
     pub(super) fn close(&mut self, id: StreamId) {
-        self.held.remove(&id);
+        self.waiting_streams.remove(&id);
         self.closed.push(id);
     }
 
     fn remove_closed(&mut self) {
-        while let Some(&id) = self.closed.last().filter(|_| self.steps < STEPS_MAX) {
+        while let Some(&id) = self.closed.last()
+            && self.steps < STEPS_MAX
+        {
             self.steps += WATCHER_STEPS;
             let stream = self.streams.get(&id);
-            if let Some((&watcher, _)) = stream.and_then(|it| it.watchers.first_key_value()) {
+            if let Some((&watcher, _)) = stream.and_then(|stream| stream.watchers.first_key_value())
+            {
                 self.cancel((id, watcher));
             } else {
-                self.streams.remove(&id);
+                if let Some(stream) = self.streams.remove(&id) {
+                    assert_eq!(stream.idle, 0, "a removed stream has no watchers in the index");
+                }
                 self.closed.pop();
             }
         }
@@ -223,7 +250,8 @@ impl Table {
         if request.range.key.len().max(request.range.range_end.len()) > KEY_BYTES_MAX {
             return Err(WatchRefusal::KeyTooLong);
         }
-        let (interval, serial) = (Interval::of(&request.range), self.serial());
+        let interval = Interval::of(&request.range);
+        let serial = self.next_serial();
         if interval.is_empty() {
             return Err(WatchRefusal::EmptyRange);
         }
@@ -236,19 +264,20 @@ impl Table {
             Some(id) if stream.watchers.contains_key(&id) => return Err(WatchRefusal::DuplicateId),
             Some(id) => id,
             None => loop {
+                let candidate = stream.next_id;
                 stream.next_id += 1;
-                if !stream.watchers.contains_key(&(stream.next_id - 1)) {
-                    break stream.next_id - 1;
+                if !stream.watchers.contains_key(&candidate) {
+                    break candidate;
                 }
             },
         };
         self.watchers += 1;
         self.bytes += interval.bytes();
         let start = request.start_revision.map(|start| start.max(1));
-        let barrier = start.is_none().then(|| Rc::clone(self.gathering.get_or_insert_default()));
+        let barrier = start.is_none().then(|| Rc::clone(self.next_barrier.get_or_insert_default()));
         self.timers.insert((progress_at, (stream_id, id)));
-        // A page may still hold a compacted revision, but whether a start is too old must not
-        // depend on which pages are in memory.
+        // Check for compaction now. A cached page may still contain a compacted revision, but
+        // whether a start revision is too old must not depend on the cache.
         let compact_revision = self.revisions.compacted;
         let is_compacted = start.is_some_and(|start| start < compact_revision);
         let watcher = Watcher {
@@ -257,7 +286,7 @@ impl Table {
             state: State::Starting(barrier),
             next: start.unwrap_or(0),
             floor: start.unwrap_or(0),
-            told: 0,
+            last_sent: 0,
             progress_notify: request.progress_notify,
             prev_kv: request.prev_kv,
             no_put: request.no_put,
@@ -265,7 +294,7 @@ impl Table {
             progress_at,
             has_had_events: false,
             wants_progress: false,
-            needs_own_pass: false,
+            needs_own_read: false,
             end: is_compacted.then(|| Box::new(Notice::Compacted { id, compact_revision })),
         };
         stream.watchers.insert(id, watcher);
@@ -274,17 +303,19 @@ impl Table {
         Ok(id)
     }
 
-    pub(super) fn cancel(&mut self, key: Key) -> bool {
+    pub(super) fn cancel(&mut self, key: WatcherKey) -> bool {
         self.set_state(key, State::Due);
         let Some(stream) = self.streams.get_mut(&key.0) else { return false };
         let Some(watcher) = stream.watchers.remove(&key.1) else { return false };
         stream.due.remove(&key.1);
         stream.floor = None;
         if stream.progress_wanted.is_some() || !stream.starting.is_empty() {
-            // A progress request or a starting watcher may have been waiting for this one.
+            // A progress request or a starting watcher may have been waiting for the cancelled
+            // watcher.
             stream.wake();
         }
-        self.timers.remove(&(watcher.progress_at, key));
+        let had_timer = self.timers.remove(&(watcher.progress_at, key));
+        assert!(had_timer, "every watcher has a progress timer");
         self.watchers -= 1;
         self.bytes -= watcher.interval.bytes();
         true
@@ -292,24 +323,27 @@ impl Table {
 
     pub(super) fn request_progress(&mut self, id: StreamId) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
-        // A later request must not put off the answer to an earlier one for ever.
+        // Keep the revision of the first pending request, so that later requests cannot postpone
+        // its response indefinitely.
         let current = self.revisions.current;
-        stream.progress_wanted.get_or_insert((current, current)).1 = current;
+        let (_, last) = stream.progress_wanted.get_or_insert((current, current));
+        *last = current;
         stream.wake();
     }
 
-    fn watcher(&mut self, (stream, id): Key) -> Option<&mut Watcher> {
+    fn watcher_mut(&mut self, (stream, id): WatcherKey) -> Option<&mut Watcher> {
         self.streams.get_mut(&stream)?.watchers.get_mut(&id)
     }
 
-    /// The only place where a watcher moves between the index, the queues and its stream's lists.
-    fn set_state(&mut self, key: Key, state: State) {
+    /// Changes a watcher's state, and moves the watcher to the index or queue for that state. All
+    /// state transitions go through this method.
+    fn set_state(&mut self, key: WatcherKey, state: State) {
         let Some(stream) = self.streams.get_mut(&key.0) else { return };
         let Some(watcher) = stream.watchers.get_mut(&key.1) else { return };
         match std::mem::replace(&mut watcher.state, state) {
             State::Starting(_) => drop(stream.starting.remove(&watcher.serial)),
             State::Due => drop(stream.due.remove(&key.1)),
-            State::Behind(place) => drop(self.behind.remove(&place)),
+            State::Behind(position) => drop(self.behind.remove(&position)),
             State::Idle => {
                 self.idle.remove(&watcher.interval, watcher.serial);
                 stream.idle -= 1;
@@ -318,7 +352,7 @@ impl Table {
         }
         match watcher.state {
             State::Starting(_) => drop(stream.starting.insert(watcher.serial, key.1)),
-            State::Behind(place) => drop(self.behind.insert(place, key)),
+            State::Behind(position) => drop(self.behind.insert(position, key)),
             State::Idle => {
                 self.idle.insert(&watcher.interval, watcher.serial, key);
                 stream.idle += 1;
@@ -330,19 +364,23 @@ impl Table {
         }
     }
 
-    /// The barrier that new watchers wait for. The read for it must begin after this call.
+    /// Takes the read barrier that new watchers are waiting for. The barrier's linearizable read
+    /// must start after this call.
     pub(super) fn take_barrier(&mut self) -> Option<Barrier> {
-        self.gathering.take()
+        self.next_barrier.take()
     }
 
-    pub(super) fn pass_barrier(&mut self, barrier: &Barrier, revision: Result<i64, String>) {
+    pub(super) fn complete_barrier(&mut self, barrier: &Barrier, revision: Result<i64, String>) {
+        assert!(barrier.get().is_none(), "a read barrier completes only once");
         barrier.get_or_init(|| revision);
-        self.wake_held();
+        self.wake_waiting_streams();
     }
 
-    fn wake_held(&mut self) {
-        while let Some(id) = self.held.pop_first() {
-            self.streams.get_mut(&id).into_iter().for_each(Stream::wake);
+    fn wake_waiting_streams(&mut self) {
+        while let Some(id) = self.waiting_streams.pop_first() {
+            if let Some(stream) = self.streams.get_mut(&id) {
+                stream.wake();
+            }
         }
     }
 
@@ -350,7 +388,9 @@ impl Table {
         self.streams.values_mut().for_each(Stream::wake);
     }
 
-    /// Does what waits, within [`STEPS_MAX`]; true if something is left for the next turn.
+    /// Dispatches new events, resumes lagging watchers and removes closed streams. Returns true if
+    /// the budget of [`STEPS_MAX`] is exhausted, so that work may remain for the next event loop
+    /// iteration.
     pub(super) fn work(&mut self) -> bool {
         self.dispatch();
         self.sweep();
@@ -363,10 +403,11 @@ impl Table {
         for _ in 0..STEPS_MAX / WATCHER_STEPS {
             let Some(&(at, key)) = self.timers.first().filter(|(at, _)| *at <= now) else { break };
             self.timers.remove(&(at, key));
-            let has_asked = self.watcher(key).is_some_and(|watcher| watcher.progress_notify);
-            let next = now + self.progress_every(has_asked);
+            let progress_notify =
+                self.watcher_mut(key).is_some_and(|watcher| watcher.progress_notify);
+            let next = now + self.progress_every(progress_notify);
             self.timers.insert((next, key));
-            let Some(watcher) = self.watcher(key) else { continue };
+            let Some(watcher) = self.watcher_mut(key) else { continue };
             watcher.progress_at = next;
             watcher.wants_progress = !std::mem::take(&mut watcher.has_had_events);
             if watcher.wants_progress && matches!(watcher.state, State::Idle) {
