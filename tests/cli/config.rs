@@ -60,8 +60,8 @@ fn what_is_printed_can_be_given_back() {
 fn a_file_that_is_wrong_is_refused_with_its_name() {
     for (file, advice) in [
         ("idd = \"n1\"", "unknown key \"idd\""),
-        ("data_dir = \"d\"", "it is written data-dir"),
-        ("id = ", "no TOML"),
+        ("data_dir = \"d\"", "the correct spelling is data-dir"),
+        ("id = ", "not valid TOML"),
         ("id = \"n1\"\ndata-dir = \"d\"\ntick-ms = 1", "tick-ms in "),
     ] {
         let ended = printed(file, &[], &[]);

@@ -53,10 +53,10 @@ fn a_demo_starts_sees_a_node_come_and_go_survives_its_leader_and_resumes() {
     let mut join = quorate();
     join.args(["serve", "--id", "n4", "--listen", &addr(3), "--join", &addr(1), "--data-dir"]);
     let mut n4 = Process::start(join.arg(dir.path().join("demo/n4")), dir.path().join("n4.log"));
-    demo.says("n4 has a vote now");
+    demo.says("n4 is now a voter");
     let removed = run(&["member", "remove", "n4", "--addr", &addr(1)]);
     assert_eq!(removed.code, Some(0), "{removed:?}");
-    demo.says("n4 is no member any more");
+    demo.says("n4 is no longer a member");
     n4.signal(Signal::KILL);
     n4.wait();
     kill_process(leader(&text), Signal::KILL).unwrap();

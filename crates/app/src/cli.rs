@@ -37,7 +37,7 @@ pub(crate) fn tree(purpose: Use) -> Command {
     Command::new("quorate")
         .version(env!("CARGO_PKG_VERSION"))
         .about("A distributed, fault-tolerant, durable, linearizable key-value store")
-        .after_help("A cluster of three on this machine, to play with: quorate demo")
+        .after_help("To try a three-node cluster on this host, run: quorate demo")
         .subcommand_required(true)
         .arg_required_else_help(true)
         .disable_help_subcommand(purpose != Use::Parse)

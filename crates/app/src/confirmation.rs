@@ -29,9 +29,10 @@ impl Confirmation {
     /// Both flags are given.
     pub(crate) fn of(layers: &Layers) -> Result<Self, Failure> {
         match (layers.is_on("dry-run")?, layers.is_on("yes")?) {
-            (true, true) => {
-                Err(Failure::usage("--dry-run changes nothing and --yes does: give one of them"))
-            }
+            (true, true) => Err(Failure::usage(
+                "--dry-run and --yes cannot be combined: pass --dry-run to preview the change, or \
+                 --yes to apply it",
+            )),
             (true, false) => Ok(Self::DryRun),
             (false, true) => Ok(Self::Given),
             // A question that nobody sees would look like a hang.
@@ -54,7 +55,9 @@ impl Confirmation {
             return Ok(());
         }
         let answer = prompt(consequences).map_err(|error| {
-            Failure::other(format!("can't ask for confirmation: {error}. --yes skips the question"))
+            Failure::other(format!(
+                "can't ask for confirmation: {error}. Pass --yes to skip the prompt"
+            ))
         })?;
         if ["y", "yes"].iter().any(|word| answer.trim().eq_ignore_ascii_case(word)) {
             return Ok(());

@@ -144,7 +144,8 @@ async fn wait_until_ready(
         }
         if Instant::now() > deadline {
             return Err(Failure::Other(format!(
-                "after {} s not all of the {} nodes are members; their logs in {} may say why",
+                "timed out after {} s waiting for all {} nodes to join the cluster; check their \
+                 logs in {}",
                 START_TIME.as_secs(),
                 plan.nodes.len(),
                 plan.dir.display()
@@ -173,12 +174,15 @@ fn invitation(plan: &Plan, nodes: &Nodes, report: &Report, drill: &str) -> Strin
     let addrs = plan.nodes.iter().map(addr).collect::<Vec<_>>().join(",");
     let exe = nodes::exe_shown();
     let (kill, raft) = if report.shards.is_empty() {
-        (format!("Kill the leader, {leader}, and see another one take over here"), "Raft")
+        (format!("Kill the leader, {leader}, and watch another node take over"), "Raft")
     } else {
-        (format!("Kill {leader}, and see the others take over its leads here"), "the root's Raft")
+        (
+            format!("Kill {leader}, and watch the other nodes take over leadership of its groups"),
+            "the root Raft group",
+        )
     };
     format!(
-        "Every node answers everything. With Redis' tools:\n\
+        "Every node accepts reads and writes. With redis-cli:\n\
          \n  \
            redis-cli -p {first} set greeting hello\n  \
            redis-cli -p {last} get greeting\n\
@@ -188,7 +192,7 @@ fn invitation(plan: &Plan, nodes: &Nodes, report: &Report, drill: &str) -> Strin
            curl -X PUT -d hello localhost:{first}/v1/kv/greeting\n  \
            curl localhost:{last}/v1/kv/greeting\n\
          \n\
-         The cluster, in another terminal:\n\
+         Show the cluster status in another terminal:\n\
          \n  \
            {exe} status --addr {addrs}\n\
          \n\

@@ -68,7 +68,8 @@ impl From<Refusal> for Failure {
     fn from(refusal: Refusal) -> Self {
         let advice = match &refusal {
             Refusal::PermissionDenied(why) if why.ends_with("' command") => {
-                "; the rule +@versioned allows it, and +@all does not"
+                "; grant this permission with the ACL rule +@versioned, which +@all does not \
+                 include"
             }
             _ => "",
         };

@@ -152,8 +152,8 @@ pub(crate) const GROUPS: &[(&str, &str)] = &[
     ("member", "Shows and changes the members of a cluster"),
     ("shard", "Shows, splits and moves the shards of a cluster"),
     ("config", "Shows and changes the settings of all members"),
-    ("backup", "Makes, lists, checks and restores backups, and searches their archive"),
-    ("inspect", "Shows what a stopped node's directory holds, and changes nothing"),
+    ("backup", "Creates, lists, verifies and restores backups, and searches the log archive"),
+    ("inspect", "Shows the contents of a stopped node's data directory without modifying it"),
 ];
 
 #[cfg(test)]

@@ -74,15 +74,15 @@ impl Settings {
     /// # Errors
     /// A setting is not valid.
     pub(crate) fn check(layers: &Layers) -> Result<Self, Failure> {
-        let id = layers.require("id", id, "name this node, as in --id n1")?;
-        let advice = "say where its data goes, as in --data-dir n1";
+        let id = layers.require("id", id, "specify a name for this node, as in --id n1")?;
+        let advice = "specify the node's data directory, as in --data-dir n1";
         let dir = layers.require("data-dir", path::resolve, advice)?;
         let mut server = ServerConfig::new(id, dir);
         server.password = layers.parse("password-file", secret::password)?;
         server.node.unlock = layers.is_on("unlock")?;
         if server.node.unlock && server.password.is_none() {
-            let advice =
-                "--unlock needs --password-file: it is the password in there that lets you in";
+            let advice = "--unlock needs --password-file, because the unlocked default user \
+                authenticates with the password in that file";
             return Err(Failure::usage(advice));
         }
         let cluster_secret = layers.parse("cluster-secret-file", secret::cluster_secret)?;
@@ -101,7 +101,7 @@ impl Settings {
         server.node.secret = secrets(layers, cluster_secret)?;
         joining(layers, &mut server)?;
         for_clients(layers, &mut server)?;
-        server.node.history_time = layers.require("history-time", period, "say how long")?;
+        server.node.history_time = layers.require("history-time", period, "specify a duration")?;
         server.node.history_bytes = live::history_bytes(layers)?;
         let cache_bytes = layers.parse("cache-size", cache_size)?.unwrap_or_default();
         if layers.parse("engine", on_disk)? == Some(true) {
@@ -147,15 +147,16 @@ fn joining(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure> {
     server.node.replace_lost = layers.is_on("replace-lost")?;
     if server.node.replace_lost && matches!(server.node.entrance, JoinMode::Bootstrap) {
         return Err(Failure::usage(
-            "--replace-lost does not go with --bootstrap: after the loss of its disk, the node \
-             would bootstrap a second cluster. Give it --join with the other members instead",
+            "--replace-lost cannot be combined with --bootstrap, because the node would bootstrap \
+             a second cluster after losing its disk. Replace --bootstrap with --join and the \
+             addresses of the other members",
         ));
     }
     if server.node.seeds.is_empty()
         && let JoinMode::Expect(2..) = server.node.entrance
     {
         return Err(Failure::usage(
-            "--bootstrap-expect needs --peers: say where the other nodes are looked for",
+            "--bootstrap-expect needs --peers: specify the addresses of the other nodes",
         ));
     }
     Ok(())
@@ -173,7 +174,7 @@ fn for_clients(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure
     server.node.metrics_addr =
         layers.parse("metrics-listen", Address::parse)?.map(|address| address.to_string());
     server.node.watch_progress_interval =
-        layers.require("watch-progress-interval", period, "say how often")?;
+        layers.require("watch-progress-interval", period, "specify an interval")?;
     server.node.cluster_mode = layers.is_on("cluster-mode")?;
     if let Some(name) = layers.parse("master-name", id)? {
         server.node.master_name = name;
@@ -199,8 +200,8 @@ fn entrance(layers: &Layers) -> Result<JoinMode, Failure> {
     if let Some(expect) = expect {
         if bootstraps || join.is_some_and(|join| items(join.text).next().is_some()) {
             return Err(expect.refused(
-                "a node creates a cluster alone (--bootstrap) or with others (--bootstrap-expect), \
-                 or joins one (--join); leave the others out",
+                "a node can create a cluster alone (--bootstrap), create one with other nodes \
+                 (--bootstrap-expect), or join one (--join); specify only one of these settings",
             ));
         }
         let nodes = expect.parse(|text| number(text, EXPECTED))?;
@@ -324,8 +325,8 @@ const CRATES: [&str; 14] = [
 fn advice_on_levels() -> String {
     let crates = CRATES.join(", ");
     format!(
-        "it must be error, warn, info, debug or trace; or a list such as info,quorate_node=debug, \
-         with a level for each of {crates}"
+        "it must be error, warn, info, debug or trace, or a list with per-crate levels such as \
+         info,quorate_node=debug. The crates are {crates}"
     )
 }
 
@@ -373,7 +374,9 @@ fn cache_size(text: &str) -> Result<u64, String> {
     }
     if bytes > most {
         let most = size::show(most);
-        return Err(format!("it must be at most {most}: there is not more memory here"));
+        return Err(format!(
+            "it must be at most {most}, because the cache must fit in the available memory"
+        ));
     }
     Ok(bytes)
 }
@@ -481,7 +484,7 @@ mod tests {
             ("max-memory", "lots", "512mb"),
             ("engine", "rocksdb", "disk or memory"),
             ("cache-size", "1kb", "at least 1mb"),
-            ("cache-size", "999tb", "not more memory here"),
+            ("cache-size", "999tb", "must fit in the available memory"),
             ("cache-size", "17000000tb", "too large"),
             ("max-memory", "1kb", "at least 1mb"),
             ("snapshot-log-size", "1", "at least 1kb"),
@@ -603,7 +606,7 @@ mod tests {
         let alone = entrance(&[("bootstrap-expect", "3")], &[]).unwrap_err();
         assert!(alone.to_string().contains("needs --peers"));
         let twice = entrance(&[("bootstrap-expect", "3"), ("join", "a:1")], &[]);
-        assert!(twice.unwrap_err().to_string().contains("leave the others out"));
+        assert!(twice.unwrap_err().to_string().contains("specify only one of these settings"));
         let both = entrance(&[("join", "a:1"), ("bootstrap", "true")], &[]);
         assert!(both.unwrap_err().to_string().contains("leave one of them out"));
     }

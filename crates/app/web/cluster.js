@@ -139,7 +139,7 @@ function headline(now) {
 /** @param {State} now */
 function speed(now) {
   const foreign = now.nodes.find((node) => node.process === "foreign");
-  if (foreign) return `${foreign.id} was started by hand: no slow motion and no cuts while it runs`;
+  if (foreign) return `${foreign.id} was started by hand: slow motion and partitions are disabled`;
   return now.is_slow
     ? `Timers run ${now.slowdown} times slower, and a message takes ${now.link_delay_ms} ms`
     : "Real time: messages arrive sooner than they are drawn";

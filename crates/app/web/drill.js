@@ -98,7 +98,7 @@ class Drill extends Component {
     );
     this.skip();
     try {
-      if (seen !== present) throw new Error(`the picture was behind, and ${id} is now ${present}`);
+      if (seen !== present) throw new Error(`the view was outdated, and ${id} is now ${present}`);
       await post(path);
       this.setState({ refusal: "" });
     } catch (error) {

@@ -43,9 +43,9 @@ const figure = (count) => count.toLocaleString("en");
  */
 function Loss({ act }) {
   return html`<p class="loss">
-      The writes are kept in the key <code>quorate:drill</code> of database 15. If a client has
-      changed it, for example with FLUSHALL, FLUSHDB, SWAPDB or DEL, that is the cause. If not, the
-      cluster has lost them.
+      The test writes are stored in the key <code>quorate:drill</code> of database 15. If a client has
+      modified that key (e.g. with FLUSHALL, FLUSHDB, SWAPDB or DEL), it caused the loss. If not, the
+      cluster has lost the writes.
     </p>
     <button onClick=${() => act("count-again")}>Count again from zero</button>`;
 }
@@ -60,10 +60,10 @@ export function Writes({ now, act }) {
   const proof = reader ? `Last read from ${reader}, ${when}.` : "Nothing is read back yet.";
   const tone = lost > 0 ? "bad" : checked > 0 && age < 5 ? "good" : "";
   const counts = [
-    ["acknowledged", acknowledged, "The cluster has confirmed them."],
-    ["waiting", pending, "They are sent, and have no answer yet."],
-    ["unknown", unknown, "No clear answer came. They may have taken effect or not."],
-    ["refused", refused, "They have certainly not taken effect."],
+    ["acknowledged", acknowledged, "Writes that the cluster has confirmed."],
+    ["waiting", pending, "Writes that were sent and are waiting for a reply."],
+    ["unknown", unknown, "Writes without a definite reply, which may or may not have been applied."],
+    ["refused", refused, "Writes that were definitely not applied."],
   ];
   return html`<section class="card writes" aria-label="Writes">
     <div class="verdict ${tone}">

@@ -22,17 +22,17 @@ export function Playback({ player }) {
   const choose = (/** @type {Event} */ event) =>
     player.setRate(Number(/** @type {HTMLSelectElement} */ (event.currentTarget).value));
   const isLive = !isPaused && behindUs === 0;
-  return html`<div class="playback" role="group" aria-label="Picture">
+  return html`<div class="playback" role="group" aria-label="Playback">
     <button class="toggle" onClick=${isPaused ? player.play : player.pause}>
-      ${isPaused ? "Play" : "Pause the picture"}
+      ${isPaused ? "Play" : "Pause playback"}
     </button>
-    <button title="To the next message or event" onClick=${player.step}>Step</button>
-    <select aria-label="Speed of the picture" value=${rate} onChange=${choose}>
+    <button title="Advance to the next message or event" onClick=${player.step}>Step</button>
+    <select aria-label="Playback speed" value=${rate} onChange=${choose}>
       ${RATES.map((it) => html`<option value=${it}>${it}×</option>`)}
     </select>
     <button onClick=${player.skip}>Skip to now</button>
     <span class="badge ${isLive ? "good" : "warn"}">
-      ${isLive ? "Live" : `${Math.round(behindUs / 1e6)} s behind: the cluster runs on`}
+      ${isLive ? "Live" : `${Math.round(behindUs / 1e6)} s behind the live cluster`}
     </span>
   </div>`;
 }

@@ -63,7 +63,7 @@ function hasCaughtUp({ now, node, atStep }) {
 /** @type {Step[]} */
 const ENDING = [
   {
-    text: () => "The writer reads back every write that was acknowledged so far.",
+    text: () => "The demo's client now reads back every acknowledged write.",
     until: ({ now, atStep }) =>
       (now.last_read?.[1] ?? 0) > atStep.now_us &&
       // A count that has begun again has forgotten those writes.
@@ -71,7 +71,7 @@ const ENDING = [
         (now.writes.lost_before === atStep.writes.lost_before ? atStep.writes.acknowledged : 1),
   },
   {
-    text: ({ now }) => `The end: ${now.writes.verified} writes are there, ${now.writes.lost} lost.`,
+    text: ({ now }) => `The end: ${now.writes.verified} writes verified, ${now.writes.lost} lost.`,
   },
 ];
 
@@ -84,33 +84,33 @@ const SCENES = [
     steps: [
       {
         text: (play) =>
-          `${leading(play)}. Its heartbeats refill the ring around each follower: that is the election timer.`,
+          `${leading(play)}. The ring around each follower shows its election timer, which every heartbeat resets.`,
         fault: RUNNING,
         action: ["Kill", "kill"],
         until: ({ node }) => node?.process === "down",
       },
       {
         text: () =>
-          "No more heartbeats come, and the timers run down. Each has a random length, so usually one ends first.",
+          "Without heartbeats, the election timers run down. The timeouts are randomized, so one usually expires first.",
         fault: DOWN,
         unless: handedOver,
         until: ({ who }) => who("pre-vote"),
       },
       {
         text: ({ who }) =>
-          `${who("pre-vote")} asks if it could win. This pre-vote keeps a node that has only lost its own link from disturbing the others.`,
+          `${who("pre-vote")} asks if it could win an election. This pre-vote prevents a disconnected node from disrupting a healthy cluster.`,
         fault: DOWN,
         until: ({ who }) => who("candidate"),
       },
       {
         text: ({ who, now }) =>
-          `${who("candidate")} begins a new term and needs ${majority(now)} votes. Each node has one per term; if they split, the timers run again.`,
+          `${who("candidate")} begins a new term and needs ${majority(now)} votes. Each node votes once per term. After a split vote, the timers restart.`,
         fault: DOWN,
         until: hasSuccessor,
       },
       {
         text: (play) =>
-          `${leading(play)}. Nodes vote only for a log that is as recent as their own, so it has every committed entry.`,
+          `${leading(play)}. Nodes vote only for a candidate whose log is at least as recent as their own, so the new leader has every committed entry.`,
         fault: DOWN,
         unless: leaderChanged,
         action: ["Restart", "restart"],
@@ -138,27 +138,27 @@ const SCENES = [
       },
       {
         text: ({ id }) =>
-          `${id} takes writes until it notices the cut, but can't commit them: they stay dashed. Meanwhile the others elect a leader.`,
+          `${id} accepts writes until it detects the partition, but can't commit them (the dashed entries). Meanwhile the other nodes elect a leader.`,
         fault: CUT_OFF,
         until: (play) => hasSuccessor(play) && play.node?.raft?.role !== "leader",
       },
       {
         text: (play) =>
-          `${play.id} has stepped down for lack of a majority. On the other side ${leading(play)}, and writes go on.`,
+          `${play.id} has stepped down because it can't reach a majority. On the majority side, ${leading(play)}, and writes continue.`,
         fault: CUT_OFF,
         unless: leaderChanged,
         until: ({ now, node }) => committed(now) >= (node?.raft?.last ?? 0),
       },
       {
         text: ({ id }) =>
-          `Compare the logs: ${id} ends in the old term, the others in the new one.`,
+          `Compare the logs: the last entry of ${id} is from the old term, while the other nodes have entries from the new term.`,
         fault: CUT_OFF,
         action: ["Heal", "heal"],
         until: ({ node }) => !node?.is_cut_off,
       },
       {
         text: ({ id }) =>
-          `The leader finds the last entry that ${id} shares with it. Whatever ${id} has after that is replaced.`,
+          `The leader finds the last entry on which both logs agree, and overwrites all later entries on ${id}.`,
         fault: RUNNING,
         until: hasCaughtUp,
       },
@@ -177,21 +177,21 @@ const SCENES = [
         until: ({ node }) => node?.process === "down",
       },
       {
-        text: ({ id }) => `Writes go on without an election, and the log of ${id} falls behind.`,
+        text: ({ id }) => `Writes continue without an election, and the log of ${id} falls behind.`,
         fault: DOWN,
         unless: leaderChanged,
         until: ({ now, node }) => committed(now) - (node?.raft?.last ?? 0) >= 4,
       },
       {
         text: ({ id }) =>
-          `${id} lacks the newest entries, but the older ones are safe on its disk.`,
+          `${id} is missing the newest entries, but the older ones are safe on its disk.`,
         fault: DOWN,
         action: ["Restart", "restart"],
         until: ({ node }) => node?.process === "running",
       },
       {
         text: ({ id }) =>
-          `${id} reads its disk and connects. The leader finds where its log ends, and sends the rest.`,
+          `${id} loads its log from disk and reconnects. The leader finds the end of that log, and sends the missing entries.`,
         fault: RUNNING,
         until: hasCaughtUp,
       },
@@ -395,7 +395,7 @@ export class Scenes extends Component {
       </header>
       <div class="steps" tabindex="0"><ol aria-live="polite">
         ${(texts.length > 0 ? texts : [waiting]).map((text) => html`<li key=${text}>${text}</li>`)}
-        ${stopped && html`<li class="stopped">The scene can't go on: ${stopped}.</li>`}
+        ${stopped && html`<li class="stopped">The scene can't continue: ${stopped}.</li>`}
       </ol></div>
       <button class="next ${next ? "primary" : ""}" aria-disabled=${!next} onClick=${next}>
         ${caption}

@@ -60,8 +60,12 @@ pub(crate) fn run(flags: Layer, version: &'static str, out: &mut dyn Write) -> R
     // If the demo is killed while this node is paused, the node must wake up to see that.
     platform::resume_when_parent_exits().map_err(failed)?;
     // A node that is restarted while it is cut off must know that before it dials.
-    let first = next_orders()
-        .ok_or_else(|| Failure::other("only `quorate demo` starts this; use `quorate serve`"))?;
+    let first = next_orders().ok_or_else(|| {
+        Failure::other(
+            "only `quorate demo` can run this internal command; to start a node, use `quorate \
+             serve`",
+        )
+    })?;
     let (speed_sender, speed) = watch::channel(Speed::new(slowdown(&first)));
     let (orders_sender, orders) = watch::channel(first);
     spawn("orders", move || follow_orders(orders_sender, &speed_sender)).map_err(failed)?;

@@ -189,15 +189,18 @@ impl Drill {
                 node.id.clone()
             };
             for id in cut_off.map(heal).collect::<Vec<_>>() {
-                let text = format!("{id} is connected again, because {foreign} can't be cut off");
+                let text = format!(
+                    "{id} is connected again, because partitions are unavailable while the \
+                     manually started node {foreign} runs"
+                );
                 self.tell("healed", &id, text);
             }
         }
         if self.was_slow != self.is_slow() {
             self.was_slow = self.is_slow();
-            let slow =
-                "slow motion while the drill's page is visible: commands take a second or more";
-            self.print(if self.was_slow { slow } else { "real time again" }.to_owned());
+            let slow = "slow motion is on while the demo's web page is visible: commands take a \
+                second or more";
+            self.print(if self.was_slow { slow } else { "slow motion is off" }.to_owned());
         }
         let orders: Vec<_> = self.nodes.iter().map(|node| self.orders(node.number)).collect();
         self.nodes.iter_mut().zip(orders).for_each(|(node, orders)| node.order(&orders));
@@ -239,7 +242,7 @@ impl Drill {
             return Err(by_hand(foreign));
         }
         let node = self.nodes.iter_mut().find(|node| node.id == id);
-        let node = node.ok_or_else(|| format!("the demo has started no node {id}"))?;
+        let node = node.ok_or_else(|| format!("the demo manages no node {id}"))?;
         let (kind, what) = match action {
             Action::Kill => return node.signal(Signal::KILL),
             // Before its first sample it has not arranged to wake up when the demo is killed.
@@ -247,7 +250,7 @@ impl Drill {
                 return Err(format!("{id} is still starting; try again in a moment"));
             }
             Action::Pause => node.signal(Signal::STOP).map(|()| ("paused", "is paused"))?,
-            Action::Resume => node.signal(Signal::CONT).map(|()| ("resumed", "runs again"))?,
+            Action::Resume => node.signal(Signal::CONT).map(|()| ("resumed", "has resumed"))?,
             Action::CutOff => {
                 node.is_cut_off = true;
                 ("cut-off", "is cut off from the other members")
@@ -262,7 +265,7 @@ impl Drill {
             Action::Restart => {
                 let number = node.number;
                 self.start_node(number)?;
-                ("restarted", "starts again")
+                ("restarted", "is restarting")
             }
         };
         self.tell(kind, id, format!("{id} {what}"));
@@ -275,8 +278,15 @@ impl Drill {
     /// # Errors
     /// No write is lost.
     pub(super) fn count_again(&mut self) -> Result<(), String> {
-        let lost = self.ledger.count_again().ok_or("no write is lost, so the count goes on")?;
-        self.tell("count", "", format!("the count of writes begins again, after {lost} lost"));
+        let lost = self
+            .ledger
+            .count_again()
+            .ok_or("no write is lost, so there is no need to reset the counters")?;
+        self.tell(
+            "count",
+            "",
+            format!("the write counters were reset; lost writes before the reset: {lost}"),
+        );
         Ok(())
     }
 
@@ -300,7 +310,8 @@ impl Drill {
                 || self.members().iter().any(|member| member.id == id)
         };
         let number = self.plan.free_number(is_used);
-        let number = number.ok_or("no name or port is left; start a demo with another --dir")?;
+        let number = number
+            .ok_or("no free node name or port is left; start a new demo with another --dir")?;
         self.start_node(number)?;
         let id = Plan::id(number);
         self.tell("added", &id, format!("{id} starts, and asks to join the cluster"));
@@ -312,7 +323,10 @@ impl Drill {
             return Err("the demo is stopping".to_owned());
         }
         if !self.plan.is_port_free(number) {
-            return Err(format!("port {} is in use; stop what uses it", self.plan.port(number)));
+            return Err(format!(
+                "port {} is in use; stop the process that uses it",
+                self.plan.port(number)
+            ));
         }
         // In slow motion a node waits long for an address that does not answer.
         let mut others: Vec<_> = self.nodes.iter().filter(|node| node.number != number).collect();

@@ -183,7 +183,7 @@ impl Node {
         let id = self.id.clone();
         if inspect::was_removed(&self.dir) {
             self.is_removed = true;
-            let how = format!("{} was removed from the cluster, and has ended", self.id);
+            let how = format!("{} was removed from the cluster, and has exited", self.id);
             return Some(Ended { id, how, command: None });
         }
         let how = format!("{} {}", self.id, self.how(status));
@@ -196,10 +196,7 @@ impl Node {
             (None, code) => {
                 let code = code.map_or("unknown".to_owned(), |code| code.to_string());
                 let said = last_lines(&self.log);
-                format!(
-                    "has ended with exit code {code}; the end of {}:\n{said}",
-                    self.log.display()
-                )
+                format!("exited with code {code}; last lines of {}:\n{said}", self.log.display())
             }
         }
     }

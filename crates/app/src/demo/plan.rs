@@ -78,14 +78,15 @@ impl Plan {
         let any = 1..=u64::from(u16::MAX);
         let drill_port = layers.parse("drill-port", |text| settings::number(text, any.clone()))?;
         let drill_port = drill_port.and_then(|port| u16::try_from(port).ok());
-        let dir = layers.require("dir", path::resolve, "say where its data goes")?;
+        let dir =
+            layers.require("dir", path::resolve, "specify a directory for the demo's data")?;
         let dir = PathBuf::from(dir);
         let Before { port: before, nodes: found, removed } = look(&dir)?;
         let has = found.len();
         if has > wanted.unwrap_or(has) {
             return Err(Failure::Other(format!(
-                "{} holds a demo of {has} nodes, and fewer may be no majority: leave --nodes out, \
-                 or choose another --dir",
+                "{} contains a demo of {has} nodes, and starting fewer nodes could leave it \
+                 without a quorum: omit --nodes, or choose another --dir",
                 dir.display()
             )));
         }
@@ -97,8 +98,9 @@ impl Plan {
         let port = match (before, port) {
             (Some(before), Some(port)) if before != port => {
                 return Err(Failure::Other(format!(
-                    "the demo in {} has its nodes on ports from {before} on, by which they know \
-                     each other: leave --port {port} out, or choose another --dir",
+                    "the demo in {} uses ports starting at {before}, which cannot change because \
+                     its nodes store each other's addresses: omit --port {port}, or choose \
+                     another --dir",
                     dir.display()
                 )));
             }
@@ -173,7 +175,7 @@ impl Plan {
         };
         listener.map_err(|error| {
             Failure::Other(format!(
-                "the drill's page can't listen: {error}; choose another --drill-port"
+                "can't open a port for the demo's web page: {error}; choose another --drill-port"
             ))
         })
     }
@@ -181,10 +183,12 @@ impl Plan {
     fn check_ports(&self) -> Result<(), Failure> {
         if let Some(port) = self.drill_port {
             let wrong = |why: &dyn std::fmt::Display| {
-                Failure::Other(format!("--drill-port {port} can't be used: {why}; choose another"))
+                Failure::Other(format!(
+                    "--drill-port {port} can't be used: {why}; choose another port"
+                ))
             };
             if self.nodes.iter().any(|number| self.port(*number) == port) {
-                return Err(wrong(&"a node listens there"));
+                return Err(wrong(&"one of the demo's nodes needs this port"));
             }
             drop(TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(|error| wrong(&error))?);
         }
@@ -192,13 +196,13 @@ impl Plan {
             let port = self.port(*number);
             if let Err(error) = TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
                 let advice = if self.resumes() {
-                    "the demo to resume needs it, so stop what uses it; perhaps it is running \
-                     already"
+                    "the existing demo must resume on this port, so stop the process that uses it \
+                     (the demo may already be running)"
                 } else {
-                    "stop what uses it, or choose others with --port"
+                    "stop the process that uses this port, or choose other ports with --port"
                 };
                 return Err(Failure::Other(format!(
-                    "port {port} on 127.0.0.1 can't be had: {error}; {advice}"
+                    "port {port} on 127.0.0.1 is unavailable: {error}; {advice}"
                 )));
             }
         }
@@ -279,7 +283,7 @@ mod tests {
         let numbers = |flags| Plan::of(&layers(dir.path(), flags)).unwrap().nodes;
         assert_eq!(numbers(&[]), [1, 2, 3, 5], "one that has joined is a part of it");
         assert_eq!(numbers(&[("nodes", "6")]), [1, 2, 3, 4, 5, 6]);
-        assert!(refusal(&[("port", "19000")]).contains("from 7000 on"));
+        assert!(refusal(&[("port", "19000")]).contains("starting at 7000"));
     }
 
     #[test]

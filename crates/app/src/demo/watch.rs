@@ -57,15 +57,15 @@ impl Members {
         for member in &report.members {
             let (id, addr) = (&member.id, &member.addr);
             match (before.voters.get(id), member.voter) {
-                (None, false) => news.push(format!("{id} at {addr} has joined, without a vote")),
+                (None, false) => news.push(format!("{id} at {addr} has joined as a learner")),
                 (None, true) => news.push(format!("{id} at {addr} has joined")),
-                (Some(false), true) => news.push(format!("{id} has a vote now")),
-                (Some(true), false) => news.push(format!("{id} has no vote any more")),
+                (Some(false), true) => news.push(format!("{id} is now a voter")),
+                (Some(true), false) => news.push(format!("{id} is no longer a voter")),
                 (Some(_), _) => {}
             }
         }
         let gone = before.voters.keys().filter(|id| !self.voters.contains_key(*id));
-        news.extend(gone.map(|id| format!("{id} is no member any more")));
+        news.extend(gone.map(|id| format!("{id} is no longer a member")));
         news
     }
 }
@@ -115,7 +115,8 @@ fn change(
         return None;
     }
     let term = report.map_or(0, |report| report.term);
-    let group = if report.is_some_and(|it| !it.shards.is_empty()) { " of the root" } else { "" };
+    let group =
+        if report.is_some_and(|it| !it.shards.is_empty()) { " of the root group" } else { "" };
     match (before, now) {
         (NodeState::Never, _) | (_, NodeState::Never) => None,
         (_, NodeState::Silent) => Some(format!("{id} does not answer")),
@@ -151,12 +152,12 @@ mod tests {
         let mut members = Members::of(&alone);
         assert!(members.news(&alone).is_empty());
         let joined = report(6, vec![member("n1", true), member("n4", false)]);
-        assert_eq!(members.news(&joined), ["n4 at n4:1 has joined, without a vote"]);
+        assert_eq!(members.news(&joined), ["n4 at n4:1 has joined as a learner"]);
         assert!(members.news(&alone).is_empty(), "a leader that is behind tells nothing new");
         let votes = report(7, vec![member("n1", true), member("n4", true)]);
-        assert_eq!(members.news(&votes), ["n4 has a vote now"]);
+        assert_eq!(members.news(&votes), ["n4 is now a voter"]);
         let left = report(8, vec![member("n4", true)]);
-        assert_eq!(members.news(&left), ["n1 is no member any more"]);
+        assert_eq!(members.news(&left), ["n1 is no longer a member"]);
     }
 
     #[test]

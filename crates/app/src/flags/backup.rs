@@ -10,29 +10,33 @@ use super::table::{CommandTable, Family, Flag, Offer};
 const INPUT: Flag = Flag::word(
     "file",
     "FILE",
-    "The backup: a file, s3://BUCKET/KEY, or - for standard input. A directory or \
-     s3://BUCKET/PREFIX means the newest backup that `quorate backup list` shows there.",
+    "The backup to read: a file, s3://BUCKET/KEY, or - for standard input. A directory or \
+     s3://BUCKET/PREFIX selects the newest backup that `quorate backup list` shows at that \
+     location.",
 )
 .offer(Offer::File);
 const NODE_CONFIG: Flag = Flag::file(
     "config",
-    "A node's file with settings, of which those for S3 and the key are used.",
+    "A node's configuration file. Only its S3 settings and backup-key-file are used.",
 )
 .on_command_line_only();
 const PLACE: Flag =
-    Flag::word("place", "PLACE", "A directory, or s3://BUCKET/PREFIX.").offer(Offer::Directory);
+    Flag::word("place", "PLACE", "The backup location, either a directory or s3://BUCKET/PREFIX.")
+        .offer(Offer::Directory);
 pub(super) const BEFORE: Flag = Flag::value(
     "before",
     "INDEX",
-    "Takes the state before this entry of the archive. `quorate backup log` finds it. With shards, \
-     it is SHARD:INDEX, and the other shards stop at its time, or before the same flush.",
+    "Recover the state just before this entry of the log archive. Use `quorate backup log` to \
+     find the index. For a sharded cluster, specify SHARD:INDEX. The other shards are then \
+     recovered to the time of that entry or, if the entry is a flush such as FLUSHALL, to just \
+     before the same flush.",
 )
 .on_command_line_only();
 pub(super) const UNTIL: Flag = Flag::value(
     "until",
     "TIME",
-    "Takes the state at this time, which needs its zone: 2026-12-30T14:02:07Z. With `end`, the \
-     latest state in the archive.",
+    "Recover the state at this point in time from the log archive. The timestamp must include a \
+     time zone, as in 2026-12-30T14:02:07Z. Specify `end` for the latest archived state.",
 )
 .offer(Offer::Also(&["end"]))
 .on_command_line_only();
@@ -45,10 +49,13 @@ pub(super) const CLUSTER: Flag = Flag::value(
 
 pub(super) const CREATE: CommandTable = CommandTable {
     name: "backup create",
-    about: "Fetches a backup of the whole state at one index, while the cluster goes on",
-    after: "Any node can be asked. The backup holds everything that was acknowledged before the \
-        command was given; with --stale it is what that node has, also when no majority can be \
-        reached. It is checked on its way; FILE is there when it is whole, and not before.",
+    about: "Creates a backup of a running cluster",
+    after: "You can connect to any node. The backup contains every write that was acknowledged \
+        before the command started. With --stale, the backup contains the node's local data \
+        instead, so it works without a quorum.\n\n\
+        The backup is a snapshot at a single log index. In a sharded cluster, each shard is \
+        captured at a slightly different moment.\n\n\
+        The backup is verified during the download, and FILE appears only when it is complete.",
     env_prefix: "QUORATE_",
     families: &[
         Family {
@@ -57,9 +64,10 @@ pub(super) const CREATE: CommandTable = CommandTable {
                 Flag::word(
                     "file",
                     "FILE",
-                    "Where it goes: a file, s3://BUCKET/KEY, or - for standard output. In a \
-                     directory or s3://BUCKET/PREFIX/ it gets a name, and retention leaves it \
-                     alone.",
+                    "The destination of the backup: a file, s3://BUCKET/KEY, or - for standard \
+                     output. If you specify a directory or s3://BUCKET/PREFIX/, the command \
+                     generates a file name. The retention settings for scheduled backups never \
+                     delete that file.",
                 )
                 .offer(Offer::File),
                 ADDR,
@@ -71,8 +79,12 @@ pub(super) const CREATE: CommandTable = CommandTable {
                 TLS_NAME,
                 TLS_CERT,
                 TLS_KEY,
-                Flag::switch("stale", "Takes what the node has, without asking the others.")
-                    .on_command_line_only(),
+                Flag::switch(
+                    "stale",
+                    "Back up the node's local data, which may be missing recent writes. Works \
+                     without a quorum.",
+                )
+                .on_command_line_only(),
                 KEY_FILE,
                 OUTPUT,
             ],
@@ -83,10 +95,11 @@ pub(super) const CREATE: CommandTable = CommandTable {
 
 pub(super) const LIST: CommandTable = CommandTable {
     name: "backup list",
-    about: "Lists the backups in a directory or in S3 with their keys, the oldest first",
-    after: "It shows those that Quorate has named, and reads about a megabyte of each; `quorate \
-        backup verify` checks a whole file. With an archive, it also shows the spans that can be \
-        restored.",
+    about: "Lists the backups in a directory or in S3 with their key counts, oldest first",
+    after: "The list includes only backups whose file names Quorate generated. The command reads \
+        about a megabyte of each backup; use `quorate backup verify` to check a whole file. If \
+        the location contains a log archive, the command also shows the ranges available for \
+        point-in-time recovery.",
     env_prefix: "QUORATE_",
     families: &[
         Family { heading: "Options", flags: &[PLACE, NODE_CONFIG, OUTPUT] },
@@ -97,11 +110,12 @@ pub(super) const LIST: CommandTable = CommandTable {
 
 pub(super) const LOG: CommandTable = CommandTable {
     name: "backup log",
-    about: "Shows the writes in an archive, one entry a line, the oldest first",
-    after: "A line begins with the entry's index, for `quorate backup restore --before`; with \
-        shards it is SHARD:INDEX, and 0 is the root. A line has commands and keys, but no values \
-        or passwords. Writes in MULTI and in scripts are found, too. With --output json, each \
-        line is one object.",
+    about: "Lists the writes in a log archive, one log entry per line, oldest first",
+    after: "Each line starts with the entry's index, which you can pass to `quorate backup \
+        restore --before`. For a sharded cluster, the index has the form SHARD:INDEX, where shard \
+        0 is the root group.\n\n\
+        The output shows commands and keys, but no values or passwords. It includes writes made \
+        by transactions and scripts. With --output json, each line is a JSON object.",
     env_prefix: "QUORATE_",
     families: &[
         Family {
@@ -111,19 +125,22 @@ pub(super) const LOG: CommandTable = CommandTable {
                 Flag::list(
                     "command",
                     "NAME",
-                    "Only these commands. `del` and `set` also mean those of HTTP and etcd.",
+                    "Show only these commands. `del` and `set` also match deletes and puts from \
+                     HTTP and etcd clients.",
                 )
                 .on_command_line_only(),
                 Flag::value(
                     "key",
                     "PATTERN",
-                    "Only writes to keys that match, as in KEYS, and those to a whole database.",
+                    "Show only writes to keys that match this glob pattern. Writes that affect a \
+                     whole database, such as FLUSHDB, also match.",
                 )
                 .on_command_line_only(),
                 Flag::value(
                     "since",
                     "TIME",
-                    "Only the entries of the last 1h, for example, or since a time with its zone.",
+                    "Show only entries written since this time. Specify an age such as 1h, or a \
+                     timestamp with a time zone.",
                 )
                 .on_command_line_only(),
                 CLUSTER,
@@ -138,9 +155,10 @@ pub(super) const LOG: CommandTable = CommandTable {
 
 pub(super) const VERIFY: CommandTable = CommandTable {
     name: "backup verify",
-    about: "Reads a backup to its end and checks every byte, as a restore would",
-    after: "Without --replay it needs little memory, however large the backup is. Exit code 0 when \
-        it is whole, 1 when it is not.",
+    about: "Reads a whole backup and checks its integrity, as a restore would",
+    after: "Without --replay, the command uses little memory regardless of the size of the \
+        backup.\n\n\
+        Exit codes: 0 if the backup is intact, 1 if it is not.",
     env_prefix: "QUORATE_",
     families: &[
         Family { heading: "Options", flags: &[INPUT, NODE_CONFIG, OUTPUT] },
@@ -149,22 +167,24 @@ pub(super) const VERIFY: CommandTable = CommandTable {
             flags: &[
                 Flag::switch(
                     "replay",
-                    "Replays the archive of a directory or a prefix from its oldest backup on, and \
-                     compares the digests of all files and backups. A gap is a failure.",
+                    "Replay the log archive in a directory or S3 prefix, starting from the oldest \
+                     backup. The replayed state must match the digest recorded in every archive \
+                     file and backup. A gap in the archive fails the verification.",
                 )
                 .on_command_line_only(),
                 Flag::value(
                     "since",
                     "TIME",
-                    "Begins at the last backup that is older than this, such as 1d, or than a time \
-                     with its zone.",
+                    "Start the replay from the last backup before this time. Specify an age such \
+                     as 1d, or a timestamp with a time zone.",
                 )
                 .on_command_line_only(),
                 CLUSTER,
                 Flag::value(
                     "engine",
                     "ENGINE",
-                    "Where the replay keeps all data: in memory, or on the disk below TMPDIR.",
+                    "The storage engine for the replayed data: memory, or disk to store the data \
+                     under TMPDIR.",
                 )
                 .offer(ENGINES)
                 .default("memory"),
@@ -177,16 +197,20 @@ pub(super) const VERIFY: CommandTable = CommandTable {
 
 pub(super) const RESTORE: CommandTable = CommandTable {
     name: "backup restore",
-    about: "Makes a new cluster of a backup: one node, to which others are added as to any",
-    after: "The backup is read to its end and checked before the directory is touched, and then \
-        once more; standard input can be read only once: there, what is wrong is found on the way, \
-        and the directory is a new node's then, without a cluster. Afterwards start the node with \
-        `quorate serve --data-dir DIR --id NAME` and the same --engine, and others with --join. \
-        The cluster has a new id and no members but this one; revisions go on far above those of \
-        the old cluster. Given a directory or a prefix, it warns if an earlier backup there has \
-        more than twice as many keys as the newest. With --before or --until, it replays the \
-        archive there up to that target. That needs space for all data in the new node's engine, \
-        and for a backup of them beside its directory.",
+    about: "Restores a backup into a new single-node cluster, which other nodes can then join",
+    after: "The command verifies the whole backup before it modifies the data directory, and then \
+        reads the backup again to restore it. Standard input can be read only once, so it is \
+        verified during the restore. If that verification fails, the directory is left as that of \
+        a new node that belongs to no cluster.\n\n\
+        After the restore, start the node with `quorate serve --data-dir DIR --id NAME` and the \
+        same --engine, and start the other nodes with --join. The restored cluster has a new \
+        cluster ID, and this node is its only member. New revisions start far above the revisions \
+        of the old cluster.\n\n\
+        If FILE is a directory or an S3 prefix, the command warns when an earlier backup at that \
+        location contains more than twice as many keys as the newest backup.\n\n\
+        For point-in-time recovery, pass --before or --until to replay the log archive at that \
+        location up to the target. The replay requires enough space for all data in the new \
+        node's storage engine, and for a temporary backup next to the data directory.",
     env_prefix: "QUORATE_",
     families: &[
         Family {
@@ -195,15 +219,22 @@ pub(super) const RESTORE: CommandTable = CommandTable {
                 INPUT,
                 Flag::file(
                     "config",
-                    "The new node's file with settings. Its data-dir, id, engine, key and \
-                     settings for S3 are used.",
+                    "The new node's configuration file. The command uses its data-dir, id, \
+                     engine, backup-key-file and S3 settings.",
                 )
                 .on_command_line_only(),
-                Flag::dir("data-dir", "The new node's directory, which holds no node yet."),
+                Flag::dir(
+                    "data-dir",
+                    "The new node's data directory, which must not belong to an existing node.",
+                ),
                 Flag::value("id", "NAME", "The new node's name."),
-                Flag::value("engine", "ENGINE", "The new node's engine: memory, or disk.")
-                    .offer(ENGINES)
-                    .default("memory"),
+                Flag::value(
+                    "engine",
+                    "ENGINE",
+                    "The new node's storage engine, either memory or disk.",
+                )
+                .offer(ENGINES)
+                .default("memory"),
                 OUTPUT,
             ],
         },
@@ -215,15 +246,15 @@ pub(super) const RESTORE: CommandTable = CommandTable {
 
 pub(super) const KEYGEN: CommandTable = CommandTable {
     name: "backup keygen",
-    about: "Makes a key with which backups are encrypted",
-    after: "Give its file to the nodes and to the commands as --backup-key-file, and keep a copy \
-        in another place: without it, nobody can read the backups. To change keys, append a new \
-        one to that file. The program age decrypts with the same file.",
+    about: "Generates an encryption key for backups",
+    after: "Pass the key file to the nodes and to the backup commands with --backup-key-file. \
+        Keep a copy elsewhere, because the backups cannot be decrypted without the key. To rotate \
+        keys, append a new key to the file. The `age` tool can decrypt backups with the same \
+        file.",
     env_prefix: "QUORATE_",
     families: &[Family {
         heading: "Options",
-        flags: &[
-            Flag::word("file", "FILE", "A new file, or - for standard output.").offer(Offer::File)
-        ],
+        flags: &[Flag::word("file", "FILE", "The key file to create, or - for standard output.")
+            .offer(Offer::File)],
     }],
 };

@@ -3,30 +3,36 @@
 use super::shared::MEMBERS;
 use super::table::{CommandTable, Family, Flag};
 
-const NAME: Flag = Flag::word("name", "NAME", "The setting, as its flag or CONFIG calls it.");
+const NAME: Flag =
+    Flag::word("name", "NAME", "The name of the setting, as in its flag or in the CONFIG command.");
 const FORCE: Flag = Flag::switch(
     "force",
-    "Lower max-memory even below what the data takes: writes then fail, or keys are evicted.",
+    "Allow a max-memory below the current size of the data. Writes then fail, or keys are evicted.",
 )
 .on_command_line_only();
 
-const AFTER_CHANGE: &str = "All reachable members validate the value first, and if one refuses, \
-    none is changed. Members that are down or join later adopt the value automatically, unless you \
-    pass --node. The value survives restarts, and overrides a node's flag, variable or file until \
-    you change the setting there. Exit code 0 when all members have confirmed the change, 1 if \
-    not, 2 for wrong usage.";
+const AFTER_CHANGE: &str = "All reachable members validate the value first. If any member rejects \
+    the value, no member applies it. Members that are down or join later adopt the value \
+    automatically, unless you pass --node.\n\n\
+    The value persists across restarts. It overrides a node's flags, environment variables and \
+    configuration file until you change the setting in one of them.\n\n\
+    Exit codes: 0 if all members confirmed the change, 1 otherwise, 2 for a usage error.";
 
 pub(super) const SHOW: CommandTable = CommandTable {
     name: "config show",
-    about: "Shows each setting on all members, where it comes from, and what differs",
-    after: "`quorate config` alone does the same. Any member can be asked; it asks the others.",
+    about: "Shows the value and source of each setting, and any differences between members",
+    after: "`quorate config` is short for this command. You can connect to any member, which then \
+        queries the other members.",
     env_prefix: "QUORATE_",
     families: &[
         Family {
             heading: "Options",
-            flags: &[
-                Flag::word("name", "NAME", "Only settings with this in their name.").optional()
-            ],
+            flags: &[Flag::word(
+                "name",
+                "NAME",
+                "Show only settings whose names contain this text.",
+            )
+            .optional()],
         },
         MEMBERS,
     ],
@@ -34,13 +40,13 @@ pub(super) const SHOW: CommandTable = CommandTable {
 
 pub(super) const SET: CommandTable = CommandTable {
     name: "config set",
-    about: "Changes a setting on all members, while they run",
+    about: "Changes a setting on all members without a restart",
     after: AFTER_CHANGE,
     env_prefix: "QUORATE_",
     families: &[
         Family {
             heading: "Options",
-            flags: &[NAME, Flag::word("value", "VALUE", "Its new value."), FORCE],
+            flags: &[NAME, Flag::word("value", "VALUE", "The new value."), FORCE],
         },
         MEMBERS,
     ],
@@ -48,9 +54,10 @@ pub(super) const SET: CommandTable = CommandTable {
 
 pub(super) const RESET: CommandTable = CommandTable {
     name: "config reset",
-    about: "Gives a setting the value of each member's flags, variables or file again",
-    after: "It undoes `quorate config set` and CONFIG SET. Exit code 0 when all members have done \
-        so, 1 if not, 2 for wrong usage.",
+    about: "Resets a setting to the value in each member's flags, environment or configuration \
+        file",
+    after: "This command undoes `quorate config set` and CONFIG SET.\n\n\
+        Exit codes: 0 if all members reset the setting, 1 otherwise, 2 for a usage error.",
     env_prefix: "QUORATE_",
     families: &[Family { heading: "Options", flags: &[NAME, FORCE] }, MEMBERS],
 };

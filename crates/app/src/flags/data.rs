@@ -8,24 +8,28 @@ use super::table::{CommandTable, Family, Flag};
 const KEY: Flag = Flag::word("key", "KEY", "The key.");
 const VERSIONED: Flag = Flag::switch(
     "versioned",
-    "Works on the versioned keys: those of etcd's clients and of `quorate watch`, not those of \
-     Redis.",
+    "Operate on versioned keys instead of Redis keys. Versioned keys are the separate keyspace \
+     that etcd clients and `quorate watch` use.",
 )
 .on_command_line_only();
 const PREFIX: Flag =
-    Flag::switch("prefix", "With --versioned, takes all keys that begin with the given word.")
+    Flag::switch("prefix", "With --versioned, treat the argument as a key prefix.")
         .on_command_line_only();
-const REVISION: Flag =
-    Flag::value("revision", "REVISION", "With --versioned, reads the past as of this revision.")
-        .on_command_line_only();
+const REVISION: Flag = Flag::value(
+    "revision",
+    "REVISION",
+    "With --versioned, read the data as it was at this revision.",
+)
+.on_command_line_only();
 const QUOTED: Flag = Flag::switch(
     "quoted-input",
-    "Takes words in double quotes as `quorate keys` prints them: \"a\\xff\" has two bytes.",
+    "Decode escape sequences in arguments that are enclosed in double quotes. This is the format \
+     that `quorate keys` prints. For example, \"a\\xff\" is two bytes long.",
 )
 .on_command_line_only();
 
 const CLUSTER: Family = Family {
-    heading: "The cluster",
+    heading: "Connection",
     flags: &[
         REDIS_ADDR,
         Flag::value("db", "NUMBER", "The database, from 0 to 15.").default("0"),
@@ -49,8 +53,10 @@ const VERSIONED_CLUSTER: Family = Family {
 pub(super) const GET: CommandTable = CommandTable {
     name: "get",
     about: "Prints the value of a key",
-    after: "A file or a pipe gets exactly the bytes of the value. With --prefix, a line has a key \
-        and its value. Exit code 1 if there is no such key, or if the revision is compacted.",
+    after: "When the output is a file or a pipe, the command writes the exact bytes of the value. \
+        With --prefix, it prints one key and its value per line.\n\n\
+        The exit code is 1 if the key does not exist or the requested revision has been \
+        compacted.",
     env_prefix: "QUORATE_",
     families: &[
         Family {
@@ -62,8 +68,9 @@ pub(super) const GET: CommandTable = CommandTable {
                 REVISION,
                 Flag::switch(
                     "history",
-                    "With --versioned, prints the changes that are not compacted, as `quorate \
-                     watch` does. The last value from before them comes first.",
+                    "With --versioned, print all changes that have not been compacted. The output \
+                     uses the format of `quorate watch`, and starts with the last value that \
+                     precedes these changes.",
                 )
                 .on_command_line_only(),
                 QUOTED,
@@ -76,26 +83,35 @@ pub(super) const GET: CommandTable = CommandTable {
 pub(super) const SET: CommandTable = CommandTable {
     name: "set",
     about: "Sets the value of a key",
-    after: "Exit code 0 when a majority has the value on disk. A write whose outcome is unknown is \
-        not sent again, and the message says so.",
+    after: "The exit code is 0 once a majority of the voters has written the value to disk. If \
+        the outcome of the write is unknown, the command reports this and does not retry.",
     env_prefix: "QUORATE_",
     families: &[
         Family {
             heading: "Options",
             flags: &[
                 KEY,
-                Flag::word("value", "VALUE", "The value. Default: all of standard input.")
-                    .optional(),
+                Flag::word(
+                    "value",
+                    "VALUE",
+                    "The value. If omitted, the value is read from standard input.",
+                )
+                .optional(),
                 Flag::value(
                     "ttl",
                     "TIME",
-                    "The key expires after so many seconds, or as in 1h30m. A versioned key gets \
-                     a new lease for that, of whole seconds.",
+                    "The key's time to live, in seconds or with units as in 1h30m. A versioned \
+                     key is attached to a new lease with this TTL, in whole seconds.",
                 )
                 .on_command_line_only(),
                 VERSIONED,
-                Flag::value("lease", "ID", "With --versioned, the key ends with this lease.")
-                    .on_command_line_only(),
+                Flag::value(
+                    "lease",
+                    "ID",
+                    "With --versioned, attach the key to this lease. The key is deleted when the \
+                     lease expires or is revoked.",
+                )
+                .on_command_line_only(),
                 QUOTED,
             ],
         },
@@ -106,7 +122,7 @@ pub(super) const SET: CommandTable = CommandTable {
 pub(super) const DEL: CommandTable = CommandTable {
     name: "del",
     about: "Deletes keys",
-    after: "It deletes them in one step, and prints how many there were.",
+    after: "The command deletes the keys in one operation, and prints how many of them existed.",
     env_prefix: "QUORATE_",
     families: &[
         Family {
@@ -120,28 +136,34 @@ pub(super) const DEL: CommandTable = CommandTable {
 pub(super) const KEYS: CommandTable = CommandTable {
     name: "keys",
     about: "Lists keys, or finds the largest or the hottest ones",
-    after: "It asks for a thousand keys at a time, so other clients don't wait. A key with unusual \
-        bytes is printed in quotes, as `quorate shell` and --quoted-input take it. Versioned keys \
-        are in order, and all of one revision.",
+    after: "The command fetches 1,000 keys per request, so it does not block other clients. Keys \
+        that contain special characters are printed in double quotes, in the format that `quorate \
+        shell` and --quoted-input accept. Versioned keys are sorted, and are all read at the same \
+        revision.",
     env_prefix: "QUORATE_",
     families: &[
         Family {
             heading: "Options",
             flags: &[
-                Flag::word("pattern", "PATTERN", "Only the keys that match, as in KEYS.")
-                    .default("*"),
-                Flag::switch("largest", "Measures all keys, and shows those with the most bytes.")
+                Flag::word(
+                    "pattern",
+                    "PATTERN",
+                    "List only keys that match this glob pattern, as in KEYS.",
+                )
+                .default("*"),
+                Flag::switch("largest", "Measure all keys, and show the largest by size in bytes.")
                     .on_command_line_only(),
                 Flag::switch(
                     "hottest",
-                    "Shows the keys that Redis clients have used most often in the last 30 to 60 \
-                     seconds, on all members together.",
+                    "Show the keys that Redis clients accessed most often in the last 30 to 60 \
+                     seconds, across all members.",
                 )
                 .on_command_line_only(),
                 Flag::value(
                     "limit",
                     "COUNT",
-                    "Shows so many keys at most. Default: all, and 20 of the largest or hottest.",
+                    "The maximum number of keys to show. Default: 20 with --largest or --hottest, \
+                     otherwise unlimited.",
                 )
                 .on_command_line_only(),
                 VERSIONED,
@@ -156,10 +178,11 @@ pub(super) const KEYS: CommandTable = CommandTable {
 
 pub(super) const SHELL: CommandTable = CommandTable {
     name: "shell",
-    about: "Sends Redis commands, with history and completion",
-    after: "Tab completes commands, and `help COMMAND` explains one. The history is in \
-        ~/.quorate_history, without the lines that have passwords. If standard input is no \
-        terminal, it runs the lines of that, and ends with exit code 1 at the first error.",
+    about: "Runs an interactive shell for Redis commands, with history and completion",
+    after: "Press Tab to complete a command, or type `help COMMAND` for its documentation. The \
+        history is saved in ~/.quorate_history, except for lines that contain passwords.\n\n\
+        If standard input is not a terminal, the shell executes each input line as a command, and \
+        exits with code 1 at the first error.",
     env_prefix: "QUORATE_",
     families: &[
         Family {
@@ -167,8 +190,8 @@ pub(super) const SHELL: CommandTable = CommandTable {
             flags: &[Flag::many(
                 "command",
                 "COMMAND",
-                "Sends only this command, and ends with exit code 1 if it fails. Write -- before \
-                 it if it has a word such as -inf.",
+                "Execute this command and exit. The exit code is 1 if the command fails. Put -- \
+                 before the command if an argument starts with a dash, such as -inf.",
             )
             .optional()],
         },
@@ -179,24 +202,29 @@ pub(super) const SHELL: CommandTable = CommandTable {
 pub(super) const LEASES: CommandTable = CommandTable {
     name: "leases",
     about: "Lists the leases of versioned keys",
-    after: "Their keys are shown to a user who may read all keys. `quorate shell VKV.LEASE REVOKE \
-        ID` ends a lease, and deletes its keys.",
+    after: "The keys attached to each lease are shown only if the user has permission to read all \
+        keys. To revoke a lease and delete its keys, run `quorate shell VKV.LEASE REVOKE ID`.",
     env_prefix: "QUORATE_",
     families: &[Family { heading: "Options", flags: &[OUTPUT] }, VERSIONED_CLUSTER],
 };
 
 pub(super) const LOCKS: CommandTable = CommandTable {
     name: "locks",
-    about: "Lists the locks that are held, and counts who waits for them",
-    after: "These are the locks and elections of `quorate lock`, of etcd's clients and of \
-        /v1/versioned. To find them, it reads the names of all versioned keys with the prefix.",
+    about: "Lists the locks that are held, and the number of waiters for each",
+    after: "The list includes locks and elections created by `quorate lock`, by etcd clients and \
+        through /v1/versioned. To find them, the command reads the names of all versioned keys \
+        that start with PREFIX.",
     env_prefix: "QUORATE_",
     families: &[
         Family {
             heading: "Options",
             flags: &[
-                Flag::word("start", "PREFIX", "Only the locks whose names begin with it.")
-                    .optional(),
+                Flag::word(
+                    "start",
+                    "PREFIX",
+                    "List only locks whose names start with this prefix.",
+                )
+                .optional(),
                 OUTPUT,
             ],
         },

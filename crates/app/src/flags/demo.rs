@@ -4,11 +4,13 @@ use super::table::{CommandTable, Family, Flag};
 
 pub(super) const TABLE: CommandTable = CommandTable {
     name: "demo",
-    about: "Runs a small cluster on this machine, to play with",
-    after: "The nodes are processes of their own: kill one and see what happens, here or on \
-        the page whose address is printed. They listen on loopback, on consecutive ports; their \
-        data stays, and the next demo resumes it. Ctrl-C stops them. Flags can also be given as \
-        environment variables (QUORATE_DEMO_PORT for --port).",
+    about: "Runs a small local cluster for trying out Quorate",
+    after: "Each node is a separate process. Kill a node and watch the cluster react, either in \
+        the terminal or on the web page whose URL the demo prints. The nodes listen on \
+        consecutive loopback ports. Ctrl-C stops the nodes but keeps their data, so the next run \
+        resumes the same cluster.\n\n\
+        Flags can also be set through environment variables, such as QUORATE_DEMO_PORT for \
+        --port.",
     env_prefix: "QUORATE_DEMO_",
     families: &[Family {
         heading: "Options",
@@ -16,25 +18,27 @@ pub(super) const TABLE: CommandTable = CommandTable {
             Flag::value(
                 "nodes",
                 "NUMBER",
-                "How many nodes, from 1 to 7. Default: 3, or as many as the demo to resume has.",
+                "The number of nodes, from 1 to 7. Default: 3, or the existing number when \
+                 resuming a demo.",
             ),
             Flag::value(
                 "shards",
                 "NUMBER",
-                "How many shards, up to 64. Default: none, or those of the demo to resume.",
+                "The number of shards, up to 64. Default: none, or the existing number when \
+                 resuming a demo.",
             ),
-            Flag::dir("dir", "Where their data and logs go.").default("demo"),
+            Flag::dir("dir", "The directory for the nodes' data and logs.").default("demo"),
             Flag::value(
                 "port",
                 "PORT",
-                "The first node's port; the others follow. Default: 7400, or that of the demo to \
-                 resume.",
+                "The port of the first node. The other nodes use consecutive ports. Default: \
+                 7400, or the previous port when resuming a demo.",
             ),
             Flag::value(
                 "drill-port",
                 "PORT",
-                "The port of the page that shows the cluster. Default: 7399, or any free port if \
-                 that is in use.",
+                "The port of the web page that visualizes the cluster. Default: 7399, or any free \
+                 port if 7399 is in use.",
             ),
         ],
     }],

@@ -7,13 +7,13 @@ use super::table::{CommandTable, Family, Flag};
 
 pub(super) const TABLE: CommandTable = CommandTable {
     name: "doctor",
-    about: "Looks for what could be wrong with a cluster and with this machine, and says what to \
-        do",
-    after: "Asks the node at --addr and every member it knows: clocks, disks, who reaches whom, \
-        versions, limits. With --data-dir it also measures what an fsync takes there, and checks \
-        the free space on that disk. Exit code 0 when all is well or only advice was found, 1 when \
-        something is wrong, 2 for wrong usage. Flags can also be given as environment variables \
-        (QUORATE_ADDR for --addr).",
+    about: "Diagnoses problems in a cluster and on this host, and suggests fixes",
+    after: "The command queries the node at --addr and all other members, and checks their \
+        clocks, disks, connectivity, versions and limits. With --data-dir, it also measures the \
+        fsync latency and free space of a local disk.\n\n\
+        Exit codes: 0 if there are no problems or only advice, 1 if there is a problem, 2 for a \
+        usage error.\n\n\
+        Flags can also be set through environment variables, such as QUORATE_ADDR for --addr.",
     env_prefix: "QUORATE_",
     families: &[Family {
         heading: "Options",
@@ -29,8 +29,8 @@ pub(super) const TABLE: CommandTable = CommandTable {
             TLS_KEY,
             Flag::dir(
                 "data-dir",
-                "A directory on the disk to measure; some files of 4 KiB are written there and \
-                 removed.",
+                "A local directory on the disk to measure. The command creates and deletes a few \
+                 4 KiB files in this directory.",
             ),
             OUTPUT,
         ],

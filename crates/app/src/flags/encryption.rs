@@ -4,8 +4,10 @@ use super::table::{Family, Flag};
 
 pub(crate) const KEY_FILE: Flag = Flag::file(
     "backup-key-file",
-    "A file with keys from `quorate backup keygen FILE`. Backups and the archive are encrypted \
-     with its last key, and read with any. Files that are not encrypted are refused.",
+    "A file that contains backup encryption keys. Create it with `quorate backup keygen FILE`. \
+     New backups and log archive files are encrypted with the last key in the file, and all of \
+     its keys are used for decryption. When this flag is set, unencrypted backups and archive \
+     files are rejected.",
 );
 
 /// For the commands that read backups.
@@ -15,7 +17,8 @@ pub(super) const DECRYPTION: Family = Family {
         KEY_FILE,
         Flag::switch(
             "accept-unencrypted",
-            "Also reads files from before the key, although nothing proves who has written them.",
+            "Also accept unencrypted files, such as backups from before encryption was enabled. \
+             The authenticity of these files cannot be verified.",
         )
         .on_command_line_only(),
     ],

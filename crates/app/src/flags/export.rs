@@ -7,21 +7,24 @@ use super::table::{CommandTable, Family, Flag, Offer};
 
 pub(super) const TABLE: CommandTable = CommandTable {
     name: "export",
-    about: "Writes all keys and functions to an RDB file, which Redis and Valkey load",
-    after: "Any node can be asked, and the cluster goes on meanwhile. The file holds the state of \
-        one moment, with everything that was acknowledged before the command was given. It is \
-        checked on its way; FILE is there when it is whole, and not before. Users and settings are \
-        not in it.",
+    about: "Exports all keys and functions to an RDB file that Redis and Valkey can load",
+    after: "You can connect to any node, and the cluster continues to serve clients during the \
+        export. The file is a point-in-time snapshot that contains every write acknowledged \
+        before the command started, unless you pass --stale. In a sharded cluster, each shard is \
+        captured at a slightly different moment. The file does not contain users or settings.\n\n\
+        The data is verified during the download, and FILE appears only when it is complete.",
     env_prefix: "QUORATE_",
     families: &[Family {
         heading: "Options",
         flags: &[
-            Flag::word("file", "FILE", "Where it goes; - is standard output.").offer(Offer::File),
+            Flag::word("file", "FILE", "The RDB file to write, or - for standard output.")
+                .offer(Offer::File),
             Flag::value(
                 "for",
                 "SERVER",
-                "Who is to load it: any, redis, redis-7 or valkey. They have no common form for \
-                 hash fields with a TTL; if there are such, any means redis.",
+                "The server that will load the file: any, redis, redis-7 or valkey. These servers \
+                 have no common encoding for hash fields with a TTL. If the data contains such \
+                 fields, `any` is equivalent to `redis`.",
             )
             .offer(Offer::OneOf(&["any", "redis", "redis-7", "valkey"]))
             .default("any")
@@ -35,8 +38,12 @@ pub(super) const TABLE: CommandTable = CommandTable {
             TLS_NAME,
             TLS_CERT,
             TLS_KEY,
-            Flag::switch("stale", "Takes what the node has, without asking the others.")
-                .on_command_line_only(),
+            Flag::switch(
+                "stale",
+                "Export the node's local data, which may be missing recent writes. Works without \
+                 a quorum.",
+            )
+            .on_command_line_only(),
             OUTPUT,
         ],
     }],

@@ -6,15 +6,23 @@ use super::table::CommandTable;
 const NAMES: &[(&[&str], &str, &str)] = &[
     (&["port", "bind", "host", "listen-client-urls"], "listen", ", with HOST:PORT"),
     (&["port", "host", "endpoints"], "addr", ", with HOST:PORT"),
-    (&["requirepass", "password", "pass"], "password-file", ", with a file that has the password"),
-    (&["cluster-secret", "masterauth"], "cluster-secret-file", ", with a file that has the secret"),
+    (
+        &["requirepass", "password", "pass"],
+        "password-file",
+        ", with a file that contains the password",
+    ),
+    (
+        &["cluster-secret", "masterauth"],
+        "cluster-secret-file",
+        ", with a file that contains the secret",
+    ),
     (
         &["aclfile"],
         "password-file",
-        " for the user default. The cluster keeps the other users itself: `quorate import \
-         users.acl --users` copies them into it",
+        " for the default user. Other users are stored in the cluster: `quorate import users.acl \
+         --users` imports them",
     ),
-    (&["prefix"], "add-prefix", ", or --match 'PREFIX*' to copy only such keys"),
+    (&["prefix"], "add-prefix", ", or --match 'PREFIX*' to copy only keys with that prefix"),
     (&["dir"], "data-dir", ""),
     (&["name"], "id", ""),
     (&["maxmemory"], "max-memory", ""),

@@ -5,11 +5,12 @@ use super::table::{CommandTable, Family, Flag};
 
 pub(super) const TABLE: CommandTable = CommandTable {
     name: "health",
-    about: "Asks a node whether it is well, for health checks that run a program",
-    after: "Exit code 0 when it is, 1 when it is not or does not answer within 3 seconds, 2 for \
-        wrong usage. Without --ready it asks what `GET /livez` answers, which is what a container \
-        should be restarted for. Flags can also be given as environment variables (QUORATE_ADDR \
-        for --addr).",
+    about: "Checks the health of a node, for use as a container health check command",
+    after: "By default, the command checks liveness (`GET /livez`). Restart a container only if \
+        this check fails. Pass --ready to check readiness instead.\n\n\
+        Exit codes: 0 if the node is healthy, 1 if it is unhealthy or does not respond within 3 \
+        seconds, 2 for a usage error.\n\n\
+        Flags can also be set through environment variables, such as QUORATE_ADDR for --addr.",
     env_prefix: "QUORATE_",
     families: &[Family {
         heading: "Options",
@@ -18,8 +19,8 @@ pub(super) const TABLE: CommandTable = CommandTable {
             CONFIG,
             Flag::switch(
                 "ready",
-                "Asks whether it can serve clients (`GET /readyz`): it is in a cluster with a \
-                 leader, and up to date.",
+                "Check whether the node is ready to serve clients (`GET /readyz`). A ready node \
+                 belongs to a cluster that has a leader, and is up to date.",
             ),
             USER,
             PASSWORD,

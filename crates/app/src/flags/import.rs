@@ -12,56 +12,71 @@ const OPTIONS: &[Flag] = &[
     Flag::word(
         "source",
         "SOURCE",
-        "An RDB file, an AOF directory, or redis://[[USER]:PASSWORD@]HOST[:PORT][/DB] as your \
-         application has it. rediss:// is with TLS. Any node of a Redis Cluster stands for all of \
-         it. With --users, also an ACL file or a redis.conf. etcd:// and etcds:// name a member \
-         of etcd. Or a backup of Quorate: its file, or a directory or s3://BUCKET/PREFIX for the \
-         newest one there, or for its archive with --before or --until.",
+        "The file, server or backup to import. For Redis or Valkey, specify an RDB file, an AOF \
+         directory, or a URL of the form redis://[[USER]:PASSWORD@]HOST[:PORT][/DB] (rediss:// \
+         for TLS). The URL of any Redis Cluster node imports that whole cluster. With --users, \
+         the source can also be an ACL file or a redis.conf. For etcd, specify the etcd:// or \
+         etcds:// URL of a member. For a Quorate backup, specify the backup file, or a directory \
+         or s3://BUCKET/PREFIX to use the newest backup at that location. With --before or \
+         --until, the log archive at that location is used.",
     )
     .offer(Offer::File),
     Flag::switch(
         "check",
-        "Says what would not fit or can't be taken, and writes nothing. Of a backup, it says which \
-         keys are missing, different and equal.",
+        "Report data that is unsupported or would not fit, without importing anything. For a \
+         backup, report which of its keys are missing from the cluster, which differ, and which \
+         are identical.",
     )
     .on_command_line_only(),
-    Flag::switch("dry-run", "The same as --check.").on_command_line_only(),
+    Flag::switch("dry-run", "An alias for --check.").on_command_line_only(),
     YES,
     Flag::switch(
         "follow",
-        "Goes on copying the server's writes until the cut-over. Enter or SIGUSR1 begins that.",
+        "Continue to replicate the source server's writes until the cut-over. To start the \
+         cut-over, press Enter or send SIGUSR1.",
     )
     .on_command_line_only(),
-    Flag::switch("cut-over", "As --follow, and begins the cut-over as soon as it has caught up.")
-        .on_command_line_only(),
-    Flag::switch("scan", "Reads the server with SCAN and DUMP, where PSYNC is not allowed.")
-        .on_command_line_only(),
+    Flag::switch(
+        "cut-over",
+        "Like --follow, but start the cut-over as soon as the import has caught up.",
+    )
+    .on_command_line_only(),
+    Flag::switch(
+        "scan",
+        "Read the source with SCAN and DUMP, for servers that do not allow PSYNC.",
+    )
+    .on_command_line_only(),
     Flag::switch(
         "merge",
-        "Imports into a cluster that has keys. Those with the same name are replaced.",
+        "Import into a cluster that already contains keys. Imported keys overwrite existing keys \
+         with the same name.",
     )
     .on_command_line_only(),
     Flag::switch(
         "missing",
-        "Of a backup, writes only the keys that the cluster lacks, and leaves all others alone.",
+        "From a backup, import only the keys that do not exist in the cluster. Existing keys are \
+         not modified.",
     )
     .on_command_line_only(),
     Flag::switch(
         "restart",
-        "Begins an unfinished import again. Removes all keys and functions of the cluster first; \
-         only that import's keys if it had --db, --match or --add-prefix; none after a --merge.",
+        "Restart an unfinished import from the beginning. This first deletes all keys and \
+         functions in the cluster. If the unfinished import used --db, --match or --add-prefix, \
+         only keys in its target databases, patterns and prefix are deleted. If it used --merge, \
+         nothing is deleted.",
     )
     .on_command_line_only(),
     Flag::value(
         "compare",
         "KEYS",
-        "How many keys of each database are compared at the end: all, or a number.",
+        "How many keys per database to compare with the source after the import: all, or a number.",
     )
     .offer(Offer::Also(&["all"]))
     .default("all"),
     Flag::dir(
         "spool-dir",
-        "Where a server's snapshot and writes, or a backup's keys, wait until they are copied.",
+        "The directory for temporary files. These files buffer the source server's snapshot and \
+         writes, or the keys of a backup, until they are imported.",
     )
     .default("."),
     OUTPUT,
@@ -71,54 +86,62 @@ const KEYS: &[Flag] = &[
     Flag::list(
         "db",
         "FROM[:TO]",
-        "Copies only this database, into the one of the same number or into TO. Default: all.",
+        "Copy only source database FROM, into database TO. TO defaults to the same number. \
+         Without this flag, all databases are copied.",
     )
     .on_command_line_only(),
-    Flag::list("match", "PATTERN", "Copies only the keys that match, as in KEYS.")
+    Flag::list("match", "PATTERN", "Copy only keys that match this glob pattern, as in KEYS.")
         .on_command_line_only(),
-    Flag::list("skip", "PATTERN", "Leaves out the keys that match, as in KEYS.")
+    Flag::list("skip", "PATTERN", "Skip keys that match this glob pattern, as in KEYS.")
         .on_command_line_only(),
     Flag::value(
         "add-prefix",
         "PREFIX",
-        "Puts this in front of each key, and of each pattern of keys in the rules of users.",
+        "Prepend this prefix to every imported key, and to the key patterns in imported ACL rules.",
     )
     .on_command_line_only(),
 ];
 
 const USERS: &[Flag] = &[
-    Flag::switch("users", "Also copies the users with their passwords, except default.")
+    Flag::switch("users", "Also copy ACL users and their passwords, except for the default user.")
         .on_command_line_only(),
-    Flag::switch("only-users", "As --users, and copies no keys.").on_command_line_only(),
-    Flag::switch("replace-users", "Replaces users that the cluster has with other rules.")
-        .on_command_line_only(),
-    Flag::list("skip-user", "NAME", "Leaves out this user.").on_command_line_only(),
+    Flag::switch("only-users", "Like --users, but do not copy any keys.").on_command_line_only(),
+    Flag::switch(
+        "replace-users",
+        "Overwrite existing users whose ACL rules differ from the source.",
+    )
+    .on_command_line_only(),
+    Flag::list("skip-user", "NAME", "Do not copy this user.").on_command_line_only(),
 ];
 
 const SOURCE: &[Flag] = &[
-    Flag::file("source-password-file", "The file with the source's password."),
+    Flag::file("source-password-file", "A file that contains the password for the source."),
     Flag::file(
         "source-tls-ca",
-        "The CA certificates that the source's certificate is checked with. Default: those of this \
-         machine.",
+        "The CA certificates for verifying the source's certificate. Default: the system's CA \
+         certificates.",
     ),
     Flag::value(
         "source-tls-name",
         "NAME",
-        "The name that the source's certificate must have. Default: that in the address.",
+        "The host name to expect in the source's certificate. Default: the host in the source URL.",
     ),
-    Flag::file("source-tls-cert", "The certificate to show, if the source asks clients for one."),
-    Flag::file("source-tls-key", "Its private key."),
-    Flag::value("source-psync", "NAME", "What PSYNC is called there, if it was renamed.")
-        .default("PSYNC"),
+    Flag::file("source-tls-cert", "The client certificate to present if the source requests one."),
+    Flag::file("source-tls-key", "The private key for --source-tls-cert."),
+    Flag::value(
+        "source-psync",
+        "NAME",
+        "The name of the PSYNC command on the source, if it was renamed.",
+    )
+    .default("PSYNC"),
 ];
 
 const CLUSTER: &[Flag] = &[
     Flag::list(
         "addr",
         "HOST[:PORT]",
-        "A node, where it listens for Redis clients. Of several, separated by commas, the next is \
-         taken when one fails.",
+        "The Redis address of a node in the target cluster. With a comma-separated list, the \
+         import fails over to the next address when a node fails.",
     )
     .default("127.0.0.1:7400"),
     CONFIG,
@@ -133,24 +156,29 @@ const CLUSTER: &[Flag] = &[
 
 pub(super) const TABLE: CommandTable = CommandTable {
     name: "import",
-    about: "Copies the data of Redis, Valkey or etcd, or keys of a backup, into a cluster",
-    after: "It copies all databases, with deadlines, stream groups and functions, and ends by \
-        comparing both sides. The cluster must have no keys where the source's go, so --db or \
-        --add-prefix puts a second source beside the first. After a break, the same command goes \
-        on where it was. The cut-over pauses the source's writes, copies the rest and compares; \
-        then point the application at the cluster. Exit code 0 when everything has arrived, 1 when \
-        not. From etcd it copies one revision into the versioned keys, with all revisions of keys \
-        and with leases, and then roles and users without their passwords; after a break it begins \
-        again. From a backup it needs --check, --missing or --merge. Each key appears at once and \
-        whole, while the cluster serves its clients. Versioned keys, users and functions come back \
-        only with `quorate backup restore`.",
+    about: "Imports data from Redis, Valkey, etcd or a Quorate backup into a running cluster",
+    after: "From Redis or Valkey, the command copies all databases, including expiry times, \
+        stream consumer groups and functions, and then compares the cluster with the source. \
+        Unless you pass --merge, the destination must be empty. To import a second source, use \
+        --db or --add-prefix to give it a separate database or prefix. If the import is \
+        interrupted, run the same command again to resume it.\n\n\
+        With --follow, the import ends with a cut-over, which pauses writes on the source, copies \
+        the remaining writes and compares the data. After the cut-over, point your application at \
+        the cluster.\n\n\
+        From etcd, the command copies the keys as of one revision into the versioned keyspace, \
+        preserving their revision numbers and leases. It then copies roles and users, but not \
+        passwords. An interrupted etcd import restarts from the beginning.\n\n\
+        Importing from a backup requires --check, --missing or --merge. Each key appears \
+        atomically while the cluster continues to serve clients. To recover versioned keys, users \
+        or functions, use `quorate backup restore` instead.\n\n\
+        Exit codes: 0 if all data was imported, 1 otherwise.",
     env_prefix: "QUORATE_",
     families: &[
         Family { heading: "Options", flags: OPTIONS },
-        Family { heading: "Which keys, and where they go", flags: KEYS },
+        Family { heading: "Key selection and renaming", flags: KEYS },
         Family { heading: "Users", flags: USERS },
-        Family { heading: "The source", flags: SOURCE },
-        Family { heading: "The cluster", flags: CLUSTER },
+        Family { heading: "Source connection", flags: SOURCE },
+        Family { heading: "Cluster connection", flags: CLUSTER },
         Family { heading: "Archive", flags: &[BEFORE, UNTIL, WHOSE] },
         DECRYPTION,
         S3,

@@ -3,20 +3,20 @@
 use super::shared::OUTPUT;
 use super::table::{CommandTable, Family, Flag};
 
-const DATA_DIR: Flag = Flag::dir("data-dir", "The directory of a node that is not running.");
+const DATA_DIR: Flag = Flag::dir("data-dir", "The data directory of a stopped node.");
 const SHARD: Flag = Flag::value(
     "shard",
     "NUMBER",
-    "Shows this shard. Without it, a node with shards shows its root.",
+    "The shard to inspect. On a sharded node, the default is the root group.",
 )
 .on_command_line_only();
-const AFTER: &str = "The directory is never written: it is read through a copy in memory, what an \
-    engine has on the disk through links in a temporary directory. One that a running node uses is \
-    refused.";
+const AFTER: &str = "The command never modifies the data directory. It works on an in-memory \
+    copy, and reads the disk engine's files through links in a temporary directory. It fails if a \
+    running node is using the data directory.";
 
 pub(super) const LOG: CommandTable = CommandTable {
     name: "inspect log",
-    about: "Shows a node's log: term, vote, commit, and its entries",
+    about: "Shows a node's Raft log: the term, vote, commit index and entries",
     after: AFTER,
     env_prefix: "QUORATE_",
     families: &[Family {
@@ -24,9 +24,13 @@ pub(super) const LOG: CommandTable = CommandTable {
         flags: &[
             DATA_DIR,
             SHARD,
-            Flag::value("from", "INDEX", "The first entry shown; the last 20 unless given.")
-                .on_command_line_only(),
-            Flag::value("count", "NUMBER", "How many entries are shown.")
+            Flag::value(
+                "from",
+                "INDEX",
+                "The index of the first entry to show. By default, the last entries are shown.",
+            )
+            .on_command_line_only(),
+            Flag::value("count", "NUMBER", "The number of entries to show.")
                 .default("20")
                 .on_command_line_only(),
             OUTPUT,
@@ -36,8 +40,8 @@ pub(super) const LOG: CommandTable = CommandTable {
 
 pub(super) const SNAPSHOT: CommandTable = CommandTable {
     name: "inspect snapshot",
-    about: "Shows a node's newest snapshot (or what its disk engine has kept), and checks every \
-        byte of it",
+    about: "Shows and fully verifies a node's latest snapshot, or the state that its disk engine \
+        has persisted",
     after: AFTER,
     env_prefix: "QUORATE_",
     families: &[Family { heading: "Options", flags: &[DATA_DIR, SHARD, OUTPUT] }],
@@ -45,7 +49,7 @@ pub(super) const SNAPSHOT: CommandTable = CommandTable {
 
 pub(super) const ENGINE: CommandTable = CommandTable {
     name: "inspect engine",
-    about: "Shows a node's state: what is kept, and what the log says is committed after it",
+    about: "Shows a node's state after applying the committed log entries to its persisted data",
     after: AFTER,
     env_prefix: "QUORATE_",
     families: &[Family { heading: "Options", flags: &[DATA_DIR, SHARD, OUTPUT] }],

@@ -5,30 +5,37 @@ use super::shared::{
 };
 use super::table::{CommandTable, Family, Flag};
 
-const MEMBER: Flag = Flag::word("member", "MEMBER", "Its name, or its address.");
+const MEMBER: Flag = Flag::word("member", "MEMBER", "The name or address of the member.");
 const FORCE: Flag = Flag::switch(
     "force",
-    "Do it even if no majority of the voters could be reached then: nothing is answered until one \
-     is back, and if it never is, only `quorate recover` helps.",
+    "Proceed even if a majority of the remaining voters is not reachable. The cluster is then \
+     unavailable until enough voters return. If they never return, you must use `quorate \
+     recover`.",
 )
 .on_command_line_only();
 const NO_WAIT: Flag = Flag::switch(
     "no-wait",
-    "Return when the change is decided, not when the new node has caught up.",
+    "Return once the change is committed, without waiting for the node to catch up.",
 )
 .on_command_line_only();
 /// Never from the environment: the variables may be those that start a node, and would name that
 /// node.
-const ID: Flag = Flag::value("id", "NAME", "Its name: another node at that address is refused.")
-    .on_command_line_only();
+const ID: Flag = Flag::value(
+    "id",
+    "NAME",
+    "The expected name of the new node. The command fails if the node at that address has a \
+     different name.",
+)
+.on_command_line_only();
 const LEARNER: Flag =
-    Flag::switch("learner", "It stays a learner: it serves reads and never votes.")
+    Flag::switch("learner", "Add the node as a learner, which serves reads but does not vote.")
         .on_command_line_only();
 
-const AFTER: &str = "Any member can be asked; it passes the request on to the leader. Exit code 0 \
-    when it is done, 1 when it is refused or not known to be done, 2 for wrong usage. --addr, \
-    --user, --password-file and --output can also be given as environment variables (QUORATE_ADDR \
-    for --addr).";
+const AFTER: &str = "You can connect to any member, which forwards the request to the leader.\n\n\
+    Exit codes: 0 on success, 1 if the request is rejected or its outcome is unknown, 2 for a \
+    usage error.\n\n\
+    You can also set --addr, --user, --password-file and --output through environment variables, \
+    such as QUORATE_ADDR for --addr.";
 
 const fn table(
     name: &'static str,
@@ -44,15 +51,15 @@ const fn family(flags: &'static [Flag]) -> Family {
 
 pub(super) const LIST: CommandTable = table(
     "member list",
-    "Shows the members, who is silent, and what can be done about it",
+    "Lists the members, marks unreachable ones, and suggests fixes",
     &[family(&[ADDR, CONFIG, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY, OUTPUT])],
 );
 
 pub(super) const ADD: CommandTable = table(
     "member add",
-    "Adds a node that waits: started with --data-dir, and with neither --bootstrap nor --join",
+    "Adds a new node that was started with --data-dir but without --bootstrap or --join",
     &[family(&[
-        Flag::word("node", "HOST[:PORT]", "Where the new node takes peers."),
+        Flag::word("node", "HOST[:PORT]", "The peer address of the new node."),
         ID,
         LEARNER,
         NO_WAIT,
@@ -71,7 +78,7 @@ pub(super) const ADD: CommandTable = table(
 
 pub(super) const REMOVE: CommandTable = table(
     "member remove",
-    "Removes a member for good; its name is never used again",
+    "Permanently removes a member; its name cannot be reused",
     &[family(&[
         MEMBER, FORCE, DRY_RUN, YES, ADDR, CONFIG, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT,
         TLS_KEY, OUTPUT,
@@ -80,7 +87,7 @@ pub(super) const REMOVE: CommandTable = table(
 
 pub(super) const PROMOTE: CommandTable = table(
     "member promote",
-    "Gives a learner a vote, as soon as it has caught up",
+    "Promotes a learner to a voter once it has caught up",
     &[family(&[
         MEMBER, NO_WAIT, ADDR, CONFIG, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY,
         OUTPUT,
@@ -89,7 +96,7 @@ pub(super) const PROMOTE: CommandTable = table(
 
 pub(super) const DEMOTE: CommandTable = table(
     "member demote",
-    "Takes a voter's vote away; it stays as a learner and serves reads",
+    "Demotes a voter to a learner, which continues to serve reads",
     &[family(&[
         MEMBER, FORCE, ADDR, CONFIG, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY,
         OUTPUT,
@@ -98,10 +105,14 @@ pub(super) const DEMOTE: CommandTable = table(
 
 pub(super) const TRANSFER: CommandTable = table(
     "member transfer",
-    "Hands leadership over, to the given member or to the most advanced voter",
+    "Transfers leadership to the specified member, or to the most up-to-date voter",
     &[family(&[
-        Flag::word("member", "MEMBER", "Its name, or its address; any: the most advanced voter.")
-            .default("any"),
+        Flag::word(
+            "member",
+            "MEMBER",
+            "The name or address of the new leader, or `any` for the most up-to-date voter.",
+        )
+        .default("any"),
         ADDR,
         CONFIG,
         USER,
@@ -117,14 +128,14 @@ pub(super) const TRANSFER: CommandTable = table(
 
 pub(super) const REPLACE: CommandTable = table(
     "member replace",
-    "Puts a new node that waits in a member's place. After the loss of a disk, it may have that \
-     member's name and address",
+    "Replaces a member with a new node that is waiting to be added. If the member lost its disk, \
+     the new node can reuse the member's name and address",
     &[family(&[
         MEMBER,
         Flag::word(
             "with",
             "HOST[:PORT]",
-            "Where the new node takes peers. Default: where the member did.",
+            "The peer address of the new node. Default: the peer address of the replaced member.",
         )
         .optional(),
         ID,
@@ -150,13 +161,15 @@ const fn setting(name: &'static str, value: &'static str, help: &'static str) ->
 
 pub(super) const POLICY: CommandTable = table(
     "member policy",
-    "Shows or changes how the cluster replaces lost voters by itself. What is not given stays",
+    "Shows or changes the policy for replacing failed voters automatically. Omitted options keep \
+     their current values",
     &[family(&[
         setting(
             "voters",
             "NUMBER",
-            "3, 5 or 7. Nodes that join beyond it wait as spares. The policy never lowers the \
-             number of voters. A new policy needs this flag.",
+            "The target number of voters: 3, 5 or 7. Additional nodes join as spares, which are \
+             non-voting members that can replace a failed voter. The policy never reduces the \
+             number of voters. Required when creating a policy.",
         ),
         setting(
             "replace-after",
@@ -167,11 +180,20 @@ pub(super) const POLICY: CommandTable = table(
         setting(
             "forget-after",
             "TIME",
-            "A spare that was silent for so long is removed for good, so it must be longer than \
-             any restart. At first: never.",
+            "How long a spare can be unreachable before it is permanently removed. Choose a time \
+             longer than any restart. New policies default to `never`.",
         ),
-        setting("lead-in", "ZONE", "The zone of the leader; '' for any."),
-        setting("vote-in", "ZONE,...", "The zones whose members may vote; '' for all."),
+        setting(
+            "lead-in",
+            "ZONE",
+            "The preferred zone for the leader. To clear the preference, pass an empty string.",
+        ),
+        setting(
+            "vote-in",
+            "ZONE,...",
+            "Allow only members in these zones to be voters. To clear the restriction, pass an \
+             empty string.",
+        ),
         Flag::switch("remove", "Remove the policy. Spares become learners.").on_command_line_only(),
         ADDR,
         CONFIG,

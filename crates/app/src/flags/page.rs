@@ -13,7 +13,7 @@ fn settings() -> String {
     for family in SERVE.families {
         let flags = || family.flags.iter().filter(|flag| !flag.on_command_line_only);
         text.push_str(&format!(
-            "\n### {}\n\n| setting | default | |\n| --- | --- | --- |\n",
+            "\n### {}\n\n| setting | default | description |\n| --- | --- | --- |\n",
             family.heading
         ));
         for flag in flags() {

@@ -5,43 +5,53 @@ use super::table::{CommandTable, Family, Flag};
 
 pub(super) const TABLE: CommandTable = CommandTable {
     name: "recover",
-    about: "Makes a new cluster of one node from a data directory, when the majority is lost for \
-        good",
-    after: "If a majority can come back, start its nodes instead. Run it with --dry-run on every \
-        survivor first, and recover the one with the highest term, among those the one with the \
-        highest entry: what others had beyond that is lost. With shards, compare each shard, and \
-        copy its directory from the survivor that has the most; if only some shards have lost \
-        their majority, give --shard. The node must be stopped. The old \
-        log and state are kept, so the disk needs space for both old and new. Afterwards start the \
-        node as before; all others join it with empty data directories. Exit code 0 when it is \
-        done, 1 when it can't be, 2 for wrong usage.",
+    about: "Creates a new single-node cluster from a surviving data directory after a permanent \
+        loss of quorum",
+    after: "Recovery can lose acknowledged writes. If you can bring a majority of the voters \
+        back, restart those nodes instead.\n\n\
+        The node must be stopped. First run the command with --dry-run on every surviving node. \
+        Then recover the node with the highest term or, if the terms are equal, with the highest \
+        log index. Any writes that are missing from that node are lost.\n\n\
+        In a sharded cluster, compare the survivors for each shard, and copy each shard's \
+        directory from the most up-to-date survivor to the node that you recover. If only some \
+        shards have lost their quorum, use --shard.\n\n\
+        The command keeps the old log and state, so the disk needs space for both the old and the \
+        new data. After the recovery, start the node as usual. All other nodes must join it with \
+        empty data directories.\n\n\
+        Exit codes: 0 on success, 1 if recovery fails, 2 for a usage error.",
     env_prefix: "QUORATE_",
     families: &[Family {
         heading: "Options",
         flags: &[
-            Flag::dir("data-dir", "The survivor's data directory."),
-            Flag::switch("dry-run", "Show what there is and what would be lost; change nothing.")
-                .on_command_line_only(),
+            Flag::dir("data-dir", "The data directory of the surviving node."),
+            Flag::switch(
+                "dry-run",
+                "Show what the directory contains and what would be lost, without changing \
+                 anything.",
+            )
+            .on_command_line_only(),
             Flag::switch("yes", "Do not ask for confirmation. Required without a terminal.")
                 .on_command_line_only(),
             Flag::switch(
                 "take-over",
-                "The new cluster stops the old one for good, if that comes back. For a learner \
-                 whose voters are in a lost region. Never use it for a drill on a copy.",
+                "Make the new cluster permanently stop the old cluster's nodes if they come back. \
+                 Use this flag to recover a learner after losing the region that hosts the \
+                 voters. Never use it to rehearse on a copy of a data directory, because it would \
+                 stop the live cluster.",
             )
             .on_command_line_only(),
             Flag::value(
                 "shard",
                 "NUMBER",
-                "Recovers only this shard, while the rest of the cluster goes on. Remove its other \
-                 voters from the cluster first.",
+                "Recover only this shard while the rest of the cluster keeps running. First \
+                 remove the shard's other voters from the cluster.",
             )
             .on_command_line_only(),
             Flag::value(
                 "engine",
                 "ENGINE",
-                "With `disk`, the new node has the disk engine. For shards that do not fit into \
-                 the memory of one machine together.",
+                "Specify `disk` to convert the recovered node to the disk engine. Use this if the \
+                 shards together do not fit in the memory of one host.",
             )
             .on_command_line_only(),
             OUTPUT,

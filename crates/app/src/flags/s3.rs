@@ -10,52 +10,54 @@ pub(crate) const S3: Family = Family {
         Flag::value(
             "s3-endpoint",
             "URL",
-            "The server for s3:// URLs, as https://HOST[:PORT]; with http:// nothing is encrypted. \
-             Default: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, the profile's endpoint_url, or \
-             Amazon's server of the region.",
+            "The S3 endpoint, as https://HOST[:PORT]. An http:// endpoint disables TLS. Default: \
+             the first of AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL and the AWS profile's \
+             endpoint_url that is set, otherwise the AWS endpoint for the region.",
         ),
         Flag::value(
             "s3-region",
             "REGION",
-            "The bucket's region. Default: AWS_REGION, AWS_DEFAULT_REGION, the profile's, or \
-             us-east-1.",
+            "The bucket's region. Default: the first of AWS_REGION, AWS_DEFAULT_REGION and the \
+             AWS profile's region that is set, otherwise us-east-1.",
         ),
         Flag::value(
             "s3-url-style",
             "STYLE",
-            "Where requests name the bucket. path: after the host. virtual-host: before it. \
-             Default: the profile's addressing_style, or virtual-host at Amazon and path with an \
-             endpoint.",
+            "The S3 addressing style. `path` puts the bucket name in the URL path, and \
+             `virtual-host` puts it in the host name. Default: the AWS profile's addressing_style \
+             if set, otherwise `virtual-host` for AWS and `path` for a custom endpoint.",
         )
         .offer(Offer::OneOf(&["path", "virtual-host"])),
         Flag::file(
             "s3-ca",
-            "The CAs that the server's certificate is checked with. Default: AWS_CA_BUNDLE, the \
-             profile's ca_bundle, or those of this machine.",
+            "The CA certificates for verifying the S3 server. Default: AWS_CA_BUNDLE or the AWS \
+             profile's ca_bundle if set, otherwise the system's CA certificates.",
         ),
         Flag::file(
             "s3-credentials-file",
-            "A file like ~/.aws/credentials, or with the output of `aws configure \
-             export-credentials` or `aws sts`. It is read for each request. Default: \
+            "A file that contains the S3 credentials. It can use the format of \
+             ~/.aws/credentials, or contain the output of `aws configure export-credentials` or \
+             `aws sts`. The file is reread for each request. Default: the variables \
              AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, or the files in \
-             ~/.aws. Roles of a machine or a pod are not looked up.",
+             ~/.aws. Quorate does not fetch credentials for the IAM role of an instance or pod.",
         ),
         Flag::value(
             "s3-profile",
             "NAME",
-            "The profile in those files. Default: AWS_PROFILE, or default.",
+            "The profile to use in the AWS credentials and config files. Default: AWS_PROFILE if \
+             set, otherwise `default`.",
         ),
         Flag::value(
             "s3-sse",
             "ALGORITHM",
-            "Asks the server to encrypt new objects: AES256 (SSE-S3), aws:kms or aws:kms:dsse. \
-             Default: as the bucket is set up.",
+            "The server-side encryption to request for new objects: AES256 (SSE-S3), aws:kms or \
+             aws:kms:dsse. Default: the bucket's encryption configuration.",
         )
         .offer(Offer::OneOf(Encryption::ALGORITHMS)),
         Flag::value(
             "s3-sse-kms-key-id",
             "KEY",
-            "The id, ARN or alias of the KMS key for new objects. It implies --s3-sse aws:kms.",
+            "The ID, ARN or alias of the KMS key for new objects. Implies --s3-sse aws:kms.",
         ),
     ],
 };

@@ -8,17 +8,22 @@ use super::table::{CommandTable, Family, Flag, Offer};
 pub(super) const TABLE: CommandTable = CommandTable {
     name: "serve",
     about: "Runs a node",
-    after: "Every flag can also be an environment variable (QUORATE_DATA_DIR for --data-dir) or a \
-        line of a TOML file (data-dir = \"...\"). Flags win over the environment, and the \
-        environment wins over the file. `quorate serve --print-config` shows what is in force.\n\n\
-        Sizes are numbers of bytes, with or without a unit: 1kb (or 1kib, 1ki) is 1024, 1k is \
-        1000; likewise mb, gb, tb. Times have the units ms, s, m, h, d or w: 30m, 1.5h, 1h30m.\n\n\
-        SIGTERM or SIGINT: the node hands leadership over, finishes what is under way and exits \
-        with 0. A second signal ends it at once. SIGHUP: it reads its settings again, and applies \
-        the log level, the limits of memory, history and connections, and all about backups. \
-        `quorate config set` changes these on all members, except for the place of the backups. \
-        Exit codes: 0 after a shutdown, 2 for wrong settings, 3 if the node was removed from its \
-        cluster for good or its cluster was taken over, 1 for everything else.",
+    after: "Every setting can also be specified as an environment variable (QUORATE_DATA_DIR for \
+        --data-dir) or in a TOML configuration file (data-dir = \"...\"). Flags override \
+        environment variables, which override the file. `quorate serve --print-config` shows the \
+        effective settings.\n\n\
+        Sizes are in bytes unless they have a unit: 1kb (or 1kib, 1ki) is 1024 bytes, and 1k is \
+        1000 bytes. The units mb, gb and tb work the same way. Durations use the units ms, s, m, \
+        h, d or w, as in 30m, 1.5h or 1h30m.\n\n\
+        On SIGTERM or SIGINT, the node transfers leadership, finishes the requests in progress \
+        and exits. A second signal terminates the node immediately.\n\n\
+        On SIGHUP, the node reloads its configuration and applies changes to the log level, to \
+        the memory, history and connection limits, and to all backup settings. `quorate config \
+        set` changes the same settings on all members, except for the backup location, the backup \
+        key file and the S3 settings.\n\n\
+        Exit codes: 0 after a clean shutdown, 2 for invalid settings, 3 if the node was \
+        permanently removed from its cluster or the cluster was replaced by `quorate recover \
+        --take-over`, 1 for any other failure.",
     env_prefix: "QUORATE_",
     families: &[NODE, ADDRESSES, ACCESS, TLS, AUDIT, DATA, BACKUPS, S3, BEHAVIOUR, LOGGING],
 };
@@ -29,79 +34,87 @@ const NODE: Family = Family {
         Flag::value(
             "id",
             "NAME",
-            "This node's name: up to 64 letters, digits, dots, dashes and underscores. A member \
-             keeps it for life. Another node gets it only by replacing this one, and never after \
-             `quorate member remove`. Default: the host's name.",
+            "The name of this node: up to 64 letters, digits, dots, dashes and underscores. A \
+             member cannot be renamed. Another node can reuse the name only by replacing this \
+             member, and never after `quorate member remove`. Default: the name stored in the \
+             data directory, or the host name for a new node.",
         ),
         Flag::dir(
             "data-dir",
-            "The directory for all that this node stores. With a new or empty one, the node is \
-             new; with the same one, a later start goes on where it ended. A relative path begins \
-             in the folder in which the node is started, also in the file with settings; ~/ is the \
-             home directory.",
+            "The directory in which this node stores its data. If the directory is missing or \
+             empty, the node starts as a new node. Otherwise it resumes from the stored state. A \
+             relative path is resolved against the working directory, even in a configuration \
+             file. ~/ expands to the home directory.",
         )
         .default("quorate-data"),
         Flag::switch(
             "bootstrap",
-            "Create a cluster of this one node, if the data directory is new. Give it to one node \
-             only. Default: yes, if neither a data directory nor other nodes are given, nor an \
-             address that others could reach.",
+            "Create a single-node cluster if the data directory is new. Set this flag on only one \
+             node. It is enabled by default if the node listens only on loopback, and you specify \
+             no data directory, advertised address or setting that implies other nodes.",
         ),
         Flag::list(
             "join",
             "HOST[:PORT]",
-            "Members of a cluster that this node joins, if its data directory is new. They are \
-             asked in turn. Later the node looks there for members that have moved. A new node \
-             that neither bootstraps nor joins a cluster waits until a member adds it. Default \
-             port: 7400.",
+            "Addresses of members of the cluster to join. A node with a new data directory tries \
+             them in order. After joining, the node uses them to find members whose addresses \
+             have changed. A new node that neither bootstraps nor joins a cluster waits to be \
+             added with `quorate member add`. Default port: 7400.",
         ),
         Flag::value(
             "bootstrap-expect",
             "NUMBER",
-            "Create a cluster together with other nodes that have this flag. NUMBER counts all of \
-             them, including this one: 1 to 7. The command is the same on all of them, except for \
-             --id and addresses, and can be repeated at each start. Nothing happens until all are \
-             running. If there is a cluster already, the node joins it. With this flag, a node \
-             that has bootstrapped a cluster alone is not ready until another has joined. Needs \
-             --peers.",
+            "Create a cluster once this many nodes are running. NUMBER includes this node, and \
+             ranges from 1 to 7. Start all of the nodes with the same flags, except for --id and \
+             their own addresses. The flag is safe to keep for later starts, and if the cluster \
+             already exists, the node joins it. If you add this flag to a node that bootstrapped \
+             a cluster alone, the node does not report ready until a second node has joined. \
+             Requires --peers.",
         ),
         Flag::list(
             "peers",
             "HOST[:PORT]",
-            "Where to look for other nodes: to create a cluster with --bootstrap-expect, and later \
-             for members that have moved. One name may stand for several nodes; it is looked up \
-             each time. This node may be among them.",
+            "Addresses for discovering other nodes. The node uses them to create a cluster with \
+             --bootstrap-expect, and later to find members whose addresses have changed. A DNS \
+             name may resolve to several nodes, and is resolved again on each attempt. The list \
+             may include this node.",
         ),
         Flag::value(
             "shards",
             "NUMBER",
-            "Divide the keys of a new cluster among this many Raft groups, up to 64, each with a \
-             thread on every node. Commands on several keys then need them in one slot, as in \
-             Redis Cluster. Give the same number to all nodes that create the cluster. Later, and \
-             for a node that joins, the number does not matter. With 0, a new cluster has none.",
+            "The number of shards in a new cluster, up to 64. Each shard is a Raft group that \
+             stores part of the keys and runs on its own thread on every node. As in Redis \
+             Cluster, most multi-key commands then require all keys to be in one hash slot. Use \
+             the same value on all nodes that create the cluster. The value is ignored once the \
+             cluster exists, including on nodes that join it. 0 creates an unsharded cluster.",
         )
         .default("0"),
         Flag::switch(
             "learner",
-            "Join as a learner: the node has all data and serves reads, but does not vote. \
-             `quorate member promote` gives it a vote.",
+            "Join the cluster as a learner. A learner replicates all data and serves reads, but \
+             does not vote. Use `quorate member promote` to make it a voter.",
         ),
         Flag::value(
             "zone",
             "NAME",
-            "The rack, availability zone or region of this node, written like a node's name. \
-             `quorate member policy` spreads the voters over zones.",
+            "The rack, availability zone or region of this node. Zone names allow the same \
+             characters as --id. If you configure a policy with `quorate member policy`, the \
+             cluster spreads its voters across zones.",
         ),
         Flag::switch(
             "replace-lost",
-            "After the loss of its disk, take this node's old place by itself. It does so if its \
-             data directory is empty, and the cluster that it finds with --join or \
-             --bootstrap-expect has a member with its name and address that does not run.",
+            "Rejoin the cluster automatically after losing the disk. If the data directory is \
+             empty, the node replaces the existing member that has the same name and address, \
+             provided that this member is not running. The node finds the cluster through --join \
+             or --bootstrap-expect.",
         ),
-        Flag::file("config", "A TOML file with settings. Its keys are the names of the flags."),
+        Flag::file(
+            "config",
+            "A TOML configuration file. Its keys are the flag names without the leading dashes.",
+        ),
         Flag::switch(
             "print-config",
-            "Print the settings in force, and where each comes from, as a TOML file; then exit.",
+            "Print the effective settings and their sources as TOML, then exit.",
         )
         .on_command_line_only(),
     ],
@@ -113,38 +126,39 @@ const ADDRESSES: Family = Family {
         Flag::value(
             "listen",
             "HOST:PORT",
-            "The address for Redis clients, HTTP clients and other members, except those that have \
-             a separate address below. Port 0 takes a free port. With 127.0.0.1 the node listens \
-             on [::1], too.",
+            "The listen address for Redis clients, HTTP clients and other members. --resp-listen, \
+             --http-listen and --peer-listen each move one kind of traffic to a separate address. \
+             Port 0 selects a free port. A node that listens on 127.0.0.1 also listens on [::1].",
         )
         .default("127.0.0.1:7400"),
-        Flag::value("resp-listen", "HOST:PORT", "A separate address for Redis clients."),
-        Flag::value("http-listen", "HOST:PORT", "A separate address for HTTP clients."),
-        Flag::value("peer-listen", "HOST:PORT", "A separate address for other members."),
+        Flag::value("resp-listen", "HOST:PORT", "A separate listen address for Redis clients."),
+        Flag::value("http-listen", "HOST:PORT", "A separate listen address for HTTP clients."),
+        Flag::value("peer-listen", "HOST:PORT", "A separate listen address for other members."),
         Flag::value(
             "metrics-listen",
             "HOST:PORT",
-            "An additional address with only /metrics, /health, /livez and /readyz. It needs no \
-             TLS and no login, also if the other addresses do.",
+            "An additional listen address that serves only /metrics, /health, /livez and /readyz. \
+             This address never requires TLS or authentication.",
         ),
         Flag::value(
             "advertise",
             "HOST[:PORT]",
-            "The address under which others reach this node, if it is not the one that it listens \
-             on. Needed with 0.0.0.0 and [::]. Default port: the one that the node listens on.",
+            "The address that clients and other members use to reach this node. Defaults to the \
+             listen address, so it is required when the node listens on 0.0.0.0 or [::]. If you \
+             omit the port, the listen port is used.",
         ),
         Flag::value(
             "peer-advertise",
             "HOST:PORT",
-            "The address under which other members reach this node, if it is not that of \
+            "The address that other members use to reach this node, if it differs from \
              --advertise.",
         ),
         Flag::list(
             "http-host",
             "NAME",
-            "More names by which HTTP clients may call this node, besides IP addresses, localhost \
-             and the advertised names. * accepts every name, and gives up the defence against DNS \
-             rebinding.",
+            "Additional host names to accept in the HTTP Host header. IP addresses, localhost and \
+             the advertised names are always accepted. * accepts any name, which disables the \
+             protection against DNS rebinding.",
         ),
     ],
 };
@@ -154,29 +168,31 @@ const ACCESS: Family = Family {
     flags: &[
         Flag::file(
             "password-file",
-            "Clients must prove the password in this file: Redis clients with AUTH or HELLO, HTTP \
-             clients with Basic. Needed to listen for clients elsewhere than on loopback, unless \
-             they must show a certificate.",
+            "A file that contains the client password. Redis clients authenticate with AUTH or \
+             HELLO, and HTTP clients use Basic authentication. Required to accept clients on a \
+             non-loopback address, unless client certificates are mandatory.",
         ),
         Flag::file(
             "cluster-secret-file",
-            "Members prove to each other that they know the secret in this file, the same on all: \
-             at least 16 bytes. Needed to listen for peers elsewhere than on loopback.",
+            "A file that contains the secret with which members authenticate each other. The \
+             secret must be at least 16 bytes long and identical on all members. Required to \
+             accept peer connections on a non-loopback address.",
         ),
         Flag::file(
             "accepted-cluster-secret-file",
-            "Members with the secret in this file are accepted, too. For changing the secret node \
-             by node.",
+            "A file that contains a second cluster secret to accept from other members. Use it to \
+             rotate the secret one node at a time.",
         ),
         Flag::switch(
             "unlock",
-            "On this node, give the user default all rights with the password in --password-file, \
-             whatever ACL SETUSER has changed. For administrators who have locked themselves out.",
+            "Restore access for an administrator who is locked out. On this node, the user \
+             `default` has all permissions and authenticates with the password in \
+             --password-file, regardless of any changes made with ACL SETUSER.",
         ),
         Flag::switch(
             "insecure",
-            "Listen elsewhere than on loopback without a password or a cluster secret: whoever \
-             reaches the port owns the data.",
+            "Allow listening on a non-loopback address without a password or cluster secret. \
+             Anyone who can reach the port then has full access to the data.",
         ),
     ],
 };
@@ -187,59 +203,62 @@ const TLS: Family = Family {
         Flag::value(
             "tls",
             "MODE",
-            "Whether clients speak TLS, at the same port. off: none. allow: those that want to. \
-             require: all; health checks, too. Default: require, if there is a certificate; \
-             otherwise off.",
+            "The TLS mode for client connections. `off` disables TLS. `allow` accepts both TLS \
+             and plaintext connections on the same port. `require` accepts only TLS, even for \
+             health checks. Default: `require` if --tls-cert is set, otherwise `off`.",
         )
         .offer(Offer::OneOf(&["off", "allow", "require"])),
         Flag::list(
             "tls-cert",
             "FILE",
-            "The certificate in PEM form, followed by its intermediate CAs. If there are several, \
-             a client gets the one with the name that it asks for, or else the first. Changed \
-             files are reloaded within 10 seconds, and at once on SIGHUP.",
+            "A PEM file with the server certificate, followed by its intermediate CAs. If you \
+             specify several files, the node presents the certificate that matches the name \
+             requested by the client (SNI), or the first certificate if none matches. Modified \
+             files are reloaded within 10 seconds, or immediately on SIGHUP.",
         )
         .offer(Offer::File),
         Flag::list(
             "tls-key",
             "FILE",
-            "The private key of the certificate, without a password; of several, in the same \
-             order.",
+            "The unencrypted private key for --tls-cert. With several certificates, list the keys \
+             in the same order.",
         )
         .offer(Offer::File),
         Flag::file(
             "tls-client-ca",
-            "Clients must show a certificate that a CA in this file has signed.",
+            "Require clients to present a certificate signed by a CA in this file.",
         ),
         Flag::value(
             "tls-client-auth",
             "MODE",
-            "With --tls-client-ca: required, or optional to let clients in that show no \
-             certificate.",
+            "Whether client certificates are required or optional. Applies only with \
+             --tls-client-ca. `optional` also accepts clients that present no certificate.",
         )
         .offer(Offer::OneOf(&["required", "optional"]))
         .default("required"),
         Flag::file(
             "tls-client-crl",
-            "Certificate revocation lists (CRLs) for the certificates of clients.",
+            "Certificate revocation lists (CRLs) for client certificates.",
         ),
         Flag::value(
             "tls-client-user",
             "FIELD",
-            "With --tls-client-ca: log a client in as the user that its certificate names, without \
-             a password. cn: in the common name. dns or uri: in an alternative name of that kind.",
+            "Authenticate each client as the user named in this field of its certificate. The \
+             client then needs no password. `cn` uses the common name, and `dns` or `uri` uses a \
+             subject alternative name of that type. Requires --tls-client-ca.",
         )
         .offer(Offer::OneOf(&["cn", "dns", "uri"])),
         Flag::file(
             "peer-cert",
-            "The certificate in PEM form that this node shows to other members. It is optional: \
-             members with a cluster secret encrypt their connections without one.",
+            "The PEM certificate that this node presents to other members. It is optional, \
+             because members that share a cluster secret encrypt their connections even without \
+             certificates.",
         ),
-        Flag::file("peer-key", "Its private key, without a password."),
+        Flag::file("peer-key", "The unencrypted private key for --peer-cert."),
         Flag::file(
             "peer-ca",
-            "Other members must show a certificate that a CA in this file has signed. Give all of \
-             them a --peer-cert first.",
+            "Require other members to present a certificate signed by a CA in this file. \
+             Configure --peer-cert on all members first.",
         ),
     ],
 };
@@ -249,21 +268,26 @@ const AUDIT: Family = Family {
     flags: &[
         Flag::file(
             "audit-log",
-            "Append a line of JSON to this file for each failed login, denial, change of users, \
-             settings or members, and read of a backup.",
+            "The audit log file. The node appends one line of JSON for each failed login, denied \
+             request, backup download, and change to users, settings or membership.",
         ),
         Flag::switch(
             "audit-writes",
-            "Also append a line for each write, with its keys but without values.",
+            "Also record every write in the audit log, with its keys but without values.",
         ),
         Flag::value(
             "audit-log-size",
             "SIZE",
-            "At this size the file is renamed to FILE.1, and a new one begins. At least 1mb.",
+            "The size at which the audit log is rotated. The node appends .1 to the file's name \
+             and starts a new file. Minimum: 1mb.",
         )
         .default("64mb"),
-        Flag::value("audit-log-keep", "NUMBER", "How many renamed files are kept, from 1 to 1000.")
-            .default("7"),
+        Flag::value(
+            "audit-log-keep",
+            "NUMBER",
+            "The number of rotated audit log files to keep, from 1 to 1000.",
+        )
+        .default("7"),
     ],
 };
 
@@ -273,37 +297,41 @@ const DATA: Family = Family {
         Flag::value(
             "engine",
             "ENGINE",
-            "Where the data is kept. memory: all of it in memory. disk: on the disk, for more data \
-             than fits into memory; what is used often stays in --cache-size of memory. A data \
-             directory keeps its engine. The members of a cluster may have different ones.",
+            "The storage engine. `memory` keeps all data in memory. `disk` stores the data on \
+             disk and caches frequently used data (see --cache-size), so the data can be larger \
+             than memory. You cannot change the engine of an existing data directory, but members \
+             of the same cluster can use different engines.",
         )
         .offer(ENGINES)
         .default("memory"),
         Flag::value(
             "cache-size",
             "SIZE",
-            "With --engine disk: memory for data that is used often. A third of it remembers which \
-             keys exist (12mb for a million), so that writes need not look on the disk. Writes on \
-             their way to the disk take about 100mb more. At least 1mb.",
+            "The size of the disk engine's in-memory cache. A third of the cache tracks which \
+             keys exist (12mb per million keys), so that writes can avoid disk lookups. Write \
+             buffers use about 100mb in addition to the cache. Minimum: 1mb.",
         )
         .default("256mb"),
         Flag::value(
             "max-memory",
             "SIZE",
-            "Refuse writes that grow the data when it takes more memory than this. Among members \
-             that keep their data in memory, the lowest limit counts for all. With either engine, \
-             it also limits large replies, STORE and COPY. At least 1mb. Default: three quarters \
-             of the memory that the machine or the cgroup has.",
+            "The memory limit for the data. Above the limit, the cluster rejects writes that add \
+             data, or evicts keys according to --max-memory-policy. The lowest limit among the \
+             members that use the memory engine applies to the whole cluster. With either engine, \
+             this setting also limits the memory for large replies and for the results of COPY \
+             and of STORE commands such as SUNIONSTORE. Minimum: 1mb. Default: three quarters of \
+             the host's memory or of the cgroup limit, whichever is lower.",
         ),
         Flag::value(
             "max-memory-policy",
             "POLICY",
-            "Which keys are deleted when the data exceeds --max-memory. noeviction: none, and \
-             writes are refused. Otherwise the least recently used (allkeys-lru), the least \
-             frequently used (allkeys-lfu), the least recently modified (allkeys-lrm) or any \
-             (allkeys-random). volatile-lru, volatile-lfu, volatile-lrm and volatile-random take \
-             only keys with a time to live; volatile-ttl takes those that expire next. Give all \
-             members the same.",
+            "The eviction policy for data that exceeds --max-memory. noeviction rejects writes \
+             instead of evicting keys. The allkeys policies evict the least recently used keys \
+             (allkeys-lru), the least frequently used keys (allkeys-lfu), the least recently \
+             modified keys (allkeys-lrm) or random keys (allkeys-random). volatile-lru, \
+             volatile-lfu, volatile-lrm and volatile-random do the same, but evict only keys that \
+             have a TTL. volatile-ttl evicts the keys that expire soonest. Use the same value on \
+             all members.",
         )
         .offer(Offer::OneOf(&[
             "noeviction",
@@ -321,31 +349,33 @@ const DATA: Family = Family {
         Flag::value(
             "history-time",
             "TIME",
-            "The history of versioned keys is compacted when it is older than this. \
-             Older revisions can't be read or watched. Give all members the same.",
+            "How long to retain the history of versioned (etcd) keys. Older revisions are \
+             compacted, and can no longer be read or watched. Use the same value on all members.",
         )
         .default("1h"),
         Flag::value(
             "history-size",
             "SIZE",
-            "The history is also compacted when it is larger than this, and before memory or disk \
-             are full. At least 64kb. Give all members the same. Default: a quarter of \
-             --max-memory, or 1gb if all members have --engine disk.",
+            "The maximum size of the history of versioned (etcd) keys. The oldest revisions are \
+             compacted when the history exceeds this size, or when memory or disk space is about \
+             to run out. Use the same value on all members. Minimum: 64kb. Default: a quarter of \
+             --max-memory, or 1gb if all members use the disk engine.",
         ),
         Flag::value(
             "snapshot-log-size",
             "SIZE",
-            "The log is cut when it has grown by this much. A snapshot is made before, or with \
-             --engine disk the data is flushed. With --engine memory and more data than this, the \
-             log may grow to the size of the data while there are many writes, and is cut sooner \
-             while there are few. At least 1kb.",
+            "How much the Raft log can grow before it is compacted. Before compacting the log, \
+             the memory engine writes a snapshot, and the disk engine flushes its data. If the \
+             memory engine holds more data than this size, the log can grow to the size of the \
+             data under heavy write load, and is compacted earlier under light load. Minimum: \
+             1kb.",
         )
         .default("256mb"),
         Flag::value(
             "segment-size",
             "SIZE",
-            "The size of a file of the log, from 64mb (the largest entry must fit) to 1gb. At \
-             least two files are allocated.",
+            "The size of each Raft log segment file, from 64mb to 1gb. The minimum ensures that \
+             the largest entry fits in one segment. At least two segments are allocated.",
         )
         .default("64mb"),
     ],
@@ -357,54 +387,59 @@ const BACKUPS: Family = Family {
         Flag::value(
             "backup-to",
             "PLACE",
-            "Make backups on a schedule, to this directory or to s3://BUCKET/PREFIX. Give all \
-             members the same settings; one of them makes each backup.",
+            "Enable scheduled backups to this directory or s3://BUCKET/PREFIX. Use the same \
+             backup settings on all members. Only one member creates each backup.",
         ),
         KEY_FILE,
         Flag::value(
             "backup-every",
             "TIME",
-            "The interval. Intervals begin at its multiples in UTC, so 1d means at midnight.",
+            "The interval between scheduled backups. The schedule is aligned to multiples of the \
+             interval in UTC, so 1d creates a backup at midnight UTC.",
         )
         .default("1h"),
         Flag::value(
             "backup-keep",
             "NUMBER",
-            "How many of this cluster's backups are kept, from 1 to 100000.",
+            "The number of recent scheduled backups to keep for this cluster, from 1 to 100000.",
         )
         .default("24"),
         Flag::value(
             "backup-keep-daily",
             "NUMBER",
-            "Of the backups that --backup-keep or --backup-max-age would remove, one for each of \
-             this many days stays: that with the most keys. Days are those of UTC.",
+            "The number of daily backups to keep in addition. Among the backups that \
+             --backup-keep or --backup-max-age would delete, the backup with the most keys is \
+             kept for each of this many days (UTC).",
         )
         .default("0"),
         Flag::value(
             "backup-keep-weekly",
             "NUMBER",
-            "The same for this many weeks before those days. Weeks begin on Monday.",
+            "The number of weekly backups to keep in addition. This works like \
+             --backup-keep-daily, and covers the weeks before the daily backups. Weeks start on \
+             Monday.",
         )
         .default("0"),
         Flag::value(
             "backup-keep-before-loss",
             "TIME",
-            "How long the last backup from before a loss of more than half of the keys is kept, \
-             regardless of the other limits. 0s disables this.",
+            "How long to keep the last backup that precedes a loss of more than half of the keys. \
+             This protection overrides the other retention limits. 0s disables it.",
         )
         .default("7d"),
         Flag::value(
             "backup-max-age",
             "TIME",
-            "Backups that are older than this are removed, too, except for the newest, the daily \
-             and the weekly ones.",
+            "Delete scheduled backups that are older than this. The newest backup and the daily \
+             and weekly backups are exempt.",
         ),
         Flag::value(
             "archive-every",
             "TIME",
-            "Also copy the committed log there, this often, such as 10s. `quorate backup restore` \
-             can then build the state before any write since the oldest backup. All members must \
-             see the same directory.",
+            "Archive the committed Raft log to the backup location at this interval, such as 10s. \
+             The archive enables point-in-time recovery, in which `quorate backup restore` \
+             recovers the state before any archived write since the oldest backup. If the backup \
+             location is a directory, all members must share it.",
         ),
     ],
 };
@@ -415,66 +450,69 @@ const BEHAVIOUR: Family = Family {
         Flag::value(
             "read-mode",
             "MODE",
-            "How reads behave unless the client asks for something else. linearizable: a read sees \
-             every acknowledged write, whatever the clocks show. lease: one round trip less, and \
-             linearizable as long as the members' clocks run at about the same rate.",
+            "The default read consistency, which clients can override. With `linearizable`, a \
+             read sees every acknowledged write and does not depend on clocks. With `lease`, a \
+             read saves one round trip, and is linearizable as long as the members' clocks run at \
+             about the same rate.",
         )
         .offer(Offer::OneOf(&["linearizable", "lease"]))
         .default("linearizable"),
         Flag::value(
             "master-name",
             "NAME",
-            "Every node is a sentinel, too. This is the name under which clients of Redis Sentinel \
-             ask for the leader: the same on every member.",
+            "The master name that Redis Sentinel clients use to discover the leader. Every node \
+             also acts as a sentinel. Use the same value on all members.",
         )
         .default(quorate_api::topology::MASTER_NAME),
         Flag::switch(
             "cluster-mode",
-            "Answer clients of Redis Cluster. Their master is the leader, or with shards every \
-             node. Other clients work as before, unless they choose their mode by what the node \
-             says. Give it to every member.",
+            "Enable support for Redis Cluster clients. These clients see the leader as the only \
+             master or, in a sharded cluster, every node as a master. Other clients are \
+             unaffected, unless they detect cluster mode automatically. Set this flag on all \
+             members.",
         ),
         Flag::value(
             "watch-progress-interval",
             "TIME",
-            "How often a quiet watcher of versioned keys is told the revision, if it has asked for \
-             that. At most a quarter of --history-time counts.",
+            "The interval between progress notifications for idle watchers of versioned (etcd) \
+             keys. A notification reports the current revision, and is sent only to watchers that \
+             request notifications. The interval is capped at a quarter of --history-time.",
         )
         .default("5s"),
         Flag::value(
             "max-connections",
             "NUMBER",
-            "The most connections that Redis clients may have, from 1 to 1000000.",
+            "The maximum number of Redis client connections, from 1 to 1000000.",
         )
         .default("10000"),
         Flag::value(
             "io-threads",
             "NUMBER",
-            "Threads that read and write the sockets of Redis clients, and do their TLS, from 0 \
-             to 64. They relieve the thread that executes commands, and take more CPU in total: \
-             use them if that thread is busy and other cores are free.",
+            "The number of threads that handle socket I/O and TLS for Redis clients, from 0 to \
+             64. I/O threads offload the thread that executes commands, but increase total CPU \
+             usage. Use them if that thread is saturated and other cores are idle.",
         )
         .default("0"),
         Flag::value(
             "busy-reply-threshold",
             "MS",
-            "When a script or a function has run for so long on this node as the leader, writes \
-             get BUSY instead of waiting for it. A number alone is milliseconds. 0: they always \
-             wait.",
+            "How long a script or function can run on the leader before other writes fail with \
+             BUSY. Until then, writes wait for the script. The leader's value applies. A number \
+             without a unit is in milliseconds. With 0, writes always wait.",
         )
         .default("5000"),
         Flag::value(
             "tick-ms",
             "MS",
-            "The unit of Raft's time in milliseconds, from 5 to 1000, the same on every member. \
-             Heartbeats are sent every 3 ticks. After 12 to 24 ticks without one, a new leader is \
-             elected.",
+            "The Raft tick interval in milliseconds, from 5 to 1000. The leader sends a heartbeat \
+             every 3 ticks, and a follower starts an election after 12 to 24 ticks without a \
+             heartbeat. Use the same value on all members.",
         )
         .default("30"),
         Flag::switch(
             "stop-on-eof",
-            "Shut down when standard input ends: for programs that run a node as a child and want \
-             it to end with them.",
+            "Shut down when standard input is closed. Use this flag when the node is a child \
+             process that should exit with its parent.",
         ),
     ],
 };
@@ -485,13 +523,18 @@ const LOGGING: Family = Family {
         Flag::value(
             "log-level",
             "LEVEL",
-            "error, warn, info, debug or trace; also for one crate, as in info,quorate_node=debug. \
-             Other crates log at info. Logs go to standard error.",
+            "The log level: error, warn, info, debug or trace. You can also set a level per crate \
+             (a component of Quorate), as in info,quorate_node=debug. If you list only crates, \
+             the remaining crates log at info. Logs are written to standard error.",
         )
         .offer(Offer::Also(&["error", "warn", "info", "debug", "trace"]))
         .default("info"),
-        Flag::value("log-format", "FORMAT", "text, or json with one object per line.")
-            .offer(Offer::OneOf(&["text", "json"]))
-            .default("text"),
+        Flag::value(
+            "log-format",
+            "FORMAT",
+            "The log format: text, or json for one JSON object per line.",
+        )
+        .offer(Offer::OneOf(&["text", "json"]))
+        .default("text"),
     ],
 };

@@ -7,10 +7,11 @@ use super::table::{CommandTable, Family, Flag};
 
 pub(super) const LIST: CommandTable = CommandTable {
     name: "shard list",
-    about: "Shows the shards, the machines, and the splits and moves under way",
-    after: "Any member can be asked, and answers from what it knows itself. A member that it \
-        can't reach is marked as silent. Exit code 0 when it has answered, 1 when none does, 2 for \
-        wrong usage. Flags can also be given as environment variables (QUORATE_ADDR for --addr).",
+    about: "Lists the shards, the nodes, and any splits and moves in progress",
+    after: "You can connect to any member, which responds with its local view of the cluster. \
+        Members that it cannot reach are marked as `silent`.\n\n\
+        Exit codes: 0 if a member responds, 1 if none does, 2 for a usage error.\n\n\
+        Flags can also be set through environment variables, such as QUORATE_ADDR for --addr.",
     env_prefix: "QUORATE_",
     families: &[Family {
         heading: "Options",
@@ -18,17 +19,19 @@ pub(super) const LIST: CommandTable = CommandTable {
     }],
 };
 
-const NO_WAIT: Flag = Flag::switch("no-wait", "Return when it is ordered, not when it is done.")
-    .on_command_line_only();
+const NO_WAIT: Flag =
+    Flag::switch("no-wait", "Start the operation without waiting for it to finish.")
+        .on_command_line_only();
 
-const AFTER: &str = "Any member can be asked. The cluster goes on with an order if the command or \
-    a node ends, and the command can be repeated. Exit code 0 when it is done, 1 when it is \
-    refused, is cancelled, or has not moved for a minute, 2 for wrong usage. --addr, --user, \
-    --password-file and --output can also be given as environment variables (QUORATE_ADDR for \
-    --addr).";
+const AFTER: &str = "You can connect to any member. The operation continues even if you interrupt \
+    the command or a node restarts, and it is safe to run the command again.\n\n\
+    Exit codes: 0 when the operation is complete, 1 if it is rejected, is cancelled or makes no \
+    progress for a minute, 2 for a usage error.\n\n\
+    You can also set --addr, --user, --password-file and --output through environment variables, \
+    such as QUORATE_ADDR for --addr.";
 
 const NODE: Family = Family {
-    heading: "The node that is asked",
+    heading: "Connection",
     flags: &[ADDR, CONFIG, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY],
 };
 
@@ -46,15 +49,16 @@ const fn options(flags: &'static [Flag]) -> Family {
 
 pub(super) const GROW: CommandTable = table(
     "shard grow",
-    "Halves the largest shard until there are so many, also in a cluster without shards. It can't \
-     be undone",
+    "Repeatedly splits the largest shard in half until the cluster has NUMBER shards. Also \
+     converts an unsharded cluster. This cannot be undone",
     &[
         options(&[
-            Flag::word("number", "NUMBER", "How many shards there should be."),
+            Flag::word("number", "NUMBER", "The target number of shards."),
             Flag::switch(
                 "force",
-                "Split even though programs have used commands across slots, which then fail with \
-                 CROSSSLOT; though a full cache has to evict keys; and though it stops an import.",
+                "Override the safety checks. Split even if clients have sent cross-slot commands \
+                 (which will then fail with CROSSSLOT), if a full cache must evict keys for the \
+                 split, or if the split aborts a running import.",
             )
             .on_command_line_only(),
             DRY_RUN,
@@ -68,13 +72,22 @@ pub(super) const GROW: CommandTable = table(
 
 pub(super) const SPLIT: CommandTable = table(
     "shard split",
-    "Gives some slots of a shard to a new one, such as those of a busy queue. It can't be undone",
+    "Moves some hash slots of a shard into a new shard, for example to isolate a busy queue. This \
+     cannot be undone",
     &[
         options(&[
-            Flag::value("slots", "RANGES", "Slots of one shard, such as 100-199,5000.")
-                .on_command_line_only(),
-            Flag::value("key", "KEY", "The slot of this key or {tag}, in place of --slots.")
-                .on_command_line_only(),
+            Flag::value(
+                "slots",
+                "RANGES",
+                "The slots to move, such as 100-199,5000. They must all belong to one shard.",
+            )
+            .on_command_line_only(),
+            Flag::value(
+                "key",
+                "KEY",
+                "Move the slot of this key or {tag}, instead of specifying --slots.",
+            )
+            .on_command_line_only(),
             DRY_RUN,
             YES,
             NO_WAIT,
@@ -86,11 +99,12 @@ pub(super) const SPLIT: CommandTable = table(
 
 pub(super) const BALANCE: CommandTable = table(
     "shard balance",
-    "Spreads the shards over the machines, by size and zone. A cluster without a policy for \
-     members gets one with 3 voters",
+    "Balances shard replicas across the nodes by size and zone. Creates a member policy with 3 \
+     voters if the cluster has none",
     &[
         options(&[
-            Flag::switch("dry-run", "Show the moves; change nothing.").on_command_line_only(),
+            Flag::switch("dry-run", "Show the planned moves without changing anything.")
+                .on_command_line_only(),
             YES,
             NO_WAIT,
             OUTPUT,
@@ -101,14 +115,14 @@ pub(super) const BALANCE: CommandTable = table(
 
 pub(super) const CANCEL: CommandTable = table(
     "shard cancel",
-    "Stops a growth, a split or a balance. The shards that are made stay",
+    "Cancels a grow, split or balance operation. Shards that were already created remain",
     &[options(&[OUTPUT]), NODE],
 );
 
 pub(super) const ADOPT: CommandTable = table(
     "shard adopt",
-    "Gives the slots of a split back to their shard, if most machines of the new one were lost \
-     for good just as it got them",
+    "Returns the slots of an unfinished split to the original shard, if the new shard permanently \
+     lost its quorum during the split",
     &[
         options(&[
             DRY_RUN,

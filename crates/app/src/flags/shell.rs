@@ -17,11 +17,11 @@ pub(super) const COMPLETIONS: CommandTable = CommandTable {
 pub(super) const MAN: CommandTable = CommandTable {
     name: "man",
     about: "Writes the manual pages",
-    after: "For this machine: quorate man /usr/local/share/man/man1",
+    after: "To install the pages on this host: quorate man /usr/local/share/man/man1",
     env_prefix: "QUORATE_",
     families: &[Family {
         heading: "Options",
-        flags: &[Flag::word("dir", "DIR", "Where they go; - prints the first page.")
+        flags: &[Flag::word("dir", "DIR", "The output directory, or - to print the main page.")
             .offer(Offer::Directory)],
     }],
 };

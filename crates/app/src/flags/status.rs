@@ -6,56 +6,73 @@ use super::table::{CommandTable, Family, Flag, Offer};
 const LIMIT: Flag = Flag::value(
     "limit",
     "NUMBER",
-    "The most rows; 0 for all. Default: 20 in a table, all in json.",
+    "The maximum number of rows, or 0 for no limit. Default: 20 for table output, no limit for \
+     JSON.",
 )
 .on_command_line_only();
 
 pub(super) const TABLE: CommandTable = CommandTable {
     name: "status",
-    about: "Shows the members of a cluster and how they are",
-    after: "Any member can be asked; it names the others, which are asked at their addresses. One \
-        that does not answer is marked. Alarms say why writes are refused or backups are not \
-        safe. Exit code 0 when the cluster has a leader, 1 when it has none or the node can't be \
-        asked, 2 for wrong usage; `quorate doctor` also fails on an alarm. Flags can also be given \
-        as environment variables (QUORATE_ADDR for --addr).",
+    about: "Shows the status of each member of a cluster",
+    after: "You can connect to any member. The command fetches the member list, queries each \
+        member at its own address, and marks members that do not respond. Alarms in the output \
+        explain why writes are rejected or backups are at risk.\n\n\
+        Exit codes: 0 if the cluster has a leader, 1 if it has no leader or the node cannot be \
+        queried, 2 for a usage error. Alarms do not affect the exit code; use `quorate doctor` to \
+        fail on an alarm.\n\n\
+        Flags can also be set through environment variables, such as QUORATE_ADDR for --addr.",
     env_prefix: "QUORATE_",
-    families: &[MEMBERS, Family {
-        heading: "Options",
-        flags: &[
-            Flag::switch(
-                "watch",
-                "Show it anew every --interval until interrupted, with the rates of the cluster; \
-                 with json, one line for each look.",
-            )
-            .on_command_line_only(),
-            Flag::value(
-                "interval",
-                "TIME",
-                "Between two looks, from 1s to 1h. A number alone is seconds.",
-            )
-            .default("1"),
-        ],
-    }],
+    families: &[
+        MEMBERS,
+        Family {
+            heading: "Options",
+            flags: &[
+                Flag::switch(
+                    "watch",
+                    "Refresh the status every --interval until interrupted, and include the \
+                     cluster's throughput. With --output json, print one line per refresh.",
+                )
+                .on_command_line_only(),
+                Flag::value(
+                    "interval",
+                    "TIME",
+                    "The refresh interval for --watch, from 1s to 1h. A number without a unit is \
+                     in seconds.",
+                )
+                .default("1"),
+            ],
+        },
+    ],
 };
 
 pub(super) const SLOWLOG: CommandTable = CommandTable {
     name: "slowlog",
-    about: "Shows the slow commands of all members, the longest execution first",
-    after: "EXECUTING is the command's own work. WAITING is the rest of the time until its reply: \
-        for the disk, the majority, or other commands. Members before 0.4.0 know only the TOTAL. \
-        Exit code 0 if any member answers, 1 if none does, 2 for wrong usage.",
+    about: "Shows the slow commands of all members, longest execution time first",
+    after: "The EXECUTING column is the time spent executing the command. WAITING is the \
+        remaining time until the reply, spent waiting for the disk, for replication to a \
+        majority, or for other commands. Members older than version 0.4.0 report only the \
+        TOTAL.\n\n\
+        Exit codes: 0 if any member responds, 1 if none does, 2 for a usage error.",
     env_prefix: "QUORATE_",
     families: &[
         Family {
             heading: "Options",
             flags: &[
-                Flag::value("by", "WHAT", "Totals by command, client (its name or host) or node.")
-                    .offer(Offer::OneOf(&["command", "client", "node"]))
-                    .on_command_line_only(),
-                Flag::value("sort", "WHAT", "What comes first: executing, waiting, total or time.")
-                    .offer(Offer::OneOf(&["executing", "waiting", "total", "time"]))
-                    .default("executing")
-                    .on_command_line_only(),
+                Flag::value(
+                    "by",
+                    "WHAT",
+                    "Show totals grouped by command, client (name or host) or node.",
+                )
+                .offer(Offer::OneOf(&["command", "client", "node"]))
+                .on_command_line_only(),
+                Flag::value(
+                    "sort",
+                    "WHAT",
+                    "Sort by executing, waiting or total duration, or by time of occurrence.",
+                )
+                .offer(Offer::OneOf(&["executing", "waiting", "total", "time"]))
+                .default("executing")
+                .on_command_line_only(),
                 LIMIT,
             ],
         },
@@ -65,8 +82,8 @@ pub(super) const SLOWLOG: CommandTable = CommandTable {
 
 pub(super) const CLIENTS: CommandTable = CommandTable {
     name: "clients",
-    about: "Shows the Redis connections of all members, the one with the most memory first",
-    after: "Exit code 0 if any member answers, 1 if none does, 2 for wrong usage.",
+    about: "Lists the Redis client connections of all members, highest memory usage first",
+    after: "Exit codes: 0 if any member responds, 1 if none does, 2 for a usage error.",
     env_prefix: "QUORATE_",
     families: &[
         Family {
@@ -75,7 +92,7 @@ pub(super) const CLIENTS: CommandTable = CommandTable {
                 Flag::value(
                     "by",
                     "WHAT",
-                    "Totals by last command, client (its name or host), user or node.",
+                    "Show totals grouped by last command, client (name or host), user or node.",
                 )
                 .offer(Offer::OneOf(&["command", "client", "user", "node"]))
                 .on_command_line_only(),

@@ -4,13 +4,13 @@ use super::shared::{CONFIG, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TL
 use super::table::{CommandTable, Family, Flag};
 
 const CLUSTER: Family = Family {
-    heading: "The cluster",
+    heading: "Connection",
     flags: &[
         Flag::list(
             "addr",
             "HOST[:PORT]",
-            "A node, where it listens for HTTP clients. Of several, separated by commas, the next \
-             is taken when one fails.",
+            "The HTTP address of a node. With a comma-separated list, the command fails over to \
+             the next address when a node fails.",
         )
         .default("127.0.0.1:7400"),
         CONFIG,
@@ -26,22 +26,28 @@ const CLUSTER: Family = Family {
 
 pub(super) const WATCH: CommandTable = CommandTable {
     name: "watch",
-    about: "Prints the changes of versioned keys as they happen",
-    after: "These are the keys of etcd's clients and of /v1/versioned, not those of Redis. A line \
-        has the revision, put or delete, the key and the value; in JSON, a line has a whole \
-        revision. When a node fails, it goes on at the next one, and no change is missed or \
-        repeated. Exit code 1 if the changes that it needs are compacted.",
+    about: "Prints changes to versioned keys as they happen",
+    after: "Versioned keys are the keys that etcd clients and /v1/versioned use. They are \
+        separate from Redis keys.\n\n\
+        Each line shows the revision, the event type (put or delete), the key and the value. With \
+        --output json, each line contains all changes of one revision. If a node fails, the watch \
+        resumes on the next node without missing or repeating a change.\n\n\
+        The exit code is 1 if the required revisions have been compacted.",
     env_prefix: "QUORATE_",
     families: &[
         Family {
             heading: "Options",
             flags: &[
-                Flag::word("key", "KEY", "The key. Default: all keys.").optional(),
-                Flag::switch("prefix", "Watches all keys that begin with KEY.")
+                Flag::word("key", "KEY", "The key to watch. Default: all keys.").optional(),
+                Flag::switch("prefix", "Watch all keys that start with KEY.")
                     .on_command_line_only(),
-                Flag::value("from", "REVISION", "The first revision. Default: the next one.")
-                    .on_command_line_only(),
-                Flag::value("count", "NUMBER", "Ends after so many revisions.")
+                Flag::value(
+                    "from",
+                    "REVISION",
+                    "The revision to start from. Default: the next revision.",
+                )
+                .on_command_line_only(),
+                Flag::value("count", "NUMBER", "Exit after printing this many revisions.")
                     .on_command_line_only(),
                 OUTPUT,
             ],
@@ -52,30 +58,37 @@ pub(super) const WATCH: CommandTable = CommandTable {
 
 pub(super) const LOCK: CommandTable = CommandTable {
     name: "lock",
-    about: "Runs a command while it holds a lock",
-    after: "The command gets the fencing token as QUORATE_LOCK_TOKEN, and the lock's key as \
-        QUORATE_LOCK_KEY. If no node confirms the lease, the command gets SIGTERM when a fifth of \
-        the TTL is left, and SIGKILL at its end. The exit code is that of the command; 75 if the \
-        lock was still taken after --wait, 125 if it was lost or could not be asked for, and 126 \
-        or 127 if the command could not be started.",
+    about: "Runs a command while holding a distributed lock",
+    after: "COMMAND receives the fencing token in the environment variable QUORATE_LOCK_TOKEN, \
+        and the lock's key in QUORATE_LOCK_KEY. If the lock's lease cannot be renewed, COMMAND \
+        receives SIGTERM when a fifth of the TTL remains, and SIGKILL when the TTL expires.\n\n\
+        The exit code is normally that of COMMAND. It is 75 if another client still holds the \
+        lock after --wait, 125 if the lock was lost or could not be requested, and 126 or 127 if \
+        COMMAND could not be started.",
     env_prefix: "QUORATE_",
     families: &[
         Family {
             heading: "Options",
             flags: &[
-                Flag::word("name", "NAME", "The lock. `etcdctl lock` with this name is the same."),
+                Flag::word(
+                    "name",
+                    "NAME",
+                    "The name of the lock. `etcdctl lock` with the same name competes for the \
+                     same lock.",
+                ),
                 Flag::rest("command", "COMMAND", "The command and its arguments, after --."),
                 Flag::value(
                     "ttl",
                     "TIME",
-                    "The lock is free so long after this process dies. A number alone is seconds.",
+                    "The TTL of the lock's lease. If this process dies, the lock is released when \
+                     the TTL expires. A number without a unit is in seconds.",
                 )
                 .default("15")
                 .on_command_line_only(),
                 Flag::value(
                     "wait",
                     "TIME",
-                    "Gives up if the lock is still taken after so long. Default: never.",
+                    "The maximum time to wait for the lock. Default: no limit.",
                 )
                 .on_command_line_only(),
             ],

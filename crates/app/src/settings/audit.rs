@@ -24,7 +24,7 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<AuditLog>, Failure> {
         log.old_files = u32::try_from(count).unwrap_or(u32::MAX);
     }
     if log.writes && file.is_none() {
-        return Err(Failure::usage("--audit-writes needs --audit-log: say where the lines go"));
+        return Err(Failure::usage("--audit-writes needs --audit-log: specify the audit log file"));
     }
     Ok(file.map(|_| log))
 }

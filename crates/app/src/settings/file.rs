@@ -51,17 +51,17 @@ fn no_toml(name: &str, text: &str, error: &toml::de::Error) -> String {
     let line = text.lines().nth(number).unwrap_or_default();
     let lookalike = line.chars().take_while(|c| *c != '#').find_map(|c| match c {
         '\u{a0}' | '\u{2007}' | '\u{202f}' => Some((c, "a no-break space", "an ordinary space")),
-        '\u{200b}' | '\u{feff}' => Some((c, "an invisible character", "the line anew")),
-        '\u{2018}'..='\u{201f}' => Some((c, "a typographic quote", "a straight one (\")")),
+        '\u{200b}' | '\u{feff}' => Some((c, "an invisible character", "the line again")),
+        '\u{2018}'..='\u{201f}' => Some((c, "a typographic quote", "a straight quote (\")")),
         _ => None,
     });
     match lookalike {
         Some((c, what, instead)) => format!(
-            "{name} is no TOML: line {} has {what} (U+{:04X}); type {instead}",
+            "{name} is not valid TOML: line {} has {what} (U+{:04X}); type {instead}",
             number + 1,
             u32::from(c)
         ),
-        None => format!("{name} is no TOML: {error}"),
+        None => format!("{name} is not valid TOML: {error}"),
     }
 }
 
@@ -90,8 +90,8 @@ fn unknown(tables: &[&CommandTable], name: &str, key: &str) -> String {
     let dashed = key.replace('_', "-").to_ascii_lowercase();
     let instead = tables.iter().find_map(|table| foreign::instead_of(table, &dashed));
     let advice = match (tables.iter().find_map(|table| table.flag(&dashed)), instead) {
-        (Some(flag), _) if flag.name != key => format!("it is written {}", flag.name),
-        (Some(_), _) => "it belongs on the command line".to_owned(),
+        (Some(flag), _) if flag.name != key => format!("the correct spelling is {}", flag.name),
+        (Some(_), _) => "this option is only valid on the command line".to_owned(),
         (None, Some(instead)) => format!("use {instead}"),
         (None, None) => {
             let command = tables.first().map_or("", |table| table.name);
@@ -112,7 +112,7 @@ fn wrong_kind(flag: &Flag, name: &str, kind: &str) -> String {
         ValueKind::Value | ValueKind::Word => "a string",
         ValueKind::List => "a string or an array of strings",
     };
-    format!("{} in {name} is of the kind {kind}: it must be {wanted}{words}", flag.name)
+    format!("{} in {name} has the wrong type ({kind}): it must be {wanted}{words}", flag.name)
 }
 
 #[cfg(test)]
@@ -142,8 +142,8 @@ mod tests {
     #[test]
     fn unknown_keys_are_errors_with_a_hint() {
         assert!(refusal("lisen = \"x\"").contains("unknown key \"lisen\""));
-        assert!(refusal("data_dir = \"x\"").contains("it is written data-dir"));
-        assert!(refusal("print-config = true").contains("belongs on the command line"));
+        assert!(refusal("data_dir = \"x\"").contains("the correct spelling is data-dir"));
+        assert!(refusal("print-config = true").contains("only valid on the command line"));
         assert!(refusal("[serve]\nid = \"x\"").contains("unknown key \"serve\""));
     }
 
@@ -154,7 +154,7 @@ mod tests {
         assert!(refusal("data-dir = 5").ends_with("it must be a string"));
         assert!(refusal("id = true").ends_with("it must be a string"));
         assert!(refusal("join = [1]").contains("array of strings"));
-        assert!(refusal("id = ").contains("no TOML"));
+        assert!(refusal("id = ").contains("not valid TOML"));
         assert!(refusal("tls = true").ends_with(r#"a string: "off" or "allow" or "require""#));
     }
 

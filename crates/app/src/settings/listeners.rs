@@ -106,8 +106,8 @@ fn exposures(layers: &Layers) -> Result<Vec<Exposure>, Failure> {
         return match given.source {
             crate::settings::layers::Source::Default => Ok(exposures),
             _ => Err(given.refused(
-                "Redis clients, HTTP clients and peers all have listeners of their own, nobody is \
-                 left for this one; leave it out",
+                "this address would be unused, because --resp-listen, --http-listen and \
+                 --peer-listen are all set; remove the listen setting",
             )),
         };
     }
@@ -175,7 +175,7 @@ mod tests {
         assert_eq!(check(&all, OPEN).unwrap().listeners.len(), 3);
         let with_listen = [all.as_slice(), &[("listen", "h:4")]].concat();
         let text = check(&with_listen, OPEN).unwrap_err().to_string();
-        assert!(text.contains("nobody is left"), "{text}");
+        assert!(text.contains("would be unused"), "{text}");
     }
 
     #[test]

@@ -93,13 +93,13 @@ pub(super) fn max_memory(layers: &Layers) -> Result<u64, Failure> {
 
 pub(super) fn connections(layers: &Layers) -> Result<usize, Failure> {
     let most = |text: &str| settings::number(text, CONNECTIONS);
-    let most = layers.require("max-connections", most, "say how many")?;
+    let most = layers.require("max-connections", most, "specify a number")?;
     Ok(usize::try_from(most).unwrap_or(usize::MAX))
 }
 
 pub(super) fn busy_threshold(layers: &Layers) -> Result<Duration, Failure> {
     let time = |text: &str| duration::parse(text, Some(MILLISECOND), BUSY);
-    layers.require("busy-reply-threshold", time, "say how long")
+    layers.require("busy-reply-threshold", time, "specify a duration")
 }
 
 pub(super) fn history_bytes(layers: &Layers) -> Result<Option<u64>, Failure> {

@@ -34,14 +34,15 @@ fn meant(
     });
     match below {
         Some(rest) if !names_a_variable(rest) => {
-            let home = home.ok_or("HOME is not set: write the path in full")?;
+            let home = home.ok_or(
+                "HOME is not set, so the home directory is unknown: write the path in full",
+            )?;
             Ok(match rest.trim_start_matches('/') {
                 "" => home.to_owned(),
                 rest => Path::new(home).join(rest).display().to_string(),
             })
         }
-        _ => Err("only ~/ and $HOME/ at the beginning are replaced here: write the path in full"
-            .to_owned()),
+        _ => Err("only a leading ~/ or $HOME/ is expanded: write the path in full".to_owned()),
     }
 }
 

@@ -36,7 +36,7 @@ pub(crate) fn password(file: &str) -> Result<String, String> {
     not_empty(password.as_bytes())?;
     if password.contains(['\n', '\r']) {
         return Err(
-            "the file has several lines: it must hold the password and nothing else".to_owned()
+            "the file has several lines: it must contain only the password, on one line".to_owned()
         );
     }
     Ok(password.to_owned())
@@ -52,7 +52,7 @@ pub(crate) fn cluster_secret(file: &str) -> Result<Vec<u8>, String> {
     let secret = not_empty(&bytes)?;
     if secret.len() < CLUSTER_SECRET_BYTES_MIN {
         return Err(format!(
-            "the secret must have {CLUSTER_SECRET_BYTES_MIN} bytes at least; make one with \
+            "the secret must be at least {CLUSTER_SECRET_BYTES_MIN} bytes long; generate one with \
              `head -c 32 /dev/urandom | base64`"
         ));
     }

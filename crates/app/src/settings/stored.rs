@@ -56,8 +56,8 @@ pub(super) fn read_json<T: Default + DeserializeOwned>(
     let read = fs::read(&file).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
     read.map_err(|error| {
         Failure::usage(format!(
-            "{} can't be read: {error}. It has the values of `quorate config set`: remove it, and \
-             set them again",
+            "{} can't be read: {error}. This file stores the values set with `quorate config \
+             set`: remove it, start the node, and set the values again",
             file.display()
         ))
     })

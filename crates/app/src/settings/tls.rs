@@ -24,8 +24,8 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Tls>, Failure> {
     let keys = files(layers, "tls-key")?;
     if certificates.len() != keys.len() {
         return Err(Failure::usage(
-            "each certificate needs its key: give --tls-cert and --tls-key together, and as many \
-             of one as of the other",
+            "each certificate needs its key: specify the same number of files for --tls-cert and \
+             --tls-key",
         ));
     }
     let modes = [("off", None), ("allow", Some(Plain::Allowed)), ("require", Some(Plain::Refused))];
@@ -37,7 +37,7 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Tls>, Failure> {
         None => Plain::Refused,
     };
     if certificates.is_empty() {
-        return Err(Failure::usage("--tls needs a certificate: give --tls-cert and --tls-key"));
+        return Err(Failure::usage("--tls needs a certificate: specify --tls-cert and --tls-key"));
     }
     let pairs = certificates.into_iter().zip(keys).map(|(file, key)| Pair::new(file, key));
     let mut files = Files::new(pairs);
@@ -52,9 +52,10 @@ fn no_clients(layers: &Layers) -> Result<Option<Tls>, Failure> {
     let names = ["tls-client-ca", "tls-client-crl", "tls-client-user"];
     match names.into_iter().find_map(|name| layers.get(name)) {
         None => Ok(None),
-        Some(given) => {
-            Err(given.refused("it needs a certificate of the node: give --tls-cert, too"))
-        }
+        Some(given) => Err(given.refused(
+            "this setting requires TLS: also specify the node's certificate and key with \
+             --tls-cert and --tls-key",
+        )),
     }
 }
 
@@ -71,7 +72,7 @@ fn clients(
             .find(|name| layers.get(name).is_some());
         return given.map_or(Ok(None), |name| {
             Err(Failure::usage(format!(
-                "--{name} needs --tls-client-ca: say who signs the certificates of clients"
+                "--{name} needs --tls-client-ca: specify the CA that signs the client certificates"
             )))
         });
     };
@@ -92,16 +93,16 @@ pub(crate) fn of_members(layers: &Layers) -> Result<Option<MemberFiles>, Failure
         (None, None) if ca_file.is_none() => return Ok(None),
         (None, None) => {
             return Err(Failure::usage(
-                "--peer-ca has members show certificates to each other: give this node's as \
-                 --peer-cert and --peer-key",
+                "--peer-ca requires every member to present a certificate: specify this node's \
+                 certificate and key with --peer-cert and --peer-key",
             ));
         }
-        _ => return Err(Failure::usage("--peer-cert and --peer-key belong together: give both")),
+        _ => return Err(Failure::usage("--peer-cert and --peer-key must be specified together")),
     };
     if layers.get("cluster-secret-file").is_none() {
         return Err(Failure::usage(
-            "--peer-cert needs a --cluster-secret-file: members prove the secret on what the \
-             certificate secures",
+            "--peer-cert needs a --cluster-secret-file, because members authenticate each other \
+             with the cluster secret even when they use certificates",
         ));
     }
     let mut files = MemberFiles::new(pair);
@@ -136,7 +137,7 @@ pub(crate) fn env(layers: &Layers) -> Result<Env, Failure> {
     let pair = match (file("tls-cert")?, file("tls-key")?) {
         (None, None) => None,
         (Some(certificate), Some(key)) => Some(Pair::new(certificate, key)),
-        _ => return Err(Failure::usage("--tls-cert and --tls-key belong together: give both")),
+        _ => return Err(Failure::usage("--tls-cert and --tls-key must be specified together")),
     };
     let connector = Connector::new(ca.as_deref(), pair.as_ref());
     let mut connector = connector.map_err(|error| Failure::usage(error.to_string()))?;

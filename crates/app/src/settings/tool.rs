@@ -50,7 +50,7 @@ pub(crate) fn layers(
 pub(crate) fn addrs(layers: &Layers) -> Result<Vec<String>, Failure> {
     let addrs = settings::addrs(layers, "addr")?;
     if addrs.is_empty() {
-        return Err(Failure::usage("--addr is missing: say whom to ask"));
+        return Err(Failure::usage("--addr is missing: specify the address of a node"));
     }
     Ok(addrs)
 }
@@ -62,11 +62,13 @@ pub(crate) fn addrs(layers: &Layers) -> Result<Vec<String>, Failure> {
 pub(crate) fn login(layers: &Layers) -> Result<Option<Login>, Failure> {
     match (layers.get("user"), layers.parse("password-file", secret::password)?) {
         (None, None) => Ok(None),
-        (Some(user), None) => Err(user.refused("give its password, too, with --password-file")),
-        (Some(user), Some(_)) if user.text.contains(':') => {
-            Err(user
-                .refused("HTTP can't send a name with a colon; use another user, or a certificate"))
+        (Some(user), None) => {
+            Err(user.refused("also specify this user's password with --password-file"))
         }
+        (Some(user), Some(_)) if user.text.contains(':') => Err(user.refused(
+            "HTTP Basic authentication does not allow a user name with a colon; use another user \
+             or a client certificate",
+        )),
         (user, Some(password)) => {
             Ok(Some(Login { user: user.map_or("default", |user| user.text).to_owned(), password }))
         }

@@ -26,16 +26,22 @@ pub(super) fn check_change(name: &str, change: Option<Change>) -> Result<(), Str
     Err(match change {
         Some(Change::Node) => return Ok(()),
         Some(Change::Cluster) => format!(
-            "all members share {name}: send CONFIG SET {} to any of them",
+            "all members share {name}: to change it, send CONFIG SET {} to any member",
             live::in_config(name)
         ),
         Some(Change::Sighup) => {
-            format!("{name} changes only on the machine: edit the node's file, and send it SIGHUP")
+            format!(
+                "{name} cannot be changed remotely: edit the node's configuration file, and send \
+                 the node SIGHUP"
+            )
         }
         Some(Change::Restart) => {
-            format!("{name} needs a restart: change it in the node's flags, variables or file")
+            format!(
+                "changing {name} needs a restart: set it in the node's flags, environment \
+                 variables or configuration file, and restart the node"
+            )
         }
-        None => format!("there is no setting {name:?}; `quorate config` lists them"),
+        None => format!("there is no setting {name:?}; `quorate config` lists all settings"),
     })
 }
 

@@ -75,7 +75,8 @@ impl Running {
             Effect::Memory(_) if is_forced || self.is_on_disk() => Ok(()),
             // `4mb` for `4gb` would empty a cache.
             Effect::Memory(bytes) if bytes < used && is_lower(bytes) => Err(format!(
-                "the data takes {}, so with a max-memory of {} {}. If that is meant, add --force",
+                "the data already uses {}, so a max-memory of {} means that {}. To lower the \
+                 limit anyway, add --force",
                 size::rounded(used),
                 size::show(bytes),
                 if status.eviction.policy.evicts() { "keys are evicted" } else { "writes fail" }

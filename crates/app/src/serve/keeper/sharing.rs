@@ -29,7 +29,10 @@ impl Keeper {
                  member with --node"
             ));
         }
-        let next = self.next_version().ok_or("this node is in no cluster; omit the version")?;
+        let next = self.next_version().ok_or(
+            "this node has not joined a cluster, so it cannot set a cluster-wide value; omit the \
+             version",
+        )?;
         if version > next.saturating_add(VERSION_STEP_MAX) {
             return Err(format!("version {version} is too high; the next version is {next}"));
         }
