@@ -18,7 +18,8 @@ pub fn unreachable(error: &io::Error) -> String {
 /// Adds the way out to the reason why no node has answered.
 pub fn on_asking(text: String) -> String {
     if text.contains(NOBODY) {
-        return text + "; --addr names another node, and `quorate serve` starts one";
+        return text
+            + "; use --addr to connect to another node, or start a node with `quorate serve`";
     }
     on_tls(text)
 }
@@ -26,15 +27,21 @@ pub fn on_asking(text: String) -> String {
 /// Adds the flag to a failure of TLS.
 pub fn on_tls(text: String) -> String {
     let advice = [
-        ("takes TLS only", "; here, that is --tls"),
-        ("takes HTTPS only", "; here, that is --tls"),
+        ("takes TLS only", "; pass --tls to enable TLS for this command"),
+        ("takes HTTPS only", "; pass --tls to enable TLS for this command"),
         (
             reasons::UNKNOWN_AUTHORITY,
-            "; give the certificate of its CA, or its own if it is self-signed, as --tls-ca",
+            "; give the CA certificate (or the server's certificate, if self-signed) with --tls-ca",
         ),
-        (reasons::CERTIFICATE_REQUIRED, "; give yours as --tls-cert and --tls-key"),
-        (reasons::NO_TLS, "; leave out --tls and --tls-ca, or set QUORATE_TLS=off"),
-        (reasons::OTHER_NAME, "; give the name that it has as --tls-name"),
+        (
+            reasons::CERTIFICATE_REQUIRED,
+            "; give a client certificate and its private key with --tls-cert and --tls-key",
+        ),
+        (
+            reasons::NO_TLS,
+            "; to connect without TLS, omit --tls and --tls-ca, or set QUORATE_TLS=off",
+        ),
+        (reasons::OTHER_NAME, "; give a host name from the server's certificate with --tls-name"),
     ];
     let found = advice.iter().find(|(said, _)| text.contains(said));
     text + found.map_or("", |(_, advice)| advice)

@@ -10,11 +10,12 @@ const MARK: &[u8] = b"\xef\xbb\xbf";
 /// It is not UTF-8; the text tells what to do.
 pub fn text(bytes: &[u8]) -> Result<&str, String> {
     if is_utf_16(bytes) {
-        return Err("it is saved as UTF-16 (\"Unicode\"): save it as UTF-8".to_owned());
+        return Err("the file is encoded as UTF-16 (\"Unicode\"); save it as UTF-8".to_owned());
     }
     let bytes = bytes.strip_prefix(MARK).unwrap_or(bytes);
-    std::str::from_utf8(bytes)
-        .map_err(|error| format!("byte {} is not UTF-8: save it as UTF-8", error.valid_up_to() + 1))
+    std::str::from_utf8(bytes).map_err(|error| {
+        format!("byte {} is not valid UTF-8; save the file as UTF-8", error.valid_up_to() + 1)
+    })
 }
 
 /// Recognized by its byte-order mark, or by the zeros beside plain letters.
@@ -38,6 +39,6 @@ mod tests {
         for utf_16 in [b"\xff\xfei\0d\0", b"\xfe\xff\0i\0d", b"i\0d\0=\0", b"\0i\0d\0="] {
             assert!(text(utf_16).unwrap_err().contains("UTF-16"), "{}", utf_16.escape_ascii());
         }
-        assert!(text(b"f\xfcr").unwrap_err().starts_with("byte 2 is not UTF-8"));
+        assert!(text(b"f\xfcr").unwrap_err().starts_with("byte 2 is not valid UTF-8"));
     }
 }

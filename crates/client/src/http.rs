@@ -47,11 +47,13 @@ impl Answer {
             return Ok(self.body);
         }
         let detail = self.body.get("detail").unwrap_or(&self.body);
-        let detail = detail.as_str().unwrap_or("no reason given");
+        let detail =
+            detail.as_str().unwrap_or("the request failed, and the response contains no reason");
         let advice = match self.status {
-            401 => " Give the file with the nodes' password as --password-file.",
+            401 => " Specify the file that contains the cluster's password with --password-file.",
             421 => {
-                " Start that node with --http-host and this name, or give its IP address as --addr."
+                " Allow this host name with --http-host on that node, or use the node's IP \
+                 address in --addr."
             }
             _ => "",
         };
@@ -80,7 +82,7 @@ impl Server {
                 Ok(Ok(answer)) if answer.status == 200 => Visit::Done(server),
                 Ok(Ok(_)) => Visit::Weak(server),
                 Ok(Err(text)) => Visit::Failed(format!("{addr}: {text}")),
-                Err(_) => Visit::Failed(format!("{addr}: no answer in time")),
+                Err(_) => Visit::Failed(format!("{addr}: the request timed out")),
             }
         };
         Nodes::new(addrs.to_vec()).on_any(visit).await
@@ -96,7 +98,7 @@ impl Server {
             Ok(Ok(answer)) => answer,
             Ok(Err(text)) => return Err(format!("{}: {text}", self.addr)),
             Err(_) => {
-                return Err(format!("{}: no answer within {} s", self.addr, PATIENCE.as_secs()));
+                return Err(format!("{}: no response within {} s", self.addr, PATIENCE.as_secs()));
             }
         };
         answer.success().map_err(|text| format!("{}: {text}", self.addr))
@@ -143,10 +145,10 @@ impl Server {
 /// They are none; the text says what to do.
 pub fn read(bytes: &[u8]) -> Result<Answer, String> {
     if bytes.is_empty() {
-        return Err("it has closed the connection without an answer over HTTP".to_owned());
+        return Err("the server closed the connection without sending an HTTP response".to_owned());
     }
     parse(bytes).ok_or_else(|| {
-        "this is no answer over HTTP; give the address at which the node listens for HTTP clients"
+        "the response is not valid HTTP; specify the address on which the node serves HTTP clients"
             .to_owned()
     })
 }

@@ -125,7 +125,10 @@ impl WayIn<'_> {
         // A node that loads its data does not know its cluster yet.
         if *id != member.id || !(cluster == self.cluster || cluster.is_empty()) {
             let whose = if cluster == self.cluster { "" } else { ", which is not in this cluster" };
-            return Err(format!("{}: another node answers there: {id}{whose}", member.addr));
+            return Err(format!(
+                "{}: a different node responds at this address: {id}{whose}",
+                member.addr
+            ));
         }
         Ok(opened)
     }
@@ -148,7 +151,7 @@ impl WayIn<'_> {
             }
             Ok::<_, String>(replies)
         };
-        let late = |_| Err(format!("no answer within {}", duration::show(PATIENCE)));
+        let late = |_| Err(format!("no response within {}", duration::show(PATIENCE)));
         let replies = tokio::time::timeout(PATIENCE, exchange).await.unwrap_or_else(late);
         let replies = replies.map_err(|why| format!("{}: {why}", member.addr))?;
         Ok(Answer { report: kept.insert(opened).report.clone(), replies })

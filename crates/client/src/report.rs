@@ -101,7 +101,7 @@ pub(crate) async fn open(
     match tokio::time::timeout(patience, exchange(env, addr, login)).await {
         Ok(Ok(opened)) => Ok(opened),
         Ok(Err(text)) => Err(format!("{addr}: {text}")),
-        Err(_) => Err(format!("{addr}: no answer within {}", duration::show(patience))),
+        Err(_) => Err(format!("{addr}: no response within {}", duration::show(patience))),
     }
 }
 
@@ -127,7 +127,7 @@ async fn exchange(env: &Env, addr: &str, login: Option<&Login>) -> Result<Opened
     let addr = node.get("addr").and_then(serde_json::Value::as_str).ok_or(text)?;
     over_redis(env, addr, login).await.map_err(
         |(Unanswered::NoRedis(text) | Unanswered::Other(text))| {
-            format!("its address for Redis clients, {addr}: {text}")
+            format!("can't query the node at its address for Redis clients, {addr}: {text}")
         },
     )
 }
@@ -143,7 +143,7 @@ async fn over_redis(env: &Env, addr: &str, login: Option<&Login>) -> Result<Open
         }
     }
     let reply = client.call(["INFO", "raft", "server", "clients", "memory", "shards"]).await;
-    let stranger = || Unanswered::Other("this is no Quorate node".to_owned());
+    let stranger = || Unanswered::Other("the server is not a Quorate node".to_owned());
     match reply.map_err(|error| Unanswered::NoRedis(error.to_string()))? {
         Value::Bulk(bytes) => {
             let report = Report::parse(&String::from_utf8_lossy(&bytes)).ok_or_else(stranger)?;
@@ -156,7 +156,7 @@ async fn over_redis(env: &Env, addr: &str, login: Option<&Login>) -> Result<Open
 
 fn advised(text: &str) -> String {
     let advice = if text.starts_with("NOAUTH") {
-        "; give the file with its password as --password-file"
+        "; specify the file that contains the node's password with --password-file"
     } else {
         ""
     };

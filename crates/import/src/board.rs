@@ -39,11 +39,11 @@ impl Retries {
     pub(crate) fn after(&mut self, halt: Halt) -> Outcome<()> {
         let Halt::Broken(why) = halt else { return Err(halt) };
         let since = *self.since.get_or_insert_with(|| {
-            say(&format!("{why}; trying again"));
+            say(&format!("{why}; retrying"));
             Instant::now()
         });
         if since.elapsed() > OUTAGE_MAX {
-            return Err(Halt::Failed(format!("{why} (tried for {OUTAGE_MAX:?})")));
+            return Err(Halt::Failed(format!("{why} (gave up after retrying for {OUTAGE_MAX:?})")));
         }
         std::thread::sleep(RETRY_PAUSE);
         Ok(())

@@ -26,7 +26,7 @@ impl Clock {
     /// is most accurate right after a write.
     pub(crate) fn of(target: &mut Target) -> Outcome<Self> {
         let (info, time) = target.retry(|it| Ok((it.info("raft")?, it.demand(&["TIME"])?)))?;
-        let no_time = || Halt::Failed("the cluster does not answer TIME".to_owned());
+        let no_time = || Halt::Failed("the cluster sent an invalid reply to TIME".to_owned());
         let wall_ms = compare::time_ms(&time).ok_or_else(no_time)?.unsigned_abs();
         let by_last_write = info.number("stamp_ms").unwrap_or(0).saturating_sub(wall_ms);
         // A leader reports a negative number if its wall clock is behind the log.
@@ -47,8 +47,9 @@ impl Clock {
             let ahead = duration::rounded(Duration::from_millis(self.ahead_ms));
             say(&format!(
                 "warning: the cluster expires keys by a time that is {ahead} ahead of its wall \
-                 clock, because a clock was once wrong. Imported keys expire that much sooner, and \
-                 keys with less time left are not imported. To keep them, import into a new cluster"
+                 clock, because a node's clock was set incorrectly in the past. Imported keys \
+                 expire that much sooner, and keys with a shorter TTL are not imported. To keep \
+                 those keys, import into a new cluster"
             ));
         }
     }

@@ -32,7 +32,7 @@ impl Unreadable {
     /// As a failure, of the command that begins at `offset`.
     pub(crate) fn at(self, offset: u64) -> Halt {
         Halt::Failed(match self {
-            Self::Cut => format!("it ends within the command at byte {offset}"),
+            Self::Cut => format!("the input is truncated within the command at byte {offset}"),
             Self::Damaged(what) => format!("the command at byte {offset} is damaged: {what}"),
             Self::Io(error) => error.to_string(),
         })
@@ -116,7 +116,7 @@ impl<R: BufRead> Commands<R> {
         self.read += input.read_until(b'\n', &mut self.line).map_err(Unreadable::Io)? as u64;
         match self.line.last() {
             Some(b'\n') => Ok(()),
-            _ if input.limit() == 0 => Err(Unreadable::Damaged("a line has no end")),
+            _ if input.limit() == 0 => Err(Unreadable::Damaged("a line exceeds the length limit")),
             _ => Err(Unreadable::Cut),
         }
     }
@@ -124,10 +124,14 @@ impl<R: BufRead> Commands<R> {
     fn header(&mut self, kind: u8) -> Result<usize, Unreadable> {
         self.read_line()?;
         let Some(line) = self.line.strip_suffix(b"\r\n") else {
-            return Err(Unreadable::Damaged("a line ends without CR, as if it was copied as text"));
+            return Err(Unreadable::Damaged(
+                "a line ends in LF instead of CRLF; the file may have been copied in text mode",
+            ));
         };
         let digits = line.strip_prefix(&[kind]).and_then(|digits| str::from_utf8(digits).ok());
-        digits.and_then(|it| it.parse().ok()).ok_or(Unreadable::Damaged("a length is missing"))
+        digits
+            .and_then(|it| it.parse().ok())
+            .ok_or(Unreadable::Damaged("a length header is missing or invalid"))
     }
 
     fn read_word(&mut self, length: u64, is_dropped: bool) -> Result<(), Unreadable> {
@@ -144,7 +148,9 @@ impl<R: BufRead> Commands<R> {
         self.read_line()?;
         match self.line == b"\r\n" {
             true => Ok(()),
-            false => Err(Unreadable::Damaged("an argument is not as long as its header says")),
+            false => {
+                Err(Unreadable::Damaged("the length of an argument does not match its header"))
+            }
         }
     }
 }
@@ -296,7 +302,7 @@ pub(crate) fn meaning(
         return Ok(meaning);
     }
     let unfit = |why: &str| Err(Halt::Unfit(format!("{}: {why}", describe(db, command.args))));
-    let too_large = "it is larger than a command or a value of Quorate may be";
+    let too_large = "the command or one of its values exceeds Quorate's size limit";
     let to = selection.mapping.database(db);
     if command.hides_keys() && to.is_some() && !selection.mapping.matches.is_empty() {
         return unfit(too_large);
@@ -317,11 +323,11 @@ pub(crate) fn meaning(
     if command.is_too_large {
         return unfit(too_large);
     } else if is_for_node || is_any(&["IMPORT"]) {
-        return unfit("it is no write of Redis");
+        return unfit("only Redis write commands can be imported");
     } else if let Some(why) = refusals::of(spec, args) {
         return unfit(&why);
     } else if to.is_some_and(is_beyond) && !is_any(&["FLUSHALL", "FUNCTION", "SWAPDB"]) {
-        return unfit(&format!("Quorate has {DATABASES} databases"));
+        return unfit(&format!("Quorate supports only {DATABASES} databases"));
     } else if is_restore(name) {
         return Ok(Meaning::Restore);
     }
@@ -416,22 +422,25 @@ mod tests {
             ("DEL tmp:1 k", "DEL k"),
             ("SWAPDB 0 1", "Same"),
             ("SWAPDB 16 17", "Nothing"),
-            ("SWAPDB 0 16", r#""SWAPDB": it names database 16"#),
+            ("SWAPDB 0 16", r#""SWAPDB": the command uses database 16"#),
             ("SORT k STORE tmp:1", "Nothing"),
             ("ZUNIONSTORE tmp:1 1 k", "Nothing"),
             ("ZUNIONSTORE k 1 tmp:1", r#""ZUNIONSTORE" of key "k" of database 2: --db, --match"#),
             ("HPEXPIREAT h 9 XX GT FIELDS 1 LT", "HPEXPIREAT h 9 GT FIELDS 1 LT"),
             ("HPEXPIREAT h 9 NX FIELDS 1 f NX", "HPEXPIREAT h 9 NX FIELDS 1 f"),
             ("BITFIELD k SET u8 #33554431 1", "Same"),
-            ("BITFIELD k SET u8 #33554432 1", r#""BITFIELD" of key "k" of database 2: it makes"#),
+            (
+                "BITFIELD k SET u8 #33554432 1",
+                r#""BITFIELD" of key "k" of database 2: the command creates"#,
+            ),
             ("GEOSEARCHSTORE a b FROMMEMBER bypolygon BYRADIUS 1 m", "Same"),
             ("RESTORE-ASKING k 0 x", "Restore"),
             ("SET k v IFEQ 1 XX GET PXAT 8 PXAT 9", "SET k v PXAT 9"),
             ("SET k v NX PXAT 9", "Same"),
             ("MSETEX 1 EX EX EX 7 XX PXAT 9", "MSETEX 1 EX EX XX PXAT 9"),
             ("HSETEX h KEEPTTL KEEPTTL FIELDS 1 f v", "HSETEX h KEEPTTL FIELDS 1 f v"),
-            ("QUIT", r#""QUIT": it is no write"#),
-            ("IMPORT END", r#""IMPORT": it is no write"#),
+            ("QUIT", r#""QUIT": only Redis write commands"#),
+            ("IMPORT END", r#""IMPORT": only Redis write commands"#),
             ("json.set k $ 1", r#""JSON.SET" of key "k" of database 2: Quorate has no such"#),
             ("RENAME tmp:1 k", r#""RENAME" of key "tmp:1" of database 2: --db, --match or"#),
         ] {

@@ -98,7 +98,7 @@ impl Comparison {
         }
         put_command(&mut commands, &["TIME"]);
         let mut replies = self.target.read(&commands, count + 1)?;
-        let no_time = || Halt::Failed("the cluster does not answer TIME".to_owned());
+        let no_time = || Halt::Failed("the cluster sent an invalid reply to TIME".to_owned());
         let [from, to] = [replies.first(), replies.last()].map(|it| it.and_then(time_ms));
         let during = [from.ok_or_else(no_time)?, to.ok_or_else(no_time)?];
         let settled_ms = now_ms() + CLOCKS_MS;

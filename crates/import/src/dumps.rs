@@ -210,7 +210,7 @@ impl<'a> Dumps<'a> {
                     (Value::Error(why), _) | (_, Value::Error(why)) => {
                         return Err(Halt::Failed(why).within(key_name(db, key)));
                     }
-                    _ => return Err(it.connection.broken("DUMP gets a strange answer")),
+                    _ => return Err(it.connection.broken("unexpected reply to DUMP")),
                 }
                 rest = others;
             }
@@ -257,5 +257,7 @@ pub(crate) fn page(
         }
         _ => None,
     };
-    page.ok_or_else(|| Halt::Failed(format!("{} answers SCAN strangely", connection.addr)))
+    page.ok_or_else(|| {
+        Halt::Failed(format!("{} sent an unexpected reply to SCAN", connection.addr))
+    })
 }

@@ -32,8 +32,8 @@ const ATTEMPTS: u32 = 15;
 const BEGIN_ATTEMPTS: u32 = 3;
 const PAUSE: Duration = Duration::from_secs(1);
 
-const STUCK: &str =
-    "the cluster refuses versioned keys until you import again, or send it VKV.IMPORT ABORT";
+const STUCK: &str = "the cluster rejects requests for versioned keys until you repeat the import \
+                     or send the command VKV.IMPORT ABORT";
 
 struct Transfer<'a> {
     source: Source<'a>,
@@ -72,7 +72,7 @@ pub fn run(
     let (leases, keys, keys_without_lease, bytes) = Default::default();
     let mut transfer =
         Transfer { source, cluster, is_stopped, revision, leases, keys, keys_without_lease, bytes };
-    let doubt = |why| Halt::Failed(format!("{why}; the import may be complete or not"));
+    let doubt = |why| Halt::Failed(format!("{why}; it is unknown whether the import completed"));
     match transfer.ask(&Import { revision, step: ImportStep::Begin }, BEGIN_ATTEMPTS) {
         Ok(refusal @ Value::Error(_)) => return Err(unexpected(&refusal)),
         Ok(_) => {}
@@ -91,8 +91,8 @@ pub fn run(
     let now = transfer.source.count().ok().map(|(now, _)| now);
     if let Some(now) = now.filter(|now| *now != revision && !options.checks) {
         progress::say(&format!(
-            "warning: etcd is at revision {now} by now; its changes after revision {revision} are \
-             not in the cluster"
+            "warning: etcd has advanced to revision {now} during the import; changes after \
+             revision {revision} were not imported"
         ));
     }
     let copied =
@@ -136,7 +136,7 @@ impl Transfer<'_> {
         }
         if self.keys != total {
             let sent = self.keys;
-            return Err(Halt::Failed(format!("etcd has counted {total} keys, but sent {sent}")));
+            return Err(Halt::Failed(format!("etcd reported {total} keys, but sent {sent}")));
         }
         Ok(())
     }
@@ -148,8 +148,8 @@ impl Transfer<'_> {
             while let Some(kv) = kvs.next_if(|_| bytes < PIECE_BYTES) {
                 if kv.key.len() > KEY_BYTES_MAX || kv.value.len() > VALUE_BYTES_MAX {
                     return Err(Halt::Failed(format!(
-                        "key {} is too large: a key has at most {KEY_BYTES_MAX} bytes, and a value \
-                         {VALUE_BYTES_MAX}. Delete it in etcd",
+                        "key {} is too large: the limit is {KEY_BYTES_MAX} bytes for a key and \
+                         {VALUE_BYTES_MAX} bytes for a value. Delete the key in etcd and retry",
                         Quoted(&kv.key)
                     )));
                 }
@@ -212,8 +212,8 @@ impl Transfer<'_> {
         let request = RangeRequest { count_only: true, ..RangeRequest::new(KeyRange::all()) };
         match field(&self.call(&request, ATTEMPTS)?, "count") {
             Value::Int(count) if *count < self.keys_without_lease => Err(Halt::Failed(format!(
-                "the cluster has only {count} of {} keys: somebody else has imported or deleted at \
-                 the same time. Import into a new cluster",
+                "the cluster contains only {count} of {} keys, because another client imported or \
+                 deleted keys concurrently. Import into a new cluster",
                 self.keys
             ))),
             _ => Ok(()),

@@ -76,15 +76,16 @@ impl Events {
             Some(classes) if classes.contains('A') && classes.contains('K') => "__keyspace@*",
             Some(classes) => {
                 return Err(Halt::Failed(format!(
-                    "{} does not publish all changes: its notify-keyspace-events is {classes:?}, \
-                     and --follow with --scan needs A and E in it",
+                    "{} does not publish keyspace events for all writes: notify-keyspace-events \
+                     is {classes:?}; add the flags A and E to that setting to use --follow with \
+                     --scan",
                     server.addr
                 )));
             }
             None => {
                 notes.push(format!(
-                    "{} does not report its notify-keyspace-events; without A and E in it, writes \
-                     are missed",
+                    "{} does not report its notify-keyspace-events setting; the import misses \
+                     writes unless the setting includes the flags A and E",
                     server.addr
                 ));
                 "__key*@*"

@@ -49,7 +49,10 @@ impl Part {
     pub(crate) fn open(path: &Path) -> Outcome<Self> {
         let facts = fs::metadata(path).map_err(|error| failed(path, error))?;
         if !facts.is_file() {
-            return Err(failed(path, "it is read several times, so it must be an ordinary file"));
+            return Err(failed(
+                path,
+                "the source must be a regular file, because the import reads it several times",
+            ));
         }
         let file = File::open(path).map_err(|error| failed(path, error))?;
         Ok(Self { path: path.to_owned(), file, end: facts.len() })
@@ -79,9 +82,9 @@ impl Part {
         let bytes = self.end - at;
         if bytes > CUT_BYTES_MAX || has_commands {
             return Err(Halt::Failed(format!(
-                "the command or transaction at byte {at} has no end in the {bytes} bytes that \
-                 follow, so it may be damaged. If a crash has cut it short, redis-check-aof --fix \
-                 removes it"
+                "the command or transaction at byte {at} does not end within the remaining \
+                 {bytes} bytes, so the file may be damaged. If a crash truncated the file, remove \
+                 the incomplete write with redis-check-aof --fix"
             )));
         }
         Ok(())
@@ -95,8 +98,8 @@ impl Part {
             [0x1f, 0x8b, ..]
             | [0x28, 0xb5, 0x2f, 0xfd, ..]
             | [b'P', b'K', ..]
-            | [0xfd, b'7', ..] => "it is compressed: unpack it first",
-            _ => "it is no RDB file, no append-only file and no backup of Quorate",
+            | [0xfd, b'7', ..] => "the file is compressed; decompress it first",
+            _ => "the file is not an RDB file, an append-only file or a Quorate backup",
         };
         Err(failed(&self.path, why))
     }
@@ -133,18 +136,30 @@ fn parts(path: &Path) -> Outcome<Vec<Part>> {
         manifest = match Vec::from_iter(paths.filter(is_own)).as_slice() {
             [one] => one.clone(),
             [] => {
-                return Err(failed(path, "it has no manifest: name appendonlydir, or an RDB file"));
+                return Err(failed(
+                    path,
+                    "the directory contains no manifest; specify Redis's appendonlydir directory \
+                     or an RDB file",
+                ));
             }
-            _ => return Err(failed(path, "it has several manifests: name one of them")),
+            _ => {
+                return Err(failed(
+                    path,
+                    "the directory contains several manifests; specify the manifest file to import",
+                ));
+            }
         };
     } else if !path.exists() && path.to_string_lossy().contains(':') {
-        return Err(failed(path, "there is no such file. A server's address begins with redis://"));
+        return Err(failed(
+            path,
+            "no such file. To import from a server, use a URL that begins with redis://",
+        ));
     } else if !is_manifest(path) {
         return Ok(vec![Part::open(path)?]);
     }
     let text = Part::open(&manifest)?;
     if text.end > MANIFEST_BYTES_MAX {
-        return Err(failed(&manifest, "it is too long for a manifest"));
+        return Err(failed(&manifest, "the file is too large to be an AOF manifest"));
     }
     let names = manifest::files(&text.bytes(0, text.end)?).map_err(|why| failed(&manifest, why))?;
     names.iter().map(|name| Part::open(&manifest.with_file_name(name))).collect()
@@ -172,7 +187,7 @@ impl<'a> Files<'a> {
     ) -> Outcome<Self> {
         let (parts, mut hash) = (parts(path)?, Xxh3::new());
         if parts.iter().all(|part| part.end == 0) {
-            return Err(failed(path, "it is empty"));
+            return Err(failed(path, "the source is empty"));
         }
         for part in &parts {
             hash.update(&part.end.to_le_bytes());
@@ -217,7 +232,7 @@ impl<'a> Files<'a> {
             _ => return Ok(meaning),
         };
         if ["EVAL", "EVALSHA", "FCALL"].iter().any(|name| commands::is(args.at(0), name)) {
-            return Err(translation::unfollowable(args, "a script may name keys of any shard"));
+            return Err(translation::unfollowable(args, "a script can access keys of any shard"));
         }
         self.routes.divide(self.selection.mapping.database(db).unwrap_or(0), sent)?;
         Ok(meaning)
@@ -259,7 +274,7 @@ impl<'a> Files<'a> {
                 }
                 Err(Halt::Unfit(why)) => survey.unfit(why)?,
                 Err(Halt::Spoiled(why)) => {
-                    let advice = "import an RDB file, which the server's BGSAVE writes";
+                    let advice = "import an RDB file instead, which you can create with BGSAVE";
                     return Err(Halt::Failed(format!("{why}; {advice}")));
                 }
                 Err(halt) => return Err(halt),
@@ -304,15 +319,18 @@ impl Source for Files<'_> {
             let (path, cut) = (last.path.display(), last.end - last_end);
             if cut > 0 {
                 survey.notes.push(format!(
-                    "{path} ends within a command or a transaction: its last {cut} bytes are left \
-                     out, as Redis does"
+                    "{path} ends with an incomplete command or transaction; its last {cut} bytes \
+                     are ignored, as they would be by Redis"
                 ));
             }
             let name = path.to_string();
             if is_alone
                 && [".base.rdb", ".base.aof", ".incr.aof"].iter().any(|it| name.ends_with(it))
             {
-                survey.notes.push(format!("{path} is one part of an AOF; its directory has all"));
+                survey.notes.push(format!(
+                    "{path} is only one part of a multi-part AOF; to import all parts, specify \
+                     its directory"
+                ));
             }
             last.end = last_end;
         }
@@ -358,7 +376,8 @@ impl Source for Files<'_> {
         self.board.begin("compared", Unit::Bytes, self.snapshot_bytes);
         if let Some(touched) = &self.touched {
             comparison.notes.push(
-                "keys that the commands change are not compared: only Redis knows what they make"
+                "keys modified by commands in the append-only file are not compared, because the \
+                 file does not contain their final values"
                     .to_owned(),
             );
             return self.snapshot(0, &mut touched.without(comparison)).map(drop);

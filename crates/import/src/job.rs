@@ -72,7 +72,8 @@ pub(crate) fn run(options: &Options, board: &Arc<Board>) -> Outcome<Report> {
         users.write(&mut target)?;
     }
     if report.survey.has_producers || options.selection.has_producers.load(SeqCst) {
-        let note = "Quorate has no XADD IDMP, so the requests that it remembers are not copied";
+        let note = "Quorate does not support XADD IDMP, so the idempotency IDs stored in streams \
+                    are not copied";
         report.survey.notes.insert(0, note.to_owned());
     }
     Ok(report)
@@ -146,7 +147,9 @@ fn keys(
         return Ok(());
     } else if survey.problems.count > 0 {
         let problems = survey.problems.lines();
-        return Err(Halt::Failed(format!("this can't be imported; {WAY_OUT}:{problems}")));
+        return Err(Halt::Failed(format!(
+            "the following data can't be imported; {WAY_OUT}:{problems}"
+        )));
     }
     users.write(target)?;
     let chains = match chains {
@@ -164,9 +167,10 @@ fn keys(
     spool::remove(board);
     lag::repair(options, target, survey);
     if keys == 0 && !selection.mapping.is_whole() {
-        survey
-            .notes
-            .push(format!("the source has no key for {}", selection.mapping.flags().join(" ")));
+        survey.notes.push(format!(
+            "the source has no keys selected by {}",
+            selection.mapping.flags().join(" ")
+        ));
     }
     survey.notes.extend(notes);
     report.copied = Some(Copied { keys, compared, took: started.elapsed() });
@@ -180,7 +184,7 @@ fn take_over(
     (run, status): (u64, &Status),
     source: &dyn Source,
 ) -> Outcome<Chain> {
-    say("going on with the unfinished import");
+    say("resuming the unfinished import");
     let routes = target.routes();
     let root = Chain::take_over(target, routes.root(), run, |_| ())?;
     *locked(&board.run) = Some(run);
@@ -252,8 +256,8 @@ fn judge_memory(
     if let Some(free) = free.filter(|free| *free < survey.memory_bytes) {
         let (needed, free) = (mib(survey.memory_bytes), mib(free));
         let text = format!(
-            "the data needs about {needed} MiB, and {free} are free: give the nodes a larger \
-             --max-memory, or --engine disk"
+            "the data needs about {needed} MiB of memory, but only {free} MiB are free; increase \
+             --max-memory on the nodes, or use --engine disk"
         );
         if options.checks { survey.problems.add(text) } else { say(&format!("warning: {text}")) }
     }
@@ -381,16 +385,18 @@ fn copy(
 fn way_on(options: &Options, halt: &Halt) -> String {
     // The events during a break are lost.
     if matches!(halt, Halt::Spoiled(_)) || options.scans && options.follows {
-        let restart = if options.selection.merges { "--restart begins again" } else { RESTART };
-        return format!("The import can't go on; {restart}.");
+        let restart =
+            if options.selection.merges { "pass --restart to start over" } else { RESTART };
+        return format!("The import can't be resumed; {restart}.");
     }
     let command = if options.restarts { " without --restart" } else { "" };
     let skip = match halt.to_string().contains(WAY_OUT) {
-        true => " With another --skip it needs --restart.",
+        true => " If you change --skip, you must also pass --restart.",
         false => "",
     };
     format!(
-        "The import is unfinished; once the cause is gone, the same command{command} goes on.{skip}"
+        "The import is unfinished. Fix the cause, and then run the same command{command} to \
+         resume.{skip}"
     )
 }
 
@@ -415,7 +421,8 @@ pub(crate) fn give_up(options: &Options, board: &Board, halt: &Halt) -> String {
         };
         if let Err(error) = target.as_mut().map_err(|halt| halt.clone()).and_then(spoil) {
             lines.push(format!(
-                "The cluster could not be notified ({error}): do not go on with it."
+                "The failure could not be recorded in the cluster ({error}). Do not resume this \
+                 import."
             ));
         }
     }
@@ -425,8 +432,8 @@ pub(crate) fn give_up(options: &Options, board: &Board, halt: &Halt) -> String {
         .and_then(|mut target| super::target::status(target.connection()?, &Route::default()));
     if status.map_or(options.follows, |status| status.holds_expiry) {
         lines.push(
-            "No key expires in the cluster until it is finished, or given up with the Redis \
-             command IMPORT END."
+            "No key expires in the cluster until you finish the import, or abandon it with the \
+             Redis command IMPORT END."
                 .to_owned(),
         );
     }

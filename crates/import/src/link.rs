@@ -50,7 +50,8 @@ impl Link {
             other => {
                 let why = if let Value::Error(why) = other { why } else { format!("{other:?}") };
                 Err(Halt::Failed(format!(
-                    "{} refuses PSYNC ({}); --scan copies with SCAN and DUMP instead",
+                    "{} rejected PSYNC ({}); pass --scan to copy the keys with SCAN and DUMP \
+                     instead",
                     server.addr,
                     why.trim_end()
                 )))
@@ -70,12 +71,14 @@ impl Link {
                 [word, id, offset] if word == "FULLRESYNC" => (id, offset.parse().ok()),
                 _ => (&connection.addr, None),
             };
-            let strange = || Halt::Failed(format!("PSYNC is answered with {answer:?}"));
+            let strange = || Halt::Failed(format!("unexpected reply to PSYNC: {answer:?}"));
             let offset = offset.ok_or_else(strange)?;
             locked(&self.shard.id).clone_from(id);
             attempt += 1;
             match self.receive_snapshot(&mut connection, board, offset) {
-                Err(Halt::Broken(why)) if attempt < ATTEMPTS => say(&format!("{why}; once more")),
+                Err(Halt::Broken(why)) if attempt < ATTEMPTS => {
+                    say(&format!("{why}; requesting a new snapshot"))
+                }
                 outcome => return outcome.map(|()| (offset, connection)),
             }
         }
@@ -104,9 +107,10 @@ impl Link {
                 self.servers.rotate_left(1);
                 untried -= 1;
                 let why = format!(
-                    "{} does not have the writes that were missed: it is another server, has \
-                     started again, or its repl-backlog-size is too small for this break. Name a \
-                     replica that has them, or give --restart",
+                    "{} can't resend the writes that the import missed: it is a different server, \
+                     it has restarted, or its repl-backlog-size is too small for this \
+                     interruption. Specify a replica that still has those writes, or pass \
+                     --restart",
                     connection.addr
                 );
                 // What was copied stays usable, since another server may have them.
@@ -123,7 +127,7 @@ impl Link {
         loop {
             match self.receive_commands(&mut connection) {
                 Err(Halt::Broken(why)) if !self.spool.is_closed() => {
-                    say(&format!("{why}; connecting again"));
+                    say(&format!("{why}; reconnecting"));
                 }
                 Err(Halt::Broken(_)) => return Ok(()),
                 outcome => return outcome,

@@ -16,13 +16,15 @@ pub(crate) fn files(bytes: &[u8]) -> Result<Vec<String>, String> {
         let wrong = |why: &str| format!("line {number}: {why}");
         let (name, sequence, kind) = entry(line).map_err(wrong)?;
         if base.iter().chain(increments.iter().map(|(_, name)| name)).any(|known| *known == name) {
-            return Err(wrong("this file was named before"));
+            return Err(wrong("the manifest lists this file twice"));
         }
         match kind.to_ascii_lowercase().as_str() {
-            "b" if base.is_some() => return Err(wrong("there is a second base")),
+            "b" if base.is_some() => return Err(wrong("the manifest lists a second base file")),
             "b" => base = Some(name),
             "i" if increments.last().is_some_and(|(last, _)| *last >= sequence) => {
-                return Err(wrong("the increments are not in the order of their seq"));
+                return Err(wrong(
+                    "the incremental files are not in the order of their seq numbers",
+                ));
             }
             "i" => increments.push((sequence, name)),
             // History: a rewrite has replaced it.
@@ -31,7 +33,11 @@ pub(crate) fn files(bytes: &[u8]) -> Result<Vec<String>, String> {
         }
     }
     let names: Vec<_> = base.into_iter().chain(increments.into_iter().map(|it| it.1)).collect();
-    if names.is_empty() { Err("it names no file".to_owned()) } else { Ok(names) }
+    if names.is_empty() {
+        Err("the manifest lists no base or incremental file".to_owned())
+    } else {
+        Ok(names)
+    }
 }
 
 /// The name, number and type in a line. Later versions may add other pairs.
@@ -41,7 +47,9 @@ fn entry(line: &str) -> Result<(String, u64, String), &'static str> {
         let mut pairs = words.chunks_exact(2).filter_map(|pair| pair.first().zip(pair.get(1)));
         let found = pairs.find(|(known, _)| known.eq_ignore_ascii_case(name));
         let found = found.filter(|_| words.len().is_multiple_of(2));
-        found.map(|(_, value)| value.clone()).ok_or("it must be: file NAME seq NUMBER type b|i|h")
+        found
+            .map(|(_, value)| value.clone())
+            .ok_or("expected the format: file NAME seq NUMBER type b|i|h")
     };
     let name = value("file")?;
     if name.contains(['/', '\\']) {
@@ -97,7 +105,7 @@ mod tests {
     fn what_would_lose_or_repeat_writes_is_refused_with_its_line() {
         for (second, expected) in [
             ("file b seq 1 type i", "not in the order"),
-            ("file a seq 3 type i", "named before"),
+            ("file a seq 3 type i", "lists this file twice"),
             ("file b seq 3 type x", "b, i or h"),
             ("file b seq 3 type", "file NAME seq NUMBER"),
             ("file ../b seq 3 type i", "own directory"),
@@ -106,6 +114,9 @@ mod tests {
             let why = files(format!("file a seq 2 type i\n{second}\n").as_bytes()).unwrap_err();
             assert!(why.starts_with("line 2: ") && why.contains(expected), "{why}");
         }
-        assert_eq!(files(b"# nothing\n").unwrap_err(), "it names no file");
+        assert_eq!(
+            files(b"# nothing\n").unwrap_err(),
+            "the manifest lists no base or incremental file"
+        );
     }
 }

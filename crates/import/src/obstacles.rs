@@ -8,9 +8,10 @@ use super::options::Options;
 use super::record::Record;
 use super::target::{Status, Target};
 
-pub(crate) const RESTART: &str = "--restart removes what was copied, and begins again";
-pub(crate) const NO_REPLAY: &str = "can't replay the commands of an append-only file among other \
-    keys: import an RDB file, which the server's BGSAVE writes, or the running server";
+pub(crate) const RESTART: &str = "pass --restart to remove the imported keys and start over";
+pub(crate) const NO_REPLAY: &str = "can't replay the commands of an append-only file alongside \
+                                    existing keys; import an RDB file (created with BGSAVE), or \
+                                    import from the running server";
 
 /// The keys in the place of `mapping` that a `--restart` would leave there.
 fn other_keys(target: &mut Target, status: &Status, mapping: &Mapping) -> Outcome<u64> {
@@ -34,26 +35,33 @@ pub(crate) fn in_cluster(
         target.info("memory")?.get("maxmemory_policy").filter(|it| *it != "noeviction")
     {
         return Ok(Some(format!(
-            "the cluster could evict a collection that is half copied: send CONFIG SET \
-             maxmemory-policy noeviction, and set it to {policy} again after the import"
+            "eviction is enabled, so the cluster could evict a partially copied collection; run \
+             CONFIG SET maxmemory-policy noeviction, and set the policy back to {policy} after \
+             the import"
         )));
     }
     let unfinished = "the cluster has an unfinished import";
     let Some(Record { source, merges, spoiled, .. }) = &status.record else {
-        let why = format!("{unfinished} of another program or version; IMPORT END forgets it");
+        let why = format!(
+            "{unfinished} started by another program or version; abandon that import with the \
+             Redis command IMPORT END"
+        );
         return Ok((status.step != 0).then_some(why));
     };
-    let restart = if *merges { "--restart with --merge begins again" } else { RESTART };
-    let ways = format!("{restart}; the Redis command IMPORT END keeps it as it is");
+    let restart = if *merges { "pass --restart and --merge to start over" } else { RESTART };
+    let ways = format!(
+        "Either {restart}, or send the Redis command IMPORT END to abandon the unfinished import \
+         and keep its keys"
+    );
     Ok(match spoiled {
         Some(why) if !options.restarts => {
-            Some(format!("{unfinished} that can't go on ({why}). {ways}"))
+            Some(format!("{unfinished} that can't be resumed ({why}). {ways}"))
         }
         _ if !options.restarts && source != identity => {
-            Some(format!("{unfinished} of {source}, and this is one of {identity}. {ways}"))
+            Some(format!("{unfinished} of {source}, but this command imports {identity}. {ways}"))
         }
         _ if *merges && !options.selection.merges => {
-            Some(format!("{unfinished} among keys of its own: give --merge, too"))
+            Some(format!("{unfinished} that was started with --merge; pass --merge again"))
         }
         _ => None,
     })
@@ -70,20 +78,20 @@ pub(crate) fn in_place(
     if keys == 0 {
         return Ok(None);
     }
-    let merge = "--merge imports among them, and replaces those with the same name";
+    let merge = "Pass --merge to import anyway and overwrite existing keys of the same name";
     let sizes = target.sizes(&Mapping::default(), None)?;
     let free = (0..u64::from(DATABASES)).filter(|db| !sizes.contains_key(db));
     let free = Vec::from_iter(free.map(|db| db.to_string()));
     let database = match free.as_slice() {
         [] => String::new(),
-        free => format!(", or --db FROM:TO with a database that is empty ({})", free.join(", ")),
+        free => format!(", or --db FROM:TO with an empty database ({})", free.join(", ")),
     };
     let place = match mapping.is_whole() {
         true => String::new(),
-        false => format!(" in the place of {}", mapping.flags().join(" ")),
+        false => format!(" in the destination selected by {}", mapping.flags().join(" ")),
     };
     Ok(Some(format!(
-        "the cluster has {keys} keys{place}. {merge}. To keep both apart, give --add-prefix with \
-         a new prefix{database}"
+        "the cluster has {keys} keys{place}. {merge}. To keep the imported keys separate, pass \
+         --add-prefix with a new prefix{database}"
     )))
 }

@@ -64,7 +64,9 @@ pub(crate) fn await_offset(shard: &Shard, offset: u64) -> Outcome<()> {
         let (applied, since) = (shard.applied.load(SeqCst), Instant::now());
         until(|| shard.has_reached(offset.min(applied + 1)) || since.elapsed() > STALL_MAX);
         if !shard.has_reached(offset.min(applied + 1)) {
-            return Err(Halt::Failed(format!("its last writes have not come for {STALL_MAX:?}")));
+            return Err(Halt::Failed(format!(
+                "replication of the source's last writes has made no progress for {STALL_MAX:?}"
+            )));
         }
     }
     Ok(())
@@ -97,9 +99,13 @@ pub(crate) fn await_cut_over(options: &Options, board: &Arc<Board>, shards: &[Ar
     }
     // A terminal that goes away must not leave the source paused for an import that has not ended.
     if let Err(error) = ignore_hangups() {
-        say(&format!("warning: SIGHUP would end the cut-over ({error})"));
+        say(&format!(
+            "warning: can't ignore SIGHUP ({error}); closing the terminal would interrupt the \
+             cut-over"
+        ));
     }
-    say("cutting over; if this process is killed now, CLIENT UNPAUSE lets the source go on");
+    say("cutting over; if this process is killed now, send CLIENT UNPAUSE to the source so that \
+         it accepts writes again");
 }
 
 /// Finds what `server` would refuse at the cut-over. Rights are checked before arguments, so these
@@ -115,13 +121,16 @@ pub(crate) fn check_rights(server: &Endpoint, reads_keys: bool) -> Outcome<()> {
     for words in [&["SCAN", "none"], &["DUMP", ""]].into_iter().filter(|_| reads_keys) {
         if let Some(why) = refusal(words)? {
             let addr = &server.addr;
-            return Err(Halt::Failed(format!("{addr} refuses what the comparison needs: {why}")));
+            return Err(Halt::Failed(format!(
+                "{addr} rejected SCAN or DUMP, which the comparison needs: {why}"
+            )));
         }
     }
     if let Some(why) = refusal(&["CLIENT", "PAUSE", "none"])? {
         let addr = &server.addr;
         say(&format!(
-            "warning: {addr} refuses CLIENT PAUSE ({why}): stop its writers before the cut-over"
+            "warning: {addr} rejected CLIENT PAUSE ({why}); stop all clients that write to this \
+             server before the cut-over"
         ));
     }
     Ok(())
@@ -145,15 +154,14 @@ impl Pause {
         }
         let (primary, mut connection) = found?;
         let addr = &primary.addr;
-        let mut notes =
-            Vec::from_iter(pause(board, &primary, &mut connection)?.err().map(|why| {
-                format!("{why}, so what it accepts from the cut-over on is not copied")
-            }));
+        let mut notes = Vec::from_iter(pause(board, &primary, &mut connection)?.err().map(|why| {
+            format!("{why}, so writes that this server accepts after the cut-over are not copied")
+        }));
         let info = connection.info("replication")?;
         if info.get("role").is_none() {
             notes.push(format!(
-                "{addr} does not report its role. If it is a replica, its primary still takes \
-                 writes"
+                "{addr} does not report its replication role. If it is a replica, its primary is \
+                 not paused and still accepts writes"
             ));
         }
         Ok(Self { primary, info, notes })
@@ -161,7 +169,8 @@ impl Pause {
 
     /// The offset of the last write.
     pub(crate) fn offset(&self) -> Outcome<u64> {
-        let why = || format!("{} does not report its offset in INFO", self.primary.addr);
+        let why =
+            || format!("{} does not report its replication offset in INFO", self.primary.addr);
         self.info.number("master_repl_offset").ok_or_else(|| Halt::Failed(why()))
     }
 
@@ -173,10 +182,16 @@ impl Pause {
             let info = connection.info("replication")?;
             let offset = info.number("slave_repl_offset");
             let why = match offset {
-                None => "it is no replica any more, or does not report its offset".to_owned(),
+                None => {
+                    "the server is no longer a replica, or does not report its replication offset"
+                        .to_owned()
+                }
                 Some(offset) if offset >= wanted => return Ok(connection),
                 Some(_) if offset == reached && since.elapsed() > STALL_MAX => {
-                    format!("its primary's last writes have not come for {STALL_MAX:?}")
+                    format!(
+                        "this replica is behind its primary and has made no progress for \
+                         {STALL_MAX:?}"
+                    )
                 }
                 Some(_) => {
                     if std::mem::replace(&mut reached, offset) != offset {
@@ -208,7 +223,8 @@ impl Pause {
             let paused = self
                 .await_replica(&replica)
                 .and_then(|mut it| pause(board, &replica, &mut it)?.map_err(Halt::Failed));
-            let advice = "a sentinel would promote this replica, and its writes would be lost";
+            let advice = "a sentinel could promote this unpaused replica, and later writes to it \
+                          would be lost";
             match paused {
                 Ok(()) => {}
                 Err(Halt::Elsewhere) => return Err(Halt::Elsewhere),
@@ -246,7 +262,7 @@ fn pause(
     let ms = (PAUSE_HOURS * 3_600_000).to_string();
     if let Value::Error(why) = connection.call(&["CLIENT", "PAUSE", &ms, "WRITE"])? {
         paused.pop();
-        return Ok(Err(format!("{} refuses CLIENT PAUSE ({why})", server.addr)));
+        return Ok(Err(format!("{} rejected CLIENT PAUSE ({why})", server.addr)));
     }
     Ok(Ok(()))
 }
@@ -257,8 +273,9 @@ pub(crate) fn notes(board: &Board, pauses: Vec<Pause>) -> Vec<String> {
     let addrs: Vec<_> = paused.iter().flatten().map(|server| server.addr.as_str()).collect();
     let paused = (!addrs.is_empty()).then(|| {
         format!(
-            "the source's writes stay paused for {PAUSE_HOURS} hours. Point the application at the \
-             cluster, and then shut the source down; CLIENT UNPAUSE at {} goes back",
+            "the source's writes stay paused for {PAUSE_HOURS} hours. Point the application at \
+             the cluster, and then shut the source down. To keep using the source instead, send \
+             CLIENT UNPAUSE to {}",
             addrs.join(", ")
         )
     });
@@ -271,7 +288,7 @@ pub(crate) fn undo(board: &Board) -> Vec<String> {
         .connect()
         .and_then(|mut it| it.demand(&["CLIENT", "UNPAUSE"]))
     {
-        Ok(_) => format!("{} takes writes again.", server.addr),
+        Ok(_) => format!("{} accepts writes again.", server.addr),
         Err(why) => format!("{} may still be paused ({why}): send CLIENT UNPAUSE.", server.addr),
     };
     locked(&board.paused).take().into_iter().flatten().map(unpause).collect()

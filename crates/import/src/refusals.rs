@@ -9,15 +9,19 @@ use super::commands::{is, number, other_databases};
 /// Why the cluster would refuse `args`, which are of the command `spec`.
 pub(crate) fn of(spec: &Spec, args: Args<'_>) -> Option<String> {
     if !spec.arity_fits(args.len()) {
-        Some("it has a wrong number of arguments".to_owned())
+        Some("wrong number of arguments".to_owned())
     } else if spec.key_positions(args).any(|at| args.at(at).len() > KEY_BYTES_MAX) {
-        Some(format!("a key may have {KEY_BYTES_MAX} bytes"))
+        Some(format!("the key exceeds the limit of {KEY_BYTES_MAX} bytes"))
     } else if let Some(db) = other_databases(args).find(|db| *db >= DATABASES.into()) {
-        Some(format!("it names database {db}, and Quorate has {DATABASES} databases"))
+        Some(format!(
+            "the command uses database {db}, but Quorate supports only {DATABASES} databases"
+        ))
     } else if let Some(bytes) = string_bytes(args).filter(|it| *it > VALUE_BYTES_MAX as u64) {
-        Some(format!("it makes a string of {bytes} bytes, and the limit is {VALUE_BYTES_MAX}"))
+        Some(format!(
+            "the command creates a string of {bytes} bytes, but the limit is {VALUE_BYTES_MAX}"
+        ))
     } else if is(args.at(0), "GEOSEARCHSTORE") && has_polygon(args) {
-        Some("Quorate has no BYPOLYGON".to_owned())
+        Some("Quorate does not support BYPOLYGON".to_owned())
     } else {
         None
     }

@@ -106,8 +106,8 @@ impl<'a> Replica<'a> {
         };
         let path = link.spool.snapshot(offset);
         if has_snapshot && !path.exists() {
-            let why = "the snapshot that was being copied is gone: give the same --spool-dir, or \
-                       --restart";
+            let why = "the snapshot of the unfinished import is missing; pass the same \
+                       --spool-dir as before, or pass --restart";
             return Err(failed(&path, why));
         }
         let snapshot = has_snapshot.then(|| Part::open(&path)).transpose()?;
@@ -266,8 +266,9 @@ impl Source for Replica<'_> {
     fn compare(&self, survey: &Survey, comparison: &mut Comparison) -> Outcome<()> {
         if self.follows() {
             if !comparison.wants_keys() {
-                let note = "with --compare 0 nothing is copied again, so the counts of deliveries \
-                            and the lag of consumer groups may be off, as on a replica";
+                let note = "with --compare 0, nothing is recopied at the cut-over, so the \
+                            delivery counts and the lag of consumer groups may be inaccurate, as \
+                            on a Redis replica";
                 comparison.notes.push(note.to_owned());
             }
             let primaries = locked(&self.primaries);

@@ -226,7 +226,7 @@ impl Routes {
                 return Ok(routes.map(|route| (route, db, part(route.at))).collect());
             }
             Err(Reply::Error(error)) => error.spelled().into_owned(),
-            _ => "it needs keys of several slots".to_owned(),
+            _ => "the command accesses keys in several slots".to_owned(),
         };
         let what = commands::describe(db, args);
         Err(Halt::Spoiled(format!("{what} can't be replayed in a cluster with shards ({why})")))

@@ -106,10 +106,13 @@ impl Source for Scan<'_> {
             let databases = dumps.databases()?;
             self.board.total.fetch_add(databases.values().flatten().sum(), SeqCst);
             if !dumps.libraries(survey)? {
-                survey.notes.push(format!("{} lists no functions, so none is copied", server.addr));
+                survey.notes.push(format!(
+                    "{} rejected FUNCTION LIST, so no functions are copied",
+                    server.addr
+                ));
             }
             if databases.len() == 1 && databases.get(&0) == Some(&None) {
-                survey.notes.push(format!("{} shows only database 0", server.addr));
+                survey.notes.push(format!("{} allows access only to database 0", server.addr));
             }
             if self.options.checks {
                 dumps.scan([0, 0], self.board, survey)?;
@@ -215,8 +218,9 @@ pub(crate) fn compare(
         false => lasting_keys(&mut shards)?,
     };
     if !is_exact && lasting.is_none() && comparison.keys_max < u64::MAX {
-        let note = "the numbers of keys are not compared, since the source does not report them or \
-                    a pattern leaves some out: only a comparison of all keys finds missing ones";
+        let note = "key counts are not compared, because the source does not report them or a \
+                    pattern excludes some keys; only a comparison of all keys can detect missing \
+                    keys";
         comparison.notes.push(note.to_owned());
     }
     for (db, size) in sizes.into_iter().filter(|_| !options.selection.merges) {

@@ -27,7 +27,7 @@ impl Servers {
         let mode = server.get("redis_mode").or(server.get("server_mode"));
         if mode == Some("sentinel") {
             return Err(Halt::Failed(format!(
-                "{} is a sentinel: name one of the replicas that it watches, or their primary",
+                "{} is a sentinel; specify the primary or one of the replicas that it monitors",
                 given.addr
             )));
         }
@@ -70,7 +70,8 @@ impl Servers {
         for primary in primaries.iter().filter(|_| self.is_cluster) {
             let nodes = text(&primary.connect()?.call(&["CLUSTER", "NODES"])?).unwrap_or_default();
             if nodes.lines().any(|line| line.contains("myself") && line.contains(" [")) {
-                let why = "slots are being moved: import when that is finished";
+                let why =
+                    "slots are being migrated; retry the import after the migration has finished";
                 return Err(Halt::Failed(why.to_owned()).within(&primary.addr));
             }
         }
@@ -89,13 +90,15 @@ impl Servers {
         let users = connection.call(&["ACL", "USERS"])?;
         let users = items(&users).iter().filter_map(text).filter(|name| name != "default").count();
         if users > 0 && options.users.is_none() {
-            let advice = "the same command with --only-users copies them";
+            let advice = "run the same command with --only-users to copy them";
             notes.push(format!("the source's {users} users are not copied: {advice}"));
         }
         let missing = missing_commands(&mut connection)?;
         if !missing.is_empty() {
             let names = missing.join(", ");
-            notes.push(format!("the source's clients have used what Quorate lacks: {names}"));
+            notes.push(format!(
+                "the source's clients have used commands that Quorate does not support: {names}"
+            ));
         }
         Ok(notes)
     }
@@ -138,7 +141,10 @@ fn shards(given: &Endpoint, slots: &Value) -> Outcome<Vec<(String, Vec<Endpoint>
     shards.iter_mut().for_each(|(ranges, _)| ranges.sort_unstable());
     shards.sort();
     if shards.is_empty() {
-        return Err(Halt::Failed(format!("{} is in a Redis Cluster without slots", given.addr)));
+        return Err(Halt::Failed(format!(
+            "{} belongs to a Redis Cluster that has no assigned slots",
+            given.addr
+        )));
     }
     let named = shards.into_iter().map(|(ranges, addrs)| {
         let name = match ranges.as_slice() {
@@ -162,5 +168,8 @@ pub(crate) fn primary_of(server: &Endpoint) -> Outcome<(Endpoint, Connection)> {
         };
         server = server.at(&Address { host: host.to_owned(), port }.to_string());
     }
-    Err(Halt::Failed(format!("{} is a replica of replicas without a primary", server.addr)))
+    Err(Halt::Failed(format!(
+        "can't find the primary of {}: the chain of replicas is too long or circular",
+        server.addr
+    )))
 }

@@ -48,11 +48,14 @@ fn give(sink: &mut dyn Sink, mapping: &Mapping, key: &Key, pieces: Pieces<'_>) -
     let mapped = (!mapping.is_whole()).then(|| Key { db, name: mapping.name(&key.name), ..*key });
     let mapped = mapped.as_ref().unwrap_or(key);
     if db >= DATABASES.into() {
-        let why =
-            format!("Quorate has {DATABASES} databases; --db FROM:TO gives one another number");
+        let why = format!(
+            "Quorate supports only {DATABASES} databases; use --db FROM:TO to import into another \
+             database"
+        );
         return sink.unfit(format!("{}: {why}", named(key)));
     } else if mapped.name.len() > KEY_BYTES_MAX {
-        let why = format!("with its prefix it is too long: a key may have {KEY_BYTES_MAX} bytes");
+        let why =
+            format!("with the prefix added, the key exceeds the limit of {KEY_BYTES_MAX} bytes");
         return sink.unfit(format!("{}: {why}", named(key)));
     }
     match sink.key(mapped, pieces) {

@@ -31,7 +31,7 @@ pub(crate) fn remove(board: &Board) {
 pub(crate) fn remove_dir(dir: &Path) {
     match fs::remove_dir_all(dir) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            say(&format!("warning: {} is left: {error}", dir.display()));
+            say(&format!("warning: can't remove the spool directory {}: {error}", dir.display()));
         }
         _ => {}
     }
@@ -157,7 +157,7 @@ impl Spool {
 }
 
 pub(crate) fn unwritable(path: &Path, error: &io::Error) -> quorate_client::halt::Halt {
-    failed(path, format!("{error}; --spool-dir names another place"))
+    failed(path, format!("{error}; use --spool-dir to choose another directory"))
 }
 
 #[derive(Debug)]

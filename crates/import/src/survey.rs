@@ -111,18 +111,20 @@ impl Survey {
         let functions = BTreeSet::from_iter(functions.map(|it| it.name.to_ascii_lowercase()));
         for own in items(listed) {
             let library = name(own, "library_name");
-            let text = format!("the cluster has the library {} already", Quoted(&library));
+            let text = format!("the cluster already has the function library {}", Quoted(&library));
             if let Some(new) = self.libraries.get(&library) {
                 if !replaces && new.code != name(own, "library_code") {
-                    self.problems.add(format!("{text}, with other code: --merge replaces it"));
+                    self.problems.add(format!(
+                        "{text}, with different code; pass --merge to replace the library"
+                    ));
                 }
                 continue;
             }
             let mut names = items(field(own, "functions")).iter().map(|it| name(it, "name"));
             if let Some(name) = names.find(|name| functions.contains(&name.to_ascii_lowercase())) {
                 self.problems.add(format!(
-                    "{text}, and the source has its function {} in another one: send the cluster \
-                     FUNCTION DELETE {}",
+                    "{text}, and the source defines its function {} in a different library; to \
+                     resolve the conflict, send the cluster FUNCTION DELETE {}",
                     Quoted(&name),
                     library.escape_ascii()
                 ));
@@ -179,7 +181,9 @@ impl Sink for Survey {
         let replaced = self.libraries.insert(library.name.to_vec(), library);
         self.libraries_bytes -= replaced.map_or(0, |library| library.bytes());
         if self.libraries_bytes > LIBRARIES_BYTES_MAX {
-            self.problems.add(format!("the functions have more than {LIBRARIES_BYTES_MAX} bytes"));
+            self.problems.add(format!(
+                "the function libraries exceed the total limit of {LIBRARIES_BYTES_MAX} bytes"
+            ));
         }
         Ok(())
     }

@@ -40,7 +40,7 @@ fn greet(connection: &mut Connection) -> Outcome<Vec<String>> {
     // The node's default may be to read what is old.
     if let Value::Error(why) = connection.call(&["CLIENT", "CONSISTENCY", "LINEARIZABLE"])? {
         return Err(Halt::Failed(format!(
-            "{} does not answer as Quorate does: {why}",
+            "{} rejected CLIENT CONSISTENCY, so it may not be a Quorate node: {why}",
             connection.addr
         )));
     }
@@ -57,7 +57,7 @@ fn greet(connection: &mut Connection) -> Outcome<Vec<String>> {
 pub(crate) fn routes(connection: &mut Connection) -> Outcome<Routes> {
     let info = connection.info("cluster")?;
     let routes = info.get("shard_slots").map_or_else(|| Some(Routes::default()), Routes::of_shards);
-    routes.ok_or_else(|| connection.broken("it has no map of shards yet"))
+    routes.ok_or_else(|| connection.broken("the node does not know the shard layout yet"))
 }
 
 impl Target {
@@ -65,7 +65,9 @@ impl Target {
     pub(crate) fn open(way_in: &Endpoint, addrs: &[String]) -> Outcome<Self> {
         let mut cluster = Cluster::greeted(way_in.clone(), addrs.to_vec(), greet);
         if let Err(why) = cluster.on_any(|_| true, |_| Ok(())) {
-            return Err(Halt::Failed(format!("{why}; --addr names the cluster's nodes")));
+            return Err(Halt::Failed(format!(
+                "{why}; specify the nodes of the destination cluster with --addr"
+            )));
         }
         Ok(Self(cluster, Arc::default()))
     }
@@ -134,7 +136,9 @@ impl Target {
             put_command(&mut commands, &["DBSIZE"]);
             let mut size = match self.read(&commands, 2)?.pop() {
                 Some(Value::Int(keys)) => keys.unsigned_abs(),
-                other => return Err(Halt::Failed(format!("DBSIZE is answered with {other:?}"))),
+                other => {
+                    return Err(Halt::Failed(format!("unexpected reply to DBSIZE: {other:?}")));
+                }
             };
             let except = except.filter(|it| it.source_database(db).is_some());
             if size == 0 || except.is_some_and(Mapping::has_whole_databases) {
@@ -259,7 +263,9 @@ pub(crate) const SPLIT_MEANWHILE: &str = "the cluster has split a shard during t
 pub(crate) const END: &[&[u8]] = &[b"IMPORT", b"END"];
 
 pub(crate) fn displaced() -> Halt {
-    Halt::Failed("another import writes to this cluster, or IMPORT END has ended this one".into())
+    Halt::Failed(
+        "another import is writing to this cluster, or IMPORT END has ended this import".into(),
+    )
 }
 
 /// The beginning of the block for `step`, which runs only after `previous`.
@@ -277,7 +283,9 @@ pub(crate) fn status(connection: &mut Connection, route: &Route) -> Outcome<Stat
     } else {
         let block = [encoded(&["MULTI"]), encoded(&["IMPORT", "STATUS"])].concat();
         let reply = execute(connection, route, &block, 0)?.and_then(|it| it.into_iter().next());
-        reply.ok_or_else(|| connection.broken("a transaction has not run"))?
+        reply.ok_or_else(|| {
+            connection.broken("the transaction that reads the import status was aborted")
+        })?
     };
     let why = match (&reply, items(&reply)) {
         (Value::Nil, _) => return Ok(Status::default()),
@@ -286,10 +294,10 @@ pub(crate) fn status(connection: &mut Connection, route: &Route) -> Outcome<Stat
             return Ok(Status { step, record, holds_expiry: *holds == 1 });
         }
         (Value::Error(why), _) if why.contains("unknown command") => {
-            "its version can't import: upgrade the cluster first".to_owned()
+            "the node's version does not support imports; upgrade the cluster first".to_owned()
         }
         (Value::Error(why), _) => why.clone(),
-        (other, _) => format!("IMPORT STATUS is answered with {other:?}"),
+        (other, _) => format!("unexpected reply to IMPORT STATUS: {other:?}"),
     };
     Err(Halt::Failed(why).within(&connection.addr))
 }

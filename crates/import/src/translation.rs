@@ -33,16 +33,19 @@ pub(crate) fn of(db: u64, args: Args<'_>, selection: &Selection) -> Outcome<Mean
     if !written.is_empty() && written.iter().all(is_left_out) {
         return Ok(Meaning::Nothing);
     }
-    let some = "--db, --match or --skip leaves out only some of its keys";
+    let some =
+        "--db, --match or --skip excludes only some of its keys, so the command can't be replayed";
     let part = match written.iter().chain(&read).any(is_left_out) {
         true => Some(part_of(db, args, selection).ok_or_else(|| unfit(some))?),
         false => None,
     };
     if !sort_patterns(args).is_empty() {
         if !mapping.matches.is_empty() {
-            return Err(unfit("its BY or GET may read keys that --match leaves out"));
+            return Err(unfit("the BY or GET pattern may read keys that --match excludes"));
         } else if mapping.prefix.contains('*') {
-            return Err(unfit("its BY or GET would take the * of --add-prefix for its own"));
+            return Err(unfit(
+                "the BY or GET pattern would treat the * in --add-prefix as its placeholder",
+            ));
         }
     }
     let renamed = renamed(part.as_ref().map_or(args, OwnedArgs::as_args), mapping);

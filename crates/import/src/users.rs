@@ -38,7 +38,8 @@ fn listed(connection: &mut Connection) -> Outcome<Listed> {
         Some((words.next()?, words.collect()))
     };
     let lines = connection.demand(&["ACL", "LIST"])?;
-    let strange = || Halt::Failed(format!("{} answers ACL LIST strangely", connection.addr));
+    let strange =
+        || Halt::Failed(format!("{} sent an unexpected reply to ACL LIST", connection.addr));
     items(&lines).iter().map(user).collect::<Option<_>>().ok_or_else(strange)
 }
 
@@ -47,8 +48,8 @@ fn of_source(source: &Place, notes: &mut Vec<String>) -> Outcome<Listed> {
         Place::Files(path) => file::read(path, notes),
         Place::Server(server) => listed(&mut server.connect()?).map_err(|halt| match halt {
             Halt::Failed(why) => Halt::Failed(format!(
-                "{why}; log in as a user with +acl|list, or copy the users from its file: \
-                 `quorate import users.acl --users`"
+                "{why}; log in as a user with the +acl|list permission, or import the server's \
+                 ACL file: `quorate import users.acl --users`"
             )),
             other => other,
         }),
@@ -77,7 +78,9 @@ impl Users {
         for name in &chosen.skipped {
             if wanted.remove(name.as_bytes()).is_none() {
                 let name = Quoted(name.as_bytes());
-                survey.notes.push(format!("--skip-user names {name}, which the source lacks"));
+                survey
+                    .notes
+                    .push(format!("the user {name} in --skip-user does not exist at the source"));
             }
         }
         let default = wanted.remove(DEFAULT_USER);
@@ -89,20 +92,25 @@ impl Users {
             {
                 Ok(translated) => translated,
                 Err(why) => {
-                    survey.problems.add(format!("{user}: {why}. Change that, or give {skip}"));
+                    survey
+                        .problems
+                        .add(format!("{user}: {why}. Fix the user at the source, or pass {skip}"));
                     continue;
                 }
             };
             match existing.get(&name).map(|words| words.join(&b' ') == text) {
                 Some(true) => {}
                 _ if own.contains(&name) => {
-                    survey.notes.push(format!("{user} is not copied: the import logs in with it"));
+                    survey.notes.push(format!(
+                        "{user} is not copied, because the import logs in to the cluster as that \
+                         user"
+                    ));
                     continue;
                 }
                 Some(false) if !chosen.replaces => {
                     survey.problems.add(format!(
-                        "{user}: the cluster has it with other rules or passwords. Give \
-                         --replace-users, or {skip}"
+                        "{user}: this user already exists in the cluster with different rules or \
+                         passwords. Pass --replace-users, or {skip}"
                     ));
                     continue;
                 }
@@ -111,18 +119,24 @@ impl Users {
             users.count += 1;
             if !unknown.is_empty() {
                 let unknown = unknown.join(" ");
-                survey
-                    .notes
-                    .push(format!("{user} is without rules for what Quorate lacks: {unknown}"));
+                survey.notes.push(format!(
+                    "{user} is copied without these rules, which refer to commands that Quorate \
+                     does not support: {unknown}"
+                ));
             }
         }
         let new = users.changes.keys().filter(|name| !existing.contains_key(*name)).count();
         if new > 0 && existing.len() + new > USERS_MAX {
-            survey.problems.add(format!("a cluster can have {USERS_MAX} users"));
+            survey
+                .problems
+                .add(format!("the import would exceed the limit of {USERS_MAX} users per cluster"));
         }
         survey.notes.extend(of_default(default.as_deref(), &existing));
         if users.count > 0 && !mapping.databases.is_empty() && mapping.prefix.is_empty() {
-            survey.notes.push("the users' rights hold in all databases of the cluster".to_owned());
+            survey.notes.push(
+                "the permissions of the imported users apply to all databases of the cluster"
+                    .to_owned(),
+            );
         }
         Ok(users)
     }
@@ -134,7 +148,8 @@ impl Users {
             // After `reset`, a second time has the same result.
             if let Value::Error(why) = target.retry(|connection| connection.call(&words))? {
                 return Err(Halt::Failed(format!(
-                    "the cluster refuses the user {}: {why}. Change that, or give --skip-user {}",
+                    "the cluster rejected the user {}: {why}. Fix the user at the source, or pass \
+                     --skip-user {}",
                     Quoted(name),
                     shown::for_shell(name)
                 )));
@@ -154,8 +169,17 @@ fn of_default(source: Option<&[Vec<u8>]>, existing: &Listed) -> Option<String> {
     }
     let has = |rule: &[u8]| cluster.iter().any(|word| word == rule);
     let advice = match has(b"on") && has(b"nopass") {
-        true => "In the cluster it needs no password: start the nodes with --password-file",
-        false => "Its clients need the cluster's password. ACL SETUSER default changes it",
+        true => {
+            "In the cluster, this user needs no password; to require one, start the nodes with \
+             --password-file"
+        }
+        false => {
+            "Clients that log in as default need the cluster's password. To change the user, run \
+             ACL SETUSER default"
+        }
     };
-    Some(format!("the user default is not copied, and differs. {advice}"))
+    Some(format!(
+        "the user default is not copied, and its rules differ between the source and the cluster. \
+         {advice}"
+    ))
 }

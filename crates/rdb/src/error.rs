@@ -11,13 +11,13 @@ pub enum Cause {
     #[error("{0}")]
     Io(io::Error),
     /// The input ends too early.
-    #[error("the data end too early")]
+    #[error("the data is truncated")]
     Cut,
     /// The checksum is not that of the data.
-    #[error("the checksum is wrong")]
+    #[error("the checksum does not match the data")]
     Checksum,
     /// The header is not that of an RDB file.
-    #[error("this is no RDB file: it begins with neither REDIS nor VALKEY and a version")]
+    #[error("not an RDB file: the data does not begin with REDIS or VALKEY and a version number")]
     NotRdb,
     /// The node that has written the file could not complete it, for this reason.
     #[error("the export has failed: {0}")]
@@ -26,13 +26,13 @@ pub enum Cause {
     #[error("the data is damaged: {0}")]
     Damaged(&'static str),
     /// A value type or an opcode that is not known.
-    #[error("type {0} is not known: the data is damaged, or from a newer server")]
+    #[error("type {0} is unknown: the data is damaged, or was written by a newer server")]
     UnknownType(u8),
     /// Something that Quorate does not have, such as "an array".
     #[error("Quorate can't hold {0}")]
     Unsupported(String),
     /// A payload exceeds the limit of [`crate::Dump::within`].
-    #[error("the payload unpacks to more than {0} bytes")]
+    #[error("the payload decompresses to more than {0} bytes")]
     UnpacksBeyond(usize),
     /// Something exceeds a limit.
     #[error("{what} has {bytes} bytes, and the limit is {bytes_max}")]

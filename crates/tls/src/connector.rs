@@ -109,7 +109,9 @@ impl Connector {
         poll_fn(|cx| wire.poll_send(cx, &mut tls)).await?;
         while tls.is_handshaking() {
             if poll_fn(|cx| wire.poll_receive(cx, &mut tls)).await? == 0 {
-                let text = format!("it has closed the connection at once; probably {NO_TLS}");
+                let text = format!(
+                    "the server closed the connection during the TLS handshake; probably {NO_TLS}"
+                );
                 return Err(io::Error::new(io::ErrorKind::UnexpectedEof, text));
             }
             let outcome = tls.process_new_packets();
@@ -123,7 +125,9 @@ impl Connector {
 
 fn server_name(name: &str) -> io::Result<ServerName<'static>> {
     ServerName::try_from(name.to_owned()).map_err(|_| {
-        io::Error::other(format!("no certificate can be for {name:?}; give a host name alone"))
+        io::Error::other(format!(
+            "{name:?} is not a valid TLS server name; specify only a host name"
+        ))
     })
 }
 

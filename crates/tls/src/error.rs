@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 #[non_exhaustive]
 pub enum TlsError {
     /// A server needs a certificate.
-    #[error("no certificate was given")]
+    #[error("no TLS certificate is configured")]
     NoCertificate,
     /// A file can't be read.
     #[error("can't read {}: {source}", path.display())]
@@ -19,7 +19,7 @@ pub enum TlsError {
         source: io::Error,
     },
     /// The file contains nothing of the expected kind.
-    #[error("{} has no {what} in PEM form", path.display())]
+    #[error("{} contains no {what} in PEM format", path.display())]
     Missing {
         /// The file.
         path: PathBuf,
@@ -28,7 +28,7 @@ pub enum TlsError {
     },
     /// The key belongs to another certificate.
     #[error(
-        "the key in {} does not belong to the certificate in {}",
+        "the private key in {} does not match the certificate in {}",
         key.display(),
         certificate.display()
     )]
@@ -47,7 +47,10 @@ pub enum TlsError {
         reason: String,
     },
     /// This machine has no list of CAs.
-    #[error("no CA certificates were found on this machine; name a file with those to trust")]
+    #[error(
+        "no CA certificates were found on this host; specify a file with the CA certificates to \
+         trust"
+    )]
     NoAuthorities,
 }
 

@@ -145,7 +145,7 @@ pub(crate) fn read_trust(path: &Path, text: &[u8]) -> Result<Trust, TlsError> {
     let mut roots = RootCertStore::empty();
     for (certificate, nth) in certificates(path, text)?.into_iter().zip(1..) {
         roots.add(certificate).map_err(|_| {
-            TlsError::unusable(path, format!("certificate {nth} is damaged; get it again"))
+            TlsError::unusable(path, format!("certificate {nth} is damaged; obtain a new copy"))
         })?;
     }
     Ok(trusting(roots))

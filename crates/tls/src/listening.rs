@@ -302,7 +302,7 @@ impl Stream for Opening {
     fn move_to_this_thread(&mut self) -> io::Result<()> {
         match self {
             Self::New { stream, .. } | Self::Done(stream) => stream.move_to_this_thread(),
-            Self::Begun { .. } => Err(io::Error::other("its handshake is under way")),
+            Self::Begun { .. } => Err(io::Error::other("the TLS handshake is still in progress")),
         }
     }
 

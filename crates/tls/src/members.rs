@@ -134,7 +134,7 @@ impl Cipher for Members {
         Box::pin(async move {
             let config = match shown {
                 Shown::Key if roles.requires_certificates => {
-                    let text = "this node requires a certificate, and the other one has none";
+                    let text = "this node requires a certificate, but the other node has none";
                     return Err(io::Error::new(io::ErrorKind::InvalidData, text));
                 }
                 Shown::Key => Arc::clone(&roles.to_key),

@@ -39,7 +39,7 @@ impl Pair {
             pem::all(&self.certificate, certificate, "certificate")?;
         let key = pem::all::<PrivateKeyDer<'_>>(&self.key, key, pem::KEY)?.swap_remove(0);
         let key = provider.key_provider.load_private_key(key).map_err(|_| {
-            let reason = format!("this kind of key is not supported; make one with {KEYS}");
+            let reason = format!("the key type is not supported; generate a key with {KEYS}");
             TlsError::unusable(&self.key, reason)
         })?;
         let mut place = None;
@@ -62,7 +62,8 @@ impl Pair {
             Some(0) => Ok(CertifiedKey::new(chain, key)),
             Some(_) => Err(TlsError::unusable(
                 &self.certificate,
-                "the certificate of the key must come first, and those of CAs after it",
+                "the certificate that matches the private key must come first, followed by the CA \
+                 certificates",
             )),
             None => {
                 let Self { certificate, key } = self.clone();

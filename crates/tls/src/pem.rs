@@ -24,8 +24,8 @@ pub(crate) fn all<T: PemObject>(
     text: &[u8],
     what: &'static str,
 ) -> Result<Vec<T>, TlsError> {
-    let damaged = "it is cut off or damaged: each -----BEGIN line needs its -----END line, with \
-        nothing but Base64 between them";
+    let damaged = "the file is truncated or damaged: each -----BEGIN line needs a matching \
+                   -----END line, with only Base64 between them";
     match (T::pem_slice_iter(text).collect::<Result<Vec<_>, _>>(), mistake(text, what)) {
         (Ok(all), _) if !all.is_empty() => Ok(all),
         (_, Some(mistake)) => Err(TlsError::unusable(path, mistake)),
@@ -41,29 +41,33 @@ pub(crate) const KEY: &str = "private key";
 fn mistake(text: &[u8], what: &str) -> Option<&'static str> {
     let has = |part: &str| text.windows(part.len()).any(|window| window == part.as_bytes());
     Some(match text {
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => "it is in UTF-16; save it as UTF-8",
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => "the file is encoded as UTF-16; save it as UTF-8",
         [0x30, 0x80..=0x84, ..] | [0x30, _, 0x02, 0x01, ..] => {
-            "it is binary (DER or PKCS #12); convert it to PEM with openssl x509, pkey, crl or \
-             pkcs12"
+            "the file is binary (DER or PKCS #12); convert it to PEM with openssl x509, pkey, crl \
+             or pkcs12"
         }
         _ if has("-----\\n") || has("-----\\r") => {
-            "its line breaks are written out as \\n, as in JSON; replace them with real ones"
+            "the file's line breaks are written out as \\n, as in JSON; replace them with real \
+             line breaks"
         }
         _ if has("----- ") && has(" -----END") => {
-            "its line breaks have become spaces; copy the file again, as it is"
+            "the file's line breaks have become spaces; copy the file again and preserve its line \
+             breaks"
         }
         // "-----BEGIN" in Base64.
         _ if text.starts_with(b"LS0tLS1CRUdJTi") => {
-            "it is encoded once more, as in a secret of Kubernetes; decode it with `base64 -d`"
+            "the whole file is Base64-encoded, as in a Kubernetes secret; decode it with `base64 \
+             -d`"
         }
         _ if what == KEY && has("ENCRYPTED") => {
-            "the key has a password; remove that with `openssl pkey -in FILE -out NEW`"
+            "the key has a password; remove the password with `openssl pkey -in FILE -out NEW`"
         }
         _ if what == KEY && has("BEGIN OPENSSH") => {
-            "it has a key for SSH; give the key that the certificate was made for"
+            "the file contains an SSH key; specify the private key that matches the certificate"
         }
         _ if what != KEY && has("CERTIFICATE REQUEST-----") => {
-            "it has a request for a certificate; give the certificate that the CA has issued for it"
+            "the file contains a certificate signing request; specify the certificate that the CA \
+             issued"
         }
         _ => return None,
     })

@@ -19,11 +19,14 @@ pub const NO_TLS: &str = "it does not speak TLS";
 
 /// The keys that `ring` supports.
 pub(crate) const KEYS: &str = "ECDSA on P-256 or P-384, Ed25519, or RSA of 2048 to 4096 bits";
-pub(crate) const UNSUPPORTED_SIGNATURE: &str = "its certificate has a kind of key or signature \
-    that is not supported, such as P-521 or SHA-1; use P-256, P-384, Ed25519 or RSA, with SHA-256";
-pub(crate) const NEEDS_VERSION_3: &str = "its certificate is of version 1 or is marked as a CA, \
-    which is not accepted with intermediate CAs or name constraints; make it with the extension \
-    basicConstraints=CA:FALSE";
+pub(crate) const UNSUPPORTED_SIGNATURE: &str = "the peer's certificate uses an unsupported key \
+                                                type or signature algorithm, such as P-521 or \
+                                                SHA-1; use P-256, P-384, Ed25519 or RSA, with \
+                                                SHA-256";
+pub(crate) const NEEDS_VERSION_3: &str = "the peer's certificate is X.509 version 1 or is marked \
+                                          as a CA, which is not accepted with intermediate CAs or \
+                                          name constraints; reissue it with the extension \
+                                          basicConstraints=CA:FALSE";
 
 /// A reason that `rustls` has no error for.
 #[derive(Debug, thiserror::Error)]
@@ -46,22 +49,25 @@ pub(crate) fn explain(error: &Error) -> String {
     let text = match error {
         Error::InvalidCertificate(error) => return of_certificate(error),
         Error::AlertReceived(alert) => return of_alert(*alert),
-        Error::NoCertificatesPresented => "it has shown no certificate, and one is required",
+        Error::NoCertificatesPresented => "a certificate is required, but the peer presented none",
         Error::InvalidMessage(_) => NO_TLS,
         Error::PeerIncompatible(PeerIncompatible::NoSignatureSchemesInCommon) => {
-            "it does not support the kind of key in the certificate that it is shown"
+            "the peer does not support the key type of the local certificate"
         }
         Error::PeerIncompatible(_) => NOTHING_IN_COMMON,
-        Error::DecryptError => "what it has sent can't be decrypted: it was changed on the way",
-        Error::FailedToGetCurrentTime => "the clock of this machine can't be read",
-        Error::FailedToGetRandomBytes => "this machine gives no random numbers",
-        _ => "it breaks the rules of TLS; the log level quorate_tls=debug shows how",
+        Error::DecryptError => {
+            "data from the peer can't be decrypted, because it was modified in transit"
+        }
+        Error::FailedToGetCurrentTime => "can't read the system clock",
+        Error::FailedToGetRandomBytes => "the system's random number generator failed",
+        _ => "the peer violated the TLS protocol; set the log level quorate_tls=debug for details",
     };
     text.to_owned()
 }
 
-const NOTHING_IN_COMMON: &str = "the two sides have no version of TLS, cipher or kind of key in \
-    common; use TLS 1.3, or TLS 1.2 with ECDHE and AES-GCM or ChaCha20";
+const NOTHING_IN_COMMON: &str = "the client and the server have no TLS version, cipher suite or \
+                                 key type in common; use TLS 1.3, or TLS 1.2 with ECDHE and \
+                                 AES-GCM or ChaCha20";
 
 fn date(time: UnixTime) -> String {
     let (day, time) = calendar::utc(time.as_secs().saturating_mul(1000));
@@ -71,11 +77,13 @@ fn date(time: UnixTime) -> String {
 fn of_certificate(error: &CertificateError) -> String {
     let text = match error {
         CertificateError::ExpiredContext { not_after, .. } => {
-            return format!("its certificate expired on {}; renew it", date(*not_after));
+            return format!("the peer's certificate expired on {}; renew it", date(*not_after));
         }
         CertificateError::NotValidYetContext { not_before, .. } => {
             let begin = date(*not_before);
-            return format!("its certificate is not valid before {begin}; check the clocks");
+            return format!(
+                "the peer's certificate is not valid before {begin}; check the system clocks"
+            );
         }
         CertificateError::Other(OtherError(error)) => {
             if let Some(Refusal(reason)) = error.downcast_ref() {
@@ -83,16 +91,17 @@ fn of_certificate(error: &CertificateError) -> String {
             }
             of_chain(error.downcast_ref())
         }
-        CertificateError::Expired => "its certificate has expired; renew it",
-        CertificateError::Revoked => "its certificate was revoked",
+        CertificateError::Expired => "the peer's certificate has expired; renew it",
+        CertificateError::Revoked => "the peer's certificate was revoked",
         CertificateError::UnknownIssuer => UNKNOWN_AUTHORITY,
         CertificateError::BadSignature => {
-            "its certificate has a wrong signature: another CA of the same name has signed it, or \
-             a key is RSA of less than 2048 bits"
+            "the peer's certificate has an invalid signature: it was signed by a different CA \
+             with the same name, or an RSA key is shorter than 2048 bits"
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
-            "its certificate is for another purpose: in extendedKeyUsage a node needs serverAuth, \
-             a client clientAuth, and a member both"
+            "the peer's certificate is not valid for this purpose: extendedKeyUsage must include \
+             serverAuth for a server, clientAuth for a client, and both for connections between \
+             members"
         }
         CertificateError::UnsupportedSignatureAlgorithmContext { .. }
         | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
@@ -103,25 +112,27 @@ fn of_certificate(error: &CertificateError) -> String {
     text.to_owned()
 }
 
-const MALFORMED: &str = "its certificate is malformed; look at it with `openssl x509 -text`";
+const MALFORMED: &str = "the certificate is malformed; inspect it with `openssl x509 -text`";
 
 fn of_chain(error: Option<&webpki::Error>) -> &'static str {
     match error {
         Some(webpki::Error::EndEntityUsedAsCa | webpki::Error::UnsupportedCertVersion) => {
-            "its certificate is signed by one that is no CA; an intermediate CA needs the \
+            "the issuer of the peer's certificate is not a CA; an intermediate CA needs the \
              extension basicConstraints=CA:TRUE"
         }
         Some(webpki::Error::NameConstraintViolation) => {
-            "its certificate has a name that its CA may not sign (nameConstraints)"
+            "the peer's certificate contains a name that its CA is not allowed to sign \
+             (nameConstraints)"
         }
         Some(
             webpki::Error::PathLenConstraintViolated
             | webpki::Error::MaximumPathDepthExceeded
             | webpki::Error::MaximumPathBuildCallsExceeded
             | webpki::Error::MaximumSignatureChecksExceeded,
-        ) => "its certificate has too many intermediate CAs",
+        ) => "the peer's certificate chain has too many intermediate CAs",
         Some(webpki::Error::UnsupportedCriticalExtension) => {
-            "its certificate has a critical extension that is not supported; make it without"
+            "the certificate has an unsupported critical extension; reissue it without that \
+             extension"
         }
         _ => MALFORMED,
     }
@@ -133,17 +144,19 @@ fn of_alert(alert: AlertDescription) -> String {
         AlertDescription::HandshakeFailure
         | AlertDescription::ProtocolVersion
         | AlertDescription::InsufficientSecurity => return NOTHING_IN_COMMON.to_owned(),
-        AlertDescription::UnknownCA => "it does not trust the CA that has signed it",
-        AlertDescription::CertificateExpired => "that has expired, or is not valid yet",
-        AlertDescription::CertificateRevoked => "that was revoked",
-        AlertDescription::UnsupportedCertificate => "that is for another purpose",
+        AlertDescription::UnknownCA => "the peer does not trust the CA that signed the certificate",
+        AlertDescription::CertificateExpired => "the certificate has expired, or is not valid yet",
+        AlertDescription::CertificateRevoked => "the certificate was revoked",
+        AlertDescription::UnsupportedCertificate => "the certificate is not valid for this purpose",
         AlertDescription::BadCertificate
         | AlertDescription::CertificateUnknown
-        | AlertDescription::DecryptError => "its own log or error message says why",
+        | AlertDescription::DecryptError => "see the peer's log or error message for the reason",
         other => {
             let number = u8::from(other);
-            return format!("it has ended the connection with TLS alert {number}; see its log");
+            return format!(
+                "the peer ended the connection with TLS alert {number}; see the peer's log"
+            );
         }
     };
-    format!("it refuses the certificate that it was shown: {why}")
+    format!("the peer rejected the local certificate: {why}")
 }

@@ -41,7 +41,7 @@ impl Revoked {
         let lists = pem::all::<CertificateRevocationListDer<'_>>(path, text, "revocation list")?;
         for (der, nth) in lists.iter().zip(1..) {
             let unusable = |why| TlsError::unusable(path, format!("revocation list {nth} {why}"));
-            let list = List::parse(der).ok_or_else(|| unusable("is damaged; get it again"))?;
+            let list = List::parse(der).ok_or_else(|| unusable("is damaged; obtain a new copy"))?;
             list.check(trust).map_err(unusable)?;
             let serials = list.entries.iter().map(|(serial, _)| serial.to_vec());
             revoked.serials.entry(list.issuer.to_vec()).or_default().extend(serials);
@@ -111,19 +111,22 @@ impl<'a> List<'a> {
     /// Says why the list can't be used, if so.
     fn check(&self, trust: &Trust) -> Result<(), &'static str> {
         if self.entries.iter().any(|(_, more)| more.get(CERTIFICATE_ISSUER).is_some()) {
-            return Err("names certificates of other CAs (an indirect list); give each CA's own \
-                list");
+            return Err(
+                "includes certificates of other CAs (an indirect CRL); provide a separate list \
+                 from each CA",
+            );
         }
         let issuers = trust.roots.roots.iter().filter(|root| *root.subject == *self.issuer);
         let keys = issuers.map(|root| &*root.subject_public_key_info);
         match self.signed.verify(keys, trust.algorithms) {
             Ok(()) | Err(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => Ok(()),
             Err(Error::InvalidCertificate(CertificateError::BadSignature)) => {
-                Err("has the name of a trusted CA, but not its signature; get the list of that CA")
+                Err("names a trusted CA as its issuer, but was not signed by that CA; obtain the \
+                     list from the trusted CA")
             }
             Err(_) => {
-                Err("has a kind of signature that is not supported, or that does not fit the \
-                key of its CA; have it signed again, with SHA-256")
+                Err("uses a signature algorithm that is unsupported or does not match the CA's \
+                     key; have the CA sign the list again with SHA-256")
             }
         }
     }

@@ -37,7 +37,7 @@ impl Cluster {
             Ok(Ok(answer)) if answer.status < 500 => return Ok(answer),
             Ok(Ok(answer)) => answer.success().err().unwrap_or_default(),
             Ok(Err(why)) => why,
-            Err(_) => "no answer in time".to_owned(),
+            Err(_) => "the request timed out".to_owned(),
         };
         Err(format!("{addr}: {why}"))
     }

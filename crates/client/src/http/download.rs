@@ -25,7 +25,7 @@ impl Server {
         path: &str,
     ) -> Result<(Box<dyn Stream>, Vec<u8>), String> {
         let text = |error: io::Error| advice::on_tls(error.to_string());
-        let slow = |_| "no answer in time".to_owned();
+        let slow = |_| "the request timed out".to_owned();
         let dialled = tokio::time::timeout(PATIENCE, net.connect(&self.addr)).await;
         let mut stream = dialled.map_err(slow)?.map_err(text)?;
         // With HTTP/1.0 the body ends with the connection. The file's own end shows whether it is
@@ -44,9 +44,11 @@ impl Server {
             let more = tokio::time::timeout(PATIENCE, stream.read_buf(&mut bytes)).await;
             let more = more.map_err(slow)?.map_err(text)?;
             if more == 0 || bytes.len() > HEAD_BYTES_MAX {
-                return Err("this is no answer over HTTP; give the address at which the node \
-                            listens for HTTP clients"
-                    .to_owned());
+                return Err(
+                    "the response is not valid HTTP; specify the address on which the node serves \
+                     HTTP clients"
+                        .to_owned(),
+                );
             }
         };
         let body = bytes.split_off(end + 4);
@@ -54,7 +56,9 @@ impl Server {
         match head.split(' ').nth(1) {
             Some("200") => Ok((stream, body)),
             Some("401") => {
-                Err("the node has a password: give the file with it as --password-file".to_owned())
+                Err("the node requires a valid password; specify the password file with \
+                     --password-file"
+                    .to_owned())
             }
             _ => Err(refusal(&mut stream, body).await),
         }
@@ -69,5 +73,5 @@ async fn refusal(stream: &mut Box<dyn Stream>, mut body: Vec<u8>) -> String {
     drop(rest.await);
     let problem: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
     let text = problem.get("detail").or(problem.get("title")).and_then(|text| text.as_str());
-    text.unwrap_or("the node makes no backup, and does not say why").to_owned()
+    text.unwrap_or("the node rejected the backup request without giving a reason").to_owned()
 }

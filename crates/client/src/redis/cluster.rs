@@ -32,7 +32,7 @@ struct Link {
 pub fn unexpected(reply: &Value) -> Halt {
     Halt::Failed(match reply {
         Value::Error(why) => shown::text(why.as_bytes()),
-        other => format!("the node gave an unexpected reply: {other:?}"),
+        other => format!("the node sent an unexpected reply: {other:?}"),
     })
 }
 

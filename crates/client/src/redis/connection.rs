@@ -84,7 +84,11 @@ impl Endpoint {
         let greeting = greeting.map_err(|halt| Halt::Broken(self.advised(halt.to_string())))?;
         let text = match greeting {
             Value::Error(text) if text.starts_with("NOAUTH") => {
-                format!("it needs a password: give its file as {}password-file", self.flags)
+                format!(
+                    "the server requires a password; specify the password file with \
+                     {}password-file",
+                    self.flags
+                )
             }
             Value::Error(text) if !text.starts_with("NOPERM") => self.advised(text),
             _ => return Ok(Connection { silence_max: SILENCE_MAX, ..connection }),
@@ -98,9 +102,11 @@ impl Endpoint {
         let advice = advised.get(text.len()..).unwrap_or_default();
         match self.flags {
             "--" => advised,
-            _ if advice.contains("QUORATE_TLS") => format!("{text}; write redis:// for rediss://"),
+            _ if advice.contains("QUORATE_TLS") => {
+                format!("{text}; to connect without TLS, use redis:// instead of rediss://")
+            }
             _ if advice.is_empty() && (text.contains("closed") || text.contains("reset")) => {
-                format!("{text}; if it takes TLS, write rediss://")
+                format!("{text}; if the server requires TLS, use rediss://")
             }
             flags => text + &advice.replace("--tls-", &format!("{flags}tls-")),
         }
@@ -108,7 +114,7 @@ impl Endpoint {
 }
 
 async fn within<T>(limit: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let late = |_| io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {limit:?}"));
+    let late = |_| io::Error::new(io::ErrorKind::TimedOut, format!("no response within {limit:?}"));
     tokio::time::timeout(limit, work).await.map_err(late)?
 }
 
@@ -163,7 +169,7 @@ impl Connection {
         let reading = self.stream.read_buf(&mut self.input);
         match self.executor.run(async { tokio::time::timeout(limit, reading).await }) {
             Err(_) => Ok(false),
-            Ok(Ok(0)) => Err(self.broken("it has closed the connection")),
+            Ok(Ok(0)) => Err(self.broken("the server closed the connection")),
             Ok(Ok(_)) => Ok(true),
             Ok(Err(error)) => Err(self.broken(error)),
         }
@@ -176,7 +182,7 @@ impl Connection {
 
     /// The failure for a server that owes something, and sends nothing.
     pub fn silent(&self) -> Halt {
-        self.broken(format!("nothing has come for {:?}", self.silence_max))
+        self.broken(format!("the server has sent no data for {:?}", self.silence_max))
     }
 
     /// What has arrived and was not taken yet.

@@ -35,7 +35,7 @@ impl<'a> Transfer<'a> {
                 (Some(mark), _) if mark.len() == MARK_BYTES => (u64::MAX, mark.into()),
                 (_, Some(Ok(length))) => (length, Vec::new()),
                 _ => {
-                    let why = format!("{} sends no snapshot, but {line:?}", from.addr);
+                    let why = format!("{} sent {line:?} instead of an RDB snapshot", from.addr);
                     return Err(Halt::Failed(why));
                 }
             };

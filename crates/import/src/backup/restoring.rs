@@ -86,8 +86,8 @@ pub(super) fn earlier_run(target: &mut Target) -> Outcome<Option<u64>> {
         Some(record) if record.source == SOURCE => Ok(Some(record.run)),
         _ if status.step == 0 => Ok(None),
         _ => Err(Halt::Failed(
-            "the cluster has an unfinished import, and takes one at a time: finish that one, or \
-             give it up with the Redis command IMPORT END"
+            "the cluster has an unfinished import, and only one import can run at a time; finish \
+             that import, or abandon it with the Redis command IMPORT END"
                 .to_owned(),
         )),
     }
@@ -99,7 +99,8 @@ pub(super) fn check_rights(target: &mut Target) -> Outcome<()> {
     let name = temporary_name(0, &Route::default());
     target.retry(|connection| match connection.call(&[b"EXISTS", name.as_slice()])? {
         Value::Error(why) if why.starts_with("NOPERM") => Err(Halt::Failed(format!(
-            "{why}: an import also writes keys named quorate-import:*, so its user needs +@all ~*"
+            "{why}: an import also writes temporary keys named quorate-import:*, so its user \
+             needs the permissions +@all ~*"
         ))),
         _ => Ok(()),
     })
@@ -123,7 +124,9 @@ fn end(connection: &mut Connection, run: u64) -> Outcome<()> {
         }
         let head = target::head([status.step, random_step()], &record, false);
         target::execute(connection, route, &[head, commands.bytes].concat(), commands.count)?
-            .ok_or_else(|| connection.broken("a block of the import has come late"))?;
+            .ok_or_else(|| {
+                connection.broken("a delayed transaction was applied while the import was ending")
+            })?;
     }
     Ok(())
 }
@@ -197,7 +200,8 @@ impl Restoring {
     /// Leaves the cluster in order after `halt`, and adds to it what the operator must know.
     pub(super) fn give_up(&mut self, halt: &Halt) -> Halt {
         let mut text = format!(
-            "{halt}\n{} keys were restored, and none in part. The same command does the rest.",
+            "{halt}\n{} keys were restored, and no key was restored partially. Run the same \
+             command again to restore the remaining keys.",
             self.restored
         );
         if self.target.has_other_routes(&self.routes) {
@@ -207,7 +211,10 @@ impl Restoring {
         if let Err(why) = self.target.connection().and_then(|it| end(it, self.run)) {
             let name = temporary_name(self.run, self.routes.root());
             let (key, time) = (String::from_utf8_lossy(&name), OUTAGE_MAX.as_secs());
-            text += &format!("\nIf the key {key} is left, it expires within {time} s: {why}");
+            text += &format!(
+                "\nThe cleanup failed. If the temporary key {key} still exists, it expires within \
+                 {time} s. Cause: {why}"
+            );
         }
         Halt::Failed(text)
     }
@@ -238,7 +245,8 @@ impl Restoring {
             match (target::status(connection, route)?.step, growing) {
                 (step, _) if step == previous + 1 => Ok(Vec::new()),
                 (step, Some(key)) if step == previous => Err(Halt::Failed(format!(
-                    "{}: its temporary key was flushed, evicted or changed, or has expired",
+                    "{}: its temporary key was flushed, evicted, modified or expired before the \
+                     value was completely restored",
                     key_name(key.db, &key.name)
                 ))),
                 _ => Err(target::displaced()),
@@ -250,7 +258,9 @@ impl Restoring {
             _ => None,
         });
         match refusal {
-            Some(why) => Err(target::refusal(format!("the cluster refuses a key: {why}"))),
+            Some(why) => {
+                Err(target::refusal(format!("the cluster rejected the write of a key: {why}")))
+            }
             None => Ok(replies),
         }
     }

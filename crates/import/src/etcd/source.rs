@@ -113,7 +113,7 @@ impl<'a> Source<'a> {
         let calling = call(self.endpoint, &mut self.connection, method, request);
         let timed = self.executor.run(async { tokio::time::timeout(SILENCE_MAX, calling).await });
         timed
-            .unwrap_or_else(|_| Err(unavailable(format!("no answer within {SILENCE_MAX:?}"))))
+            .unwrap_or_else(|_| Err(unavailable(format!("no response within {SILENCE_MAX:?}"))))
             .inspect_err(|_| self.connection = None)
     }
 
@@ -123,11 +123,13 @@ impl<'a> Source<'a> {
         let on_tls = on_tls.replace(" --tls-", " --source-tls-");
         let advice = match status.code {
             _ if on_tls.starts_with("; give") => &on_tls,
-            Code::OutOfRange => ". Stop etcd's clients and its automatic compaction first",
-            Code::PermissionDenied => ". The user must be allowed to read all keys",
-            Code::Unavailable => ". etcds:// is with TLS, and etcd:// without",
+            Code::OutOfRange => {
+                ". Stop etcd's clients, disable its automatic compaction, and retry"
+            }
+            Code::PermissionDenied => ". The etcd user needs permission to read all keys",
+            Code::Unavailable => ". Use etcds:// if etcd requires TLS, and etcd:// otherwise",
             _ if status.message.contains("user name is empty") => {
-                ". Write etcd://USER@HOST, and give --source-password-file"
+                ". To authenticate, use etcd://USER@HOST and pass --source-password-file"
             }
             _ => "",
         };

@@ -33,14 +33,19 @@ type Found = (BTreeMap<String, Vec<String>>, BTreeMap<String, Vec<Permission>>);
 pub(super) fn copy(source: &mut Source<'_>, cluster: Option<Endpoint>) -> Copied {
     let mut copied = Copied::default();
     let outcome = match (read(source), cluster) {
-        (Err(status), _) => Err(format!("etcd does not list them ({status}); log in as root")),
+        (Err(status), _) => {
+            Err(format!("listing them in etcd failed ({status}); log in to etcd as root"))
+        }
         (Ok((users, roles)), None) => {
             (copied.users, copied.roles) = (users.len(), roles.len());
             Ok(())
         }
         (Ok(found), Some(cluster)) => match Source::new(&cluster) {
             Ok(mut target) => copied.write(&mut target, found).map_err(|status| {
-                format!("{} does not take them ({status}); create them with etcdctl", cluster.addr)
+                format!(
+                    "writing them to {} failed ({status}); create them with etcdctl",
+                    cluster.addr
+                )
             }),
             Err(failure) => Err(failure.to_string()),
         },
@@ -48,9 +53,9 @@ pub(super) fn copy(source: &mut Source<'_>, cluster: Option<Endpoint>) -> Copied
     copied.notes.extend(outcome.err().map(|why| format!("users and roles are missing: {why}")));
     copied.is_incomplete = !copied.notes.is_empty();
     if copied.users > 0 {
-        let note = "etcd hands out no passwords, and authentication is not enabled by an import: \
-                    run `etcdctl user passwd NAME` for each user that has one, and then `etcdctl \
-                    auth enable`";
+        let note = "etcd does not export passwords, and an import does not enable authentication: \
+                    run `etcdctl user passwd NAME` for each user that needs a password, and then \
+                    `etcdctl auth enable`";
         copied.notes.push(note.to_owned());
     }
     copied.notes.iter_mut().for_each(|note| *note = shown::text(note.as_bytes()));

@@ -17,8 +17,8 @@ const BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// The settings of a `redis.conf` that affect its users.
 const USER_SETTINGS: [&str; 5] =
     ["user", "aclfile", "include", "requirepass", "acl-pubsub-default"];
-const NO_USERS: &str = "it has no users: --users takes an ACL file, a redis.conf or a running \
-    server. Import keys from a file without --users";
+const NO_USERS: &str = "no users found: --users requires an ACL file, a redis.conf or a running \
+                        server. To import keys from a file, omit --users";
 
 /// Only the name tells them apart: to pass over the other lines of an ACL file would lose a user
 /// with a typo, and only a `redis.conf` has quotes.
@@ -46,9 +46,11 @@ fn parse(bytes: &[u8], kind: Kind, notes: &mut Vec<String>) -> Result<Listed, St
     if [&b"REDIS0"[..], b"VALKEY0", b"*"].iter().any(|head| bytes.starts_with(head)) {
         return Err(NO_USERS.to_owned());
     } else if bytes.contains(&0) {
-        return Err("it is no text in UTF-8. If it is in UTF-16, save it as UTF-8".to_owned());
+        return Err(
+            "the file is not UTF-8 text. If it is encoded as UTF-16, save it as UTF-8".to_owned()
+        );
     } else if bytes.len() as u64 > BYTES_MAX {
-        return Err("it is too long for a file of users".to_owned());
+        return Err("the file is too large to be an ACL file or a redis.conf".to_owned());
     }
     let (mut users, mut password, mut has_channels) = (Listed::new(), None, false);
     let end = if bytes.contains(&b'\n') { b'\n' } else { b'\r' };
@@ -66,26 +68,28 @@ fn parse(bytes: &[u8], kind: Kind, notes: &mut Vec<String>) -> Result<Listed, St
         };
         if has_false_separator(&words) {
             return Err(wrong(
-                "it contains a no-break space or another invisible character, which does not \
-                 separate words. Retype the line with plain spaces",
+                "the line contains a no-break space or another invisible character, which does \
+                 not separate words. Retype the line with plain spaces",
             ));
         }
         match words.as_slice() {
             [first, name, rules @ ..] if is(first, "user") => {
                 let earlier = users.insert(name.clone(), rules.to_vec());
                 if earlier.is_some() {
-                    return Err(wrong(&format!("the user {} is there twice", Quoted(name))));
+                    return Err(wrong(&format!("the user {} is defined twice", Quoted(name))));
                 }
             }
             [first, ..] if kind == Kind::Acl || is(first, "user") => {
                 return Err(wrong(
-                    "it must be `user NAME RULES`. A file with other settings, too, needs .conf \
-                     in its name",
+                    "expected `user NAME RULES`. If the file also contains other settings, its \
+                     name must contain .conf",
                 ));
             }
             [first, file] if is(first, "aclfile") && !file.is_empty() => {
                 let file = shown::plain(file);
-                return Err(wrong(&format!("its users are in {file}: import that file")));
+                return Err(wrong(&format!(
+                    "the users are defined in {file}: import that file instead"
+                )));
             }
             [first, file] if is(first, "include") => {
                 notes.push(format!(
@@ -176,13 +180,17 @@ mod tests {
     #[test]
     fn a_file_that_would_lose_a_user_is_refused_without_showing_its_line() {
         for (text, kind, why) in [
-            ("user a on\nusr b >secret", Kind::Acl, "line 2: it must be"),
+            ("user a on\nusr b >secret", Kind::Acl, "line 2: expected `user NAME RULES`"),
             ("user a on\nuser a >secret", Kind::Acl, "twice"),
             ("user a \">secret", Kind::Conf, "quote"),
             ("aclfile /etc/users.acl", Kind::Conf, "/etc/users.acl: import that file"),
             ("u\0s\0e\0r\0", Kind::Acl, "UTF-16"),
             ("REDIS0011\0", Kind::Acl, "no users"),
-            ("user a on\nuser\u{a0}b\u{a0}>secret", Kind::Conf, "line 2: it contains a no-break"),
+            (
+                "user a on\nuser\u{a0}b\u{a0}>secret",
+                Kind::Conf,
+                "line 2: the line contains a no-break",
+            ),
             ("user a on\n\u{a0} user b >secret", Kind::Conf, "no-break"),
             ("user a on\n\u{feff}user b >secret", Kind::Conf, "invisible"),
             ("user a on\nrequirepass\u{202f}secret", Kind::Conf, "no-break"),

@@ -28,13 +28,15 @@ pub(super) fn translate(
     mapping: &Mapping,
 ) -> Result<Translated, String> {
     if name.len() > USER_NAME_BYTES_MAX || !acl::is_name(name) {
-        return Err(format!("a name has no spaces, and at most {USER_NAME_BYTES_MAX} bytes"));
+        return Err(format!(
+            "a user name must not contain spaces or exceed {USER_NAME_BYTES_MAX} bytes"
+        ));
     }
     let merged = acl::merge(words.iter().map(Vec::as_slice));
     let merged = merged.map_err(|_| "a parenthesis is not closed".to_owned())?;
     let (mut user, mut rules, mut unknown) = (User::default(), Vec::new(), Vec::new());
     for (rule, nth) in merged.iter().zip(1..) {
-        let wrong = |why| format!("its rule number {nth} can't be taken: {why}");
+        let wrong = |why| format!("ACL rule number {nth} can't be imported: {why}");
         let rule = match rule.as_slice() {
             [b'>', password @ ..] => format!("#{}", acl::digest(password)).into_bytes(),
             [b'<', password @ ..] => format!("!{}", acl::digest(password)).into_bytes(),
@@ -49,7 +51,7 @@ pub(super) fn translate(
         rules.extend((!rule.is_empty()).then_some(rule));
     }
     if user.encode().len() > USER_BYTES_MAX {
-        return Err(format!("its rules have more than {USER_BYTES_MAX} bytes"));
+        return Err(format!("the ACL rules exceed the limit of {USER_BYTES_MAX} bytes"));
     }
     Ok(Translated { rules, text: user.text(), unknown })
 }
@@ -61,7 +63,10 @@ fn mapped(rule: &[u8], mapping: &Mapping, unknown: &mut Vec<String>) -> Result<V
     let pattern_at = rule.iter().position(|byte| *byte == b'~').map(|at| at + 1);
     if let (Some(b'~' | b'%'), Some(at)) = (rule.first(), pattern_at) {
         if !acl::is_name(mapping.prefix.as_bytes()) {
-            return Err("a pattern of keys can't have the space of --add-prefix".to_owned());
+            return Err(
+                "--add-prefix contains a space, which is not allowed in an ACL key pattern"
+                    .to_owned(),
+            );
         }
         let (access, pattern) = rule.split_at(at);
         return Ok([access, mapping.prefix_pattern().as_bytes(), pattern].concat());
@@ -74,14 +79,14 @@ fn mapped(rule: &[u8], mapping: &Mapping, unknown: &mut Vec<String>) -> Result<V
     } else if lower == b"alldbs" {
         return Ok(Vec::new());
     } else if lower == b"resetdbs" || lower.starts_with(b"db=") {
-        return Err("Quorate can't limit a user to databases".to_owned());
+        return Err("Quorate can't restrict a user to specific databases".to_owned());
     } else if User::default().set(rule) != Err(Wrong::Unknown) {
         return Ok(rule.to_vec());
     }
     let shown = shown::plain(rule);
     let is_foreign = |name| FOREIGN_CATEGORIES.iter().any(|known| is(name, known));
     if rule.strip_prefix(b"-@").is_some_and(|name| !is_foreign(name)) {
-        return Err(format!("Quorate does not know what {shown} forbids"));
+        return Err(format!("{shown} denies a command category that Quorate does not know"));
     }
     unknown.push(shown);
     Ok(Vec::new())
@@ -108,8 +113,8 @@ mod tests {
     #[test]
     fn a_user_gains_no_right_by_a_rule_that_is_not_understood_and_no_password_is_shown() {
         for (line, why) in [
-            ("on +@all -@dangerus", "what -@dangerus forbids"),
-            ("on db=0,1 +@all", "can't limit a user to databases"),
+            ("on +@all -@dangerus", "-@dangerus denies a command category"),
+            ("on db=0,1 +@all", "can't restrict a user to specific databases"),
             ("on >my secret", "rule number 3"),
             ("on #secret", "64 characters"),
             ("on (>secret)", "rule number 2"),

@@ -129,7 +129,7 @@ impl Collection {
                     Ok(pack) => self.pack = Some(pack),
                     Err(cause) => input.spoil(cause),
                 },
-                _ => return Err(Cause::Damaged("a node of a list has no known form")),
+                _ => return Err(Cause::Damaged("a quicklist node has an unknown encoding")),
             }
         }
     }

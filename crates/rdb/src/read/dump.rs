@@ -71,9 +71,10 @@ impl<'a> Dump<'a> {
     /// The value is damaged, or exceeds a limit.
     pub fn next_piece(&mut self) -> Result<Option<Piece>, Error> {
         match self.value.next_piece(&mut self.input)? {
-            None if !self.input.inner.is_empty() => {
-                Err(Error::at(self.input.offset, Cause::Damaged("bytes follow the value")))
-            }
+            None if !self.input.inner.is_empty() => Err(Error::at(
+                self.input.offset,
+                Cause::Damaged("unexpected bytes follow the value"),
+            )),
             piece => Ok(piece),
         }
     }

@@ -197,7 +197,8 @@ impl<R: BufRead> Reader<R> {
             }
             // The file has only some of that slot's keys, and nothing tells which they are.
             opcode::KEY_META if matches!(self.version, Version::Valkey(_)) => {
-                let what = "a slot that is being migrated: save the file again when that is over";
+                let what = "a slot that is being migrated; save the file again after the \
+                            migration has finished";
                 return Err(Cause::Unsupported(what.to_owned()));
             }
             opcode::KEY_META => {

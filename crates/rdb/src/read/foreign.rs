@@ -17,7 +17,7 @@ pub(super) fn array(input: &mut Input<impl BufRead>) -> Result<(), Cause> {
         match input.number()? {
             0 | 3 => input.skip_string()?,
             1 | 2 => input.skip(8)?,
-            _ => return Err(Cause::Damaged("an element of an array has no known form")),
+            _ => return Err(Cause::Damaged("an array element has an unknown encoding")),
         }
     }
     Ok(())
@@ -50,7 +50,7 @@ fn module_values(input: &mut Input<impl BufRead>) -> Result<(), Cause> {
             3 => input.skip(4)?,
             4 => input.skip(8)?,
             5 => input.skip_string()?,
-            _ => return Err(Cause::Damaged("a module's data has no known form")),
+            _ => return Err(Cause::Damaged("a module's data has an unknown encoding")),
         }
     }
 }

@@ -115,7 +115,7 @@ impl<R: BufRead> Input<R> {
             0x40..0x80 => u16::from_be_bytes([first & 0x3f, self.byte()?]).into(),
             LENGTH_32_BITS => u32::from_be_bytes(self.array()?).into(),
             LENGTH_64_BITS => u64::from_be_bytes(self.array()?),
-            _ => return Err(Cause::Damaged("a length has no known form")),
+            _ => return Err(Cause::Damaged("a length has an unknown encoding")),
         })
     }
 
@@ -170,7 +170,7 @@ impl<R: BufRead> Input<R> {
                     return Err(Cause::UnpacksBeyond(self.unpacked_bytes_max));
                 }
                 Ok(lzf::unpacked(&self.bytes(stored)?, length).unwrap_or_else(|| {
-                    self.spoil(Cause::Damaged("a compressed string can't be unpacked"));
+                    self.spoil(Cause::Damaged("a compressed string can't be decompressed"));
                     Vec::new()
                 }))
             }

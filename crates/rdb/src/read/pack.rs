@@ -10,7 +10,7 @@
 use crate::error::Cause;
 use crate::format::{PACK_END, back_bytes, is_disputed};
 
-const DAMAGED: Cause = Cause::Damaged("a listpack, ziplist or set of integers is malformed");
+const DAMAGED: Cause = Cause::Damaged("a listpack, ziplist or intset is malformed");
 
 /// Which of them it is.
 #[derive(Clone, Copy, Debug)]

@@ -121,7 +121,7 @@ impl Entries {
     fn counters(&self, form: u8, input: &mut Input<impl BufRead>) -> Result<Counters, Cause> {
         let (count, last) = (input.number()?, id(input)?);
         if count != self.count || last < self.last {
-            input.spoil(Cause::Damaged("a stream's length or last ID is not that of its entries"));
+            input.spoil(Cause::Damaged("a stream's length or last ID does not match its entries"));
         }
         if form < form::STREAM_2 {
             return Ok(Counters { last, deleted: Id::default(), added: count });

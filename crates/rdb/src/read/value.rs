@@ -53,7 +53,9 @@ impl Value {
             form::ARRAY => foreign::array(input).map(|()| "an array".to_owned())?,
             form::HASH_ZIPMAP => {
                 input.skip_string()?;
-                "a hash of Redis 2.4: let a newer server load and save it first".to_owned()
+                "a hash in the zipmap encoding of Redis 2.4; load and save the data with a newer \
+                 server first"
+                    .to_owned()
             }
             _ => {
                 let (kind, _) = collection::layout(form).ok_or(Cause::UnknownType(form))?;

@@ -96,18 +96,18 @@ fn a_ziplist_of_an_old_redis_is_understood() {
 #[test]
 fn nonsense_with_a_right_checksum_is_refused_with_its_cause() {
     for (content, cause) in [
-        (&b""[..], "end too early"),
-        (b"\0\x05abc", "end too early"),
-        (b"\0\x81\xff\xff\xff\xff\xff\xff\xff\xffabc", "end too early"),
+        (&b""[..], "truncated"),
+        (b"\0\x05abc", "truncated"),
+        (b"\0\x81\xff\xff\xff\xff\xff\xff\xff\xffabc", "truncated"),
         (b"\0\x01ab", "bytes follow the value"),
-        (b"\0\xc3\x02\x09\xe0\x01", "can't be unpacked"),
+        (b"\0\xc3\x02\x09\xe0\x01", "can't be decompressed"),
         (b"\0\xc3\x01\x80\x7f\0\0\0\0", "has 2130706432 bytes, and the limit is"),
-        (b"\0\xff", "no known form"),
+        (b"\0\xff", "unknown encoding"),
         (b"\x04\x00", "no elements"),
         (b"\x05\x01\x01k\0\0\0\0\0\0\xf8\x7f", "not a number"),
         (b"\x10\x0a\x0a\0\0\0\x01\0\x81a\x02\xff", "malformed"),
-        (b"\x16\x01\x01a\x01b\xff\xff\xff\xff\xff\xff\xff\xff", "type 22 is not known"),
-        (b"\x1d", "type 29 is not known"),
+        (b"\x16\x01\x01a\x01b\xff\xff\xff\xff\xff\xff\xff\xff", "type 22 is unknown"),
+        (b"\x1d", "type 29 is unknown"),
         (b"\x1c\x01\0\0\x03\x01x", "can't hold an array"),
     ] {
         let error = read_content(content).unwrap_err().to_string();

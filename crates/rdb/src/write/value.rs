@@ -73,15 +73,15 @@ impl Outline {
     pub(super) fn lacks_form(&self, target: Target) -> Option<&'static str> {
         match target {
             Target::Any | Target::Redis7 if self.earliest_ms.is_some() => {
-                Some("fields with a TTL, which Redis 7 does not have")
+                Some("fields with a TTL, which Redis 7.0 and 7.2 do not support")
             }
             Target::Redis if self.latest_ms > Some(REDIS_FIELD_MS_MAX) => Some(
                 "a field that expires after the year 10889, which only Valkey allows (HPERSIST \
                  removes its TTL)",
             ),
             Target::Any if self.is_disputed => Some(
-                "an entry of a length that servers before Redis 8.8 and Valkey 9.1 write in \
-                 another way than these",
+                "a stream entry of a length whose encoding changed incompatibly in Redis 8.8 and \
+                 Valkey 9.1",
             ),
             _ => None,
         }

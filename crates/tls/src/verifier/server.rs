@@ -51,7 +51,7 @@ impl ServerCertVerifier for Server {
         let (name, mut hosts) = (name.to_str(), names::hosts(own));
         hosts.truncate(NAMES_SHOWN);
         let has = if hosts.is_empty() || hosts.iter().any(|host| is_named(host, &name)) {
-            ": it has no host name in subjectAltName".to_owned()
+            ": the certificate has no host name in subjectAltName".to_owned()
         } else {
             format!(", but for {}", hosts.join(", ").escape_debug())
         };

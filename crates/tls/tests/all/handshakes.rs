@@ -111,7 +111,7 @@ fn what_is_said_arrives_whole_in_both_directions() {
 fn a_server_is_trusted_for_its_ca_its_time_and_its_name() {
     assert_eq!(meet(files(&["server"]), client(None)).unwrap(), b"hello");
     for (wrong, why) in [
-        ("expired", "its certificate expired on 2001-02-01 00:00:00 UTC"),
+        ("expired", "the peer's certificate expired on 2001-02-01 00:00:00 UTC"),
         ("other", "its certificate is not for the name localhost, but for other.example"),
         ("intruder", "its certificate is not signed by a trusted CA"),
     ] {

@@ -39,7 +39,7 @@ fn a_server_may_have_a_self_signed_certificate_or_one_of_version_1() {
         ("marked", "plain", "accepted"),
         ("version-1", "plain", "accepted"),
         ("self-signed", "plain", "not signed by a trusted CA"),
-        ("namesake", "self-signed", "has a wrong signature"),
+        ("namesake", "self-signed", "has an invalid signature"),
         ("version-1-expired", "plain", "expired on 2020-02-01"),
         ("version-1-limited", "limited", "name constraints"),
         // Its common name fits, but an intermediate CA has signed it.
@@ -69,11 +69,11 @@ fn a_client_may_have_a_self_signed_certificate_or_one_of_version_1() {
         (Some("self-signed"), "self-signed", "accepted"),
         (Some("version-1"), "plain", "accepted"),
         (Some("below"), "plain", "accepted"),
-        (Some("namesake"), "self-signed", "it refuses the certificate"),
-        (Some("version-1"), "authority", "it does not trust the CA"),
-        (Some("version-1-expired"), "plain", "that has expired"),
-        (Some("version-1-limited"), "limited", "it refuses the certificate"),
-        (Some("marked"), "plain", "that is for another purpose"),
+        (Some("namesake"), "self-signed", "the peer rejected the local certificate"),
+        (Some("version-1"), "authority", "the peer does not trust the CA"),
+        (Some("version-1-expired"), "plain", "the certificate has expired"),
+        (Some("version-1-limited"), "limited", "the peer rejected the local certificate"),
+        (Some("marked"), "plain", "the certificate is not valid for this purpose"),
         (None, "plain", "it requires a certificate"),
     ] {
         let said = said(meet(requiring(ca, None), client(shown)));
@@ -113,7 +113,8 @@ fn a_certificate_is_revoked_if_any_list_names_it_or_its_ca() {
         let file = joined(dir.path(), lists);
         for shown in ["version-1", "below"] {
             let said = said(meet(requiring("plain", Some(&file)), client(Some(shown))));
-            let expected = if revoked.contains(&shown) { "that was revoked" } else { "accepted" };
+            let expected =
+                if revoked.contains(&shown) { "the certificate was revoked" } else { "accepted" };
             assert!(said.contains(expected), "{shown} with {lists:?}: {said}");
         }
     }
@@ -128,7 +129,7 @@ fn a_revoked_ca_lets_nobody_in_although_it_is_among_the_trusted_ones() {
     std::fs::write(&alone, own).unwrap();
     std::fs::write(&trusted, std::fs::read_to_string(data("plain.pem")).unwrap() + middle).unwrap();
     let shown = Pair::new(alone, data("below.key"));
-    for (list, expected) in [("old.crl", "accepted"), ("new.crl", "that was revoked")] {
+    for (list, expected) in [("old.crl", "accepted"), ("new.crl", "the certificate was revoked")] {
         let mut files = requiring("plain", Some(&data(list)));
         files.clients.as_mut().unwrap().authorities.clone_from(&trusted);
         let connector = Connector::new(Some(&data("authority.pem")), Some(&shown)).unwrap();
@@ -140,7 +141,7 @@ fn a_revoked_ca_lets_nobody_in_although_it_is_among_the_trusted_ones() {
 #[test]
 fn a_list_that_its_ca_has_not_signed_is_refused_by_name() {
     let said = refusal(requiring("self-signed", Some(&data("namesake.crl"))));
-    assert!(said.contains("namesake.crl") && said.contains("but not its signature"), "{said}");
+    assert!(said.contains("namesake.crl") && said.contains("not signed by that CA"), "{said}");
 }
 
 #[test]
@@ -169,9 +170,9 @@ fn a_file_that_is_no_pem_is_refused_with_the_way_out() {
     for (bytes, expected) in [
         (good.replace('\n', "\\n").into_bytes(), "written out as \\n"),
         (good.replace('\n', " ").into_bytes(), "have become spaces"),
-        (good.replace("CERTIFICATE", "CERTIFICATE REQUEST").into_bytes(), "a request"),
-        (good.replace("MII", "M?I").into_bytes(), "cut off or damaged"),
-        (good.as_bytes()[..200].to_vec(), "cut off or damaged"),
+        (good.replace("CERTIFICATE", "CERTIFICATE REQUEST").into_bytes(), "signing request"),
+        (good.replace("MII", "M?I").into_bytes(), "truncated or damaged"),
+        (good.as_bytes()[..200].to_vec(), "truncated or damaged"),
         (b"LS0tLS1CRUdJTiBDRVJUSUZJQ0FURS0tLS0t".to_vec(), "base64 -d"),
         (vec![0x30, 0x82, 1, 0x7f, 0x30], "binary"),
         (utf16.collect(), "UTF-16"),
@@ -185,7 +186,7 @@ fn a_file_that_is_no_pem_is_refused_with_the_way_out() {
     let backwards = joined(dir.path(), &["authority.pem", "server.pem"]);
     for (certificate, key, expected) in [
         (data("server.pem"), path, "the key has a password"),
-        (data("server.pem"), data("p-521.key"), "make one with ECDSA on P-256"),
+        (data("server.pem"), data("p-521.key"), "generate a key with ECDSA on P-256"),
         (backwards, data("server.key"), "must come first"),
     ] {
         let said = refusal(Files::new([Pair::new(certificate, key)]));
