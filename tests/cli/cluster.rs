@@ -1,4 +1,4 @@
-//! Nodes join, and `quorate status` shows how they are.
+//! Tests that nodes join a cluster, and that `quorate status` reports their state.
 
 use std::path::Path;
 

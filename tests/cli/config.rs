@@ -1,4 +1,4 @@
-//! Flags > environment > file > defaults.
+//! Tests the configuration sources and their precedence: flags, environment, file, then defaults.
 
 use std::path::Path;
 

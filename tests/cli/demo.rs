@@ -1,4 +1,4 @@
-//! The demo: three processes, told about, stopped together, resumed.
+//! Tests that `quorate demo` starts three nodes, reports changes, stops all nodes, and resumes.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;

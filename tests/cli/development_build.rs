@@ -1,4 +1,4 @@
-//! A development build identifies itself once at startup, and an optimized build prints nothing.
+//! Tests that a development build prints one notice at startup, and an optimized build prints none.
 
 use crate::demo::{free_ports, start};
 use crate::process::{Node, run};

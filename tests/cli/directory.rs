@@ -1,4 +1,5 @@
-//! Data directories and ports that can't be had: an error, and nothing touched.
+//! Tests that a node reports an error and modifies nothing if its data directory or port is
+//! unusable.
 
 use std::collections::BTreeMap;
 use std::path::Path;

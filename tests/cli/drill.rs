@@ -1,4 +1,5 @@
-//! The demo's drill without a browser: its guards, its limits, and that `serve` has none of it.
+//! Tests the API of the demo's web page without a browser, including its request checks and limits.
+//! Also verifies that `quorate serve` exposes none of the demo's fault injection.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;

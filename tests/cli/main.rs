@@ -1,4 +1,4 @@
-//! The binary from outside: what it says, what it leaves alone, and how it ends.
+//! Tests the binary as a black box: its output, its effects on files, and its exit codes.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,5 @@
-//! What somebody types who has read nothing: it works, or says how it would.
+//! Tests commands that a new user might try without reading the manual. Each command must either
+//! work or explain the correct usage.
 
 use std::path::Path;
 use std::process::Command;

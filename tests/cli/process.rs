@@ -1,5 +1,5 @@
-//! Processes of the real binary: run to the end, or kept and asked. Nothing waits without a
-//! deadline.
+//! Runs the real binary for tests, either to completion or as a background process. Every wait has
+//! a deadline.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;

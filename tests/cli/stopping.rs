@@ -1,4 +1,4 @@
-//! How a node ends: with 0 when it is asked to.
+//! Tests that a node shuts down on request with exit code 0.
 
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixDatagram;

@@ -1,4 +1,5 @@
-//! Wrong usage exits with 2 and shows how it is right; help exits with 0.
+//! Tests that a usage error prints the correct usage and exits with code 2, and that help exits
+//! with code 0.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;

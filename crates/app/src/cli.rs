@@ -1,5 +1,5 @@
-//! The command line: clap's commands are built from the flag tables, and the given flags become a
-//! layer.
+//! Parses the command line. This module builds the clap commands from the flag tables, and returns
+//! the parsed flags as one layer of raw settings.
 
 use std::ffi::OsString;
 

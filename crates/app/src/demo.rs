@@ -1,9 +1,10 @@
-//! `quorate demo`: a small cluster on this machine, with one process per node, so that nodes can be
-//! killed one by one.
+//! Implements `quorate demo`, which runs a small local cluster with one process per node, so that
+//! the user can kill individual nodes.
 //!
-//! It starts the nodes, tells how to connect to them, reports what happens to them, and stops them
-//! at the end. It restarts no node by itself, because the point is to see what a cluster does
-//! without one. It also serves the drill, a page that draws the cluster and lets the user break it.
+//! The demo starts the nodes, prints connection instructions, reports state changes, and stops the
+//! nodes on exit. It never restarts a node automatically, because its purpose is to show how the
+//! cluster handles the failure. It also serves the drill, a web page that visualizes the cluster
+//! and lets the user inject faults.
 
 pub(crate) mod child;
 mod drill;

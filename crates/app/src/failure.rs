@@ -1,4 +1,4 @@
-//! The result of a command that does not succeed.
+//! Defines the error type of all commands, which also determines the exit code.
 
 use std::fmt;
 

@@ -1,6 +1,6 @@
-//! The flags: one table per command, which defines the parser, the help, the environment variables
-//! and the keys of the settings file. A flag has one name everywhere: `--data-dir`,
-//! `QUORATE_DATA_DIR`, `data-dir`.
+//! Defines the flags of every command. One table per command generates the parser, the help, the
+//! environment variables and the keys of the configuration file, so a flag has the same name
+//! everywhere: `--data-dir`, `QUORATE_DATA_DIR`, `data-dir`.
 
 mod backup;
 #[cfg(test)]

@@ -1,6 +1,6 @@
-//! The binary `quorate`, which connects the command line to the library. A command line becomes
-//! layers of raw settings, then checked settings, then a node. `status` and `demo` look at nodes
-//! from outside.
+//! Implements the `quorate` binary on top of the library. The command line, environment and
+//! configuration file are merged into layers of raw settings and then validated. `serve` starts a
+//! node from these settings, and most other commands connect to a running node as clients.
 
 mod cli;
 mod commands;

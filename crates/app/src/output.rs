@@ -1,4 +1,4 @@
-//! The output of commands.
+//! Formats the output of commands as text or JSON.
 
 pub(crate) mod advice;
 pub(crate) mod moment;

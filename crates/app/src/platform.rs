@@ -1,5 +1,5 @@
-//! Process control and socket addresses that differ between Linux and other Unix systems, such as
-//! macOS. The portable fallbacks are also compiled into the tests on Linux.
+//! Abstracts the process control and socket addresses that differ between Linux and other Unix
+//! systems, such as macOS. The portable fallbacks are also compiled into the tests on Linux.
 
 use std::process::Child;
 

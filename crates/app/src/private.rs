@@ -1,4 +1,5 @@
-//! Keeps data and secrets from the other users of this machine.
+//! Protects data and secrets from other users of the host. This module restricts the permissions of
+//! new files, and warns about existing files that are world-readable.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;

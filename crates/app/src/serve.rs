@@ -1,4 +1,4 @@
-//! `quorate serve`: starts a node from the settings, and runs it until it is told to stop.
+//! Implements `quorate serve`, which starts a node from the settings and runs it until shutdown.
 
 pub(crate) mod advice;
 pub(crate) mod allocator;

@@ -1,6 +1,7 @@
-//! Checks the settings, as the second of two stages. The result can be run.
+//! Validates the raw settings that `layers.rs` has merged, and builds the configuration of a node.
 //!
-//! Every error names the setting in the form in which it was given, its value, and what to do.
+//! Every error names the setting as the user specified it (flag, environment variable or file key),
+//! quotes its value, and explains how to fix it.
 
 pub(crate) mod audit;
 pub(crate) mod cluster_wide;

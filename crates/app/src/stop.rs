@@ -1,5 +1,5 @@
-//! When to stop: after a signal or, if requested, at the end of standard input. And when to read
-//! the settings again.
+//! Handles signals. SIGTERM, SIGINT and optionally the end of standard input request a shutdown,
+//! and SIGHUP requests a configuration reload.
 
 use std::future::poll_fn;
 use std::io::{self, Read as _};

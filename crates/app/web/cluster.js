@@ -1,4 +1,4 @@
-// The picture: the nodes in a circle, their links, and the messages between them.
+// Draws the cluster: the nodes in a circle, their links, and the messages between them.
 
 import { Component, createRef, html } from "/dashboard/view.js";
 import { along, Legend, Sign } from "./messages.js";

@@ -1,4 +1,4 @@
-// The drill: asks the demo for its state again and again, and draws it.
+// Runs the drill, the demo's web page. Polls the demo for the cluster's state and renders it.
 
 import { Component, html, render } from "/dashboard/view.js";
 import { Cluster } from "./cluster.js";

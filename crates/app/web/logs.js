@@ -1,4 +1,4 @@
-// The end of each member's log, one above the other, with the buttons for that member.
+// Draws one row per member, with the tail of its Raft log and its fault injection buttons.
 
 import { html } from "/dashboard/view.js";
 import { Actions } from "./panels.js";

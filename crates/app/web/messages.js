@@ -1,4 +1,4 @@
-// Raft messages on their way. Each one that is drawn was sent by a node.
+// Animates the Raft messages in flight. Every message shown was actually sent by a node.
 
 import { html } from "/dashboard/view.js";
 import { tint } from "./state.js";

@@ -1,4 +1,4 @@
-// The small parts of the page: a node's buttons, the writer's figures, and the events.
+// Renders a node's action buttons, the counters of test writes, and the event list.
 
 import { html } from "/dashboard/view.js";
 import { leader } from "./state.js";

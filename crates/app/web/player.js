@@ -1,4 +1,4 @@
-// The buttons that pause the picture, step through it, and change its speed.
+// Renders the playback controls, which pause the animation, step through it and change its speed.
 
 import { html } from "/dashboard/view.js";
 

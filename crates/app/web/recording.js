@@ -1,5 +1,5 @@
-// The states that the demo has sent, and which of them the page shows. Real nodes can't stand still
-// without noticing it, so the picture is paused instead, and the cluster runs on.
+// Buffers the states received from the demo, and selects the state to display. Pausing real nodes
+// would affect their behaviour, so only the playback pauses while the cluster keeps running.
 
 /** @import { State } from "./state.js" */
 

@@ -1,6 +1,6 @@
-// Guided scenes. A step ends when the cluster has done what it describes, never after a time.
-// The picture pauses when a step begins, until the user has read its text and presses "Next".
-// The user can still press every button, so a scene stops when its story is no longer true.
+// Implements the guided scenes. A step ends when the cluster reaches the state that the step
+// describes, never on a timer. Playback pauses at the start of a step until the user presses
+// "Next". All other buttons remain active, so a scene stops if the user's actions contradict it.
 
 import { Component, createRef, html } from "/dashboard/view.js";
 import { able, leader, majority, status } from "./state.js";

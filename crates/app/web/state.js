@@ -1,4 +1,4 @@
-// What the demo tells the page (see src/demo/page.rs), and the requests that the page sends.
+// Defines the state that the demo sends to the page (see src/demo/page.rs), and sends API requests.
 
 /**
  * @typedef {object} Raft

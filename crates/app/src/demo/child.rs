@@ -1,8 +1,8 @@
-//! A node of the demo, seen from inside: `serve`, with a clock that can be slowed down, a network
-//! that can be cut, and a trace of Raft.
+//! Runs one node of the demo as a child process. The node is a normal `serve` node with a clock
+//! that can be slowed down, a network that can be partitioned, and tracing of Raft messages.
 //!
-//! It takes orders only from its standard input, so only the process that has started it can give
-//! them. It shuts down when that input ends.
+//! The node accepts control messages only on standard input, so only its parent process can inject
+//! faults. The node shuts down when standard input is closed.
 
 mod clock;
 mod net;

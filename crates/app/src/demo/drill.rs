@@ -1,6 +1,7 @@
-//! The state of the drill: the nodes, their faults and their speed, and the actions that change it.
+//! Holds the state behind the drill (the demo's web page): the nodes, their injected faults and
+//! their clock speed. Also executes the user's actions, such as killing or isolating a node.
 //!
-//! While no page is open, the cluster runs in real time and the writer rests.
+//! While no browser shows the page, the cluster runs at normal speed and the test writer is idle.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -1,6 +1,8 @@
-//! The newest messages of the nodes, and the events that follow from their samples.
+//! Records recent Raft messages for the demo's web page, and derives events such as elections from
+//! the state that the nodes report.
 //!
-//! Both have a number from one sequence, so that each page can ask for what it has not seen.
+//! Messages and events share one sequence of numbers, so each browser tab can request only the
+//! items that it has not yet received.
 
 use std::collections::VecDeque;
 

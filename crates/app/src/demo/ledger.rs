@@ -1,6 +1,7 @@
-//! What became of the writer's writes. Each write has a number, which is also its content.
+//! Tracks the outcome of each test write in the demo, to detect lost writes. Each write stores its
+//! own sequence number as its value.
 //!
-//! A write counts as verified or lost only by a read that began after it was acknowledged.
+//! Only a read that started after a write was acknowledged can mark that write as verified or lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! The demo's nodes: separate processes, which end with the demo.
+//! Starts, signals and stops the demo's node processes, which never outlive the demo.
 
 use std::fs::OpenOptions;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};

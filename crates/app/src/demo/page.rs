@@ -1,5 +1,5 @@
-//! The drill's page: its files, and the requests that it sends. These are private to the page, and
-//! may change with any version.
+//! Serves the static files and the API of the demo's web page. The API is private to the page, and
+//! may change in any version.
 
 use std::future::poll_fn;
 use std::rc::Rc;

@@ -1,5 +1,6 @@
-//! What the demo and a node tell each other: orders on the node's standard input, and samples on
-//! its standard output, one line of JSON each. Both ends are the same binary.
+//! Defines the protocol between the demo and its node processes. The demo writes control messages
+//! to a node's standard input, and the node writes samples of its Raft state to standard output.
+//! Each message is one line of JSON, and both ends run the same binary.
 
 use std::io::{self, Read as _, Write as _};
 use std::process::{Child, ChildStdin, ChildStdout};

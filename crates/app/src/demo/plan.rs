@@ -1,5 +1,4 @@
-//! What to start: how many nodes, on which ports, in which directory, and which of them existed
-//! before.
+//! Determines the demo's nodes, ports and directory from the flags and from any previous run.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};

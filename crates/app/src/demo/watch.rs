@@ -1,4 +1,5 @@
-//! Reports changes of the nodes as they happen.
+//! Polls the demo's nodes, and reports changes in role, membership and reachability to the
+//! terminal.
 
 use std::collections::BTreeMap;
 use std::time::Instant;

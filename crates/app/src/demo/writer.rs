@@ -1,5 +1,5 @@
-//! The drill's client: while a page is open, it writes numbers into one sorted set and reads them
-//! back. It uses the nodes' ports like any other client.
+//! Implements the demo's test client. While the demo's web page is open, the client adds sequence
+//! numbers to a sorted set and reads them back. It connects to the nodes like any Redis client.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;

@@ -1,4 +1,4 @@
-//! The flags of `quorate backup`.
+//! Defines the flags and help of `quorate backup`.
 
 use super::encryption::{DECRYPTION, KEY_FILE};
 use super::s3::S3;

@@ -1,4 +1,4 @@
-//! The Helm chart keeps up with the flags of `quorate serve`.
+//! Tests that the Helm chart exposes, sets or deliberately omits every flag of `quorate serve`.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! The flags of `quorate config ...`.
+//! Defines the flags and help of `quorate config`.
 
 use super::shared::MEMBERS;
 use super::table::{CommandTable, Family, Flag};

@@ -1,4 +1,4 @@
-//! The flags of the commands that read and write keys.
+//! Defines the flags and help of the commands that read and write keys, or list leases and locks.
 
 use super::shared::{
     CONFIG, OUTPUT, PASSWORD, REDIS_ADDR, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER,

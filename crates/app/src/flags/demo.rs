@@ -1,4 +1,4 @@
-//! The flags of `quorate demo`.
+//! Defines the flags and help of `quorate demo`.
 
 use super::table::{CommandTable, Family, Flag};
 

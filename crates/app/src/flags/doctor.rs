@@ -1,4 +1,4 @@
-//! The flags of `quorate doctor`.
+//! Defines the flags and help of `quorate doctor`.
 
 use super::shared::{
     ADDR, CONFIG, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER,

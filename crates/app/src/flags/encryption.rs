@@ -1,4 +1,4 @@
-//! The flags that give the keys of backups.
+//! Defines the flags for encrypting and decrypting backups.
 
 use super::table::{Family, Flag};
 

@@ -1,4 +1,4 @@
-//! The flags of `quorate export`.
+//! Defines the flags and help of `quorate export`.
 
 use super::shared::{
     CONFIG, OUTPUT, PASSWORD, REDIS_ADDR, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER,

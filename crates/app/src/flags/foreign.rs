@@ -1,4 +1,5 @@
-//! Settings of Redis and etcd that people try first, and what takes their place.
+//! Maps Redis and etcd setting names to their Quorate equivalents, so that the error for an unknown
+//! setting can suggest the right name.
 
 use super::table::CommandTable;
 

@@ -1,4 +1,4 @@
-//! The flags of `quorate health`.
+//! Defines the flags and help of `quorate health`.
 
 use super::shared::{ADDR, CONFIG, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER};
 use super::table::{CommandTable, Family, Flag};

@@ -1,4 +1,4 @@
-//! The flags of `quorate import`.
+//! Defines the flags and help of `quorate import`.
 
 use super::backup::{BEFORE, CLUSTER as WHOSE, UNTIL};
 use super::encryption::DECRYPTION;

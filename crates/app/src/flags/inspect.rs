@@ -1,4 +1,4 @@
-//! The flags of `quorate inspect`.
+//! Defines the flags and help of `quorate inspect`.
 
 use super::shared::OUTPUT;
 use super::table::{CommandTable, Family, Flag};

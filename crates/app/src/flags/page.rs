@@ -1,4 +1,5 @@
-//! The settings on `docs/reference/settings.md` are those in the table.
+//! Generates the tables in `docs/reference/settings.md` from the flags of `quorate serve`, and
+//! tests that the page is up to date.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! The flags of `quorate recover`.
+//! Defines the flags and help of `quorate recover`.
 
 use super::shared::OUTPUT;
 use super::table::{CommandTable, Family, Flag};

@@ -1,4 +1,4 @@
-//! The flags that say how S3 is reached, for `serve` and `backup`.
+//! Defines the S3 connection flags that `serve`, `backup` and `import` share.
 
 use quorate_backup::s3::Encryption;
 

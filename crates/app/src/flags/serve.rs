@@ -1,4 +1,4 @@
-//! The flags of `quorate serve`, by family.
+//! Defines the flags and help of `quorate serve`, grouped by topic.
 
 use super::encryption::KEY_FILE;
 use super::s3::S3;

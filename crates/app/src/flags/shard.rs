@@ -1,4 +1,4 @@
-//! The flags of `quorate shard ...`.
+//! Defines the flags and help of `quorate shard`.
 
 use super::shared::{
     ADDR, CONFIG, DRY_RUN, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER, YES,

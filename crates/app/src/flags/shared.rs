@@ -1,4 +1,4 @@
-//! Flags and values that several commands have.
+//! Defines the flags that several commands share, such as the connection and output options.
 
 use super::table::{Family, Flag, Offer};
 

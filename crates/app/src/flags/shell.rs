@@ -1,4 +1,4 @@
-//! The flags of `quorate completions` and `quorate man`.
+//! Defines the flags and help of `quorate completions` and `quorate man`.
 
 use super::table::{CommandTable, Family, Flag, Offer};
 

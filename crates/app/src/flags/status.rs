@@ -1,4 +1,5 @@
-//! The flags of `quorate status`, `slowlog` and `clients`, which ask every member.
+//! Defines the flags and help of `quorate status`, `slowlog` and `clients`, which query all
+//! members.
 
 use super::shared::MEMBERS;
 use super::table::{CommandTable, Family, Flag, Offer};

@@ -1,4 +1,4 @@
-//! The table of a command: its flags, and what is known about each of them.
+//! Defines the types that describe a command and its flags: names, defaults, help and completions.
 
 /// The kind of value that a flag has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

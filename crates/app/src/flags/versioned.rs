@@ -1,4 +1,4 @@
-//! The flags of the commands on versioned keys.
+//! Defines the flags and help of `quorate watch` and `quorate lock`.
 
 use super::shared::{CONFIG, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER};
 use super::table::{CommandTable, Family, Flag};

@@ -1,7 +1,8 @@
-//! Completes the commands that advice names, so that they reach the cluster as this one has.
+//! Adds the user's connection flags, such as `--addr`, to the commands that a message suggests, so
+//! that the user can paste and run those commands.
 //!
-//! A node does not know how it was reached, and neither do the doctor's rules. They only put a
-//! command between backticks.
+//! Nodes and the checks of `quorate doctor` don't know how the user connected, so they only enclose
+//! the suggested command in backticks.
 
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,4 @@
-//! Times of the wall clock, as people read them.
+//! Formats timestamps as human-readable dates and ages.
 
 use std::time::Duration;
 

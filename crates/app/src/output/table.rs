@@ -1,4 +1,4 @@
-//! Rows of text under headings, in columns that are as wide as needed.
+//! Formats rows of text as a table with aligned columns.
 
 /// The lines of a table, the headings first. A row may have fewer cells than there are headings.
 pub(crate) fn lines(headings: &[&str], rows: &[Vec<String>]) -> Vec<String> {

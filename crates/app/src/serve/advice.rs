@@ -1,5 +1,5 @@
-//! Adds the right flag to the reason why a node does not start. The library's errors are also for
-//! programs, which have no flags, so they name none.
+//! Appends the relevant command-line flag to a startup error. The library's errors don't mention
+//! flags, because applications that embed a node receive the same errors.
 
 use quorate::{IdentityError, ServeError, StartError};
 

@@ -1,11 +1,11 @@
-//! Tunes jemalloc, the allocator of the binary (`docs/decisions/0056`). It reads its options only
-//! when a process starts. So the process sets them and starts itself once more, in place.
+//! Tunes jemalloc, the binary's allocator (`docs/decisions/0056`). Because jemalloc reads its
+//! options only at startup, the process sets them in the environment and re-executes itself.
 //!
-//! A key-value store reads all over its memory. With pages of 4 KiB, nearly every lookup also
-//! misses the processor's table of pages, and in a virtual machine that costs more than the cache
-//! miss itself. So huge pages save much processor time. But the kernel makes them by filling the
-//! gaps that the allocator has given back, so a node gets new ones only while it has memory to
-//! spare.
+//! A key-value store accesses memory randomly. With 4 KiB pages, nearly every lookup causes a TLB
+//! miss, which in a virtual machine costs more than the cache miss itself. Huge pages therefore
+//! save a lot of CPU time. However, the kernel creates them by refilling gaps that the allocator
+//! has released, which increases memory usage. The node allows new huge pages only while it has
+//! memory to spare.
 
 use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};

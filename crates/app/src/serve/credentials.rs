@@ -1,5 +1,5 @@
-//! Secrets that systemd gives to a service (`LoadCredential=quorate:DIRECTORY`). Only that service
-//! can read them.
+//! Maps systemd credentials (`LoadCredential=quorate:DIRECTORY`) to settings such as
+//! `password-file`. Only the service itself can read these credential files.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! The defaults of `quorate serve` that depend on the machine or on the data directory.
+//! Computes the defaults of `quorate serve` that depend on the host or on the data directory.
 
 use std::path::Path;
 

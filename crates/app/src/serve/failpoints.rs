@@ -1,15 +1,14 @@
-//! Failpoints: every disk operation that changes something is a named point at which this process
-//! can kill itself, like `kill -9`.
+//! Injects crashes for tests. Every disk operation that modifies a file or directory is a named
+//! failpoint at which the process can kill itself with SIGKILL.
 //!
-//! Never part of the product: this is compiled only with the cargo feature `failpoints`, which no
-//! release build has, and a node that uses it says so when it starts.
-//! `tests/processes/failpoints.rs` tests all points.
+//! This module is compiled only with the Cargo feature `failpoints`, which release builds reject. A
+//! node that uses failpoints logs a warning at startup. `tests/processes/failpoints.rs` tests every
+//! failpoint.
 //!
-//! A point is called `<file> <operation> <moment>`, with a `#` for each number in the file's name
-//! below the data directory: `log/#.log write half`. All crates except the engine use the disk
-//! through [`Disk`]. So points are defined only here, and a new disk operation automatically
-//! becomes a new point. The disk engine's tree writes its own files, so the engine names its steps
-//! itself (`engine flush half`).
+//! A failpoint is named `<file> <operation> <moment>`, such as `log/#.log write half`. The path is
+//! relative to the data directory, with `#` in place of each number. All crates except the engine
+//! access the disk through [`Disk`], so a new disk operation automatically becomes a failpoint. The
+//! disk engine writes its files directly, and therefore names its own steps (`engine flush half`).
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};

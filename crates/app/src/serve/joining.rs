@@ -1,4 +1,4 @@
-//! Shows on the terminal how far a node is while it joins a cluster.
+//! Displays a node's progress in the terminal while the node joins a cluster.
 
 use std::rc::Rc;
 use std::time::Duration;

@@ -1,6 +1,6 @@
-//! The task that keeps the settings of a running node: it answers `/v1/settings`, adopts
-//! cluster-wide values from other members, and reloads the configuration after SIGHUP. It does one
-//! thing at a time, and leaves all files to other threads.
+//! Manages the settings of a running node. One task serves `/v1/settings`, adopts cluster-wide
+//! values from other members, and reloads the configuration on SIGHUP. The task handles one event
+//! at a time, and delegates file I/O to other threads.
 
 mod listing;
 mod running;

@@ -1,4 +1,5 @@
-//! Logs go to standard error. A panic ends the process, unless damaged data has caused it.
+//! Configures logging to standard error, and installs the panic hook. A panic terminates the
+//! process unless it was caused by corrupt data in the disk engine.
 
 use std::backtrace::Backtrace;
 use std::io::IsTerminal as _;

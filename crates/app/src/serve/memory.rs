@@ -1,4 +1,5 @@
-//! How much memory this process may use: that of the machine, or less if a cgroup limits it.
+//! Determines the memory available to this process: the host's memory or the cgroup limit,
+//! whichever is lower.
 
 use std::path::{Component, Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! Reports the state of this process to systemd, if it was started with `Type=notify`.
+//! Reports readiness and shutdown to systemd when the service uses `Type=notify`.
 
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};

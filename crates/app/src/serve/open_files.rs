@@ -1,5 +1,4 @@
-//! The limit on open files, raised as far as the system allows, because every connection is an open
-//! file.
+//! Raises the limit on open files, because every connection needs a file descriptor.
 
 use quorate_env::Env;
 

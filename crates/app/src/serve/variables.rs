@@ -1,5 +1,5 @@
-//! Environment variables that look like settings but are not. Without a warning, nobody would
-//! notice a misspelt one.
+//! Detects `QUORATE_` environment variables that match no setting, so that the node can warn about
+//! misspelled names.
 
 use crate::commands::versioned::lock::VARIABLES;
 use crate::flags::{COMMANDS, SERVE};

@@ -1,4 +1,4 @@
-//! The flags of the audit log.
+//! Validates the audit log settings.
 
 use quorate::AuditLog;
 

@@ -1,7 +1,7 @@
-//! The cluster-wide setting updates that a node has processed, and their file in its directory.
+//! Records in the data directory which cluster-wide setting updates a node has processed.
 //!
-//! The values in effect are in [`Stored`]. This record ensures that each update is applied only
-//! once, so that a later change on this node alone is not undone.
+//! The effective values are in [`Stored`]. This record ensures that the node applies each update
+//! only once, so an old update cannot undo a later change that was made on this node alone.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,4 +1,4 @@
-//! A TOML file as a layer. Its only keys are the names of flags.
+//! Parses a TOML configuration file into a layer of raw settings. Every key must be a flag name.
 
 use quorate_client::encoding;
 

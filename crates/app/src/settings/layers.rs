@@ -1,7 +1,8 @@
-//! Raw settings from flags, environment, file and defaults, as text, and which of them counts.
+//! Merges raw settings from flags, environment variables, the configuration file and defaults, in
+//! that order of precedence. Each source is a layer.
 //!
-//! This is the first of two stages. It checks nothing except the words for true and false. The
-//! second stage is `settings.rs`.
+//! Values remain strings here, except that this module parses booleans. `settings.rs` validates
+//! them afterwards.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;

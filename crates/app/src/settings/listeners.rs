@@ -1,5 +1,5 @@
-//! Where a node listens, the addresses that others use for it, and the secrets that it needs before
-//! strangers may reach it.
+//! Validates a node's listen and advertised addresses, and requires authentication on non-loopback
+//! addresses unless `--insecure` is set.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,4 @@
-//! The settings that can change while a node runs, and what their values mean.
+//! Defines which settings can change without a restart, and parses their values.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;

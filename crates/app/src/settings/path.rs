@@ -1,5 +1,6 @@
-//! Paths as users write them. `~` and `$HOME` mean the home directory even if no shell has replaced
-//! them: in a settings file, in a variable of a systemd unit, and after `--data-dir=`.
+//! Resolves paths in settings. A leading `~` or `$HOME` expands to the home directory even where no
+//! shell expands it: in a configuration file, in a systemd unit's environment, and after
+//! `--data-dir=`.
 
 use std::path::{Path, PathBuf};
 

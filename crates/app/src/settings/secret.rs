@@ -1,4 +1,5 @@
-//! Secrets come from files, because too many can read command lines and environments.
+//! Reads passwords, cluster secrets and backup keys from files. Secrets are passed as files because
+//! other processes can often read a command line or an environment.
 
 use std::path::Path;
 

@@ -1,7 +1,8 @@
-//! The settings that `quorate config set` has given to a node, and their file in its directory.
+//! Persists the values of `quorate config set` in a node's data directory.
 //!
-//! The later change wins. A stored value replaces that of the flags, variables and file only until
-//! somebody changes it there; otherwise that edit would be ignored without a word.
+//! The most recent change wins. A stored value overrides flags, environment variables and the
+//! configuration file only until the operator changes the setting in one of them. Otherwise the
+//! node would silently ignore that edit.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

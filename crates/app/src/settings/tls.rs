@@ -1,4 +1,4 @@
-//! TLS: the flags of a node and of the commands that connect to one.
+//! Validates the TLS settings of a node, and of the commands that connect to a node.
 
 use std::path::PathBuf;
 use std::sync::Arc;

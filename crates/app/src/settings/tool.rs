@@ -1,7 +1,7 @@
-//! The settings of a command that asks a node: its flags, the environment, and a file.
+//! Resolves the connection settings of client commands from flags, the environment and a file.
 //!
-//! The file may be one for such commands, or that of a node. A node's file has no `addr`, but says
-//! where the node listens, and whether it takes TLS.
+//! The file can be a client configuration or a node's own configuration. A node's file has no
+//! `addr` key, so this module derives the address and the TLS options from the node's settings.
 
 use quorate::address::{self, Address};
 use quorate_api::limits::DATABASES;

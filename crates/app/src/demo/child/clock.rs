@@ -1,7 +1,8 @@
-//! A clock whose timers can be slowed down while the node runs.
+//! Implements the clock for the demo's slow motion, whose speed can change while the node runs.
 //!
-//! Only the monotonic time slows down. To a node that looks like a machine which sleeps most of the
-//! time, and it is safe for the same reason: expiry and leases use clocks that go on.
+//! Only the monotonic clock slows down, as it does on a host that is suspended most of the time.
+//! This is safe because key expiry and leases use the wall clock and the boot-time clock, which
+//! keep running at normal speed.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

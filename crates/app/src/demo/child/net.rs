@@ -1,7 +1,8 @@
-//! A network that delays and cuts the connections that a node opens.
+//! Injects latency and partitions into the outgoing connections of a demo node.
 //!
-//! A member sends only on connections that it has opened, and opens them only to other members. So
-//! clients are not affected. A cut is like a firewall that drops packets: neither side is told.
+//! A member sends messages only on its outgoing connections, and connects only to other members, so
+//! client connections are unaffected. A partition behaves like a firewall that drops packets:
+//! neither side receives an error while the partition lasts.
 
 use std::collections::VecDeque;
 use std::io;

@@ -1,4 +1,5 @@
-//! Commands in advice are completed, and those in the product's messages exist.
+//! Tests that suggested commands receive the user's connection flags, and that every command quoted
+//! in a message is valid.
 
 use std::path::{Path, PathBuf};
 

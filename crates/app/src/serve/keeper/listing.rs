@@ -1,4 +1,4 @@
-//! All settings of a running node, each with its value in force and where that comes from.
+//! Lists the settings of a running node, with the effective value and the source of each.
 
 use quorate_http::settings::{Change, Setting};
 

@@ -1,4 +1,4 @@
-//! The parts of a running node that settings change.
+//! Applies changed settings to the components of a running node.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;

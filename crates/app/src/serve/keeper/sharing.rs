@@ -1,4 +1,4 @@
-//! Adopts the cluster-wide settings of other members, and publishes those of this node.
+//! Adopts cluster-wide setting updates from other members, and publishes this node's updates.
 
 use quorate_api::audit::{Outcome, Record, Subject};
 use quorate_http::settings::Changing;
