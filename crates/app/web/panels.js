@@ -62,7 +62,7 @@ export function Writes({ now, act }) {
   const counts = [
     ["acknowledged", acknowledged, "Writes that the cluster has confirmed."],
     ["waiting", pending, "Writes that were sent and are waiting for a reply."],
-    ["unknown", unknown, "Writes without a definite reply, which may or may not have been applied."],
+    ["unknown", unknown, "Writes without a definite reply. They may have been applied."],
     ["refused", refused, "Writes that were definitely not applied."],
   ];
   return html`<section class="card writes" aria-label="Writes">
